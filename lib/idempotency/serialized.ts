@@ -27,7 +27,7 @@ export async function serialized(value: unknown): Promise<unknown> {
   const data = dataOf(value, new Map());
   if (!hasInstances(data)) return data;
   const found = await (transformer ??= load());
-  return found ? found.instanceToPlain(data) : data;
+  return found ? plainOf(data, found, new Map()) : data;
 }
 
 /**
@@ -78,9 +78,28 @@ function isBuiltIn(value: object): boolean {
 function hasInstances(value: unknown, seen = new Set<unknown>()): boolean {
   if (typeof value !== 'object' || value === null || seen.has(value) || isBuiltIn(value)) return false;
   seen.add(value);
-  if (Array.isArray(value)) return value.some((each) => hasInstances(each, seen));
-  if (types.isMap(value) || types.isSet(value)) return false;
+  if (isInstance(value)) return true;
+  const parts = types.isMap(value) ? [...value].flat() : types.isSet(value) ? [...value] : Object.values(value);
+  return parts.some((each) => hasInstances(each, seen));
+}
+
+/** A copy in which each instance of a class is a plain object. Maps and sets stay what they are. */
+function plainOf(value: unknown, transformer: ClassTransformer, seen: Map<unknown, unknown>): unknown {
+  if (typeof value !== 'object' || value === null || isBuiltIn(value)) return value;
+  if (seen.has(value)) return seen.get(value);
+  if (isInstance(value)) return transformer.instanceToPlain(value);
+  const plain = (each: unknown): unknown => plainOf(each, transformer, seen);
+  const copy = Array.isArray(value) ? [] : types.isMap(value) ? new Map() : types.isSet(value) ? new Set() : {};
+  // Before it is filled: a circle must lead to the copy, because the original has the hidden fields.
+  seen.set(value, copy);
+  if (types.isMap(value)) value.forEach((each, key) => (copy as Map<unknown, unknown>).set(plain(key), plain(each)));
+  else if (types.isSet(value)) value.forEach((each) => (copy as Set<unknown>).add(plain(each)));
+  else for (const [name, each] of Object.entries(value)) Reflect.set(copy, name, plain(each));
+  return copy;
+}
+
+function isInstance(value: object): boolean {
+  if (Array.isArray(value) || types.isMap(value) || types.isSet(value)) return false;
   const { constructor } = Object(Object.getPrototypeOf(value)) as { constructor?: { name?: string } };
-  if (constructor !== undefined && constructor.name !== 'Object') return true;
-  return Object.values(value).some((each) => hasInstances(each, seen));
+  return constructor !== undefined && constructor.name !== 'Object';
 }

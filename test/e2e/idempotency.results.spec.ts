@@ -15,6 +15,7 @@ import {
 import { FileInterceptor } from '@nestjs/platform-express';
 import { Test } from '@nestjs/testing';
 import { afterEach, describe, expect, it } from '@jest/globals';
+import { Exclude } from 'class-transformer';
 import {
   header,
   IdempotencyModule,
@@ -60,6 +61,35 @@ describe('a stored result', () => {
       { user: { name: 'ann' } },
       { user: { name: 'ann' } },
     ]);
+  });
+
+  it('has its maps and sets as they were, beside instances and with instances in them', async () => {
+    class User {
+      name = 'ann';
+      @Exclude() password = 'secret';
+    }
+    const idempotency = await service();
+    const made = () => ({ user: new User(), users: new Map([['ann', new User()]]), ids: new Set([1]) });
+    await idempotency.run('k', made);
+    const ann = { name: 'ann' };
+    expect(await idempotency.run<unknown>('k', () => 'again')).toEqual({
+      user: ann,
+      users: new Map([['ann', ann]]),
+      ids: new Set([1]),
+    });
+  });
+
+  it('hides what its instances hide also where it refers to itself', async () => {
+    class User {
+      name = 'ann';
+      @Exclude() password = 'secret';
+    }
+    const idempotency = await service();
+    const team: { user: User; self?: unknown } = { user: new User() };
+    team.self = team;
+    await idempotency.run('k', () => team);
+    const stored = await idempotency.run<unknown>('k', () => 'again');
+    expect(stored).toHaveProperty('self.user', { name: 'ann' });
   });
 
   it('may be made by a toJSON() that returns its object', async () => {
