@@ -52,7 +52,7 @@ export class RedlockLocks {
   /**
    * Wins a majority of the votes for the whole lease time, or takes back whatever it has got.
    *
-   * One round, unless the vote is split so that nobody can have won: the owner that leads then asks again while the others withdraw.
+   * One round, unless the vote is split and nobody is known to have won: the owner that leads then asks again while the others withdraw.
    *
    * @throws LockUnavailableError when too few nodes answered, or answered too late
    */

@@ -6,7 +6,7 @@ import type { SeenVote, VoteReply } from './redlock.scripts.js';
 /** What keeps an owner from the key. */
 export interface Contention {
   readonly holder: HolderInfo;
-  /** Nobody has a majority, and nobody can have one: several came at once, and each got a part of the votes. */
+  /** Nobody has a majority, as far as is known: several came at once, and each got a part of the votes. */
   readonly split: boolean;
   /** Whether, of those, this owner is the one who goes on. The others see the same, and take their votes back. */
   readonly leads: boolean;
@@ -18,7 +18,8 @@ export function contention(quorum: QuorumCall<VoteReply>, owner: string): Conten
   const own = quorum.replies.length - taken.length;
   const others = byOwner(taken);
   const [, first = []] = others[0] ?? [];
-  const split = first.length + quorum.unknown < quorum.majority;
+  // A node that does not answer may have voted for another. If that counted, callers that come at once would all give up while a node is down.
+  const split = first.length < quorum.majority;
   const leads = own > 0 && others.every(([other, { length }]) => own > length || (own === length && owner < other));
   // When a majority could be free, unless something is renewed or released before.
   const remaining = taken.map((vote) => vote.remaining).sort((a, b) => a - b)[quorum.majority - own - 1] ?? Infinity;

@@ -295,12 +295,14 @@ describe('time', () => {
 });
 
 describe('a split vote', () => {
-  /** Three contenders, of whom each has the vote of another node, and none yet an answer of the others. */
-  async function split(wait: boolean) {
+  /** A contender for each node that is there, which has the vote of that node, and no answer of the others yet. @param down how many are not */
+  async function split(wait: boolean, down = 0) {
     const backend = await fixture.backend(3);
-    const peeks = backend.nodes.map((node) => fixture.peek(node));
+    const alive = backend.nodes.slice(down);
+    const peeks = alive.map((node) => fixture.peek(node));
     const contenders = await Promise.all(
-      backend.nodes.map(async (_, own) => {
+      alive.map(async (_, index) => {
+        const own = index + down;
         const proxies = await Promise.all(backend.nodes.map(({ server }) => TcpProxy.start(server.port)));
         fixture.onEnd(() => Promise.all(proxies.map((proxy) => proxy.stop())));
         const urls = proxies.map(({ port }) => `redis://127.0.0.1:${port}`);
@@ -309,10 +311,11 @@ describe('a split vote', () => {
         return { store, heal: () => proxies.forEach((proxy) => proxy.heal()) };
       }),
     );
+    await Promise.all(backend.nodes.slice(0, down).map(({ server }) => server.kill()));
     const results = contenders.map(({ store }) => store.acquire(request('k', { wait })));
     await until(async () => {
       const owners = await Promise.all(peeks.map((client) => client.get('lock:k')));
-      return owners.every(Boolean) && new Set(owners).size === 3;
+      return owners.every(Boolean) && new Set(owners).size === alive.length;
     });
     const split = performance.now();
     contenders.forEach(({ heal }) => heal());
@@ -335,8 +338,11 @@ describe('a split vote', () => {
     await allFree(peeks, 'lock:k');
   });
 
-  it('of three who do not wait goes to exactly one of them, and leaves nothing of the others', async () => {
-    const { results, peeks } = await split(false);
+  it.each([
+    ['three who do not wait', 0],
+    ['two who do not wait, while the third node is down,', 1],
+  ])('of %s goes to exactly one of them, and leaves nothing of the others', async (_, down) => {
+    const { results, peeks } = await split(false, down);
     const won = (await Promise.all(results)).flatMap((result) => (result.acquired ? [result.hold] : []));
     expect(won).toHaveLength(1);
     await until(async () => {

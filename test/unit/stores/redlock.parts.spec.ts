@@ -41,11 +41,10 @@ describe('an election that was not won', () => {
     expect(contention(ballotOf(...votes), me)).toMatchObject({ split, leads });
   });
 
-  it('is not split where somebody may hold the key by way of a node that does not answer', () => {
-    expect(contention(ballotOf<VoteReply>(granted, refused('b'), failed()), me)).toMatchObject({
-      split: false,
-      leads: false,
-    });
+  it('goes on while a node does not answer, though somebody may hold the key by way of it', () => {
+    const [ours, theirs] = [refused('b'), refused('0')].map((vote) => ballotOf<VoteReply>(granted, vote, failed()));
+    expect(contention(ours!, me)).toMatchObject({ split: true, leads: true });
+    expect(contention(theirs!, me)).toMatchObject({ split: true, leads: false });
   });
 
   it('tells who stands in the way, and when a majority could be free', () => {
