@@ -101,7 +101,7 @@ export class EtcdDialect implements QueueDialect<EtcdSession, EtcdClause> {
     return Promise.resolve(this.#watches.add(ahead, seen, notify));
   }
 
-  leave(_key: string, owner: string): Promise<boolean> {
+  leave(owner: string): Promise<boolean> {
     return this.#entries.leave(owner);
   }
 

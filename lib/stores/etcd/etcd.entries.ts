@@ -93,6 +93,11 @@ export class EtcdEntries {
 
   async end(record: EtcdRecord): Promise<boolean> {
     const { session, entry } = record;
+    if (entry === undefined && !record.maybeApplied && record.openEntries === 0) {
+      // Nothing was made. An etcd that is out of space refuses requests to enter, and would refuse a removal by name too.
+      session.remove(record);
+      return false;
+    }
     const sure = entry !== undefined && !(record.maybeApplied && session.alive);
     const existed = await record.remove(async () => {
       record.openRemovals += 1;
@@ -165,6 +170,7 @@ export class EtcdEntries {
     const request = alone
       ? { compare: [current, empty(range)], success: [entry], failure: claim.wait ? [] : others }
       : { compare: [current, created(name, '0')], success: [entry, first(range)], failure: others };
+    record.openEntries += 1;
     try {
       const { reply, repeated } = await this.requests.txn(request);
       record.maybeApplied ||= repeated;
@@ -173,6 +179,8 @@ export class EtcdEntries {
       record.maybeApplied ||= mayStillHappen(error);
       if (isLeaseGone(error)) session.endByEtcd();
       throw error;
+    } finally {
+      record.openEntries -= 1;
     }
   }
 

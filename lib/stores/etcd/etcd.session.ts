@@ -24,6 +24,8 @@ export class EtcdRecord extends OwnerRecord {
   entry: Entry | undefined;
   /** A request to enter may still be carried out: it had no answer, or not at the first try. */
   maybeApplied = false;
+  /** How many requests to enter are under way. */
+  openEntries = 0;
   /** The leases of the entries that were in its way at the last look. */
   aheadLeases: readonly string[] = [];
   /** How many removals by its name are under way, or may still be carried out. */

@@ -8,6 +8,8 @@ interface Watch {
   seen: bigint;
   readonly notify: () => void;
   id?: string;
+  /** Whether an earlier stream had it. */
+  reopened?: boolean;
 }
 
 interface OpenStream {
@@ -98,6 +100,7 @@ export class EtcdWatches {
   }
 
   #ask(open: OpenStream, watch: Watch): void {
+    watch.reopened ||= watch.id !== undefined;
     delete watch.id;
     open.asked.push(watch);
     open.stream.write({ create_request: { key: Buffer.from(watch.name), filters: ['Noput'] } });
@@ -127,7 +130,9 @@ export class EtcdWatches {
       if (!this.#watches.has(watch)) this.#cancel(watch);
     }
     const revision = BigInt(reply.header.revision);
-    const removed = reply.created ? revision > watch.seen : reply.events.length > 0;
+    // The revisions of a server that has lost its data begin again.
+    const changed = revision > watch.seen || (watch.reopened === true && revision < watch.seen);
+    const removed = reply.created ? changed : reply.events.length > 0;
     if (!removed || !this.#watches.has(watch)) return;
     watch.seen = revision;
     watch.notify();

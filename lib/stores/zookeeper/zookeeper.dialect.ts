@@ -91,8 +91,8 @@ export class ZookeeperDialect implements QueueDialect<ZookeeperSession, Zookeepe
     });
   }
 
-  leave(key: string, owner: string): Promise<boolean> {
-    return this.#entries.leave(key, owner);
+  leave(owner: string): Promise<boolean> {
+    return this.#entries.leave(owner);
   }
 
   inspect(key: string): Promise<StoreInspection | undefined> {
@@ -137,7 +137,7 @@ export class ZookeeperDialect implements QueueDialect<ZookeeperSession, Zookeepe
   /** What to make of an entry that was appended just now, and of the queue behind that. */
   async #entered(calls: Calls, claim: QueueClaim, entry: EntryNode, queue: readonly EntryName[]): Promise<Entered> {
     if (!claim.wait && !holdersOf(queue).some(({ name }) => name === entry.id)) {
-      const [holder] = await Promise.all([holderOf(calls, entry.parent, queue), this.leave(claim.key, claim.owner)]);
+      const [holder] = await Promise.all([holderOf(calls, entry.parent, queue), this.leave(claim.owner)]);
       return { entry: undefined, holder };
     }
     return { entry, position: await positionOf(calls, entry, queue) };

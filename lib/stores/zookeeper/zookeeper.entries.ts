@@ -58,7 +58,7 @@ export class EntryRegistry implements SessionListener {
     const record = this.#records.get(owner);
     if (!record) return undefined;
     if (record.leaving) {
-      await this.leave(key, owner);
+      await this.leave(owner);
       return undefined;
     }
     const { sessionId } = session.connection;
@@ -87,6 +87,9 @@ export class EntryRegistry implements SessionListener {
     const { key, owner, label } = claim;
     const parent = this.keyNodes.pathOf(key);
     const { calls } = connection;
+    // From the moment in which it may exist.
+    const record = new ZookeeperRecord(key, undefined);
+    this.#records.set(owner, record);
     const [made, appended, listed] = await Promise.allSettled([
       this.keyNodes.make(parent, connection),
       calls.append(`${parent}/${namePrefix(claim)}`, entryData(label, key)),
@@ -94,16 +97,18 @@ export class EntryRegistry implements SessionListener {
     ]);
     if (appended.status === 'rejected') {
       const reason: unknown = appended.reason;
+      if (!isUnknown(reason) && this.#records.get(owner) === record) this.#records.delete(owner);
       if (codeOf(reason) === ZK.noNode) {
         await this.keyNodes.missing(parent, connection, made.status === 'rejected' ? made.reason : undefined);
         return undefined;
       }
-      if (isUnknown(reason)) this.#records.set(owner, new ZookeeperRecord(key, undefined));
       throw reason;
     }
     const { path, stat } = appended.value;
     const node = this.#node(parent, path.slice(path.lastIndexOf('/') + 1), owner, connection.sessionId);
-    this.#records.set(owner, new ZookeeperRecord(key, node));
+    record.node = node;
+    // It may have been abandoned meanwhile.
+    this.#records.set(owner, record);
     if (listed.status === 'rejected') throw listed.reason;
     if (stat) {
       node.fence = stat.czxid.readBigInt64BE();
@@ -125,9 +130,10 @@ export class EntryRegistry implements SessionListener {
   }
 
   /** @returns whether there was one. Rejects when that is not known: then it is tried again at the next keep-alive. */
-  async leave(key: string, owner: string): Promise<boolean> {
-    const record = this.#records.get(owner) ?? new ZookeeperRecord(key, undefined);
-    this.#records.set(owner, record);
+  async leave(owner: string): Promise<boolean> {
+    const record = this.#records.get(owner);
+    // Nothing was ever sent for it.
+    if (record === undefined) return false;
     const existed = await record.remove(() => this.#remove(record, owner));
     if (this.#records.get(owner) === record) this.#records.delete(owner);
     return existed;
@@ -144,7 +150,7 @@ export class EntryRegistry implements SessionListener {
 
   sessionAlive(): void {
     for (const [owner, record] of this.#records) {
-      if (record.removalPending) this.leave(record.key, owner).catch(() => undefined);
+      if (record.removalPending) this.leave(owner).catch(() => undefined);
     }
   }
 

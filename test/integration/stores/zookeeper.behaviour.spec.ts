@@ -163,6 +163,15 @@ describe('a session', () => {
     expect(await next.release()).toBe(true);
   });
 
+  test('is not needed to abandon a call that has sent nothing', async () => {
+    const { store } = await engine({ connectionString: backend.url, root: newRoot() });
+    backend.proxy.blackHole();
+    const start = performance.now();
+    await store.abandon(newKey(), 'f'.repeat(32));
+    expect(performance.now() - start).toBeLessThan(500);
+    backend.proxy.heal();
+  });
+
   test('is certain for its time from what was sent, however late the answers come', async () => {
     const { acquire } = bound(await engine({ connectionString: backend.url, root: newRoot() }));
     const hold = await acquire(newKey());

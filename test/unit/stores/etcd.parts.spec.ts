@@ -230,6 +230,17 @@ describe('the entries of an owner', () => {
     expect(etcd.removed).toEqual([name, next]);
   });
 
+  it('need no removal when etcd has refused to make them, as when it is out of space', async () => {
+    const etcd = new FakeEtcd();
+    const { sessions, entries } = partsOf(etcd);
+    const session = await sessions.get(10_000);
+    etcd.heldTxn = Promise.reject(new Error('8 RESOURCE_EXHAUSTED: etcdserver: mvcc: database space exceeded'));
+    await expect(entries.enter(session, claim)).rejects.toThrow('space exceeded');
+    const { reads } = etcd;
+    expect(await entries.leave(claim.owner)).toBe(false);
+    expect([etcd.reads - reads, session.records.size]).toEqual([0, 0]);
+  });
+
   it('are asked for no more when etcd has ended their session', async () => {
     const etcd = new FakeEtcd();
     const { sessions, entries } = partsOf(etcd);
@@ -496,6 +507,29 @@ describe('watches that are refused', () => {
     await sleep(100);
     expect(streams).toBe(opened);
   });
+});
+
+describe('a watch on an etcd that has lost its data', () => {
+  it('notifies its waiter, also when a stream broke before it had the watch', async () => {
+    // The revision that each stream reports. The second one breaks without an answer.
+    const revisions = ['50', undefined, '1'];
+    const watch = async () => {
+      const stream = new EventEmitter();
+      const revision = revisions.shift();
+      const write = () =>
+        setImmediate(() => {
+          const header = { revision, raft_term: '1' };
+          if (revision) stream.emit('data', { header, watch_id: '7', events: [], created: true, canceled: false });
+          if (revisions.length > 0) stream.emit('error', new Error('14 UNAVAILABLE'));
+        });
+      return Object.assign(stream, { write, end: () => undefined, cancel: () => undefined });
+    };
+    const endpoints = EtcdEndpoints.given({ watchClient: { watch } } as unknown as EtcdClient);
+    const watches = new EtcdWatches(endpoints, { interval: 60_000, timeout: 10_000 });
+    ends.push(() => watches.close());
+    await new Promise<void>((notify) => watches.add('name', 50n, notify));
+    expect(revisions).toEqual([]);
+  }, 10_000);
 });
 
 describe('a stream for wake-ups', () => {

@@ -70,7 +70,7 @@ export interface QueueDialect<S extends LiveSession = LiveSession, C = unknown> 
   watch(session: S, key: string, ahead: string, notify: () => void, seen?: bigint): Promise<() => void>;
 
   /** Removes the owner's entry, also one that is made later, by a request without an answer. @returns whether a live session had one */
-  leave(key: string, owner: string): Promise<boolean>;
+  leave(owner: string): Promise<boolean>;
 
   inspect(key: string): Promise<StoreInspection | undefined>;
   list(request: ListRequest): Promise<ListedKey[]>;

@@ -67,8 +67,8 @@ export class QueueStore<S extends LiveSession, C = unknown> implements GuardingL
     return this.#ask(() => this.#acquire(request));
   }
 
-  abandon(key: string, owner: string): Promise<void> {
-    return this.#ask(() => this.#leave(key, owner).then(() => undefined));
+  abandon(_key: string, owner: string): Promise<void> {
+    return this.#ask(() => this.#leave(owner).then(() => undefined));
   }
 
   inspect(key: string): Promise<StoreInspection | undefined> {
@@ -117,7 +117,7 @@ export class QueueStore<S extends LiveSession, C = unknown> implements GuardingL
       let { position } = entered;
       if (position.kind === 'behind') {
         if (!wait) {
-          await this.#leave(key, owner);
+          await this.#leave(owner);
           return { acquired: false, holder: position.holder };
         }
         position = await this.#wait(request, session, entry, position);
@@ -170,12 +170,12 @@ export class QueueStore<S extends LiveSession, C = unknown> implements GuardingL
     return this.#ask(async () => {
       // The holder of a lost one knows already; that its entry may still exist makes no difference.
       const live = performance.now() < hold.validUntil;
-      return (await this.#leave(hold.key, hold.owner)) && live;
+      return (await this.#leave(hold.owner)) && live;
     });
   }
 
-  async #leave(key: string, owner: string): Promise<boolean> {
-    const existed = await this.#opened.get().leave(key, owner);
+  async #leave(owner: string): Promise<boolean> {
+    const existed = await this.#opened.get().leave(owner);
     for (const { holds } of this.#sessions) holds.delete(owner);
     return existed;
   }
