@@ -142,7 +142,7 @@ export class LockService {
   }
 
   /**
-   * The keys that are held now, in any order: with `prefix`, those that begin with it.
+   * The keys that are held now, in any order: with `prefix`, those that begin with it. Some stores cut keys after 1,000 characters.
    *
    * @throws LockOptionsError when the store cannot list its keys; LockUnavailableError when it did not answer
    */
