@@ -1,6 +1,7 @@
 import { Redis } from 'ioredis';
 import { randomBytes } from 'node:crypto';
-import { acquireScript, queueArgument, releaseScript } from '../../dist/esm/stores/redis/redis.scripts.js';
+import { queueArgument } from '../../dist/esm/stores/redis/redis.queue.js';
+import { acquireScript, releaseScript } from '../../dist/esm/stores/redis/redis.scripts.js';
 
 const TTL = 30_000;
 const COMPARE_AND_DELETE = "return redis.call('get', KEYS[1]) == ARGV[1] and redis.call('del', KEYS[1]) or 0";
