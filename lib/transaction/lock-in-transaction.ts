@@ -5,7 +5,7 @@ import { postgresDialect } from './postgres.dialect.js';
 import { RELEASE_SAVEPOINT, TransactionLock, type LockingDialect } from './transaction-lock.js';
 import { ended, openSession, PLACE } from './transaction-session.js';
 import type { TransactionSource } from './transaction-source.js';
-import { saysTransactionEnded, unavailable } from './transaction.errors.js';
+import { saysTransactionEnded, toLockError } from './transaction.errors.js';
 import { readTransactionOptions, type TransactionLockOptions } from './transaction.options.js';
 
 /** A lock that lives as long as the transaction it was taken in. There is nothing to release. */
@@ -71,7 +71,7 @@ async function take(lock: TransactionLock, dialect: LockingDialect): Promise<big
   } catch (error) {
     if (isLockError(error)) throw error;
     if (saysTransactionEnded(error)) throw ended(error);
-    throw dialect.beginError(error, lock) ?? unavailable(error, key, dialect);
+    throw dialect.beginError(error, lock) ?? toLockError(error, key, dialect);
   }
   try {
     if (!(await dialect.take(lock))) throw lock.contended();
@@ -82,6 +82,6 @@ async function take(lock: TransactionLock, dialect: LockingDialect): Promise<big
     const undone = await lock.undo();
     // Contention promises a transaction that goes on.
     if (isLockError(error) && (undone === undefined || error.code !== LockErrorCode.Contended)) throw error;
-    throw (await dialect.failureOf(error, lock, undone)) ?? unavailable(error, key, dialect);
+    throw (await dialect.failureOf(error, lock, undone)) ?? toLockError(error, key, dialect);
   }
 }

@@ -63,7 +63,7 @@ export function notInTransaction(key: string, begin: string, cause: unknown): Lo
   );
 }
 
-export function unavailable(
+export function toLockError(
   cause: unknown,
   key: string,
   { missing, permanent }: { readonly missing: readonly unknown[]; readonly permanent: readonly unknown[] },

@@ -5,7 +5,7 @@ import { unlessAborted } from '../shared/unless-aborted.js';
 import type { Entered, Entry, QueuePosition, QueueClaim, QueueDialect } from '../shared/queue/queue.dialect.js';
 import type { EtcdClient } from './etcd.client.js';
 import { EtcdEntries } from './etcd.entries.js';
-import { unavailable, unreached } from './etcd.errors.js';
+import { toLockError, unreached } from './etcd.errors.js';
 import { EtcdHolders } from './etcd.holders.js';
 import { EtcdNames } from './etcd.names.js';
 import type { EtcdSettings } from './etcd.options.js';
@@ -122,6 +122,6 @@ export class EtcdDialect implements QueueDialect<EtcdSession, EtcdClause> {
   }
 
   toLockError(error: unknown): LockError {
-    return unavailable(this.address, error);
+    return toLockError(error, this.address);
   }
 }

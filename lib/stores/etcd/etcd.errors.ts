@@ -48,7 +48,7 @@ export function failureOf(error: unknown): { readonly transient: boolean; readon
   return { transient, maybeApplied: transient && !NOT_SENT.test(text) };
 }
 
-export function unavailable(address: string, error: unknown): LockError {
+export function toLockError(error: unknown, address: string): LockError {
   if (isLockError(error)) return error;
   const code = codeOf(error);
   const text = textOf(error);

@@ -5,7 +5,7 @@ import { bounded } from '../shared/bounded.js';
 import { inChunks } from '../shared/in-chunks.js';
 import type { Opening } from '../shared/opened.js';
 import type { EtcdCall, EtcdCallOptions, EtcdClient, EtcdKeyValue, EtcdTxnReply } from './etcd.client.js';
-import { failureOf, isDeadline, isStaleLogin, noAnswerError, unavailable } from './etcd.errors.js';
+import { failureOf, isDeadline, isStaleLogin, noAnswerError, toLockError } from './etcd.errors.js';
 import { created, found, hasRemoved, MOST_OPERATIONS, remove, txnReply, type EtcdTxn } from './etcd.protocol.js';
 import type { EtcdEndpoints } from './etcd.endpoints.js';
 
@@ -177,7 +177,7 @@ class Request<T> {
   /** The last try may have had no time left: an earlier one says why. */
   #reported(last: unknown): LockError {
     const reason = isDeadline(last) ? (this.#reason ?? last) : last;
-    const reported = this.requests.closed ?? unavailable(this.requests.endpoints.address, reason);
+    const reported = this.requests.closed ?? toLockError(reason, this.requests.endpoints.address);
     if (this.#maybeApplied) maybeApplied.add(reported);
     return reported;
   }

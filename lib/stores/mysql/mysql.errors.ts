@@ -45,7 +45,7 @@ export function endedByServer(error: unknown): boolean {
 }
 
 /** What mysql2 threw, as our error. */
-export function unavailable(error: unknown, address: string): LockError {
+export function toLockError(error: unknown, address: string): LockError {
   if (isLockError(error)) return error;
   const number = errorNumber(error);
   const code = (Object(error) as { code?: unknown }).code;

@@ -3,7 +3,7 @@ import type { SqlResult } from '../sql/sql.connection.js';
 import { SqlRecords } from '../sql/sql.records.js';
 import { statement } from '../sql/statement.js';
 import { MysqlDriver } from './mysql.driver.js';
-import { isConflict, unavailable } from './mysql.errors.js';
+import { isConflict, toLockError } from './mysql.errors.js';
 import { readMysqlOptions, type MysqlStoreOptions } from './mysql.options.js';
 import { NOW } from './mysql.time.js';
 import { text } from './table.sql.js';
@@ -51,7 +51,7 @@ export function mysqlRecords(options: MysqlRecordsOptions): RecordStore {
     extend: sql(`UPDATE ${table} SET expires_at = ${LATER} WHERE ${live}`),
     sweep: sql(`DELETE FROM ${table} WHERE expires_at <= ${NOW} LIMIT @limit`),
     isConflict,
-    toLockError: unavailable,
+    toLockError,
   };
   return new SqlRecords(dialect, settings);
 }

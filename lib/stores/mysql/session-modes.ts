@@ -4,7 +4,7 @@ import { readNumber } from '../sql/read-value.js';
 import { keyHash } from '../sql/key-hash.js';
 import type { AskSession } from '../sql/session/session.dialect.js';
 import type { SqlPool } from '../sql/sql.connection.js';
-import { endedByServer, isMissingTable, unavailable } from './mysql.errors.js';
+import { endedByServer, isMissingTable, toLockError } from './mysql.errors.js';
 import { Holds, type WrittenHold } from './holds.js';
 import type { MysqlSetup } from './mysql.setup.js';
 import type { MysqlSettings } from './mysql.options.js';
@@ -22,7 +22,7 @@ export abstract class SessionModes {
   readonly isQueued = isBusy;
   readonly terminate = endSession;
   readonly endedByServer = endedByServer;
-  readonly toLockError = unavailable;
+  readonly toLockError = toLockError;
   #holds: Holds | undefined;
 
   constructor(

@@ -2,7 +2,7 @@ import { readText } from '../sql/read-value.js';
 import type { SqlResult } from '../sql/sql.connection.js';
 import type { HashedLease, RunSql, TableDialect, TableStatements } from '../sql/table/table.dialect.js';
 import type { MysqlDriver } from './mysql.driver.js';
-import { isConflict, isMissingTable, unavailable } from './mysql.errors.js';
+import { isConflict, isMissingTable, toLockError } from './mysql.errors.js';
 import type { MysqlSetup } from './mysql.setup.js';
 import { NOW } from './mysql.time.js';
 import { catchUp, marks, tableStatements } from './table.sql.js';
@@ -13,7 +13,7 @@ export class LeaseDialect implements TableDialect {
   readonly wakeUp = 'poll';
   readonly isConflict = isConflict;
   readonly isMissingTable = isMissingTable;
-  readonly toLockError = unavailable;
+  readonly toLockError = toLockError;
   #statements: TableStatements | undefined;
 
   constructor(

@@ -33,9 +33,9 @@ export function isMoved(error: unknown): boolean {
 }
 
 /** What a client library threw, as our error. */
-export function unavailable(
-  address: string,
+export function toLockError(
   error: unknown,
+  address: string,
   {
     script,
     retryable = !isPermanent(error),

@@ -3,7 +3,7 @@ import { LockUnavailableError } from '../../errors/index.js';
 import { bounded } from '../shared/bounded.js';
 import { unlessAborted } from '../shared/unless-aborted.js';
 import type { RedisDriver } from './redis.driver.js';
-import { clean, isVague, unavailable } from './redis.errors.js';
+import { clean, isVague, toLockError } from './redis.errors.js';
 
 interface Waiter extends Pick<ReadinessWait, 'onTrouble'> {
   resolve(): void;
@@ -74,7 +74,7 @@ export class Readiness {
         // An earlier one says more.
         if (this.#lastError !== undefined && isVague(error)) return;
         this.#lastError = error;
-        const failure = unavailable(this.driver.address, error);
+        const failure = toLockError(error, this.driver.address);
         this.#each((each) => (failure.retryable ? each.onTrouble?.(failure) : each.reject(failure)));
       },
     });

@@ -3,7 +3,7 @@ import { LockUnavailableError } from '../../errors/index.js';
 import { bounded } from '../shared/bounded.js';
 import { retryStrategy } from './client.options.js';
 import type { ListeningConnection, RedisDriver } from './redis.driver.js';
-import { isPermanent, unavailable } from './redis.errors.js';
+import { isPermanent, toLockError } from './redis.errors.js';
 
 /** What is sent to oneself to find out whether messages arrive. */
 const ECHO = '';
@@ -48,7 +48,7 @@ export class Subscriptions {
       warn(
         cause === undefined
           ? `redis at ${driver.address}: wake-ups arrive again.`
-          : `${unavailable(driver.address, cause).message}. So the connection for wake-ups is opened again; until it is there, a process that ` +
+          : `${toLockError(cause, driver.address).message}. So the connection for wake-ups is opened again; until it is there, a process that ` +
               `waits finds a free key by itself, after ${pollInterval} ms. After a change of an ACL or a password, the client needs those of now.`,
       );
   }
@@ -59,7 +59,7 @@ export class Subscriptions {
     return bounded(() => this.subscribe(channel, listener), {
       timeout,
       late: () => new LockUnavailableError(`redis at ${address} did not confirm a subscription within ${timeout} ms`),
-      failure: (error) => unavailable(address, error),
+      failure: (error) => toLockError(error, address),
     });
   }
 

@@ -1,7 +1,7 @@
 import { systemClock } from '../../contract/index.js';
 import { LockUnavailableError } from '../../errors/index.js';
 import type { RedisDriver, RedisNode } from '../redis-client/redis.driver.js';
-import { isMoved, isNoScript, unavailable } from '../redis-client/redis.errors.js';
+import { isMoved, isNoScript, toLockError } from '../redis-client/redis.errors.js';
 import { Readiness } from '../redis-client/redis.readiness.js';
 import { listOf, textOf, understood } from '../redis-client/redis.replies.js';
 import type { RedisScript } from '../redis-client/redis.script.js';
@@ -218,6 +218,6 @@ export class RedisConnection {
     const { address, clustered } = this.driver;
     const moved = clustered && isMoved(error);
     if (moved && key !== undefined) this.driver.relocate?.(key);
-    return unavailable(address, error, { script, retryable: moved || undefined });
+    return toLockError(error, address, { script, retryable: moved || undefined });
   }
 }

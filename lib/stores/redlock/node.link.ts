@@ -2,7 +2,7 @@ import { attempt } from '../../attempt.js';
 import { systemClock, type Timer } from '../../contract/index.js';
 import { LockUnavailableError } from '../../errors/index.js';
 import type { RedisDriver } from '../redis-client/redis.driver.js';
-import { isNoScript, unavailable } from '../redis-client/redis.errors.js';
+import { isNoScript, toLockError } from '../redis-client/redis.errors.js';
 import { Readiness, type ReadinessWait } from '../redis-client/redis.readiness.js';
 import { understood } from '../redis-client/redis.replies.js';
 import type { RedisScript } from '../redis-client/redis.script.js';
@@ -108,7 +108,7 @@ export class NodeLink {
 
   #send<T>({ script, keys, args, timeout: bound }: NodeRequest<T>, timeout: number, wanted: () => boolean): Promise<T> {
     const { driver } = this;
-    const failure = (error: unknown) => new NodeFailure(unavailable(this.address, error, { script }), true);
+    const failure = (error: unknown) => new NodeFailure(toLockError(error, this.address, { script }), true);
     return bounded(() => driver.evalsha(script.sha, keys, args), {
       timeout,
       second: (error) => (isNoScript(error) && wanted() ? driver.eval(script.source, keys, args) : undefined),
@@ -160,6 +160,6 @@ export class NodeLink {
   }
 
   #unsent(error: unknown): NodeFailure {
-    return new NodeFailure(unavailable(this.address, error), false);
+    return new NodeFailure(toLockError(error, this.address), false);
   }
 }

@@ -3,7 +3,7 @@ import { LockUnavailableError } from '../../errors/index.js';
 import type { Opening } from '../shared/opened.js';
 import { unlessAborted } from '../shared/unless-aborted.js';
 import { isConnected, type ClientCalls } from './zookeeper.client.js';
-import { codeOf, unavailable, ZK } from './zookeeper.errors.js';
+import { codeOf, toLockError, ZK } from './zookeeper.errors.js';
 import { ZookeeperConnection, type Using } from './zookeeper.connection.js';
 import type { ZookeeperSettings } from './zookeeper.options.js';
 import { ownClient } from './zookeeper.own-client.js';
@@ -39,7 +39,7 @@ export class ClientManager {
       await unlessAborted(probe(connection), signal);
     } catch (error) {
       await connection.close(new LockUnavailableError(`zookeeper at ${this.address} could not be opened`));
-      throw unavailable(this.address, error);
+      throw toLockError(error, this.address);
     } finally {
       connection.onTrouble = undefined;
     }

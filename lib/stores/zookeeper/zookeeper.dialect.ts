@@ -13,7 +13,7 @@ import {
 import type { Calls } from './zookeeper.calls.js';
 import { ClientManager } from './zookeeper.client-manager.js';
 import { EntryRegistry, type EntryNode } from './zookeeper.entries.js';
-import { unavailable, unlessGone } from './zookeeper.errors.js';
+import { toLockError, unlessGone } from './zookeeper.errors.js';
 import { KeyNodes } from './zookeeper.key-nodes.js';
 import type { EntryName } from './zookeeper.names.js';
 import type { ZookeeperSettings } from './zookeeper.options.js';
@@ -131,7 +131,7 @@ export class ZookeeperDialect implements QueueDialect<ZookeeperSession, Zookeepe
   }
 
   toLockError(error: unknown): LockError {
-    return unavailable(this.address, error);
+    return toLockError(error, this.address);
   }
 
   /** What to make of an entry that was appended just now, and of the queue behind that. */

@@ -42,7 +42,7 @@ export async function unlessGone<T, F = undefined>(request: Promise<T>, otherwis
   }
 }
 
-export function unavailable(address: string, error: unknown): LockError {
+export function toLockError(error: unknown, address: string): LockError {
   if (isLockError(error)) return error;
   const code = codeOf(error);
   const text = error instanceof Error ? error.message.replace(/^Exception: /, '') : String(error);

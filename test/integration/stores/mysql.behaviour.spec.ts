@@ -9,7 +9,7 @@ import type { LockStore, StoreHold } from '../../../lib/contract/index.js';
 import type { LockError } from '../../../lib/errors/index.js';
 import { LockEngine } from '../../../lib/engine/lock.engine.js';
 import { mysqlSchema, mysqlStore, type MysqlMode, type MysqlStoreOptions } from '../../../lib/stores/mysql/index.js';
-import { unavailable } from '../../../lib/stores/mysql/mysql.errors.js';
+import { toLockError } from '../../../lib/stores/mysql/mysql.errors.js';
 import { EngineProcess } from '../../../lib/testing/conformance/engine-process.js';
 import { compiled } from '../../support/compiled.js';
 import { MysqlBackend } from '../../support/mysql-backend.js';
@@ -590,7 +590,7 @@ describe('errors of the server', () => {
     [3058, 'GET_LOCK() found a deadlock'],
     [1213, 'The server ended a deadlock'],
   ])('%i is a typed error that may be tried again', (errno, hint) => {
-    const error = unavailable(Object.assign(new Error('Deadlock found'), { errno, sql: 'SELECT secret' }), 'host:1/db');
+    const error = toLockError(Object.assign(new Error('Deadlock found'), { errno, sql: 'SELECT secret' }), 'host:1/db');
     expect(error).toMatchObject({ code: 'LOCK_UNAVAILABLE', retryable: true, message: expect.stringContaining(hint) });
     expect(JSON.stringify(error.cause)).not.toContain('secret');
   });

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, describe, expect, it, jest } from '@jest/globals';
 import { EXCLUSIVE } from '../../../lib/contract/index.js';
 import { LockUnavailableError } from '../../../lib/errors/index.js';
-import { failureOf, unavailable, unreached } from '../../../lib/stores/etcd/etcd.errors.js';
+import { failureOf, toLockError, unreached } from '../../../lib/stores/etcd/etcd.errors.js';
 import { EtcdEntries } from '../../../lib/stores/etcd/etcd.entries.js';
 import { EtcdNames, entryValue } from '../../../lib/stores/etcd/etcd.names.js';
 import { EtcdRequests, mayStillHappen } from '../../../lib/stores/etcd/etcd.requests.js';
@@ -425,7 +425,7 @@ describe('errors', () => {
     ['Execution prevented because the circuit breaker is open', true, true],
   ])('%s', (message, transient, retryable) => {
     expect(failureOf(new Error(message)).transient).toBe(transient);
-    expect(unavailable('etcd', new Error(message))).toMatchObject({ code: 'LOCK_UNAVAILABLE', retryable });
+    expect(toLockError(new Error(message), 'etcd')).toMatchObject({ code: 'LOCK_UNAVAILABLE', retryable });
   });
 
   it.each([
@@ -434,7 +434,7 @@ describe('errors', () => {
     ['14 UNAVAILABLE: etcdserver: no leader', 'etcd at a: 14 UNAVAILABLE: etcdserver: no leader'],
     ['7 PERMISSION_DENIED: etcdserver: permission denied', 'etcd at a: 7 PERMISSION_DENIED'],
   ])('of open(): %s', (message, said) => {
-    const failure = unavailable('a', new Error(message));
+    const failure = toLockError(new Error(message), 'a');
     const reported = unreached('a', 50, failure) as Error;
     expect(reported.message).toContain(said);
     expect(reported.message).not.toMatch(/Deadline exceeded/);
@@ -443,7 +443,7 @@ describe('errors', () => {
 
   it('keep nothing of the call', () => {
     const original = Object.assign(new Error('14 UNAVAILABLE: gone'), { metadata: { token: 'secret' } });
-    const error = unavailable('http://etcd:2379', original);
+    const error = toLockError(original, 'http://etcd:2379');
     expect(error.message).toBe('etcd at http://etcd:2379: 14 UNAVAILABLE: gone');
     expect(error.cause).toMatchObject({ code: 14 });
     expect(JSON.stringify(error.cause)).not.toContain('secret');

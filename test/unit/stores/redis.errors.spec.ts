@@ -1,6 +1,6 @@
 import { inspect } from 'node:util';
 import { describe, expect, it } from '@jest/globals';
-import { unavailable } from '../../../lib/stores/redis-client/redis.errors.js';
+import { toLockError } from '../../../lib/stores/redis-client/redis.errors.js';
 import { releaseScript } from '../../../lib/stores/redis/redis.scripts.js';
 
 describe('an error of a client', () => {
@@ -9,7 +9,7 @@ describe('an error of a client', () => {
       name: 'ReplyError',
       command: { name: 'auth', args: ['user', 'hunter2'] },
     });
-    const ours = unavailable('host:1', error);
+    const ours = toLockError(error, 'host:1');
     expect(ours).toMatchObject({
       code: 'LOCK_UNAVAILABLE',
       retryable: false,
@@ -21,7 +21,7 @@ describe('an error of a client', () => {
 
   it('does not show the arguments of a command that the server does not know', () => {
     const error = new Error("ERR unknown command 'AUTH', with args beginning with: 'hunter2' \n");
-    expect(unavailable('host:1', error)).toMatchObject({
+    expect(toLockError(error, 'host:1')).toMatchObject({
       retryable: false,
       message: "redis at host:1: ERR unknown command 'AUTH'",
     });
@@ -32,7 +32,7 @@ describe('an error of a client', () => {
     const both = Object.assign(new AggregateError([refused, new Error('connect ECONNREFUSED 127.0.0.1:1')]), {
       code: 'ECONNREFUSED',
     });
-    expect(unavailable('host:1', both)).toMatchObject({
+    expect(toLockError(both, 'host:1')).toMatchObject({
       retryable: true,
       message: 'redis at host:1: connect ECONNREFUSED ::1:1; connect ECONNREFUSED 127.0.0.1:1',
       cause: { code: 'ECONNREFUSED' },
@@ -42,10 +42,10 @@ describe('an error of a client', () => {
   it('tells what a node of a cluster has said, and that a password is missing', () => {
     const lastNodeError = new Error('ERR This instance has cluster support disabled');
     const cluster = Object.assign(new Error('Failed to refresh slots cache.'), { lastNodeError });
-    expect(unavailable('host:1', cluster).message).toBe(
+    expect(toLockError(cluster, 'host:1').message).toBe(
       'redis at host:1: Failed to refresh slots cache: ERR This instance has cluster support disabled',
     );
-    expect(unavailable('host:1', new Error('NOAUTH Authentication required.')).message).toBe(
+    expect(toLockError(new Error('NOAUTH Authentication required.'), 'host:1').message).toBe(
       'redis at host:1: NOAUTH Authentication required. (it wants a password, and the client has none)',
     );
   });
@@ -58,7 +58,7 @@ describe('an error of a client', () => {
     'MASTERDOWN',
     'Connection is closed.',
   ])('may go away: %s', (message) => {
-    expect(unavailable('host:1', new Error(message)).retryable).toBe(true);
+    expect(toLockError(new Error(message), 'host:1').retryable).toBe(true);
   });
 
   it.each([
@@ -67,7 +67,7 @@ describe('an error of a client', () => {
     'MOVED 1 host:2',
     'Connection in subscriber mode, only subscriber commands may be used',
   ])('stays until somebody changes something: %s', (message) => {
-    expect(unavailable('host:1', new Error(message)).retryable).toBe(false);
+    expect(toLockError(new Error(message), 'host:1').retryable).toBe(false);
   });
 
   it('names the command where the server names only a line', () => {
@@ -75,7 +75,7 @@ describe('an error of a client', () => {
     const refused = new Error(
       `ERR The user executing the script can't run this command script: abc, on @user_script:${line}.`,
     );
-    expect(unavailable('host:1', refused, { script: releaseScript }).message).toMatch(
+    expect(toLockError(refused, 'host:1', { script: releaseScript }).message).toMatch(
       /\(LREM in the release script\)$/,
     );
   });
