@@ -57,7 +57,10 @@ export default {
       severity: 'error',
       from: { path: layers('transaction') },
       to: {
-        pathNot: [layers('contract', 'errors', 'options', 'keys', 'transaction'), '^lib/stores/sql/'],
+        pathNot: [
+          layers('contract', 'errors', 'options', 'keys', 'transaction'),
+          layers('stores/sql', 'stores/mysql/innodb'),
+        ],
         dependencyTypesNot: ['core'],
       },
     },

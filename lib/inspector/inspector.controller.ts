@@ -1,12 +1,12 @@
 import { Controller, Get, Inject, Param, Post, Req, Res, UseGuards, VERSION_NEUTRAL, type Type } from '@nestjs/common';
 import { HttpAdapterHost } from '@nestjs/core';
 import type { IncomingHttpHeaders } from 'node:http';
-import { ForcedReleases, senderOf } from './forced.releases.js';
+import type { StoreName } from '../engine/lock.telemetry.js';
+import { isObject } from '../options/index.js';
+import { ForcedReleases, senderOf, type ReleaseRequest } from './forced.releases.js';
 import type { InspectorGuard } from './inspector.options.js';
-import { InspectorService } from './inspector.service.js';
-import { readReleaseRequest, readStateRequest } from './inspector.requests.js';
+import { InspectorService, LOCK_ORDERS, type LockOrder, type StateRequest } from './inspector.service.js';
 import { PAGE_FILES } from './page.files.js';
-import { isSameOrigin } from './same-origin.js';
 
 /** What requests of Express and Fastify have in common. */
 interface HttpRequest {
@@ -102,3 +102,36 @@ export function inspectorController(path: string, guards: readonly InspectorGuar
   }
   return LockInspectorController;
 }
+
+/**
+ * Whether a request comes from a page of this very origin, so that another site cannot release locks with an operator's cookies. Browsers
+ * tell by `Sec-Fetch-Site` over HTTPS and on localhost, and by `Origin` everywhere.
+ */
+function isSameOrigin({ host, origin, 'sec-fetch-site': site }: IncomingHttpHeaders): boolean {
+  if (site !== undefined) return site === 'same-origin';
+  return origin !== undefined && URL.canParse(origin) && new URL(origin).host === host;
+}
+
+/** `undefined` for what the page does not send. */
+function readStateRequest(body: unknown, stores: readonly StoreName[]): StateRequest | undefined {
+  if (!isObject(body)) return undefined;
+  const { store = stores[0]?.name, prefix = '', order = 'age', page = 0 } = body;
+  if (!isOneOf(namesOf(stores), store) || !isText(prefix)) return undefined;
+  if (!isOneOf<LockOrder>(LOCK_ORDERS, order) || !Number.isSafeInteger(page) || Number(page) < 0) return undefined;
+  return { store, prefix, order, page: Number(page) };
+}
+
+/** `undefined` for what the page does not send. */
+function readReleaseRequest(body: unknown, stores: readonly StoreName[]): ReleaseRequest | undefined {
+  if (!isObject(body)) return undefined;
+  const { store, key, holder = null, token = null } = body;
+  if (!isOneOf(namesOf(stores), store) || !isText(key) || key === '') return undefined;
+  if ((holder !== null && !isText(holder)) || (token !== null && !isText(token))) return undefined;
+  return { store, key, holder, token };
+}
+
+const namesOf = (stores: readonly StoreName[]): string[] => stores.map(({ name }) => name);
+
+const isText = (value: unknown): value is string => typeof value === 'string' && value.isWellFormed();
+
+const isOneOf = <T extends string>(known: readonly T[], value: unknown): value is T => known.includes(value as T);

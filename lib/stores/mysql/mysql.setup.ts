@@ -1,6 +1,6 @@
 import { LockOptionsError } from '../../errors/index.js';
 import { readNumber, readText, unlessNull } from '../sql/read-value.js';
-import { engineProblem, engineQuery } from '../sql/innodb.js';
+import { engineProblem, engineQuery } from './innodb.js';
 import { notOpenError } from '../shared/store-state.js';
 import type { RunSql } from '../sql/table/table.dialect.js';
 import { schemaOf } from './mysql.schema.js';

@@ -6,7 +6,7 @@ import { keyHash, readableKey } from './key-hash.js';
 import type { SqlPool, SqlResult } from './sql.connection.js';
 import { SqlRunner, type ErrorDialect, type RunnerSettings } from './sql.runner.js';
 import type { Statement } from './statement.js';
-import { TableSweeper } from './table/table.sweeper.js';
+import { Sweeper } from './sweeper.js';
 import type { TablePush } from './table/table.waiters.js';
 
 /**
@@ -40,7 +40,7 @@ const SWEEP_LIMIT = 500;
 export class SqlRecords implements RecordStore {
   readonly name: string;
   readonly watch: RecordStore['watch'];
-  readonly #sweeper = new TableSweeper(() => this.#sweep());
+  readonly #sweeper = new Sweeper(() => this.#sweep());
   readonly #runner: SqlRunner;
   readonly #listeners = new KeyListeners();
 

@@ -8,7 +8,7 @@ import type {
 import { closedError } from '../../shared/store-state.js';
 import { SERVER_GUARANTEES } from '../table-setup.js';
 import type { SqlPool } from '../sql.connection.js';
-import { TableSweeper } from '../table/table.sweeper.js';
+import { Sweeper } from '../sweeper.js';
 import type { SessionDialect } from './session.dialect.js';
 import { SessionLocks } from './session.locks.js';
 import { SessionPool } from './session.pool.js';
@@ -29,7 +29,7 @@ export class SessionStore implements LockStore {
 
   readonly #sessions: SessionPool;
   readonly #locks: SessionLocks;
-  readonly #sweeper: TableSweeper | undefined;
+  readonly #sweeper: Sweeper | undefined;
   readonly #shutdown = new AbortController();
   #closing: Promise<void> | undefined;
 
@@ -45,7 +45,7 @@ export class SessionStore implements LockStore {
     this.#sessions = new SessionPool(dialect, pool, settings, (session) => this.#locks.ended(session));
     this.#locks = new SessionLocks(dialect, this.#sessions, settings);
     const sweep = dialect.sweep?.bind(dialect);
-    if (sweep) this.#sweeper = new TableSweeper(() => this.#sessions.ask(sweep));
+    if (sweep) this.#sweeper = new Sweeper(() => this.#sessions.ask(sweep));
   }
 
   get description(): string {

@@ -17,7 +17,7 @@ import { closedError } from '../../shared/store-state.js';
 import { waitLoop, type Refusal } from '../../shared/wait-loop.js';
 import type { ClaimResult, LockTable, Refused } from './lock.table.js';
 import { SharedLocks } from './shared.locks.js';
-import { TableSweeper } from './table.sweeper.js';
+import { Sweeper } from '../sweeper.js';
 import { pollDelay, type TableWaiters } from './table.waiters.js';
 
 const SECOND_LOOK = 20;
@@ -36,7 +36,7 @@ export class TableStore implements LockStore {
   readonly description: string | undefined;
   readonly modes = ['exclusive', 'shared', 'permits'] as const;
 
-  readonly #sweeper: TableSweeper;
+  readonly #sweeper: Sweeper;
   readonly #shared: SharedLocks;
   readonly #releaser: Releaser;
   readonly #sharedReleaser: Releaser;
@@ -57,7 +57,7 @@ export class TableStore implements LockStore {
     this.#shared = new SharedLocks(table);
     this.#releaser = this.#releaserOf(table);
     this.#sharedReleaser = this.#releaserOf(this.#shared);
-    this.#sweeper = new TableSweeper(() => table.sweep());
+    this.#sweeper = new Sweeper(() => table.sweep());
   }
 
   get onWarning(): ((warning: string) => void) | undefined {

@@ -1,4 +1,4 @@
-import { readText, unlessNull } from './read-value.js';
+import { readText, unlessNull } from '../sql/read-value.js';
 
 /**
  * What engine a table of MySQL or MariaDB has. Always one row: `name`, `found` (0: there is no such table, or none that this user may see) and

@@ -2,7 +2,7 @@ const INTERVAL = 60_000;
 const INTERVAL_WHILE_MORE = 1_000;
 
 /** Sweeps with calls, at most once a minute, so that an idle process does nothing. Never rejects. */
-export class TableSweeper {
+export class Sweeper {
   #next = 0;
 
   constructor(private readonly sweep: () => Promise<boolean>) {}
