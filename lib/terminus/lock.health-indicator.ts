@@ -3,6 +3,7 @@ import type { StoreName } from '../engine/lock.telemetry.js';
 import { LockService } from '../lock.service.js';
 import { codeOf } from '../observability/error-code.js';
 import { optionError, readOptions, rules, show, type Duration, type RulesFor } from '../options/index.js';
+import { bounded } from '../stores/shared/bounded.js';
 
 export interface LockHealthOptions {
   /** The one store to ask, by its name in the module. Default: all of them. */
@@ -107,18 +108,11 @@ function reasonOf(error: unknown): string {
 }
 
 /** Whether `ask` succeeds within `timeout` ms. */
-async function answerOf(ask: () => Promise<unknown>, timeout: number): Promise<Answer> {
-  let timer: NodeJS.Timeout | undefined;
-  const late = new Promise<'late'>((resolve) => (timer = setTimeout(resolve, timeout, 'late')));
-  const answered = ask().then(
-    () => 'answered' as const,
-    (error: unknown) => ({ error }),
+function answerOf(ask: () => Promise<unknown>, timeout: number): Promise<Answer> {
+  return bounded(ask, { timeout, late: () => 'late' }).then(
+    () => 'answered',
+    (error: unknown) => (error === 'late' ? error : { error }),
   );
-  try {
-    return await Promise.race([answered, late]);
-  } finally {
-    clearTimeout(timer);
-  }
 }
 
 /** Terminus 10 reads every result as a success; later versions answer 500 to an error. @returns what to throw; nothing for later versions */

@@ -1,5 +1,5 @@
-import { setTimeout as sleep } from 'node:timers/promises';
 import { LockUnavailableError, LockOptionsError } from '../../errors/index.js';
+import { within } from '../shared/bounded.js';
 import { ClientPool } from '../sql/client.pool.js';
 import { corePool, type CoreConnection, type CorePool, type MysqlPool } from './mysql.client.js';
 import { MysqlConnection } from './mysql.connection.js';
@@ -53,7 +53,7 @@ export class MysqlDriver extends ClientPool<CorePool, CoreConnection, MysqlConne
   protected async end(pool: CorePool): Promise<void> {
     if ('pool' in this.settings.source) return;
     // A server that does not answer must not keep anybody from closing.
-    await Promise.race([new Promise((resolve) => pool.end(resolve)), sleep(CLOSE_TIMEOUT, undefined, { ref: false })]);
+    await within(new Promise((resolve) => pool.end(resolve)), CLOSE_TIMEOUT, 'closing').catch(() => undefined);
   }
 
   protected ask(pool: CorePool, done: (error: unknown, client?: CoreConnection) => void): void {

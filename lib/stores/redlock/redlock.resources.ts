@@ -1,10 +1,11 @@
 import { LockUnavailableError } from '../../errors/index.js';
 import type { ClientResources } from '../redis-client/client.store.js';
 import { driverFor } from '../redis-client/driver-of.js';
+import { within } from '../shared/bounded.js';
 import type { Opening } from '../shared/opened.js';
 import { unlessAborted } from '../shared/unless-aborted.js';
 import { poll } from './quorum-call.js';
-import { pause, RedlockLocks } from './redlock.locks.js';
+import { RedlockLocks } from './redlock.locks.js';
 import { RedlockNode } from './redlock.node.js';
 import { PLACE, type RedlockSettings } from './redlock.options.js';
 import { RedlockNames } from './redlock.scripts.js';
@@ -79,7 +80,7 @@ export class RedlockResources implements ClientResources {
       ask: (_, index) => started[index] as Promise<void>,
       decided: ({ answered, failures }) => answered || failures.some(({ permanent }) => permanent),
     });
-    if (quorum.answered) await Promise.race([Promise.allSettled(started), pause(PATIENCE)]);
+    if (quorum.answered) await within(Promise.allSettled(started), PATIENCE, 'connecting').catch(() => undefined);
     const wrong = quorum.failures.find(({ permanent }) => permanent);
     if (wrong) throw wrong.cause;
     if (!quorum.answered) throw noQuorum(quorum);
