@@ -2,7 +2,7 @@ import { uncontended } from './support/uncontended.mjs';
 
 export { printUncontended as print } from './support/uncontended.table.mjs';
 
-export const title = 'etcd: taking a free key and giving it back';
+export const title = 'etcd: taking a free key and releasing it';
 export const oneCaller = true;
 
 export function run(context) {

@@ -1,7 +1,7 @@
 import { uncontended } from './support/uncontended.mjs';
 import { printUncontended } from './support/uncontended.table.mjs';
 
-export const title = 'Postgres: taking a free key and giving it back';
+export const title = 'Postgres: taking a free key and releasing it';
 export const oneCaller = true;
 
 /** The first of each is what the others are compared with. */

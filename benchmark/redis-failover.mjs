@@ -22,7 +22,7 @@ const cases = {
   'replicas keep up': { lag: 0, calls: 200 },
   [`replicas are ${LAG} ms behind`]: { lag: LAG, calls: 200 },
   [`replicas are ${LAG} ms behind, waitReplicas: 1`]: { lag: LAG, calls: 200, waitReplicas },
-  'replicas hear nothing, waitReplicas: 1': { lag: null, calls: 20, waitReplicas },
+  'replicas receive nothing, waitReplicas: 1': { lag: null, calls: 20, waitReplicas },
 };
 
 export async function run({ failovers = 10 }) {

@@ -4,7 +4,7 @@ import { uncontended } from './support/uncontended.mjs';
 
 export { printUncontended as print } from './support/uncontended.table.mjs';
 
-export const title = 'Redis: taking a free key and giving it back';
+export const title = 'Redis: taking a free key and releasing it';
 export const oneCaller = true;
 
 const names = ['bare pair', 'bare pair with a token', 'the scripts of ours alone', ...REDIS_LOCKS];

@@ -61,7 +61,7 @@ export interface LockModuleOptions extends Omit<
    */
   readonly abortOnDisconnect?: boolean;
   /**
-   * What a lock error becomes on its way out of a handler: what this answers is raised in its place; `undefined` leaves
+   * What a lock error becomes on its way out of a handler: what this answers is raised instead; `undefined` leaves
    * it to the default of the transport. Default: the transport's own exception, with our code and no key in it.
    */
   readonly errors?: LockErrorAnswer;
@@ -153,7 +153,7 @@ async function refuse(): Promise<never> {
   throw optionError(SHAPE.place, `${problem}. To lock, inspect or release keys, give one: store: redisStore({ … })`);
 }
 
-/** Takes the place of the store where locking is switched off and none is given. */
+/** Replaces the store where locking is switched off and none is given. */
 const noStore: LockStore = {
   name: 'none',
   guarantees: {

@@ -35,6 +35,6 @@ function shortcomings({ reach, ownership, survivesFailover, fencing }: StoreGuar
   else if (reach !== 'network') reasons.push(`it excludes nobody outside of this ${reach}`);
   if (!ownership) reasons.push('it does not compare owners');
   if (reach === 'network' && !survivesFailover) reasons.push('a failover may forget a lock that it has granted');
-  if (fencing === 'none') reasons.push('it gives no fencing tokens, so that nothing stops a holder that was paused');
+  if (fencing === 'none') reasons.push('it gives no fencing tokens, so nothing stops a holder that was paused');
   return reasons;
 }

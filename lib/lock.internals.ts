@@ -15,7 +15,7 @@ export function runUnder<T>(service: LockService, lock: Lock, body: () => T): T 
 /**
  * Like `withLock()`, with what ends the wait beside the options: they stay the same object, which is looked at only once.
  *
- * @param deferRelease receives the release, in the place of the body's end
+ * @param deferRelease receives the release, instead of the body's end
  */
 export function lockUntil<T>(
   service: LockService,
@@ -29,7 +29,7 @@ export function lockUntil<T>(
   if (calls !== undefined) return attempt(() => calls.run(keys, options, body, cancellation, deferRelease));
   const given = cancellation instanceof AbortSignal ? { ...options, signal: cancellation } : options;
   if (deferRelease === undefined) return service.withLock(keys, given, body);
-  // What a test has put in the place of the service releases when its body ends.
+  // A test's replacement for the service releases when its body ends.
   return new Promise((resolve, reject) => {
     const released = service.withLock(keys, given, async (lock) => {
       const result = await body(lock);

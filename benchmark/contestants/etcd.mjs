@@ -50,7 +50,7 @@ export async function etcdctlLock({ etcdUrl }) {
   process.once('exit', killAll);
   return {
     async withLock(key, body) {
-      // Warming up means nothing to a program that is started anew each time.
+      // Warming up means nothing to a program that is started again each time.
       if (key.startsWith('warm:')) return body();
       const running = spawn('etcdctl', ['--endpoints', etcdUrl, 'lock', `etcdctl/${key}`], {
         env: { ...process.env, ETCDCTL_API: '3' },
@@ -66,7 +66,7 @@ export async function etcdctlLock({ etcdUrl }) {
         ]);
         return await body();
       } finally {
-        // It gives the lock back, and ends after that.
+        // It releases the lock, and ends after that.
         running.kill('SIGINT');
         await ended;
       }

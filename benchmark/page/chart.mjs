@@ -5,7 +5,7 @@ const BAR = 26;
 const FONT = 'system-ui, sans-serif';
 
 /**
- * Blue against grey can be told apart by everyone, and in print; the base has an outline only. Okabe and Ito's blues.
+ * Everyone can distinguish blue from grey, also in print; the base has an outline only. Okabe and Ito's blues.
  */
 export const THEMES = {
   light: { text: '#1f2328', ours: '#0072b2', others: '#9a9a9a', base: '#ffffff00' },

@@ -7,7 +7,7 @@ const KEYS = 100;
 const COMPILING = 1_000;
 
 /**
- * Takes free keys and gives them back, each contestant in turn, round by round, so that whatever else the machine does falls on all of
+ * Takes free keys and releases them, each contestant in turn, round by round, so that whatever else the machine does falls on all of
  * them alike. `names[0]` is what the others are compared with.
  *
  * @param inFlight how many callers do so at a time, each with keys of its own

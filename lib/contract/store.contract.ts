@@ -202,7 +202,7 @@ export interface LockStore {
   open(onTrouble?: (cause: unknown) => void): Promise<void>;
 
   /**
-   * Takes the key. A repeated call with the same owner finds a win whose answer was lost, and keeps its place in a queue.
+   * Takes the key. A repeated call with the same owner finds a win whose answer was lost, and keeps its position in a queue.
    *
    * A hold that was won after `signal` aborted may be returned: the engine releases it. A rejection means that the outcome is unknown;
    * the engine calls {@link abandon} next, which must take effect after whatever was sent here.

@@ -10,7 +10,7 @@ const RULES = {
   abortOnDisconnect: rules.optional(rules.bool),
 } satisfies RulesFor<DistributedLockOptions>;
 
-/** Without its parentheses a decorator is given the class's prototype in place of its first argument, and would do nothing. */
+/** Without its parentheses a decorator is given the class's prototype instead of its first argument, and would do nothing. */
 export function refuseBareUse(use: string, first: unknown): void {
   if (typeof first !== 'object' || first === null || !Object.hasOwn(first, 'constructor')) return;
   throw new LockOptionsError(

@@ -123,7 +123,7 @@ function returnShape(target: object, name: string | symbol, method: Method, plac
   return typeof declared?.prototype?.subscribe === 'function' ? 'observable' : 'promise';
 }
 
-/** Name, length and metadata stay those of the method, whichever side of this decorator the others stand. */
+/** Name, length and metadata stay those of the method, whichever side of this decorator the others are on. */
 export function keepIdentity(locked: Method, method: Method): Method {
   keepParameters(locked, method);
   for (const property of ['name', 'length'] as const) {

@@ -1,7 +1,7 @@
 import type { ExecutionContext } from '@nestjs/common';
 import type { ContendedInfo, LockOptions } from '../options/index.js';
 
-/** What a method answers with, where that cannot be told from its declaration. */
+/** What a method answers with, where its declaration does not show it. */
 export type ReturnShape = 'promise' | 'observable' | 'asyncIterable';
 
 /** What `onContended` of a method receives. */
@@ -14,7 +14,7 @@ export interface DistributedLockOptions<
   A extends readonly unknown[] = readonly never[],
   C extends 'throw' | 'skip' = 'throw' | 'skip',
 > extends Omit<LockOptions, 'signal' | 'onContended'> {
-  /** As {@link OnContended}; a function also gets the arguments of the method, and answers in its place. Default `throw`. */
+  /** As {@link OnContended}; a function also gets the arguments of the method, and answers instead of it. Default `throw`. */
   readonly onContended?: C | ((info: ContendedCall, ...args: A) => unknown);
   /** Looks at the arguments and says whether this call needs the lock. Default: every call does. */
   readonly condition?: (...args: A) => boolean;
@@ -24,7 +24,7 @@ export interface DistributedLockOptions<
    */
   readonly abortOnDisconnect?: boolean;
   /**
-   * What the method answers with. Told from the declared return type where that is emitted (`emitDecoratorMetadata`);
+   * What the method answers with. Derived from the declared return type where that is emitted (`emitDecoratorMetadata`);
    * needed for a method that returns an Observable or an async iterable without saying so in its signature.
    */
   readonly returns?: ReturnShape;

@@ -41,7 +41,7 @@ export class LockedCall {
 
   /**
    * @param signal what ends the wait, besides the scope
-   * @param deferRelease receives the release, in the place of the body's end
+   * @param deferRelease receives the release, instead of the body's end
    */
   withLock(body: () => unknown, signal?: AbortSignal, deferRelease?: DeferRelease): Promise<unknown> {
     const { locked, service, args, keys, scope } = this;
@@ -90,7 +90,7 @@ function withoutService(self: unknown, place: string): LockOptionsError {
     place,
     self === undefined || self === null
       ? 'the method was called without its object. Call it as service.method(), or bind it'
-      : 'Nest has not created this object, so that it has no LockService. Make its class a provider or ' +
+      : 'Nest has not created this object, so it has no LockService. Make its class a provider or ' +
           'controller and get it by injection instead of by `new`; or, in a unit test, wrap it: withTestLocks(new …), from ' +
           "'nestjs-distributed-lock/testing'",
   );

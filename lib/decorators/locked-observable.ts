@@ -1,7 +1,7 @@
 import { Observable, takeWhile, type Subscription } from 'rxjs';
 import { lockedCall, type LockedMethod, type Method } from './locked-method.js';
 
-/** What `withLock` answers when the stream has run, as opposed to what `onContended` answers in its place. */
+/** What `withLock` answers when the stream has run, as opposed to what `onContended` answers instead. */
 const RAN = Symbol('ran');
 
 /** Takes the lock again at every subscription and holds it until the stream completes, fails or is unsubscribed. */

@@ -45,7 +45,7 @@ function notLazy(result: unknown, place: string): unknown {
   if (shape === undefined) return result;
   throw optionError(
     place,
-    'the method returned a stream that its declaration does not show, so that the lock would end before it. ' +
+    'the method returned a stream that its declaration does not show, so the lock would end before it. ' +
       `Declare the return type (without Promise<…> around it), or set returns: '${shape}'`,
   );
 }

@@ -85,7 +85,7 @@ export class Acquirer {
         const result = checkAcquired(store, request, await store.acquire(request));
         if (!result.acquired) {
           failures = 0;
-          // A store that is asked again may keep a place in its queue for the owner.
+          // A store that is asked again may keep a position in its queue for the owner.
           this.#dirty = request.wait;
           this.callers.onStatus({ kind: 'contended', holder: result.holder });
           // The answer to a single try does not count for those who came meanwhile and wait.
@@ -108,7 +108,7 @@ export class Acquirer {
         // The error of a request that was aborted says no more than that.
         if (this.stopped) break;
         this.callers.onStatus({ kind: 'unreachable', cause });
-        // With the same owner the next try finds a win whose answer was lost, and keeps its place in a queue.
+        // With the same owner the next try finds a win whose answer was lost, and keeps its position in a queue.
         await this.#pause.last(backoff(AFTER_FAILURE, failures++));
       }
     }

@@ -115,7 +115,7 @@ export class HoldSet implements HeldLock {
     }
     if (this.guarantees.fencing === 'per-key') {
       throw new LockOptionsError(
-        `The store "${this.store}" numbers each key by itself, so that there is no one token for ${this.keys.length} keys. ` +
+        `The store "${this.store}" numbers each key by itself, so there is no one token for ${this.keys.length} keys. ` +
           'Lock the keys one inside the other and use the token of each.',
       );
     }

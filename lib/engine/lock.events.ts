@@ -34,7 +34,7 @@ export interface LockEvents {
   releaseFailed: LockEventAbout & { readonly cause: unknown };
   /** This process leads now: see `campaign()` and `@LeaderElection()`. */
   leadershipAcquired: LockEventAbout & { readonly fencingToken: bigint | undefined };
-  /** It leads no more. `led`: for how long it did. `lost`: its lock was lost; otherwise it stepped down. */
+  /** It is no longer the leader. `led`: for how long it was. `lost`: its lock was lost; otherwise it stepped down. */
   leadershipLost: LockEventAbout & {
     readonly fencingToken: bigint | undefined;
     readonly led: number;

@@ -42,7 +42,7 @@ const listOf = (...holds: Hold[]): Hold[] => holds;
  * Runs a body under the keys of its plan. What the body returns or throws is what comes out, whatever happens to the lock.
  *
  * @param wait what is left of the plan's, in ms
- * @param deferRelease in the place of the plan's
+ * @param deferRelease instead of the plan's
  */
 export async function runLocked<T>(
   engine: LockEngine,

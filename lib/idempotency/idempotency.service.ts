@@ -189,7 +189,7 @@ export class IdempotencyService {
     try {
       if (settings.storeIf) return settings.storeIf(outcome);
     } catch (error) {
-      this.#logger.error(`${place}: storeIf failed, so that the default decides: ${String(error)}`);
+      this.#logger.error(`${place}: storeIf failed, so the default decides: ${String(error)}`);
     }
     return isFinal(outcome);
   }
@@ -203,13 +203,13 @@ export class IdempotencyService {
       text = this.#values.encode({ value, captured: transport?.capture() }, key);
     } catch (cause) {
       this.#logger.warn(
-        `${place}: the result cannot be stored, so that a repeated call runs again: ${(cause as Error).message}`,
+        `${place}: the result cannot be stored, so a repeated call runs again: ${(cause as Error).message}`,
       );
       return undefined;
     }
     if (text.length <= this.settings.maxSize) return { kind, value: text };
     this.#logger.error(
-      `${place}: a result of ${text.length} bytes is too large to be stored (maxSize: ${this.settings.maxSize}), so that repeated calls fail.`,
+      `${place}: a result of ${text.length} bytes is too large to be stored (maxSize: ${this.settings.maxSize}), so repeated calls fail.`,
     );
     return { kind: 'too-large', value: '' };
   }

@@ -24,7 +24,7 @@ export function checkTemplates(discovery: DiscoveryService, scanner: MetadataSca
       if (other !== undefined && (other.type !== type || other.by !== by)) {
         throw optionError(
           `@Idempotent("${template}")`,
-          `${other.by} and ${by} have the same key, so that the second would not run, and return the result of the first. Give each a key of its own`,
+          `${other.by} and ${by} have the same key, so the second would not run, and return the result of the first. Give each a key of its own`,
         );
       }
       users.set(shape, { type, by });

@@ -43,7 +43,7 @@ export function Idempotent(
     if (typeof key === 'string' && !/<.+>/.test(key) && method.length > 0) {
       throw optionError(
         place,
-        'the key has no <…>, so that all calls would get the result of the first, whatever their arguments. Name what tells them apart; ' +
+        'the key has no <…>, so all calls would get the result of the first, whatever their arguments. Name what tells them apart; ' +
           'or write a function, if that is what you want',
       );
     }
@@ -88,7 +88,7 @@ export function Idempotent(
   };
 }
 
-/** Whether the request is for this method. Tracing packages put a function of the same name in its place. */
+/** Whether the request is for this method. Tracing packages replace it with a function of the same name. */
 function isHandler(context: ExecutionContext | undefined, self: object, name: string | symbol): boolean {
   const handler = context?.getHandler();
   if (handler === undefined || handler === (self as Readonly<Record<string | symbol, unknown>>)[name])

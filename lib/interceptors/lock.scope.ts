@@ -79,7 +79,7 @@ export class LockScope implements Cancellation, Due {
   /** Receives the release of one of the handler's locks, for {@link end}. */
   deferRelease(release: () => Promise<unknown>): void {
     const others = this.#release;
-    // An interceptor in between has answered in the place of a body that went on.
+    // An interceptor in between has answered instead of a body that went on.
     if (this.#ended) release().catch(() => undefined);
     else this.#release = others === undefined ? release : () => Promise.all([others(), release()]);
   }
@@ -181,4 +181,4 @@ export class LockScope implements Cancellation, Due {
 
 // Nobody is there to read the status (nginx's 499), but Nest logs no HttpException as a failure of the application.
 const clientGone = () => new HttpException('the client disconnected before it was answered', 499);
-const answeredEarly = () => new HttpException('it was answered before the lock was there', 499);
+const answeredEarly = () => new HttpException('the request was answered before the lock was acquired', 499);

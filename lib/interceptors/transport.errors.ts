@@ -58,7 +58,7 @@ async function exceptionFor(error: LockError, context: ExecutionContext): Promis
   }
 }
 
-/** Gives an exception the fields of a lock error, its `cause`, and its place in `instanceof`: filters for `LockContendedError` still catch it. */
+/** Gives an exception the fields of a lock error, its `cause`, and its class for `instanceof`: filters for `LockContendedError` still catch it. */
 function wrapAs<E extends Error>(exception: E, error: LockError): E {
   const fields = { ...Object.getOwnPropertyDescriptors(error), status: { value: error.statusCode } };
   for (const [name, { value }] of Object.entries(fields)) {

@@ -30,7 +30,7 @@ export class KeyClaims {
     const other = this.#users.get(key);
     if (other !== undefined && (other.by !== by || other.type !== type) && !(other.shares && shares)) {
       throw new LockOptionsError(
-        `${other.by} and ${by} both use the lock key "${key}", so that one would keep the other from running. ` +
+        `${other.by} and ${by} both use the lock key "${key}", so one would keep the other from running. ` +
           "Give each a key of its own, as in @OnOneInstance('nightly-export').",
       );
     }

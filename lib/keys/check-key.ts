@@ -15,7 +15,7 @@ export function checkKey(key: unknown, place: string, several?: string): string 
   const placeholder = PLACEHOLDER.exec(text)?.[0];
   if (placeholder === undefined) return text;
   throw new LockKeyError(
-    `${place}: the key '${text}' has ${placeholder === '${' ? "a '${'" : `'${placeholder}'`}, which nothing fills in here, so that every call would have one key. ` +
+    `${place}: the key '${text}' has ${placeholder === '${' ? "a '${'" : `'${placeholder}'`}, which nothing fills in here, so every call would have one key. ` +
       'Write lockKey`order:${id}`, with backticks. Nothing was locked.',
   );
 }
@@ -43,9 +43,7 @@ export function checkKeys(keys: unknown, place: string): readonly string[] {
   if (keys instanceof Promise) keys.catch(() => undefined);
   if (!Array.isArray(keys)) return [checkKey(keys, place)];
   if (keys.length === 0) {
-    throw new LockKeyError(
-      `${place}: the list of keys is empty, so that there is nothing to lock. Nothing was locked.`,
-    );
+    throw new LockKeyError(`${place}: the list of keys is empty, so there is nothing to lock. Nothing was locked.`);
   }
   return keys.map((key) => checkKey(key, place));
 }

@@ -42,7 +42,7 @@ export function keyResolver(source: KeySource, info: MethodInfo): ResolveKeys {
   }
   const templates: readonly unknown[] = Array.isArray(source) ? source : [source];
   if (templates.length === 0)
-    throw new LockKeyError(`${info.place}: the list of keys is empty, so that there is nothing to lock.`);
+    throw new LockKeyError(`${info.place}: the list of keys is empty, so there is nothing to lock.`);
   let parameters: Parameters | undefined;
   const resolvers = templates.map((template) =>
     templateResolver(template, info, () => (parameters ??= parametersOf(info.method, info.place))),
@@ -103,14 +103,14 @@ function known(
   }
   if (read !== undefined) {
     throw new LockKeyError(
-      `${place}: <${text}> has one letter, and a minifier gives such names to any parameter, so that it may read another one. ` +
+      `${place}: <${text}> has one letter, and a minifier gives such names to any parameter, so it may read another one. ` +
         `Give the parameter a longer name. ${fixes}`,
     );
   }
   const names = [...parameters.keys()].map((name) => `<${name}>`).join(', ');
   throw new LockKeyError(
     `${place}: the method has no parameter "${root}" for <${text}>` +
-      (names === '' ? `, nor any whose name can be told (it takes ${method.length})` : `; there is ${names}`) +
+      (names === '' ? `, and no parameter name could be read (it takes ${method.length})` : `; there is ${names}`) +
       `. A minifier, an old compile target or another decorator may have taken the names away. ${fixes}`,
   );
 }

@@ -36,6 +36,6 @@ export function refuseEmptySegment(literals: readonly string[], place: string): 
 
 export function touching(place: string): LockKeyError {
   return new LockKeyError(
-    `${place}: two values stand side by side, so that ('1', '23') and ('12', '3') would be one key. Put a ':' between them.`,
+    `${place}: two values have no separator, so ('1', '23') and ('12', '3') would be one key. Put a ':' between them.`,
   );
 }

@@ -12,7 +12,7 @@ type AnyFunction = (...args: never[]) => unknown;
 /** A parameter's position, and where its function is, for messages. */
 type Where = readonly [index: number, place: string];
 
-/** The methods behind those that decorators of ours have put in their place. */
+/** The original methods that decorators of ours have replaced. */
 const wrapped = new WeakMap<AnyFunction, AnyFunction>();
 
 /** Another decorator finds the parameters of `method` by their names on `wrapper` too. */
@@ -20,7 +20,7 @@ export function keepParameters(wrapper: AnyFunction, method: AnyFunction): void 
   wrapped.set(wrapper, wrapped.get(method) ?? method);
 }
 
-/** What a function's parameters are called, by its own source text; empty when that cannot be told. */
+/** What a function's parameters are called, by its own source text; empty when the names cannot be read. */
 export function parametersOf(method: AnyFunction, place: string): Parameters {
   const { params = [] } = parseFunction(String(wrapped.get(method) ?? method)) ?? {};
   return new Map(params.flatMap((pattern, index) => namesIn(pattern, (args) => args[index], [index, place])));

@@ -24,12 +24,12 @@ export function parseTemplate(template: string, place: string): Template {
     throw new LockKeyError(`${place}: the key is empty. Name what must be exclusive, as in 'order:<orderId>'.`);
   if (/[$#]\{/.test(template)) {
     throw new LockKeyError(
-      `${place}: '${template}' has a '\${' or '#{', which is plain text here, so that every call would have one key. ` +
+      `${place}: '${template}' has a '\${' or '#{', which is plain text here, so every call would have one key. ` +
         "A placeholder is written <parameter>, as in 'order:<orderId>'.",
     );
   }
   const parts = template.split(new RegExp(PLACEHOLDER, 'u'));
-  // split() puts the captured placeholders at the odd places.
+  // split() puts the captured placeholders at the odd indexes.
   const placeholders = parts.flatMap((text, index): Placeholder[] => {
     if (index % 2 === 0) return [];
     const [root = '', ...path] = text.split('.');

@@ -3,7 +3,7 @@ import type { LockEngine } from '../engine/lock.engine.js';
 import type { LockBody } from '../lock.body.js';
 import { ACQUIRE_OPTION_NAMES, type AcquireOptions } from '../options/index.js';
 
-/** What a leader's lock can be told: all but the mode, since only one can lead. */
+/** The options of a leader's lock: all but the mode, since only one can lead. */
 export type CampaignOptions = Omit<AcquireOptions, 'mode' | 'permits'>;
 
 export const CAMPAIGN_OPTION_NAMES = ACQUIRE_OPTION_NAMES.filter((name) => name !== 'mode' && name !== 'permits');

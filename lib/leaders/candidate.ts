@@ -28,7 +28,7 @@ export class Candidate {
         await this.locks.campaign(key, options, (lock) => this.#lead(lock));
       } catch (error) {
         if (error instanceof LockShutdownError) return;
-        if (error !== this.#reported) this.onError('it leads no more, or could not be elected', error);
+        if (error !== this.#reported) this.onError('it is no longer the leader, or could not be elected', error);
         await pause();
       }
     }
@@ -47,7 +47,7 @@ export class Candidate {
         await participant.onLeadershipAcquired?.(leading);
       } catch (error) {
         this.onError(
-          `${participant.constructor.name}.onLeadershipAcquired() failed, so that this instance steps down`,
+          `${participant.constructor.name}.onLeadershipAcquired() failed, so this instance steps down`,
           error,
         );
         this.#reported = error;

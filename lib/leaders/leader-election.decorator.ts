@@ -23,7 +23,7 @@ export interface OnLeadershipAcquired {
 
 /** For a provider with {@link LeaderElection}. */
 export interface OnLeadershipLost {
-  /** This instance leads no more. The next leader is let in when this has ended, unless the lock is lost already. */
+  /** This instance is no longer the leader. The next leader is let in when this has ended, unless the lock is lost already. */
   onLeadershipLost(lock: Lock): unknown;
 }
 

@@ -44,7 +44,7 @@ export class LeaderElections implements OnModuleInit, OnApplicationBootstrap {
   #enter(place: string, election: Election, participant: Participant): void {
     if (participant.onLeadershipAcquired === undefined && participant.onLeadershipLost === undefined) {
       throw new LockOptionsError(
-        `${place}: the class has neither onLeadershipAcquired(lock) nor onLeadershipLost(lock), so that nothing would happen. Add one.`,
+        `${place}: the class has neither onLeadershipAcquired(lock) nor onLeadershipLost(lock), so nothing would happen. Add one.`,
       );
     }
     const { key, ttl, store } = election;

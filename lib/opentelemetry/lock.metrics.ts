@@ -11,7 +11,7 @@ export interface LockMetric {
 }
 
 const WAIT_BUCKETS = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60];
-// Bodies last longer than waits: a nightly job has its place too.
+// Bodies last longer than waits: a nightly job has its bucket too.
 const HOLD_BUCKETS = [0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300, 1800];
 
 const durations = (buckets: readonly number[], description: string): LockMetric => ({

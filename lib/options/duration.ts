@@ -32,7 +32,7 @@ function toMilliseconds(value: unknown): number | undefined {
   return parsed;
 }
 
-/** A value as it would stand in source code, for messages; of a URL without its user and password. */
+/** A value as it would be written in source code, for messages; of a URL without its user and password. */
 export function show(value: unknown): string {
   if (typeof value === 'string') return `'${value.replace(/:\/\/.*@/s, '://…@')}'`;
   if (typeof value === 'function') return 'a function';

@@ -52,7 +52,7 @@ export interface ContendedInfo {
 /**
  * What to do when somebody else keeps the key for longer than `wait`. `throw`: a `LockContendedError`. `skip`: the body
  * does not run and the call answers `undefined` (an Observable completes, an async iterable ends, at once). A function
- * answers in the body's place. An outage is never contention: it throws whatever this says.
+ * answers instead of the body. An outage is never contention: it throws whatever this says.
  */
 export type OnContended = 'throw' | 'skip' | ((info: ContendedInfo) => unknown);
 

@@ -72,7 +72,7 @@ export function refuseUnknown(given: Given, shape: OptionsShape, known: readonly
   throw unknownOption(unknown, shape.place, known, { meant: ADDRESS.test(unknown) ? shape.either?.[1] : undefined });
 }
 
-/** Refuses a client, a pool or the like that was given in place of options that name it. */
+/** Refuses a client, a pool or the like that was given instead of options that name it. */
 function refuseInstance(given: Given, { place, example }: OptionsShape): void {
   const { name = 'Object' } = Object(given.constructor) as { readonly name?: string };
   if (name === 'Object') return;

@@ -85,14 +85,14 @@ export function recordConformance(
       for (const end of ['complete', 'release'] as const) {
         const name = `${key} ${end}`;
         await a.acquire(name, 'one', 'f', HOUR);
-        let tell = (): void => undefined;
-        const told = new Promise<void>((resolve) => (tell = resolve));
-        const watch = b.watch?.(name, tell);
+        let notify = (): void => undefined;
+        const notified = new Promise<void>((resolve) => (notify = resolve));
+        const watch = b.watch?.(name, notify);
         if (watch === undefined) return;
         while (!watch.live) await sleep(20);
         assert.equal((await b.acquire(name, 'two', 'f', HOUR)).state, 'in-flight');
         assert.equal(await (end === 'complete' ? a.complete(name, 'one', 1, HOUR) : a.release(name, 'one')), true);
-        await told;
+        await notified;
         watch.stop();
       }
     });

@@ -30,7 +30,7 @@ export const postgresDialect: LockingDialect = {
     if (state === NO_TRANSACTION) return notInTransaction(key, 'BEGIN', error);
     if (state !== ABORTED_TRANSACTION) return undefined;
     return new LockTransactionError(
-      `"${key}" was not locked: an earlier statement of the transaction has failed, and it takes nothing but a rollback.`,
+      `"${key}" was not locked: an earlier statement of the transaction has failed, and only a rollback is possible now.`,
       'aborted',
       'aborted',
       { key, cause: error },

@@ -11,9 +11,9 @@ export type Row = Readonly<Record<string, unknown>>;
 /** A transaction as its library handed it over, made usable. */
 export interface TransactionSession {
   readonly dialect: 'postgres' | 'mysql';
-  /** Identifies the connection: the same for every wrapper around it, as far as that can be told. */
+  /** Identifies the connection: the same for every wrapper around it, as far as that is known. */
   readonly connection: object;
-  /** What all connections of one pool have in common, where that can be told: what is known of the server is kept by it. */
+  /** What all connections of one pool have in common, where that is known: facts about the server are kept by it. */
   readonly origin: object;
   query(text: string): Promise<readonly Row[]>;
 }
@@ -98,7 +98,7 @@ function kysely(tx: unknown): TransactionSession | undefined {
   const dialect = dialectOfAdapter(source);
   if (dialect === undefined) {
     throw refused(
-      'a Transaction of Kysely on a server that cannot be told from its adapter',
+      'a Transaction of Kysely whose adapter does not show which database it uses',
       "{ dialect: 'postgres' | 'mysql', query: (text) => trx.executeQuery(CompiledQuery.raw(text)) }",
     );
   }
@@ -189,7 +189,7 @@ function has(value: unknown, ...methods: readonly string[]): value is Shape {
   return methodsMissing(value, methods).length === 0;
 }
 
-/** Calls a method of something that was told to have it. */
+/** Calls a method of something that is known to have it. */
 function call(target: Shape, method: string, ...args: readonly unknown[]): unknown {
   return (target[method] as (...args: readonly unknown[]) => unknown).call(target, ...args);
 }

@@ -5,7 +5,7 @@ import { PLACE } from './transaction-session.js';
 /**
  * Why the lock was not taken.
  *
- * - `deadlock`: transactions waited for one another in a circle, and the server chose this one to give way (40P01, 1213).
+ * - `deadlock`: transactions waited for one another, and the server chose this one to give way (40P01, 1213).
  * - `conflict`: the isolation level forbids to go on, since somebody changed the row after this transaction's snapshot
  *   (40001, 1020).
  * - `timeout`: the wait was over, and the server is set up to roll the whole transaction back for that
@@ -20,7 +20,7 @@ export type TransactionFailure = 'deadlock' | 'conflict' | 'timeout' | 'aborted'
  * - `usable`: as it was before the call.
  * - `rolled-back`: the server has rolled it back as a whole. The session is outside of any transaction: on MySQL, every
  *   further statement would be committed at once.
- * - `aborted`: it takes no statement but a rollback.
+ * - `aborted`: it accepts only a rollback.
  */
 export type TransactionState = 'usable' | 'rolled-back' | 'aborted';
 
@@ -46,7 +46,7 @@ export class LockTransactionError extends LockUnavailableError {
 /** @param advice how the transaction goes on */
 export function deadlock(key: string, state: TransactionState, advice: string, cause: unknown): LockTransactionError {
   return new LockTransactionError(
-    `"${key}" was not locked: the transactions waited for one another in a circle, and the server chose this one to give way. ${advice}.`,
+    `"${key}" was not locked: the transactions waited for one another (a deadlock), and the server chose this one to give way. ${advice}.`,
     'deadlock',
     state,
     { key, cause },
@@ -57,7 +57,7 @@ export function deadlock(key: string, state: TransactionState, advice: string, c
 export function notInTransaction(key: string, begin: string, cause: unknown): LockOptionsError {
   return optionError(
     PLACE,
-    `tx is not in a transaction, so that the lock on "${key}" would end at once. Run ${begin} first, ` +
+    `tx is not in a transaction, so the lock on "${key}" would end at once. Run ${begin} first, ` +
       'or hand over the transaction that your library opened',
     cause,
   );

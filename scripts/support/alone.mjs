@@ -16,15 +16,15 @@ const held = new Set();
  * lives, and what it has left behind can be removed by one process only.
  */
 export async function alone(work, folder = FOLDER) {
-  let told = false;
+  let reported = false;
   while (!take(folder)) {
     const owner = ownerOf(folder);
     // In a container, one that has died often had the id of this process.
     const lives = owner === process.pid ? held.has(folder) : owner !== undefined && isAlive(owner);
     if (!lives) remove(folder, owner);
-    else if (!told) {
+    else if (!reported) {
       console.log(`Waiting for process ${owner}, which installs or builds here … (if it does not, remove ${folder})`);
-      told = true;
+      reported = true;
     }
     await setTimeout(100);
   }

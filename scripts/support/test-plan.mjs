@@ -9,7 +9,7 @@ const SHOWN = 'test/integration/conformance/key-value-store.spec.ts';
 /** Bytes and promises are counted where nothing else keeps the compiler from its work. */
 const PATH = 'test/integration/benchmark/path.spec.ts';
 
-/** What takes minutes and is told apart for that: chaos by seed, clusters of servers that fail over, leaks over many keys. */
+/** What takes minutes and therefore runs separately: chaos by seed, clusters of servers that fail over, leaks over many keys. */
 const LONG = [
   'test/faults/cron.spec.ts',
   'test/faults/disconnects.spec.ts',

@@ -14,7 +14,7 @@ import { programsOf } from './stores.mjs';
 import { ALONE, FULL_CONFORMANCE, LONG_FAULTS, QUICK } from './test-plan.mjs';
 import { typeTests } from './type-tests.mjs';
 
-// They wait for most of the time: two cores serve more than twice as many. Each begins anew when it has grown: Jest keeps what a file has loaded.
+// They wait for most of the time: two cores serve more than twice as many. Each restarts when it has grown: Jest keeps what a file has loaded.
 const WORKERS = ['--maxWorkers=5', '--workerIdleMemoryLimit=600MB'];
 
 export async function prepareTests() {

@@ -73,7 +73,7 @@ describe('@DistributedLock on a service', () => {
     expect([gauges['1']?.most, gauges['2']?.most, all.most]).toEqual([1, 1, 2]);
   });
 
-  it('keeps the name, the length and every piece of metadata, whichever side the others stand', async () => {
+  it('keeps the name, the length and every piece of metadata, whichever side the others are on', async () => {
     class Service {
       @SetMetadata('above', 1)
       @DistributedLock('order:<orderId>')
@@ -101,7 +101,7 @@ describe('@DistributedLock on a service', () => {
     await expect(locks.inspect('k')).resolves.toBeUndefined();
   });
 
-  it('does not run the body when the key cannot be told', async () => {
+  it('does not run the body when the key cannot be derived', async () => {
     let runs = 0;
     @Injectable()
     class Service {

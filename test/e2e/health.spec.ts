@@ -107,7 +107,7 @@ describe('LockHealthIndicator', () => {
     expect(lines.join()).not.toContain(PASSWORD);
   });
 
-  it('asks one store where it is told to', async () => {
+  it('asks one store where it is configured to', async () => {
     await start({ stores: { default: memoryStore(), jobs: redis() } });
     await server.kill();
     expect(await check('?store=default')).toMatchObject({ status: 200, locks: { stores: { default: up('memory') } } });

@@ -240,7 +240,7 @@ describe.each([
     expect((await fetch(`${url}/user`)).status).toBe(500);
   });
 
-  it('gives the lock back before the answer is sent, so that the next request of a client does not meet it', async () => {
+  it('releases the lock before the answer is sent, so that the next request of a client does not meet it', async () => {
     for (let i = 0; i < 20; i += 1) {
       expect((await fetch(`${url}/contended`)).status).toBe(200);
       expect(await free('contended')).toBe(true);
@@ -262,12 +262,12 @@ describe.each([
     await until(() => free(path));
   });
 
-  it('gives the key back when the stream fails', async () => {
+  it('releases the key when the stream fails', async () => {
     expect((await fetch(`${url}/failing-stream`)).status).toBe(404);
     expect(await free('failing')).toBe(true);
   });
 
-  it('gives the key of a stream back when the client leaves', async () => {
+  it('releases the key of a stream when the client leaves', async () => {
     const leave = new AbortController();
     const response = await fetch(`${url}/events`, { signal: leave.signal });
     await (response.body as ReadableStream).getReader().read();

@@ -76,7 +76,7 @@ it('lets each call wait for as long as it may, and leaves nothing behind', async
   expect([watching.mock.calls.length, timers() - before]).toEqual([1, 0]);
 });
 
-it('finds a result without being told, and a key whose process has died', async () => {
+it('finds a result without a notification, and a key whose process has died', async () => {
   const { records } = counted();
   jest.spyOn(records, 'watch').mockReturnValue({ live: true, stop: () => undefined });
   const { idempotency } = await start({ records });

@@ -174,7 +174,7 @@ describe.each([
     expect(contended).toMatchObject([{ template: 'order:<id>', acquired: 0, contended: 1, lost: 0 }]);
   });
 
-  it('shows keys where it is told to, finds them by their start, and pages them', async () => {
+  it('shows keys where it is configured to, finds them by their start, and pages them', async () => {
     await start(LockInspectorModule.forRoot({ ...guarded, keys: true }));
     await Promise.all(Array.from({ length: 250 }, (_, i) => locks.acquire(`order:${i}`)));
     await using _seat = await locks.acquire('seat:1', { mode: 'shared' });

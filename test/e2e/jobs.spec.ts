@@ -241,7 +241,7 @@ describe('scheduled jobs', () => {
     }
   }
 
-  it.each([Below, Above])('run on one instance, whichever side the decorator stands on', async (Job) => {
+  it.each([Below, Above])('run on one instance, whichever side the decorator is on', async (Job) => {
     const locks = testLocks();
     const started = [await instance(locks, 'a', Job), await instance(locks, 'b', Job)];
     await sleep(400);

@@ -452,7 +452,7 @@ describe('LockModule', () => {
 });
 
 describe('an application that starts again in one process', () => {
-  it('is told that it needs a new store', async () => {
+  it('learns that it needs a new store', async () => {
     const { store, count } = counting(async () => {
       if (count.opened > 1) throw new Error('the store is closed');
     });

@@ -140,7 +140,7 @@ describe('openTelemetry()', () => {
     });
   });
 
-  it('counts and measures what was taken and given back', async () => {
+  it('counts and measures what was taken and released', async () => {
     await start();
     await locks.withLock(KEY, { template: 'order:<id>' }, () => sleep(30));
     expect(

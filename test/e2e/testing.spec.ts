@@ -1,4 +1,4 @@
-// The examples of docs/testing.md stand here word for word, and run: the last test compares them.
+// The examples of docs/testing.md are here word for word, and run: the last test compares them.
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { Controller, Inject, Injectable, Module, Param, Post } from '@nestjs/common';
 import type { INestApplication } from '@nestjs/common';
@@ -220,7 +220,7 @@ it('the examples of docs/testing.md are these', () => {
   const examples = [...(section ?? '').matchAll(/```ts\n(.*?)```/gs)].map(([, example]) => example!);
   expect(examples.length).toBeGreaterThan(5);
   for (const example of examples) {
-    // An import is the same in every file of a user's, and cannot stand in the middle of one here.
+    // An import is the same in every file of a user's, and cannot be in the middle of one here.
     const pieces = example.split(/\n\n|\n *…\n/).filter((piece) => !piece.startsWith('import '));
     for (const piece of pieces) expect(source).toContain(plain(piece));
   }

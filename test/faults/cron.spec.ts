@@ -124,7 +124,7 @@ function expectApart(lines: readonly CronLine[]): void {
   expect(ticksOf(lines, 'repeated').length).toBeLessThanOrEqual(TICKS / 10);
 }
 
-/** Every call that did not run was counted, and nobody was told of it in a log. */
+/** Every call that did not run was counted, and none was logged. */
 function expectQuiet(reports: readonly CronReport[]): void {
   for (const { fired, acquired, contended, unavailable, logs } of reports) {
     expect({ fired, unavailable }).toEqual({ fired: acquired + contended, unavailable: 0 });

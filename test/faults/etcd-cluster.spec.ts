@@ -84,7 +84,7 @@ describe('etcd, three members', () => {
     assertSound(chaos, 'etcd', seed, reports, 200);
   }, 120_000);
 
-  test('whatever a leader ends that was replaced while it was stopped, its holders are told in no time', async () => {
+  test('whatever a leader ends that was replaced while it was stopped, its holders are notified at once', async () => {
     const chaos = await start();
     await suffer(chaos, 'the leader is stopped for longer than a session, and goes on', async () => {
       const leader = await cluster.leader();
@@ -122,7 +122,7 @@ describe('etcd, three members', () => {
     expect(await hold.release()).toBe(true);
   }, 30_000);
 
-  test('a holder that is cut off from all members is told before the next can be granted', async () => {
+  test('a holder that is cut off from all members is notified before the next can be granted', async () => {
     for (let round = 0; round < 3; round += 1) {
       const [cutOff, next] = [engineOf(proxied), engineOf(cluster.urls)];
       const key = `cut off ${round}`;

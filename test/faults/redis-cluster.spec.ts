@@ -39,7 +39,7 @@ const lockName = (random: SeededRandom): string => `{${PREFIX}:${random.pick(ham
 /** What can happen to a cluster without losing what it has confirmed. */
 const faults: Record<string, Fault> = {
   'a hot slot is moved': (_, random) => cluster.moveSlotOf(lockName(random)),
-  'a hot slot stands half moved for a while': async (_, random) => {
+  'a hot slot stays half moved for a while': async (_, random) => {
     const slot = cluster.slotOf(lockName(random));
     const from = await cluster.masterOfSlot(slot);
     const others = (await cluster.masters()).filter((master) => master !== from);

@@ -29,10 +29,10 @@ afterAll(async () => {
   await set.stop();
 });
 
-/** Two holders of one key: the master has told the first that it holds, and died before any replica knew. */
+/** Two holders of one key: the master has confirmed to the first that it holds, and died before any replica knew. */
 async function heldTwice(family: string): Promise<{ stale: Hold; holder: Hold }> {
   const [a, b] = [await fixture.start(family), await fixture.start(family)];
-  // Taken and given back while all is well, so that the replicas know an earlier token.
+  // Taken and released while all is well, so that the replicas know an earlier token.
   await (await a.acquire(key)).release();
   await set.waitForReplicas(2);
   set.lag(Infinity);
@@ -44,7 +44,7 @@ async function heldTwice(family: string): Promise<{ stale: Hold; holder: Hold }>
   return { stale, holder };
 }
 
-describe.each(['ioredis6', 'redis6'])('%s: a failover to a replica that has not heard of a lock', (family) => {
+describe.each(['ioredis6', 'redis6'])('%s: a failover to a replica that has not received a lock', (family) => {
   it('grants it twice, and the second token is the larger', async () => {
     const { stale, holder } = await heldTwice(family);
     expect(stale.held).toBe(true);
@@ -91,7 +91,7 @@ describe.each(['ioredis6', 'redis6'])('%s: a failover to a replica that has not 
       const write = (value: string, hold: Hold): Promise<unknown> =>
         fencedCommand(user.client as FenceClient, hold, ['SET', key, value]);
       const { stale, holder } = await heldTwice(family);
-      // What the first does before the second has written cannot be told from what it did in time.
+      // What the first does before the second has written cannot be distinguished from what it did in time.
       await write('the first', stale);
       await write('the second', holder);
       await expect(write('the first again', stale)).rejects.toMatchObject({ code: LockErrorCode.Fenced });
@@ -139,7 +139,7 @@ describe.each(['ioredis6', 'redis6'])('%s: a failover to a replica that has not 
   }, 60_000);
 });
 
-/** Sentinels wait for four times this before they turn a master that they have replaced into a replica: 2 s unless told otherwise. */
+/** Sentinels wait for four times this before they turn a master that they have replaced into a replica: 2 s unless configured otherwise. */
 async function tellOthersEvery(ms: number): Promise<void> {
   for (const { port } of set.sentinels) await ask(port, 'SENTINEL', 'DEBUG', 'PUBLISH-PERIOD', String(ms));
 }

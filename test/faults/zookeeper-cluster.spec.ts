@@ -58,13 +58,13 @@ describe('zookeeper, three servers', () => {
       }
       const reports = await run.stop();
       assertSound(chaos, 'zookeeper', seed, reports, 200);
-      // Once all is well nobody is told anything else than that somebody has the key.
+      // Once all is well nobody gets any answer except that somebody has the key.
       assert.ok(reports.every(({ lost }) => lost === 0));
     },
     DURATION + 120_000,
   );
 
-  test('a holder whose server is cut off from its leader is told before the next is granted', async () => {
+  test('a holder whose server is cut off from its leader is notified before the next is granted', async () => {
     // So patient that the follower goes on answering reads, from what it knows, for ten seconds.
     const cluster = await ensemble({ proxied: true, config: ['syncLimit=20'] });
     const follower = cluster.members[2]!;

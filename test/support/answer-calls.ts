@@ -9,7 +9,7 @@ interface Call {
 /**
  * The worker's side of a WorkerProcess: does what its parent calls for, and ends with it.
  *
- * @param ready what the parent is told now, since the worker is there
+ * @param ready what the parent receives now, since the worker is there
  */
 export function answerCalls(commands: Readonly<Record<string, Command>>, ready?: unknown): void {
   process.on('message', ({ id, command, args }: Call) => {

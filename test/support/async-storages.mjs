@@ -12,7 +12,7 @@ for (const method of ['run', 'enterWith']) {
 }
 
 /**
- * Each test file loads Jest, Nest and the library anew, and each of them has a storage. Before Node 24, a process keeps every storage that was
+ * Each test file loads Jest, Nest and the library again, and each of them has a storage. Before Node 24, a process keeps every storage that was
  * used, and all of them make each promise slower: after some dozens of files that took as long as the tests themselves.
  */
 export function disableAsyncStorages() {

@@ -10,7 +10,7 @@ export interface Example {
   readonly line: number;
   /** `ts`, `sql`, … */
   readonly language: string;
-  /** What stands behind the language, such as `postgres`. */
+  /** What follows the language, such as `postgres`. */
   readonly info: string;
   readonly code: string;
 }
@@ -76,7 +76,7 @@ export function fragments({ file, line, code }: Example): readonly Fragment[] {
       imports.push(text.replaceAll('\n', ' '));
       return blank(text);
     })
-    // It stands in a function here.
+    // It is in a function here.
     .replace(/^export /gm, '');
   const fragment = (text: string): Fragment | undefined => {
     const kind = (['statements', 'members'] as const).find((kind) => isValid(around({ kind, body: text })));

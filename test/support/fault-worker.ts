@@ -1,4 +1,4 @@
-// One process of a fault test: takes and gives back locks as its parent asks, and writes down what happens.
+// One process of a fault test: takes and releases locks as its parent asks, and writes down what happens.
 import 'reflect-metadata';
 import { openSync, writeSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';

@@ -14,7 +14,7 @@ export interface MysqlServerOptions {
   readonly args?: readonly string[];
 }
 
-// Both servers refuse to run as root unless they are told so.
+// Both servers refuse to run as root unless an option allows it.
 const AS_ROOT = process.getuid?.() === 0 ? ['--user=root'] : [];
 
 /** How a server is installed and started: what the two have in common is below. */

@@ -61,7 +61,7 @@ export class RedisClusterFixture {
     return started;
   }
 
-  /** Waits for a key, and stands in its queue when this resolves. */
+  /** Waits for a key, and is in its queue when this resolves. */
   async queue(store: LockStore, key: string): Promise<Waiter> {
     const abort = new AbortController();
     const asked = request(key, { wait: true, signal: abort.signal });
@@ -89,7 +89,7 @@ export class RedisClusterFixture {
     return this.cluster.slotOf(this.lockName(key));
   }
 
-  /** So many keys whose locks stand in a slot. */
+  /** So many keys whose locks are in a slot. */
   keysInSlot(slot: number, wanted: number, from = 0): string[] {
     const found: string[] = [];
     for (let tried = from; found.length < wanted; tried += 1) {

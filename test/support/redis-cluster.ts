@@ -53,7 +53,7 @@ export class RedisCluster {
     return this.members.map(({ proxy }) => ({ host: '127.0.0.1', port: proxy.port }));
   }
 
-  /** Past the proxies. What a client is told of the others leads through them all the same. */
+  /** Past the proxies. What a client learns of the others leads through them all the same. */
   get directNodes(): Address[] {
     return this.members.map(({ server }) => ({ host: '127.0.0.1', port: server.port }));
   }
@@ -100,7 +100,7 @@ export class RedisCluster {
   }
 
   /**
-   * Kills the master of a key once its replica has all that it had, and gives it back to be started again. Until then the others
+   * Kills the master of a key once its replica has all that it had, and returns it to be started again. Until then the others
    * are quick to take a silent member for dead.
    */
   async killMasterOf(key: string): Promise<RedisClusterNode> {
@@ -167,7 +167,7 @@ export class RedisCluster {
     await this.waitUntilHealthy();
   }
 
-  /** Moves the slot of a key, with all that stands in it, to another master. */
+  /** Moves the slot of a key, with all that is in it, to another master. */
   async moveSlotOf(key: string): Promise<void> {
     const from = await this.masterOf(key);
     const to = (await this.masters()).find((master) => master !== from)!;

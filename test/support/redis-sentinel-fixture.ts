@@ -52,7 +52,7 @@ export class SentinelFixture {
     return this.set.promoted(await this.set.killMaster());
   }
 
-  /** What stands on one node. */
+  /** What is stored on one node. */
   async valueOn({ server }: RedisSentinelNode, key: string): Promise<string> {
     return String(await ask(server.port, 'GET', `{lock:${key}}`));
   }
@@ -63,7 +63,7 @@ export class SentinelFixture {
     return Number(await ask(server.port, 'LLEN', `{lock:${key}}:queue`));
   }
 
-  /** How many processes hear their wake-up messages from a node. */
+  /** How many processes receive their wake-up messages from a node. */
   async listening({ server }: RedisSentinelNode): Promise<number> {
     return ((await ask(server.port, 'PUBSUB', 'CHANNELS', 'lock:wake:*')) as unknown[]).length;
   }

@@ -92,7 +92,7 @@ export class RedisSentinel {
         (error: unknown) => ((refusal = error), false),
       );
     await eventually('a failover to begin', accepted, () => `: ${String(refusal)}`);
-    // A sentinel that hears of another configuration meanwhile forgets that it was asked.
+    // A sentinel that learns of another configuration meanwhile forgets that it was asked.
     const again = setInterval(() => {
       void this.#named(port).then((named) => (named === old ? accepted() : false));
     }, ASK_AGAIN);

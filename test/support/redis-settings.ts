@@ -7,7 +7,7 @@ const typeMapping = {
   [RESP_TYPES.SIMPLE_STRING]: Buffer,
 };
 
-/** What a client of node-redis may be told to make of replies: text as buffers, and numbers as text. */
+/** What a client of node-redis may be configured to make of replies: text as buffers, and numbers as text. */
 export const ALL_MAPPED = { commandOptions: { typeMapping } };
 
 const nodeRedis = {

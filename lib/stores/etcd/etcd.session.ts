@@ -18,7 +18,7 @@ const LONGEST_RETRY = 1_000;
 /** A session that nobody uses is kept for so long, in ms. */
 const IDLE = 60_000;
 
-/** An owner's entry under a session: it has asked for it, and has not given it back yet. */
+/** An owner's entry under a session: it has asked for it, and has not released it yet. */
 export class EtcdRecord extends OwnerRecord {
   /** Its entry, once it is known. */
   entry: Entry | undefined;

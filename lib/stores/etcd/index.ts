@@ -25,7 +25,7 @@ export type EtcdLockStore = GuardingLockStore<EtcdClause>;
  * Locks in etcd 3.4 or later.
  *
  * A lock is an entry in the queue of its key, under a lease that all locks of the same `ttl` share and that is kept alive for as long
- * as this process lives. Taking a free lock is one transaction, giving it back another. Each waiting process watches the entry
+ * as this process lives. Taking a free lock is one transaction, releasing it another. Each waiting process watches the entry
  * before its own, so that they are served in the order in which they came and a release wakes one of them.
  *
  * A lock that the majority has agreed on survives the loss of any minority. The fencing token is the revision in which the entry

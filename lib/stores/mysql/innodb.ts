@@ -22,7 +22,7 @@ export function engineProblem({ name, engines }: Readonly<Record<string, unknown
     .find((engine) => engine !== 'InnoDB');
   return (
     other &&
-    `the engine of the table "${String(name)}" is ${other}, but must be InnoDB: others do not lock rows, so that two would hold ` +
+    `the engine of the table "${String(name)}" is ${other}, but must be InnoDB: others do not lock rows, so two would hold ` +
       `one key at the same time. Run ALTER TABLE \`${String(name)}\` ENGINE=InnoDB.`
   );
 }

@@ -106,7 +106,7 @@ function portable(value: unknown): unknown {
   return typeof value === 'string' && !PLAIN_TEXT.test(value) ? Buffer.from(value, 'utf8') : value;
 }
 
-/** A statement with its values in it, in place of mysql2's own formatting, which a connection may have replaced (`queryFormat`). */
+/** A statement with its values in it, instead of mysql2's own formatting, which a connection may have replaced (`queryFormat`). */
 function inlined(text: string, values: readonly unknown[]): string {
   let next = 0;
   return text.replaceAll('?', () => literal(values[next++]));

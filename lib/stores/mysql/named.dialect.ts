@@ -55,7 +55,7 @@ export class NamedDialect extends SessionModes implements SessionDialect {
     const got = await this.#ask(ask, `GET_LOCK(${this.#nameOf('?')}, ${seconds})`, claim.key, timeout);
     if (got === 1) return this.holds.write(ask, claim);
     if (got === 0) return undefined;
-    throw new Error('GET_LOCK() failed, as the server says without a reason');
+    throw new Error('GET_LOCK() failed, and the server gave no reason');
   }
 
   async #ask(ask: AskSession, expression: string, key: string, timeout?: number): Promise<number | undefined> {

@@ -63,7 +63,7 @@ async function backend(connection: SqlConnection, timeout: number): Promise<numb
 function refusal(mode: string, address: string, reason: string): LockOptionsError {
   return new LockOptionsError(
     `postgresStore: mode '${mode}' needs sessions of its own, but ${address} pools transactions ` +
-      `(such as pgbouncer with pool_mode = transaction or statement): ${reason}, so that locks would be taken on one session and ` +
+      `(such as pgbouncer with pool_mode = transaction or statement): ${reason}, so locks would be taken on one session and ` +
       `released on another. Use mode 'table', which works there; or lockInTransaction(), whose lock lives as long as ` +
       'your transaction; or connect past the pooler.',
   );

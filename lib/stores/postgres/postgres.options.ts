@@ -69,7 +69,7 @@ const ONLY_IN = {
   pollInterval: { modes: ['table'] },
   maxConnections: { modes: ['row', 'advisory'], hint: "; the size of a pool is the pool's own max" },
 } as const;
-/** What would have to be escaped in one of the places where a schema's name is used. */
+/** What would have to be escaped in one of the uses of a schema's name. */
 export const AWKWARD = /["'\\$@\0]/;
 
 /** What `postgresSchema()` takes too. */
@@ -145,7 +145,7 @@ export function readPostgresOptions(given: PostgresStoreOptions, place: string =
   if (mode !== 'table' && size < 2) {
     throw optionError(
       SHAPE.place,
-      `mode '${mode}' needs a pool of at least 2: a session to hold with, and one to ask with`,
+      `mode '${mode}' needs a pool of at least 2: one session to hold locks, and one for other queries`,
     );
   }
   const maxConnections = connectionsOf(settings.maxConnections, size);
@@ -170,6 +170,6 @@ function connectionsOf(given: number | undefined, max: number): number {
   throw optionError(
     SHAPE.place,
     `maxConnections is ${given}, but must be less than the pool's max (${max}): ` +
-      'the store needs a session to ask with while the others hold and wait',
+      'the store needs a session for queries while the others hold locks or wait',
   );
 }

@@ -113,7 +113,7 @@ export class Readiness {
   get #waitedFor(): string {
     return this.driver.address.endsWith('(TLS)')
       ? 'waited for the TLS handshake. If the port takes connections, it may be one without TLS (redis://)'
-      : 'waited for its first answer. If the port takes connections, it may be one with TLS (rediss://), or none of Redis';
+      : 'waited for its first answer. If the port takes connections, it may be one with TLS (rediss://), or not a Redis port';
   }
 
   #closed(): LockUnavailableError {

@@ -49,7 +49,7 @@ export class Subscriptions {
         cause === undefined
           ? `redis at ${driver.address}: wake-ups arrive again.`
           : `${toLockError(cause, driver.address).message}. So the connection for wake-ups is opened again; until it is there, a process that ` +
-              `waits finds a free key by itself, after ${pollInterval} ms. After a change of an ACL or a password, the client needs those of now.`,
+              `waits finds a free key by itself, after ${pollInterval} ms. After a change of an ACL or a password, the client needs the new credentials.`,
       );
   }
 

@@ -157,8 +157,7 @@ export class RedisConnection {
   async settled(key: string): Promise<void> {
     const lateCalls = this.#lateCalls.get(key);
     if (lateCalls === undefined) return;
-    const late = () =>
-      new LockUnavailableError(`redis at ${this.address}: an earlier request may be carried out still`);
+    const late = () => new LockUnavailableError(`redis at ${this.address}: an earlier request may still be executed`);
     await bounded(() => lateCalls, { timeout: this.settings.commandTimeout, late });
   }
 

@@ -1,7 +1,7 @@
 import { slotOf } from '../redis-client/redis.client.js';
 
 /**
- * A counter for each slot of a cluster. All keys of a script must stand in one slot, and which slot a name falls into cannot
+ * A counter for each slot of a cluster. All keys of a script must be in one slot, and which slot a name falls into cannot
  * be chosen: names are tried until one falls into the slot that is wanted, and each is kept for the slot that it fell into.
  */
 class FenceCounters {

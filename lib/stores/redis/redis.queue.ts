@@ -33,7 +33,7 @@ export function queueArgument({ channelId, claimTtl, queueTtl, counted, wake }: 
  * message, and joins the holders by a script of its own. Where `holders` have the key already, with `least` as their smallest limit, only such
  * a caller can be let in. Limit 0 is any number.
  *
- * One for whom there is no room, and whose process does not listen, may only have lost its connection: others pass it, and it keeps its place.
+ * One for whom there is no room, and whose process does not listen, may only have lost its connection: others pass it, and it keeps its position.
  *
  * Returns nil when the queue has run empty, false when the next must wait for a holder; both leave the lock as it was.
  */

@@ -6,7 +6,7 @@ import { acquireReply, nextFence } from './redis.scripts.js';
 
 /**
  * Locks that several owners may hold together, by the rule of the contract's `LockMode`. The lock's own value is then `*`, which every other
- * script takes for another owner, and lasts as long as the last lease. The holders stand in a hash: owner → `expiry:limit:fence:label`, with the
+ * script takes for another owner, and lasts as long as the last lease. The holders are in a hash: owner → `expiry:limit:fence:label`, with the
  * server's time in ms, and limit 0 for any number.
  *
  * look_at(hash, now, me): what those say whose leases last, but for `me`: their number, the smallest limit, the first and the last expiry, a
@@ -99,7 +99,7 @@ end
 if value and value ~= '*' then
   return {0, redis.call('PTTL', KEYS[1]), string.match(value, '^%x+:%d+:(.*)$') or ''}
 end
--- A place may become free when the first lease ends.
+-- A permit may become free when the first lease ends.
 return {0, others.first and others.first - now or redis.call('PTTL', KEYS[1]), others.label}
 `,
 );

@@ -3,7 +3,7 @@ import type { RedlockNode } from './redlock.node.js';
 
 /** The answers of all nodes to one question, as far as they have come. */
 export class QuorumCall<T> {
-  /** By the node's place in the list. */
+  /** By the node's index in the list. */
   readonly votes: ({ readonly reply: T } | NodeFailure | undefined)[];
 
   constructor(readonly size: number) {

@@ -85,7 +85,7 @@ function nodes<T>(each: Rule<T>): Rule<readonly T[]> {
       throw optionError(
         place,
         `${name} names ${list.length} nodes, but a quorum needs an odd number, 3 or more: ` +
-          'an even one adds a server that may fail, and bears no further failure. For one Redis there is redisStore',
+          'an even one adds a server that may fail, but does not tolerate more failures. For one Redis there is redisStore',
       );
     }
     const twice = list.findIndex((node, index) => list.indexOf(node) !== index);
@@ -97,5 +97,5 @@ function nodes<T>(each: Rule<T>): Rule<readonly T[]> {
 /** A master that takes over may not know of a vote that its predecessor gave, and gives it once more. */
 function sentinelProblem(client: unknown): string | undefined {
   const { sentinels } = ((client as RedisClient).options ?? {}) as { readonly sentinels?: unknown };
-  return sentinels ? 'led by sentinels to one master after the other' : undefined;
+  return sentinels ? 'a Sentinel client, whose master can change' : undefined;
 }

@@ -67,7 +67,7 @@ end
 /**
  * Asks one node for its vote, or for the one it has given already.
  *
- * A vote that was asked for in an earlier round and comes late never takes the place of a later one: it would be
+ * A vote that was asked for in an earlier round and comes late never replaces a later one: it would be
  * withdrawn together with its own round.
  *
  * KEYS: 1 lock

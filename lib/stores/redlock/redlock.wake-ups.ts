@@ -25,7 +25,7 @@ class Topic {
     this.#released[node] = owner;
     const count = this.#released.filter((released) => released === owner).length;
     if (count >= this.size) this.notify();
-    // Votes at all nodes are worth a moment: a bare majority bears no further failure.
+    // Votes at all nodes are worth a moment: a bare majority tolerates no further failure.
     else if (count === this.majority) this.#grace ??= systemClock.after(GRACE, () => this.notify());
   }
 

@@ -9,7 +9,7 @@ export interface Bound<T, R = T> {
   readonly second?: ((error: unknown) => Promise<T> | undefined) | undefined;
   /** What the answer means. An error that it throws is reported as it is. Default: the answer itself. */
   readonly read?: ((answer: T) => R) | undefined;
-  /** The error when there was no answer in time. It is handed the call, which may be carried out still. */
+  /** The error when there was no answer in time. It is handed the call, which may still be executed. */
   readonly late: (call: Promise<T>) => unknown;
   /** The error to report; default: as it is. */
   readonly failure?: (error: unknown) => unknown;

@@ -1,6 +1,6 @@
 import { EventEmitter } from 'node:events';
 
-/** Who is to be told when something happens to a key. */
+/** Who is notified when something happens to a key. */
 export class KeyListeners {
   readonly #events = new EventEmitter().setMaxListeners(0);
 

@@ -28,7 +28,7 @@ const OTHERS: readonly (readonly [what: string, is: (value: Shape) => boolean, h
 /**
  * A rule for what has connections: `check` sees what an owner has inside, anything else as it is.
  *
- * @param instead what to pass in place of an owner that cannot be used
+ * @param instead what to pass instead of an owner that cannot be used
  * @throws LockOptionsError when the owner is not ready, or is one whose connections cannot be shared
  */
 export function unwrapped<T>(instead: string, check: Rule<T>): Rule<T> {

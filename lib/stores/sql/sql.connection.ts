@@ -23,7 +23,7 @@ export interface SqlConnection {
   query(text: string, params: readonly unknown[], timeout: number): Promise<SqlResult>;
   /** Called once when the session has ended, unless by {@link release} or {@link destroy}. */
   onEnded: ((cause: unknown) => void) | undefined;
-  /** Gives a healthy session back to its pool. */
+  /** Returns a healthy session to its pool. */
   release(): void;
   /** Ends the session at once. */
   destroy(): void;

@@ -22,7 +22,7 @@ export interface RecordDialect extends ErrorDialect {
    * give that row. Without a row the key is to be taken, or the statement to be sent again.
    */
   readonly look: Statement;
-  /** The same parameters. Inserts a lease, or puts it in place of a row that has ended. */
+  /** The same parameters. Inserts a lease, or replaces a row that has ended. */
   readonly take?: Statement;
   /** Whether {@link take} has done so. */
   readonly hasTaken?: (result: SqlResult) => boolean;

@@ -115,7 +115,7 @@ export class ZookeeperSessionKeeper implements ConnectionListener {
     if (connection.connected || connection.ended) return;
     if (connection.owned && performance.now() > this.#certainUntil + connection.sessionTimeout) {
       // One that has lost its data does not even say so: it refuses clients that have seen more than it has.
-      connection.fail(` has not been reached for twice a session's time`);
+      connection.fail(` has not been reached for twice the session timeout`);
       return;
     }
     const limit = Math.max(connection.sessionTimeout * NOT_ACCEPTED, 100);

@@ -49,7 +49,7 @@ export function engineLeases(suite: ConformanceSuite): void {
       assert.equal(process.lost.length, 1);
     });
 
-    test('whoever gets the key by a forced release keeps it', async (context, key, a, b) => {
+    test('a caller that gets the key by a forced release keeps it', async (context, key, a, b) => {
       await a.acquire(key);
       const next = b.acquire(key);
       await context.sleep(20);
@@ -142,7 +142,7 @@ export function engineLeases(suite: ConformanceSuite): void {
       await context.within(25_000, Promise.all(Array.from({ length: AT_ONCE }, race)), 'a thousand races');
       assert.ok(process.store.renewals >= ROUNDS * AT_ONCE);
       assert.deepEqual(process.lost, []);
-      // The watchdog's timer may stand until the end of the last lease, and then finds nothing to do.
+      // The watchdog's timer may remain until the end of the last lease, and then finds nothing to do.
       await context.eventually(() => clock.timers.size === 0, 'the timers to end', 6_000);
 
       async function race(): Promise<void> {

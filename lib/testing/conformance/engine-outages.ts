@@ -177,7 +177,7 @@ export function engineOutages(suite: ConformanceSuite): void {
       return;
     }
 
-    faultTest('breakConnections', 'broken connections cost no hold and no place', async (context, cause, key) => {
+    faultTest('breakConnections', 'broken connections cost no hold and no position', async (context, cause, key) => {
       const [a, b, c] = await context.processes(3);
       // Long enough for a busy machine to connect again, and renewed meanwhile.
       const hold = await a.acquire(key, { ttl: Math.max(3 * context.lease, 3_000) });
@@ -190,7 +190,7 @@ export function engineOutages(suite: ConformanceSuite): void {
         await cause();
         await context.sleep(300);
       }
-      // A process that is away when its turn comes is passed over: the places count once all are back.
+      // A process that is away when its turn comes is passed over: the positions count once all are back.
       await context.sleep(1_000);
       assert.ok(hold.held);
       await hold.release();

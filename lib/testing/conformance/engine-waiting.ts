@@ -59,7 +59,7 @@ export function engineWaiting(suite: ConformanceSuite): void {
       assert.ok(second.held);
     });
 
-    test('a wait that ran out leaves no place in the queue', async (context, key, a, b, c) => {
+    test('a wait that ran out leaves no position in the queue', async (context, key, a, b, c) => {
       const hold = await a.acquire(key);
       await contended(b.acquire(key, { wait: context.ms(500) }));
       await context.eventually(async () => ((await a.store.inspect(key))?.waiters ?? 0) === 0, 'the queue to be empty');
@@ -67,13 +67,13 @@ export function engineWaiting(suite: ConformanceSuite): void {
       await context.soonDone(c.acquire(key, { wait: context.ms(1_000) }), 'the key');
     });
 
-    for (const [index, place] of ['front', 'middle', 'back'].entries()) {
-      test(`an abort at the ${place} of waiting processes leaves the others their order`, async (context) => {
+    for (const [index, position] of ['front', 'middle', 'back'].entries()) {
+      test(`an abort at the ${position} of waiting processes leaves the others their order`, async (context) => {
         const [holder, ...others] = await context.processes(4);
         await abortOne(suite, context, holder, others, index);
       });
 
-      test(`an abort at the ${place} of one process's callers leaves the others their order`, async (context) => {
+      test(`an abort at the ${position} of one process's callers leaves the others their order`, async (context) => {
         const [holder, other] = await context.processes(2);
         await abortOne(suite, context, holder, [other, other, other], index);
       });
@@ -121,8 +121,8 @@ export function engineWaiting(suite: ConformanceSuite): void {
       b.store.refusesToWait = true;
       const hold = await a.acquire(key);
       const order: number[] = [];
-      const callers = Array.from({ length: 20 }, (_, place) =>
-        b.run(key, () => void order.push(place), { wait: context.ms(10_000) }),
+      const callers = Array.from({ length: 20 }, (_, position) =>
+        b.run(key, () => void order.push(position), { wait: context.ms(10_000) }),
       );
       await context.sleep(50);
       assert.equal(await hold.release(), true);
@@ -178,27 +178,27 @@ async function abortOne(
   const controllers = others.map(() => new AbortController());
   const order: number[] = [];
   const waiting: Promise<void>[] = [];
-  for (const [place, process] of others.entries()) {
-    const signal = controllers[place]?.signal;
-    waiting.push(process.acquire(key, { signal }).then((hold) => leave(hold, place)));
+  for (const [position, process] of others.entries()) {
+    const signal = controllers[position]?.signal;
+    waiting.push(process.acquire(key, { signal }).then((hold) => leave(hold, position)));
     // One after the other, so that the order in the store is known.
     await context.eventually(async () => {
       const seen = await holder.store.inspect(key);
-      const local = process.waiters(key) === others.slice(0, place + 1).filter((other) => other === process).length;
-      return local && (seen?.waiters ?? place + 1) >= new Set(others.slice(0, place + 1)).size;
+      const local = process.waiters(key) === others.slice(0, position + 1).filter((other) => other === process).length;
+      return local && (seen?.waiters ?? position + 1) >= new Set(others.slice(0, position + 1)).size;
     }, 'the waiter to be in the queue');
   }
   const reason = new Error('nobody waits any more');
   controllers[index]?.abort(reason);
   await assert.rejects(waiting[index] as Promise<void>, (error) => error === reason);
   assert.equal(await first.release(), true);
-  const rest = waiting.filter((_, place) => place !== index);
+  const rest = waiting.filter((_, position) => position !== index);
   await context.within(5_000, Promise.all(rest), 'the others to be granted');
-  const expected = [0, 1, 2].filter((place) => place !== index);
+  const expected = [0, 1, 2].filter((position) => position !== index);
   if (suite.guarantees.fifo) assert.deepEqual(order, expected);
 
-  async function leave(hold: Hold, place: number): Promise<void> {
-    order.push(place);
+  async function leave(hold: Hold, position: number): Promise<void> {
+    order.push(position);
     assert.equal(await hold.release(), true);
   }
 }

@@ -64,7 +64,7 @@ export function ownership(suite: ConformanceSuite): void {
       assert.equal(await context.isTaken(a, key), true);
     });
 
-    test("abandoning leaves another owner's lock and place alone", async (context, key, a, b, c) => {
+    test("abandoning leaves another owner's lock and position alone", async (context, key, a, b, c) => {
       const hold = await context.take(a, key);
       const waiter = await context.queue(b, key);
       await c.abandon(key, ownerToken());

@@ -118,8 +118,8 @@ export function waiting(suite: ConformanceSuite): void {
       await serveInOrder(context, queue);
     });
 
-    for (const [index, place] of ['front', 'middle', 'back'].entries()) {
-      test(`giving up at the ${place} of the queue leaves the others their order`, async (context, key) => {
+    for (const [index, position] of ['front', 'middle', 'back'].entries()) {
+      test(`giving up at the ${position} of the queue leaves the others their order`, async (context, key) => {
         const stores = await context.stores(6);
         const hold = await context.take(stores[5] as never, key);
         const queue = await context.queueAll(stores.slice(0, 5), key);

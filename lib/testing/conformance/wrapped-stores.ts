@@ -16,7 +16,7 @@ export type ObservedStore = LockStore & {
   retryIn: number | undefined;
   /** How much later a release is sent, in ms: a try that is made after it may come first. */
   releaseDelay: number;
-  /** Called in the place of the store's own renewal. */
+  /** Called instead of the store's own renewal. */
   onRenew: ((requests: readonly RenewRequest[], renew: Renew) => Promise<RenewOutcome[]>) | undefined;
 };
 

@@ -52,7 +52,7 @@ export interface RunResult {
   readonly figures: Readonly<Record<string, number>>;
   /** How often the fault has happened: see {@link Scenario.fault}. */
   readonly faults: number;
-  /** What else was not as it should be, such as an order whose buyer was not told of it. */
+  /** What else was not as it should be, such as an order whose buyer got no confirmation. */
   readonly problems: readonly string[];
   /** Whether there are no problems, and the fault was seen if, and only if, it was expected. */
   readonly ok: boolean;

@@ -46,7 +46,7 @@ export class Report {
     try {
       needed = await Promise.all(needs.map((need) => need()));
     } catch {
-      // Whoever made what is missing has told why.
+      // The step that failed to make it has reported why.
       return;
     }
     await this.#pool(() => this.#run(cell, () => work(...needed)));

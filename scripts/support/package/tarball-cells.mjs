@@ -12,7 +12,7 @@ const checks = {
   publint: ['publint/src/cli.js', '--strict'],
 };
 
-/** What can be told from the tarball alone. */
+/** What can be checked with the tarball alone. */
 export function tarballCells(report, packed) {
   const cell = (row, work) => report.cell({ table: 'Tarball', row, column: 'result' }, [packed], work);
   for (const [row, [file, ...args]] of Object.entries(checks)) {

@@ -71,7 +71,7 @@ describe('@nestjs/event-emitter', () => {
     }
   }
 
-  it('runs listeners of one key one after the other, whichever side of @OnEvent the lock stands', async () => {
+  it('runs listeners of one key one after the other, whichever side of @OnEvent the lock is on', async () => {
     await start([Listener]);
     const { gauge, keys } = app.get(Listener);
     const emitter = app.get(EventEmitter2);
@@ -81,7 +81,7 @@ describe('@nestjs/event-emitter', () => {
     expect(gauge.most).toBe(2);
   });
 
-  it('skips without a word, and logs what was refused, since nobody hears of it', async () => {
+  it('skips without a word, and logs what was refused, since nobody sees it', async () => {
     await start([Listener]);
     const { gauge } = app.get(Listener);
     await using _held = await app.get(LockService).acquire('order:7');

@@ -221,7 +221,7 @@ describe.each(platforms)('errors on %s', (_, { adapter, open }) => {
     expect((await ask('mistake')).status).toBe(500);
   });
 
-  it('leaves the choice of the module alone when an interceptor that knows none of it stands outside', async () => {
+  it('leaves the choice of the module alone when an interceptor that knows none of it is outside', async () => {
     await app.close();
     const module = await Test.createTestingModule({
       imports: [lockModule({ errors: (error) => error })],

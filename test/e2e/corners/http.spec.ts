@@ -164,7 +164,7 @@ describe.each(platforms)('a client that leaves, on %s', (_, { adapter, open }) =
   beforeEach(() => start());
   afterEach(() => app.close());
 
-  /** Asks, leaves in the middle of the body, and says what the body heard. */
+  /** Asks, leaves in the middle of the body, and says what the body received. */
   const leaveDuring = async (path: string, key = 'work') => {
     const { leave } = open(url, path);
     await until(async () => !(await keys.free(key)));
@@ -238,7 +238,7 @@ describe.each(platforms)('a client that leaves, on %s', (_, { adapter, open }) =
     expect(orders.heard).toBe('nothing, held');
   });
 
-  it('gives back the lock of its stream', async () => {
+  it('releases the lock of its stream', async () => {
     const { begun, leave } = open(url, 'events');
     await begun;
     expect(await keys.free('events')).toBe(false);

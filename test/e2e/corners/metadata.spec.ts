@@ -109,7 +109,7 @@ describe.each([
     expect(names.length).toBeGreaterThan(10);
     for (const name of names) {
       const [found, wanted] = [Reflect.getMetadata(name, method), Reflect.getMetadata(name, plain)];
-      // Beside the interceptors of others stands ours.
+      // Our interceptor is beside those of others.
       expect([
         name,
         name === '__interceptors__' ? found.filter((it: unknown) => it !== LockInterceptor) : found,

@@ -113,7 +113,7 @@ describe('other decorators that run something around the method', () => {
     await app.close();
   });
 
-  it('a transaction below the lock is committed before the lock is given back', async () => {
+  it('a transaction below the lock is committed before the lock is released', async () => {
     expect(await (await fetch(`${url}/right/7`)).text()).toBe('7 under order:7');
     expect(happened).toEqual(['acquired', 'begin', 'commit', 'released']);
   });

@@ -113,7 +113,7 @@ describe.each(platforms.slice(0, 2))('a locked service behind a plain controller
     expect(await ask('request/pay')).toEqual([200, null, 'order']);
   });
 
-  it('gives the lock back when the method of the service ends, not the handler', async () => {
+  it('releases the lock when the method of the service ends, not the handler', async () => {
     await start([LockModule.forRoot({ store: memoryStore() })], adapter());
     expect(await ask('twice')).toEqual([200, null, '["order","free between"]']);
   });

@@ -192,7 +192,7 @@ describe.each([
     expect([events.runs, log.errors]).toEqual([2, []]);
   });
 
-  it('logs an event that could not have its lock, since nobody else hears of it', async () => {
+  it('logs an event that could not have its lock, since nobody else sees it', async () => {
     const held = await locks.acquire('quick');
     client.emit('refused', {});
     await until(() => log.errors.length === 1);

@@ -163,7 +163,7 @@ describe('WebSocket gateways', () => {
     await until(() => ticks.length === 3);
   });
 
-  it('gives the lock of a stream back when its client leaves', async () => {
+  it('releases the lock of a stream when its client leaves', async () => {
     const { free } = keysOf(app);
     client.emit('stream', {});
     await until(async () => !(await free('stream')));

@@ -51,7 +51,7 @@ async function open(options: Partial<EtcdStoreOptions> = {}): Promise<EtcdLockSt
   return store;
 }
 
-/** What stands in etcd, in the order in which it was made. */
+/** What is in etcd, in the order in which it was made. */
 async function entries(): Promise<IKeyValue[]> {
   const { kvs } = await admin.getAll().prefix(`${prefix}/`).sort('Create', 'Ascend').exec();
   return kvs.filter((kv) => !String(kv.key).includes('/sessions/'));
@@ -61,7 +61,7 @@ async function leases(): Promise<number> {
   return (await admin.leaseClient.leaseLeases()).leases.length;
 }
 
-/** A waiting acquisition that stands in the queue when this resolves. */
+/** A waiting acquisition that is in the queue when this resolves. */
 async function queue(store: EtcdLockStore, changes: Parameters<typeof request>[1] = {}) {
   const controller = new AbortController();
   const asked = request(key, { wait: true, signal: controller.signal, ...changes });
@@ -87,7 +87,7 @@ async function failureOf(failing: Promise<unknown>): Promise<Error & { retryable
   );
 }
 
-describe('what stands in etcd', () => {
+describe('what is in etcd', () => {
   it('is one key for each lock, named by hashes, that tells people what it is', async () => {
     fresh();
     const store = await open();
@@ -180,7 +180,7 @@ describe('when the session ends', () => {
     const waiting = direct.acquire(request(key, { wait: true, ttl: 30_000 }));
     backend.proxy.blackHole();
     await lost;
-    // The server still has it: nobody else can have been told that it is free.
+    // The server still has it: nobody else can have learned that it is free.
     expect((await entries())[0]?.lease).toBe(first);
     expect(hold.held).toBe(false);
     const next = await granted(waiting);
@@ -228,7 +228,7 @@ describe('when the session ends', () => {
     await until(async () => (await entries()).length === 2);
     await hold.release();
     const next = await granted(behind.waiting);
-    // Nobody has told it: it looks when its poll is due, or when what it waits for has gone.
+    // Nobody has notified it: it looks when its poll is due, or when what it waits for has gone.
     await until(async () => (await entries()).length === 2);
     expect((await a.inspect(key))?.owner).toBe(next.owner);
     expect(await next.release()).toBe(true);
@@ -237,7 +237,7 @@ describe('when the session ends', () => {
     expect(await last.release()).toBe(true);
   });
 
-  it('trusts no entry of an owner that stands in another session', async () => {
+  it('trusts no entry of an owner that is in another session', async () => {
     fresh();
     const store = await open();
     const hold = await take(store, key);
@@ -274,7 +274,7 @@ describe('when the session ends', () => {
     const [taken, at] = await next;
     expect(at - revoked).toBeGreaterThan(450);
     expect(await taken.release()).toBe(true);
-    // And this process does not come with a new session before others have heard of theirs.
+    // And this process does not come with a new session before others have learned of theirs.
     expect(await (await take(a, key, { ttl: 60_000 })).release()).toBe(true);
     expect(performance.now() - told).toBeGreaterThan(450);
   });
@@ -535,7 +535,7 @@ describe('waiting', () => {
     await gone!.waiting.catch(() => undefined);
     await gone!.store.abandon(key, gone!.asked.owner);
     await sleep(200);
-    // The one behind it: why it was woken, and, once it watches another, whether that still stands.
+    // The one behind it: why it was woken, and, once it watches another, whether that still exists.
     expect(reads() - before).toBeLessThanOrEqual(2);
     for (const { waiting } of waiters) {
       const woken = reads();
@@ -578,7 +578,7 @@ describe('a client of one’s own', () => {
     await client.delete().key(`${prefix}/afterwards`).exec();
   });
 
-  it('that changes answers makes an outage of them, never contention, and what they took is given back', async () => {
+  it('that changes answers makes an outage of them, never contention, and what they took is released', async () => {
     fresh();
     const client = new Etcd3({ hosts: backend.directUrl });
     ends.push(() => client.close());

@@ -428,7 +428,7 @@ describe('mode table', () => {
     expect((await free).acquired).toBe(true);
   });
 
-  it('says so when the row that claims go by is gone, rather than that the key is taken', async () => {
+  it('says so when the row that is needed to acquire locks is gone, rather than that the key is taken', async () => {
     const table = 'no_turn';
     const store = await open({ table });
     await admin.query(`DELETE FROM ${table}_fence`);

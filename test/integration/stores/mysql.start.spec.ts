@@ -51,7 +51,7 @@ async function refusal(options: Partial<MysqlStoreOptions>): Promise<{ code?: st
   return error as Error;
 }
 
-/** @param sets what each new session is told first */
+/** @param sets what each new session runs first */
 function newPool(settings: object = {}, sets: readonly string[] = []): Pool {
   const pool = mysql.createPool({ uri: backend.url, connectionLimit: 4, ...settings });
   pool.pool.on('connection', (connection) => sets.forEach((text) => connection.query(text)));
@@ -59,7 +59,7 @@ function newPool(settings: object = {}, sets: readonly string[] = []): Pool {
   return pool;
 }
 
-/** Does something with every connection of a pool, and gives them back as they are then. */
+/** Does something with every connection of a pool, and returns them as they are then. */
 async function onEach(pool: Pool, count: number, ...texts: string[]): Promise<void> {
   const taken: PoolConnection[] = [];
   for (let each = 0; each < count; each += 1) taken.push(await pool.getConnection());
@@ -97,7 +97,7 @@ describe.each(MODES)('where the tables of mode %s are', (mode) => {
     expect(await hold.release()).toBe(true);
   });
 
-  it('is what the first session has selected where the pool is not told', async () => {
+  it('is what the first session has selected where the pool names none', async () => {
     const pool = newPool({ uri: url((to) => (to.pathname = '')) }, ['USE test']);
     const [inPool, beside] = [await open({ mode, pool }), await open({ mode })];
     await onEach(pool, 4, 'USE other');
@@ -203,7 +203,7 @@ describe.each(MODES)('a user with few rights, in mode %s', (mode) => {
     expect(second.acquired && (await second.hold.release())).toBe(true);
   });
 
-  it.each(RIGHTS[mode].split(', '))('is told at the start that %s is missing', async (right) => {
+  it.each(RIGHTS[mode].split(', '))('learns at the start that %s is missing', async (right) => {
     await grant(
       RIGHTS[mode]
         .split(', ')
@@ -216,7 +216,7 @@ describe.each(MODES)('a user with few rights, in mode %s', (mode) => {
     }
   });
 
-  it('is told what to do without the right to create', async () => {
+  it('learns what to do without the right to create', async () => {
     await grant(RIGHTS[mode]);
     expect(await refusal({ mode, table: `${table}_none`, connection: limited })).toMatchObject({
       code: 'LOCK_UNAVAILABLE',
@@ -225,7 +225,7 @@ describe.each(MODES)('a user with few rights, in mode %s', (mode) => {
     });
   });
 
-  it('is told that the server is read-only', async () => {
+  it('learns that the server is read-only', async () => {
     await grant(RIGHTS[mode]);
     await admin.query('SET GLOBAL read_only = 1');
     ends.push(() => admin.query('SET GLOBAL read_only = 0'));

@@ -108,7 +108,7 @@ describe.each(chosenVariants<Mode>(MODES))('%s', (_, mode) => {
     await (await locks.acquire(key, { wait: 0 })).release();
   });
 
-  test('the end of all sessions by an administrator is survived, and told where it costs a lock', async () => {
+  test('the end of all sessions by an administrator is survived, and reported where it costs a lock', async () => {
     const shared = pool();
     const locks = await engine({ mode, pool: shared });
     const key = newKey();
@@ -311,7 +311,7 @@ describe.each(SESSION_MODES)('%s sessions', (mode) => {
     await ((await waits[0]) as { release(): Promise<boolean> }).release();
   });
 
-  test('a session that is silent is given up, and its holder told', async () => {
+  test('a session that is silent is given up, and its holder notified', async () => {
     const locks = await engine({ mode, connection: backend.url, keepAlive: '300ms' });
     const { signal } = await locks.acquire(newKey());
     backend.proxy.blackHole();
@@ -359,7 +359,7 @@ test('a session that is ended on the server has given up its locks by the time t
 });
 
 describe.each(SESSION_MODES)('%s labels', (mode) => {
-  test('a refused caller and an operator are told who holds the key', async () => {
+  test('a refused caller and an operator learn who holds the key', async () => {
     const shared = pool({ application_name: 'shop' });
     const [a, b] = [await engine({ mode, pool: shared }), await engine({ mode })];
     const key = newKey();
@@ -372,7 +372,7 @@ describe.each(SESSION_MODES)('%s labels', (mode) => {
     expect(names.rows).toEqual([{ application_name: 'shop' }]);
   });
 
-  test('a label of any form is told, as far as 63 bytes reach', async () => {
+  test('a label of any form is reported, as far as 63 bytes reach', async () => {
     const store = postgresStore({ connection: url, mode });
     cleanUps.push(() => store.close());
     await store.open();

@@ -24,7 +24,7 @@ async function engine(options: Partial<PostgresStoreOptions> = {}): Promise<Test
   return made;
 }
 
-/** A pool, and how often its sessions were told to listen. */
+/** A pool, and how often its sessions were asked to listen. */
 function listenedPool(): { readonly pool: pg.Pool; listens: () => number } {
   const pool = new pg.Pool({ connectionString: server.url, max: 5 });
   let listens = 0;
@@ -38,7 +38,7 @@ function listenedPool(): { readonly pool: pg.Pool; listens: () => number } {
   return { pool, listens: () => listens };
 }
 
-/** Waits for a key that another process gives back after 50 ms. */
+/** Waits for a key that another process releases after 50 ms. */
 async function wait(locks: TestEngine, other: TestEngine, key: string): Promise<void> {
   const held = await other.acquire(key);
   const waiting = locks.acquire(key);
@@ -118,7 +118,7 @@ test.each(['table', 'row', 'advisory'] as const)(
   '%s: a session that the server ends in the moment it is there is the end of no process',
   async (mode) => {
     const { url, ended } = await endingProxy();
-    // An error that nobody hears fails the test.
+    // An error that nobody handles fails the test.
     const locks = await engine({ mode, connection: url });
     const [held, key] = [`doomed:${mode}`, `doomed:too:${mode}`];
     const hold = await locks.acquire(held, { wait: 0 });

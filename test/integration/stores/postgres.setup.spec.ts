@@ -98,7 +98,7 @@ describe.each(chosenVariants(MODES))('%s', (_, mode) => {
     expect(await schemasWith(`${other}${MAIN[mode]}`)).toEqual([`"${schema}"`]);
   });
 
-  test('tables that stand further on in the search_path are found there', async () => {
+  test('tables that are further on in the search_path are found there', async () => {
     const [first, second, table] = [await newSchema(), await newSchema(), newName('lock')];
     await backend.query(postgresSchema({ mode, table, schema: second }));
     const options = `-c search_path=${first},${second}`;
@@ -107,7 +107,7 @@ describe.each(chosenVariants(MODES))('%s', (_, mode) => {
     expect(await schemasWith(`${table}${MAIN[mode]}`)).toEqual([second]);
   });
 
-  test('an empty search_path is told apart, and the option named', async () => {
+  test('an empty search_path is recognized, and the option named', async () => {
     const connection = { connectionString: backend.directUrl, options: '-c search_path=' };
     expect(await failure({ mode, connection })).toMatchObject({
       code: LockErrorCode.Options,
@@ -180,7 +180,7 @@ describe.each(chosenVariants(MODES))('%s', (_, mode) => {
     expect(await schemasWith(`${table}${MAIN[mode]}`)).toEqual([`"${schema}"`]);
   });
 
-  test('who may not create tables is told what to do', async () => {
+  test('who may not create tables learns what to do', async () => {
     const schema = await newSchema();
     const { role, connection } = await newRole();
     await backend.query(`GRANT USAGE ON SCHEMA ${schema} TO ${role}`);

@@ -178,7 +178,7 @@ describe.each(families)('a cluster, by %s', (family) => {
     expect(await waiter.settled.hold!.release()).toBe(true);
   });
 
-  it('does not storm a cluster that refuses connections, and hears messages again after it', async () => {
+  it('does not storm a cluster that refuses connections, and receives messages again after it', async () => {
     const [a, b] = [await fixture.open({ pollInterval: '30s' }), await fixture.open({ pollInterval: '30s' })];
     let attempts = 0;
     const count = () => void (attempts += 1);

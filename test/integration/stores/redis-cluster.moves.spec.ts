@@ -56,7 +56,7 @@ describe.each(families)('a cluster that changes, by %s', (family) => {
     }
   });
 
-  it('renews and gives back a hold whose slot moves in its middle, and wakes who waits for it', async () => {
+  it('renews and releases a hold whose slot moves in its middle, and wakes who waits for it', async () => {
     const options = { pollInterval: '30s', claimTtl: '10s' };
     const [holder, waiter] = [await fixture.engine(options), await fixture.engine(options)];
     const hold = await holder.acquire(fixture.key, { ttl: 1_500 });
@@ -109,7 +109,7 @@ describe.each(families)('a cluster that changes, by %s', (family) => {
 
   // With no key moved, with some of those that a call needs, and with all of them.
   it.each([0, 1, 2, 10])(
-    'waits or fails within its bound while a slot stands half moved, %i keys moved',
+    'waits or fails within its bound while a slot stays half moved, %i keys moved',
     async (moved) => {
       const commandTimeout = 1_000;
       const [holder, other] = [await fixture.engine({ commandTimeout }), await fixture.open({ commandTimeout })];

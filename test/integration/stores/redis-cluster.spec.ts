@@ -17,7 +17,7 @@ interface Variant {
 
 const variants: Record<string, Variant> = {
   ioredis: { family: 'ioredis6' },
-  // A prefix of the client's own, below which each lock must still stand in one slot with its queue and its counter.
+  // A prefix of the client's own, below which each lock must still be in one slot with its queue and its counter.
   ioredis5: { family: 'ioredis5', keyPrefix: 'app:' },
   redis: { family: 'redis6', options: ALL_MAPPED },
 };

@@ -30,7 +30,7 @@ afterAll(() => set.stop());
 // Not last: it takes a second to let go of what it had begun, and Jest would complain.
 const families = ['redis6', 'ioredis6', 'ioredis5'];
 
-/** What ioredis must be told to be able to leave a master that has become a replica and has not closed its connections. */
+/** What ioredis needs to leave a master that has become a replica and has not closed its connections. */
 const isReadOnly = (error: Error): boolean => error.message.includes('READONLY');
 
 describe.each(families)('%s: a master that is killed', (family) => {
@@ -80,7 +80,7 @@ describe.each(families)('%s: a master that is killed', (family) => {
       const released = performance.now();
       expect(await first.release()).toBe(true);
       const [second, third] = await Promise.all([waiting, last]);
-      // node-redis may move its message connection once more: who is not heard at that moment is passed over, and queues again.
+      // node-redis may move its message connection once more: who is not listening at that moment is passed over, and queues again.
       if (family !== 'redis6') {
         expect(first).toBe(second);
         expect(performance.now() - released).toBeLessThan(5_000);
@@ -93,7 +93,7 @@ describe.each(families)('%s: a master that is killed', (family) => {
   );
 
   it(
-    'does not keep a lock from who waits although the holder gave it back while there was no master',
+    'does not keep a lock from who waits although the holder released it while there was no master',
     async () => {
       const [a, b] = [await fixture.start(family), await fixture.start(family)];
       const hold = await a.acquire(key, { ttl: 60_000 });

@@ -36,7 +36,7 @@ function fresh(): void {
   prefix = `test-${process.pid}-${count}`;
 }
 
-/** A waiting acquisition that stands in the queue when this resolves. */
+/** A waiting acquisition that is in the queue when this resolves. */
 async function queue(store: LockStore, changes: Parameters<typeof request>[1] = {}) {
   const asked = request(key, { wait: true, ...changes });
   const before = await redis.llen(`{${prefix}:${key}}:queue`);
@@ -92,7 +92,7 @@ describe('names in Redis', () => {
     expect(await hold.release()).toBe(true);
   });
 
-  it('says so when something else stands at the lock’s own name', async () => {
+  it('says so when something else exists at the lock’s own name', async () => {
     fresh();
     const store = await open();
     await redis.rpush(`{${prefix}:${key}}`, 'x');
@@ -181,7 +181,7 @@ describe('the hand-off', () => {
     fresh();
     const [a, b] = await Promise.all([open(), open()]);
     const hold = await take(a, key, { ttl: 150 });
-    // Its process is alive, but hears and polls nothing before long.
+    // Its process is alive, but receives and polls nothing before long.
     const waiter = await queue(b, { ttl: 10_000 });
     // The lease runs out and nobody has looked yet.
     await redis.del(`{${prefix}:${key}}`);
@@ -297,14 +297,14 @@ describe('the hand-off', () => {
     expect(waiter.settled.at! - taken).toBeLessThan(600);
   });
 
-  it('gives a reservation back that nobody here waits for any more', async () => {
+  it('releases a reservation that nobody here waits for any more', async () => {
     fresh();
     const [a, b, c] = await Promise.all([open(), open(), open()]);
     const hold = await take(a, key);
     const first = await queue(b);
     const entry = (await redis.lrange(`{${prefix}:${key}}:queue`, 0, 0))[0]!;
     await b.abandon(key, first.asked.owner);
-    // As if the abandonment had been lost, for an owner that b never heard of.
+    // As if the abandonment had been lost, for an owner that b never knew.
     await redis.rpush(`{${prefix}:${key}}:queue`, newOwner() + entry.slice(32));
     const waiter = await queue(c);
     const released = performance.now();
@@ -315,7 +315,7 @@ describe('the hand-off', () => {
     expect(waiter.settled.at! - released).toBeLessThan(500);
   });
 
-  it('never gives a lock back that its owner has confirmed, however late the message comes', async () => {
+  it('never releases a lock that its owner has confirmed, however late the message comes', async () => {
     fresh();
     const [a, b] = await Promise.all([open(), open()]);
     const hold = await take(a, key);

@@ -51,7 +51,7 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
   });
   afterAll(() => server.stop());
 
-  it('takes, hands on, renews and gives back, and leaves the client open', async () => {
+  it('takes, hands on, renews and releases, and leaves the client open', async () => {
     const user = await connect(family, { url: server.url });
     const [store, other] = [storeOf(user), storeOf(await connect(family, { url: server.url }))];
     await Promise.all([store.open(), other.open()]);
@@ -132,7 +132,7 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
     await until(async () => (await store.inspect('a'))?.waiters === 1);
     expect(await plain.send('EXISTS', 'app:{lock:a}:queue')).toBe(1);
     const [entry] = (await plain.send('LRANGE', 'app:{lock:a}:queue', '0', '-1')) as string[];
-    // An owner before it whom nobody knows any more: this process receives its reservation, and gives it back.
+    // An owner before it whom nobody knows any more: this process receives its reservation, and releases it.
     await plain.send('LPUSH', 'app:{lock:a}:queue', newOwner() + entry!.slice(32));
     const released = performance.now();
     expect(await hold.release()).toBe(true);

@@ -270,7 +270,7 @@ describe('a waiting process', () => {
     }
   });
 
-  it('survives that its process cannot be told: the poll finds the grant', async () => {
+  it('survives that its process cannot be notified: the poll finds the grant', async () => {
     const server = await startServer();
     const proxy = await startProxy(server);
     const holder = await openUrl(server.url);

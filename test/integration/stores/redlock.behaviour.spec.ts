@@ -210,7 +210,7 @@ describe('votes without an answer', () => {
     await sleep(500);
     const names = await peek.keys('lock:*');
     expect(names).toEqual([]);
-    // Of 800 requests those before it counted as silent, what it is told of them later, and a question now and then.
+    // Of 800 requests those before it counted as silent, what it receives about them later, and a question now and then.
     expect((await calls()) - before).toBeLessThan(100);
   });
 });
@@ -284,7 +284,7 @@ describe('time', () => {
     );
   });
 
-  it('is not shortened for its holder by a renewal that only some nodes have heard', async () => {
+  it('is not shortened for its holder by a renewal that only some nodes have received', async () => {
     const backend = await fixture.backend(3);
     const store = await fixture.open({ urls: backend.urls });
     const hold = await take(store, 'k', { ttl: 20_000 });
@@ -300,7 +300,7 @@ describe('a split vote', () => {
     const backend = await fixture.backend(3);
     const alive = backend.nodes.slice(down);
     const peeks = alive.map((node) => fixture.peek(node));
-    const contenders = await Promise.all(
+    const callers = await Promise.all(
       alive.map(async (_, index) => {
         const own = index + down;
         const proxies = await Promise.all(backend.nodes.map(({ server }) => TcpProxy.start(server.port)));
@@ -312,13 +312,13 @@ describe('a split vote', () => {
       }),
     );
     await Promise.all(backend.nodes.slice(0, down).map(({ server }) => server.kill()));
-    const results = contenders.map(({ store }) => store.acquire(request('k', { wait })));
+    const results = callers.map(({ store }) => store.acquire(request('k', { wait })));
     await until(async () => {
       const owners = await Promise.all(peeks.map((client) => client.get('lock:k')));
       return owners.every(Boolean) && new Set(owners).size === alive.length;
     });
     const split = performance.now();
-    contenders.forEach(({ heal }) => heal());
+    callers.forEach(({ heal }) => heal());
     return { results, peeks, split };
   }
 
@@ -522,7 +522,7 @@ describe('messages', () => {
 });
 
 describe('a busy key', () => {
-  it('goes round: a process that gives it back and asks again does not keep it to itself', async () => {
+  it('goes round: a process that releases it and asks again does not keep it to itself', async () => {
     const backend = await fixture.backend(3);
     const stores = await Promise.all([1, 2, 3].map(() => fixture.open({ urls: backend.urls, pollInterval: '30s' })));
     const turns = [0, 0, 0];

@@ -57,7 +57,7 @@ async function failure(promise: Promise<unknown>): Promise<Error> {
 }
 
 describe('a fleet of which a part has the redlock package', () => {
-  it('is excluded by our locks, also past their first lease, until they are given back', async () => {
+  it('is excluded by our locks, also past their first lease, until they are released', async () => {
     const store = await openStore();
     const redlock = openPackage();
     const hold = await take(store, key, { ttl: 300 });
@@ -72,7 +72,7 @@ describe('a fleet of which a part has the redlock package', () => {
     expect(await valuesOf(key)).toEqual([null, null, null]);
   });
 
-  it('excludes us, also past its first lease, until it gives back', async () => {
+  it('excludes us, also past its first lease, until it releases', async () => {
     const store = await openStore();
     const lock = await openPackage().lock(key, 300);
     expect((await store.inspect(key))?.owner).toBe(lock.value);

@@ -208,7 +208,7 @@ describe('waiting in an SQLite file', () => {
   const waitFor = (store: LockStore, key: string, more: Partial<AcquireRequest> = {}) =>
     hold(store, key, { wait: true, ...more });
 
-  it('hears of a release long before the next poll', async () => {
+  it('notices a release long before the next poll', async () => {
     const [first, second] = [await opened(), await opened({ pollInterval: '5s' })];
     const held = await hold(first, 'k');
     const waiting = waitFor(second, 'k');
@@ -219,7 +219,7 @@ describe('waiting in an SQLite file', () => {
     expect(performance.now() - released).toBeLessThan(100);
   });
 
-  it('hears of a release by its poll in a journal mode that gives no sign', async () => {
+  it('notices a release by its poll in a journal mode that gives no sign', async () => {
     const [first, second] = [await opened({ journalMode: 'keep' }), await opened({ journalMode: 'keep' })];
     expect(stranger().pragma('journal_mode', { simple: true })).toBe('delete');
     const held = await hold(first, 'k');

@@ -185,7 +185,7 @@ describe('processes that share an SQLite file', () => {
     expect(stdout).toBe('acquired\n');
   }, 60_000);
 
-  it('are told when the folder may not be written', async () => {
+  it('get an error when the folder may not be written', async () => {
     chmodSync(folder, 0o555);
     // Permissions mean nothing to root.
     const uid = process.getuid!() === 0 ? 65_534 : undefined;
@@ -226,7 +226,7 @@ describe('node:sqlite on Node 22', () => {
     expectOneAfterTheOther((await Promise.all([builtIn, better, third].map((member) => member.race(race)))).flat());
   }, 240_000);
 
-  it('is told apart by its errors: busy, and not a database', async () => {
+  it('is recognized by its errors: busy, and not a database', async () => {
     const execPath = await nodeRuntime(22);
     const broken = join(folder, 'broken.db');
     writeFileSync(broken, 'no database'.repeat(1_000));

@@ -146,7 +146,7 @@ async function freed(root: string, key: string): Promise<number> {
 }
 
 describe('a session', () => {
-  test('that is cut off from the servers is told lost before they end it, and a new one takes the key again', async () => {
+  test('that is cut off from the servers is reported lost before they end it, and a new one takes the key again', async () => {
     const root = newRoot();
     const key = newKey();
     const { acquire } = bound(await engine({ connectionString: backend.url, root }));
@@ -545,7 +545,7 @@ describe('a guarded transaction', () => {
     const hold = await acquire(key);
     const guard = store.guardTxn(hold);
     expect(await write(guard, '1')).toBe('done');
-    // Taken away behind its back; this process has had no turn to hear of it.
+    // Taken away behind its back; this process has had no turn to notice it.
     await second.store.forceRelease(key);
     const next = await second.acquire(key);
     expect(await write(guard, '2')).toBe('refused (-101)');
@@ -632,7 +632,7 @@ describe('a client of yours', () => {
     );
   });
 
-  test('whose session has ended is told so until there is another one', async () => {
+  test('whose session has ended reports that until there is another one', async () => {
     const root = newRoot();
     const key = newKey();
     const own = await client();
@@ -697,7 +697,7 @@ describe('a client of yours', () => {
     expect(await hold.release()).toBe(true);
   });
 
-  test('that changes answers makes an outage of them, never contention, and what they took is given back', async () => {
+  test('that changes answers makes an outage of them, never contention, and what they took is released', async () => {
     const root = newRoot();
     const yours = await client();
     const locks = await engine({ client: yours, root });

@@ -309,7 +309,7 @@ describe.each(['advisory', 'row'] as const)('lockInTransaction on PostgreSQL, %s
 });
 
 describe('the advisory lock', () => {
-  it('stands under the documented numbers, and does not meet a lock on the same 64 bits', async () => {
+  it('is listed under the documented numbers, and does not meet a lock on the same 64 bits', async () => {
     const key = `order:${randomUUID()}`;
     const [tx, other] = [await begin(), await connect()];
     await lockInTransaction(tx, key);

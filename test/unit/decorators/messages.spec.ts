@@ -37,7 +37,7 @@ it.each([
   expect(problems[0]).not.toMatch(/overload/i);
 });
 
-it('a method that may not be skipped is told what to declare', () => {
+it('a method that may not be skipped learns what to declare', () => {
   const [problem, ...others] = problemsOf("@DistributedLock('order:<id>', { onContended: 'skip' })", METHOD);
   expect(problem).toContain('a call may answer undefined: declare Promise<… | undefined>');
   expect(others).toEqual([]);

@@ -48,7 +48,7 @@ const GIVEN: Readonly<Record<string, string>> = {
     declare const locks: LockService; declare const done: (error: unknown) => void;`,
 };
 
-// Those before it stand in a test that runs them: test/e2e/testing.spec.ts.
+// Those before it are in a test that runs them: test/e2e/testing.spec.ts.
 const [tested = ''] = readFileSync('docs/testing.md', 'utf8').split('\n## A store of your own');
 const checked = examples('ts').filter(({ file, code }) => file !== 'docs/testing.md' || !tested.includes(code));
 

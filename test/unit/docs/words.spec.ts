@@ -6,8 +6,10 @@ import { examples, pages as written } from '../../support/documentation.js';
 /** Names that the code once had, and words that the documentation of Redis, Nest and etcd does without. */
 const OLD_NAMES =
   /(?<![a-z])(Lane|Standing|Tenure|Contenders?|HoldKeeper|Doorbell|Stragglers?|Ledger|RoamingConnection|NodeDebts|Ballots?|AttendedLock|ShownLock|standIn|inDoubt)(?![a-z])/i;
-const OLD_WORDS =
-  /\b(anew|till|mend(s|ed|ing)?|seldom|bells?|rings?|rung|owe[sd]?|debts?|unsure|greeting|gives? back|given back|giveBack|(is|are) told|hears?|heard|stands(?!-for')|whoever|himself)\b/i;
+const OLD_WORDS = /\b(seldom|bells?|rings?|rung|owe[sd]?|debts?|unsure|greeting|giveBack|whoever|himself)\b/i;
+/** These are also kept out of the changelog, the benchmarks, the scripts and the sample app. */
+const UNUSUAL_WORDS =
+  /\b(anew|till|mend(s|ed|ing)?|(give[ns]?|giving|gave)( it| them| (a|the)( \w+){1,2})? back|told|hears?|heard|stands?(?![ -]for\b| still|-in))\b/i;
 
 const sources = readdirSync('lib', { recursive: true, encoding: 'utf8' }).filter((path) => path.endsWith('.ts'));
 const pages = readdirSync('docs', { recursive: true, encoding: 'utf8' }).filter(
@@ -20,16 +22,27 @@ const files = [
   ...pages.map((path) => join('docs', path)),
 ];
 
-it('the code and its documentation use the terms of the field, and the usual words', () => {
-  const found = files.flatMap((file) =>
+const otherFiles = ['benchmark', 'scripts', 'sample-app/src'].flatMap((folder) =>
+  readdirSync(folder, { recursive: true, encoding: 'utf8' })
+    .filter((path) => /\.([cm]?[jt]s|md)$/.test(path) && !path.includes('node_modules'))
+    .map((path) => join(folder, path)),
+);
+
+function find(words: RegExp, paths: string[]): string[] {
+  return paths.flatMap((file) =>
     readFileSync(file, 'utf8')
       .split('\n')
       .flatMap((line, index) => {
-        const [word] = OLD_NAMES.exec(line) ?? OLD_WORDS.exec(line) ?? [];
+        const [word] = words.exec(line) ?? [];
         return word === undefined ? [] : [`${file}:${index + 1}: ${word}`];
       }),
   );
-  expect(found).toEqual([]);
+}
+
+it('the code and its documentation use the terms of the field, and the usual words', () => {
+  expect(find(OLD_NAMES, files)).toEqual([]);
+  expect(find(OLD_WORDS, files)).toEqual([]);
+  expect(find(UNUSUAL_WORDS, [...files, 'CHANGELOG.md', ...otherFiles])).toEqual([]);
 });
 
 it('bold text is shown as bold: its last character is no punctuation, unless a space or more punctuation follows', () => {

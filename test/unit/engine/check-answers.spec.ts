@@ -39,7 +39,7 @@ afterEach(() => {
   lost.length = 0;
 });
 
-describe('an answer to acquire() that is not understood is an outage, and what it may have taken is given back', () => {
+describe('an answer to acquire() that is not understood is an outage, and what it may have taken is released', () => {
   it.each<[string, (result: AcquireResult) => unknown]>([
     ['undefined', () => undefined],
     ['null', () => null],

@@ -231,7 +231,7 @@ describe('nesting', () => {
     expect(await free()).toBe(true);
   });
 
-  it('waits like anybody else once the outer lock is given back', async () => {
+  it('waits like anybody else once the outer lock is released', async () => {
     let later!: () => Promise<Lock>;
     await locks.withLock('k', async () => {
       const gate = sleep(20);

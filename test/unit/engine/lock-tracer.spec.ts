@@ -18,7 +18,7 @@ beforeEach(() => {
 
 afterEach(() => engine.close(0));
 
-/** Writes down what it is told, each call with a number of its own. */
+/** Writes down what it receives, each call with a number of its own. */
 function storyteller(): LockTracer {
   let calls = 0;
   return {
@@ -53,7 +53,7 @@ describe('a tracer', () => {
     expect(story).toEqual(['1 waits for k:<id> in main', '1 has it', '1 runs', 'body', '1 ended']);
   });
 
-  it('is told of each key of several, by its template, and runs the body once', async () => {
+  it('is notified of each key of several, by its template, and runs the body once', async () => {
     await locks.withLock(['b', 'a'], { template: ['b:<id>', 'a:<id>'] }, async () => story.push('body'));
     expect(story.slice(0, 6)).toEqual([
       '1 waits for a:<id> in main',
@@ -95,7 +95,7 @@ describe('a tracer', () => {
     expect(story).toEqual(['1 waits for undefined in main', '1 has it', '1 runs', 'inner', '1 ended']);
   });
 
-  it('is told of a loss, also of one that the release finds out', async () => {
+  it('is notified of a loss, also of one that the release finds out', async () => {
     await locks.withLock('k', () => locks.forceRelease('k'));
     expect(story.slice(3)).toEqual(['1 lost it: it was released by force', '1 ended']);
     const lock = await locks.acquire('k');

@@ -5,7 +5,7 @@ import { promisify } from 'node:util';
 const outputOf = async (script: string, ...flags: string[]): Promise<string> =>
   (await promisify(execFile)(process.execPath, [...flags, '--import', 'tsx', `test/unit/engine/${script}`])).stdout;
 
-it('a start that fails late is told, although nothing else keeps the process alive', async () => {
+it('a start that fails late is reported, although nothing else keeps the process alive', async () => {
   expect(await outputOf('opening.process.ts')).toContain('nobody has connected the client');
 });
 

@@ -183,7 +183,7 @@ describe('a key template', () => {
     ['order:<>', /'<' or '>'/],
     ['order:<order Id>', /'<' or '>'/],
     ['order:<orderId>>', /'<' or '>'/],
-    ['<orderId><dto.id>', /side by side/],
+    ['<orderId><dto.id>', /have no separator/],
     ['order:<ordrId>', /no parameter "ordrId".*there is <orderId>, <dto>.*@LockKey\('ordrId'\)/],
     ['order:<this>', /no parameter "this"/],
     ['order:${orderId}', /plain text here.*written <parameter>/],
@@ -389,7 +389,7 @@ describe('parameter names', () => {
 
   it('are not guessed for native and bound functions', () => {
     const bound = (async (one: string) => one).bind(null) as AnyFunction;
-    expect(() => keyOf('order:<one>', bound, ['1'])).toThrow(/nor any whose name can be told/);
+    expect(() => keyOf('order:<one>', bound, ['1'])).toThrow(/and no parameter name could be read/);
   });
 
   it('are refused where only the method can work out the value', () => {
@@ -535,6 +535,6 @@ describe('lockKey', () => {
     expect(() => lockKey('order:7' as never)).toThrow(/called with 'order:7', but is a tag/);
     expect(() => lockKey`order::${'7'}`).toThrow(/empty segment/);
     expect(() => lockKey`order:${undefined as never}`).toThrow(/value 1 is undefined/);
-    expect(() => lockKey`${'1'}${'2'}`).toThrow(/side by side/);
+    expect(() => lockKey`${'1'}${'2'}`).toThrow(/have no separator/);
   });
 });

@@ -98,7 +98,7 @@ it('says where a store keeps its locks when it is open, and what a failover does
   ]);
 });
 
-it('says once that a store answers again, and only after an outage that it told', () => {
+it('says once that a store answers again, and only after an outage that it reported', () => {
   const granted = { ...about, waited: 1, handedOff: false };
   const back = ['log', 'The store "main" answers again.'];
   events.emit('unavailable', outage);

@@ -7,7 +7,7 @@ const KEYS = ['order:1', 'a}b', '}', '{x}', 'ключ 🔑', 'with space', ':'];
 describe('in a cluster', () => {
   const keys = new RedisKeys('lock', { clustered: true });
 
-  it.each(KEYS)('the names of %j stand in one slot', (key) => {
+  it.each(KEYS)('the names of %j are in one slot', (key) => {
     const slots = [keys.lock(key), keys.queue(key), keys.fence(key)].map(slotOf);
     expect(new Set(slots).size).toBe(1);
     expect(keys.group(key)).toBe(slots[0]);

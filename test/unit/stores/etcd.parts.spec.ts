@@ -103,7 +103,7 @@ describe('how long a session is certain', () => {
     etcd.failure = undefined;
     const next = await sessions.get(1_000);
     expect(next.lease).not.toBe(session.lease);
-    // What may still stand of the first is taken back, however late.
+    // What may still exist of the first is taken back, however late.
     while (etcd.revoked === 0) await sleep(20);
     expect(etcd.revoked).toBe(1);
   });
@@ -165,7 +165,7 @@ describe('the entries of an owner', () => {
     const left = entries.leave(a);
     await sleep(0);
     await entries.enter(session, { ...claim, owner: c });
-    // It may still stand.
+    // It may still exist.
     expect(nameOf(c)).not.toBe(first);
     answer(true);
     expect(await left).toBe(true);
@@ -212,7 +212,7 @@ describe('the entries of an owner', () => {
     expect(session.records.get(b)?.name).not.toBe(again);
   });
 
-  it('do not wait for each other: one in a session that has ended, and may still stand, is removed before the next', async () => {
+  it('do not wait for each other: one in a session that has ended, and may still exist, is removed before the next', async () => {
     const etcd = new FakeEtcd();
     const { sessions, entries } = partsOf(etcd);
     const old = await sessions.get(10_000);
@@ -368,7 +368,7 @@ describe('requests', () => {
     while (cancelled < sent) await sleep(20);
   });
 
-  it('hear what came in while the process was blocked past their time', async () => {
+  it('receive what came in while the process was blocked past their time', async () => {
     const answer = requestsOf(etcd).ask(() => new Promise((resolve) => setImmediate(() => resolve('answer'))), 100);
     Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 300);
     expect(await answer).toMatchObject({ reply: 'answer', repeated: false });

@@ -121,7 +121,7 @@ test('a wrapper whose connect() gives promises only will do', async () => {
   expect(pool.idleCount).toBe(1);
 });
 
-test('a pool that is exhausted is told from a server that does not answer', async () => {
+test('a pool that is exhausted is distinguished from a server that does not answer', async () => {
   const pool = poolOf(2);
   const taken = [await pool.connect(), await pool.connect()];
   await expect(sessionsOf(pool).connect(20)).rejects.toMatchObject({

@@ -119,7 +119,7 @@ describe('a connection that is down', () => {
     expect(driver.listeners.size).toBe(0);
   });
 
-  it('tells why, where it has heard why', async () => {
+  it('tells why, where it knows why', async () => {
     const driver = new FakeDriver();
     driver.status = 'reconnecting';
     const waiting = new RedisConnection(driver, { commandTimeout: 30 }).run(echoScript, [], []);
@@ -237,7 +237,7 @@ describe('a library that sends again what has failed', () => {
     driver.answer = () => new Promise(() => undefined);
     const connection = new RedisConnection(driver, { commandTimeout: 20 });
     await expect(connection.run(echoScript, ['key'], [])).rejects.toThrow(/did not answer/);
-    await expect(connection.settled('key')).rejects.toThrow(/an earlier request may be carried out still/);
+    await expect(connection.settled('key')).rejects.toThrow(/an earlier request may still be executed/);
   });
 });
 

@@ -64,7 +64,7 @@ describe('the options of redisStore', () => {
     expect(refusal(options).message).toMatch(message);
   });
 
-  it('refuse a client that stands where the options are expected', () => {
+  it('refuse a client that is passed where the options are expected', () => {
     for (const client of [new Redis({ lazyConnect: true }), createClient(), createCluster({ rootNodes: [{ url }] })]) {
       expect(refusal(client).message).toMatch(/options are an object \(\w+\), but must be .* or \{ client \}/);
     }

@@ -85,7 +85,7 @@ describe('the options of redlockStore', () => {
       [new Cluster([{ host: 'localhost', port: 1 }], { lazyConnect: true }), /clients\[1\] is a Cluster/],
       [
         new Redis({ lazyConnect: true, name: 'locks', sentinels: [{ host: 'localhost', port: 26379 }] }),
-        /clients\[1\] is led by sentinels/,
+        /clients\[1\] is a Sentinel client/,
       ],
       [null, /clients\[1\] is null/],
       ['redis://b', /clients\[1\] is 'redis:\/\/b'/],

@@ -23,7 +23,7 @@ const refused = (owner: string, remaining?: number, label?: string): VoteReply =
   seen: seen(owner, remaining, label),
 });
 
-function ballotOf<T>(...votes: (T | NodeFailure)[]): QuorumCall<T> {
+function quorumOf<T>(...votes: (T | NodeFailure)[]): QuorumCall<T> {
   const quorum = new QuorumCall<T>(votes.length);
   votes.forEach((vote, index) => (quorum.votes[index] = vote instanceof NodeFailure ? vote : { reply: vote }));
   return quorum;
@@ -38,20 +38,20 @@ describe('an election that was not won', () => {
     ['another has most', [granted, refused('b'), refused('b'), refused('c'), refused('d')], true, false],
     ['we have none', [refused('b'), refused('c'), refused('d')], true, false],
   ])('when %s', (_, votes, split, leads) => {
-    expect(contention(ballotOf(...votes), me)).toMatchObject({ split, leads });
+    expect(contention(quorumOf(...votes), me)).toMatchObject({ split, leads });
   });
 
   it('goes on while a node does not answer, though somebody may hold the key by way of it', () => {
-    const [ours, theirs] = [refused('b'), refused('0')].map((vote) => ballotOf<VoteReply>(granted, vote, failed()));
+    const [ours, theirs] = [refused('b'), refused('0')].map((vote) => quorumOf<VoteReply>(granted, vote, failed()));
     expect(contention(ours!, me)).toMatchObject({ split: true, leads: true });
     expect(contention(theirs!, me)).toMatchObject({ split: true, leads: false });
   });
 
-  it('tells who stands in the way, and when a majority could be free', () => {
+  it('tells who blocks the key, and when a majority could be free', () => {
     const votes = [refused('b', 500, 'host'), refused('b', 300, 'host'), refused('c', 100)];
-    expect(contention(ballotOf(...votes), me).holder).toEqual({ label: 'host', remaining: 300 });
-    expect(contention(ballotOf(granted, refused('b', 500), refused('c', 100)), me).holder).toEqual({ remaining: 100 });
-    expect(contention(ballotOf(refused('b', Infinity), refused('b', Infinity), granted), me).holder).toEqual({});
+    expect(contention(quorumOf(...votes), me).holder).toEqual({ label: 'host', remaining: 300 });
+    expect(contention(quorumOf(granted, refused('b', 500), refused('c', 100)), me).holder).toEqual({ remaining: 100 });
+    expect(contention(quorumOf(refused('b', Infinity), refused('b', Infinity), granted), me).holder).toEqual({});
   });
 });
 
@@ -61,19 +61,19 @@ describe('looking at a key', () => {
     ['of which one may have a majority', [seen('b'), failed(), seen('c')], 'b'],
     ['of which nobody has a majority', [seen('b'), seen('c'), seen('d')], undefined],
   ])('%s', (_, votes, owner) => {
-    expect(holderSeen(ballotOf(...votes))?.owner).toBe(owner);
+    expect(holderSeen(quorumOf(...votes))?.owner).toBe(owner);
   });
 
   it('counts its lease until it has no majority any more', () => {
-    expect(holderSeen(ballotOf(seen('b', 900), seen('b', 300), seen('b', 500)))).toMatchObject({ remaining: 500 });
+    expect(holderSeen(quorumOf(seen('b', 900), seen('b', 300), seen('b', 500)))).toMatchObject({ remaining: 500 });
   });
 });
 
 describe('an outage', () => {
   it('can be waited for unless the configuration of too many nodes is wrong', () => {
-    expect(noQuorum(ballotOf(granted, failed(), failed(false))).retryable).toBe(true);
-    expect(noQuorum(ballotOf(granted, failed(false), failed(false))).retryable).toBe(false);
-    expect(noQuorum(ballotOf(granted, failed(), failed())).message).toBe(
+    expect(noQuorum(quorumOf(granted, failed(), failed(false))).retryable).toBe(true);
+    expect(noQuorum(quorumOf(granted, failed(false), failed(false))).retryable).toBe(false);
+    expect(noQuorum(quorumOf(granted, failed(), failed())).message).toBe(
       'no quorum: 2 of 3 nodes did not answer; away',
     );
   });

@@ -9,7 +9,7 @@ const failure = (code: string) => Object.assign(new Error(code), { code });
 const nodeFailure = (errcode: number) => Object.assign(new Error('x'), { code: 'ERR_SQLITE_ERROR', errcode });
 
 describe('errors of the drivers', () => {
-  it('are told by their primary code, whichever driver they come from', () => {
+  it('are recognized by their primary code, whichever driver they come from', () => {
     expect(resultCode(failure('SQLITE_BUSY_SNAPSHOT'))).toBe('SQLITE_BUSY');
     expect(resultCode(failure('SQLITE_READONLY'))).toBe('SQLITE_READONLY');
     // SQLITE_BUSY_RECOVERY and SQLITE_READONLY_DIRECTORY

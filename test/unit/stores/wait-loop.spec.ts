@@ -8,7 +8,7 @@ const hold = { owner: 'me', release: async () => true } as StoreHold;
 const won = { acquired: true, hold };
 const refused = (retryIn: number) => ({ holder: { label: 'other' }, retryIn });
 
-/** One wait, and what was heard of it. */
+/** One wait, and what was reported about it. */
 class Wait {
   readonly heard: unknown[] = [];
   readonly deleted: boolean[] = [];

@@ -34,7 +34,7 @@ describe('held(), holder() and taken', () => {
     expect(locks.taken).toHaveLength(3);
   });
 
-  it('let two services of one store contend, until the first has given the key back', async () => {
+  it('let two services of one store contend, until the first has released the key', async () => {
     const [a, b] = [service('a'), service('b')];
     const held = await a.acquire('x');
     await expect(b.acquire('x', { wait: 0 })).rejects.toMatchObject({ code: 'LOCK_CONTENDED', holder: 'a' });

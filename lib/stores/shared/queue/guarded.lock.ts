@@ -16,7 +16,7 @@ export interface GuardingLockStore<Clause> extends LockStore {
    * What to add to a transaction of the service so that it is carried out only while the lock is held: a client that has lost it
    * meanwhile, knowingly or not, changes nothing.
    *
-   * @param lock of this store, as a body is handed it
+   * @param lock of this store, as the body receives it
    * @returns a clause for each of its keys
    * @throws LockLostError when it is known to be lost
    * @throws LockOptionsError when the lock is of another store, or no lock

@@ -86,7 +86,7 @@ export class QueueStore<S extends LiveSession, C = unknown> implements GuardingL
   guardTxn(lock: GuardedLock): ForEachKey<C> {
     const { keys, throwIfLost } = Object(lock) as Partial<Record<keyof GuardedLock, unknown>>;
     if (!Array.isArray(keys) || typeof throwIfLost !== 'function') {
-      throw new LockOptionsError(`guardTxn(): the lock is ${show(lock)}, but must be one as a body is handed it.`);
+      throw new LockOptionsError(`guardTxn(): the lock is ${show(lock)}, but must be the lock that the body receives.`);
     }
     lock.throwIfLost();
     const [first, ...rest] = lock.keys.map((key) => this.#clauseOf(key, lock));
@@ -122,7 +122,7 @@ export class QueueStore<S extends LiveSession, C = unknown> implements GuardingL
         }
         position = await this.#wait(request, session, entry, position);
       }
-      // An entry that has gone, or a session, costs the place in the queue: a new one is made.
+      // An entry that has gone, or a session, costs the position in the queue: a new one is made.
       if (position.kind === 'first' && session.alive) {
         const hold: EntryHold = new EntryHold(key, owner, entry, session, () => this.#release(hold));
         return { acquired: true, hold };

@@ -136,7 +136,7 @@ export class SessionLocks {
         }
         fence = await this.dialect[how](ask, claim);
       } catch (error) {
-        // A session that others' locks stand on is worth a try; else its end is the surest way.
+        // A session that holds other locks is worth a try; else its end is the surest way.
         if (session.holds.size === 0 || session.ended) session.destroy(error);
         else await this.dialect.unlock(ask, claim).catch(() => session.destroy(error));
         throw error;

@@ -130,7 +130,7 @@ export class Session {
     this.#end(cause);
   }
 
-  /** Gives it back to the pool as it was. It must hold nothing. */
+  /** Returns it to the pool as it was. It must hold nothing. */
   async release(): Promise<void> {
     this.reserved = true;
     try {

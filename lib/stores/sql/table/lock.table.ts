@@ -59,7 +59,7 @@ export interface LockTable extends Pick<
   /** Puts a ticket at the end of the queue, or lets the owner's own live for as long again. */
   enqueue(key: string, owner: string, ticketLife: number): Promise<void>;
   /**
-   * Writes a row in place of the live one that `before` has or, where that is `undefined`, if the key is free, also when others queue for it. Wakes the
+   * Writes a row instead of the live one that `before` has or, where that is `undefined`, if the key is free, also when others queue for it. Wakes the
    * first in the queue where it can.
    *
    * @param caller the owner that this is done for, who may have to be abandoned

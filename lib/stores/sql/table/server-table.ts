@@ -18,7 +18,7 @@ import { TableRunner } from './table.runner.js';
 type Values = Readonly<Record<string, unknown>>;
 
 const SWEEP_LIMIT = 500;
-const NO_ROW = 'a table of the store lacks the row that claims go by: run the schema again';
+const NO_ROW = 'a table of the store lacks the row that is needed to acquire locks: run the schema again';
 // A statement that got no answer has been carried out by then, or never will be: its connection was reset.
 const LATE_CALL = 100;
 // About as long as the tickets of a queue that has come to its end.

@@ -25,7 +25,7 @@ export function isSharedRow({ owner }: { readonly owner?: string | undefined }):
   return owner?.startsWith(MARK) ?? false;
 }
 
-/** Whom a waiting caller sees. A place may become free when the first lease ends. */
+/** Whom a waiting caller sees. A permit may become free when the first lease ends. */
 export function holderOf(state: Row & Pick<KeyState, 'remaining'>): HolderInfo | undefined {
   if (state.owner === undefined) return undefined;
   const { label, remaining } = state;

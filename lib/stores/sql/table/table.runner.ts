@@ -5,7 +5,7 @@ import type { TableDialect } from './table.dialect.js';
 /** Runs the statements of a lock table, and knows which of them may be carried out late. */
 export class TableRunner extends SqlRunner<TableDialect> {
   /** Owners of which something was sent that got no answer, and until when it might still be carried out. */
-  readonly #doubts = new Map<string, number>();
+  readonly #uncertain = new Map<string, number>();
 
   /** Makes the tables where that is wanted, and else sees whether they are there. */
   async check(): Promise<void> {
@@ -41,20 +41,20 @@ export class TableRunner extends SqlRunner<TableDialect> {
   uncertain(owner: string): (error: unknown) => never {
     return (error) => {
       this.#forgetOldDoubts();
-      this.#doubts.set(owner, performance.now() + 60_000);
+      this.#uncertain.set(owner, performance.now() + 60_000);
       throw error;
     };
   }
 
   takeUncertain(owner: string): boolean {
-    return this.#doubts.delete(owner);
+    return this.#uncertain.delete(owner);
   }
 
   #forgetOldDoubts(): void {
     const now = performance.now();
-    for (const [owner, until] of this.#doubts) {
+    for (const [owner, until] of this.#uncertain) {
       if (until > now) return;
-      this.#doubts.delete(owner);
+      this.#uncertain.delete(owner);
     }
   }
 }

@@ -28,7 +28,7 @@ const RENEWALS_AT_ONCE = 500;
  *
  * Waiting processes are served in the order in which they came: each holds a numbered ticket, and nobody overtakes a live one. A
  * ticket lives for a second or more after its process last looked, so that a killed waiter holds nobody up for longer; a
- * process that is stopped for longer than that may be overtaken, and has its place again when it wakes.
+ * process that is stopped for longer than that may be overtaken, and has its position again when it wakes.
  */
 export class TableStore implements LockStore {
   readonly name: string;

@@ -58,7 +58,7 @@ export const flashSale: Play = {
     if (kills) await buy(run, item, way, idsOf(answers, ids));
 
     const { sold } = await stateOf(run, item);
-    const told = idsOf(answers, ids).length;
+    const confirmed = idsOf(answers, ids).length;
     const times = answers.map(({ time }) => time);
     const answered = (wanted: number): number => answers.filter(({ status }) => status === wanted).length;
     const gaveUp = answered(423);
@@ -76,7 +76,7 @@ export const flashSale: Play = {
       problems: [
         ...(kills && !killed ? ['nobody held the lock'] : []),
         ...(sold < stock ? [`only ${sold} of ${stock} pieces were sold`] : []),
-        ...(told === sold ? [] : [`${told} buyers were told of a purchase, but there are ${sold}`]),
+        ...(confirmed === sold ? [] : [`${confirmed} purchases were confirmed, but there are ${sold}`]),
       ],
     };
   },

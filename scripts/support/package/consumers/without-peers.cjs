@@ -2,7 +2,7 @@
 exports.withoutPeers = () => {
   const { subpaths, peers } = JSON.parse(process.argv[2]);
   const found = peers.filter(resolves);
-  if (found.length > 0) throw new Error(`installed, so that nothing is proven: ${found.join(', ')}`);
+  if (found.length > 0) throw new Error(`installed, so nothing is proven: ${found.join(', ')}`);
   return subpaths;
 };
 
