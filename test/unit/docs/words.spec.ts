@@ -58,6 +58,7 @@ it('commands have no comments: the shell of macOS takes them for arguments when 
 });
 
 it('no file of the library is longer than 250 lines', () => {
-  const long = sources.filter((path) => readFileSync(join('lib', path), 'utf8').split('\n').length > 251);
+  const all = readdirSync('lib', { recursive: true, encoding: 'utf8' }).filter((path) => /\.\w+$/.test(path));
+  const long = all.filter((path) => readFileSync(join('lib', path), 'utf8').split('\n').length > 251);
   expect(long).toEqual([]);
 });
