@@ -127,7 +127,7 @@ describe.each([
     const html = await response.text();
     expect(html).not.toMatch(/ style=| on\w+=|<script>|<style/);
     const links = [...html.matchAll(/(?:src|href)="([^"]+)"/g)].map(([, link]) => new URL(link!, response.url).href);
-    expect(links).toHaveLength(4);
+    expect(links).toHaveLength(5);
     for (const link of links) {
       const file = await fetch(link, { headers: operator });
       expect([file.status, file.headers.get('x-content-type-options')]).toEqual([200, 'nosniff']);
