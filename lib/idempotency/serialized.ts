@@ -24,16 +24,23 @@ async function load(): Promise<ClassTransformer | undefined> {
  */
 export async function serialized(value: unknown): Promise<unknown> {
   if (isLive(value)) throw new Error(`it is a ${(value as object).constructor.name}. Return data`);
-  const data = dataOf(value, new Map());
+  const parts = new Map<unknown, unknown>();
+  const data = dataOf(value, parts);
   if (!hasInstances(data)) return data;
   const found = await (transformer ??= load());
-  return found ? plainOf(data, found, new Map()) : data;
+  if (!found) return data;
+  // class-transformer hides nothing in a map that is a field of an instance. Only copies are changed.
+  for (const part of parts.values()) {
+    if (types.isMap(part) && !parts.has(part))
+      part.forEach((each, key) => part.set(key, plainOf(each, found, new Map())));
+  }
+  return plainOf(data, found, new Map());
 }
 
 /**
  * The value itself where nothing has to be left out: getters of a class may need the instance.
  *
- * @param seen what has been made of each object: one may be there several times
+ * @param seen what has been made of each object, inner ones first: one may be there several times
  */
 function dataOf(value: unknown, seen: Map<unknown, unknown>): unknown {
   if (typeof value === 'function' || typeof value === 'symbol') return undefined;
@@ -41,7 +48,9 @@ function dataOf(value: unknown, seen: Map<unknown, unknown>): unknown {
   if (!seen.has(value)) {
     // For a circle, and for a toJSON() that returns its object.
     seen.set(value, value);
-    seen.set(value, dataOfObject(value, seen));
+    const data = dataOfObject(value, seen);
+    seen.delete(value);
+    seen.set(value, data);
   }
   return seen.get(value);
 }
@@ -94,7 +103,11 @@ function plainOf(value: unknown, transformer: ClassTransformer, seen: Map<unknow
   seen.set(value, copy);
   if (types.isMap(value)) value.forEach((each, key) => (copy as Map<unknown, unknown>).set(plain(key), plain(each)));
   else if (types.isSet(value)) value.forEach((each) => (copy as Set<unknown>).add(plain(each)));
-  else for (const [name, each] of Object.entries(value)) Reflect.set(copy, name, plain(each));
+  else {
+    // Defined, not assigned: a field may be named `__proto__`.
+    const fields = Object.fromEntries(Object.entries(value).map(([name, each]) => [name, plain(each)]));
+    Object.defineProperties(copy, Object.getOwnPropertyDescriptors(fields));
+  }
   return copy;
 }
 

@@ -92,6 +92,21 @@ describe('a stored result', () => {
     expect(stored).toHaveProperty('self.user', { name: 'ann' });
   });
 
+  it('hides what its instances hide also in a map of another instance', async () => {
+    class User {
+      name = 'ann';
+      @Exclude() password = 'secret';
+    }
+    class Team {
+      constructor(readonly members: Map<string, unknown>) {}
+    }
+    const idempotency = await service();
+    await idempotency.run('k', () => new Team(new Map([['inner', new Team(new Map([['ann', new User()]]))]])));
+    expect(await idempotency.run<unknown>('k', () => 'again')).toEqual({
+      members: { inner: { members: { ann: { name: 'ann' } } } },
+    });
+  });
+
   it('may be made by a toJSON() that returns its object', async () => {
     class User {
       name = 'ann';
