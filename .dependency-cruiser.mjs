@@ -30,7 +30,10 @@ export default {
       name: 'engine-knows-no-nest-and-no-backend',
       severity: 'error',
       from: { path: layers('engine') },
-      to: { pathNot: layers('contract', 'due-queue', 'errors', 'options', 'engine'), dependencyTypesNot: ['core'] },
+      to: {
+        pathNot: layers('contract', 'due-queue', 'errors', 'key-map', 'options', 'engine'),
+        dependencyTypesNot: ['core'],
+      },
     },
     ...stores.map(({ name }) => ({
       name: `store-${name}-knows-the-contract-and-its-client`,
@@ -38,7 +41,7 @@ export default {
       from: { path: `^lib/stores/${name}/` },
       to: {
         pathNot: [
-          layers('attempt', 'contract', 'due-queue', 'errors', 'options', 'load-package'),
+          layers('attempt', 'contract', 'due-queue', 'errors', 'key-map', 'options', 'load-package'),
           `^lib/stores/(shared|sql|${connections[name] ?? name}|${name})/`,
           ...[clients, helpers].flatMap((by) => (by[name] ? [packages(by[name])] : [])),
         ],

@@ -8,6 +8,7 @@ import {
   type StoreInspection,
 } from '../contract/index.js';
 import { LockOptionsError, LockReentrancyError, LockShutdownError, LockUnavailableError } from '../errors/index.js';
+import { KeyMap } from '../key-map.js';
 import { checkReleased, inspected } from './check-answers.js';
 import { Admission } from './admission.js';
 import { Backend } from './backend.js';
@@ -36,7 +37,7 @@ export class LockEngine extends EngineContext implements LockTelemetrySource {
   readonly chain = new CallChain();
 
   readonly #backends: Map<string, Backend>;
-  readonly #queues = new Map<Backend, Map<string, KeyQueue>>();
+  readonly #queues = new Map<Backend, KeyMap<KeyQueue>>();
   /** Of callers in modes that allow several holders: one each. */
   readonly #single = new Map<Backend, Set<KeyQueue>>();
   readonly #admissions = new Map<Backend, Admission>();
@@ -54,7 +55,7 @@ export class LockEngine extends EngineContext implements LockTelemetrySource {
     super(clock, label, handOff);
     this.#backends = new Map([...stores].map(([name, store]) => [name, new Backend(name, store, this.events)]));
     for (const backend of this.#backends.values()) {
-      this.#queues.set(backend, new Map());
+      this.#queues.set(backend, new KeyMap());
       const { capacity } = backend.store;
       if (capacity !== undefined) this.#admissions.set(backend, new Admission(clock, backend, capacity));
     }
@@ -214,7 +215,7 @@ export class LockEngine extends EngineContext implements LockTelemetrySource {
   #queue(backend: Backend, request: LockRequest): KeyQueue {
     const { key, mode = EXCLUSIVE } = request;
     if (mode.limit > 1) return this.#queueOfOne(backend, request);
-    const queues = this.#queues.get(backend) as Map<string, KeyQueue>;
+    const queues = this.#queues.get(backend) as KeyMap<KeyQueue>;
     let queue = queues.get(key);
     if (queue === undefined) {
       queue = new KeyQueue(this, backend, key, () => queues.delete(key));

@@ -13,6 +13,7 @@ import {
   type StoreInspection,
 } from '../../contract/index.js';
 import { LockOptionsError } from '../../errors/index.js';
+import { KeyMap } from '../../key-map.js';
 import { readOptions, rules, type RulesFor } from '../../options/index.js';
 import { extend, LeaseHold, type Releaser } from '../shared/lease.hold.js';
 import { MemoryKey } from './memory.key.js';
@@ -53,7 +54,7 @@ export class MemoryStore implements LockStore {
   };
 
   readonly #clock: Clock;
-  readonly #keys = new Map<string, MemoryKey>();
+  readonly #keys = new KeyMap<MemoryKey>();
   readonly #singleProcess: boolean;
   readonly #releaser: Releaser = { release: async (key, owner) => this.#release(key, owner) };
   #lastFence = 0;

@@ -1,4 +1,5 @@
 import type { AcquireRequest } from '../../../contract/index.js';
+import { KeyMap } from '../../../key-map.js';
 import { isLockError } from '../../../errors/index.js';
 import { watchQueue } from './queueing.js';
 import type { SessionClaim, SessionDialect } from './session.dialect.js';
@@ -12,7 +13,7 @@ export class SessionLocks {
   /** Names for which a try is under way: two tries on one session would both succeed. */
   readonly #tries = new Map<string, Promise<unknown>>();
   /** Names that sessions of ours hold. */
-  readonly #names = new Map<string, SessionHold>();
+  readonly #names = new KeyMap<SessionHold>();
   /** What must have ended before an owner is known to hold nothing, and whose it is. */
   readonly #unsettled = new Map<Promise<void>, string>();
 

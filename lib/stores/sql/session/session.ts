@@ -1,4 +1,5 @@
 import { systemClock, type LockMode, type StoreHold, type Timer } from '../../../contract/index.js';
+import { KeyMap } from '../../../key-map.js';
 import type { SqlConnection } from '../sql.connection.js';
 import type { RunnerSettings } from '../sql.runner.js';
 import type { AskSession, SessionClaim, SessionDialect } from './session.dialect.js';
@@ -48,7 +49,7 @@ export function asking(connection: SqlConnection, usual: number): AskSession {
 /** One session of ours: does one thing at a time, knows what it holds, and notifies its holds when it has ended. */
 export class Session {
   /** By the name that the server has for the key. */
-  readonly holds = new Map<string, SessionHold>();
+  readonly holds = new KeyMap<SessionHold>();
   /** Given away to one wait, or on its way out. */
   reserved = false;
   /** How many tries it was given for that have not ended: no wait may have it before they have. */
