@@ -1,6 +1,6 @@
 import { AsyncResource } from 'node:async_hooks';
 import { Observable } from 'rxjs';
-import { hasMethod, optionError } from '../options/index.js';
+import { optionError } from '../options/index.js';
 import { lockedCall, type LockedMethod, type Method } from './locked-method.js';
 
 /** Holds the lock until the method's promise has settled or, for a handler, until its scope has ended. */
@@ -37,12 +37,11 @@ function inThisContext(result: unknown): unknown {
 
 /** A stream that is returned out of a lock would run without it. */
 function notLazy(result: unknown, place: string): unknown {
-  const shape = hasMethod(result, 'subscribe')
-    ? 'observable'
-    : hasMethod(result, Symbol.asyncIterator)
-      ? 'asyncIterable'
-      : undefined;
-  if (shape === undefined) return result;
+  // Not by hasMethod(): V8 reads a fixed name faster, and each call comes here.
+  const stream = result as { subscribe?: unknown; [Symbol.asyncIterator]?: unknown } | null | undefined;
+  const isObservable = typeof stream?.subscribe === 'function';
+  if (!isObservable && typeof stream?.[Symbol.asyncIterator] !== 'function') return result;
+  const shape = isObservable ? 'observable' : 'asyncIterable';
   throw optionError(
     place,
     'the method returned a stream that its declaration does not show, so the lock would end before it. ' +

@@ -96,7 +96,7 @@ export class Acquirer {
         const since = clock.now();
         // Another caller may be the first by now, with another ttl.
         const ttl = this.callers.first()?.ttl ?? request.ttl;
-        const [outcome] = ttl === request.ttl ? [] : await renewed(store, [{ hold, ttl }]);
+        const outcome = ttl === request.ttl ? undefined : (await renewed(store, [{ hold, ttl }]))[0];
         if (outcome !== 'lost' && clock.now() < hold.validUntil) {
           this.callers.onGranted(hold, since);
           return;

@@ -19,6 +19,8 @@ import { Waiter, type WaiterQueue } from './waiter.js';
  */
 export class KeyQueue implements WaiterQueue {
   readonly #queue = new Fifo<Waiter>();
+  /** Whether a single try may be in the queue. Without one, a long queue need not be read at each answer of the store. */
+  #hasProbes = false;
   #current: Hold | undefined;
   #acquirer: Acquirer | undefined;
   readonly #status: ContentionStatus;
@@ -54,6 +56,7 @@ export class KeyQueue implements WaiterQueue {
       waiter.refuse(this.#status.contended(waiter));
     } else {
       this.#queue.push(waiter);
+      this.#hasProbes ||= waiter.isProbe;
       waiter.watch(this);
       this.#contend();
     }
@@ -128,9 +131,7 @@ export class KeyQueue implements WaiterQueue {
     this.#status.update(status);
     const final =
       status.kind === 'unreachable' && (status.cause as { retryable?: boolean } | null)?.retryable === false;
-    this.#queue.forEach((waiter) => {
-      if (final || waiter.isProbe) this.#drop(waiter, this.#status.verdict(waiter));
-    });
+    if (final || this.#hasProbes) this.#refuseProbes('verdict', final);
   }
 
   /** The store has granted the key: the acquirer has ended. */
@@ -141,9 +142,7 @@ export class KeyQueue implements WaiterQueue {
       void this.#releaseInStore(storeHold);
     } else {
       this.#give(next, { storeHold, handOffs: 0, since });
-      this.#queue.forEach((waiter) => {
-        if (waiter.isProbe) this.#drop(waiter, this.#status.contended(waiter));
-      });
+      if (this.#hasProbes) this.#refuseProbes('contended');
     }
     this.context.pending.end();
   }
@@ -183,14 +182,17 @@ export class KeyQueue implements WaiterQueue {
 
   #give(waiter: Waiter, grant: Grant): void {
     const hold = (this.#current = new Hold(this.context, this.backend, this, waiter.request, grant));
-    this.context.events.emit('acquired', {
-      key: this.key,
-      store: this.backend.name,
-      template: waiter.request.template,
-      waited: hold.acquiredAt - waiter.since,
-      handedOff: grant.handOffs > 0,
-    });
+    const { key, template } = waiter.request;
+    const waited = hold.acquiredAt - waiter.since;
+    this.context.events.emit('acquired', { key, store: hold.store, template, waited, handedOff: grant.handOffs > 0 });
     waiter.grant(hold);
+  }
+
+  #refuseProbes(error: 'verdict' | 'contended', othersToo = false): void {
+    this.#hasProbes = false;
+    this.#queue.forEach((waiter) => {
+      if (othersToo || waiter.isProbe) this.#drop(waiter, this.#status[error](waiter));
+    });
   }
 
   #drop(waiter: Waiter, reason: unknown): void {

@@ -5,7 +5,7 @@ import { DueQueue } from '../due-queue.js';
 import type { Hold } from './hold.js';
 
 /** The others that are due follow in a turn of their own, so that thousands do not keep the event loop from anything else. */
-const MOST_AT_ONCE = 500;
+const MOST_AT_ONCE = 1_000;
 
 /** Checks all holds with one timer: renews leases, in one batch per store, and ends a hold whose time has run out. */
 export class Watchdog {

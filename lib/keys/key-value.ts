@@ -19,7 +19,8 @@ export function valueEncoder(next: string): EncodeValue {
   const special = new RegExp(`[%:<{\\u0000-\\u001f\\u007f\\u{${stop}}]`, 'gu');
   return (value, name, place) => {
     const text = textOf(value, name, place);
-    return text.replace(special, percentEscape);
+    // Most values have none, and search() costs less than replace() with a function.
+    return text.search(special) === -1 ? text : text.replace(special, percentEscape);
   };
 }
 

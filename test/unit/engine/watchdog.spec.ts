@@ -5,7 +5,7 @@ import { MemoryStore } from '../../../lib/stores/memory/memory.store.js';
 import { manualClock } from '../../../lib/testing/index.js';
 import { TestEngine } from '../../support/test-engine.js';
 
-it('renews what is due together at most 500 at once, each in a turn of its own, and all of it', async () => {
+it('renews what is due together at most 1,000 at once, each in a turn of its own, and all of it', async () => {
   const clock = manualClock();
   const memory = memoryStore({ clock });
   const batches: { readonly size: number; readonly at: number }[] = [];
@@ -17,10 +17,10 @@ it('renews what is due together at most 500 at once, each in a turn of its own, 
   });
   const process = new TestEngine(store, clock);
   const ttl = 9_000;
-  const acquired = Array.from({ length: 1_200 }, (_, index) => process.acquire(`k${index}`, { ttl }));
+  const acquired = Array.from({ length: 2_200 }, (_, index) => process.acquire(`k${index}`, { ttl }));
   const holds = await Promise.all(acquired);
   await clock.advance(ttl / 3 + 10);
-  expect(batches.map(({ size }) => size)).toEqual([500, 500, 200]);
+  expect(batches.map(({ size }) => size)).toEqual([1_000, 1_000, 200]);
   expect(new Set(batches.map(({ at }) => at)).size).toBe(3);
   for (let third = 0; third < 9; third += 1) await clock.advance(ttl / 3);
   expect(holds.every(({ held }) => held)).toBe(true);
