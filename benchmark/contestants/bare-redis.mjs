@@ -3,8 +3,8 @@ import { randomBytes } from 'node:crypto';
 import { queueArgument } from '../../dist/esm/stores/redis/redis.queue.js';
 import { acquireScript, releaseScript } from '../../dist/esm/stores/redis/redis.scripts.js';
 
-const TTL = 30_000;
-const COMPARE_AND_DELETE = "return redis.call('get', KEYS[1]) == ARGV[1] and redis.call('del', KEYS[1]) or 0";
+export const TTL = 30_000;
+export const COMPARE_AND_DELETE = "return redis.call('get', KEYS[1]) == ARGV[1] and redis.call('del', KEYS[1]) or 0";
 const QUEUE = queueArgument({
   channelId: 'ab'.repeat(16),
   claimTtl: 5_000,
@@ -12,7 +12,8 @@ const QUEUE = queueArgument({
   counted: true,
   wake: 'bare:wake:',
 });
-const SET_AND_COUNT = "return redis.call('set', KEYS[1], ARGV[1], 'px', ARGV[2], 'nx') and redis.call('incr', KEYS[2])";
+export const SET_AND_COUNT =
+  "return redis.call('set', KEYS[1], ARGV[1], 'px', ARGV[2], 'nx') and redis.call('incr', KEYS[2])";
 
 /** The least that a lock on Redis can do: SET NX PX, and a script that compares and deletes. It cannot wait. */
 export const bareRedis = pairOf((client) => (name, owner) => client.set(name, owner, 'PX', TTL, 'NX'));
@@ -29,8 +30,8 @@ export const scriptsOfOurs = pairOf(
     const sha = await client.script('LOAD', acquireScript.source);
     return async (name, owner) => {
       const keys = [name, `${name}:queue`, 'bare-clock'];
-      const [won] = await client.evalsha(sha, 3, ...keys, owner, TTL, 'bench:1', QUEUE, '1');
-      return won === 1 ? won : null;
+      const reply = await client.evalsha(sha, 3, ...keys, owner, TTL, 'bench:1', QUEUE);
+      return Array.isArray(reply) ? null : reply;
     };
   },
   async (client) => {
@@ -38,6 +39,24 @@ export const scriptsOfOurs = pairOf(
     return (name, owner) => client.evalsha(sha, 2, name, `${name}:queue`, `${owner}:`, QUEUE);
   },
 );
+
+/** The least that a hand-off can be: the holder pushes a message to a list, for which the next one waits. One caller in each process. */
+export function oneMessage({ redisUrl }) {
+  const client = new Redis(redisUrl);
+  return {
+    async withLock(key, body) {
+      const name = `message:${key}`;
+      const isFirst = (await client.set(`${name}:used`, 1, 'NX')) !== null;
+      if (!isFirst) await client.blpop(name, 0);
+      try {
+        return await body();
+      } finally {
+        await client.rpush(name, 1);
+      }
+    },
+    close: () => client.quit(),
+  };
+}
 
 async function compareAndDelete(client) {
   const sha = await client.script('LOAD', COMPARE_AND_DELETE);

@@ -29,7 +29,8 @@ export type { RedisStoreOptions } from './redis.options.js';
  *       +evalsha +eval +get +set +del +pexpire +pttl +lpop +rpush +lpos +lrem +llen +time +publish +subscribe +ping +quit
  *
  * and what its client sends to connect: `+info` for ioredis, `+hello` for RESP3, `+select` for a database other than 0,
- * `+cluster` for a cluster. `waitReplicas` needs `+wait +client|info`, the warnings at start `+info`.
+ * `+cluster` for a cluster. `waitReplicas` needs `+wait +client|info`, the warnings at start `+info`, `list()` `+scan`,
+ * shared locks and permits `+hgetall +hset +hdel +lindex +lrange +lpush`.
  *
  * @example
  * ```ts

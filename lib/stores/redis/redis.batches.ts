@@ -99,13 +99,14 @@ export class ScriptBatches implements Pick<RedisNode, 'evalsha' | 'eval'> {
         if (this.#calls.length === MOST_IN_A_BATCH) this.#flush();
       });
     }
+    // What was called before comes first.
+    this.#flush();
+    const sent = this.driver.evalsha(sha, keys, args, true);
     if (!this.#hasSent) {
       this.#hasSent = true;
       atEndOfTurn(this.#endTurn);
     }
-    // What was called before comes first.
-    this.#flush();
-    return this.driver.evalsha(sha, keys, args, true);
+    return sent;
   }
 
   eval(source: string, keys: readonly string[], args: readonly string[]): Promise<unknown> {

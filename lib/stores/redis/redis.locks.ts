@@ -48,7 +48,7 @@ export class RedisLocks {
       );
     }
     // Not by push(), which makes room for many more.
-    const args = wait ? [owner, whole(ttl), label, queue, '1'] : [owner, whole(ttl), label, queue];
+    const args = wait ? [owner, whole(ttl), label, queue] : [owner, whole(ttl), label, queue, 'once'];
     return this.connection.run(acquireScript, [keys.lock(key), keys.queue(key), keys.fence(key)], args, options);
   }
 

@@ -19,7 +19,6 @@ const POLLS_UNTIL_FORGOTTEN = 5;
 const PROBE_TTL = 5_000;
 // A message that takes longer costs a process no more than its next poll.
 const WAKE_UP_PATIENCE = 250;
-const never = new AbortController().signal;
 
 /** Everything that exists from a successful open() to close(). */
 export class RedisResources implements ClientResources {
@@ -97,7 +96,7 @@ async function probe(locks: RedisLocks, wakeUps: RedisWakeUps, label: string): P
   await locks.acquire({ key, owner: waiter, label, ttl: PROBE_TTL, wait: true });
   await locks.inspect(key);
   await locks.release(key, holder);
-  await wakeSignal.sleep(WAKE_UP_PATIENCE, never);
+  await wakeSignal.sleep(WAKE_UP_PATIENCE, new AbortController().signal);
   wakeUps.delete(waiting, wakeSignal, false);
   await locks.release(key, waiter);
 }

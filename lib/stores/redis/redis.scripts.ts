@@ -22,9 +22,17 @@ local function next_fence(counter)
 end
 `;
 
+/** A token counts µs. A smaller number is the answer to something else, such as `1` or `0`. */
+const SMALLEST_FENCE = 1_000_000n;
+
 export function acquireReply(reply: unknown): AcquireReply {
-  const [won, second, third] = listOf(reply, 2);
-  if (flagOf(won)) return { fence: bigintOf(second) };
+  if (!Array.isArray(reply)) {
+    const fence = bigintOf(reply);
+    if (fence >= SMALLEST_FENCE) return { fence };
+    throw new Error(`${fence} is not a fencing token`);
+  }
+  const [won, second, third] = listOf(reply, 3);
+  if (flagOf(won)) throw new Error('a refusal must begin with 0');
   const [remaining, label] = [integerOf(second), textOf(third)];
   return { holder: { ...(label ? { label } : {}), ...(remaining >= 0 ? { remaining } : {}) } };
 }
@@ -35,27 +43,28 @@ export type AcquireReply = { readonly fence: bigint } | { readonly holder: Holde
  * Takes the lock, confirms a claim, finds an earlier win whose answer was lost, or queues.
  *
  * KEYS: 1 lock · 2 queue · 3 fence counter
- * ARGV: 1 owner · 2 ttl in ms · 3 label · 4 settings of the queue · 5 whether to queue: 1, or absent to leave no trace
- * Returns: {1, fence} when it is held; {0, the holder's remaining ms, the holder's label} when it is contended.
+ * ARGV: 1 owner · 2 ttl in ms · 3 label · 4 settings of the queue · 5 only for a single try, which does not queue
+ * Returns: the fence when it is held, since a list costs more; {0, the holder's remaining ms, the holder's label} when it is contended.
  */
 export const acquireBody = `
-local function hold(fence)
-  redis.call('SET', KEYS[1], ARGV[1] .. ':' .. fence .. ':' .. ARGV[3], 'PX', ARGV[2])
-  return {1, fence}
-end
-
-local value = redis.call('GET', KEYS[1])
-if not value and redis.call('LLEN', KEYS[2]) == 0 then
-  return hold(next_fence(KEYS[3]))
+-- A single try reads first, so that a refusal writes nothing.
+local taken = ARGV[5] and redis.call('GET', KEYS[1])
+if not taken and redis.call('LLEN', KEYS[2]) == 0 then
+  local fence = next_fence(KEYS[3])
+  if redis.call('SET', KEYS[1], ARGV[1] .. ':' .. fence .. ':' .. ARGV[3], 'NX', 'PX', ARGV[2]) then
+    return fence
+  end
 end
 ${grantNext}
+local value = taken or redis.call('GET', KEYS[1])
 local owner = value and string.sub(value, 1, 32) or grant_next(KEYS[1], KEYS[2], ARGV[4], ARGV[1])
 if not owner or owner == ARGV[1] then
-  local fence = value and string.match(value, '^%x+:(%d+):')
-  return hold(fence and fence ~= '0' and fence or next_fence(KEYS[3]))
+  local fence = value and string.match(value, '^%x+:([1-9]%d*):') or next_fence(KEYS[3])
+  redis.call('SET', KEYS[1], ARGV[1] .. ':' .. fence .. ':' .. ARGV[3], 'PX', ARGV[2])
+  return fence
 end
 
-if ARGV[5] then
+if not ARGV[5] then
   local channel_id, _, queue_ttl = settings_of(ARGV[4])
   local entry = ARGV[1] .. ':' .. channel_id
   if not redis.call('LPOS', KEYS[2], entry) then

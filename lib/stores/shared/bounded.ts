@@ -40,13 +40,14 @@ export abstract class BoundedCall<T, R = T> implements Limited {
     return new Promise((resolve, reject) => {
       this.#resolve = resolve;
       this.#reject = reject;
-      setDeadline(this, timeout);
       // An error that is thrown at once is a rejection like any other.
       try {
         this.#follow(this.send());
       } catch (error) {
         this.#follow(Promise.reject(error));
       }
+      // Last, while the server works.
+      setDeadline(this, timeout);
     });
   }
 

@@ -192,6 +192,14 @@ describe('the hand-off', () => {
     expect(await hold.release()).toBe(false);
   });
 
+  it('writes nothing for a single try that is refused', async () => {
+    fresh();
+    const store = await open();
+    const hold = await take(store, key);
+    expect(await store.acquire(request(key))).toMatchObject({ acquired: false });
+    expect(await redis.get(`{${prefix}}:fence`)).toBe(String(hold.fence));
+  });
+
   it('passes over a waiting process that has died', async () => {
     fresh();
     const [a, dead, alive] = await Promise.all([open(), open(), open()]);

@@ -222,6 +222,23 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
     await store.close();
   });
 
+  it('needs no more for permits than the permissions it documents', async () => {
+    const admin = await connect(family, { url: server.url });
+    const [, more] = /Shared locks and permits need `(.*?)`/.exec(readFileSync('docs/stores/redis.md', 'utf8'))!;
+    await admin.send(...aclOf('sharing'), ...more!.split(' '));
+    const store = storeOf(await connect(family, { url: server.url, username: 'sharing', password: 'password' }));
+    await store.open();
+    const mode = { kind: 'permits', limit: 2 } as const;
+    const [hold] = await Promise.all([take(store, 'permits', { mode }), take(store, 'permits', { mode })]);
+    const waiting = store.acquire(request('permits', { mode, wait: true }));
+    await until(async () => (await store.inspect('permits'))?.waiters === 1);
+    expect(await store.renew!([{ hold, ttl: 5_000 }])).toEqual(['renewed']);
+    expect(await hold.release()).toBe(true);
+    expect((await waiting).acquired).toBe(true);
+    expect(await store.forceRelease('permits')).toBe(true);
+    await store.close();
+  });
+
   it.each([
     'evalsha',
     'set',
