@@ -10,7 +10,7 @@ import { fastest, inRounds, medians } from './support/rounds.mjs';
 
 export const title = 'The decorator: memory store, nobody else there';
 
-const TARGET = 15;
+const TARGET = 6;
 const KEYS = 1000;
 const ids = Array.from({ length: KEYS }, (_, index) => `${index}`);
 const keys = ids.map((id) => `order:${id}`);

@@ -10,6 +10,7 @@ export const benchmarks = [
   'redis-hot-key',
   'idempotency',
   'http',
+  'hand-off',
   'takeover',
   'redis-failover',
   'redlock',
@@ -24,6 +25,7 @@ export const benchmarks = [
   'zookeeper',
   'zookeeper-hot-key',
   'holds',
+  'scale',
   'leaks',
 ];
 
@@ -35,6 +37,7 @@ export const serversOf = {
   'redis-hot-key': ['redis'],
   idempotency: ['redis', 'postgres'],
   http: ['redis'],
+  'hand-off': ['redis', 'postgres', 'mysql'],
   takeover: ['redis', 'redlock', 'postgres', 'mysql', 'etcd', 'zookeeper'],
   'redis-failover': ['redis'],
   redlock: ['redlock'],
@@ -47,6 +50,7 @@ export const serversOf = {
   zookeeper: ['zookeeper'],
   'zookeeper-hot-key': ['zookeeper'],
   holds: ['redis'],
+  scale: ['redis'],
   leaks: ['redis'],
 };
 
@@ -60,4 +64,5 @@ export const withPeers = [
   'sqlite-hot-key',
   'postgres',
   'http',
+  'hand-off',
 ];

@@ -13,8 +13,8 @@ export const title = 'The path of a free lock: what one call makes in the proces
 /** What is reached, for one decorated call: more than a tenth above it is a problem. */
 export const BOUNDS = {
   memory: { promises: 12, bytes: 11_000 },
-  redis: { promises: 20, bytes: 25_000 },
-  'postgres table': { promises: 20, bytes: 32_000 },
+  redis: { promises: 19, bytes: 24_000 },
+  'postgres table': { promises: 17, bytes: 31_000 },
 };
 
 /** What the server's own client makes of the least that a lock can do: without fencing token, queue, renewal or Nest. */

@@ -6,7 +6,7 @@ export { printHotKey as print } from './support/hot-key.table.mjs';
 export const title = 'Redis: one hot key';
 
 const [ours, ...others] = REDIS_LOCKS;
-const all = [ours, 'ours, handOff.max: 0', ...others];
+const all = [ours, 'ours, handOff.max: 0', ...others, 'key polled with backoff'];
 /** Ours, and those that the widest used and the fastest of the others are. */
 const names = ['ours', 'redis-semaphore', 'redlock 4', '@verrou/core'];
 // A waiter's turn comes again after `waiters × hold`: some of these must fit in.

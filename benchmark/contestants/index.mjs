@@ -1,9 +1,10 @@
 import { bareEtcd, etcd3Lock, etcdctlLock, oursEtcd } from './etcd.mjs';
-import { bareRedis, fencedRedis, scriptsOfOurs } from './bare-redis.mjs';
+import { bareRedis, fencedRedis, oneMessage, scriptsOfOurs } from './bare-redis.mjs';
 import { bareSqlite } from './bare-sqlite.mjs';
 import { bareMysqlRows, bareNamed, oursMysql } from './mysql.mjs';
 import { oursSqlite } from './ours-sqlite.mjs';
 import { ours, oursWithoutHandOff } from './ours.mjs';
+import { polledPostgres, polledRedis } from './polled.mjs';
 import { bareAdvisory, barePostgresRows, oursPostgres } from './postgres.mjs';
 import { bareQuorum, oursRedlock, redlockOfThree } from './redlock-quorum.mjs';
 import { bareZookeeper, oursZookeeper } from './zookeeper.mjs';
@@ -16,6 +17,7 @@ export const contestants = {
   'bare pair': bareRedis,
   'bare pair with a token': fencedRedis,
   'the scripts of ours alone': scriptsOfOurs,
+  'one message through Redis': oneMessage,
   ours,
   'ours, handOff.max: 0': oursWithoutHandOff,
   'redis-semaphore': peer('redis-semaphore'),
@@ -27,6 +29,7 @@ export const contestants = {
   murlock: peer('murlock'),
   '@verrou/core': peer('verrou'),
   'effect-distributed-lock': peer('effect'),
+  'key polled with backoff': polledRedis,
   'bare quorum': bareQuorum,
   'ours (redlock)': oursRedlock,
   'redlock, three nodes': redlockOfThree,
@@ -35,6 +38,7 @@ export const contestants = {
   'proper-lockfile': peer('proper-lockfile'),
   'bare upsert and delete (postgres)': barePostgresRows,
   'ours (postgres table)': oursPostgres('table'),
+  'table polled with backoff': polledPostgres,
   'bare advisory pair (postgres)': bareAdvisory,
   'ours (postgres advisory)': oursPostgres('advisory'),
   'advisory-lock': peer('advisory-lock'),

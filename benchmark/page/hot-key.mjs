@@ -1,9 +1,13 @@
 import { index, ms, us } from '../support/format.mjs';
 import { kindOf, markdownTable, nameOf } from './markdown.mjs';
 
+export const hotKey = ({ results }) => firstLoad(results['redis-hot-key']);
+
+export const postgresHotKey = ({ results }) => ({ table: firstLoad(results['postgres-hot-key']).table });
+
 /** The first load, with all contestants. */
-export function hotKey({ results }) {
-  const [[title, { results: byName }]] = Object.entries(results['redis-hot-key'].loads);
+function firstLoad({ loads }) {
+  const [[title, { results: byName }]] = Object.entries(loads);
   const entries = Object.entries(byName);
   const bars = (value) =>
     entries.map(([name, result]) => ({ name, value: value(result), label: ms(value(result)), kind: kindOf(name) }));

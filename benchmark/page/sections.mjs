@@ -1,6 +1,8 @@
+import * as handOff from '../hand-off.mjs';
+import * as scale from '../scale.mjs';
 import { ms, times, us } from '../support/format.mjs';
 import { markdownTable } from './markdown.mjs';
-import { hotKey, hotKeyLoads } from './hot-key.mjs';
+import { hotKey, hotKeyLoads, postgresHotKey } from './hot-key.mjs';
 import { redis } from './redis.mjs';
 import { stores } from './stores.mjs';
 
@@ -11,10 +13,18 @@ export const sections = {
   redis: { of: ['redis', 'redis-parallel'], show: redis },
   'hot-key': { of: ['redis-hot-key'], show: hotKey },
   'hot-key-loads': { of: ['redis-hot-key'], show: hotKeyLoads },
+  'postgres-hot-key': { of: ['postgres-hot-key'], show: postgresHotKey },
+  'hand-off': asPrinted('hand-off', handOff),
   http: { of: ['http'], show: http },
   decorator: { of: ['decorator', 'path'], show: decorator },
   holds: { of: ['holds'], show: holds },
+  scale: asPrinted('scale', scale),
 };
+
+/** The table that the benchmark prints. */
+function asPrinted(name, { HEAD, rowsOf }) {
+  return { of: [name], show: ({ results }) => ({ table: markdownTable(HEAD, rowsOf(results[name])) }) };
+}
 
 function machine({ machine, quick, busy }) {
   const note =
