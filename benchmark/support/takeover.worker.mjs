@@ -4,6 +4,5 @@ import { contestants } from '../contestants/index.mjs';
 process.once('disconnect', () => process.exit());
 process.once('message', async ({ name, key, ttl, context }) => {
   const { locks } = await contestants[name](context);
-  await locks.acquire(key, { ttl });
-  process.send('held');
+  await locks.withLock(key, { ttl }, () => new Promise(() => process.send('held')));
 });
