@@ -208,6 +208,8 @@ describe('an example that writes under a lock', () => {
     const none = () => () => undefined;
     const Job = runnable(example('docs/scheduling.md'), {
       ...fencing,
+      // The real clock may reach the next tick between two calls.
+      Date: { now: () => 60_000 },
       Cron: none,
       DistributedLock: none,
     }) as new () => {
