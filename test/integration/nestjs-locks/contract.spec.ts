@@ -65,6 +65,10 @@ describe.each(Object.entries(backends))('%s as a store of @nestjs/locks', (_, st
 
   beforeAll(async () => {
     backend = await start();
+    // The first store loads the client and creates the tables. On a busy machine that takes longer than a single try waits.
+    const first = lockStoreOf(backend.create());
+    await first.open();
+    await first.close();
     stores = [lockStoreOf(backend.create()), lockStoreOf(backend.create())];
   });
   afterAll(async () => {
