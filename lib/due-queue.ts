@@ -48,14 +48,14 @@ export class DueQueue<T extends Due> {
     }
   }
 
-  /** Puts an item where it belongs, from wherever it was. One that is never due is in no queue. */
-  set(item: T, dueAt: number): void {
+  /** Puts an item where it belongs, from wherever it was. One that is never due is in no queue. @param now if the caller has just read the clock */
+  set(item: T, dueAt: number, now?: number): void {
     this.remove(item);
     item.dueAt = dueAt;
     if (dueAt === Infinity) return;
     item.slot = this.#items.push(item) - 1;
     this.#up(item);
-    this.#arm();
+    this.#arm(now);
   }
 
   // The timer stays as it is: one that finds nothing due costs less than a new one at every call.
@@ -75,13 +75,17 @@ export class DueQueue<T extends Due> {
     this.#wakeAt = Infinity;
   }
 
-  #arm(): void {
+  #arm(now = this.clock.now()): void {
     const { first } = this;
     if (first === undefined || this.#dealing) return;
-    const now = this.clock.now();
     if (first.dueAt >= this.#wakeAt && now < this.#wakeAt + LOST_AFTER && this.#madeBy === setTimeout) return;
+    this.#setTimer(first.dueAt);
+  }
+
+  #setTimer(dueAt: number): void {
+    const now = this.clock.now();
     this.#timer?.cancel();
-    const delay = Math.min(Math.max(TIMER_GRAIN, first.dueAt - now), this.longest);
+    const delay = Math.min(Math.max(TIMER_GRAIN, dueAt - now), this.longest);
     this.#wakeAt = now + delay;
     this.#madeBy = setTimeout;
     this.#timer = this.clock.after(delay, () => this.#wake());

@@ -35,7 +35,8 @@ export class KeyMap<V extends object> {
   delete(key: string): void {
     if (!this.has(key)) return;
     this.#size -= 1;
-    if (this.#entries.size < LARGE) {
+    // The last entry stays too: V8 gives a `Map` a new table each time that it becomes empty.
+    if (this.#entries.size > 1 && this.#entries.size < LARGE) {
       this.#entries.delete(key);
       return;
     }

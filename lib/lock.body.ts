@@ -1,16 +1,18 @@
 import type { Lock } from './engine/lock.js';
-import type { RunPlan } from './engine/lock.runner.js';
-import { optionsAndBody, type LockOptions, type OnContended } from './options/index.js';
+import type { CheckResult, RunPlan } from './engine/lock.runner.js';
+import type { OnContended } from './options/index.js';
 
 /** What runs under a lock. */
 export type LockBody<T> = (lock: Lock) => T | Promise<T>;
 
-/** The arguments of `withLock()` behind the keys. */
-export function lockArguments<T>(
-  options: LockOptions | LockBody<T>,
-  body: LockBody<T> | undefined,
-): [LockOptions | undefined, LockBody<T>] {
-  return optionsAndBody<LockOptions, LockBody<T>>(options, body, 'withLock');
+/** For a body that the engine does not run. */
+export function withCheck<T>(body: LockBody<T>, checkResult: CheckResult | undefined): LockBody<T> {
+  if (checkResult === undefined) return body;
+  return async (lock) => {
+    const result = await body(lock);
+    checkResult(result);
+    return result;
+  };
 }
 
 /** What a call answers whose keys somebody else has kept; `undefined`: it throws. */

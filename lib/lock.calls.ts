@@ -4,14 +4,15 @@ import { HoldSet, LockHandle } from './engine/lock-handle.js';
 import type { LockEngine } from './engine/lock.engine.js';
 import type { Lock } from './engine/lock.js';
 import { KeyRequest, type LockRequest } from './engine/lock.request.js';
-import { RunPlan, type DeferRelease } from './engine/lock.runner.js';
+import { RunPlan, type CheckResult, type DeferRelease } from './engine/lock.runner.js';
 import { checkKey, checkKeys } from './keys/index.js';
-import { contendedAnswer, lockArguments, type LockBody } from './lock.body.js';
+import { contendedAnswer, withCheck, type LockBody } from './lock.body.js';
 import { requireSupport } from './lock.guarantee.js';
 import { inspect, type LockInspection } from './lock.inspection.js';
 import {
   checkTemplates,
   LOCK_OPTION_NAMES,
+  optionsAndBody,
   resolveOptions,
   type LockOptions,
   type ResolvedLockOptions,
@@ -36,19 +37,32 @@ export class LockCalls {
     body?: LockBody<T>,
     signal?: LockRequest['signal'],
     deferRelease?: DeferRelease,
+    checkResult?: CheckResult,
   ): Promise<T> {
     const place = 'withLock()';
-    const [given, run] = lockArguments(options, body);
+    const { given, run } = optionsAndBody<LockOptions, LockBody<T>>(options, body, 'withLock');
     const checked = checkKeys(keys, place);
     const resolved = this.resolve(given, place, LOCK_OPTION_NAMES);
     const backend = this.#backendFor(resolved, place);
-    if (!resolved.enabled) return this.#runUnlocked(new LockHandle(new HoldSet(backend, [], checked)), run);
+    if (!resolved.enabled)
+      return this.#runUnlocked(new LockHandle(new HoldSet(backend, [], checked)), withCheck(run, checkResult));
     const { reentrant, onLost } = resolved;
     const template = checkTemplates(resolved.template, checked, place);
     const onContended = contendedAnswer<T>(resolved.onContended, checked);
     signal ??= resolved.signal;
     return this.engine.run(
-      new RunPlan(backend, checked, resolved, reentrant, onLost, onContended, template, signal, deferRelease),
+      new RunPlan(
+        backend,
+        checked,
+        resolved,
+        reentrant,
+        onLost,
+        onContended,
+        template,
+        signal,
+        deferRelease,
+        checkResult,
+      ),
       run,
     );
   }
@@ -56,7 +70,7 @@ export class LockCalls {
   /** For `enabled: false`. */
   async #runUnlocked<T>(lock: Lock, body: LockBody<T>): Promise<T> {
     try {
-      return await this.engine.chain.run(lock, [], () => body(lock));
+      return await this.engine.chain.run(lock, [], body);
     } finally {
       endContext();
       void lock.release();

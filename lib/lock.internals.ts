@@ -1,8 +1,7 @@
-import { attempt } from './attempt.js';
 import type { Lock } from './engine/lock.js';
 import type { LockRequest } from './engine/lock.request.js';
-import type { DeferRelease } from './engine/lock.runner.js';
-import type { LockBody } from './lock.body.js';
+import type { CheckResult, DeferRelease } from './engine/lock.runner.js';
+import { withCheck, type LockBody } from './lock.body.js';
 import { callsOf, type LockService } from './lock.service.js';
 import type { LockOptions } from './options/index.js';
 
@@ -24,12 +23,30 @@ export function lockUntil<T>(
   cancellation: LockRequest['signal'],
   body: LockBody<T>,
   deferRelease?: DeferRelease,
+  checkResult?: CheckResult,
 ): Promise<T> {
   const calls = callsOf(service);
-  if (calls !== undefined) return attempt(() => calls.run(keys, options, body, cancellation, deferRelease));
+  if (calls === undefined)
+    return lockInFake(service, keys, options, cancellation, withCheck(body, checkResult), deferRelease);
+  try {
+    return calls.run(keys, options, body, cancellation, deferRelease, checkResult);
+  } catch (error) {
+    return Promise.reject(error);
+  }
+}
+
+/** The same with a test's replacement for the service, which may have `withLock()` alone. */
+function lockInFake<T>(
+  service: LockService,
+  keys: string | readonly string[],
+  options: LockOptions,
+  cancellation: LockRequest['signal'],
+  body: LockBody<T>,
+  deferRelease: DeferRelease | undefined,
+): Promise<T> {
   const given = cancellation instanceof AbortSignal ? { ...options, signal: cancellation } : options;
   if (deferRelease === undefined) return service.withLock(keys, given, body);
-  // A test's replacement for the service releases when its body ends.
+  // It releases when its body ends.
   return new Promise((resolve, reject) => {
     const released = service.withLock(keys, given, async (lock) => {
       const result = await body(lock);

@@ -125,7 +125,7 @@ export class LockService {
   campaign<T>(key: string, body: LockBody<T>): Promise<T>;
   async campaign<T>(key: string, options: CampaignOptions | LockBody<T>, body?: LockBody<T>): Promise<T> {
     const place = 'campaign()';
-    const [given, run] = optionsAndBody<CampaignOptions, LockBody<T>>(options, body, 'campaign');
+    const { given, run } = optionsAndBody<CampaignOptions, LockBody<T>>(options, body, 'campaign');
     const all = { ...UNTIL_RELEASED, template: key, ...given, wait: given?.wait ?? Infinity };
     this.#calls.resolve(all, place, CAMPAIGN_OPTION_NAMES);
     return this.withLock(checkKey(key, place), all, leaderBody(this.#engine, run));

@@ -1,6 +1,6 @@
 import { LockHandle } from '../engine/lock-handle.js';
 import type { Lock } from '../engine/lock.js';
-import type { DeferRelease } from '../engine/lock.runner.js';
+import type { CheckResult, DeferRelease } from '../engine/lock.runner.js';
 import type { LockOptionsError } from '../errors/index.js';
 import { LockScope } from '../interceptors/lock.scope.js';
 import type { ResolveKeys } from '../keys/index.js';
@@ -43,7 +43,12 @@ export class LockedCall {
    * @param signal what ends the wait, besides the scope
    * @param deferRelease receives the release, instead of the body's end
    */
-  withLock(body: () => unknown, signal?: AbortSignal, deferRelease?: DeferRelease): Promise<unknown> {
+  withLock(
+    body: () => unknown,
+    signal?: AbortSignal,
+    deferRelease?: DeferRelease,
+    checkResult?: CheckResult,
+  ): Promise<unknown> {
     const { locked, service, args, keys, scope } = this;
     const cancellation = scope && signal ? AbortSignal.any([scope.signal, signal]) : (signal ?? scope);
     return lockUntil(
@@ -53,6 +58,7 @@ export class LockedCall {
       cancellation,
       untilDisconnect(locked, service, body),
       deferRelease,
+      checkResult,
     );
   }
 }

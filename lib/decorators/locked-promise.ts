@@ -5,13 +5,13 @@ import { lockedCall, type LockedMethod, type Method } from './locked-method.js';
 
 /** Holds the lock until the method's promise has settled or, for a handler, until its scope has ended. */
 export function lockedPromise(locked: LockedMethod): Method {
+  const checkResult = (result: unknown): void => refuseStream(result, locked.place);
   const start = (self: unknown, args: never[]): unknown => {
     const call = lockedCall(locked, self, args);
     const run = () => locked.method.apply(self, args);
     if (call === undefined) return run();
     const { scope } = call;
-    if (scope === undefined)
-      return call.withLock(() => Promise.resolve(run()).then((result) => notLazy(result, locked.place)));
+    if (scope === undefined) return call.withLock(run, undefined, undefined, checkResult);
     return call.withLock(
       () => Promise.resolve(run()).then(inThisContext),
       undefined,
@@ -36,11 +36,11 @@ function inThisContext(result: unknown): unknown {
 }
 
 /** A stream that is returned out of a lock would run without it. */
-function notLazy(result: unknown, place: string): unknown {
+function refuseStream(result: unknown, place: string): void {
   // Not by hasMethod(): V8 reads a fixed name faster, and each call comes here.
   const stream = result as { subscribe?: unknown; [Symbol.asyncIterator]?: unknown } | null | undefined;
   const isObservable = typeof stream?.subscribe === 'function';
-  if (!isObservable && typeof stream?.[Symbol.asyncIterator] !== 'function') return result;
+  if (!isObservable && typeof stream?.[Symbol.asyncIterator] !== 'function') return;
   const shape = isObservable ? 'observable' : 'asyncIterable';
   throw optionError(
     place,

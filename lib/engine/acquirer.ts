@@ -1,4 +1,4 @@
-import type { AcquireRequest, AcquireResult, LockMode, QueueStatus } from '../contract/index.js';
+import type { AcquireRequest, AcquireResult, LockMode, QueueStatus, StoreHold } from '../contract/index.js';
 import { checkAcquired, renewed } from './check-answers.js';
 import type { Backend } from './backend.js';
 import type { EngineContext } from './engine.context.js';
@@ -46,6 +46,9 @@ export class Acquirer {
   stopped = false;
   /** Whether the store may have an entry of this owner. */
   #dirty = false;
+  /** In a row. */
+  #failures = 0;
+  #refusals = 0;
 
   constructor(
     private readonly context: EngineContext,
@@ -69,55 +72,82 @@ export class Acquirer {
     return this.#pause.end();
   }
 
-  /** Asks until the store grants the key or nobody waits any more. */
-  async run(): Promise<void> {
-    const { store } = this.backend;
-    const { clock } = this.context;
-    let failures = 0;
-    let refusals = 0;
-    for (let first = this.#first; first !== undefined; first = this.#first) {
-      try {
-        if (!this.backend.isOpen) {
-          await this.#open(first.wait);
-          continue;
-        }
-        const request = this.#requestFor(first);
-        const result = checkAcquired(store, request, await store.acquire(request));
-        if (!result.acquired) {
-          failures = 0;
-          // A store that is asked again may keep a position in its queue for the owner.
-          this.#dirty = request.wait;
-          this.callers.onStatus({ kind: 'contended', holder: result.holder });
-          // The answer to a single try does not count for those who came meanwhile and wait.
-          if (request.wait) await this.#pause.last(untilNextTry(result, refusals++));
-          continue;
-        }
-        const { hold } = result;
-        const since = clock.now();
-        // Another caller may be the first by now, with another ttl.
-        const ttl = this.callers.first()?.ttl ?? request.ttl;
-        const outcome = ttl === request.ttl ? undefined : (await renewed(store, [{ hold, ttl }]))[0];
-        if (outcome !== 'lost' && clock.now() < hold.validUntil) {
-          this.callers.onGranted(hold, since);
-          return;
-        }
-        this.#withdraw();
-        this.#request = this.#newRequest();
-        throw new Error(`the store took longer than the ttl (${request.ttl} ms) to answer, or lost the key at once`);
-      } catch (cause) {
-        // The error of a request that was aborted says no more than that.
-        if (this.stopped) break;
-        this.callers.onStatus({ kind: 'unreachable', cause });
-        // With the same owner the next try finds a win whose answer was lost, and keeps its position in a queue.
-        await this.#pause.last(backoff(AFTER_FAILURE, failures++));
-      }
+  /** Asks until the store grants the key or nobody waits any more. Not an async loop: most locks need one try, and would pay for the loop. */
+  run(): void {
+    const first = this.stopped ? undefined : this.callers.first();
+    if (first === undefined) {
+      this.#withdraw();
+      this.callers.onStopped();
+      return;
     }
-    this.#withdraw();
-    this.callers.onStopped();
+    const fail = this.#onFailure.bind(this);
+    try {
+      if (!this.backend.isOpen) this.#open(first.wait).then(this.run.bind(this), fail);
+      else Promise.resolve(this.backend.store.acquire(this.#requestFor(first))).then(this.#onAnswer.bind(this), fail);
+    } catch (cause) {
+      fail(cause);
+    }
   }
 
-  get #first(): LockRequest | undefined {
-    return this.stopped ? undefined : this.callers.first();
+  #onAnswer(answer: AcquireResult): void {
+    const request = this.#request;
+    try {
+      const result = checkAcquired(this.backend.store, request, answer);
+      // Another caller may be the first by now, with another ttl.
+      const ttl = this.callers.first()?.ttl ?? request.ttl;
+      const now = this.context.clock.now();
+      if (!result.acquired) this.#onRefusal(result);
+      else if (ttl === request.ttl) this.#grant(result.hold, now, now < result.hold.validUntil);
+      else void this.#renewAndGrant(result.hold, now, ttl);
+    } catch (cause) {
+      this.#onFailure(cause);
+    }
+  }
+
+  async #renewAndGrant(hold: StoreHold, since: number, ttl: number): Promise<void> {
+    try {
+      const [outcome] = await renewed(this.backend.store, [{ hold, ttl }]);
+      this.#grant(hold, since, outcome !== 'lost' && this.context.clock.now() < hold.validUntil);
+    } catch (cause) {
+      this.#onFailure(cause);
+    }
+  }
+
+  #grant(hold: StoreHold, since: number, isValid: boolean): void {
+    if (isValid) {
+      this.callers.onGranted(hold, since);
+      return;
+    }
+    const { ttl } = this.#request;
+    this.#withdraw();
+    this.#request = this.#newRequest();
+    throw new Error(`the store took longer than the ttl (${ttl} ms) to answer, or lost the key at once`);
+  }
+
+  #onRefusal(refusal: Refusal): void {
+    const { wait } = this.#request;
+    this.#failures = 0;
+    // A store that is asked again may keep a position in its queue for the owner.
+    this.#dirty = wait;
+    this.callers.onStatus({ kind: 'contended', holder: refusal.holder });
+    // The answer to a single try does not count for those who came meanwhile and wait.
+    if (wait) this.#runAfter(untilNextTry(refusal, this.#refusals++));
+    else this.run();
+  }
+
+  #onFailure(cause: unknown): void {
+    // The error of a request that was aborted says no more than that.
+    if (this.stopped) {
+      this.run();
+      return;
+    }
+    this.callers.onStatus({ kind: 'unreachable', cause });
+    // With the same owner the next try finds a win whose answer was lost, and keeps its position in a queue.
+    this.#runAfter(backoff(AFTER_FAILURE, this.#failures++));
+  }
+
+  #runAfter(delay: number): void {
+    void this.#pause.last(delay).then(() => this.run());
   }
 
   #requestFor({ ttl, wait }: LockRequest): StoreRequest {

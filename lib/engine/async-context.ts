@@ -37,9 +37,9 @@ export function endContext(): void {
 /** A value for the current async call chain, like an `AsyncLocalStorage`; there may be any number of these. */
 export class AsyncContext<T> {
   /** A caller that knows when the value is of no more use calls {@link endContext} then, once. */
-  run<R>(value: T, body: () => R): R {
+  run<R, A = undefined>(value: T, body: (argument: A) => R, argument?: A): R {
     used += 1;
-    return storage.run(new Frame(this, value, without(this, storage.getStore())), body);
+    return storage.run(new Frame(this, value, without(this, storage.getStore())), body, argument as A);
   }
 
   get(): T | undefined {

@@ -53,7 +53,7 @@ export class Hold implements HeldLock, Due, Queued<Hold> {
     this.#longestLease = request.ttl;
     grant.storeHold.onLost = (cause) => this.lose('its store no longer has it', cause);
     context.holds.push(this);
-    context.watchdog.watch(this);
+    context.watchdog.watch(this, this.acquiredAt);
   }
 
   get acquiredAt(): number {

@@ -1,6 +1,5 @@
 import { EXCLUSIVE, type LockMode, type QueueStatus, type StoreHold } from '../contract/index.js';
 import { LockShutdownError } from '../errors/index.js';
-import { checkReleased } from './check-answers.js';
 import type { Backend } from './backend.js';
 import { Acquirer } from './acquirer.js';
 import type { EngineContext } from './engine.context.js';
@@ -11,6 +10,7 @@ import { about } from './lock.events.js';
 import type { LockRequest } from './lock.request.js';
 import { ContentionStatus } from './contention-status.js';
 import { keepForMinHold } from './min-hold.js';
+import { StoreRelease } from './store-release.js';
 import { Waiter, type WaiterQueue } from './waiter.js';
 
 /**
@@ -23,19 +23,18 @@ export class KeyQueue implements WaiterQueue {
   #hasProbes = false;
   #current: Hold | undefined;
   #acquirer: Acquirer | undefined;
-  readonly #status: ContentionStatus;
+  #knownStatus: ContentionStatus | undefined;
 
   constructor(
     private readonly context: EngineContext,
     private readonly backend: Backend,
     readonly key: string,
-    private readonly onIdle: () => void,
+    /** Where the engine finds it. It leaves when nobody holds the key or waits for it. */
+    private readonly queues: { delete(key: string): void },
     private readonly mode: LockMode = EXCLUSIVE,
     /** How many callers of this process wait for the key in other queues. */
     private readonly ahead = 0,
-  ) {
-    this.#status = new ContentionStatus(context, backend, key, this);
-  }
+  ) {}
 
   get waiters(): number {
     return this.#queue.length;
@@ -75,19 +74,14 @@ export class KeyQueue implements WaiterQueue {
   release(hold: Hold): Promise<boolean> {
     const { minHold } = hold.request;
     const left = minHold === 0 ? 0 : hold.acquiredAt + minHold - this.context.clock.now();
-    if (left > 0) {
-      const { storeHold } = hold.grant;
-      keepForMinHold(this.context, this.backend.store, storeHold, left, {
-        isTaken: () => this.#current === hold,
-        end: () => {
-          this.#free();
-          void this.#releaseInStore(storeHold);
-        },
-      });
-      return Promise.resolve(true);
-    }
+    if (left > 0) return this.#keepFor(left, hold);
     this.#free();
     return this.#handOff(hold) ? Promise.resolve(true) : this.#releaseInStore(hold.grant.storeHold, hold);
+  }
+
+  onReleased(): void {
+    // A try that was sent right behind the release may have come before it.
+    this.#acquirer?.askNow();
   }
 
   onLost(hold: Hold): void {
@@ -131,7 +125,7 @@ export class KeyQueue implements WaiterQueue {
     this.#status.update(status);
     const final =
       status.kind === 'unreachable' && (status.cause as { retryable?: boolean } | null)?.retryable === false;
-    if (final || this.#hasProbes) this.#refuseProbes('verdict', final);
+    if (final || this.#hasProbes) this.#refuseProbes(this.#status.verdict.bind(this.#status), final);
   }
 
   /** The store has granted the key: the acquirer has ended. */
@@ -142,7 +136,7 @@ export class KeyQueue implements WaiterQueue {
       void this.#releaseInStore(storeHold);
     } else {
       this.#give(next, { storeHold, handOffs: 0, since });
-      if (this.#hasProbes) this.#refuseProbes('contended');
+      if (this.#hasProbes) this.#refuseProbes(this.#status.contended.bind(this.#status));
     }
     this.context.pending.end();
   }
@@ -154,6 +148,11 @@ export class KeyQueue implements WaiterQueue {
     this.#contend();
     this.#dropIfIdle();
     this.context.pending.end();
+  }
+
+  /** A free key needs none. */
+  get #status(): ContentionStatus {
+    return (this.#knownStatus ??= new ContentionStatus(this.context, this.backend, this.key, this));
   }
 
   /** How many callers wait behind the one that holds the key or is the first to get it. */
@@ -169,29 +168,44 @@ export class KeyQueue implements WaiterQueue {
 
   #contend(): void {
     if (this.#acquirer !== undefined || this.#current !== undefined || this.#queue.length === 0) return;
-    this.#status.reset();
+    this.#knownStatus?.reset();
     this.#acquirer = new Acquirer(this.context, this.backend, this.key, this.mode, this);
     this.context.pending.begin();
-    void this.#acquirer.run();
+    this.#acquirer.run();
+  }
+
+  #keepFor(duration: number, hold: Hold): Promise<boolean> {
+    const { storeHold } = hold.grant;
+    keepForMinHold(this.context, this.backend.store, storeHold, duration, {
+      isTaken: () => this.#current === hold,
+      end: () => {
+        this.#free();
+        void this.#releaseInStore(storeHold);
+      },
+    });
+    return Promise.resolve(true);
   }
 
   #free(): void {
     this.#current = undefined;
-    this.#status.freed();
+    if (this.#queue.length > 0) this.#status.freed();
   }
 
   #give(waiter: Waiter, grant: Grant): void {
     const hold = (this.#current = new Hold(this.context, this.backend, this, waiter.request, grant));
-    const { key, template } = waiter.request;
-    const waited = hold.acquiredAt - waiter.since;
-    this.context.events.emit('acquired', { key, store: hold.store, template, waited, handedOff: grant.handOffs > 0 });
+    const { events } = this.context;
+    if (events.has('acquired')) {
+      const { key, template } = waiter.request;
+      const waited = hold.acquiredAt - waiter.since;
+      events.emit('acquired', { key, store: hold.store, template, waited, handedOff: grant.handOffs > 0 });
+    }
     waiter.grant(hold);
   }
 
-  #refuseProbes(error: 'verdict' | 'contended', othersToo = false): void {
+  #refuseProbes(errorFor: (waiter: Waiter) => Error, othersToo = false): void {
     this.#hasProbes = false;
     this.#queue.forEach((waiter) => {
-      if (othersToo || waiter.isProbe) this.#drop(waiter, this.#status[error](waiter));
+      if (othersToo || waiter.isProbe) this.#drop(waiter, errorFor(waiter));
     });
   }
 
@@ -205,44 +219,27 @@ export class KeyQueue implements WaiterQueue {
   /** Passes the lease on to the next caller without asking the store. */
   #handOff(hold: Hold): boolean {
     const next = this.#queue.head;
-    const { clock, handOff } = this.context;
+    const { clock, events, handOff } = this.context;
     if (next === undefined || !canHandOff(hold, next.request, handOff, clock.now())) return false;
     const { storeHold, handOffs, since } = hold.grant;
     this.#queue.remove(next);
-    this.context.events.emit('handedOff', { ...about(this.backend, next.request), handOffs: handOffs + 1 });
+    if (events.has('handedOff'))
+      events.emit('handedOff', { ...about(this.backend, next.request), handOffs: handOffs + 1 });
     this.#give(next, { storeHold, handOffs: handOffs + 1, since });
     return true;
   }
 
   /** @param hold absent where no caller of this process has had the key */
   #releaseInStore(storeHold: StoreHold, hold?: Hold): Promise<boolean> {
-    const released = this.#sendRelease(storeHold, hold);
+    const released = new StoreRelease(this.context, this.backend, this, storeHold, hold).send();
     // Sent right behind the release: the next caller gets its turn one round trip sooner.
     this.#contend();
     this.#dropIfIdle();
     return released;
   }
 
-  async #sendRelease(storeHold: StoreHold, hold: Hold | undefined): Promise<boolean> {
-    const { cleaner, clock, events, pending } = this.context;
-    const ttl = hold?.longestLease ?? storeHold.validUntil - clock.now();
-    pending.begin();
-    try {
-      const ours = checkReleased(this.backend.store, 'release()', await storeHold.release());
-      if (!ours) hold?.lostAtRelease();
-      return ours;
-    } catch (cause) {
-      cleaner.abandon(this.backend, this.key, storeHold.owner, ttl);
-      if (hold !== undefined) events.emit('releaseFailed', { ...about(this.backend, hold.request), cause });
-      return false;
-    } finally {
-      pending.end();
-      // A try that was sent right behind the release may have come before it.
-      this.#acquirer?.askNow();
-    }
-  }
-
   #dropIfIdle(): void {
-    if (this.#current === undefined && this.#acquirer === undefined && this.#queue.length === 0) this.onIdle();
+    if (this.#current === undefined && this.#acquirer === undefined && this.#queue.length === 0)
+      this.queues.delete(this.key);
   }
 }

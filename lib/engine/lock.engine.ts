@@ -218,7 +218,7 @@ export class LockEngine extends EngineContext implements LockTelemetrySource {
     const queues = this.#queues.get(backend) as KeyMap<KeyQueue>;
     let queue = queues.get(key);
     if (queue === undefined) {
-      queue = new KeyQueue(this, backend, key, () => queues.delete(key));
+      queue = new KeyQueue(this, backend, key, queues);
       queues.set(key, queue);
     }
     return queue;
@@ -228,7 +228,7 @@ export class LockEngine extends EngineContext implements LockTelemetrySource {
     const queues = this.#single.get(backend) ?? new Set();
     this.#single.set(backend, queues);
     const ahead = maxWaiters === Infinity ? 0 : this.localWaiters(backend, key);
-    const queue: KeyQueue = new KeyQueue(this, backend, key, () => queues.delete(queue), mode, ahead);
+    const queue: KeyQueue = new KeyQueue(this, backend, key, { delete: () => queues.delete(queue) }, mode, ahead);
     queues.add(queue);
     return queue;
   }

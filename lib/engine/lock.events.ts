@@ -86,9 +86,16 @@ export function checkListener(event: unknown, listener: unknown): void {
     throw new LockOptionsError(`on(): the listener is ${show(listener)}, but must be a function.`);
 }
 
+/** Where an event goes besides its listeners: a channel of `node:diagnostics_channel`. */
+export interface EventChannel {
+  readonly hasSubscribers: boolean;
+  publish(event: unknown): void;
+}
+
 /** Typed events. A listener that throws never breaks a lock: its error is handed to `onError`. */
 export class LockEventHub {
   readonly #listeners = new Map<LockEventName, Set<(event: never) => void>>();
+  readonly channels = new Map<LockEventName, EventChannel>();
   onError: ((error: unknown, event: LockEventName | 'tracer') => void) | undefined;
 
   /** @returns a function that ends the subscription */
@@ -100,10 +107,11 @@ export class LockEventHub {
 
   /** Whether anybody listens. What every single lock reports is not made for nobody. */
   has(event: LockEventName): boolean {
-    return (this.#listeners.get(event)?.size ?? 0) > 0;
+    return (this.#listeners.get(event)?.size ?? 0) > 0 || this.channels.get(event)?.hasSubscribers === true;
   }
 
   emit<E extends LockEventName>(name: E, event: LockEvents[E]): void {
+    this.channels.get(name)?.publish(event);
     const listeners = this.#listeners.get(name) as Set<LockEventListener<E>> | undefined;
     if (listeners === undefined) return;
     for (const listener of listeners) {

@@ -24,11 +24,15 @@ export class RunPlan<T> {
     readonly signal?: LockRequest['signal'],
     /** Receives the release, for a caller who keeps the keys after the body has succeeded. */
     readonly deferRelease?: DeferRelease,
+    readonly checkResult?: CheckResult,
   ) {}
 }
 
 /** The release rejects with what the loss of a lock would make of the result. */
 export type DeferRelease = (release: () => Promise<unknown>) => void;
+
+/** May refuse what the body has returned, by an error. A `then()` in the body would do the same, with one more promise for each lock. */
+export type CheckResult = (result: unknown) => void;
 
 /** ms. */
 const SHORTEST_REST = 50;
@@ -62,16 +66,16 @@ export async function runLocked<T>(
     throw error;
   }
   const lock = new LockHandle(holds.length === 1 ? holds[0] : new HoldSet(plan.backend, holds));
-  const run = traced(holds, () => body(lock));
   let result: T;
   try {
-    result = await engine.chain.run(lock, holds, run);
+    result = await engine.chain.run(lock, holds, traced(holds, body));
+    plan.checkResult?.(result);
   } catch (error) {
     await end(holds);
     throw error;
   }
   if (deferRelease !== undefined) {
-    deferRelease(() => end(holds).then(() => checkLost(plan, holds, result)));
+    deferRelease(releaseOf(plan, holds, result));
     return result;
   }
   await end(holds);
@@ -105,6 +109,10 @@ export async function runAdmitted<T>(
   } finally {
     if (!keeps.keys) leave();
   }
+}
+
+function releaseOf(plan: RunPlan<unknown>, holds: Holds, result: unknown): () => Promise<unknown> {
+  return () => (plan.onLost === 'throw' ? end(holds).then(() => checkLost(plan, holds, result)) : end(holds));
 }
 
 function end(holds: Holds): Promise<unknown> {
@@ -164,15 +172,15 @@ function acquireOrEnter(
 const limitOf = ({ mode }: Pick<LockRequest, 'mode'>): number => mode?.limit ?? 1;
 
 /** The body as the newest of its holds is to see it run. One that is entered again runs a body already. */
-function traced<T>(holds: readonly Hold[], body: () => T): () => T {
+function traced<T>(holds: readonly Hold[], body: (lock: Lock) => T): (lock: Lock) => T {
   const hold = holds[holds.length - 1];
   if (hold?.trace === undefined || hold.users > 1) return body;
   const { trace } = hold;
-  return () => trace.run(body);
+  return (lock) => trace.run(() => body(lock));
 }
 
 function leaveAll(holds: readonly Hold[]): Promise<unknown> {
-  const [only] = holds;
+  const only = holds[0];
   if (only !== undefined && holds.length === 1) return only.leave();
   return Promise.all(holds.map((hold) => hold.leave()));
 }

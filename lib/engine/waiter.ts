@@ -65,7 +65,7 @@ export class Waiter implements Queued<Waiter>, Due {
     if (wait > 0 && wait !== Infinity) {
       const refreshAhead = wait >= SHORTEST_REFRESHED ? Math.min(wait / 2, LONGEST_REFRESH_AHEAD) : 0;
       this.#isLast = refreshAhead === 0;
-      this.context.waits.set(this, this.since + wait - refreshAhead);
+      this.context.waits.set(this, this.since + wait - refreshAhead, this.since);
       // The caller waits for this.
       keepAlive.begin();
     }

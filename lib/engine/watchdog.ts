@@ -15,8 +15,8 @@ export class Watchdog {
     this.#due = new DueQueue(clock, (now) => this.#check(now));
   }
 
-  watch(hold: Hold): void {
-    this.#due.set(hold, hold.nextDue());
+  watch(hold: Hold, now?: number): void {
+    this.#due.set(hold, hold.nextDue(), now);
   }
 
   forget(hold: Hold): void {

@@ -81,7 +81,7 @@ export class IdempotencyService {
     options: IdempotencyOptions | (() => T | Promise<T>),
     body?: () => T | Promise<T>,
   ): Promise<T> {
-    const [given = {}, run] = optionsAndBody<IdempotencyOptions, () => T | Promise<T>>(options, body, 'run');
+    const { given = {}, run } = optionsAndBody<IdempotencyOptions, () => T | Promise<T>>(options, body, 'run');
     return this.runFor(checkKey(key, 'run()'), given, run);
   }
 

@@ -45,5 +45,8 @@ export function checkKeys(keys: unknown, place: string): readonly string[] {
   if (keys.length === 0) {
     throw new LockKeyError(`${place}: the list of keys is empty, so there is nothing to lock. Nothing was locked.`);
   }
-  return keys.map((key) => checkKey(key, place));
+  // A copy: the caller may change its list while it waits.
+  const checked = keys.slice() as string[];
+  for (const key of checked) checkKey(key, place);
+  return checked;
 }

@@ -47,6 +47,8 @@ export function keyResolver(source: KeySource, info: MethodInfo): ResolveKeys {
   const resolvers = templates.map((template) =>
     templateResolver(template, info, () => (parameters ??= parametersOf(info.method, info.place))),
   );
+  const [only] = resolvers;
+  if (only !== undefined && resolvers.length === 1) return (call) => [only(call)];
   return (call) => resolvers.map((resolve) => resolve(call));
 }
 
@@ -63,9 +65,14 @@ function templateResolver(template: unknown, info: MethodInfo, parameters: () =>
   const values = placeholders.map((placeholder) => {
     const read = reader(placeholder, info, parameters);
     const encode = valueEncoder(placeholder.next);
-    return (call: Call) => encode(read(call), `<${placeholder.text}>`, info.place) + placeholder.next;
+    const name = `<${placeholder.text}>`;
+    return (call: Call) => encode(read(call), name, info.place) + placeholder.next;
   });
-  return (call) => values.reduce((key, value) => key + value(call), start);
+  return (call) => {
+    let key = start;
+    for (const value of values) key += value(call);
+    return key;
+  };
 }
 
 function isParameter(root: string, { method, named }: MethodInfo, parameters: () => Parameters): boolean {

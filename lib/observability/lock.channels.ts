@@ -8,10 +8,5 @@ export function channelOf(event: string): string {
 
 /** Publishes every event on a channel of `node:diagnostics_channel`, for code that has no access to the application's `LockService`. */
 export function publishLockEvents(events: LockEventHub): void {
-  for (const name of LOCK_EVENT_NAMES) {
-    const target = channel(channelOf(name));
-    events.on(name, (event) => {
-      if (target.hasSubscribers) target.publish(event);
-    });
-  }
+  for (const name of LOCK_EVENT_NAMES) events.channels.set(name, channel(channelOf(name)));
 }

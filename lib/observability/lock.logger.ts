@@ -17,21 +17,26 @@ export function logLockEvents(
 
   // Stores whose outage was logged: its end is logged too.
   const away = new Set<string>();
+  let stopListening: (() => void) | undefined;
   const outage = (kind: string, { store, cause }: { store: string; cause: unknown }, what: string): void =>
     warn(`${kind} of ${store}`, () => {
       away.add(store);
+      // Only during an outage: without a listener, a lock makes no event.
+      stopListening ??= events.on('acquired', (event) => {
+        if (!event.handedOff) back(event);
+      });
       return `${what}: ${text(cause)}`;
     });
   const back = ({ store }: { readonly store: string }): void => {
     if (away.delete(store)) logger.log(`The store "${store}" answers again.`);
+    if (away.size > 0) return;
+    stopListening?.();
+    stopListening = undefined;
   };
 
   events.on('storeOpened', ({ store, backend, description, guarantees }) => {
     const what = description === undefined ? backend : `${backend}, ${description}`;
     logger.log(`The store "${store}" is open: ${what}. ${reachOf(guarantees)}`);
-  });
-  events.on('acquired', (event) => {
-    if (!event.handedOff) back(event);
   });
   events.on('renewed', back);
   events.on('leaked', ({ key, template, held }) => {

@@ -11,8 +11,9 @@ export function optionsAndBody<O extends object, B extends (...args: never[]) =>
   options: O | B,
   body: B | undefined,
   call: string,
-): [O | undefined, B] {
-  const [given, run] = typeof options === 'function' ? [undefined, options] : [options, body];
+): { given: O | undefined; run: B } {
+  const given = typeof options === 'function' ? undefined : options;
+  const run = typeof options === 'function' ? options : body;
   if (typeof run !== 'function') {
     throw new LockOptionsError(
       `${call}(): the body is ${show(run)}, but must be a function: ${call}(key, options?, body).`,
@@ -21,5 +22,5 @@ export function optionsAndBody<O extends object, B extends (...args: never[]) =>
   if (given === undefined && body !== undefined) {
     throw new LockOptionsError(`${call}(): the options come before the body: ${call}(key, options, body).`);
   }
-  return [given, run];
+  return { given, run };
 }

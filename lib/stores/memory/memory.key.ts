@@ -31,7 +31,8 @@ export class MemoryKey {
 
   /** The owner's hold, while its lease lasts. */
   holdOf(owner: string): Holder | undefined {
-    return this.#live().find((holder) => holder.owner === owner);
+    for (const holder of this.#live()) if (holder.owner === owner) return holder;
+    return undefined;
   }
 
   /** Whether an owner who asks now gets the key: it has it already, or nobody is ahead and there is room. */

@@ -18,11 +18,6 @@ export function integerOf(reply: unknown): number {
   throw new Error(`${show(reply)} is not a whole number`);
 }
 
-/** A number that may be too large for a double. */
-export function bigintOf(reply: unknown): bigint {
-  return BigInt(typeof reply === 'number' ? integerOf(reply) : digitsOf(reply));
-}
-
 /** @throws when it is neither 0 nor 1 */
 export function flagOf(reply: unknown): boolean {
   const number = integerOf(reply);

@@ -1,7 +1,8 @@
 import { attempt } from '../../attempt.js';
-import type { RedisDriver, RedisNode } from '../redis-client/redis.driver.js';
+import type { RedisDriver } from '../redis-client/redis.driver.js';
 import { isNoScript } from '../redis-client/redis.errors.js';
 import { script, type RedisScript } from '../redis-client/redis.script.js';
+import type { CallConnection, ScriptNode } from './redis.call.js';
 import { acquireBody, acquireScript, nextFence, releaseScript } from './redis.scripts.js';
 
 /** With more, the server would wait while this process makes requests, and this process while the server answers them. */
@@ -34,10 +35,10 @@ next_fence = function(key)
   if last then
     last = last + 1
   else
-    counter, first = key, tonumber(draw_fence(key))
+    counter, first = key, select(2, draw_fence(key))
     last = first
   end
-  return string.format('%.0f', last)
+  return string.format('%.0f', last), last
 end
 
 local scripts = {`,
@@ -74,17 +75,20 @@ interface Call {
 
 /**
  * Sends what is called in one turn of the event loop as one request, also for different HTTP requests: most of what a lock costs this process
- * is the client's work for each request. The first call of a turn is sent at once, so that a single one does not wait.
+ * is the client's work for each request. A call is sent at once when no other is in flight, so that a single one does not wait.
  */
-export class ScriptBatches implements Pick<RedisNode, 'evalsha' | 'eval'> {
+export class ScriptBatches implements ScriptNode {
   #calls: Call[] = [];
-  #hasSent = false;
+  #isCollecting = false;
   readonly #endTurn = (): void => {
-    this.#hasSent = false;
+    this.#isCollecting = false;
     this.#flush();
   };
 
-  constructor(private readonly driver: RedisDriver) {}
+  constructor(
+    private readonly driver: RedisDriver,
+    private readonly connection: Pick<CallConnection, 'inFlight'>,
+  ) {}
 
   /** Makes the script for a batch known to the server. */
   load(): Promise<unknown> {
@@ -92,26 +96,25 @@ export class ScriptBatches implements Pick<RedisNode, 'evalsha' | 'eval'> {
   }
 
   evalsha(sha: string, keys: readonly string[], args: readonly string[]): Promise<unknown> {
-    const which = this.#hasSent ? INDEX.get(sha) : undefined;
-    if (which !== undefined) {
-      return new Promise((resolve, reject) => {
-        this.#calls.push({ which, keys, args, resolve, reject });
-        if (this.#calls.length === MOST_IN_A_BATCH) this.#flush();
-      });
-    }
+    const which = this.connection.inFlight > 1 ? INDEX.get(sha) : undefined;
+    if (which !== undefined) return this.#collect(which, keys, args);
     // What was called before comes first.
-    this.#flush();
-    const sent = this.driver.evalsha(sha, keys, args, true);
-    if (!this.#hasSent) {
-      this.#hasSent = true;
-      atEndOfTurn(this.#endTurn);
-    }
-    return sent;
+    if (this.#calls.length > 0) this.#flush();
+    return this.driver.evalsha(sha, keys, args, true);
   }
 
   eval(source: string, keys: readonly string[], args: readonly string[]): Promise<unknown> {
     this.#flush();
     return this.driver.eval(source, keys, args);
+  }
+
+  #collect(which: number, keys: readonly string[], args: readonly string[]): Promise<unknown> {
+    if (!this.#isCollecting) atEndOfTurn(this.#endTurn);
+    this.#isCollecting = true;
+    return new Promise((resolve, reject) => {
+      this.#calls.push({ which, keys, args, resolve, reject });
+      if (this.#calls.length === MOST_IN_A_BATCH) this.#flush();
+    });
   }
 
   #flush(): void {

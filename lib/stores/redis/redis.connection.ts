@@ -1,13 +1,14 @@
 import { systemClock } from '../../contract/index.js';
 import { LockUnavailableError } from '../../errors/index.js';
-import type { RedisDriver, RedisNode } from '../redis-client/redis.driver.js';
-import { isMoved, isNoScript, toLockError } from '../redis-client/redis.errors.js';
+import type { RedisDriver } from '../redis-client/redis.driver.js';
+import { isMoved, toLockError } from '../redis-client/redis.errors.js';
 import { Readiness } from '../redis-client/redis.readiness.js';
-import { listOf, textOf, understood } from '../redis-client/redis.replies.js';
+import { listOf, textOf } from '../redis-client/redis.replies.js';
 import type { RedisScript } from '../redis-client/redis.script.js';
-import { bounded, BoundedCall } from '../shared/bounded.js';
+import { bounded } from '../shared/bounded.js';
 import { closedError } from '../shared/store-state.js';
 import { ScriptBatches } from './redis.batches.js';
+import { ScriptCall, type CallConnection, type ReplyHandler } from './redis.call.js';
 import { identityOf, ReplicaConfirmations, type WaitReplicas } from './redis.replicas.js';
 
 export interface Answer<T = unknown> {
@@ -16,63 +17,12 @@ export interface Answer<T = unknown> {
   readonly reply: T;
 }
 
-export interface RunOptions<T = unknown> {
-  /** Ends a wait for the connection. Its signal is asked for only then. */
-  readonly abortable?: { readonly signal?: AbortSignal } | undefined;
-  /** Whether replicas have to confirm what a reply reports, where they are asked at all. */
-  readonly confirms?: ((reply: T) => boolean) | undefined;
-}
+const answerOf = <T>(reply: T, start: number): Answer<T> => ({ start, reply });
 
 export interface ConnectionSettings {
   /** ms that one request may take, waiting for the connection included. */
   readonly commandTimeout: number;
   readonly waitReplicas?: WaitReplicas | undefined;
-}
-
-type ScriptNode = Pick<RedisNode, 'evalsha' | 'eval'>;
-
-/** A script that is sent, and what its answer or its failure means. */
-class ScriptCall<T> extends BoundedCall<unknown, Answer<T>> {
-  /** When it was sent. */
-  #start = 0;
-  #node: ScriptNode | undefined;
-
-  constructor(
-    private readonly connection: RedisConnection,
-    private readonly script: RedisScript<T>,
-    readonly keys: readonly string[],
-    private readonly args: readonly string[],
-    readonly confirms: RunOptions<T>['confirms'],
-  ) {
-    super();
-  }
-
-  sendTo(node: ScriptNode, timeout: number): Promise<Answer<T>> {
-    this.#node = node;
-    this.#start = systemClock.now();
-    return this.run(timeout);
-  }
-
-  protected send(): Promise<unknown> {
-    return (this.#node as ScriptNode).evalsha(this.script.sha, this.keys, this.args);
-  }
-
-  protected second(error: unknown): Promise<unknown> | undefined {
-    return isNoScript(error) ? this.#node?.eval(this.script.source, this.keys, this.args) : undefined;
-  }
-
-  protected read(reply: unknown): Answer<T> {
-    const { connection, script, keys } = this;
-    return { start: this.#start, reply: understood(connection.driver, script, reply, keys.length) };
-  }
-
-  protected late(pending: Promise<unknown>): LockUnavailableError {
-    return this.connection.late(pending, this.keys[0]);
-  }
-
-  protected failure(error: unknown): LockUnavailableError {
-    return this.connection.failure(error, this.script, this.keys[0]);
-  }
 }
 
 /**
@@ -81,7 +31,8 @@ class ScriptCall<T> extends BoundedCall<unknown, Answer<T>> {
  * Clients queue commands without a bound while they are not connected, and some send them again after a reconnect. So
  * nothing is handed to a client that is not ready, and whatever comes back late is dropped.
  */
-export class RedisConnection {
+export class RedisConnection implements CallConnection {
+  inFlight = 0;
   readonly readiness: Readiness;
   /** Requests that were given up, by key, until their client library has settled them. */
   readonly #lateCalls = new Map<string, Promise<unknown>>();
@@ -97,28 +48,34 @@ export class RedisConnection {
     const { waitReplicas } = settings;
     if (waitReplicas) this.#replicas = new ReplicaConfirmations(waitReplicas, driver);
     // The keys of a batch are in any slots, and what replicas confirm goes past it.
-    if (!driver.clustered && !waitReplicas) this.#batches = new ScriptBatches(driver);
+    if (!driver.clustered && !waitReplicas) this.#batches = new ScriptBatches(driver, this);
   }
 
   get address(): string {
     return this.driver.address;
   }
 
-  // Every lock takes this path: no promise is made that only passes a value through.
   run<T>(
     script: RedisScript<T>,
     keys: readonly string[],
     args: readonly string[],
-    { abortable, confirms }: RunOptions<T> = {},
+    options?: Pick<ReplyHandler<T, unknown>, 'confirms'>,
   ): Promise<Answer<T>> {
+    return this.call(script, keys, args, { ...options, onReply: answerOf });
+  }
+
+  /** Like {@link run}, with what `handler` makes of the reply. Every lock takes this path. */
+  call<T, R>(
+    script: RedisScript<T>,
+    keys: readonly string[],
+    args: readonly string[],
+    handler: ReplyHandler<T, R>,
+  ): Promise<R> {
     if (this.#closed) return Promise.reject(this.#closed);
-    const call = new ScriptCall(this, script, keys, args, confirms);
-    const { commandTimeout } = this.settings;
-    if (this.driver.ready) return this.#run(call, commandTimeout);
-    const start = systemClock.now();
-    return this.readiness
-      .wait({ timeout: commandTimeout, signal: abortable?.signal })
-      .then(() => this.#run(call, commandTimeout - (systemClock.now() - start)));
+    if (!this.driver.ready || this.#replicas) return this.#callInSteps(script, keys, args, handler);
+    return new ScriptCall(this, this.#batches ?? this.driver, script, keys, args, handler).run(
+      this.settings.commandTimeout,
+    );
   }
 
   /** Sends what only many callers at once will need. */
@@ -161,12 +118,16 @@ export class RedisConnection {
     await bounded(() => lateCalls, { timeout: this.settings.commandTimeout, late });
   }
 
+  get hasLateCalls(): boolean {
+    return this.#lateCalls.size > 0;
+  }
+
   /**
    * Calls back when what was sent for `key` and given up is settled. It may have been carried out just then, since clients send it again after
    * a failover.
    */
   afterLateCalls(key: string, callback: () => void): void {
-    if (this.#lateCalls.size > 0) void this.#lateCalls.get(key)?.then(callback);
+    void this.#lateCalls.get(key)?.then(callback);
   }
 
   /** Rejects what waits for the connection. Commands that were sent keep their bound. */
@@ -175,23 +136,32 @@ export class RedisConnection {
     this.readiness.close(this.#closed);
   }
 
-  #run<T>(call: ScriptCall<T>, timeout: number): Promise<Answer<T>> {
-    if (this.#replicas && call.confirms) return this.#replicated(this.#replicas, call, timeout);
-    return call.sendTo(this.#batches ?? this.driver, timeout);
-  }
-
-  /** The script and the question to the replicas go to one node, past a cluster's routes: WAIT asks about its own connection. */
-  async #replicated<T>(replicas: ReplicaConfirmations, call: ScriptCall<T>, timeout: number): Promise<Answer<T>> {
-    const node = await this.#bounded(() => this.driver.node(call.keys[0] ?? ''), timeout);
+  /** Waits for the connection before the script, and for the replicas after it. */
+  async #callInSteps<T, R>(
+    script: RedisScript<T>,
+    keys: readonly string[],
+    args: readonly string[],
+    handler: ReplyHandler<T, R>,
+  ): Promise<R> {
+    const { commandTimeout, waitReplicas } = this.settings;
+    const since = systemClock.now();
+    if (!this.driver.ready) await this.readiness.wait({ timeout: commandTimeout, signal: handler.signal });
+    const timeout = commandTimeout - (systemClock.now() - since);
+    const replicas = this.#replicas;
+    if (!replicas || !handler.confirms)
+      return new ScriptCall(this, this.#batches ?? this.driver, script, keys, args, handler).run(timeout);
+    // The script and the question to the replicas go to one node, past a cluster's routes: WAIT asks about its own connection.
+    const node = await this.#bounded(() => this.driver.node(keys[0] ?? ''), timeout);
     const before = this.#bounded(() => identityOf(node), timeout);
     before.catch(() => undefined);
-    const answer = await call.sendTo(node, timeout);
-    if (call.confirms?.(answer.reply)) {
+    const { reply, start } = await new ScriptCall(this, node, script, keys, args, { onReply: answerOf<T> }).run(
+      timeout,
+    );
+    if (handler.confirms(reply)) {
       // Its own question may come after the one that is under way.
-      const asked = 2 * (this.settings.waitReplicas?.timeout ?? 0) + this.settings.commandTimeout;
-      await this.#bounded(() => replicas.confirm(node, before), asked);
+      await this.#bounded(() => replicas.confirm(node, before), 2 * (waitReplicas?.timeout ?? 0) + commandTimeout);
     }
-    return answer;
+    return handler.onReply(reply, start);
   }
 
   #bounded<T>(call: () => Promise<T>, timeout: number): Promise<T> {

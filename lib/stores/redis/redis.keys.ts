@@ -60,7 +60,11 @@ export class RedisKeys {
   }
 
   queue(key: string): string {
-    return `${this.#start}${key}}:queue`;
+    return this.queueOf(this.lock(key));
+  }
+
+  queueOf(lock: string): string {
+    return `${lock}:queue`;
   }
 
   /** Where several owners may hold the key together. */

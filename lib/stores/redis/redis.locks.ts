@@ -1,6 +1,7 @@
 import type { ListedKey, ListRequest, LockMode, StoreInspection } from '../../contract/index.js';
 import { renewScript, whole } from '../redis-client/redis.script.js';
 import type { Lease, Releaser } from '../shared/lease.hold.js';
+import type { ReplyHandler } from './redis.call.js';
 import type { Answer, RedisConnection } from './redis.connection.js';
 import type { RedisKeys } from './redis.keys.js';
 import { acquireScript, inspectScript, releaseScript, type AcquireReply } from './redis.scripts.js';
@@ -12,9 +13,11 @@ export interface AcquireCall extends Lease {
   readonly wait: boolean;
   /** Default: exclusive. */
   readonly mode?: LockMode;
-  /** Ends a wait for the connection. It is asked for only then. */
-  readonly signal?: AbortSignal;
 }
+
+const AS_IT_IS: ReplyHandler<boolean, boolean> = { onReply: (reply) => reply };
+/** A key with several holders is not the key of an exclusive owner. */
+const WAS_OWNER: ReplyHandler<boolean | 'several', boolean> = { onReply: (reply) => reply === true };
 
 /** The scripts as functions: what each is sent, and what its answer means. */
 export class RedisLocks {
@@ -22,7 +25,10 @@ export class RedisLocks {
   #shares = false;
   /** Releases keys that others may hold as well. */
   readonly shared: Releaser = {
-    release: (key, owner) => this.#releaseForGood(key, () => this.leave(key, owner)),
+    release: (key, owner) => {
+      this.#releaseAgain(key, owner, true);
+      return this.leave(key, owner);
+    },
   };
 
   constructor(
@@ -32,29 +38,29 @@ export class RedisLocks {
     private readonly queue: string,
   ) {}
 
-  /** Answers with the start of the request, from which a lease counts. */
-  acquire(call: AcquireCall): Promise<Answer<AcquireReply>> {
+  acquire<R>(call: AcquireCall, handler: ReplyHandler<AcquireReply, R>): Promise<R> {
     const { key, owner, label, ttl, wait, mode } = call;
     const limit = mode?.limit ?? 1;
     const { keys, queue } = this;
-    const options = { abortable: call, confirms: isGranted };
     if (limit > 1) {
       this.#shares = true;
-      return this.connection.run(
+      return this.connection.call(
         joinScript,
         [...this.#lockAndQueue(key), keys.fence(key), keys.holders(key)],
         [owner, whole(ttl), label, queue, wait ? '1' : '', limit === Infinity ? '0' : String(limit)],
-        options,
+        handler,
       );
     }
     // Not by push(), which makes room for many more.
     const args = wait ? [owner, whole(ttl), label, queue] : [owner, whole(ttl), label, queue, 'once'];
-    return this.connection.run(acquireScript, [keys.lock(key), keys.queue(key), keys.fence(key)], args, options);
+    const lock = keys.lock(key);
+    return this.connection.call(acquireScript, [lock, keys.queueOf(lock), keys.fence(key)], args, handler);
   }
 
   /** Leaves the queue, and releases the key if it is the owner's. */
   release(key: string, owner: string): Promise<boolean> {
-    return this.#releaseForGood(key, () => this.#release(key, `${owner}:`));
+    if (this.connection.hasLateCalls) this.#releaseAgain(key, owner, false);
+    return this.#release(key, `${owner}:`);
   }
 
   /** The same, for an owner of whose requests some may still be under way. */
@@ -68,7 +74,7 @@ export class RedisLocks {
   leave(key: string, owner: string, onlyQueue = false): Promise<boolean> {
     const keys = [...this.#lockAndQueue(key), this.keys.holders(key)];
     const args = [owner, this.queue, onlyQueue ? '1' : ''];
-    return this.connection.run(leaveScript, keys, args).then(({ reply }) => reply);
+    return this.connection.call(leaveScript, keys, args, AS_IT_IS);
   }
 
   /** Releases a reservation. A lock that its owner has confirmed in the meantime stays. */
@@ -124,29 +130,24 @@ export class RedisLocks {
     return [...listed.values()];
   }
 
-  forceRelease(key: string): Promise<boolean> {
-    return this.#release(key, '');
+  async forceRelease(key: string): Promise<boolean> {
+    const { reply } = await this.connection.run(releaseScript, this.#lockAndQueue(key), ['', this.queue]);
+    return reply === 'several' ? this.leave(key, '') : reply;
   }
 
   /** An earlier try of the owner, without an answer in time, may take the key once more. Where that stays, the lease ends by itself. */
-  #releaseForGood(key: string, release: () => Promise<boolean>): Promise<boolean> {
+  #releaseAgain(key: string, owner: string, isShared: boolean): void {
+    const release = () => (isShared ? this.leave(key, owner) : this.#release(key, `${owner}:`));
     this.connection.afterLateCalls(this.keys.lock(key), () => void release().catch(() => undefined));
-    return release();
   }
 
   /** @param expected what the lock's value must begin with */
   #release(key: string, expected: string): Promise<boolean> {
-    return this.connection.run(releaseScript, this.#lockAndQueue(key), [expected, this.queue]).then(({ reply }) => {
-      if (reply !== 'several') return reply;
-      return expected === '' ? this.leave(key, '') : false;
-    });
+    return this.connection.call(releaseScript, this.#lockAndQueue(key), [expected, this.queue], WAS_OWNER);
   }
 
   #lockAndQueue(key: string): string[] {
-    return [this.keys.lock(key), this.keys.queue(key)];
+    const lock = this.keys.lock(key);
+    return [lock, this.keys.queueOf(lock)];
   }
-}
-
-function isGranted(reply: AcquireReply): boolean {
-  return 'fence' in reply;
 }

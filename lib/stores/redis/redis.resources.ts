@@ -10,6 +10,7 @@ import { RedisLink } from './redis.link.js';
 import { RedisLocks } from './redis.locks.js';
 import type { RedisSettings } from './redis.options.js';
 import { queueArgument } from './redis.queue.js';
+import { isGranted } from './redis.scripts.js';
 import { RedisWakeUps } from './redis.wake-ups.js';
 import { warningsOf } from './redis.warnings.js';
 
@@ -88,12 +89,13 @@ async function probe(locks: RedisLocks, wakeUps: RedisWakeUps, label: string): P
   const key = `probe:${randomBytes(16).toString('hex')}`;
   const holder = randomBytes(16).toString('hex');
   const waiter = randomBytes(16).toString('hex');
-  await locks.acquire({ key, owner: holder, label, ttl: PROBE_TTL, wait: false });
+  const handler = { onReply: () => undefined, confirms: isGranted };
+  await locks.acquire({ key, owner: holder, label, ttl: PROBE_TTL, wait: false }, handler);
   await locks.renew([{ key, owner: holder, ttl: PROBE_TTL }]);
   const wakeSignal = new WakeSignal();
   const waiting = { owner: waiter, onStatus: () => undefined };
   wakeUps.add(waiting, wakeSignal);
-  await locks.acquire({ key, owner: waiter, label, ttl: PROBE_TTL, wait: true });
+  await locks.acquire({ key, owner: waiter, label, ttl: PROBE_TTL, wait: true }, handler);
   await locks.inspect(key);
   await locks.release(key, holder);
   await wakeSignal.sleep(WAKE_UP_PATIENCE, new AbortController().signal);

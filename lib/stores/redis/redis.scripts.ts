@@ -1,5 +1,5 @@
 import type { HolderInfo, StoreInspection } from '../../contract/index.js';
-import { bigintOf, flagOf, integerOf, listOf, textOf } from '../redis-client/redis.replies.js';
+import { flagOf, integerOf, listOf, textOf } from '../redis-client/redis.replies.js';
 import { script } from '../redis-client/redis.script.js';
 import { grantNext } from './redis.queue.js';
 
@@ -7,51 +7,55 @@ import { grantNext } from './redis.queue.js';
  * A hybrid clock: the server's time in µs, or one more than the last token where that is larger. It grows with every
  * call while the counter lasts, and does not fall back to 1 when the data set is lost.
  *
- * Returns text: Lua would print a number of this size in exponential form.
+ * Returns it as text and as a number: Lua would print a number of this size in exponential form.
  */
 export const nextFence = `
 local function next_fence(counter)
   local time = redis.call('TIME')
-  local fence = time[1] .. string.sub('00000' .. time[2], -6)
-  local last = tonumber(redis.call('SET', counter, fence, 'GET')) or 0
-  if last >= tonumber(fence) then
-    fence = string.format('%.0f', last + 1)
-    redis.call('SET', counter, fence)
+  local text = time[1] .. (#time[2] == 6 and time[2] or string.sub('00000' .. time[2], -6))
+  local fence, last = text + 0, tonumber(redis.call('SET', counter, text, 'GET')) or 0
+  if last >= fence then
+    fence = last + 1
+    text = string.format('%.0f', fence)
+    redis.call('SET', counter, text)
   end
-  return fence
+  return text, fence
 end
 `;
 
 /** A token counts µs. A smaller number is the answer to something else, such as `1` or `0`. */
-const SMALLEST_FENCE = 1_000_000n;
+const SMALLEST_FENCE = 1_000_000;
 
 export function acquireReply(reply: unknown): AcquireReply {
   if (!Array.isArray(reply)) {
-    const fence = bigintOf(reply);
-    if (fence >= SMALLEST_FENCE) return { fence };
+    const fence = integerOf(reply);
+    if (fence >= SMALLEST_FENCE) return BigInt(fence);
     throw new Error(`${fence} is not a fencing token`);
   }
   const [won, second, third] = listOf(reply, 3);
   if (flagOf(won)) throw new Error('a refusal must begin with 0');
   const [remaining, label] = [integerOf(second), textOf(third)];
-  return { holder: { ...(label ? { label } : {}), ...(remaining >= 0 ? { remaining } : {}) } };
+  return { ...(label ? { label } : {}), ...(remaining >= 0 ? { remaining } : {}) };
 }
 
-export type AcquireReply = { readonly fence: bigint } | { readonly holder: HolderInfo };
+/** The fencing token of a win, or who has the key. */
+export type AcquireReply = bigint | HolderInfo;
+
+export const isGranted = (reply: AcquireReply): reply is bigint => typeof reply === 'bigint';
 
 /**
  * Takes the lock, confirms a claim, finds an earlier win whose answer was lost, or queues.
  *
  * KEYS: 1 lock · 2 queue · 3 fence counter
  * ARGV: 1 owner · 2 ttl in ms · 3 label · 4 settings of the queue · 5 only for a single try, which does not queue
- * Returns: the fence when it is held, since a list costs more; {0, the holder's remaining ms, the holder's label} when it is contended.
+ * Returns: the fence when it is held, as a number, since a list or a text costs more; {0, the holder's remaining ms, the holder's label} when it is contended.
  */
 export const acquireBody = `
 -- A single try reads first, so that a refusal writes nothing.
 local taken = ARGV[5] and redis.call('GET', KEYS[1])
 if not taken and redis.call('LLEN', KEYS[2]) == 0 then
-  local fence = next_fence(KEYS[3])
-  if redis.call('SET', KEYS[1], ARGV[1] .. ':' .. fence .. ':' .. ARGV[3], 'NX', 'PX', ARGV[2]) then
+  local text, fence = next_fence(KEYS[3])
+  if redis.call('SET', KEYS[1], ARGV[1] .. ':' .. text .. ':' .. ARGV[3], 'NX', 'PX', ARGV[2]) then
     return fence
   end
 end
@@ -61,7 +65,7 @@ local owner = value and string.sub(value, 1, 32) or grant_next(KEYS[1], KEYS[2],
 if not owner or owner == ARGV[1] then
   local fence = value and string.match(value, '^%x+:([1-9]%d*):') or next_fence(KEYS[3])
   redis.call('SET', KEYS[1], ARGV[1] .. ':' .. fence .. ':' .. ARGV[3], 'PX', ARGV[2])
-  return fence
+  return tonumber(fence)
 end
 
 if not ARGV[5] then

@@ -82,7 +82,7 @@ if free then
     end
     grant_next(KEYS[1], KEYS[2], ARGV[4], nil, others.count + 1, least)
   end
-  return fence
+  return tonumber(fence)
 end
 
 if ARGV[5] ~= '' then

@@ -1,20 +1,18 @@
-import {
-  leaseDeadline,
-  type AcquireRequest,
-  type AcquireResult,
-  type ListedKey,
-  type ListRequest,
-  type LockStore,
-  type RenewOutcome,
-  type RenewRequest,
-  type StoreGuarantees,
-  type StoreHold,
+import type {
+  AcquireRequest,
+  AcquireResult,
+  ListedKey,
+  ListRequest,
+  LockStore,
+  RenewOutcome,
+  RenewRequest,
+  StoreGuarantees,
 } from '../../contract/index.js';
 import { ClientStore } from '../redis-client/client.store.js';
 import { isIoredisCluster, isNodeRedisCluster } from '../redis-client/redis.client.js';
 import { inGroups } from '../shared/in-chunks.js';
-import { isShared, LeaseHold, renewLeases, SharedHold } from '../shared/lease.hold.js';
-import { answered, untilNextPoll, waitLoop, type Refusal } from '../shared/wait-loop.js';
+import { isShared, renewLeases } from '../shared/lease.hold.js';
+import { RedisAcquisition } from './redis.acquisition.js';
 import type { RedisSettings } from './redis.options.js';
 import { RedisResources } from './redis.resources.js';
 
@@ -47,11 +45,11 @@ export class RedisStore extends ClientStore<RedisResources> implements LockStore
   }
 
   acquire(request: AcquireRequest): Promise<AcquireResult> {
-    return this.opened.use((resources) =>
-      request.wait
-        ? waitLoop(request, resources.wakeUps, () => this.#attempt(resources, request))
-        : this.#attempt(resources, request).then(answered),
-    );
+    try {
+      return new RedisAcquisition(this.opened.get(), request, this.settings.pollInterval).run();
+    } catch (error) {
+      return Promise.reject(error);
+    }
   }
 
   abandon(key: string, owner: string): Promise<void> {
@@ -76,21 +74,5 @@ export class RedisStore extends ClientStore<RedisResources> implements LockStore
 
   list(request: ListRequest): Promise<ListedKey[]> {
     return this.opened.use(({ locks }) => locks.list(request));
-  }
-
-  /** A wake-up only says that a try is worth while: this is what confirms it. */
-  #attempt(resources: RedisResources, request: AcquireRequest): Promise<StoreHold | Refusal> {
-    const { key, owner, ttl, wait, mode } = request;
-    const { locks } = resources;
-    return locks.acquire(request).then(({ start, reply }) => {
-      if ('fence' in reply) {
-        const validUntil = leaseDeadline(start, ttl);
-        if (mode.limit > 1) return new SharedHold(key, owner, reply.fence, validUntil, locks.shared);
-        return new LeaseHold(key, owner, reply.fence, validUntil, locks);
-      }
-      const { holder } = reply;
-      if (wait) void resources.subscriber.verify();
-      return { holder, retryIn: untilNextPoll(this.settings.pollInterval, holder.remaining) };
-    });
   }
 }

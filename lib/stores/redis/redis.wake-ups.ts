@@ -1,5 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import type { AcquireRequest } from '../../contract/index.js';
+import { KeyMap } from '../../key-map.js';
 import type { Subscriptions } from '../redis-client/redis.subscriptions.js';
 import type { Waiters } from '../shared/wait-loop.js';
 import type { WakeSignal } from '../shared/wake-signal.js';
@@ -21,7 +22,7 @@ export class RedisWakeUps implements Waiters {
   /**
    * By owner. One whose try has failed stays until it tries again or is abandoned: what is reserved for it meanwhile is its own.
    */
-  readonly #waits = new Map<string, Wait>();
+  readonly #waits = new KeyMap<Wait>();
 
   constructor(
     private readonly subscriber: Subscriptions,

@@ -22,14 +22,14 @@ export abstract class BoundedCall<T, R = T> implements Limited {
   /** What is waited for; `undefined` once it is settled. */
   #sent: Promise<T> | undefined;
   #isSecond = false;
-  #resolve!: (result: R) => void;
+  #resolve!: (result: R | Promise<R>) => void;
   #reject!: (error: unknown) => void;
 
   protected abstract send(): Promise<T>;
   /** @see Bound.second */
   protected abstract second(error: unknown): Promise<T> | undefined;
   /** @see Bound.read */
-  protected abstract read(answer: T): R;
+  protected abstract read(answer: T): R | Promise<R>;
   /** @see Bound.late */
   protected abstract late(call: Promise<T>): unknown;
   /** @see Bound.failure */
@@ -37,18 +37,15 @@ export abstract class BoundedCall<T, R = T> implements Limited {
 
   /** @param timeout ms */
   run(timeout: number): Promise<R> {
-    return new Promise((resolve, reject) => {
-      this.#resolve = resolve;
-      this.#reject = reject;
-      // An error that is thrown at once is a rejection like any other.
-      try {
-        this.#follow(this.send());
-      } catch (error) {
-        this.#follow(Promise.reject(error));
-      }
-      // Last, while the server works.
-      setDeadline(this, timeout);
-    });
+    // An error that is thrown at once is a rejection like any other.
+    try {
+      this.#follow(this.send());
+    } catch (error) {
+      this.#follow(Promise.reject(error));
+    }
+    // The rest is done while the server works.
+    setDeadline(this, timeout);
+    return new Promise(this.#keepResolvers.bind(this));
   }
 
   onLate(): void {
@@ -58,12 +55,15 @@ export abstract class BoundedCall<T, R = T> implements Limited {
     this.#reject(this.late(call));
   }
 
+  #keepResolvers(resolve: (result: R | Promise<R>) => void, reject: (error: unknown) => void): void {
+    this.#resolve = resolve;
+    this.#reject = reject;
+  }
+
   #follow(sent: Promise<T>): void {
     this.#sent = sent;
-    sent.then(
-      (answer) => this.#succeed(answer),
-      (error: unknown) => this.#fail(error),
-    );
+    // A bound method takes less memory than an arrow function and its scope.
+    sent.then(this.#succeed.bind(this), this.#fail.bind(this));
   }
 
   #succeed(answer: T): void {

@@ -23,7 +23,8 @@ function expire(late: Limited): void {
 
 /** Calls `onLate()` after `timeout` ms, unless another deadline is set before, or {@link clearDeadline} is called. */
 export function setDeadline(limited: Limited, timeout: number): void {
-  deadlines.set(limited, performance.now() + timeout);
+  const now = performance.now();
+  deadlines.set(limited, now + timeout, now);
 }
 
 export function clearDeadline(limited: Limited): void {

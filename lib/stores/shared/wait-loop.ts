@@ -20,53 +20,29 @@ export interface Waiters {
 /**
  * Tries until the key is granted: try, sleep until notified or until the poll is due, try again. Rejects when the request is aborted.
  * @param refused the answer to a first try, where there was one before it was known that anybody waits
+ * @param wakeSignal that of the first try, which may have been notified already
  */
-export function waitLoop(
+export async function waitLoop(
   request: AcquireRequest,
   waiters: Waiters,
   attempt: Attempt,
   refused?: Refusal,
+  wakeSignal = new WakeSignal(),
 ): Promise<AcquireResult> {
-  const wakeSignal = new WakeSignal();
   waiters.add(request, wakeSignal);
-  const end = (failed: boolean): void => waiters.delete(request, wakeSignal, failed);
-  if (refused !== undefined) return retry(request, wakeSignal, attempt, refused, end);
-  // A free key is the usual case: its only try costs less than a loop.
-  return attempt().then(
-    (outcome) => {
-      if (!('release' in outcome)) return retry(request, wakeSignal, attempt, outcome, end);
-      end(false);
-      return { acquired: true, hold: outcome };
-    },
-    (error: unknown) => {
-      end(true);
-      throw error;
-    },
-  );
-}
-
-/** The request's signal is asked for only here: making one costs about as much as a local acquisition. */
-async function retry(
-  request: AcquireRequest,
-  wakeSignal: WakeSignal,
-  attempt: Attempt,
-  refusal: Refusal,
-  end: (failed: boolean) => void,
-): Promise<AcquireResult> {
   let failed = true;
   try {
-    for (;;) {
-      request.onStatus({ kind: 'contended', holder: refusal.holder });
-      await wakeSignal.sleep(refusal.retryIn, request.signal);
-      const outcome = await attempt();
-      if ('release' in outcome) {
-        failed = false;
-        return { acquired: true, hold: outcome };
-      }
-      refusal = outcome;
+    let outcome = refused ?? (await attempt());
+    while (!('release' in outcome)) {
+      request.onStatus({ kind: 'contended', holder: outcome.holder });
+      // The signal is asked for only here: making one costs about as much as a local acquisition.
+      await wakeSignal.sleep(outcome.retryIn, request.signal);
+      outcome = await attempt();
     }
+    failed = false;
+    return { acquired: true, hold: outcome };
   } finally {
-    end(failed);
+    waiters.delete(request, wakeSignal, failed);
   }
 }
 

@@ -72,7 +72,7 @@ function listeners({ client }: TestClient): Record<string, number> {
 }
 
 /** The acquire script's answer, and not a message or an answer on the other connection. */
-const isWin = (reply: Buffer) => /^\$16\r\n\d{16}\r\n/.test(reply.toString());
+const isWin = (reply: Buffer) => /^:\d{16}\r\n/.test(reply.toString());
 
 describe.each(clientFamilies.map((family) => [family.name, family] as const))('with %s', (_, family) => {
   it('takes a server that has gone in the middle of a wait for an outage, and not for a lock that is held', async () => {

@@ -14,7 +14,7 @@ it.each([
     process.engine,
     process.engine.backend('default', 'test'),
     'order:7',
-    onIdle,
+    { delete: onIdle },
     EXCLUSIVE,
     1,
   );

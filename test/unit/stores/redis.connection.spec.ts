@@ -249,7 +249,7 @@ it('a key is released once more when an earlier try of its owner may have taken 
   const call = { key: 'k', owner: newOwner(), label: '', ttl: 10_000, wait: true };
   let resend!: () => void;
   driver.answer = () => new Promise((resolve) => (resend = () => resolve([1, '1'])));
-  await expect(locks.acquire(call)).rejects.toThrow('did not answer');
+  await expect(locks.acquire(call, { onReply: (reply) => reply })).rejects.toThrow('did not answer');
   driver.answer = () => Promise.resolve(1);
   await expect(locks.release('k', call.owner)).resolves.toBe(true);
   const sent = driver.sent.length;

@@ -1,0 +1,59 @@
+import { leaseDeadline, type AcquireRequest, type AcquireResult, type HolderInfo } from '../../contract/index.js';
+import { LeaseHold, SharedHold } from '../shared/lease.hold.js';
+import { untilNextPoll, waitLoop, type Refusal } from '../shared/wait-loop.js';
+import { WakeSignal } from '../shared/wake-signal.js';
+import type { ReplyHandler } from './redis.call.js';
+import type { RedisResources } from './redis.resources.js';
+import { isGranted, type AcquireReply } from './redis.scripts.js';
+
+/** One `acquire()` of the store: the first try, and the wait if the key is not free. */
+export class RedisAcquisition implements ReplyHandler<AcquireReply, AcquireResult> {
+  readonly confirms = isGranted;
+  #wakeSignal: WakeSignal | undefined;
+
+  constructor(
+    private readonly resources: RedisResources,
+    private readonly request: AcquireRequest,
+    private readonly pollInterval: number,
+  ) {}
+
+  get signal(): AbortSignal {
+    return this.request.signal;
+  }
+
+  run(): Promise<AcquireResult> {
+    const { resources, request } = this;
+    const result = resources.locks.acquire(request, this);
+    // The wake-up comes on another connection, so it may be read before the refusal.
+    if (request.wait) resources.wakeUps.add(request, (this.#wakeSignal = new WakeSignal()));
+    return result;
+  }
+
+  onReply(reply: AcquireReply, start: number): AcquireResult | Promise<AcquireResult> {
+    if (!isGranted(reply)) return this.#wakeSignal ? this.#wait(reply) : { acquired: false, holder: reply };
+    if (this.#wakeSignal) this.resources.wakeUps.forget(this.request.owner);
+    return { acquired: true, hold: this.#hold(reply, start) };
+  }
+
+  /** A wake-up only says that a try is worth while: the try confirms it. */
+  #wait(holder: HolderInfo): Promise<AcquireResult> {
+    const { resources, request, confirms, signal } = this;
+    const onReply = (reply: AcquireReply, start: number) =>
+      isGranted(reply) ? this.#hold(reply, start) : this.#refusal(reply);
+    const attempt = () => resources.locks.acquire(request, { onReply, confirms, signal });
+    return waitLoop(request, resources.wakeUps, attempt, this.#refusal(holder), this.#wakeSignal);
+  }
+
+  #hold(fence: bigint, start: number): LeaseHold {
+    const { key, owner, ttl, mode } = this.request;
+    const { locks } = this.resources;
+    const validUntil = leaseDeadline(start, ttl);
+    if (mode.limit > 1) return new SharedHold(key, owner, fence, validUntil, locks.shared);
+    return new LeaseHold(key, owner, fence, validUntil, locks);
+  }
+
+  #refusal(holder: HolderInfo): Refusal {
+    void this.resources.subscriber.verify();
+    return { holder, retryIn: untilNextPoll(this.pollInterval, holder.remaining) };
+  }
+}

@@ -1,0 +1,71 @@
+import { systemClock } from '../../contract/index.js';
+import type { LockUnavailableError } from '../../errors/index.js';
+import type { RedisNode } from '../redis-client/redis.driver.js';
+import { isNoScript } from '../redis-client/redis.errors.js';
+import { understood } from '../redis-client/redis.replies.js';
+import type { RedisScript } from '../redis-client/redis.script.js';
+import { BoundedCall } from '../shared/bounded.js';
+
+export type ScriptNode = Pick<RedisNode, 'evalsha' | 'eval'>;
+
+/** Turns the reply of a script into the caller's result. A `then()` would do the same, with one more promise for each lock. */
+export interface ReplyHandler<T, R> {
+  /** @param start when the request was sent, on the monotonic clock */
+  onReply(reply: T, start: number): R | Promise<R>;
+  /** Whether replicas have to confirm what a reply reports, where they are asked at all. */
+  confirms?(reply: T): boolean;
+  /** Ends a wait for the connection. It is asked for only then. */
+  readonly signal?: AbortSignal;
+}
+
+/** What a call needs of its connection. */
+export interface CallConnection {
+  readonly address: string;
+  /** How many calls wait for their replies. */
+  inFlight: number;
+  late(pending: Promise<unknown>, key?: string): LockUnavailableError;
+  failure(error: unknown, script: RedisScript, key?: string): LockUnavailableError;
+}
+
+/** A script that is sent, and what its reply or its failure means. */
+export class ScriptCall<T, R> extends BoundedCall<unknown, R> {
+  readonly #start = systemClock.now();
+
+  constructor(
+    private readonly connection: CallConnection,
+    private readonly node: ScriptNode,
+    private readonly script: RedisScript<T>,
+    private readonly keys: readonly string[],
+    private readonly args: readonly string[],
+    private readonly handler: ReplyHandler<T, R>,
+  ) {
+    super();
+  }
+
+  protected send(): Promise<unknown> {
+    this.connection.inFlight += 1;
+    return this.node.evalsha(this.script.sha, this.keys, this.args);
+  }
+
+  protected second(error: unknown): Promise<unknown> | undefined {
+    return isNoScript(error) ? this.node.eval(this.script.source, this.keys, this.args) : undefined;
+  }
+
+  // Each call ends with exactly one of the next three.
+
+  protected read(reply: unknown): R | Promise<R> {
+    const { connection, script, keys } = this;
+    connection.inFlight -= 1;
+    return this.handler.onReply(understood(connection, script, reply, keys.length), this.#start);
+  }
+
+  protected late(pending: Promise<unknown>): LockUnavailableError {
+    this.connection.inFlight -= 1;
+    return this.connection.late(pending, this.keys[0]);
+  }
+
+  protected failure(error: unknown): LockUnavailableError {
+    this.connection.inFlight -= 1;
+    return this.connection.failure(error, this.script, this.keys[0]);
+  }
+}
