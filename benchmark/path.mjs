@@ -12,9 +12,9 @@ export const title = 'The path of a free lock: what one call makes in the proces
 
 /** What is reached, for one decorated call: more than a tenth above it is a problem. */
 export const BOUNDS = {
-  memory: { promises: 12, bytes: 11_000 },
-  redis: { promises: 19, bytes: 24_000 },
-  'postgres table': { promises: 17, bytes: 31_000 },
+  memory: { promises: 9, bytes: 8_000 },
+  redis: { promises: 13, bytes: 18_000 },
+  'postgres table': { promises: 14, bytes: 28_000 },
 };
 
 /** What the server's own client makes of the least that a lock can do: without fencing token, queue, renewal or Nest. */

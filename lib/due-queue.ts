@@ -21,6 +21,7 @@ export class DueQueue<T extends Due> {
   readonly #items: (T | undefined)[] = [undefined];
   #timer: Timer | undefined;
   #wakeAt = Infinity;
+  #lostAt = Infinity;
   /** What made the timer: those of a test's fake timers never fire once these have been removed. */
   #madeBy: unknown;
   /** While items are dealt with, none of those that are put back needs a timer of its own. */
@@ -78,7 +79,7 @@ export class DueQueue<T extends Due> {
   #arm(now = this.clock.now()): void {
     const { first } = this;
     if (first === undefined || this.#dealing) return;
-    if (first.dueAt >= this.#wakeAt && now < this.#wakeAt + LOST_AFTER && this.#madeBy === setTimeout) return;
+    if (first.dueAt >= this.#wakeAt && now < this.#lostAt && this.#madeBy === setTimeout) return;
     this.#setTimer(first.dueAt);
   }
 
@@ -87,6 +88,7 @@ export class DueQueue<T extends Due> {
     this.#timer?.cancel();
     const delay = Math.min(Math.max(TIMER_GRAIN, dueAt - now), this.longest);
     this.#wakeAt = now + delay;
+    this.#lostAt = this.#wakeAt + LOST_AFTER;
     this.#madeBy = setTimeout;
     this.#timer = this.clock.after(delay, () => this.#wake());
   }

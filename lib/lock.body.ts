@@ -15,9 +15,11 @@ export function withCheck<T>(body: LockBody<T>, checkResult: CheckResult | undef
   };
 }
 
-/** What a call answers whose keys somebody else has kept; `undefined`: it throws. */
-export function contendedAnswer<T>(answer: OnContended, keys: readonly string[]): RunPlan<T>['onContended'] {
-  if (answer === 'throw') return undefined;
+/** What a call answers whose keys somebody else has kept. */
+export function contendedAnswer<T>(
+  answer: Exclude<OnContended, 'throw'>,
+  keys: readonly string[],
+): RunPlan<T>['onContended'] {
   return (error) => {
     const { holder, waited } = error;
     return (answer === 'skip' ? undefined : answer({ keys, holder, waited, error })) as T;

@@ -48,7 +48,8 @@ export class LockCalls {
       return this.#runUnlocked(new LockHandle(new HoldSet(backend, [], checked)), withCheck(run, checkResult));
     const { reentrant, onLost } = resolved;
     const template = checkTemplates(resolved.template, checked, place);
-    const onContended = contendedAnswer<T>(resolved.onContended, checked);
+    const onContended =
+      resolved.onContended === 'throw' ? undefined : contendedAnswer<T>(resolved.onContended, checked);
     signal ??= resolved.signal;
     return this.engine.run(
       new RunPlan(

@@ -30,13 +30,13 @@ export const scriptsOfOurs = pairOf(
     const sha = await client.script('LOAD', acquireScript.source);
     return async (name, owner) => {
       const keys = [name, `${name}:queue`, 'bare-clock'];
-      const reply = await client.evalsha(sha, 3, ...keys, owner, TTL, 'bench:1', QUEUE);
+      const reply = await client.evalsha(sha, 3, ...keys, `${owner}:${QUEUE}`, TTL, 'bench:1');
       return Array.isArray(reply) ? null : reply;
     };
   },
   async (client) => {
     const sha = await client.script('LOAD', releaseScript.source);
-    return (name, owner) => client.evalsha(sha, 2, name, `${name}:queue`, `${owner}:`, QUEUE);
+    return (name, owner) => client.evalsha(sha, 2, name, `${name}:queue`, `${owner}:${QUEUE}`);
   },
 );
 

@@ -51,7 +51,7 @@ export class Hold implements HeldLock, Due, Queued<Hold> {
   ) {
     this.#timing = new LeaseTiming(backend.store, grant.storeHold, request, context.clock.now());
     this.#longestLease = request.ttl;
-    grant.storeHold.onLost = (cause) => this.lose('its store no longer has it', cause);
+    grant.storeHold.onLost = this.lose.bind(this, 'its store no longer has it');
     context.holds.push(this);
     context.watchdog.watch(this, this.acquiredAt);
   }

@@ -15,6 +15,7 @@ export class LeaseTiming {
   #validUntil = -Infinity;
   /** When a hold without renewal ends whose store would keep it as long as a session. */
   #ttlEnd: number;
+  readonly #maxHoldEnd: number;
 
   constructor(
     private readonly store: LockStore,
@@ -24,6 +25,7 @@ export class LeaseTiming {
     readonly start: number,
   ) {
     this.#ttlEnd = request.renew || store.renew !== undefined ? Infinity : start + request.ttl;
+    this.#maxHoldEnd = start + request.maxHold;
   }
 
   /** Until when the store promises the key, by the last value that was understood. */
@@ -39,9 +41,9 @@ export class LeaseTiming {
 
   /** Why it is over although the store still has the key. */
   cutBy(now: number): string | undefined {
-    const { maxHold, ttl } = this.request;
-    if (now >= this.#maxHoldEnd) return `it was held for longer than maxHold (${maxHold} ms)`;
-    return now >= this.#ttlEnd ? `its ttl (${ttl} ms) is over, and renew is off` : undefined;
+    const { request } = this;
+    if (now >= this.#maxHoldEnd) return `it was held for longer than maxHold (${request.maxHold} ms)`;
+    return now >= this.#ttlEnd ? `its ttl (${request.ttl} ms) is over, and renew is off` : undefined;
   }
 
   /** Another `ttl` ms from now, where the store has no lease. */
@@ -72,9 +74,5 @@ export class LeaseTiming {
     const window = ttl * BATCH_WINDOW;
     const due = this.validUntil - ttl * RENEW_WHEN_LEFT;
     return Math.max(Math.floor(due / window) * window, this.#retryAt);
-  }
-
-  get #maxHoldEnd(): number {
-    return this.start + this.request.maxHold;
   }
 }

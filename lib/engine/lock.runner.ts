@@ -7,6 +7,7 @@ import { HoldSet, LockHandle } from './lock-handle.js';
 import type { LockEngine } from './lock.engine.js';
 import type { Lock } from './lock.js';
 import { KeyRequest, type LockRequest } from './lock.request.js';
+import type { HoldTrace } from './lock.telemetry.js';
 
 /** How to run a body under one key or several. A class: see async-context.ts. */
 export class RunPlan<T> {
@@ -174,8 +175,10 @@ const limitOf = ({ mode }: Pick<LockRequest, 'mode'>): number => mode?.limit ?? 
 /** The body as the newest of its holds is to see it run. One that is entered again runs a body already. */
 function traced<T>(holds: readonly Hold[], body: (lock: Lock) => T): (lock: Lock) => T {
   const hold = holds[holds.length - 1];
-  if (hold?.trace === undefined || hold.users > 1) return body;
-  const { trace } = hold;
+  return hold?.trace === undefined || hold.users > 1 ? body : inTrace(hold.trace, body);
+}
+
+function inTrace<T>(trace: HoldTrace, body: (lock: Lock) => T): (lock: Lock) => T {
   return (lock) => trace.run(() => body(lock));
 }
 

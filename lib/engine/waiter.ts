@@ -43,10 +43,7 @@ export class Waiter implements Queued<Waiter>, Due {
     private readonly trace: WaitTrace | undefined,
   ) {
     this.since = context.clock.now();
-    this.promise = new Promise((resolve, reject) => {
-      this.#resolve = resolve;
-      this.#reject = reject;
-    });
+    this.promise = new Promise(this.#keepResolvers.bind(this));
   }
 
   /** Exactly one try: the first status of the store decides. */
@@ -69,7 +66,7 @@ export class Waiter implements Queued<Waiter>, Due {
       // The caller waits for this.
       keepAlive.begin();
     }
-    if (signal !== undefined) this.#stopListening = onAbort(signal, () => queue.onCancelled(this, signal.reason));
+    if (signal !== undefined) this.#stopListening = onAbort(signal, this.#onAborted.bind(this));
   }
 
   /** Its time is up, or soon will be. */
@@ -93,6 +90,15 @@ export class Waiter implements Queued<Waiter>, Due {
     this.#cleanUp();
     this.trace?.refused(reason);
     this.#reject(reason);
+  }
+
+  #keepResolvers(resolve: (hold: Hold) => void, reject: (reason: unknown) => void): void {
+    this.#resolve = resolve;
+    this.#reject = reject;
+  }
+
+  #onAborted(): void {
+    this.#queue?.onCancelled(this, this.request.signal?.reason);
   }
 
   #cleanUp(): void {

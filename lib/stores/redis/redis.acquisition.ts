@@ -3,19 +3,23 @@ import { LeaseHold, SharedHold } from '../shared/lease.hold.js';
 import { untilNextPoll, waitLoop, type Refusal } from '../shared/wait-loop.js';
 import { WakeSignal } from '../shared/wake-signal.js';
 import type { ReplyHandler } from './redis.call.js';
+import type { LockNames } from './redis.locks.js';
 import type { RedisResources } from './redis.resources.js';
 import { isGranted, type AcquireReply } from './redis.scripts.js';
 
 /** One `acquire()` of the store: the first try, and the wait if the key is not free. */
 export class RedisAcquisition implements ReplyHandler<AcquireReply, AcquireResult> {
   readonly confirms = isGranted;
+  readonly #names: LockNames;
   #wakeSignal: WakeSignal | undefined;
 
   constructor(
     private readonly resources: RedisResources,
     private readonly request: AcquireRequest,
     private readonly pollInterval: number,
-  ) {}
+  ) {
+    this.#names = resources.locks.namesOf(request.key, request.owner);
+  }
 
   get signal(): AbortSignal {
     return this.request.signal;
@@ -23,7 +27,7 @@ export class RedisAcquisition implements ReplyHandler<AcquireReply, AcquireResul
 
   run(): Promise<AcquireResult> {
     const { resources, request } = this;
-    const result = resources.locks.acquire(request, this);
+    const result = resources.locks.acquire(request, this, this.#names);
     // The wake-up comes on another connection, so it may be read before the refusal.
     if (request.wait) resources.wakeUps.add(request, (this.#wakeSignal = new WakeSignal()));
     return result;
@@ -40,16 +44,15 @@ export class RedisAcquisition implements ReplyHandler<AcquireReply, AcquireResul
     const { resources, request, confirms, signal } = this;
     const onReply = (reply: AcquireReply, start: number) =>
       isGranted(reply) ? this.#hold(reply, start) : this.#refusal(reply);
-    const attempt = () => resources.locks.acquire(request, { onReply, confirms, signal });
+    const attempt = () => resources.locks.acquire(request, { onReply, confirms, signal }, this.#names);
     return waitLoop(request, resources.wakeUps, attempt, this.#refusal(holder), this.#wakeSignal);
   }
 
   #hold(fence: bigint, start: number): LeaseHold {
     const { key, owner, ttl, mode } = this.request;
-    const { locks } = this.resources;
     const validUntil = leaseDeadline(start, ttl);
-    if (mode.limit > 1) return new SharedHold(key, owner, fence, validUntil, locks.shared);
-    return new LeaseHold(key, owner, fence, validUntil, locks);
+    if (mode.limit > 1) return new SharedHold(key, owner, fence, validUntil, this.resources.locks.shared);
+    return new LeaseHold(key, owner, fence, validUntil, this.#names);
   }
 
   #refusal(holder: HolderInfo): Refusal {

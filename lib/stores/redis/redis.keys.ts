@@ -60,11 +60,7 @@ export class RedisKeys {
   }
 
   queue(key: string): string {
-    return this.queueOf(this.lock(key));
-  }
-
-  queueOf(lock: string): string {
-    return `${lock}:queue`;
+    return `${this.#start}${key}}:queue`;
   }
 
   /** Where several owners may hold the key together. */

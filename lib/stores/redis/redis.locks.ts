@@ -15,14 +15,32 @@ export interface AcquireCall extends Lease {
   readonly mode?: LockMode;
 }
 
+const NOBODY = '0'.repeat(32);
+
 const AS_IT_IS: ReplyHandler<boolean, boolean> = { onReply: (reply) => reply };
 /** A key with several holders is not the key of an exclusive owner. */
 const WAS_OWNER: ReplyHandler<boolean | 'several', boolean> = { onReply: (reply) => reply === true };
+
+/** The texts that the scripts get for one owner of one key. They are made once, for all its tries and for its release. */
+export class LockNames implements Releaser {
+  constructor(
+    private readonly locks: RedisLocks,
+    readonly lock: string,
+    readonly queue: string,
+    /** The owner and the settings of the queue in one argument: the client needs time and memory for each. */
+    readonly caller: string,
+  ) {}
+
+  release(key: string, owner: string): Promise<boolean> {
+    return this.locks.release(key, owner, this);
+  }
+}
 
 /** The scripts as functions: what each is sent, and what its answer means. */
 export class RedisLocks {
   /** Whether this process has ever asked for a key that it would share: only then it may have to leave as one that did. */
   #shares = false;
+  readonly #afterOwner: string;
   /** Releases keys that others may hold as well. */
   readonly shared: Releaser = {
     release: (key, owner) => {
@@ -36,9 +54,19 @@ export class RedisLocks {
     private readonly keys: RedisKeys,
     /** @see queueArgument */
     private readonly queue: string,
-  ) {}
+  ) {
+    this.#afterOwner = `:${queue}`;
+  }
 
-  acquire<R>(call: AcquireCall, handler: ReplyHandler<AcquireReply, R>): Promise<R> {
+  namesOf(key: string, owner: string): LockNames {
+    return new LockNames(this, this.keys.lock(key), this.keys.queue(key), owner + this.#afterOwner);
+  }
+
+  acquire<R>(
+    call: AcquireCall,
+    handler: ReplyHandler<AcquireReply, R>,
+    names = this.namesOf(call.key, call.owner),
+  ): Promise<R> {
     const { key, owner, label, ttl, wait, mode } = call;
     const limit = mode?.limit ?? 1;
     const { keys, queue } = this;
@@ -51,16 +79,16 @@ export class RedisLocks {
         handler,
       );
     }
+    const { caller } = names;
     // Not by push(), which makes room for many more.
-    const args = wait ? [owner, whole(ttl), label, queue] : [owner, whole(ttl), label, queue, 'once'];
-    const lock = keys.lock(key);
-    return this.connection.call(acquireScript, [lock, keys.queueOf(lock), keys.fence(key)], args, handler);
+    const args = wait ? [caller, whole(ttl), label] : [caller, whole(ttl), label, 'once'];
+    return this.connection.call(acquireScript, [names.lock, names.queue, keys.fence(key)], args, handler);
   }
 
   /** Leaves the queue, and releases the key if it is the owner's. */
-  release(key: string, owner: string): Promise<boolean> {
+  release(key: string, owner: string, names = this.namesOf(key, owner)): Promise<boolean> {
     if (this.connection.hasLateCalls) this.#releaseAgain(key, owner, false);
-    return this.#release(key, `${owner}:`);
+    return this.#release(names);
   }
 
   /** The same, for an owner of whose requests some may still be under way. */
@@ -79,7 +107,7 @@ export class RedisLocks {
 
   /** Releases a reservation. A lock that its owner has confirmed in the meantime stays. */
   async decline(key: string, owner: string): Promise<void> {
-    await this.#release(key, `${owner}:0:`);
+    await this.#release(this.namesOf(key, owner), `${owner}:0:`);
     if (this.#shares) await this.leave(key, owner, true);
   }
 
@@ -131,23 +159,26 @@ export class RedisLocks {
   }
 
   async forceRelease(key: string): Promise<boolean> {
-    const { reply } = await this.connection.run(releaseScript, this.#lockAndQueue(key), ['', this.queue]);
+    const { reply } = await this.connection.run(releaseScript, this.#lockAndQueue(key), [
+      NOBODY + this.#afterOwner,
+      '',
+    ]);
     return reply === 'several' ? this.leave(key, '') : reply;
   }
 
   /** An earlier try of the owner, without an answer in time, may take the key once more. Where that stays, the lease ends by itself. */
   #releaseAgain(key: string, owner: string, isShared: boolean): void {
-    const release = () => (isShared ? this.leave(key, owner) : this.#release(key, `${owner}:`));
+    const release = () => (isShared ? this.leave(key, owner) : this.#release(this.namesOf(key, owner)));
     this.connection.afterLateCalls(this.keys.lock(key), () => void release().catch(() => undefined));
   }
 
-  /** @param expected what the lock's value must begin with */
-  #release(key: string, expected: string): Promise<boolean> {
-    return this.connection.call(releaseScript, this.#lockAndQueue(key), [expected, this.queue], WAS_OWNER);
+  /** @param expected what the lock's value must begin with, if the owner is not enough */
+  #release({ lock, queue, caller }: LockNames, expected?: string): Promise<boolean> {
+    const args = expected === undefined ? [caller] : [caller, expected];
+    return this.connection.call(releaseScript, [lock, queue], args, WAS_OWNER);
   }
 
   #lockAndQueue(key: string): string[] {
-    const lock = this.keys.lock(key);
-    return [lock, this.keys.queueOf(lock)];
+    return [this.keys.lock(key), this.keys.queue(key)];
   }
 }

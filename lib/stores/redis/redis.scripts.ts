@@ -47,30 +47,32 @@ export const isGranted = (reply: AcquireReply): reply is bigint => typeof reply 
  * Takes the lock, confirms a claim, finds an earlier win whose answer was lost, or queues.
  *
  * KEYS: 1 lock · 2 queue · 3 fence counter
- * ARGV: 1 owner · 2 ttl in ms · 3 label · 4 settings of the queue · 5 only for a single try, which does not queue
+ * ARGV: 1 `owner:settings of the queue` · 2 ttl in ms · 3 label · 4 only for a single try, which does not queue
  * Returns: the fence when it is held, as a number, since a list or a text costs more; {0, the holder's remaining ms, the holder's label} when it is contended.
  */
 export const acquireBody = `
+local me = string.sub(ARGV[1], 1, 32)
 -- A single try reads first, so that a refusal writes nothing.
-local taken = ARGV[5] and redis.call('GET', KEYS[1])
+local taken = ARGV[4] and redis.call('GET', KEYS[1])
 if not taken and redis.call('LLEN', KEYS[2]) == 0 then
   local text, fence = next_fence(KEYS[3])
-  if redis.call('SET', KEYS[1], ARGV[1] .. ':' .. text .. ':' .. ARGV[3], 'NX', 'PX', ARGV[2]) then
+  if redis.call('SET', KEYS[1], me .. ':' .. text .. ':' .. ARGV[3], 'NX', 'PX', ARGV[2]) then
     return fence
   end
 end
 ${grantNext}
+local settings = string.sub(ARGV[1], 34)
 local value = taken or redis.call('GET', KEYS[1])
-local owner = value and string.sub(value, 1, 32) or grant_next(KEYS[1], KEYS[2], ARGV[4], ARGV[1])
-if not owner or owner == ARGV[1] then
+local owner = value and string.sub(value, 1, 32) or grant_next(KEYS[1], KEYS[2], settings, me)
+if not owner or owner == me then
   local fence = value and string.match(value, '^%x+:([1-9]%d*):') or next_fence(KEYS[3])
-  redis.call('SET', KEYS[1], ARGV[1] .. ':' .. fence .. ':' .. ARGV[3], 'PX', ARGV[2])
+  redis.call('SET', KEYS[1], me .. ':' .. fence .. ':' .. ARGV[3], 'PX', ARGV[2])
   return tonumber(fence)
 end
 
-if not ARGV[5] then
-  local channel_id, _, queue_ttl = settings_of(ARGV[4])
-  local entry = ARGV[1] .. ':' .. channel_id
+if not ARGV[4] then
+  local channel_id, _, queue_ttl = settings_of(settings)
+  local entry = me .. ':' .. channel_id
   if not redis.call('LPOS', KEYS[2], entry) then
     redis.call('RPUSH', KEYS[2], entry)
   end
@@ -86,8 +88,8 @@ export const acquireScript = script('acquire', acquireReply, nextFence, acquireB
  * Leaves the queue, and hands the lock to the next in it, or deletes it, if it is the owner's.
  *
  * KEYS: 1 lock · 2 queue
- * ARGV: 1 what the lock's value must begin with: `owner:`, `owner:0:` to release only a claim, or '' for any owner's · 2 settings of
- *       the queue
+ * ARGV: 1 `owner:settings of the queue` · 2 what the lock's value must begin with, if not `owner:`. That is `owner:0:` to release only a
+ *       claim, or '' for any owner's
  * Returns: 1 when it was held by that owner, 2 when it is held in a mode that allows several holders, otherwise 0.
  */
 export const releaseScript = script(
@@ -95,7 +97,8 @@ export const releaseScript = script(
   (reply): boolean | 'several' => (integerOf(reply) === 2 ? 'several' : flagOf(reply)),
   `
 local value = redis.call('GET', KEYS[1])
-local mine = value and string.sub(value, 1, #ARGV[1]) == ARGV[1]
+local expected = ARGV[2] or string.sub(ARGV[1], 1, 33)
+local mine = value and string.sub(value, 1, #expected) == expected
 local queued = redis.call('LLEN', KEYS[2]) > 0
 if mine and not queued and value ~= '*' then
   redis.call('DEL', KEYS[1])
@@ -104,8 +107,9 @@ end
 `,
   grantNext,
   `
+local settings = string.sub(ARGV[1], 34)
 if queued then
-  redis.call('LREM', KEYS[2], 1, string.sub(ARGV[1], 1, 32) .. ':' .. settings_of(ARGV[2]))
+  redis.call('LREM', KEYS[2], 1, string.sub(ARGV[1], 1, 33) .. settings_of(settings))
 end
 if value == '*' then
   return 2
@@ -113,7 +117,7 @@ end
 if value and not mine then
   return 0
 end
-local granted = queued and grant_next(KEYS[1], KEYS[2], ARGV[2])
+local granted = queued and grant_next(KEYS[1], KEYS[2], settings)
 if mine and not granted then
   redis.call('DEL', KEYS[1])
 end
