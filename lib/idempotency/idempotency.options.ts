@@ -134,6 +134,7 @@ export function readCallOptions(defaults: CallSettings, given: IdempotencyOption
     throw optionError(place, `fingerprint is a ${what}, but must be the value to compare`);
   }
   SIGNAL(signal, 'signal', place);
+  if (Object.keys(options).length === 0) return defaults;
   const read = readOptions({ place, example }, CALL_RULES, options);
   const set = Object.entries(options).flatMap(([name, value]) => ((value as unknown) === undefined ? [] : [name]));
   return { ...defaults, ...Object.fromEntries(set.map((name) => [name, read[name as keyof CallSettings]])) };

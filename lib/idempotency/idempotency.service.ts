@@ -1,6 +1,6 @@
 import { HttpException, Inject, Injectable, Logger } from '@nestjs/common';
-import { randomBytes } from 'node:crypto';
 import type { RecordStore } from '../contract/index.js';
+import { ownerToken } from '../engine/owner-token.js';
 import { isLockError } from '../errors/index.js';
 import { checkKey } from '../keys/index.js';
 import { optionError, optionsAndBody, show } from '../options/index.js';
@@ -95,7 +95,7 @@ export class IdempotencyService {
     const { place, transport, again = false } = origin;
     const settings = readCallOptions(this.settings, given, place);
     const records = this.#recordsOf(settings.store);
-    const owner = randomBytes(16).toString('hex');
+    const owner = ownerToken();
     const { signal } = given;
     signal?.throwIfAborted();
     const call = {
@@ -108,7 +108,18 @@ export class IdempotencyService {
     const turn = await this.#queues.join(records, key, call, again);
     if (turn.state === 'completed') return this.#replay(key, turn.response as Stored, transport) as T;
     try {
-      return await this.#execute({ ...origin, records, key, owner, given, settings, body, over: turn.end });
+      return await this.#execute({
+        place,
+        transport,
+        again,
+        records,
+        key,
+        owner,
+        given,
+        settings,
+        body,
+        over: turn.end,
+      });
     } finally {
       turn.end();
     }

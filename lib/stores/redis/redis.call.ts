@@ -18,6 +18,9 @@ export interface ReplyHandler<T, R> {
   readonly signal?: AbortSignal;
 }
 
+/** For a caller who needs the reply alone. */
+export const AS_IT_IS = { onReply: <T>(reply: T): T => reply };
+
 /** What a call needs of its connection. */
 export interface CallConnection {
   readonly address: string;

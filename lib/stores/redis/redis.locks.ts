@@ -1,7 +1,7 @@
 import type { ListedKey, ListRequest, LockMode, StoreInspection } from '../../contract/index.js';
 import { renewScript, whole } from '../redis-client/redis.script.js';
 import type { Lease, Releaser } from '../shared/lease.hold.js';
-import type { ReplyHandler } from './redis.call.js';
+import { AS_IT_IS, type ReplyHandler } from './redis.call.js';
 import type { Answer, RedisConnection } from './redis.connection.js';
 import type { RedisKeys } from './redis.keys.js';
 import { acquireScript, inspectScript, releaseScript, type AcquireReply } from './redis.scripts.js';
@@ -17,7 +17,6 @@ export interface AcquireCall extends Lease {
 
 const NOBODY = '0'.repeat(32);
 
-const AS_IT_IS: ReplyHandler<boolean, boolean> = { onReply: (reply) => reply };
 /** A key with several holders is not the key of an exclusive owner. */
 const WAS_OWNER: ReplyHandler<boolean | 'several', boolean> = { onReply: (reply) => reply === true };
 
@@ -102,7 +101,7 @@ export class RedisLocks {
   leave(key: string, owner: string, onlyQueue = false): Promise<boolean> {
     const keys = [...this.#lockAndQueue(key), this.keys.holders(key)];
     const args = [owner, this.queue, onlyQueue ? '1' : ''];
-    return this.connection.call(leaveScript, keys, args, AS_IT_IS);
+    return this.connection.call<boolean, boolean>(leaveScript, keys, args, AS_IT_IS);
   }
 
   /** Releases a reservation. A lock that its owner has confirmed in the meantime stays. */

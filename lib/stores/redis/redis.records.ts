@@ -1,9 +1,9 @@
 import type { RecordState, RecordStore, RecordWatch } from '../../contract/index.js';
 import { flagOf, integerOf, listOf, textOf } from '../redis-client/redis.replies.js';
-import { script, whole } from '../redis-client/redis.script.js';
+import { script, whole, type RedisScript } from '../redis-client/redis.script.js';
 import { Opened } from '../shared/opened.js';
 import { RedisRecordEvents } from './redis.record-events.js';
-import type { RedisConnection } from './redis.connection.js';
+import { AS_IT_IS } from './redis.call.js';
 import { RedisLink } from './redis.link.js';
 import { warningsOf } from './redis.warnings.js';
 import { readRedisOptions, type RedisSettings, type RedisStoreOptions } from './redis.options.js';
@@ -135,15 +135,10 @@ class RedisRecords implements RecordStore {
     return this.#opened.close();
   }
 
-  #run<T>(
-    what: Parameters<RedisConnection['run']>[0] & { read(reply: unknown, keys: number): T },
-    key: string,
-    args: string[],
-  ): Promise<T> {
-    return this.#opened.use(async ({ link }) => {
-      const { reply } = await link.connection.run(what, [`${this.#channel}:${key}`], args);
-      return reply;
-    });
+  #run<T>(what: RedisScript<T>, key: string, args: string[]): Promise<T> {
+    return this.#opened.use(({ link }) =>
+      link.connection.call<T, T>(what, [`${this.#channel}:${key}`], args, AS_IT_IS),
+    );
   }
 }
 
