@@ -9,4 +9,5 @@ export const oneCaller = true;
 
 const names = ['bare pair', 'bare pair with a token', 'the scripts of ours alone', ...REDIS_LOCKS];
 
-export const run = (context) => uncontended(names, context, { meter: redisMeter });
+// With 25 rounds, the ratio of one run differs from that of the next by a tenth.
+export const run = (context) => uncontended(names, context, { rounds: 75, meter: redisMeter });

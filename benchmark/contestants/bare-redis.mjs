@@ -45,7 +45,8 @@ export function oneMessage({ redisUrl }) {
   const client = new Redis(redisUrl);
   return {
     async withLock(key, body) {
-      const name = `message:${key}`;
+      // The processes of a run have one parent. An earlier run may have ended while it had the message.
+      const name = `message:${process.ppid}:${key}`;
       const isFirst = (await client.set(`${name}:used`, 1, 'NX')) !== null;
       if (!isFirst) await client.blpop(name, 0);
       try {

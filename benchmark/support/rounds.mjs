@@ -1,4 +1,10 @@
+import { setTimeout as sleep } from 'node:timers/promises';
 import { median } from '../../scripts/support/statistics.mjs';
+
+/** ms until ours has switched its async context off. Until then, the promises of the next contestant would be slower. */
+const SWITCHING_OFF = 110;
+
+export const afterTurnOf = (name) => (name.startsWith('ours') ? sleep(SWITCHING_OFF) : undefined);
 
 /**
  * Runs cases in turn, round by round, so that whatever else the machine does falls on all of them alike.
@@ -14,6 +20,7 @@ export async function inRounds(cases, { rounds, calls, warmUp = 2 }) {
       await work(calls);
       const microseconds = Number(process.hrtime.bigint() - start) / 1000;
       if (round >= 0) times[name].push(microseconds / calls);
+      await afterTurnOf(name);
     }
   }
   return times;

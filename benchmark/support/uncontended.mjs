@@ -1,13 +1,11 @@
-import { setTimeout as sleep } from 'node:timers/promises';
 import { median } from '../../scripts/support/statistics.mjs';
 import { contestants } from '../contestants/index.mjs';
 import { figure } from './figure.mjs';
+import { afterTurnOf } from './rounds.mjs';
 
 const KEYS = 100;
 /** ms before the first round: the more code a contestant has, the longer it takes until all of it is compiled. */
 const COMPILING = 1_000;
-/** ms until ours has switched its async context off. Until then, the promises of the next contestant would be slower. */
-const SWITCHING_OFF = 110;
 
 /**
  * Takes free keys and releases them, each contestant in turn, round by round, so that whatever else the machine does falls on all of
@@ -29,7 +27,7 @@ export async function uncontended(names, context, { rounds = 25, milliseconds = 
       const turn = await oneTurn(withLock, inFlight, milliseconds);
       const after = await server?.read();
       turns.push({ ...turn, server: after && perCall(before, after, turn.calls) });
-      if (name.startsWith('ours')) await sleep(SWITCHING_OFF);
+      await afterTurnOf(name);
     }
   }
   await Promise.all([server, ...opened].map((each) => each?.close()));
