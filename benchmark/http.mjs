@@ -7,21 +7,24 @@ import { place } from '../scripts/support/placement.mjs';
 import { table } from '../scripts/support/table.mjs';
 import { figure } from './support/figure.mjs';
 import { ms, times } from './support/format.mjs';
+import { contextSwitchedOff } from './support/rounds.mjs';
 
 export const title = 'HTTP: requests to a handler with and without @DistributedLock, each for an order of its own';
 export const oneCaller = true;
 
 const CONNECTIONS = 50;
 /** The first is that of an application without LockModule. */
-const HANDLERS = ['without', 'plain', 'bare', 'intercepted', 'memory', 'redis'];
+const HANDLERS = ['without', 'bare', 'intercepted', 'plain', 'redis', 'memory', 'write', 'lockedWrite'];
+/** What a handler is compared with, if not with `plain`. */
+const WITHOUT_LOCK = { write: 'write', lockedWrite: 'write' };
 
-export async function run({ redisUrl, processors, quick }) {
-  const [rounds, duration] = quick ? [2, 1] : [5, 2];
+export async function run({ redisUrl, postgresUrl, processors, quick }) {
+  const [rounds, duration] = quick ? [2, 1] : [7, 2];
   const results = {};
   const problems = [];
   for (const platform of ['express', 'fastify']) {
     const without = shop(platform);
-    const app = shop(platform, redisUrl);
+    const app = shop(platform, redisUrl, postgresUrl);
     // The applications keep the processor of the one that is measured.
     if (processors) place(process.pid, processors.servers);
     const [[plainUrl], [url]] = await Promise.all([once(without, 'message'), once(app, 'message')]);
@@ -31,6 +34,7 @@ export async function run({ redisUrl, processors, quick }) {
         const target =
           name === 'without' ? { url: plainUrl, requests: [orders('plain')] } : { url, requests: [orders(name)] };
         const result = await autocannon({ ...target, connections: CONNECTIONS, duration });
+        await contextSwitchedOff();
         const failed = result.non2xx + result.errors;
         if (failed > 0) problems.push(`${failed} requests to ${name} on ${platform} failed`);
         if (round >= 0) taken[name].push(result);
@@ -39,7 +43,9 @@ export async function run({ redisUrl, processors, quick }) {
     without.kill();
     app.kill();
     if (processors) place(process.pid, processors.client);
-    results[platform] = Object.fromEntries(HANDLERS.map((name) => [name, summarize(taken[name], taken.plain)]));
+    results[platform] = Object.fromEntries(
+      HANDLERS.map((name) => [name, summarize(taken[name], taken[WITHOUT_LOCK[name] ?? 'plain'])]),
+    );
   }
   return { connections: CONNECTIONS, results, problems };
 }
@@ -75,6 +81,8 @@ const LABELS = {
   intercepted: '… and an empty interceptor',
   memory: '@DistributedLock, memory',
   redis: '@DistributedLock, Redis',
+  write: 'writes a row, no lock',
+  lockedWrite: '… with @DistributedLock, Redis',
 };
 
 export function print({ results }) {

@@ -36,7 +36,7 @@ export const serversOf = {
   'redis-parallel': ['redis'],
   'redis-hot-key': ['redis'],
   idempotency: ['redis', 'postgres'],
-  http: ['redis'],
+  http: ['redis', 'postgres'],
   'hand-off': ['redis', 'postgres', 'mysql'],
   takeover: ['redis', 'redlock', 'postgres', 'mysql', 'etcd', 'zookeeper'],
   'redis-failover': ['redis'],

@@ -41,6 +41,8 @@ const HANDLERS = {
   intercepted: 'bare pair and an empty interceptor',
   memory: 'memory',
   redis: 'Redis',
+  write: 'writes a row, no lock',
+  lockedWrite: 'writes a row, Redis',
 };
 
 function http({ results }) {
@@ -51,7 +53,7 @@ function http({ results }) {
     name: `${platform}, ${HANDLERS[name]}`,
     value: share,
     label: times(share),
-    kind: name === 'memory' || name === 'redis' ? 'ours' : 'base',
+    kind: ['memory', 'redis', 'lockedWrite'].includes(name) ? 'ours' : 'base',
   }));
   const rows = cases.map(({ platform, name, result: { requestsPerSecond, latencyMs }, share }) => [
     `${platform}, ${HANDLERS[name]}`,

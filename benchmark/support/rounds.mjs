@@ -4,7 +4,8 @@ import { median } from '../../scripts/support/statistics.mjs';
 /** ms until ours has switched its async context off. Until then, the promises of the next contestant would be slower. */
 const SWITCHING_OFF = 110;
 
-export const afterTurnOf = (name) => (name.startsWith('ours') ? sleep(SWITCHING_OFF) : undefined);
+export const contextSwitchedOff = () => sleep(SWITCHING_OFF);
+export const afterTurnOf = (name) => (name.startsWith('ours') ? contextSwitchedOff() : undefined);
 
 /**
  * Runs cases in turn, round by round, so that whatever else the machine does falls on all of them alike.

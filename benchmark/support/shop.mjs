@@ -4,6 +4,9 @@ import { DistributedLock } from 'nestjs-distributed-lock';
 /** Locks of the bare commands of Redis, for the handler that has no other. */
 export const bare = { withLock: undefined };
 
+/** A pool of Postgres, for the handlers that do some work. */
+export const database = { pool: undefined };
+
 /** The handler of an application that has no locks at all. */
 export class PlainShop {
   plain(id) {
@@ -14,6 +17,11 @@ export class PlainShop {
 /** The same handler: without a lock, with the bare commands of Redis around it, and with a lock in each store. */
 export class Shop {
   plain(id) {
+    return { id };
+  }
+
+  // Express tries the routes in this order. The two that are compared most are neighbours.
+  redis(id) {
     return { id };
   }
 
@@ -29,8 +37,13 @@ export class Shop {
     return { id };
   }
 
-  redis(id) {
-    return { id };
+  write(id) {
+    const text = 'INSERT INTO bench_orders VALUES ($1, now()) ON CONFLICT (id) DO UPDATE SET paid_at = now()';
+    return database.pool.query(text, [id]).then(() => ({ id }));
+  }
+
+  lockedWrite(id) {
+    return this.write(id);
   }
 }
 
@@ -49,5 +62,7 @@ decorate(Shop, 'bare');
 decorate(Shop, 'intercepted', UseInterceptors({ intercept: (_, next) => next.handle() }));
 decorate(Shop, 'memory', locked('memory'));
 decorate(Shop, 'redis', locked('redis'));
+decorate(Shop, 'write');
+decorate(Shop, 'lockedWrite', locked('redis'));
 Controller()(PlainShop);
 Controller()(Shop);

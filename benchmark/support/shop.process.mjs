@@ -1,4 +1,4 @@
-// A Nest application on a free port: `node shop.process.mjs <express | fastify> [redis URL]`. It sends its address. Without a URL it has no
+// A Nest application on a free port: `node shop.process.mjs <express | fastify> [redis URL, postgres URL]`. It sends its address. Without URLs it has no
 // LockModule.
 import { Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
@@ -7,11 +7,12 @@ import { FastifyAdapter } from '@nestjs/platform-fastify';
 import { LockModule } from 'nestjs-distributed-lock';
 import { memoryStore } from 'nestjs-distributed-lock/memory';
 import { redisStore } from 'nestjs-distributed-lock/redis';
+import pg from 'pg';
 import 'reflect-metadata';
 import { bareRedis } from '../contestants/bare-redis.mjs';
-import { bare, PlainShop, Shop } from './shop.mjs';
+import { bare, database, PlainShop, Shop } from './shop.mjs';
 
-const [platform, redisUrl] = process.argv.slice(2);
+const [platform, redisUrl, postgresUrl] = process.argv.slice(2);
 
 class App {}
 if (redisUrl === undefined) {
@@ -19,6 +20,8 @@ if (redisUrl === undefined) {
 } else {
   const stores = { memory: memoryStore(), redis: redisStore({ url: redisUrl, prefix: 'shop' }) };
   bare.withLock = (await bareRedis({ redisUrl })).withLock;
+  database.pool = new pg.Pool({ connectionString: postgresUrl });
+  await database.pool.query('CREATE TABLE IF NOT EXISTS bench_orders (id text PRIMARY KEY, paid_at timestamptz)');
   Module({ imports: [LockModule.forRoot({ stores, defaultStore: 'redis' })], controllers: [Shop] })(App);
 }
 const adapter = platform === 'fastify' ? new FastifyAdapter() : new ExpressAdapter();
