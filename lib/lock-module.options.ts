@@ -30,7 +30,7 @@ import {
 export interface HandOffOptions {
   /** How many times in a row, up to 1023; 0 switches it off. Default 100. */
   readonly max?: number;
-  /** For how long after the store granted it. Default 35 ms. */
+  /** For how long after the store granted it. Default 25 ms. */
   readonly time?: Duration;
 }
 
@@ -99,7 +99,7 @@ const RULES = {
   shutdownTimeout: rules.durationOr('10s', 0),
   handOff: rules.withDefault(
     {},
-    nested("an object: { max: 100, time: '35ms' }", {
+    nested("an object: { max: 100, time: '25ms' }", {
       max: rules.withDefault(DEFAULT_HAND_OFF.max, rules.count(0, 1023)),
       time: rules.withDefault(DEFAULT_HAND_OFF.time, rules.duration({ min: 0, infinite: true })),
     }),

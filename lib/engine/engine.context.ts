@@ -19,7 +19,7 @@ export interface HandOffLimits {
   readonly time: number;
 }
 
-export const DEFAULT_HAND_OFF: HandOffLimits = { max: 100, time: 35 };
+export const DEFAULT_HAND_OFF: HandOffLimits = { max: 100, time: 25 };
 
 /** Counts calls of the stores that are under way, since a store is not closed before they have ended. */
 export class PendingCalls {

@@ -72,7 +72,7 @@ describe('module options', () => {
     expect(resolved).toMatchObject({
       lazyConnect: false,
       shutdownTimeout: 10_000,
-      handOff: { max: 100, time: 35 },
+      handOff: { max: 100, time: 25 },
       instance: expect.stringMatching(/:\d+$/),
     });
     expect(resolved.defaults).toEqual({ ...DEFAULT_LOCK_OPTIONS, store: 'default' });
