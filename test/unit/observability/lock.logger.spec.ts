@@ -138,3 +138,17 @@ it('names each template of which a handle was dropped, and promises no renewal t
   ]);
   expect(lines.join()).not.toContain('renewed');
 });
+
+it('listens to every lock only while a store is away', () => {
+  const granted = { ...about, waited: 1, handedOff: false };
+  for (const hour of [0, 1]) {
+    time = hour * 3_600_000;
+    expect(events.has('acquired')).toBe(false);
+    events.emit('unavailable', outage);
+    events.emit('unavailable', { ...outage, store: 'jobs' });
+    events.emit('acquired', granted);
+    expect(events.has('acquired')).toBe(true);
+    events.emit('acquired', { ...granted, store: 'jobs' });
+  }
+  expect(lines.filter(([, line]) => line.endsWith('answers again.'))).toHaveLength(4);
+});

@@ -2,9 +2,13 @@ import { describe, expect, it } from '@jest/globals';
 import { RedisConnection } from '../../../lib/stores/redis/redis.connection.js';
 import { RedisKeys } from '../../../lib/stores/redis/redis.keys.js';
 import { RedisLocks } from '../../../lib/stores/redis/redis.locks.js';
+import { RedisAcquisition } from '../../../lib/stores/redis/redis.acquisition.js';
+import type { RedisResources } from '../../../lib/stores/redis/redis.resources.js';
+import { RedisWakeUps } from '../../../lib/stores/redis/redis.wake-ups.js';
+import type { Subscriptions } from '../../../lib/stores/redis-client/redis.subscriptions.js';
 import type { ConnectionListener, RedisDriver, RedisNode } from '../../../lib/stores/redis-client/redis.driver.js';
 import { script } from '../../../lib/stores/redis-client/redis.script.js';
-import { newOwner, until } from '../../support/redis-requests.js';
+import { newOwner, request, until } from '../../support/redis-requests.js';
 
 const echoScript = script('echo', (reply) => reply, 'return 1');
 
@@ -256,4 +260,47 @@ it('a key is released once more when an earlier try of its owner may have taken 
   resend();
   await until(() => driver.sent.length > sent);
   expect(driver.sent.slice(sent)).toEqual(['evalsha']);
+});
+
+it.each<[string, FakeDriver['answer']]>([
+  ['an answer', () => Promise.resolve(1)],
+  ['an answer that is not understood', () => Promise.resolve('OK')],
+  ['an error', () => Promise.reject(new Error('ERR'))],
+  ['a script that was not known', (call) => (call === 'evalsha' ? noScript() : Promise.resolve(1))],
+  ['no answer', () => new Promise(() => undefined)],
+])('a call alone is sent at once and the next one later, also after %s', async (_, answer) => {
+  const driver = new FakeDriver();
+  const locks = new RedisLocks(new RedisConnection(driver, { commandTimeout: 20 }), new RedisKeys('lock', driver), '');
+  driver.answer = answer;
+  await locks.release('a', newOwner()).catch(() => undefined);
+  driver.sent.length = 0;
+  const released = Promise.allSettled([locks.release('b', newOwner()), locks.release('c', newOwner())]);
+  expect(driver.sent).toEqual(['evalsha']);
+  await released;
+});
+
+it('a wake-up that is read before the first refusal is not lost', async () => {
+  const driver = new FakeDriver();
+  const locks = new RedisLocks(
+    new RedisConnection(driver, { commandTimeout: 5_000 }),
+    new RedisKeys('lock', driver),
+    '',
+  );
+  let receive!: (message: string) => void;
+  const subscriber = {
+    confirmed: (_: string, listener: typeof receive) => (receive = listener),
+    verify: () => undefined,
+  } as unknown as Subscriptions;
+  const wakeUps = new RedisWakeUps(
+    subscriber,
+    () => undefined,
+    () => undefined,
+  );
+  await wakeUps.subscribe('lock:wake:', 100);
+  const replies = [[0, 3_600_000, 'other'], 1798160000000001];
+  driver.answer = () => Promise.resolve(replies.shift());
+  const waiting = request('k', { wait: true, signal: AbortSignal.timeout(5_000) });
+  const result = new RedisAcquisition({ locks, wakeUps, subscriber } as RedisResources, waiting, 3_600_000).run();
+  receive(`${waiting.owner}:{lock:k}`);
+  expect(await result).toMatchObject({ acquired: true });
 });
