@@ -6,7 +6,7 @@ import { callsOf, type LockService } from './lock.service.js';
 import type { LockOptions } from './options/index.js';
 
 /** Runs a body under another handle of a lock that is held already. */
-export function runUnder<T>(service: LockService, lock: Lock, body: () => T): T {
+export function runUnder<T>(service: LockService, lock: Lock, body: () => T): T | Promise<T> {
   const calls = callsOf(service);
   return calls === undefined ? body() : calls.engine.chain.run(lock, [], body);
 }

@@ -127,7 +127,7 @@ function untilDisconnect<T>(
   { abortOnDisconnect }: LockedMethod,
   service: LockService,
   body: () => T,
-): (lock: Lock) => T {
+): (lock: Lock) => T | Promise<T> {
   const scope = LockScope.current();
   if (scope === undefined || !(abortOnDisconnect ?? scope.abortOnDisconnect)) return body;
   const { signal } = scope;

@@ -37,9 +37,18 @@ export function endContext(): void {
 /** A value for the current async call chain, like an `AsyncLocalStorage`; there may be any number of these. */
 export class AsyncContext<T> {
   /** A caller that knows when the value is of no more use calls {@link endContext} then, once. */
-  run<R, A = undefined>(value: T, body: (argument: A) => R, argument?: A): R {
+  run<R>(value: T, body: () => R): R {
+    return storage.run(this.#frameOf(value), body);
+  }
+
+  /** The same for a body whose result is awaited. */
+  runAsync<R, A>(value: T, body: (argument: A) => R, argument: A): Promise<Awaited<R>> {
+    return storage.run(this.#frameOf(value), started<R, A>, body, argument);
+  }
+
+  #frameOf(value: T): Frame {
     used += 1;
-    return storage.run(new Frame(this, value, without(this, storage.getStore())), body, argument as A);
+    return new Frame(this, value, without(this, storage.getStore()));
   }
 
   get(): T | undefined {
@@ -47,6 +56,11 @@ export class AsyncContext<T> {
     while (frame !== undefined && frame.context !== this) frame = frame.outer;
     return frame?.value as T | undefined;
   }
+}
+
+/** A query of Prisma or Knex begins only when its `then()` is called. This starts it in the current async context. */
+export function started<R, A>(body: (argument: A) => R, argument: A): Promise<Awaited<R>> {
+  return Promise.resolve(body(argument));
 }
 
 // Each context has one frame at most: a chain that never ends must not grow.

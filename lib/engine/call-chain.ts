@@ -16,8 +16,8 @@ class Link {
 export class CallChain {
   readonly #links = new AsyncContext<Link>();
 
-  run<T>(lock: Lock, holds: readonly Hold[], body: (lock: Lock) => T): T {
-    return this.#links.run(new Link(lock, holds, this.#innermost()), body, lock);
+  run<T>(lock: Lock, holds: readonly Hold[], body: (lock: Lock) => T): Promise<Awaited<T>> {
+    return this.#links.runAsync(new Link(lock, holds, this.#innermost()), body, lock);
   }
 
   // Work that starts itself again from within a body would otherwise drag all its past locks along.

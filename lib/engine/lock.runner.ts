@@ -1,6 +1,6 @@
 import { LockContendedError, LockLostError } from '../errors/index.js';
 import type { Admission } from './admission.js';
-import { endContext } from './async-context.js';
+import { endContext, started } from './async-context.js';
 import type { Backend } from './backend.js';
 import type { Hold } from './hold.js';
 import { HoldSet, LockHandle } from './lock-handle.js';
@@ -173,13 +173,13 @@ function acquireOrEnter(
 const limitOf = ({ mode }: Pick<LockRequest, 'mode'>): number => mode?.limit ?? 1;
 
 /** The body as the newest of its holds is to see it run. One that is entered again runs a body already. */
-function traced<T>(holds: readonly Hold[], body: (lock: Lock) => T): (lock: Lock) => T {
+function traced<T>(holds: readonly Hold[], body: (lock: Lock) => T): (lock: Lock) => T | Promise<Awaited<T>> {
   const hold = holds[holds.length - 1];
   return hold?.trace === undefined || hold.users > 1 ? body : inTrace(hold.trace, body);
 }
 
-function inTrace<T>(trace: HoldTrace, body: (lock: Lock) => T): (lock: Lock) => T {
-  return (lock) => trace.run(() => body(lock));
+function inTrace<T>(trace: HoldTrace, body: (lock: Lock) => T): (lock: Lock) => T | Promise<Awaited<T>> {
+  return (lock) => trace.run(() => started(body, lock));
 }
 
 function leaveAll(holds: readonly Hold[]): Promise<unknown> {

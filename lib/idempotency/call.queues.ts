@@ -31,8 +31,8 @@ export class CallQueues {
     return turn;
   }
 
-  run<T>(body: () => T): T {
-    return this.#running.run(true, body);
+  run<T>(body: () => T): Promise<Awaited<T>> {
+    return this.#running.runAsync(true, body, undefined);
   }
 
   /** Refuses the calls that wait, and lets those that run finish for `timeout` ms. */

@@ -33,7 +33,7 @@ export class JobRunner {
   constructor(
     private readonly locks: LockService,
     /** Runs a body so that `locks.current()` is the lock. */
-    private readonly runUnder: <T>(lock: Lock, body: () => T) => T,
+    private readonly runUnder: <T>(lock: Lock, body: () => T) => Promise<Awaited<T>>,
   ) {}
 
   /**

@@ -302,6 +302,22 @@ describe('@DistributedLock on a service', () => {
     expect(await held()).toBe(false);
   });
 
+  it('runs a query that begins at its then() under the lock, as withLock() does', async () => {
+    const query = () =>
+      ({ then: (resolve: (key: unknown) => void) => resolve(locks.current()?.key) }) as Promise<unknown>;
+    @Injectable()
+    class Service {
+      @DistributedLock('decorated')
+      find(): Promise<unknown> {
+        return query();
+      }
+    }
+    const { it: service, locks } = await start(Service);
+    expect(await service.find()).toBe('decorated');
+    expect(await locks.withLock('manual', query)).toBe('manual');
+    expect(await locks.withLock('off', { enabled: false }, query)).toBe('off');
+  });
+
   it('refuses a stream that its declaration does not show, and says how to declare it', async () => {
     @Injectable()
     class Service {

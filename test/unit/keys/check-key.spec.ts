@@ -31,3 +31,7 @@ describe('a key that the application has written', () => {
     },
   );
 });
+
+it('refuses a list with an empty place', () => {
+  expect(() => checkKeys(new Array(1), 'withLock()')).toThrow('the key is undefined');
+});
