@@ -1,8 +1,9 @@
 import { attempt } from '../../attempt.js';
+import { systemClock } from '../../contract/index.js';
 import type { RedisDriver } from '../redis-client/redis.driver.js';
 import { isNoScript } from '../redis-client/redis.errors.js';
 import { script, type RedisScript } from '../redis-client/redis.script.js';
-import type { CallConnection, ScriptNode } from './redis.call.js';
+import type { CallConnection, Delayed, ScriptNode } from './redis.call.js';
 import { acquireBody, acquireScript, nextFence, releaseScript } from './redis.scripts.js';
 
 /** With more, the server would wait while this process makes requests, and this process while the server answers them. */
@@ -69,6 +70,7 @@ interface Call {
   readonly which: number;
   readonly keys: readonly string[];
   readonly args: readonly string[];
+  readonly delayed: Delayed;
   readonly resolve: (reply: unknown) => void;
   readonly reject: (error: unknown) => void;
 }
@@ -95,9 +97,9 @@ export class ScriptBatches implements ScriptNode {
     return this.driver.eval(batchScript.source, [], []);
   }
 
-  evalsha(sha: string, keys: readonly string[], args: readonly string[]): Promise<unknown> {
+  evalsha(sha: string, keys: readonly string[], args: readonly string[], _: boolean, call: Delayed): Promise<unknown> {
     const which = this.connection.inFlight > 1 ? INDEX.get(sha) : undefined;
-    if (which !== undefined) return this.#collect(which, keys, args);
+    if (which !== undefined) return this.#collect(which, keys, args, call);
     // What was called before comes first.
     if (this.#calls.length > 0) this.#flush();
     return this.driver.evalsha(sha, keys, args, true);
@@ -108,11 +110,11 @@ export class ScriptBatches implements ScriptNode {
     return this.driver.eval(source, keys, args);
   }
 
-  #collect(which: number, keys: readonly string[], args: readonly string[]): Promise<unknown> {
+  #collect(which: number, keys: readonly string[], args: readonly string[], delayed: Delayed): Promise<unknown> {
     if (!this.#isCollecting) atEndOfTurn(this.#endTurn);
     this.#isCollecting = true;
     return new Promise((resolve, reject) => {
-      this.#calls.push({ which, keys, args, resolve, reject });
+      this.#calls.push({ which, keys, args, delayed, resolve, reject });
       if (this.#calls.length === MOST_IN_A_BATCH) this.#flush();
     });
   }
@@ -131,7 +133,9 @@ export class ScriptBatches implements ScriptNode {
     }
     const keys: string[] = [];
     const args: string[] = [];
+    const now = systemClock.now();
     for (const call of calls) {
+      call.delayed.onSent(now);
       args.push(`${call.which + 1}${call.keys.length}${call.args.length}`);
       for (const key of call.keys) keys.push(key);
       for (const arg of call.args) args.push(arg);

@@ -5,8 +5,25 @@ import { isNoScript } from '../redis-client/redis.errors.js';
 import { understood } from '../redis-client/redis.replies.js';
 import type { RedisScript } from '../redis-client/redis.script.js';
 import { BoundedCall } from '../shared/bounded.js';
+import { setDeadline } from '../shared/deadline.js';
 
-export type ScriptNode = Pick<RedisNode, 'evalsha' | 'eval'>;
+/** ms. A shorter delay is not worth a new deadline. */
+const SHORT_DELAY = 10;
+
+/** A call that may wait in this process before it is sent. */
+export interface Delayed {
+  onSent(now: number): void;
+}
+
+export interface ScriptNode extends Pick<RedisNode, 'eval'> {
+  evalsha(
+    sha: string,
+    keys: readonly string[],
+    args: readonly string[],
+    atOnce: boolean,
+    call: Delayed,
+  ): Promise<unknown>;
+}
 
 /** Turns the reply of a script into the caller's result. A `then()` would do the same, with one more promise for each lock. */
 export interface ReplyHandler<T, R> {
@@ -31,7 +48,7 @@ export interface CallConnection {
 }
 
 /** A script that is sent, and what its reply or its failure means. */
-export class ScriptCall<T, R> extends BoundedCall<unknown, R> {
+export class ScriptCall<T, R> extends BoundedCall<unknown, R> implements Delayed {
   readonly #start = systemClock.now();
 
   constructor(
@@ -45,9 +62,14 @@ export class ScriptCall<T, R> extends BoundedCall<unknown, R> {
     super();
   }
 
+  /** The server gets its whole time, also when this process was blocked before it sent the call. */
+  onSent(now: number): void {
+    if (now - this.#start > SHORT_DELAY) setDeadline(this, this.dueAt - this.#start);
+  }
+
   protected send(): Promise<unknown> {
     this.connection.inFlight += 1;
-    return this.node.evalsha(this.script.sha, this.keys, this.args);
+    return this.node.evalsha(this.script.sha, this.keys, this.args, false, this);
   }
 
   protected second(error: unknown): Promise<unknown> | undefined {

@@ -304,3 +304,13 @@ it('a wake-up that is read before the first refusal is not lost', async () => {
   receive(`${waiting.owner}:{lock:k}`);
   expect(await result).toMatchObject({ acquired: true });
 });
+
+it('the time of a call counts from when it is sent, also after the process was blocked', async () => {
+  const driver = new FakeDriver();
+  const locks = new RedisLocks(new RedisConnection(driver, { commandTimeout: 300 }), new RedisKeys('lock', driver), '');
+  driver.answer = () => Promise.resolve(1);
+  const released = [locks.release('a', newOwner()), locks.release('b', newOwner())];
+  driver.answer = () => later(30, () => [1]);
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 400);
+  expect(await Promise.all(released)).toEqual([true, true]);
+});
