@@ -107,19 +107,9 @@ export class IdempotencyService {
     };
     const turn = await this.#queues.join(records, key, call, again);
     if (turn.state === 'completed') return this.#replay(key, turn.response as Stored, transport) as T;
+    const run = { place, transport, again, records, key, owner, given, settings, body, over: turn.end };
     try {
-      return await this.#execute({
-        place,
-        transport,
-        again,
-        records,
-        key,
-        owner,
-        given,
-        settings,
-        body,
-        over: turn.end,
-      });
+      return await this.#execute(run);
     } finally {
       turn.end();
     }
