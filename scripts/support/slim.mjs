@@ -3,6 +3,9 @@ import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { root } from './run.mjs';
 
+const INDENT = /^(?: {4})+/gm;
+const tabsFor = (spaces) => '\t'.repeat(spaces.length / 4);
+
 /** Leaves in dist what is published: small code, and the declarations that an entry leads to. */
 export function slim() {
   for (const format of ['esm', 'cjs']) {
@@ -11,6 +14,7 @@ export function slim() {
     for (const name of readdirSync(folder, { recursive: true })) {
       const file = join(folder, name);
       if (file.endsWith('.d.ts') && !needed.has(file)) rmSync(file);
+      else if (file.endsWith('.d.ts')) writeFileSync(file, readFileSync(file, 'utf8').replace(INDENT, tabsFor));
       else if (file.endsWith('.js')) writeFileSync(file, importsInTry(tabbed(readFileSync(file, 'utf8'))));
     }
   }
@@ -21,7 +25,7 @@ function tabbed(code) {
   const tokens = tokenizer(code, { ecmaVersion: 'latest', sourceType: 'module' });
   const texts = [...tokens].filter(({ type }) => type === tokTypes.template).map(({ start, end }) => [start, end]);
   const inText = (at) => texts.some(([start, end]) => at > start && at < end);
-  return code.replace(/^(?: {4})+/gm, (spaces, at) => (inText(at) ? spaces : '\t'.repeat(spaces.length / 4)));
+  return code.replace(INDENT, (spaces, at) => (inText(at) ? spaces : tabsFor(spaces)));
 }
 
 /**
