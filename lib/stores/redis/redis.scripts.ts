@@ -48,7 +48,8 @@ export const isGranted = (reply: AcquireReply): reply is bigint => typeof reply 
  *
  * KEYS: 1 lock · 2 queue · 3 fence counter
  * ARGV: 1 `owner:settings of the queue` · 2 ttl in ms · 3 label · 4 only for a single try, which does not queue
- * Returns: the fence when it is held, as a number, since a list or a text costs more; {0, the holder's remaining ms, the holder's label} when it is contended.
+ * Returns: the fence when it is held, as a number, since a list or a text costs more;
+ *          {0, the holder's remaining ms, the holder's label} when it is contended.
  */
 export const acquireBody = `
 local me = string.sub(ARGV[1], 1, 32)
