@@ -95,8 +95,11 @@ it('shows who takes over from a holder that is killed, and lets a visitor kill a
   const rows = page.locator('#rows tr');
   await rows.nth(3).getByRole('button', { name: /^Run/ }).click();
   await page.getByText('buyers for').waitFor();
-  const takenOver = page.getByText(/takes over stock:item-\w+ from instance-\d+, which is killed/);
-  while (!(await takenOver.isVisible())) film.push(await page.screenshot());
+  const takeover = /takes over stock:item-\w+ from instance-\d+, which is killed/;
+  const takenOver = page.getByText(takeover);
+  while (!(await takenOver.isVisible()) && (await page.locator('tr.running').count()) > 0)
+    film.push(await page.screenshot());
+  expect(await page.locator('#steps').innerText()).toMatch(takeover);
   film.push(await page.screenshot());
   await page.locator('tr.running').waitFor({ state: 'detached' });
   film.push(await page.screenshot());

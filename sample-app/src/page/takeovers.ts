@@ -11,9 +11,10 @@ export class Takeovers {
     if (event.type !== 'lock') return undefined;
     const { key, holder } = event;
     const before = this.#holders.get(key) ?? undefined;
-    this.#holders.set(key, holder);
     const state = before === undefined ? undefined : this.#states.get(before);
     const isGone = state === 'killed' || state === 'stopped' || state === 'paused';
+    // The key is free for a moment between the end of the lease and its next holder.
+    if (holder !== null || !isGone) this.#holders.set(key, holder);
     return isGone && holder !== null && holder !== before
       ? `${holder} takes over ${key} from ${before}, which is ${state}`
       : undefined;

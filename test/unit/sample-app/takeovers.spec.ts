@@ -27,3 +27,9 @@ it('says nothing when a lock was released, or passes on between instances that w
     [],
   );
 });
+
+it('names who takes over also when the key was seen free in between', () => {
+  expect(said(held('a'), is('a', 'killed'), held(null), held('b'), held('c'))).toEqual([
+    'b takes over stock from a, which is killed',
+  ]);
+});

@@ -52,7 +52,8 @@ export const flashSale: Play = {
     const start = performance.now();
     const [answers, killed] = await Promise.all([
       buy(run, item, way, ids),
-      kills && killInMidSale(run, item, 0.6 * stock),
+      // The page looks ten times a second: the rest of the sale must last long enough to show the next holder.
+      kills && killInMidSale(run, item, 0.3 * stock),
     ]);
     const seconds = (performance.now() - start) / 1_000;
     if (kills) await buy(run, item, way, idsOf(answers, ids));
