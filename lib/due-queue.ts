@@ -76,9 +76,10 @@ export class DueQueue<T extends Due> {
     this.#wakeAt = Infinity;
   }
 
-  #arm(now = this.clock.now()): void {
+  #arm(now?: number): void {
     const { first } = this;
     if (first === undefined || this.#dealing) return;
+    now ??= this.clock.now();
     if (first.dueAt >= this.#wakeAt && now < this.#lostAt && this.#madeBy === setTimeout) return;
     this.#setTimer(first.dueAt);
   }

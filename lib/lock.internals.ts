@@ -28,6 +28,7 @@ export function lockUntil<T>(
   const calls = callsOf(service);
   if (calls === undefined)
     return lockInFake(service, keys, options, cancellation, withCheck(body, checkResult), deferRelease);
+  // Not by attempt(), which needs a new function for each lock.
   try {
     return calls.run(keys, options, body, cancellation, deferRelease, checkResult);
   } catch (error) {

@@ -19,7 +19,7 @@ export function leaderBody<T>(engine: LockEngine, body: LockBody<T>): LockBody<T
     const since = engine.clock.now();
     engine.events.emit('leadershipAcquired', about);
     try {
-      return await engine.chain.run(leading, [], () => body(leading));
+      return await engine.chain.run(leading, [], body);
     } finally {
       engine.events.emit('leadershipLost', { ...about, led: engine.clock.now() - since, lost: !lock.held });
     }

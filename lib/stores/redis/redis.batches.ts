@@ -101,7 +101,7 @@ export class ScriptBatches implements ScriptNode {
     const which = this.connection.inFlight > 1 ? INDEX.get(sha) : undefined;
     if (which !== undefined) return this.#collect(which, keys, args, call);
     // What was called before comes first.
-    if (this.#calls.length > 0) this.#flush();
+    this.#flush();
     return this.driver.evalsha(sha, keys, args, true);
   }
 

@@ -73,7 +73,7 @@ export class RedisLocks {
       this.#shares = true;
       return this.connection.call(
         joinScript,
-        [...this.#lockAndQueue(key), keys.fence(key), keys.holders(key)],
+        [names.lock, names.queue, keys.fence(key), keys.holders(key)],
         [owner, whole(ttl), label, queue, wait ? '1' : '', limit === Infinity ? '0' : String(limit)],
         handler,
       );
@@ -158,10 +158,8 @@ export class RedisLocks {
   }
 
   async forceRelease(key: string): Promise<boolean> {
-    const { reply } = await this.connection.run(releaseScript, this.#lockAndQueue(key), [
-      NOBODY + this.#afterOwner,
-      '',
-    ]);
+    const { lock, queue, caller } = this.namesOf(key, NOBODY);
+    const { reply } = await this.connection.run(releaseScript, [lock, queue], [caller, '']);
     return reply === 'several' ? this.leave(key, '') : reply;
   }
 

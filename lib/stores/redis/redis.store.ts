@@ -45,6 +45,7 @@ export class RedisStore extends ClientStore<RedisResources> implements LockStore
   }
 
   acquire(request: AcquireRequest): Promise<AcquireResult> {
+    // Not by opened.use(), which makes two functions for each lock.
     try {
       return new RedisAcquisition(this.opened.get(), request, this.settings.pollInterval).run();
     } catch (error) {
