@@ -1,107 +1,88 @@
+import { AsyncResource } from 'node:async_hooks';
 import type { Clock, Timer } from './contract/index.js';
 
-/** Something that is due at a time, in one {@link DueQueue} at the most. */
+/** An item of at most one {@link DueQueue}. */
 export interface Due {
   dueAt: number;
-  /** Its index in the queue; 0 when it is in none. */
+  /** The item's index in the heap; 0 if it is not queued. */
   slot: number;
 }
 
-// Timers fire up to 1 ms early; without this the queue would be checked twice.
-const TIMER_GRAIN = 1;
-/** ms. A timer that is so late will not fire any more, as when a test has cleared all timers. */
-const LOST_AFTER = 1_000;
+const MIN_DELAY_MS = 1;
 
-/**
- * A binary heap by due time, and one timer for all that is in it. Items know their slot, so that removing one needs no search.
- *
- * The first item is at 1: an array that never becomes empty keeps its memory, and a single lock comes and goes without an allocation.
- */
+/** A binary heap ordered by due time, with one timer for all items. Items know their index, so removal needs no search. */
 export class DueQueue<T extends Due> {
+  /** The root is at index 1. */
   readonly #items: (T | undefined)[] = [undefined];
+  /** The timer serves all items, so it must not inherit the async context of the one that happens to set it. */
+  readonly #asyncContext = new AsyncResource('DueQueue');
   #timer: Timer | undefined;
-  #wakeAt = Infinity;
-  #lostAt = Infinity;
-  /** What made the timer: those of a test's fake timers never fire once these have been removed. */
-  #madeBy: unknown;
-  /** While items are dealt with, none of those that are put back needs a timer of its own. */
-  #dealing = false;
+  /** The due time that the timer was set for. */
+  #timerDueAt = Infinity;
 
-  /** @param onDue called when the first item is due. It takes those that it deals with. */
+  /** @param onDue called when items may be due; it removes them with {@link takeDue} */
   constructor(
     private readonly clock: Clock,
     private readonly onDue: (now: number) => void,
-    /** ms that the timer lasts at most. It may outlast all that was in the queue. */
-    private readonly longest = Infinity,
   ) {}
 
-  private get first(): T | undefined {
-    return this.#items[1];
-  }
-
-  /** What is due, one after the other, and at most so much. Each is removed before it is given. */
-  *takeDue(now: number, most = Infinity): Generator<T> {
-    for (let taken = 0; taken < most; taken += 1) {
-      const { first } = this;
+  /** Removes and yields up to `limit` items that are due, earliest first. */
+  *takeDue(now: number, limit = Infinity): Generator<T> {
+    for (let taken = 0; taken < limit; taken += 1) {
+      const first = this.#items[1];
       if (first === undefined || first.dueAt > now) return;
       this.remove(first);
       yield first;
     }
   }
 
-  /** Puts an item where it belongs, from wherever it was. One that is never due is in no queue. @param now if the caller has just read the clock */
-  set(item: T, dueAt: number, now?: number): void {
-    this.remove(item);
+  /** Adds or reschedules an item. `Infinity` removes it. */
+  set(item: T, dueAt: number): void {
     item.dueAt = dueAt;
-    if (dueAt === Infinity) return;
-    item.slot = this.#items.push(item) - 1;
+    if (dueAt === Infinity) {
+      this.remove(item);
+      return;
+    }
+    if (item.slot === 0) item.slot = this.#items.push(item) - 1;
     this.#up(item);
-    this.#arm(now);
+    this.#down(item);
+    this.#setTimer();
   }
 
-  // The timer stays as it is: one that finds nothing due costs less than a new one at every call.
   remove(item: T): void {
     const { slot } = item;
     if (slot === 0) return;
     item.slot = 0;
     const last = this.#items.pop() as T;
+    if (this.#items.length === 1) this.#cancelTimer();
     if (last === item) return;
     this.#put(last, slot);
     this.#up(last);
     this.#down(last);
   }
 
-  close(): void {
+  /** Only ever moves the timer to an earlier time, so that a stream of new items cannot postpone it. */
+  #setTimer(): void {
+    const first = this.#items[1];
+    if (first === undefined || first.dueAt >= this.#timerDueAt) return;
+    this.#cancelTimer();
+    this.#timerDueAt = first.dueAt;
+    const delay = Math.max(MIN_DELAY_MS, first.dueAt - this.clock.now());
+    this.#timer = this.#asyncContext.runInAsyncScope(() => this.clock.after(delay, () => this.#onTimer()));
+  }
+
+  #cancelTimer(): void {
     this.#timer?.cancel();
-    this.#wakeAt = Infinity;
+    this.#timer = undefined;
+    this.#timerDueAt = Infinity;
   }
 
-  #arm(now?: number): void {
-    const { first } = this;
-    if (first === undefined || this.#dealing) return;
-    now ??= this.clock.now();
-    if (first.dueAt >= this.#wakeAt && now < this.#lostAt && this.#madeBy === setTimeout) return;
-    this.#setTimer(first.dueAt);
-  }
-
-  #setTimer(dueAt: number): void {
-    const now = this.clock.now();
-    this.#timer?.cancel();
-    const delay = Math.min(Math.max(TIMER_GRAIN, dueAt - now), this.longest);
-    this.#wakeAt = now + delay;
-    this.#lostAt = this.#wakeAt + LOST_AFTER;
-    this.#madeBy = setTimeout;
-    this.#timer = this.clock.after(delay, () => this.#wake());
-  }
-
-  #wake(): void {
-    this.#wakeAt = Infinity;
-    this.#dealing = true;
+  #onTimer(): void {
     try {
       this.onDue(this.clock.now());
     } finally {
-      this.#dealing = false;
-      this.#arm();
+      this.#cancelTimer();
+      this.#setTimer();
     }
   }
 

@@ -2,7 +2,6 @@ export { LOCK_MODULE_OPTIONS, LockModule, type LockModuleExtras, type LockOption
 export type { HandOffOptions, LockModuleOptions } from './lock-module.options.js';
 export { LockService } from './lock.service.js';
 export type { CampaignOptions } from './leaders/campaign.js';
-export type { LockBody } from './lock.body.js';
 export type { ListOptions, LockHolder, LockInspection } from './lock.inspection.js';
 export { DistributedLock, type Lockable, type LockedMethodDecorator } from './decorators/distributed-lock.decorator.js';
 export type { ContendedCall, DistributedLockOptions, ReturnShape } from './decorators/distributed-lock.options.js';
@@ -18,7 +17,7 @@ export {
   type OnLeadershipLost,
 } from './leaders/leader-election.decorator.js';
 export { lockKey, type KeyValue } from './keys/index.js';
-export type { Lock, LockJson } from './engine/lock.js';
+export type { Lock, LockBody, LockJson } from './engine/lock.js';
 export type { LockEventAbout, LockEventListener, LockEventName, LockEvents } from './engine/lock.events.js';
 export type { LockTelemetry, LockTelemetrySource, StoreName } from './engine/lock.telemetry.js';
 export type { HoldTrace, LockTracer, TracedLock, WaitTrace } from './engine/lock.telemetry.js';

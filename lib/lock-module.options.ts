@@ -1,10 +1,10 @@
 import { hostname } from 'node:os';
 import type { Clock, LockStore } from './contract/index.js';
 import type { ContendedCall } from './decorators/distributed-lock.options.js';
-import { DEFAULT_HAND_OFF } from './engine/engine.context.js';
+import { DEFAULT_HAND_OFF } from './engine/hand-off.js';
 import type { LockTelemetry } from './engine/lock.telemetry.js';
 import type { LockErrorAnswer, LockHandling } from './interceptors/lock.handling.js';
-import { requireSupport } from './lock.guarantee.js';
+import { requireSupport } from './engine/backend.js';
 import type { LockModuleExtras } from './lock.module.js';
 import { storeRule } from './lock.store.rule.js';
 import {

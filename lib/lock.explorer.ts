@@ -2,63 +2,57 @@ import { Inject, Injectable, Logger, type OnModuleInit } from '@nestjs/common';
 import { DiscoveryService, MetadataScanner } from '@nestjs/core';
 import { decoratedClasses, type DecoratedClass } from './decorated-classes.js';
 import { locksOf } from './decorators/lock.metadata.js';
-import { LockEngine } from './engine/lock.engine.js';
 import { KeyClaims, scheduleTrap } from './jobs/job.checks.js';
-import { requireSupport } from './lock.guarantee.js';
-import { LockService } from './lock.service.js';
-import { resolveOptions } from './options/index.js';
+import { LockRuntime } from './lock.runtime.js';
 
 const logger = new Logger('LockModule');
 
 /** Looks at every locked method at start, for what could not be known when its class was defined. */
 @Injectable()
 export class LockExplorer implements OnModuleInit {
-  readonly #claims = new KeyClaims();
+  private readonly claims = new KeyClaims();
 
   constructor(
     @Inject(DiscoveryService) private readonly discovery: DiscoveryService,
     @Inject(MetadataScanner) private readonly scanner: MetadataScanner,
-    @Inject(LockEngine) private readonly engine: LockEngine,
-    @Inject(LockService) private readonly locks: LockService,
+    @Inject(LockRuntime) private readonly runtime: LockRuntime,
   ) {}
 
   /** @throws LockOptionsError when a method's store is missing or cannot give what it asks, or its options contradict the module's */
   async onModuleInit(): Promise<void> {
     try {
-      for (const decorated of decoratedClasses(this.discovery, this.scanner)) this.#check(decorated);
+      for (const decorated of decoratedClasses(this.discovery, this.scanner)) this.check(decorated);
     } catch (error) {
       // Nest closes nothing of an application that did not start: the stores' connections would keep the process alive.
-      await this.engine.close(0);
+      await this.runtime.engine.close(0);
       throw error;
     }
-    this.#lookForOthers();
+    this.lookForOthers();
   }
 
   /** Meant where each is seen by some modules only, a mistake more often. */
-  #lookForOthers(): void {
-    const engines = this.discovery.getProviders().filter(({ token }) => token === LockEngine);
+  private lookForOthers(): void {
+    const runtimes = this.discovery.getProviders().filter(({ token }) => token === LockRuntime);
     // Each of them looks, one warns.
-    if (engines.length < 2 || engines[0]?.instance !== this.engine) return;
+    if (runtimes.length < 2 || (runtimes[0]?.instance as LockRuntime).engine !== this.runtime.engine) return;
     logger.warn(
-      `This application configures ${engines.length} LockModules, each with a LockService of its own: locks of one do not ` +
+      `This application configures ${runtimes.length} LockModules, each with a LockService of its own: locks of one do not ` +
         'exclude locks of another, unless their stores are the same backend with the same prefix. For several stores in one module: ' +
         'LockModule.forRoot({ stores: { default: …, other: … } }).',
     );
   }
 
-  #check({ type, election, methods }: DecoratedClass): void {
-    if (election !== undefined) this.#claims.claim(election.key, `@LeaderElection("${election.key}")`);
+  private check({ type, election, methods }: DecoratedClass): void {
+    if (election !== undefined) this.claims.claim(election.key, `@LeaderElection("${election.key}")`);
     for (const { name, method, job } of methods) {
-      if (job !== undefined) this.#claims.claimJob(type, name, job);
-      const defaults = this.locks.options();
+      if (job !== undefined) this.claims.claimJob(type, name, job);
       for (const lock of locksOf(method)) {
         const { options, place } = lock;
-        const resolved = resolveOptions(defaults, options, place);
-        const backend = this.engine.backend(resolved.store ?? defaults.store, place);
+        const resolved = this.runtime.resolve(options, place);
+        const backend = this.runtime.backendFor(resolved, place);
         const trap = job === undefined ? scheduleTrap(method, lock, resolved) : undefined;
         // Where locks are one process's own, there are no other instances.
         if (trap !== undefined && !['thread', 'process'].includes(backend.store.guarantees.reach)) logger.warn(trap);
-        if (resolved.enabled) requireSupport(backend, resolved, place);
       }
     }
   }

@@ -15,7 +15,8 @@ import { LockScope } from './interceptors/lock.scope.js';
 import { LeaderElections } from './leaders/leader.elections.js';
 import { LockExplorer } from './lock.explorer.js';
 import { resolveModuleOptions, type LockModuleOptions, type ResolvedModuleOptions } from './lock-module.options.js';
-import { jobsOf, LockService } from './lock.service.js';
+import { LockRuntime } from './lock.runtime.js';
+import { LockService } from './lock.service.js';
 import { publishLockEvents } from './observability/lock.channels.js';
 import { logLockEvents } from './observability/lock.logger.js';
 import { otherCopies } from './other-copies.js';
@@ -45,7 +46,7 @@ const definition = new ConfigurableModuleBuilder<LockModuleOptions>({ moduleName
   .setExtras<LockModuleExtras>(
     { isGlobal: true, interceptor: true },
     (module, { isGlobal = true, interceptor = true }) => {
-      const others = otherCopies(LockService);
+      const others = otherCopies(LockService, LockRuntime);
       const bound = interceptor ? [{ provide: APP_INTERCEPTOR, useClass: ModuleInterceptor }] : [];
       return {
         ...module,
@@ -78,21 +79,22 @@ export const LOCK_MODULE_OPTIONS: string | symbol = definition.MODULE_OPTIONS_TO
       },
     },
     {
-      provide: LockEngine,
+      provide: LockRuntime,
       inject: [RESOLVED_OPTIONS],
-      useFactory: async ({ stores, instance, handOff, lazyConnect, clock, telemetry }: ResolvedModuleOptions) => {
+      useFactory: async (options: ResolvedModuleOptions) => {
+        const { stores, instance, handOff, lazyConnect, clock, telemetry, defaults } = options;
         const engine = new LockEngine({ stores, label: instance, handOff, clock });
         logLockEvents(engine.events);
         publishLockEvents(engine.events);
         await telemetry?.attach(engine);
         if (!lazyConnect) await engine.open();
-        return engine;
+        return new LockRuntime(engine, defaults);
       },
     },
     {
       provide: LockService,
-      inject: [LockEngine, RESOLVED_OPTIONS],
-      useFactory: (engine: LockEngine, { defaults }: ResolvedModuleOptions) => new LockService(engine, defaults),
+      inject: [LockRuntime],
+      useFactory: (runtime: LockRuntime) => new LockService(runtime),
     },
     {
       provide: LOCK_HANDLING,
@@ -107,16 +109,15 @@ export const LOCK_MODULE_OPTIONS: string | symbol = definition.MODULE_OPTIONS_TO
     LockExplorer,
     LeaderElections,
   ],
-  exports: [LockService, LOCK_HANDLING, LockInterceptor],
+  exports: [LockService, LockRuntime, LOCK_HANDLING, LockInterceptor],
 })
 export class LockModule
   extends definition.ConfigurableModuleClass
   implements BeforeApplicationShutdown, OnApplicationShutdown
 {
   constructor(
-    @Inject(LockEngine) private readonly engine: LockEngine,
+    @Inject(LockRuntime) private readonly runtime: LockRuntime,
     @Inject(RESOLVED_OPTIONS) private readonly options: ResolvedModuleOptions,
-    @Inject(LockService) private readonly locks: LockService,
   ) {
     super();
   }
@@ -144,11 +145,11 @@ export class LockModule
   // While the application still serves the requests that hold locks.
   beforeApplicationShutdown(): Promise<void> {
     // It ends with the runs under way, for which the engine waits as for all that holds a lock.
-    void jobsOf(this.locks)?.stop();
-    return this.engine.drain(this.options.shutdownTimeout);
+    void this.runtime.jobs.stop();
+    return this.runtime.engine.drain(this.options.shutdownTimeout);
   }
 
   onApplicationShutdown(): Promise<void> {
-    return this.engine.close(0);
+    return this.runtime.engine.close(0);
   }
 }

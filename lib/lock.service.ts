@@ -1,21 +1,16 @@
 import { Injectable } from '@nestjs/common';
-import { attempt } from './attempt.js';
 import type { StoreGuarantees } from './contract/index.js';
-import type { LockEngine } from './engine/lock.engine.js';
 import { checkListener, type LockEventListener, type LockEventName } from './engine/lock.events.js';
-import type { Lock } from './engine/lock.js';
+import type { Lock, LockBody } from './engine/lock.js';
 import type { StoreName } from './engine/lock.telemetry.js';
 import { LockContendedError } from './errors/index.js';
-import { JobRunner } from './jobs/job.runner.js';
 import { checkKey } from './keys/index.js';
 import { CAMPAIGN_OPTION_NAMES, leaderBody, type CampaignOptions } from './leaders/campaign.js';
-import type { LockBody } from './lock.body.js';
-import { LockCalls, type LockDefaults } from './lock.calls.js';
-import { list, readListOptions, type ListOptions, type LockInspection } from './lock.inspection.js';
+import { inspect, list, readListOptions, type ListOptions, type LockInspection } from './lock.inspection.js';
+import type { LockRuntime } from './lock.runtime.js';
 import { registerCopy } from './other-copies.js';
 import {
   ACQUIRE_OPTION_NAMES,
-  LOCK_OPTION_NAMES,
   optionsAndBody,
   UNTIL_RELEASED,
   type AcquireOptions,
@@ -26,51 +21,32 @@ import {
 
 const SEVERAL_KEYS = 'withLock([key, …], body) takes several, all or none of them.';
 
-/** For other parts of the package, not for users. `undefined` for a stand-in in unit tests. */
-export let callsOf: (service: LockService) => LockCalls | undefined;
-export let jobsOf: (service: LockService) => JobRunner | undefined;
-
-/** Locks by hand: what people inject. */
+/** Acquires, inspects and releases distributed locks. */
 @Injectable()
 export class LockService {
-  readonly #engine: LockEngine;
-  readonly #calls: LockCalls;
-  readonly #jobs: JobRunner;
-
-  static {
-    callsOf = (service) => (#calls in service ? service.#calls : undefined);
-    jobsOf = (service) => (#jobs in service ? service.#jobs : undefined);
-  }
-
   /** @internal */
-  constructor(engine: LockEngine, defaults: LockDefaults) {
-    this.#engine = engine;
-    this.#calls = new LockCalls(engine, defaults);
-    this.#jobs = new JobRunner(this, (lock, body) => engine.chain.run(lock, [], body));
+  constructor(private readonly runtime: LockRuntime) {
+    // Keeps the internals out of logs and snapshots. A `#private` field could not be read through an instrumentation's Proxy.
+    Object.defineProperty(this, 'runtime', { enumerable: false });
   }
 
   /**
-   * Takes a key and leaves its release to the caller, best by `await using lock = await locks.acquire(key)`. Prefer
-   * {@link withLock}, which cannot forget.
+   * Acquires a key that the caller must release, preferably with `await using lock = await locks.acquire(key)`. {@link withLock} releases
+   * automatically.
    *
-   * @throws LockContendedError when somebody else kept it for longer than `wait`
-   * @throws LockUnavailableError when the store did not answer
-   * @throws LockKeyError, LockOptionsError for bad input; LockReentrancyError when the call chain holds the key already
+   * @throws LockContendedError if another owner holds the key for longer than `wait`
+   * @throws LockReentrancyError if that owner is the caller's own async call chain
+   * @throws LockUnavailableError if the store fails or does not reply within `wait`
+   * @throws LockKeyError, LockOptionsError for invalid input
    */
   async acquire(key: string, options?: AcquireOptions): Promise<Lock> {
-    const checked = checkKey(key, 'acquire()', SEVERAL_KEYS);
-    return this.#calls.acquire(checked, this.#calls.resolve(options, 'acquire()', ACQUIRE_OPTION_NAMES));
+    return acquireHandle(this.runtime, key, options, 'acquire()');
   }
 
-  /** Takes a key if it is free: like {@link acquire}, but `null` when somebody else has it, and without waiting unless `wait` says so. */
+  /** Like {@link acquire}, but returns `null` if another owner holds the key. `wait` defaults to 0. */
   async tryAcquire(key: string, options?: AcquireOptions): Promise<Lock | null> {
-    const resolved = this.#calls.resolve(
-      { ...options, wait: options?.wait ?? 0 },
-      'tryAcquire()',
-      ACQUIRE_OPTION_NAMES,
-    );
     try {
-      return await this.#calls.acquire(checkKey(key, 'tryAcquire()', SEVERAL_KEYS), resolved);
+      return await acquireHandle(this.runtime, key, { ...options, wait: options?.wait ?? 0 }, 'tryAcquire()');
     } catch (error) {
       if (error instanceof LockContendedError) return null;
       throw error;
@@ -78,12 +54,14 @@ export class LockService {
   }
 
   /**
-   * Runs `body` while holding the key, or all of several keys, and answers what it returns. Whatever happens to the
-   * lock, the body's own result or error is what comes out, unless `onLost: 'throw'`.
+   * Runs `body` while holding one key, or all of several keys, and returns its result. A loss of the lock does not change the body's result
+   * or error, unless `onLost` is `'throw'`.
    *
-   * @throws LockContendedError when somebody else kept a key for longer than `wait` (see `onContended`)
-   * @throws LockUnavailableError when the store did not answer
-   * @throws LockKeyError, LockOptionsError for bad input; LockReentrancyError when the call chain holds a key already
+   * @throws LockContendedError if another owner holds a key for longer than `wait` (see `onContended`)
+   * @throws LockReentrancyError if that owner is the caller's own async call chain (see `reentrant`)
+   * @throws LockUnavailableError if the store fails or does not reply within `wait`
+   * @throws LockLostError if a key is lost before the body starts, or a reentrant call finds its ancestor's lock lost
+   * @throws LockKeyError, LockOptionsError for invalid input
    */
   withLock<T>(keys: string | readonly string[], body: LockBody<T>): Promise<T>;
   withLock<T>(
@@ -97,9 +75,13 @@ export class LockService {
     body: LockBody<T>,
   ): Promise<T | Awaited<F>>;
   withLock<T>(keys: string | readonly string[], options: LockOptions, body: LockBody<T>): Promise<T>;
-  withLock<T>(keys: string | readonly string[], options: LockOptions | LockBody<T>, body?: LockBody<T>): Promise<T> {
-    // Not `async`, which makes two promises more at every call.
-    return attempt(() => this.#calls.run(keys, options, body));
+  async withLock<T>(
+    keys: string | readonly string[],
+    options: LockOptions | LockBody<T>,
+    body?: LockBody<T>,
+  ): Promise<T> {
+    const { given, run } = optionsAndBody<LockOptions, LockBody<T>>(options, body, 'withLock');
+    return await this.runtime.withLock(keys, given, run);
   }
 
   /**
@@ -108,7 +90,7 @@ export class LockService {
    * current one: `current()?.throwIfLost()` throws.
    */
   current(key?: string): Lock | undefined {
-    return this.#engine.chain.current(key);
+    return this.runtime.engine.chain.current(key);
   }
 
   /**
@@ -127,18 +109,21 @@ export class LockService {
     const place = 'campaign()';
     const { given, run } = optionsAndBody<CampaignOptions, LockBody<T>>(options, body, 'campaign');
     const all = { ...UNTIL_RELEASED, template: key, ...given, wait: given?.wait ?? Infinity };
-    this.#calls.resolve(all, place, CAMPAIGN_OPTION_NAMES);
-    return this.withLock(checkKey(key, place), all, leaderBody(this.#engine, run));
+    this.runtime.resolve(all, place, CAMPAIGN_OPTION_NAMES);
+    const { engine } = this.runtime;
+    return this.runtime.withLock(checkKey(key, place), all, leaderBody(engine, run), {
+      bodySignal: engine.shuttingDown,
+    });
   }
 
   /** Who leads, in whichever process, or `undefined` when nobody does. @throws LockUnavailableError when the store did not answer */
   leader(key: string, options?: { readonly store?: string }): Promise<LockInspection | undefined> {
-    return this.#calls.inspect(key, options, 'leader()');
+    return inspectKey(this.runtime, key, options, 'leader()');
   }
 
   /** Who holds a key, or `undefined` when it is free. @throws LockUnavailableError when the store did not answer */
   inspect(key: string, options?: { readonly store?: string }): Promise<LockInspection | undefined> {
-    return this.#calls.inspect(key, options, 'inspect()');
+    return inspectKey(this.runtime, key, options, 'inspect()');
   }
 
   /**
@@ -148,7 +133,7 @@ export class LockService {
    */
   async list(options: ListOptions = {}): Promise<LockInspection[]> {
     const { store, ...request } = readListOptions(options);
-    return list(this.#engine, this.#calls.backend({ store }, 'list()'), request);
+    return list(this.runtime.engine, this.runtime.backend({ store }, 'list()'), request);
   }
 
   /**
@@ -160,29 +145,29 @@ export class LockService {
    */
   async forceRelease(key: string, options?: { readonly store?: string }): Promise<boolean> {
     const checked = checkKey(key, 'forceRelease()');
-    const backend = this.#calls.backend(options, 'forceRelease()');
-    return this.#engine.forceRelease(backend, checked);
+    const backend = this.runtime.backend(options, 'forceRelease()');
+    return this.runtime.engine.forceRelease(backend, checked);
   }
 
-  /** What a lock that is taken with `options` goes by: the defaults filled in, durations in ms. */
+  /** Merges `options` with the module's defaults. Durations are returned in ms. */
   options(options?: LockOptions): ResolvedLockOptions & { readonly store: string } {
-    const resolved = this.#calls.resolve(options, 'options()', LOCK_OPTION_NAMES);
-    return { ...resolved, store: resolved.store ?? this.#calls.defaults.store };
+    const resolved = this.runtime.resolve(options, 'options()');
+    return { ...resolved, store: resolved.store ?? this.runtime.defaults.store };
   }
 
   /** What this process is called as a holder: the module's option `instance`, or host name and process id. */
   get instance(): string {
-    return this.#engine.label;
+    return this.runtime.engine.label;
   }
 
   /** The stores of the module. */
   stores(): readonly StoreName[] {
-    return this.#engine.stores;
+    return this.runtime.engine.stores;
   }
 
   /** What a store promises. */
   guarantees(options?: { readonly store?: string }): StoreGuarantees {
-    return this.#calls.backend(options, 'guarantees()').store.guarantees;
+    return this.runtime.backend(options, 'guarantees()').store.guarantees;
   }
 
   /**
@@ -192,8 +177,29 @@ export class LockService {
    */
   on<E extends LockEventName>(event: E, listener: LockEventListener<E>): () => void {
     checkListener(event, listener);
-    return this.#engine.events.on(event, listener);
+    return this.runtime.engine.events.on(event, listener);
   }
 }
 
 registerCopy(LockService);
+
+function acquireHandle(
+  runtime: LockRuntime,
+  key: string,
+  options: AcquireOptions | undefined,
+  place: string,
+): Promise<Lock> {
+  const checked = checkKey(key, place, SEVERAL_KEYS);
+  const resolved = runtime.resolve(options, place, ACQUIRE_OPTION_NAMES);
+  return runtime.engine.acquireHandle(runtime.manualCall(checked, resolved, place));
+}
+
+async function inspectKey(
+  runtime: LockRuntime,
+  key: string,
+  options: { readonly store?: string } | undefined,
+  place: string,
+): Promise<LockInspection | undefined> {
+  const checked = checkKey(key, place);
+  return inspect(runtime.engine, runtime.backend(options, place), checked);
+}

@@ -6,15 +6,15 @@ import { LockOptionsError } from './errors/index.js';
 const COPIES = Symbol.for('nestjs-distributed-lock:services');
 const list = ((globalThis as Record<symbol, unknown>)[COPIES] ??= []) as InjectionToken[];
 
-/** Makes the `LockService` of this copy of the package known to all other copies. */
+/** Makes a provider of this copy of the package known to all other copies. */
 export function registerCopy(service: InjectionToken): void {
   list.push(service);
 }
 
-/** Providers that say why the `LockService` of another copy of the package cannot be injected. Transient: only made if somebody asks. */
-export function otherCopies(own: InjectionToken): FactoryProvider[] {
+/** Providers that say why a provider of another copy of the package cannot be injected. Transient: only made if somebody asks. */
+export function otherCopies(...own: InjectionToken[]): FactoryProvider[] {
   return list
-    .filter((service) => service !== own)
+    .filter((service) => !own.includes(service))
     .map((service) => ({
       provide: service,
       scope: Scope.TRANSIENT,

@@ -5,11 +5,11 @@ import { LockOptionsError } from '../errors/index.js';
 import { LockInterceptor } from '../interceptors/lock.interceptor.js';
 import { LockScope } from '../interceptors/lock.scope.js';
 import { keepParameters, keyResolver, type KeySource } from '../keys/index.js';
-import { LockService } from '../lock.service.js';
+import { LockRuntime } from '../lock.runtime.js';
 import { checkTemplates, show, unitSlips } from '../options/index.js';
 import { checkDecoratorOptions, decoratedMethod, refuseBareUse } from './check-use.js';
 import type { DistributedLockOptions, ReturnShape } from './distributed-lock.options.js';
-import { LOCK_SERVICE, type Method } from './locked-method.js';
+import { LOCK_RUNTIME, type Method } from './locked-method.js';
 import { addLockMetadata } from './lock.metadata.js';
 import { namedParameters } from './lock-key.decorator.js';
 import { lockedAsyncIterable } from './locked-async-iterable.js';
@@ -91,7 +91,7 @@ function lockedBy(key: KeySource, options: object) {
       condition,
       abortOnDisconnect,
       onContended: typeof onContended === 'function' ? onContended : undefined,
-      // Frozen, so that the service needs to look at them only once.
+      // Frozen, so that they are validated only once.
       options: Object.freeze(given),
       keysOf,
     });
@@ -138,7 +138,7 @@ export function keepIdentity(locked: Method, method: Method): Method {
 const injected = new WeakMap<object, Set<symbol>>();
 
 /** Lets Nest inject a service into the class of a method that needs it, under a property; once, however many methods do. */
-export function injectService(target: object, service: Type = LockService, property = LOCK_SERVICE): void {
+export function injectService(target: object, service: Type = LockRuntime, property = LOCK_RUNTIME): void {
   const properties = injected.get(target) ?? new Set();
   if (properties.has(property)) return;
   injected.set(target, properties.add(property));

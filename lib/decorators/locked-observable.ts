@@ -1,3 +1,4 @@
+import { AsyncResource } from 'node:async_hooks';
 import { Observable, takeWhile, type Subscription } from 'rxjs';
 import { lockedCall, type LockedMethod, type Method } from './locked-method.js';
 
@@ -11,6 +12,8 @@ export function lockedObservable(locked: LockedMethod): Method {
     const run = () => locked.method.apply(this, args) as Observable<unknown>;
     if (call === undefined) return run();
     return new Observable((subscriber) => {
+      // Subscribers must not inherit the lock: a reentrant call of theirs would run beside the source.
+      const outside = new AsyncResource('LockSubscriber');
       const unsubscribed = new AbortController();
       subscriber.add(() => unsubscribed.abort());
       const body = () =>
@@ -19,10 +22,10 @@ export function lockedObservable(locked: LockedMethod): Method {
             resolve(RAN);
             return;
           }
-          // A source that gives all at once cannot be unsubscribed from before it has ended.
+          // A synchronous source emits before there is a subscription to cancel.
           const values = run().pipe(takeWhile(() => !subscriber.closed));
           const subscription: Subscription = values.subscribe({
-            next: (value) => subscriber.next(value),
+            next: (value) => outside.runInAsyncScope(() => subscriber.next(value)),
             error: reject,
             complete: () => resolve(RAN),
           });
@@ -31,7 +34,7 @@ export function lockedObservable(locked: LockedMethod): Method {
             resolve(RAN);
           });
         });
-      call.withLock(body, unsubscribed.signal).then(
+      call.withLock(body, { signal: unsubscribed.signal }).then(
         (answer) => {
           if (answer !== RAN && answer !== undefined) subscriber.next(answer);
           subscriber.complete();

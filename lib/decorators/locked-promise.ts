@@ -1,46 +1,44 @@
 import { AsyncResource } from 'node:async_hooks';
-import { Observable } from 'rxjs';
+import { Observable, takeWhile } from 'rxjs';
 import { optionError } from '../options/index.js';
 import { lockedCall, type LockedMethod, type Method } from './locked-method.js';
 
 /** Holds the lock until the method's promise has settled or, for a handler, until its scope has ended. */
 export function lockedPromise(locked: LockedMethod): Method {
-  const checkResult = (result: unknown): void => refuseStream(result, locked.place);
-  const start = (self: unknown, args: never[]): unknown => {
-    const call = lockedCall(locked, self, args);
-    const run = () => locked.method.apply(self, args);
-    if (call === undefined) return run();
+  return async function (this: unknown, ...args: never[]): Promise<unknown> {
+    const call = lockedCall(locked, this, args);
+    const run = () => locked.method.apply(this, args);
+    if (call === undefined) return await run();
     const { scope } = call;
-    if (scope === undefined) return call.withLock(run, undefined, undefined, checkResult);
-    return call.withLock(
-      () => Promise.resolve(run()).then(inThisContext),
-      undefined,
-      (release) => scope.deferRelease(release),
-    );
-  };
-  // Not `async`, which makes three promises more at every call.
-  return function (this: unknown, ...args: never[]): Promise<unknown> {
-    try {
-      return Promise.resolve(start(this, args));
-    } catch (error) {
-      return Promise.reject(error);
-    }
+    if (scope === undefined) return await call.withLock(async () => refuseStream(await run(), locked.place));
+    return await call.withLock(async () => bindStream(await run()), {
+      deferRelease: (release) => scope.deferRelease(release),
+    });
   };
 }
 
-/** Makes a stream run where the lock is known: nested calls see that their chain holds it. */
-function inThisContext(result: unknown): unknown {
+/** Makes a handler's stream run in the async context of its lock, and its subscribers in their own. */
+function bindStream(result: unknown): unknown {
   if (!(result instanceof Observable)) return result;
-  const resource = new AsyncResource('LockedStream');
-  return new Observable((subscriber) => resource.runInAsyncScope(() => result.subscribe(subscriber)));
+  const inside = new AsyncResource('LockedStream');
+  return new Observable((subscriber) => {
+    const outside = new AsyncResource('LockSubscriber');
+    return inside.runInAsyncScope(() =>
+      // A synchronous source emits before there is a subscription to cancel.
+      result.pipe(takeWhile(() => !subscriber.closed)).subscribe({
+        next: (value) => outside.runInAsyncScope(() => subscriber.next(value)),
+        error: (error: unknown) => outside.runInAsyncScope(() => subscriber.error(error)),
+        complete: () => outside.runInAsyncScope(() => subscriber.complete()),
+      }),
+    );
+  });
 }
 
-/** A stream that is returned out of a lock would run without it. */
-function refuseStream(result: unknown, place: string): void {
-  // Not by hasMethod(): V8 reads a fixed name faster, and each call comes here.
+/** Returns the result, unless it is a stream: that would run after the lock has been released. */
+function refuseStream(result: unknown, place: string): unknown {
   const stream = result as { subscribe?: unknown; [Symbol.asyncIterator]?: unknown } | null | undefined;
   const isObservable = typeof stream?.subscribe === 'function';
-  if (!isObservable && typeof stream?.[Symbol.asyncIterator] !== 'function') return;
+  if (!isObservable && typeof stream?.[Symbol.asyncIterator] !== 'function') return result;
   const shape = isObservable ? 'observable' : 'asyncIterable';
   throw optionError(
     place,

@@ -1,209 +1,248 @@
-import type { AcquireRequest, AcquireResult, LockMode, QueueStatus, StoreHold } from '../contract/index.js';
-import { checkAcquired, renewed } from './check-answers.js';
+import { EXCLUSIVE, type AcquireResult, type HolderInfo, type QueueStatus } from '../contract/index.js';
 import type { Backend } from './backend.js';
-import type { EngineContext } from './engine.context.js';
-import type { KeyQueue } from './key-queue.js';
-import type { LockRequest } from './lock.request.js';
 import { onAbort } from './cancellation.js';
+import { checkAcquired, inspected } from './check-answers.js';
+import type { EngineContext } from './engine.context.js';
+import { Lease } from './lease.js';
+import type { LockRequest } from './lock.request.js';
 import { ownerToken } from './owner-token.js';
 import { Pause } from './pause.js';
 
-const SHORTEST_PAUSE = 1;
-const LONGEST_PAUSE = 500;
-const AFTER_FAILURE = 20;
-const AFTER_REFUSAL = 50;
-const OPEN_FOR_ONE_TRY = 1_000;
+const MIN_POLL_MS = 1;
+const FIRST_POLL_MS = 50;
+const FIRST_RETRY_MS = 20;
+const MAX_BACKOFF_MS = 500;
+/** How long a call with `wait: 0` waits for the store's first connection. */
+const SINGLE_ATTEMPT_CONNECT_MS = 1_000;
+/** A store that has not replied for this long counts as unavailable when a wait ends. */
+export const MAX_SILENCE_MS = 250;
 
-type Refusal = Extract<AcquireResult, { acquired: false }>;
-
-/** The same for each try. What most tries do not need is made for a store that asks for it. */
-class StoreRequest implements AcquireRequest {
-  ttl = 0;
-  wait = false;
-
-  constructor(
-    readonly key: string,
-    readonly owner: string,
-    readonly mode: LockMode,
-    readonly label: string,
-    private readonly acquirer: Acquirer,
-  ) {}
-
-  get onStatus(): (status: QueueStatus) => void {
-    return (status) => this.acquirer.onStatus(status);
-  }
-
-  get signal(): AbortSignal {
-    return this.acquirer.signal;
-  }
+/** The local side of an acquisition. */
+export interface AcquirerListener {
+  /** Returns the request of the waiter that would get the key now. Not called after {@link Acquirer.stop}. */
+  nextRequest(): LockRequest;
+  onStatus(status: QueueStatus): void;
+  /** Called once: with a valid lease that suits `nextRequest()`, or without one after {@link Acquirer.stop}. */
+  onEnded(lease: Lease | undefined): void;
 }
 
-/** One acquisition of a key in the store, for as long as any caller of this process waits for it. */
+/** An identity in the store. Retries reuse it, to keep its place in the queue and to find a grant whose reply was lost. */
+interface Owner {
+  readonly token: string;
+  /** The same in all of its requests, so that it does not matter which of them arrives last. */
+  readonly ttl: number;
+  /** Whether the store may have a queue entry or a lease for it. */
+  needsCleanup: boolean;
+  hasUnconfirmedRequest: boolean;
+}
+
+/** Acquires one key in the store: polls and retries until the key is granted or no caller waits for it. */
 export class Acquirer {
-  #request: StoreRequest;
-  #controller: AbortController | undefined;
+  readonly #controller = new AbortController();
   readonly #pause: Pause;
-  stopped = false;
-  /** Whether the store may have an entry of this owner. */
-  #dirty = false;
-  /** In a row. */
-  #failures = 0;
-  #refusals = 0;
+  #stopped = false;
+  #owner: Owner | undefined;
+  #status: QueueStatus | undefined;
+  /** The start of a status refresh that has had no reply yet. */
+  #refreshingSince: number | undefined;
 
   constructor(
     private readonly context: EngineContext,
     private readonly backend: Backend,
     private readonly key: string,
-    private readonly mode: LockMode,
-    private readonly callers: KeyQueue,
+    private readonly listener: AcquirerListener,
   ) {
-    this.#request = this.#newRequest();
     this.#pause = new Pause(context.clock);
   }
 
+  get stopped(): boolean {
+    return this.#stopped;
+  }
+
+  /** The last status that the store has reported. */
+  get status(): QueueStatus | undefined {
+    return this.#status;
+  }
+
+  get holder(): HolderInfo | undefined {
+    return this.#status?.kind === 'contended' ? this.#status.holder : undefined;
+  }
+
+  /** How long a status refresh has been without a reply, in ms. */
+  get silentFor(): number {
+    return this.#refreshingSince === undefined ? 0 : this.context.clock.now() - this.#refreshingSince;
+  }
+
+  /** Whether the store has reported another holder, and has not gone silent since. */
+  get isContended(): boolean {
+    return this.#status?.kind === 'contended' && this.silentFor < MAX_SILENCE_MS;
+  }
+
+  /** Runs the acquisition to its end. Never rejects. */
+  async run(): Promise<void> {
+    this.context.pending.add(this);
+    let granted: Lease | undefined;
+    let refusals = 0;
+    let failures = 0;
+
+    while (granted === undefined && this.#isWanted()) {
+      this.#pause.begin();
+      try {
+        const request = this.listener.nextRequest();
+        if (!this.backend.isOpen) {
+          await this.#open(request);
+          continue;
+        }
+        const owner = (this.#owner ??= newOwner(request.ttl));
+        const result = await this.#attempt(owner, request);
+        if (!result.acquired) {
+          failures = 0;
+          this.#report({ kind: 'contended', holder: result.holder });
+          // After a single attempt, callers that have arrived meanwhile join the store's queue at once.
+          if (request.wait > 0) await this.#pause.last(pollDelay(result, refusals++));
+          continue;
+        }
+
+        const lease = new Lease(this.context, this.backend, result.hold, owner);
+        this.#owner = undefined;
+        // The waiter that the request was sent for may have left, and the next one may have another ttl.
+        let { ttl } = owner;
+        while (this.#isWanted() && ttl !== this.listener.nextRequest().ttl) {
+          ({ ttl } = this.listener.nextRequest());
+          await changeTtl(lease, ttl);
+        }
+        if (this.#stopped) lease.release().catch(() => undefined);
+        else granted = requireValid(lease, ttl);
+      } catch (cause) {
+        this.#report({ kind: 'unreachable', cause });
+        await this.#pause.last(backoff(FIRST_RETRY_MS, failures++));
+      }
+    }
+
+    if (this.#owner?.needsCleanup) {
+      this.context.cleaner.abandon(this.backend, this.key, this.#owner.token, this.#owner.ttl);
+    }
+    this.#stopped = true;
+    this.listener.onEnded(granted);
+    this.context.pending.delete(this);
+  }
+
+  /** Cancels the acquisition. Whatever it has taken in the store is given back. */
   stop(): void {
-    this.stopped = true;
-    this.#controller?.abort();
+    this.#stopped = true;
+    this.#controller.abort();
     this.#pause.end();
   }
 
-  /** The key may be free: a store that leaves waiting to the engine is asked at once. @returns whether it is */
-  askNow(): boolean {
+  /** Skips the rest of the poll interval, because the key may be free. Returns whether the acquirer was pausing. */
+  pollNow(): boolean {
     return this.#pause.end();
   }
 
-  /** Asks until the store grants the key or nobody waits any more. Not an async loop: most locks need one try, and would pay for the loop. */
-  run(): void {
-    const first = this.stopped ? undefined : this.callers.first();
-    if (first === undefined) {
-      this.#withdraw();
-      this.callers.onStopped();
-      return;
-    }
-    const fail = this.#onFailure.bind(this);
-    try {
-      if (!this.backend.isOpen) this.#open(first.wait).then(this.run.bind(this), fail);
-      else Promise.resolve(this.backend.store.acquire(this.#requestFor(first))).then(this.#onAnswer.bind(this), fail);
-    } catch (cause) {
-      fail(cause);
-    }
-  }
-
-  #onAnswer(answer: AcquireResult): void {
-    const request = this.#request;
-    try {
-      const result = checkAcquired(this.backend.store, request, answer);
-      // Another caller may be the first by now, with another ttl.
-      const ttl = this.callers.first()?.ttl ?? request.ttl;
-      const now = this.context.clock.now();
-      if (!result.acquired) this.#onRefusal(result);
-      else if (ttl === request.ttl) this.#grant(result.hold, now, now < result.hold.validUntil);
-      else void this.#renewAndGrant(result.hold, now, ttl);
-    } catch (cause) {
-      this.#onFailure(cause);
-    }
-  }
-
-  async #renewAndGrant(hold: StoreHold, since: number, ttl: number): Promise<void> {
-    try {
-      const [outcome] = await renewed(this.backend.store, [{ hold, ttl }]);
-      this.#grant(hold, since, outcome !== 'lost' && this.context.clock.now() < hold.validUntil);
-    } catch (cause) {
-      this.#onFailure(cause);
-    }
-  }
-
-  #grant(hold: StoreHold, since: number, isValid: boolean): void {
-    if (isValid) {
-      this.callers.onGranted(hold, since);
-      return;
-    }
-    const { ttl } = this.#request;
-    this.#withdraw();
-    this.#request = this.#newRequest();
-    throw new Error(`the store took longer than the ttl (${ttl} ms) to answer, or lost the key at once`);
-  }
-
-  #onRefusal(refusal: Refusal): void {
-    const { wait } = this.#request;
-    this.#failures = 0;
-    // A store that is asked again may keep a position in its queue for the owner.
-    this.#dirty = wait;
-    this.callers.onStatus({ kind: 'contended', holder: refusal.holder });
-    // The answer to a single try does not count for those who came meanwhile and wait.
-    if (wait) this.#runAfter(untilNextTry(refusal, this.#refusals++));
-    else this.run();
-  }
-
-  #onFailure(cause: unknown): void {
-    // The error of a request that was aborted says no more than that.
-    if (this.stopped) {
-      this.run();
-      return;
-    }
-    this.callers.onStatus({ kind: 'unreachable', cause });
-    // With the same owner the next try finds a win whose answer was lost, and keeps its position in a queue.
-    this.#runAfter(backoff(AFTER_FAILURE, this.#failures++));
-  }
-
-  #runAfter(delay: number): void {
-    void this.#pause.last(delay).then(() => this.run());
-  }
-
-  #requestFor({ ttl, wait }: LockRequest): StoreRequest {
-    const request = this.#request;
-    request.ttl = ttl;
-    request.wait = wait > 0;
-    this.#dirty = true;
-    this.#pause.begin();
-    return request;
-  }
-
-  /** A single try waits for a first connection for a short time only. */
-  #open(wait: number): Promise<void> {
-    const { backend } = this;
-    const opening = backend.open();
-    return new Promise((resolve, reject) => {
-      const late = () => {
-        const { trouble: cause } = backend;
-        const why = cause instanceof Error ? `: ${cause.message}` : '';
-        reject(new Error(`it was not open within ${OPEN_FOR_ONE_TRY} ms${why}`, { cause }));
-      };
-      const timer = wait > 0 ? undefined : this.context.clock.after(OPEN_FOR_ONE_TRY, late);
-      const ignore = onAbort(this.signal, () => reject(new Error('nobody waits any more')));
-      opening.then(resolve, reject).finally(() => {
-        timer?.cancel();
-        ignore();
-      });
+  /** Verifies a `contended` status: a store that pushes is silent both while the key is held and while it is down. */
+  refreshStatus(): void {
+    if (this.#status?.kind !== 'contended' || this.#refreshingSince !== undefined) return;
+    const since = (this.#refreshingSince = this.context.clock.now());
+    if (this.pollNow()) return;
+    void this.#inspect().then((status) => {
+      // A status that has arrived meanwhile is newer.
+      if (this.#refreshingSince === since) this.#setStatus(status);
     });
   }
 
-  #withdraw(): void {
-    if (this.#dirty) this.context.cleaner.abandon(this.backend, this.key, this.#request.owner, this.#request.ttl);
-    this.#dirty = false;
+  #isWanted(): boolean {
+    return !this.#stopped;
   }
 
-  #newRequest(): StoreRequest {
-    return new StoreRequest(this.key, ownerToken(), this.mode, this.context.label, this);
+  async #attempt(owner: Owner, { mode = EXCLUSIVE, wait }: LockRequest): Promise<AcquireResult> {
+    const { store } = this.backend;
+    const controller = this.#controller;
+    const request = {
+      key: this.key,
+      owner: owner.token,
+      label: this.context.label,
+      mode,
+      ttl: owner.ttl,
+      wait: wait > 0,
+      onStatus: (status: QueueStatus) => this.#report(status),
+      // Node creates the signal on first use, and a free key needs none. As an own property, it survives `{ ...request }`.
+      get signal() {
+        return controller.signal;
+      },
+    };
+    const wasKnown = owner.needsCleanup;
+    owner.needsCleanup = true;
+    const result = checkAcquired(store, request, await store.acquire(request));
+    // A refused single attempt leaves nothing in the store.
+    if (!result.acquired && !request.wait) owner.needsCleanup = wasKnown;
+    return result;
   }
 
-  onStatus(status: QueueStatus): void {
-    this.callers.onStatus(status);
+  async #open({ wait }: LockRequest): Promise<void> {
+    const { backend } = this;
+    let giveUp!: (error: Error) => void;
+    const givenUp = new Promise<never>((_, reject) => (giveUp = reject));
+    const onTimeout = (): void => {
+      const { trouble: cause } = backend;
+      const detail = cause instanceof Error ? `: ${cause.message}` : '';
+      giveUp(new Error(`it was not open within ${SINGLE_ATTEMPT_CONNECT_MS} ms${detail}`, { cause }));
+    };
+    const timer = wait > 0 ? undefined : this.context.clock.after(SINGLE_ATTEMPT_CONNECT_MS, onTimeout);
+    const stopListening = onAbort(this.#controller.signal, () => giveUp(new Error('the acquisition was cancelled')));
+    try {
+      await Promise.race([backend.open(), givenUp]);
+    } finally {
+      timer?.cancel();
+      stopListening();
+    }
   }
 
-  get signal(): AbortSignal {
-    this.#controller ??= new AbortController();
-    if (this.stopped) this.#controller.abort();
-    return this.#controller.signal;
+  async #inspect(): Promise<QueueStatus> {
+    try {
+      return { kind: 'contended', holder: (await inspected(this.backend.store, this.key)) ?? this.holder };
+    } catch (cause) {
+      return { kind: 'unreachable', cause };
+    }
+  }
+
+  #report(status: QueueStatus): void {
+    if (this.#stopped) return;
+    if (status.kind === 'unreachable' && this.#owner !== undefined) this.#owner.hasUnconfirmedRequest = true;
+    this.#setStatus(status);
+    this.listener.onStatus(status);
+  }
+
+  #setStatus(status: QueueStatus): void {
+    this.#status = status;
+    this.#refreshingSince = undefined;
   }
 }
 
-function untilNextTry({ retryIn, holder }: Refusal, refusals: number): number {
-  const pause = Number.isFinite(retryIn) ? (retryIn as number) : backoff(AFTER_REFUSAL, refusals);
+function newOwner(ttl: number): Owner {
+  return { token: ownerToken(), ttl, needsCleanup: false, hasUnconfirmedRequest: false };
+}
+
+/** Sets the ttl of a new lease, or abandons it and throws. */
+async function changeTtl(lease: Lease, ttl: number): Promise<void> {
+  const { outcome, cause } = await lease.renew(ttl);
+  if (outcome === 'renewed') return;
+  lease.abandon();
+  throw new Error(`it did not confirm the ttl (${ttl} ms) of a granted lease`, { cause });
+}
+
+/** Returns a new lease if it is valid, or abandons it and throws. */
+function requireValid(lease: Lease, ttl: number): Lease {
+  if (lease.check()) return lease;
+  lease.abandon();
+  throw new Error(`the store took longer than the ttl (${ttl} ms) to answer, or lost the key at once`);
+}
+
+function pollDelay({ retryIn, holder }: Extract<AcquireResult, { acquired: false }>, refusals: number): number {
+  const delay = Number.isFinite(retryIn) ? (retryIn as number) : backoff(FIRST_POLL_MS, refusals);
   const { remaining = Infinity } = holder ?? {};
-  return Math.max(SHORTEST_PAUSE, Math.min(pause, remaining > 0 ? remaining : Infinity));
+  return Math.max(MIN_POLL_MS, Math.min(delay, remaining > 0 ? remaining : Infinity));
 }
 
-function backoff(first: number, times: number): number {
-  return Math.min(first * 2 ** times, LONGEST_PAUSE) * (0.75 + Math.random() / 2);
+function backoff(first: number, attempts: number): number {
+  return Math.min(first * 2 ** attempts, MAX_BACKOFF_MS) * (0.75 + Math.random() / 2);
 }

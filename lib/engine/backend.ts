@@ -1,5 +1,6 @@
 import { LockOptionsError } from '../errors/index.js';
-import type { LockStore } from '../contract/index.js';
+import type { LockStore, StoreGuarantees } from '../contract/index.js';
+import type { ResolvedLockOptions } from '../options/index.js';
 import { keepAliveUntil } from './keep-alive.js';
 import { LockEventHub } from './lock.events.js';
 
@@ -56,4 +57,41 @@ export class Backend {
     closed.add(this.store);
     await this.store.close();
   }
+}
+
+const OR_FENCING =
+  "; or let the resource check the lock's fencing token (nestjs-distributed-lock/fencing), and say " +
+  "guarantee: 'efficiency' here";
+
+/** @throws LockOptionsError when the store does not have the mode, or cannot give `correctness` alone: with the reasons and the choices */
+export function requireSupport(
+  { name, store }: { readonly name: string; readonly store: LockStore },
+  { guarantee, mode }: Pick<ResolvedLockOptions, 'guarantee' | 'mode'>,
+  place: string,
+): void {
+  if (!store.modes.includes(mode.kind)) {
+    const asked = mode.kind === 'permits' ? `permits is ${mode.limit}` : `mode is '${mode.kind}'`;
+    throw new LockOptionsError(
+      `${place}: ${asked}, but the store "${name}" (${store.name}) has only: ${store.modes.join(', ')}. ` +
+        "Use a store that has it, such as redisStore(), or postgresStore() in mode 'table'; or an exclusive lock.",
+    );
+  }
+  if (guarantee === 'efficiency') return;
+  const reasons = shortcomings(store.guarantees);
+  if (reasons.length === 0) return;
+  const fencing = store.guarantees.fencing === 'none' ? '' : OR_FENCING;
+  throw new LockOptionsError(
+    `${place}: guarantee is 'correctness', which the store "${name}" (${store.name}) cannot give alone: ${reasons.join('; ')}. ` +
+      `Use a store that can, such as etcdStore() or zookeeperStore()${fencing}.`,
+  );
+}
+
+function shortcomings({ reach, ownership, survivesFailover, fencing }: StoreGuarantees): string[] {
+  const reasons: string[] = [];
+  if (reach === 'host') reasons.push('it excludes the processes of one host only');
+  else if (reach !== 'network') reasons.push(`it excludes nobody outside of this ${reach}`);
+  if (!ownership) reasons.push('it does not compare owners');
+  if (reach === 'network' && !survivesFailover) reasons.push('a failover may forget a lock that it has granted');
+  if (fencing === 'none') reasons.push('it gives no fencing tokens, so nothing stops a holder that was paused');
+  return reasons;
 }

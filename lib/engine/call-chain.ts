@@ -1,63 +1,81 @@
 import { AsyncContext } from './async-context.js';
 import type { Backend } from './backend.js';
+import type { HoldSet } from './hold-set.js';
 import type { Hold } from './hold.js';
-import { isReleased } from './lock-handle.js';
-import type { Lock } from './lock.js';
+import { LockHandle } from './lock-handle.js';
+import type { Lock, LockBody } from './lock.js';
 
-class Link {
-  constructor(
-    readonly lock: Lock,
-    readonly holds: readonly Hold[],
-    readonly outer: Link | undefined,
-  ) {}
+interface Entry {
+  readonly holds: HoldSet;
+  readonly lock: Lock;
 }
 
-/** The locks that the current async call chain runs under. Work that it starts runs under them too, while they are held. */
+interface Link {
+  /** Cleared when the call ends. Work that the body has started can outlive it, and must not keep it in memory. */
+  entry: Entry | undefined;
+  outer: Link | undefined;
+}
+
+/** A body's place in the call chain. */
+export interface ChainScope {
+  /** Runs the body, and everything that it starts, under the lock. */
+  run<T>(body: LockBody<T>): Promise<T>;
+  /** Removes the lock from the chain of any work that is still running. */
+  end(): void;
+}
+
+/** The locks that the current async call chain runs under. A lost lock stays in the chain, so that its body can find out. */
 export class CallChain {
   readonly #links = new AsyncContext<Link>();
 
-  run<T>(lock: Lock, holds: readonly Hold[], body: (lock: Lock) => T): Promise<Awaited<T>> {
-    return this.#links.runAsync(new Link(lock, holds, this.#innermost()), body, lock);
+  /** @param signal also aborts the `signal` of the body's lock */
+  open(holds: HoldSet, signal?: AbortSignal): ChainScope {
+    const lock = new LockHandle(holds, signal);
+    const link: Link = { entry: { holds, lock }, outer: skipEnded(this.#links.get()) };
+    return {
+      // A Prisma or Knex query only starts when its `then()` is called, which must happen in this context.
+      run: (body) => this.#links.run(link, () => Promise.resolve(body(lock))),
+      end: () => {
+        link.entry = undefined;
+        link.outer = skipEnded(link.outer);
+      },
+    };
   }
 
-  // Work that starts itself again from within a body would otherwise drag all its past locks along.
-  #innermost(): Link | undefined {
-    let link = this.#links.get();
-    while (link !== undefined && isPast(link)) link = link.outer;
-    return link;
-  }
-
-  /** The innermost lock that has not been released, of `key` if one is given. It may be lost. */
+  /** Returns the innermost lock, or the innermost one that includes `key`. It may be lost. */
   current(key?: string): Lock | undefined {
-    for (let link = this.#links.get(); link !== undefined; link = link.outer) {
-      if ((key === undefined || link.lock.keys.includes(key)) && !isPast(link)) return link.lock;
-    }
-    return undefined;
+    return this.#find(({ keys }) => key === undefined || keys.includes(key))?.lock;
   }
 
-  get holds(): boolean {
-    for (let link = this.#links.get(); link !== undefined; link = link.outer) if (link.lock.held) return true;
-    return false;
+  /** Returns the chain's innermost hold of a key. It may be lost. */
+  holdOf(backend: Backend, key: string): Hold | undefined {
+    const matches = (hold: Hold): boolean => hold.backend === backend && hold.key === key;
+    return this.#find(({ holds }) => holds.some(matches))?.holds.holds.find(matches);
   }
 
-  /** How many locks the current call chain remembers. */
+  /** Whether the chain has any valid lock. */
+  get isLocked(): boolean {
+    return this.#find(({ held }) => held) !== undefined;
+  }
+
+  /** The number of links that the chain keeps in memory. */
   get depth(): number {
     let depth = 0;
     for (let link = this.#links.get(); link !== undefined; link = link.outer) depth += 1;
     return depth;
   }
 
-  /** The chain's own hold of a key, while it is held. */
-  holdOf(backend: Backend, key: string): Hold | undefined {
+  #find(matches: (holds: HoldSet) => boolean): Entry | undefined {
     for (let link = this.#links.get(); link !== undefined; link = link.outer) {
-      const found = link.holds.find((hold) => hold.backend === backend && hold.key === key);
-      if (found?.held) return found;
+      const { entry } = link;
+      if (entry !== undefined && !entry.holds.isReleased && matches(entry.holds)) return entry;
     }
     return undefined;
   }
 }
 
-// A lock that is lost is not past: its body has to find out.
-function isPast({ lock, holds }: Link): boolean {
-  return holds.length === 0 ? isReleased(lock) : holds.every((hold) => hold.releaseCalled);
+function skipEnded(first: Link | undefined): Link | undefined {
+  let link = first;
+  while (link !== undefined && link.entry === undefined) link = link.outer;
+  return link;
 }

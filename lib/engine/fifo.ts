@@ -26,12 +26,6 @@ export class Fifo<T extends Queued<T>> {
     this.#length += 1;
   }
 
-  shift(): T | undefined {
-    const head = this.#head;
-    if (head !== undefined) this.remove(head);
-    return head;
-  }
-
   /** @returns whether it was in here */
   remove(item: T): boolean {
     if (!this.#has(item)) return false;
@@ -44,13 +38,9 @@ export class Fifo<T extends Queued<T>> {
     return true;
   }
 
-  /** The callback may remove any items; it may then get some of the others twice. */
-  forEach(callback: (item: T) => void): void {
-    for (let item = this.#head; item !== undefined;) {
-      const { behind } = item;
-      callback(item);
-      item = behind === undefined || this.#has(behind) ? behind : this.#head;
-    }
+  /** The queue must not change during the iteration. */
+  *[Symbol.iterator](): Generator<T> {
+    for (let item = this.#head; item !== undefined; item = item.behind) yield item;
   }
 
   #has(item: T): boolean {

@@ -1,32 +1,40 @@
 import { HAND_OFF_BITS } from '../contract/index.js';
-import type { HandOffLimits } from './engine.context.js';
 import type { Hold } from './hold.js';
-import type { LockRequest } from './lock.request.js';
+import { limitOf, type LockRequest } from './lock.request.js';
 
-/** How often one grant of the store can change hands within a process. */
+/** Limits on passing a lease between local callers before other processes get their turn. */
+export interface HandOffLimits {
+  /** The number of consecutive hand-offs; 0 disables them. */
+  readonly max: number;
+  /** The time after the store's grant, in ms. */
+  readonly time: number;
+}
+
+export const DEFAULT_HAND_OFF: HandOffLimits = { max: 100, time: 25 };
+
 const MAX_HAND_OFFS = 2 ** Number(HAND_OFF_BITS) - 1;
 
-/** The token of a local hold: the store's, and in its low bits how often the grant has changed hands. */
+/** Combines the store's token with the number of hand-offs, so that each local holder gets a larger token. */
 export function fencingToken(fence: bigint, handOffs: number): bigint {
   return (fence << HAND_OFF_BITS) | BigInt(handOffs);
 }
 
-/** Whether the next caller can go on with the lease of a hold that has ended, without asking the store. */
-export function canHandOff(
-  { grant, request, backend }: Hold,
-  next: LockRequest,
-  { max, time }: HandOffLimits,
-  now: number,
-): boolean {
+/** Whether the next caller can take over the lease of a released hold without a round trip. */
+export function canHandOff(hold: Hold, next: LockRequest, { max, time }: HandOffLimits, now: number): boolean {
+  const { lease, request } = hold;
+  // The next caller inherits the rest of the lease, which must leave time for a renewal.
+  const minRemaining = lease.isRenewable ? request.ttl / 2 : 1;
   return (
-    grant.handOffs < Math.min(max, MAX_HAND_OFFS) &&
-    now - grant.since < time &&
-    request.handOff &&
-    next.handOff &&
-    // The next caller gets what is left of the lease: enough only when it is, and will be, renewed. A session keeps itself.
-    request.renew &&
-    next.renew &&
+    isEligible(request) &&
+    isEligible(next) &&
     next.ttl === request.ttl &&
-    grant.storeHold.validUntil - now >= (backend.store.renew === undefined ? 1 : request.ttl / 2)
+    !hold.sharesToken &&
+    hold.handOffs < Math.min(max, MAX_HAND_OFFS) &&
+    now - lease.grantedAt < time &&
+    lease.validUntil - now >= minRemaining
   );
+}
+
+function isEligible(request: LockRequest): boolean {
+  return request.handOff && request.renew && limitOf(request) === 1;
 }

@@ -1,63 +1,75 @@
-import type { StoreGuarantees, StoreHold } from '../contract/index.js';
+import type { Timer } from '../contract/index.js';
 import { LockLostError, LockOptionsError, LockUnavailableError } from '../errors/index.js';
 import { parseDuration, type Duration } from '../options/duration.js';
-import { renewed } from './check-answers.js';
-import type { Due } from '../due-queue.js';
-import type { EngineContext } from './engine.context.js';
-import type { Queued } from './fifo.js';
 import type { Backend } from './backend.js';
+import type { Caller } from './caller.js';
+import type { EngineContext } from './engine.context.js';
 import { fencingToken } from './hand-off.js';
-import type { KeyQueue } from './key-queue.js';
-import { about } from './lock.events.js';
-import type { HeldLock } from './lock.js';
+import type { Lease, LeaseListener, Renewal } from './lease.js';
+import { about, type LockEventAbout } from './lock.events.js';
 import type { LockRequest } from './lock.request.js';
 import type { HoldTrace } from './lock.telemetry.js';
-import { LeaseTiming } from './lease-timing.js';
 
-/** What a hold is based on: the store's hold, and how often it has changed hands within the process. */
-export interface Grant {
-  readonly storeHold: StoreHold;
-  readonly handOffs: number;
-  /** When the store granted it. */
-  readonly since: number;
+/**
+ * ```text
+ * reserved ──▶ held ──▶ released
+ *                └────▶ lost
+ * ```
+ * A hold is `reserved` until its call has all of its keys; `minHold` and `maxHold` do not apply yet. It can be released or lost in that state too.
+ */
+type HoldState = 'reserved' | 'held' | 'released' | 'lost';
+
+/** The queue that decides what happens to the key when a hold ends. */
+export interface HoldQueue {
+  /** Resolves to whether the store still had the lease, and rejects if that is unknown. */
+  release(hold: Hold): Promise<boolean>;
+  onLeaseEnded(lease: Lease): void;
 }
 
-/** One local hold of one key. */
-export class Hold implements HeldLock, Due, Queued<Hold> {
-  before: Hold | undefined;
-  behind: Hold | undefined;
-  dueAt = 0;
-  slot = 0;
-  renewing = false;
-  trace: HoldTrace | undefined;
-  /** How many bodies run under it. */
-  users = 1;
-  /** Why it was lost, if it was. */
-  lostError: LockLostError | undefined;
-  /** ms. What was asked for: without an answer, the store may have a lease of this length. */
-  #longestLease: number;
+export interface HoldOptions {
+  readonly queue: HoldQueue;
+  readonly caller: Caller;
+  readonly request: LockRequest;
+  readonly lease: Lease;
+  /** The number of local holders that had the lease before. */
+  readonly handOffs: number;
+}
 
-  readonly #timing: LeaseTiming;
-  #state: 'held' | 'lost' | 'released' = 'held';
-  #controller: AbortController | undefined;
-  #released: Promise<boolean> | undefined;
+/** One caller's ownership of one key. */
+export class Hold implements LeaseListener {
+  readonly request: LockRequest;
+  readonly lease: Lease;
+  readonly handOffs: number;
+  readonly acquiredAt: number;
+  trace: HoldTrace | undefined;
+
+  readonly #queue: HoldQueue;
+  readonly #caller: Caller;
+  readonly #controller = new AbortController();
+  #state: HoldState = 'reserved';
+  /** The first caller and the reentrant calls that have entered the hold. */
+  #users = 1;
+  #sharedToken: bigint | undefined;
+  #minHoldEnd = -Infinity;
+  #maxHoldEnd = Infinity;
+  /** The end of a hold with `renew: false` whose store would keep it for the whole session. */
+  #ttlEnd = Infinity;
+  #limitTimer: Timer | undefined;
+  #lostError: LockLostError | undefined;
+  #release: Promise<boolean> | undefined;
 
   constructor(
     private readonly context: EngineContext,
-    readonly backend: Backend,
-    private readonly queue: KeyQueue,
-    readonly request: LockRequest,
-    readonly grant: Grant,
+    { queue, caller, request, lease, handOffs }: HoldOptions,
   ) {
-    this.#timing = new LeaseTiming(backend.store, grant.storeHold, request, context.clock.now());
-    this.#longestLease = request.ttl;
-    grant.storeHold.onLost = this.lose.bind(this, 'its store no longer has it');
-    context.holds.push(this);
-    context.watchdog.watch(this, this.acquiredAt);
-  }
-
-  get acquiredAt(): number {
-    return this.#timing.start;
+    this.#queue = queue;
+    this.#caller = caller;
+    this.request = request;
+    this.lease = lease;
+    this.handOffs = handOffs;
+    this.acquiredAt = context.clock.now();
+    context.holds.add(this);
+    lease.assign(this, request);
   }
 
   get key(): string {
@@ -65,186 +77,193 @@ export class Hold implements HeldLock, Due, Queued<Hold> {
   }
 
   get keys(): readonly string[] {
-    return [this.request.key];
+    return [this.key];
   }
 
-  get store(): string {
-    return this.backend.name;
+  get backend(): Backend {
+    return this.lease.backend;
   }
 
-  get guarantees(): StoreGuarantees {
-    return this.backend.store.guarantees;
-  }
-
+  /** @throws LockOptionsError if the store has no fencing tokens */
   get fencingToken(): bigint {
-    const { fence } = this.grant.storeHold;
-    if (fence !== undefined) return fencingToken(fence, this.grant.handOffs);
+    const { fence } = this.lease.storeHold;
+    if (fence !== undefined) return this.#sharedToken ?? fencingToken(fence, this.handOffs);
     throw new LockOptionsError(
-      `The store "${this.store}" (${this.backend.store.name}) has no fencing tokens. ` +
+      `The store "${this.backend.name}" (${this.backend.store.name}) has no fencing tokens. ` +
         'Check guarantees.fencing first, or use a store that has them.',
     );
   }
 
+  /** Whether the token may stem from another key. A hand-off would then give the next holder a smaller one. */
+  get sharesToken(): boolean {
+    return this.#sharedToken !== undefined;
+  }
+
   get signal(): AbortSignal {
-    if (this.#controller === undefined) {
-      this.#controller = new AbortController();
-      if (this.lostError !== undefined) this.#controller.abort(this.lostError);
-    }
     return this.#controller.signal;
   }
 
+  get lostError(): LockLostError | undefined {
+    return this.#lostError;
+  }
+
+  /** The time until which the key stays taken after a release. */
+  get minHoldEnd(): number {
+    return this.#minHoldEnd;
+  }
+
+  get isReentered(): boolean {
+    return this.#users > 1;
+  }
+
+  /** Reads the clock, so that code that has blocked the event loop learns of a loss before any timer fires. */
   get held(): boolean {
-    this.expire(this.context.clock.now());
-    return this.#state === 'held';
+    if (this.#isActive) this.#checkDeadlines();
+    return this.#isActive;
   }
 
   remaining(): number {
-    return this.held ? this.#timing.end - this.context.clock.now() : 0;
+    const now = this.context.clock.now();
+    return this.held ? Math.min(this.lease.validUntil, this.#limitEnd) - now : 0;
   }
 
   throwIfLost(): void {
-    if (this.held) return;
-    throw this.lostError ?? new LockLostError(this.key, 'it was released');
+    if (!this.held) throw this.#lostError ?? new LockLostError(this.key, 'it was released');
+  }
+
+  /** Starts the time limits, once the call has all of its keys. */
+  start(): void {
+    if (this.#state !== 'reserved') return;
+    const { ttl, renew, minHold, maxHold } = this.request;
+    const now = this.context.clock.now();
+    this.#state = 'held';
+    this.#minHoldEnd = now + minHold;
+    this.#maxHoldEnd = now + maxHold;
+    if (!renew && !this.lease.isRenewable) this.#ttlEnd = now + ttl;
+    this.#watchLimits();
+  }
+
+  /** Adopts the common token of a call with several keys. */
+  shareToken(token: bigint): void {
+    this.#sharedToken = token;
   }
 
   async extend(duration?: Duration): Promise<number> {
     this.throwIfLost();
     const ttl = duration === undefined ? this.request.ttl : parseDuration(duration, { min: 1 }, 'duration', 'extend()');
-    const { store } = this.backend;
-    this.#timing.extend(this.context.clock.now(), ttl);
-    this.#longestLease = Math.max(this.#longestLease, ttl);
-    if (store.renew === undefined || this.remaining() >= ttl) return this.remaining();
-    let cause: unknown;
-    const [outcome] = await renewed(store, [{ hold: this.grant.storeHold, ttl }]).catch((error: unknown) => {
-      cause = error;
-      return ['unknown' as const];
-    });
-    if (outcome === 'lost') this.lose('its store no longer has it');
+    this.#ttlEnd = Math.max(this.#ttlEnd, this.context.clock.now() + ttl);
+    if (this.remaining() >= ttl) return this.remaining();
+
+    const { outcome, cause } = await this.lease.extend(ttl);
     this.throwIfLost();
     if (outcome === 'unknown') {
       const { key } = this;
       throw new LockUnavailableError(`No answer to the extension of the lock on "${key}"`, { key, cause });
     }
-    this.renewalEnded();
-    this.context.watchdog.watch(this);
     return this.remaining();
   }
 
-  /** ms for which the store may keep the key, if it is not released. */
-  get longestLease(): number {
-    return Math.max(this.#longestLease, this.grant.storeHold.validUntil - this.context.clock.now());
-  }
-
-  release(): Promise<boolean> {
-    this.#released ??= this.#release();
-    return this.#released;
-  }
-
+  /** Adds a reentrant call. */
   enter(): void {
-    this.users += 1;
+    this.#users += 1;
   }
 
-  /** A body has ended; the last one releases the lock. */
+  /** Removes a call; the last one releases the hold. */
   leave(): Promise<boolean> {
-    this.users -= 1;
-    return this.users > 0 ? Promise.resolve(this.held) : this.release();
+    this.#users -= 1;
+    return this.#users > 0 ? Promise.resolve(this.held) : this.release();
   }
 
-  /** Ends the hold when its time is up. */
-  expire(now: number): boolean {
-    if (this.#state !== 'held') return true;
-    const cutBy = this.#timing.cutBy(now);
-    if (now >= this.#timing.validUntil) this.lose('its lease ran out before it could be renewed');
-    else if (cutBy !== undefined) this.cutShort(cutBy);
-    return !this.watched;
+  /** Resolves to whether the key was held until now. Idempotent, and never rejects. */
+  release(): Promise<boolean> {
+    this.#release ??= this.#releaseOnce();
+    return this.#release;
   }
 
-  /** Ends the hold, reports it, and lets others have the key. */
-  lose(reason: string, cause?: unknown): void {
-    if (this.#state !== 'held') return;
+  /** Ends the hold and frees the key without waiting for the body, which may hang. */
+  revoke(reason: string): void {
+    this.lease.lose(reason);
+    this.lease.abandon();
+  }
+
+  onLost(reason: string, cause?: unknown): void {
+    if (!this.#isActive) return;
     const error = new LockLostError(this.key, reason, cause);
+    this.#lostError = error;
     this.#end('lost');
-    this.lostError = error;
-    this.queue.onLost(this);
-    this.#reportLost(error, false);
+    this.#queue.onLeaseEnded(this.lease);
+    this.#reportLoss(error, { atRelease: false });
     this.trace?.ended();
-    this.#controller?.abort(error);
+    this.#caller.run(() => this.#controller.abort(error));
   }
 
-  /** Ends the hold and frees the key in the store: a body that hangs never would, and a session does not run out. */
-  cutShort(reason: string): void {
-    this.lose(reason);
-    this.#abandon();
+  onRenewal({ outcome, cause }: Renewal): void {
+    const remaining = this.lease.validUntil - this.context.clock.now();
+    if (outcome === 'renewed') this.#caller.emit('renewed', () => ({ ...this.#about, remaining }));
+    else this.#caller.emit('renewalFailed', () => ({ ...this.#about, remaining, cause }));
   }
 
-  /** The store has answered the release: the lock had been lost before. */
-  lostAtRelease(): void {
-    this.lostError = new LockLostError(this.key, 'at its release the store no longer had it');
-    this.#reportLost(this.lostError, true);
+  get #isActive(): boolean {
+    return this.#state === 'reserved' || this.#state === 'held';
   }
 
-  /** Whether its holder is done with it, lost or not. */
-  get releaseCalled(): boolean {
-    return this.#released !== undefined;
+  get #limitEnd(): number {
+    return Math.min(this.#maxHoldEnd, this.#ttlEnd);
   }
 
-  get watched(): boolean {
-    return this.#state === 'held';
+  get #about(): LockEventAbout {
+    return about(this.backend, this.request);
   }
 
-  renewalDue(now: number): boolean {
-    return !this.renewing && this.#timing.renewalDue(now);
+  get #heldFor(): number {
+    return this.context.clock.now() - this.acquiredAt;
   }
 
-  nextDue(): number {
-    return this.#timing.nextDue(this.renewing);
-  }
-
-  /** A renewal has ended. @param failure why it got no answer */
-  renewalEnded(failure?: { readonly cause: unknown }): void {
-    if (this.#state !== 'held') return;
+  #checkDeadlines(): void {
+    const { ttl, maxHold } = this.request;
     const now = this.context.clock.now();
-    this.#timing.renewalEnded(now);
-    const event = { ...about(this.backend, this.request), remaining: this.#timing.validUntil - now };
-    if (failure === undefined) this.context.events.emit('renewed', event);
-    else this.context.events.emit('renewalFailed', { ...event, cause: failure.cause });
+    if (!this.lease.check(now)) return;
+    if (now >= this.#maxHoldEnd) this.revoke(`it was held for longer than maxHold (${maxHold} ms)`);
+    else if (now >= this.#ttlEnd) this.revoke(`its ttl (${ttl} ms) is over, and renew is off`);
   }
 
-  // The store may not know of the loss, as when it could not be reached.
-  #abandon(): void {
-    const { key, owner } = this.grant.storeHold;
-    this.context.cleaner.abandon(this.backend, key, owner, this.longestLease);
+  #watchLimits(): void {
+    if (this.#limitEnd === Infinity) return;
+    const { clock } = this.context;
+    this.#limitTimer = clock.after(Math.max(1, this.#limitEnd - clock.now()), () => {
+      // The timer may be early, and `extend()` may have moved the limit.
+      if (this.held) this.#watchLimits();
+    });
   }
 
-  #release(): Promise<boolean> {
-    const now = this.context.clock.now();
-    if (this.expire(now)) {
-      this.#abandon();
-      return Promise.resolve(false);
+  async #releaseOnce(): Promise<boolean> {
+    if (!this.held) {
+      // The store may still have a lost lease. It was left there because it may have kept others out while the body ran.
+      if (this.#state === 'lost') this.lease.abandon();
+      return false;
     }
     this.#end('released');
-    const { events } = this.context;
-    // At every single lock: field by field, which is several times faster than a spread.
-    if (events.has('released')) {
-      const { key, store, request } = this;
-      events.emit('released', { key, store, template: request.template, held: now - this.acquiredAt });
+    this.#caller.emit('released', () => ({ ...this.#about, held: this.#heldFor }));
+    try {
+      if (await this.#queue.release(this)) return true;
+      this.#lostError = new LockLostError(this.key, 'at its release the store no longer had it');
+      this.#reportLoss(this.#lostError, { atRelease: true });
+    } catch (cause) {
+      this.#caller.emit('releaseFailed', () => ({ ...this.#about, cause }));
+    } finally {
+      this.trace?.ended();
     }
-    const released = this.queue.release(this);
-    // It ends with the store's answer, which may be that the lock was lost.
-    if (this.trace !== undefined) void released.then(() => this.trace?.ended());
-    return released;
+    return false;
   }
 
-  #end(state: 'lost' | 'released'): void {
+  #end(state: 'released' | 'lost'): void {
     this.#state = state;
-    this.grant.storeHold.onLost = undefined;
-    this.context.watchdog.forget(this);
-    this.context.forget(this);
+    this.#limitTimer?.cancel();
+    this.context.holds.delete(this);
   }
 
-  #reportLost(error: LockLostError, atRelease: boolean): void {
+  #reportLoss(error: LockLostError, { atRelease }: { readonly atRelease: boolean }): void {
     this.trace?.lost(error.reason);
-    const held = this.context.clock.now() - this.acquiredAt;
-    this.context.events.emit('lost', { ...about(this.backend, this.request), held, error, atRelease });
+    this.#caller.emit('lost', () => ({ ...this.#about, held: this.#heldFor, error, atRelease }));
   }
 }

@@ -1,245 +1,319 @@
-import { EXCLUSIVE, type LockMode, type QueueStatus, type StoreHold } from '../contract/index.js';
+import type { QueueStatus, Timer } from '../contract/index.js';
 import { LockShutdownError } from '../errors/index.js';
+import { Acquirer, MAX_SILENCE_MS } from './acquirer.js';
 import type { Backend } from './backend.js';
-import { Acquirer } from './acquirer.js';
 import type { EngineContext } from './engine.context.js';
 import { Fifo } from './fifo.js';
 import { canHandOff } from './hand-off.js';
-import { Hold, type Grant } from './hold.js';
-import { about } from './lock.events.js';
-import type { LockRequest } from './lock.request.js';
-import { ContentionStatus } from './contention-status.js';
-import { keepForMinHold } from './min-hold.js';
-import { StoreRelease } from './store-release.js';
-import { Waiter, type WaiterQueue } from './waiter.js';
+import { Hold, type HoldQueue } from './hold.js';
+import type { Lease } from './lease.js';
+import { limitOf } from './lock.request.js';
+import type { Refusal, Waiter, WaiterQueue } from './waiter.js';
 
 /**
- * One key in one process: its holder, its queue, and the acquirer that asks the store for all of them. In a mode that allows several
- * holders each caller has a queue of its own, so that the store decides who gets the key together.
+ * The holders and waiters of one key in one process.
+ *
+ * Waiters of all modes enter one FIFO, so that none passes an earlier exclusive waiter. When a shared or permit waiter reaches the head, it is
+ * dispatched with an acquirer of its own, because only the store knows who may hold the key together. Consecutive exclusive waiters share one
+ * acquirer: a hundred of them cost one waiter in the store.
  */
-export class KeyQueue implements WaiterQueue {
+export class KeyQueue implements WaiterQueue, HoldQueue {
   readonly #queue = new Fifo<Waiter>();
-  /** Whether a single try may be in the queue. Without one, a long queue need not be read at each answer of the store. */
-  #hasProbes = false;
-  #current: Hold | undefined;
+  /** The acquirer for the head of the queue. */
   #acquirer: Acquirer | undefined;
-  #knownStatus: ContentionStatus | undefined;
+  /** Shared and permit waiters that have left the queue and wait in the store. */
+  readonly #dispatched = new Map<Waiter, Acquirer>();
+  /** The number of queued waiters with `wait: 0`. It saves scanning a long queue at each reply. */
+  #singleAttempts = 0;
+  /** The leases of this process. One that is retained for `minHold` has the timer of its release. */
+  readonly #leases = new Map<Lease, Timer | undefined>();
+  #exclusiveLease: Lease | undefined;
+  /** The last time at which the key was known to be taken. */
+  #takenUntil = -Infinity;
 
   constructor(
     private readonly context: EngineContext,
     private readonly backend: Backend,
     readonly key: string,
-    /** Where the engine finds it. It leaves when nobody holds the key or waits for it. */
-    private readonly queues: { delete(key: string): void },
-    private readonly mode: LockMode = EXCLUSIVE,
-    /** How many callers of this process wait for the key in other queues. */
-    private readonly ahead = 0,
+    /** Called when the key has no local holder or waiter left. */
+    private readonly onIdle: () => void,
   ) {}
 
   get waiters(): number {
-    return this.#queue.length;
+    return this.#queue.length + this.#dispatched.size;
   }
 
-  get storeHold(): StoreHold | undefined {
-    return this.#current?.grant.storeHold;
+  get leases(): Lease[] {
+    return [...this.#leases.keys()];
   }
 
-  acquire(request: LockRequest, nested: boolean): Promise<Hold> {
-    const trace = this.context.tracer?.wait({ store: this.backend.name, template: request.template });
-    const waiter = new Waiter(this.context, request, nested, trace);
-    if (request.signal?.aborted) {
-      waiter.refuse(request.signal.reason);
-    } else if (this.#waiting >= request.maxWaiters) {
-      waiter.refuse(this.#status.contended(waiter, request.maxWaiters));
-    } else if (waiter.isProbe && this.#isTaken) {
-      waiter.refuse(this.#status.contended(waiter));
-    } else {
+  /** Reports an expired exclusive lease ahead of the watchdog, so that it does not turn a new caller away. */
+  checkExpiry(): void {
+    this.#exclusiveLease?.check();
+  }
+
+  enqueue(waiter: Waiter): void {
+    const refusal = this.#refusalOnArrival(waiter);
+    if (refusal === undefined) {
       this.#queue.push(waiter);
-      this.#hasProbes ||= waiter.isProbe;
-      waiter.watch(this);
-      this.#contend();
-    }
-    this.#dropIfIdle();
-    return waiter.promise;
-  }
-
-  /** Refuses all waiters, or, with `nested: false`, all that hold no other lock. */
-  refuseAll({ nested = true } = {}): void {
-    this.#queue.forEach((waiter) => {
-      if (nested || !waiter.nested) this.#drop(waiter, new LockShutdownError(this.key));
-    });
-  }
-
-  /** Called by a hold that its holder is done with. */
-  release(hold: Hold): Promise<boolean> {
-    const { minHold } = hold.request;
-    const left = minHold === 0 ? 0 : hold.acquiredAt + minHold - this.context.clock.now();
-    if (left > 0) return this.#keepFor(left, hold);
-    this.#free();
-    return this.#handOff(hold) ? Promise.resolve(true) : this.#releaseInStore(hold.grant.storeHold, hold);
-  }
-
-  onReleased(): void {
-    // A try that was sent right behind the release may have come before it.
-    this.#acquirer?.askNow();
-  }
-
-  onLost(hold: Hold): void {
-    if (this.#current !== hold) return;
-    this.#free();
-    this.#contend();
-    this.#dropIfIdle();
-  }
-
-  /** @param before what was held when the store was asked to take the key away: its answer may come after the next holder has it */
-  onForceRelease(before: ReadonlySet<StoreHold | undefined>): void {
-    const hold = this.#current;
-    if (hold === undefined) this.#acquirer?.askNow();
-    else if (!before.has(hold.grant.storeHold)) hold.extend().catch(() => undefined);
-    else if (hold.watched) hold.lose('it was released by force');
-    else this.onLost(hold);
-  }
-
-  // What follows is called by the waiters.
-
-  onWaitEnding(): void {
-    if (this.#current === undefined) this.#status.refresh(() => this.#acquirer?.askNow() === true);
-  }
-
-  onTimeout(waiter: Waiter): void {
-    this.#drop(waiter, this.#status.verdict(waiter));
-  }
-
-  onCancelled(waiter: Waiter, reason: unknown): void {
-    this.#drop(waiter, reason);
-  }
-
-  // What follows is called by the acquirer.
-
-  /** What the first caller asks for; `undefined` when nobody is left. */
-  first(): LockRequest | undefined {
-    return this.#queue.head?.request;
-  }
-
-  onStatus(status: QueueStatus): void {
-    this.#status.update(status);
-    const final =
-      status.kind === 'unreachable' && (status.cause as { retryable?: boolean } | null)?.retryable === false;
-    if (final || this.#hasProbes) this.#refuseProbes(this.#status.verdict.bind(this.#status), final);
-  }
-
-  /** The store has granted the key: the acquirer has ended. */
-  onGranted(storeHold: StoreHold, since: number): void {
-    this.#acquirer = undefined;
-    const next = this.#queue.shift();
-    if (next === undefined) {
-      void this.#releaseInStore(storeHold);
+      if (waiter.isSingleAttempt) this.#singleAttempts += 1;
+      waiter.start(this);
     } else {
-      this.#give(next, { storeHold, handOffs: 0, since });
-      if (this.#hasProbes) this.#refuseProbes(this.#status.contended.bind(this.#status));
+      waiter.reject(refusal);
     }
-    this.context.pending.end();
+    this.#advance();
   }
 
-  /** The acquirer has ended without the key, since nobody waited any more. */
-  onStopped(): void {
-    this.#acquirer = undefined;
-    // Callers may have come while it was on its way out.
-    this.#contend();
-    this.#dropIfIdle();
-    this.context.pending.end();
+  refreshStatus(waiter: Waiter): void {
+    if (this.#exclusiveLease === undefined) this.#acquirerOf(waiter)?.refreshStatus();
   }
 
-  /** A free key needs none. */
-  get #status(): ContentionStatus {
-    return (this.#knownStatus ??= new ContentionStatus(this.context, this.backend, this.key, this));
+  refuse(waiter: Waiter, refusal = this.#diagnose(waiter)): void {
+    if (this.#remove(waiter)) waiter.reject(refusal);
+    this.#advance();
   }
 
-  /** How many callers wait behind the one that holds the key or is the first to get it. */
-  get #waiting(): number {
-    const waiting = this.#queue.length + this.ahead;
-    return this.#current === undefined ? waiting - 1 : waiting;
+  /** Refuses the waiters that match with `LockShutdownError`. */
+  shutDown(matches: (waiter: Waiter) => boolean): void {
+    for (const waiter of [...this.#dispatched.keys(), ...this.#queue].filter(matches)) {
+      if (this.#remove(waiter)) waiter.reject({ kind: 'cancelled', reason: new LockShutdownError(this.key) });
+    }
+    this.#advance();
   }
 
-  /** Whether it is known that another owner has the key. */
-  get #isTaken(): boolean {
-    return this.#current !== undefined || (this.#acquirer?.stopped === false && this.#status.isContended);
+  /** Retains the lease of a released hold for `minHold`, hands it off, or releases it in the store. */
+  async release(hold: Hold): Promise<boolean> {
+    const { lease } = hold;
+    const now = this.context.clock.now();
+    const isValid = lease.check(now);
+    if (isValid && now < hold.minHoldEnd) {
+      this.#retain(lease, hold.minHoldEnd - now);
+      return true;
+    }
+    // Dispatched waiters came before the head of the queue.
+    const next = this.#dispatched.size === 0 ? this.#queue.head : undefined;
+    if (isValid && next !== undefined && canHandOff(hold, next.request, this.context.handOff, now)) {
+      this.#grant(next, lease, hold.handOffs + 1);
+      return true;
+    }
+    return await this.#releaseInStore(lease);
   }
 
-  #contend(): void {
-    if (this.#acquirer !== undefined || this.#current !== undefined || this.#queue.length === 0) return;
-    this.#knownStatus?.reset();
-    this.#acquirer = new Acquirer(this.context, this.backend, this.key, this.mode, this);
-    this.context.pending.begin();
-    this.#acquirer.run();
+  onLeaseEnded(lease: Lease): void {
+    this.#leases.get(lease)?.cancel();
+    this.#leases.delete(lease);
+    if (this.#exclusiveLease === lease) {
+      this.#exclusiveLease = undefined;
+      if (this.waiters > 0) this.#takenUntil = this.context.clock.now();
+    }
+    this.#advance();
   }
 
-  #keepFor(duration: number, hold: Hold): Promise<boolean> {
-    const { storeHold } = hold.grant;
-    keepForMinHold(this.context, this.backend.store, storeHold, duration, {
-      isTaken: () => this.#current === hold,
-      end: () => {
-        this.#free();
-        void this.#releaseInStore(storeHold);
+  /** @param evicted the leases that existed when the forced release was sent */
+  onForceRelease(evicted: readonly Lease[]): void {
+    for (const lease of this.leases) {
+      if (evicted.includes(lease)) {
+        lease.lose('it was released by force');
+        this.onLeaseEnded(lease);
+      } else {
+        // Only the store knows whether this one was granted before or after the forced release.
+        void lease.renew();
+      }
+    }
+    this.#pollNow();
+  }
+
+  /** Stops watching the leases that are retained for `minHold`. They expire in the store. */
+  close(): void {
+    for (const lease of this.leases) {
+      lease.forget();
+      this.onLeaseEnded(lease);
+    }
+  }
+
+  /** Starts and stops acquirers to match the queue. Called after every change. */
+  #advance(): void {
+    if (this.#queue.head?.isExclusive !== true) this.#stop(this.#acquirer);
+    while (this.#queue.head?.isExclusive === false) this.#dispatch(this.#queue.head);
+    // The contract allows one exclusive acquisition per key at a time, so a stopped acquirer must end first.
+    if (this.#acquirer !== undefined || this.#exclusiveLease !== undefined) return;
+    if (this.#queue.length > 0) this.#acquireForHead();
+    else if (this.#dispatched.size === 0 && this.#leases.size === 0) this.onIdle();
+  }
+
+  #acquireForHead(): void {
+    const head = (): Waiter => this.#queue.head as Waiter;
+    const acquirer = new Acquirer(this.context, this.backend, this.key, {
+      nextRequest: () => head().request,
+      onStatus: (status) => this.#refuseQueued(isPermanent(status)),
+      onEnded: (lease) => {
+        this.#acquirer = undefined;
+        if (lease === undefined) {
+          this.#advance();
+        } else {
+          this.#noteContention(acquirer);
+          this.#grant(head(), lease);
+        }
       },
     });
-    return Promise.resolve(true);
+    this.#acquirer = acquirer;
+    void acquirer.run();
   }
 
-  #free(): void {
-    this.#current = undefined;
-    if (this.#queue.length > 0) this.#status.freed();
+  #dispatch(waiter: Waiter): void {
+    let isAdmitted = waiter.request.maxWaiters === Infinity;
+    const acquirer = new Acquirer(this.context, this.backend, this.key, {
+      nextRequest: () => waiter.request,
+      onStatus: (status) => {
+        if (waiter.isSingleAttempt || isPermanent(status)) {
+          this.refuse(waiter);
+        } else if (status.kind === 'contended' && !isAdmitted) {
+          // Only now is it known that this caller has to wait.
+          isAdmitted = this.#blockedWaiters <= waiter.request.maxWaiters;
+          if (!isAdmitted) this.refuse(waiter, this.#queueFull(waiter));
+        }
+      },
+      onEnded: (lease) => {
+        if (lease === undefined) return;
+        this.#noteContention(acquirer);
+        this.#grant(waiter, lease);
+      },
+    });
+    this.#remove(waiter);
+    this.#dispatched.set(waiter, acquirer);
+    void acquirer.run();
   }
 
-  #give(waiter: Waiter, grant: Grant): void {
-    const hold = (this.#current = new Hold(this.context, this.backend, this, waiter.request, grant));
-    const { events } = this.context;
-    if (events.has('acquired')) {
-      const { key, template } = waiter.request;
-      const waited = hold.acquiredAt - waiter.since;
-      events.emit('acquired', { key, store: hold.store, template, waited, handedOff: grant.handOffs > 0 });
+  #grant(waiter: Waiter, lease: Lease, handOffs = 0): void {
+    const { caller, request } = waiter;
+    this.#remove(waiter);
+    this.#leases.set(lease, undefined);
+    if (waiter.isExclusive) this.#exclusiveLease = lease;
+    if (this.#takenUntil > waiter.enqueuedAt) {
+      caller.contendedFor += this.#takenUntil - waiter.enqueuedAt;
+      caller.contendedKey = this.key;
     }
-    waiter.grant(hold);
+    waiter.grant(new Hold(this.context, { queue: this, caller, request, lease, handOffs }));
+    if (waiter.isExclusive) this.#refuseQueued();
+    this.#advance();
   }
 
-  #refuseProbes(errorFor: (waiter: Waiter) => Error, othersToo = false): void {
-    this.#hasProbes = false;
-    this.#queue.forEach((waiter) => {
-      if (othersToo || waiter.isProbe) this.#drop(waiter, errorFor(waiter));
+  #retain(lease: Lease, duration: number): void {
+    const release = (): void => void this.#releaseInStore(lease).catch(() => undefined);
+    this.#leases.set(lease, this.context.clock.after(duration, release));
+    lease.retain(duration, {
+      // The store may have kept the lease for all of `minHold`, so it is still released at that time.
+      onLost: () => {
+        if (this.#exclusiveLease === lease) this.#exclusiveLease = undefined;
+        this.#advance();
+      },
     });
   }
 
-  #drop(waiter: Waiter, reason: unknown): void {
-    // A listener of its last event may have ended the wait, or the waiter has the key by now.
-    if (!this.#queue.remove(waiter)) return;
-    waiter.refuse(reason);
-    if (this.#queue.length === 0) this.#acquirer?.stop();
+  async #releaseInStore(lease: Lease): Promise<boolean> {
+    const released = lease.release();
+    // The next acquisition is sent right behind the release, which saves a round trip.
+    this.onLeaseEnded(lease);
+    try {
+      return await released;
+    } finally {
+      // It may have overtaken the release.
+      this.#pollNow();
+    }
   }
 
-  /** Passes the lease on to the next caller without asking the store. */
-  #handOff(hold: Hold): boolean {
-    const next = this.#queue.head;
-    const { clock, events, handOff } = this.context;
-    if (next === undefined || !canHandOff(hold, next.request, handOff, clock.now())) return false;
-    const { storeHold, handOffs, since } = hold.grant;
-    this.#queue.remove(next);
-    if (events.has('handedOff'))
-      events.emit('handedOff', { ...about(this.backend, next.request), handOffs: handOffs + 1 });
-    this.#give(next, { storeHold, handOffs: handOffs + 1, since });
-    return true;
+  /** Polls for the waiters that are next in line. */
+  #pollNow(): void {
+    const [firstDispatched] = this.#dispatched.values();
+    firstDispatched?.pollNow();
+    this.#acquirer?.pollNow();
   }
 
-  /** @param hold absent where no caller of this process has had the key */
-  #releaseInStore(storeHold: StoreHold, hold?: Hold): Promise<boolean> {
-    const released = new StoreRelease(this.context, this.backend, this, storeHold, hold).send();
-    // Sent right behind the release: the next caller gets its turn one round trip sooner.
-    this.#contend();
-    this.#dropIfIdle();
-    return released;
+  /** Returns `false` if the wait had already ended. */
+  #remove(waiter: Waiter): boolean {
+    if (this.#queue.remove(waiter)) {
+      if (waiter.isSingleAttempt) this.#singleAttempts -= 1;
+      return true;
+    }
+    this.#stop(this.#dispatched.get(waiter));
+    return this.#dispatched.delete(waiter);
   }
 
-  #dropIfIdle(): void {
-    if (this.#current === undefined && this.#acquirer === undefined && this.#queue.length === 0)
-      this.queues.delete(this.key);
+  #stop(acquirer: Acquirer | undefined): void {
+    if (acquirer === undefined || acquirer.stopped) return;
+    this.#noteContention(acquirer);
+    acquirer.stop();
   }
+
+  #noteContention(acquirer: Acquirer): void {
+    if (acquirer.isContended) this.#takenUntil = this.context.clock.now();
+  }
+
+  /** Returns the running acquirer that a waiter depends on. */
+  #acquirerOf(waiter: Waiter): Acquirer | undefined {
+    return this.#dispatched.get(waiter) ?? (this.#acquirer?.stopped ? undefined : this.#acquirer);
+  }
+
+  /** Refuses the queued single attempts, or all queued waiters, when the head cannot get the key now. */
+  #refuseQueued(all = false): void {
+    if (!all && this.#singleAttempts === 0) return;
+    for (const waiter of [...this.#queue]) {
+      // A refusal can bring shared waiters to the head. They get an attempt of their own.
+      const isBlocked = this.#exclusiveLease !== undefined || this.#acquirerOf(waiter)?.status !== undefined;
+      if (isBlocked && (all || waiter.isSingleAttempt)) this.refuse(waiter);
+    }
+  }
+
+  #refusalOnArrival(waiter: Waiter): Refusal | undefined {
+    const { request } = waiter;
+    if (request.signal?.aborted) return { kind: 'cancelled', reason: request.signal.reason };
+    // As many waiters as there may be free permits are about to become holders.
+    const freePermits = this.#exclusiveLease === undefined ? Math.max(0, limitOf(request) - this.#leases.size) : 0;
+    if (this.waiters - freePermits >= request.maxWaiters) return this.#queueFull(waiter);
+    if (waiter.isOverdue || (waiter.isSingleAttempt && this.#isTaken(waiter))) return this.#diagnose(waiter);
+    return undefined;
+  }
+
+  /** The number of dispatched waiters that the store has turned away. Without a local holder, the first one does not count. */
+  get #blockedWaiters(): number {
+    const blocked = [...this.#dispatched.values()].filter(({ status }) => status?.kind === 'contended').length;
+    return this.#leases.size === 0 ? blocked - 1 : blocked;
+  }
+
+  #queueFull(waiter: Waiter): Refusal {
+    const status = this.#acquirerOf(waiter)?.status;
+    if (status?.kind === 'unreachable') return { kind: 'unavailable', cause: status.cause, silentFor: 0 };
+    return { kind: 'contended', holder: this.#holderLabel(waiter), maxWaiters: waiter.request.maxWaiters };
+  }
+
+  #isTaken(waiter: Waiter): boolean {
+    return this.#exclusiveLease !== undefined || this.#acquirerOf(waiter)?.isContended === true;
+  }
+
+  #holderLabel(waiter: Waiter): string | undefined {
+    return this.#exclusiveLease === undefined ? this.#acquirerOf(waiter)?.holder?.label : this.context.label;
+  }
+
+  /** Decides whether a wait ends because of contention or because of an outage. */
+  #diagnose(waiter: Waiter): Refusal {
+    if (this.#isTaken(waiter)) return { kind: 'contended', holder: this.#holderLabel(waiter) };
+    const acquirer = this.#acquirerOf(waiter);
+    if (acquirer?.status !== undefined) {
+      const { status, silentFor } = acquirer;
+      return { kind: 'unavailable', cause: status.kind === 'unreachable' ? status.cause : undefined, silentFor };
+    }
+    // The first request is still in flight. If it is recent, the store has not failed: what took most of the wait decides.
+    const { caller, enqueuedAt } = waiter;
+    const contendedHere = Math.max(0, this.#takenUntil - enqueuedAt);
+    const silentFor = this.context.clock.now() - enqueuedAt - contendedHere;
+    if (silentFor < MAX_SILENCE_MS && caller.contendedFor + contendedHere >= caller.waited / 2) {
+      return { kind: 'contended', key: contendedHere > 0 ? this.key : caller.contendedKey, holder: undefined };
+    }
+    return { kind: 'unavailable', cause: undefined, silentFor };
+  }
+}
+
+/** Whether retrying cannot help, as with a wrong password. */
+function isPermanent(status: QueueStatus): boolean {
+  return status.kind === 'unreachable' && (status.cause as { retryable?: boolean } | null)?.retryable === false;
 }

@@ -19,6 +19,8 @@ export interface LockEvents {
   contended: LockEventAbout & { readonly waited: number; readonly holder: string | undefined };
   /** A call gave up because the store did not answer. */
   unavailable: LockEventAbout & { readonly waited: number; readonly cause: unknown };
+  /** A call has waited for one second for a key that its own async call chain holds. If the holder awaits that call, it cannot succeed. */
+  nestedWait: LockEventAbout & { readonly waited: number };
   released: LockEventAbout & { readonly held: number };
   /** `atRelease`: found at the release, after the event `released`. */
   lost: LockEventAbout & { readonly held: number; readonly error: Error; readonly atRelease: boolean };
@@ -62,6 +64,7 @@ export const LOCK_EVENT_NAMES: readonly LockEventName[] = [
   'acquired',
   'contended',
   'unavailable',
+  'nestedWait',
   'released',
   'lost',
   'handedOff',

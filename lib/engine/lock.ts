@@ -28,13 +28,14 @@ export interface Lock extends AsyncDisposable {
    * Makes the lease last at least `duration` from now, once; default: its ttl. Renewal goes on as before. A lock of a session or a
    * connection lasts as long as that; only what `renew: false` has limited is extended.
    *
-   * @returns {@link remaining} afterwards
+   * @returns {@link remaining} afterwards. It is less than `duration` if `maxHold` ends sooner, or if an earlier request for a shorter lease got
+   * no reply and may still reach the store. In the second case the lease is renewed in the background for `duration`
    * @throws LockLostError when the lock is no longer held
    * @throws LockUnavailableError when the store gave no answer; the lock is still held for {@link remaining}
    */
   extend(duration?: Duration): Promise<number>;
   /**
-   * Releases the lock. Never rejects; a second call returns the same.
+   * Releases the lock. Never rejects; a second call returns the same. A key that reentrant calls share stays locked until the last of them releases it.
    *
    * @returns `false` when the lock had been lost, or the store did not answer: it is then released in the background
    */
@@ -51,6 +52,9 @@ export interface LockJson {
   /** As text: JSON has no such numbers. Absent where there is none. */
   readonly fencingToken: string | undefined;
 }
+
+/** A callback that runs under a lock. */
+export type LockBody<T> = (lock: Lock) => T | Promise<T>;
 
 /** The lock behind a handle. */
 export type HeldLock = Omit<Lock, 'toJSON' | typeof Symbol.asyncDispose>;

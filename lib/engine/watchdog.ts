@@ -1,64 +1,38 @@
-import type { Clock, RenewOutcome } from '../contract/index.js';
-import { renewed } from './check-answers.js';
-import type { Backend } from './backend.js';
+import type { Clock } from '../contract/index.js';
 import { DueQueue } from '../due-queue.js';
-import type { Hold } from './hold.js';
+import type { Backend } from './backend.js';
+import { Lease } from './lease.js';
 
-/** The others that are due follow in a turn of their own, so that thousands do not keep the event loop from anything else. */
-const MOST_AT_ONCE = 1_000;
+/** Further leases follow in a later turn, so that thousands of them do not block the event loop. */
+const MAX_LEASES_PER_TURN = 1_000;
 
-/** Checks all holds with one timer: renews leases, in one batch per store, and ends a hold whose time has run out. */
+/** Watches all leases with one timer: reports those that have expired, and renews the others in one batch per store. */
 export class Watchdog {
-  readonly #due: DueQueue<Hold>;
+  readonly #due: DueQueue<Lease>;
 
   constructor(clock: Clock) {
     this.#due = new DueQueue(clock, (now) => this.#check(now));
   }
 
-  watch(hold: Hold, now?: number): void {
-    this.#due.set(hold, hold.nextDue(), now);
+  watch(lease: Lease, dueAt: number): void {
+    this.#due.set(lease, dueAt);
   }
 
-  forget(hold: Hold): void {
-    this.#due.remove(hold);
-  }
-
-  close(): void {
-    this.#due.close();
+  forget(lease: Lease): void {
+    this.#due.remove(lease);
   }
 
   #check(now: number): void {
-    const batches = new Map<Backend, Hold[]>();
-    for (const hold of this.#due.takeDue(now, MOST_AT_ONCE)) {
-      if (hold.expire(now)) continue;
-      if (hold.renewalDue(now)) {
-        hold.renewing = true;
-        const batch = batches.get(hold.backend);
-        if (batch === undefined) batches.set(hold.backend, [hold]);
-        else batch.push(hold);
-      }
-      this.watch(hold);
-    }
-    for (const [backend, holds] of batches) void this.#renew(backend, holds);
-  }
+    const leases = [...this.#due.takeDue(now, MAX_LEASES_PER_TURN)];
+    // Losses come first, because their listeners may release or extend the other leases.
+    for (const lease of leases) lease.check(now);
 
-  async #renew(backend: Backend, holds: readonly Hold[]): Promise<void> {
-    let outcomes: RenewOutcome[] = [];
-    let cause: unknown;
-    try {
-      const requests = holds.map(({ grant, request }) => ({ hold: grant.storeHold, ttl: request.ttl }));
-      outcomes = await renewed(backend.store, requests);
-    } catch (error) {
-      cause = error;
+    const batches = new Map<Backend, Lease[]>();
+    for (const lease of leases) {
+      if (now < lease.renewAt) lease.schedule();
+      else if (batches.has(lease.backend)) batches.get(lease.backend)?.push(lease);
+      else batches.set(lease.backend, [lease]);
     }
-    holds.forEach((hold, index) => {
-      hold.renewing = false;
-      const outcome = outcomes[index] ?? 'unknown';
-      // By the store's hold, which may have changed hands meanwhile.
-      if (outcome === 'lost')
-        hold.grant.storeHold.onLost?.(new Error('a renewal found that the key is gone or has another owner'));
-      else hold.renewalEnded(outcome === 'renewed' ? undefined : { cause });
-      if (hold.watched) this.watch(hold);
-    });
+    for (const [backend, batch] of batches) Lease.renewAll(backend, batch);
   }
 }

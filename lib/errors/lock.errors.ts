@@ -84,7 +84,7 @@ export class LockKeyError extends LockError {
   readonly statusCode = 500;
 }
 
-/** The call's own async chain holds the key already: waiting for it could never end. */
+/** The wait ended while the call's own async chain still held the key, or a reentrant call tried to upgrade a shared lock. */
 export class LockReentrancyError extends LockError {
   readonly code = LockErrorCode.Reentrancy;
   readonly statusCode = 500;
@@ -92,7 +92,7 @@ export class LockReentrancyError extends LockError {
   /** @param shared whether the chain has it together with others, and asks to have it alone */
   constructor(key: string, shared = false) {
     super(
-      `"${key}" is held by this call chain itself, so waiting for it could never end. ` +
+      `"${key}" is held by this call chain itself. ` +
         (shared
           ? 'It shares the key with others, and cannot have it alone before it has released its part: ask for the exclusive lock further out.'
           : 'Lock once, further out, or lock with `reentrant: true` by `@DistributedLock` or `withLock()`, to run under the lock that is held.'),

@@ -32,7 +32,7 @@ export class CallQueues {
   }
 
   run<T>(body: () => T): Promise<Awaited<T>> {
-    return this.#running.runAsync(true, body, undefined);
+    return this.#running.run(true, () => Promise.resolve(body()));
   }
 
   /** Refuses the calls that wait, and lets those that run finish for `timeout` ms. */

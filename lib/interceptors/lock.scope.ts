@@ -1,7 +1,7 @@
 import { HttpException, type ExecutionContext } from '@nestjs/common';
 import { systemClock } from '../contract/index.js';
 import { DueQueue, type Due } from '../due-queue.js';
-import { AsyncContext, endContext } from '../engine/async-context.js';
+import { AsyncContext } from '../engine/async-context.js';
 import type { Cancellation } from '../engine/cancellation.js';
 import { isClientGone, onClientGone } from './client.connection.js';
 
@@ -92,7 +92,6 @@ export class LockScope implements Cancellation, Due {
     waiting.remove(this);
     if (this.#reason !== undefined) this.#lateHandler = this.#context?.getHandler();
     if (!LockScope.#isAskedFor) {
-      endContext();
       // The scope lives as long as the promises that were made in it. A request that lives as long makes each garbage collection slower.
       this.#context = undefined;
     }

@@ -1,8 +1,6 @@
-import { attempt } from '../attempt.js';
 import { decoratedMethod, refuseBareUse } from '../decorators/check-use.js';
 import { injectService, keepIdentity } from '../decorators/distributed-lock.decorator.js';
-import { serviceOf, type Method } from '../decorators/locked-method.js';
-import { jobsOf } from '../lock.service.js';
+import { runtimeOf, type Method } from '../decorators/locked-method.js';
 import { optionError } from '../options/index.js';
 import { Job, readJobOptions, type JobKind, type JobOptions } from './job.js';
 
@@ -50,10 +48,8 @@ function jobDecorator(kind: JobKind, use: string, given: unknown): MethodDecorat
     job[kind] = options;
     // The other decorator has wrapped the method already.
     if (Job.of(method) !== undefined) return;
-    const wrapped: Method = function (...args) {
-      const run = () => method.apply(this, args);
-      const jobs = jobsOf(serviceOf(this, place));
-      return attempt(() => (jobs === undefined ? Promise.resolve(run()) : jobs.run(job, run)));
+    const wrapped: Method = async function (...args) {
+      return runtimeOf(this, place).jobs.run(job, () => method.apply(this, args));
     };
     (descriptor as PropertyDescriptor).value = keepIdentity(wrapped, method);
     job.markOn(wrapped);

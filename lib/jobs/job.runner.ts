@@ -1,9 +1,8 @@
 import { Logger } from '@nestjs/common';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { LockHandle } from '../engine/lock-handle.js';
-import type { Lock } from '../engine/lock.js';
+import type { HoldSet } from '../engine/hold-set.js';
 import { LockContendedError } from '../errors/index.js';
-import type { LockService } from '../lock.service.js';
+import type { LockRuntime } from '../lock.runtime.js';
 import { UNTIL_RELEASED, type AcquireOptions } from '../options/index.js';
 import type { Job, JobOptions } from './job.js';
 
@@ -15,9 +14,9 @@ const GRACE = 1_000;
 
 /** What this instance knows of one job's lease. */
 class Lease {
-  lock: Lock | undefined;
+  lock: HoldSet | undefined;
   /** The request for it that is under way. */
-  asking: Promise<Lock | undefined> | undefined;
+  asking: Promise<HoldSet | undefined> | undefined;
   /** Who has the job, as it was logged last. */
   owner: string | undefined;
   lastRun = -Infinity;
@@ -29,12 +28,11 @@ export class JobRunner {
   readonly #logger = new Logger('LockModule');
   readonly #leases = new Map<string, Lease>();
   #stopping = false;
+  readonly #runtime: LockRuntime;
 
-  constructor(
-    private readonly locks: LockService,
-    /** Runs a body so that `locks.current()` is the lock. */
-    private readonly runUnder: <T>(lock: Lock, body: () => T) => Promise<Awaited<T>>,
-  ) {}
+  constructor(runtime: LockRuntime) {
+    this.#runtime = runtime;
+  }
 
   /**
    * Runs the body if it is this instance's turn.
@@ -78,31 +76,42 @@ export class JobRunner {
       this.#skip(job, `${lease.owner ?? 'another instance'} has it`);
       return undefined;
     }
-    const start = (lock: Lock): T | Promise<T> => {
+    const start = (): T | Promise<T> => {
       if (lease !== undefined) lease.lastRun = performance.now();
-      return this.runUnder(lock, body);
+      return body();
     };
-    if (job.withoutOverlapping === undefined) return start(owned as Lock);
+    if (job.withoutOverlapping === undefined) return this.#runUnder(owned as HoldSet, start);
     const onContended = (): undefined => {
       this.#skip(job, 'the run before is not over');
       return undefined;
     };
     const options = { ...forJob(job.key, job.optionsOf('withoutOverlapping')), onContended };
-    return this.locks.withLock(job.key, options, (lock) =>
-      start(owned === undefined ? lock : new LockHandle(lock, owned.signal)),
-    );
+    return this.#runtime.withLock(job.key, options, start, { bodySignal: owned?.signal });
+  }
+
+  /** Runs the body with the job's lease as `locks.current()`. */
+  async #runUnder<T>(lease: HoldSet, body: () => T | Promise<T>): Promise<T> {
+    const scope = this.#runtime.engine.chain.open(lease);
+    try {
+      return await scope.run(body);
+    } finally {
+      scope.end();
+    }
   }
 
   /** The lease on a job, if this instance has it or can take it now. */
-  #own(job: Job, lease: Lease): Promise<Lock | undefined> | Lock {
+  #own(job: Job, lease: Lease): Promise<HoldSet | undefined> | HoldSet {
     if (lease.lock?.held) return lease.lock;
     lease.asking ??= this.#take(job, lease).finally(() => (lease.asking = undefined));
     return lease.asking;
   }
 
-  async #take(job: Job, lease: Lease): Promise<Lock | undefined> {
+  async #take(job: Job, lease: Lease): Promise<HoldSet | undefined> {
     try {
-      lease.lock = await this.locks.acquire(job.leaseKey, forJob(job.leaseKey, job.optionsOf('onOneInstance')));
+      const runtime = this.#runtime;
+      const place = `@OnOneInstance() on ${job.name}`;
+      const options = runtime.resolve(forJob(job.leaseKey, job.optionsOf('onOneInstance')), place);
+      lease.lock = await runtime.engine.acquireAll(runtime.manualCall(job.leaseKey, options, place));
       this.#logOwner(job, lease, 'this instance');
       return lease.lock;
     } catch (error) {

@@ -1,6 +1,6 @@
-import { LockHandle, tokenOf } from '../engine/lock-handle.js';
+import { tokenOf } from '../engine/lock-handle.js';
 import type { LockEngine } from '../engine/lock.engine.js';
-import type { LockBody } from '../lock.body.js';
+import type { LockBody } from '../engine/lock.js';
 import { ACQUIRE_OPTION_NAMES, type AcquireOptions } from '../options/index.js';
 
 /** The options of a leader's lock: all but the mode, since only one can lead. */
@@ -8,18 +8,17 @@ export type CampaignOptions = Omit<AcquireOptions, 'mode' | 'permits'>;
 
 export const CAMPAIGN_OPTION_NAMES = ACQUIRE_OPTION_NAMES.filter((name) => name !== 'mode' && name !== 'permits');
 
-/** The body of a leader's lock: its signal aborts also when the application shuts down, and its term is reported. */
+/** Wraps a leader's body to report the start and the end of its term. */
 export function leaderBody<T>(engine: LockEngine, body: LockBody<T>): LockBody<T> {
   return async (lock) => {
     // With `enabled: false` nothing else refuses it, and a candidate would campaign for ever.
     engine.shuttingDown.throwIfAborted();
     const { key, store } = lock;
-    const leading = new LockHandle(lock, engine.shuttingDown);
     const about = { key, store, template: key, fencingToken: tokenOf(lock) };
     const since = engine.clock.now();
     engine.events.emit('leadershipAcquired', about);
     try {
-      return await engine.chain.run(leading, [], body);
+      return await body(lock);
     } finally {
       engine.events.emit('leadershipLost', { ...about, led: engine.clock.now() - since, lost: !lock.held });
     }

@@ -9,8 +9,8 @@ import { electionOf, type Election } from './leader-election.decorator.js';
 /** Finds the providers with `@LeaderElection()` and lets them campaign while the application runs. */
 @Injectable()
 export class LeaderElections implements OnModuleInit, OnApplicationBootstrap {
-  readonly #logger = new Logger('LockModule');
-  readonly #candidates = new Map<string, Candidate>();
+  private readonly logger = new Logger('LockModule');
+  private readonly candidates = new Map<string, Candidate>();
 
   constructor(
     @Inject(DiscoveryService) private readonly discovery: DiscoveryService,
@@ -33,22 +33,22 @@ export class LeaderElections implements OnModuleInit, OnApplicationBootstrap {
           `${place}: the provider is request-scoped or transient, or depends on one that is. Only a singleton can lead.`,
         );
       }
-      this.#enter(place, election, instance as Participant);
+      this.enter(place, election, instance as Participant);
     }
   }
 
   onApplicationBootstrap(): void {
-    for (const candidate of this.#candidates.values()) void candidate.run(() => this.#pause(candidate));
+    for (const candidate of this.candidates.values()) void candidate.run(() => this.pause(candidate));
   }
 
-  #enter(place: string, election: Election, participant: Participant): void {
+  private enter(place: string, election: Election, participant: Participant): void {
     if (participant.onLeadershipAcquired === undefined && participant.onLeadershipLost === undefined) {
       throw new LockOptionsError(
         `${place}: the class has neither onLeadershipAcquired(lock) nor onLeadershipLost(lock), so nothing would happen. Add one.`,
       );
     }
     const { key, ttl, store } = election;
-    const candidate = this.#candidates.get(key) ?? this.#newCandidate(election);
+    const candidate = this.candidates.get(key) ?? this.newCandidate(election);
     if (candidate.election.ttl !== ttl || candidate.election.store !== store) {
       throw new LockOptionsError(
         `${place}: another provider takes part in this election with another ttl or store. Give both the same.`,
@@ -57,20 +57,20 @@ export class LeaderElections implements OnModuleInit, OnApplicationBootstrap {
     if (!candidate.participants.includes(participant)) candidate.participants.push(participant);
   }
 
-  #newCandidate(election: Election): Candidate {
+  private newCandidate(election: Election): Candidate {
     const candidate = new Candidate(this.locks, election, (what, error) => {
       const text = error instanceof Error ? error.message : String(error);
-      this.#logger.error(
+      this.logger.error(
         `Election "${election.key}": ${what}: ${text}`,
         error instanceof Error ? error.stack : undefined,
       );
     });
-    this.#candidates.set(election.key, candidate);
+    this.candidates.set(election.key, candidate);
     return candidate;
   }
 
   /** Others get their chance first, and an error that stays does not fill the log. */
-  async #pause({ election }: Candidate): Promise<void> {
+  private async pause({ election }: Candidate): Promise<void> {
     const { ttl } = this.locks.options(election.ttl === undefined ? {} : { ttl: election.ttl });
     await sleep(ttl / 3, undefined, { ref: false });
   }

@@ -1,6 +1,5 @@
 import { hostname } from 'node:os';
 import type { AcquireRequest, AcquireResult, LockStore } from '../contract/index.js';
-import { renewed } from '../engine/check-answers.js';
 import type { Hold } from '../engine/hold.js';
 import { LockEngine } from '../engine/lock.engine.js';
 import { LockContendedError, LockUnavailableError } from '../errors/index.js';
@@ -38,9 +37,7 @@ class LongerSessions implements LockStore {
   }
 
   acquire(request: AcquireRequest): Promise<AcquireResult> {
-    const { key, owner, label, mode, ttl, wait, signal } = request;
-    const onStatus = request.onStatus.bind(request);
-    return this.store.acquire({ key, owner, label, mode, ttl: ttl * SPARE, wait, signal, onStatus });
+    return this.store.acquire({ ...request, ttl: request.ttl * SPARE });
   }
 }
 
@@ -83,7 +80,7 @@ export class NestjsLockStore {
       this.#holds.set(id, hold);
       // Nobody may ever ask for it again.
       hold.signal.addEventListener('abort', () => this.#forget(id, hold), { once: true });
-      return { acquired: true, fencingToken: Number(hold.grant.storeHold.fence) };
+      return { acquired: true, fencingToken: Number(hold.lease.storeHold.fence) };
     } catch (error) {
       if (error instanceof LockContendedError) return { acquired: false };
       throw error;
@@ -94,16 +91,13 @@ export class NestjsLockStore {
     const hold = this.#holds.get(idOf(key, owner));
     if (!hold?.held) return false;
     const wanted = isTtl(ttl, 'ttl', 'renew()');
-    if (hold.backend.store.renew === undefined) {
+    if (!hold.lease.isRenewable) {
       // The session is kept alive by the store. Where that has failed for a while, it does not last for another ttl.
       if ((await hold.extend(wanted)) >= wanted - ROUNDING) return true;
       throw new LockUnavailableError(`no answer to the renewal of "${key}"`);
     }
-    const { storeHold } = hold.grant;
-    const [outcome] = await renewed(hold.backend.store, [{ hold: storeHold, ttl: wanted }]);
-    if (outcome === 'unknown') throw new Error(`no answer to the renewal of "${key}"`);
-    if (outcome === 'lost') hold.lose('its store no longer has it');
-    hold.renewalEnded();
+    const { outcome, cause } = await hold.lease.renew(wanted);
+    if (outcome === 'unknown') throw new LockUnavailableError(`no answer to the renewal of "${key}"`, { key, cause });
     return outcome === 'renewed';
   }
 

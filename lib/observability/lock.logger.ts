@@ -46,6 +46,12 @@ export function logLockEvents(
       `(it was taken ${Math.round(held / 1_000)} s ago). Call release() in a finally block, take it by "await using", or let maxHold end it.`;
     fail(`a dropped lock of ${template ?? 'no template'}`, line);
   });
+  events.on('nestedWait', ({ key, template, waited }) => {
+    const line = () =>
+      `A call has waited ${Math.round(waited)} ms for "${key}", which its own call chain holds. If the holder awaits this call, ` +
+      'both are blocked until its wait ends. Set `reentrant: true` on the inner call, or lock only once.';
+    warn(`a nested wait of ${template ?? 'no template'}`, line);
+  });
   events.on('lost', ({ error, held }) => {
     const why = error.cause === undefined ? '' : `: ${text(error.cause)}`;
     logger.error(`${error.message}${why} (after ${Math.round(held)} ms)`);

@@ -1,14 +1,17 @@
 import { locksOf } from '../decorators/lock.metadata.js';
-import { LOCK_SERVICE } from '../decorators/locked-method.js';
+import { LOCK_RUNTIME } from '../decorators/locked-method.js';
 import { LockEngine } from '../engine/lock.engine.js';
 import { LockOptionsError } from '../errors/index.js';
 import { Job } from '../jobs/job.js';
 import { resolveModuleOptions, type LockModuleOptions } from '../lock-module.options.js';
+import { LockRuntime } from '../lock.runtime.js';
 import { LockService } from '../lock.service.js';
 import { show } from '../options/index.js';
 import { testLocks } from './test-locks.js';
 
 const ENOUGH = { reach: 'network', survivesFailover: true } as const;
+
+const runtimes = new WeakMap<LockService, LockRuntime>();
 
 /**
  * A `LockService` without Nest, for unit tests: bodies run under real locks in memory, keys and options are checked, a second
@@ -26,14 +29,17 @@ export function fakeLockService(options: LockModuleOptions = {}): LockService {
   const { stores, instance, handOff, clock, defaults } = resolveModuleOptions(
     hasStore ? options : { ...testLocks({ guarantees: ENOUGH }).options, ...options },
   );
-  return new LockService(new LockEngine({ stores, label: instance, handOff, clock }), defaults);
+  const runtime = new LockRuntime(new LockEngine({ stores, label: instance, handOff, clock }), defaults);
+  const service = new LockService(runtime);
+  runtimes.set(service, runtime);
+  return service;
 }
 
 /**
  * Gives an object that Nest has not created what its methods with `@DistributedLock` need.
  *
  * @param instance made by `new`; it is changed and returned
- * @param locks several objects that get the same one exclude one another. Default: one of its own
+ * @param locks from {@link fakeLockService}; objects that get the same one exclude one another. Default: one of its own
  * @throws LockOptionsError when no method of the object has `@DistributedLock` or a job's decorator
  * @example
  * ```ts
@@ -47,13 +53,14 @@ export function withTestLocks<T extends object>(instance: T, locks: LockService 
       `withTestLocks(): ${show(instance)} has no method with @DistributedLock. Give it an object of such a class, made by new.`,
     );
   }
-  if (typeof (locks as Partial<LockService> | null)?.withLock !== 'function') {
+  const runtime = runtimes.get(locks);
+  if (runtime === undefined) {
     throw new LockOptionsError(
-      `withTestLocks(): the locks are ${show(locks)}, but must be a LockService. Give fakeLockService(), or fakeLockService(locks.options) for what testLocks() returns.`,
+      `withTestLocks(): the locks are ${show(locks)}, but must come from fakeLockService(), or from fakeLockService(locks.options) for what testLocks() returns.`,
     );
   }
   // Not enumerable: the object still equals another one of its class.
-  return Object.defineProperty(instance, LOCK_SERVICE, { value: locks, configurable: true, writable: true });
+  return Object.defineProperty(instance, LOCK_RUNTIME, { value: runtime, configurable: true, writable: true });
 }
 
 function hasLockedMethod(instance: unknown): boolean {

@@ -124,7 +124,7 @@ describe('@DistributedLock on a service', () => {
     expect(runs).toBe(1);
   });
 
-  it('answers a nested call for the same key with a typed error at once, and holds the outer key until the outer end', async () => {
+  it('rejects an awaited nested call for the same key when its wait ends, and keeps the outer lock', async () => {
     const held: boolean[] = [];
     @Injectable()
     class Service {
@@ -137,7 +137,7 @@ describe('@DistributedLock on a service', () => {
           held.push((await this.locks.inspect('a')) !== undefined);
         }
       }
-      @DistributedLock('a')
+      @DistributedLock('a', { wait: 20 })
       async same(): Promise<void> {}
       @DistributedLock('b')
       async other(): Promise<void> {
@@ -149,9 +149,7 @@ describe('@DistributedLock on a service', () => {
       }
     }
     const { it: service, locks } = await start(Service);
-    const before = Date.now();
     await expect(service.outer('same')).rejects.toMatchObject({ code: 'LOCK_REENTRANCY' });
-    expect(Date.now() - before).toBeLessThan(500);
     await expect(service.outer('other')).rejects.toThrow('in b');
     await expect(service.outer('reentrant')).resolves.toBe('ran');
     expect(held).toEqual([true, true, true]);
@@ -269,7 +267,7 @@ describe('@DistributedLock on a service', () => {
       @DistributedLock('k')
       async *numbers(fail: boolean): AsyncGenerator<number> {
         yield 1;
-        await expect(this.locks.acquire('k')).rejects.toMatchObject({ code: 'LOCK_REENTRANCY' });
+        await expect(this.locks.acquire('k', { wait: 0 })).rejects.toMatchObject({ code: 'LOCK_REENTRANCY' });
         if (fail) throw new Error('in the iteration');
         yield 2;
       }
@@ -515,7 +513,7 @@ describe('@DistributedLock on a service', () => {
       async run(): Promise<void> {}
     }
     const creating = Test.createTestingModule({ providers: [Service] }).compile();
-    await expect(creating).rejects.toThrow(/LockService of nestjs-distributed-lock: import LockModule\.forRoot\(\)/);
+    await expect(creating).rejects.toThrow(/nestjs-distributed-lock: import LockModule\.forRoot\(\)/);
   });
 });
 
@@ -733,7 +731,7 @@ describe('@DistributedLock where it cannot work', () => {
       })
         .setLogger(silent)
         .compile();
-    await expect(modules(false)).rejects.toThrow(/LockService.*Feature/s);
+    await expect(modules(false)).rejects.toThrow(/import LockModule.*Feature/s);
     app = await modules(true);
     await expect(app.get(Service).run()).resolves.toBeUndefined();
   });

@@ -29,7 +29,6 @@ import { interval, map, take, throwError, type Observable } from 'rxjs';
 import { DistributedLock, LockModule, LockService, LockUnavailableError, type LockStore } from '../../lib/index.js';
 import { LockScope } from '../../lib/interceptors/lock.scope.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
-import { withTestLocks } from '../../lib/testing/index.js';
 import { silent } from '../support/silent-logger.js';
 
 @Injectable()
@@ -247,13 +246,7 @@ describe.each([
     }
   });
 
-  it.each([
-    ['events', 'the service'],
-    ['undeclared', 'the service'],
-    ['undeclared', 'a wrapped service'],
-  ])('holds the key of /%s until the stream has ended, by %s', async (path, by) => {
-    const wrapped = { withLock: (...call: Parameters<LockService['withLock']>) => locks.withLock(...call) };
-    if (by === 'a wrapped service') withTestLocks(app.get(Orders), wrapped as LockService);
+  it.each(['events', 'undeclared'])('holds the key of /%s until the stream has ended', async (path) => {
     const response = await fetch(`${url}/${path}`);
     const reader = (response.body as ReadableStream<Uint8Array>).getReader();
     await reader.read();

@@ -70,7 +70,7 @@ describe.each(stores)('%s', (_, location) => {
     expect(await spun).toEqual({ heldAfter: false, released: false });
     await sleep(300);
     expect((await engine.backend('default', 'test').store.inspect('stopped'))?.owner).toBe(
-      successor.grant.storeHold.owner,
+      successor.lease.storeHold.owner,
     );
     expect(successor.held).toBe(true);
     expect(await successor.release()).toBe(true);

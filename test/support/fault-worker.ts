@@ -3,8 +3,9 @@ import 'reflect-metadata';
 import { openSync, writeSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { EXCLUSIVE, modeOf, SHARED, type LockMode } from '../../lib/contract/index.js';
-import { DEFAULT_HAND_OFF } from '../../lib/engine/engine.context.js';
+import { DEFAULT_HAND_OFF } from '../../lib/engine/hand-off.js';
 import { LockEngine } from '../../lib/engine/lock.engine.js';
+import { LockRuntime } from '../../lib/lock.runtime.js';
 import type { Hold } from '../../lib/engine/hold.js';
 import { isLockError, LockService, type Lock } from '../../lib/index.js';
 import { DEFAULT_LOCK_OPTIONS } from '../../lib/options/index.js';
@@ -107,7 +108,7 @@ const callers: Promise<void>[] = [];
 let steppingDown = false;
 
 async function campaign(key: string, ttl: number): Promise<void> {
-  const locks = new LockService(engine, { ...DEFAULT_LOCK_OPTIONS, store: 'default' });
+  const locks = new LockService(new LockRuntime(engine, { ...DEFAULT_LOCK_OPTIONS, store: 'default' }));
   const caller = `${process.pid}:leader`;
   const lead = async (lock: Lock): Promise<void> => {
     let certainUntil = certainty(lock, performance.now());

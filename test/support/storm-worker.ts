@@ -6,7 +6,7 @@ import type { NextFunction, Request, Response } from 'express';
 import type { Server } from 'node:http';
 import type { AddressInfo, Socket } from 'node:net';
 import { setImmediate as endOfTurn, setTimeout as sleep } from 'node:timers/promises';
-import { LockEngine } from '../../lib/engine/lock.engine.js';
+import { LockRuntime } from '../../lib/lock.runtime.js';
 import { DistributedLock, LockModule, LockService } from '../../lib/index.js';
 import { redisStore } from '../../lib/stores/redis/index.js';
 import { answerCalls } from './answer-calls.js';
@@ -64,7 +64,7 @@ server.on('connection', (socket) => {
   socket.once('close', () => connections.delete(socket));
 });
 
-const engine = app.get(LockEngine, { strict: false });
+const engine = app.get(LockRuntime).engine;
 const locks = app.get(LockService);
 
 async function collectGarbage(): Promise<void> {
@@ -90,7 +90,7 @@ async function report(): Promise<StormReport> {
     engine: {
       queues: engine.queueCount,
       holds: engine.holds.length,
-      pending: engine.pending.count,
+      pending: engine.pendingCount,
     },
     taken: inspected.flatMap((found) => found?.key ?? []),
     bodies,

@@ -1,6 +1,6 @@
 import type { Clock, LockStore } from '../../lib/contract/index.js';
 import type { Hold } from '../../lib/engine/hold.js';
-import { DEFAULT_HAND_OFF } from '../../lib/engine/engine.context.js';
+import { DEFAULT_HAND_OFF } from '../../lib/engine/hand-off.js';
 import { LockEngine } from '../../lib/engine/lock.engine.js';
 import type { LockRequest } from '../../lib/engine/lock.request.js';
 

@@ -1,4 +1,5 @@
 import { LockEngine } from '../../lib/engine/lock.engine.js';
+import { LockRuntime } from '../../lib/lock.runtime.js';
 import { LockService } from '../../lib/index.js';
 import { resolveModuleOptions } from '../../lib/lock-module.options.js';
 import { DEFAULT_LOCK_OPTIONS, type ResolvedLockOptions } from '../../lib/options/index.js';
@@ -12,7 +13,7 @@ export class TestServices {
     const { stores, handOff, clock } = resolveModuleOptions({ ...locks.options, instance });
     const engine = new LockEngine({ stores, handOff, clock, label: instance });
     this.engines.push(engine);
-    return new LockService(engine, { ...DEFAULT_LOCK_OPTIONS, ...defaults, store: 'default' });
+    return new LockService(new LockRuntime(engine, { ...DEFAULT_LOCK_OPTIONS, ...defaults, store: 'default' }));
   }
 
   async close(): Promise<void> {

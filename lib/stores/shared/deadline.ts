@@ -23,8 +23,7 @@ function expire(late: Limited): void {
 
 /** Calls `onLate()` after `timeout` ms, unless another deadline is set before, or {@link clearDeadline} is called. */
 export function setDeadline(limited: Limited, timeout: number): void {
-  const now = performance.now();
-  deadlines.set(limited, now + timeout, now);
+  deadlines.set(limited, performance.now() + timeout);
 }
 
 export function clearDeadline(limited: Limited): void {

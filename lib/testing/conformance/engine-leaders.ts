@@ -8,7 +8,7 @@ import type { EngineProcess } from './engine-process.js';
 /** Elections are locks that are waited for without an end, whose signal aborts at a shutdown too. */
 export function engineLeaders(suite: ConformanceSuite): void {
   const campaign = <T>(process: EngineProcess, key: string, body: (lock: Lock) => T | Promise<T>): Promise<T> =>
-    process.run(key, leaderBody(process.engine, body), { wait: Infinity });
+    process.run(key, leaderBody(process.engine, body), { wait: Infinity, bodySignal: process.engine.shuttingDown });
 
   suite.processes('leaders', ({ test }) => {
     test('one leads at a time, and all candidates in the end', async (context, key, a, b, c) => {

@@ -196,7 +196,7 @@ export function engineLeases(suite: ConformanceSuite): void {
       await context.sleep(1_200);
       assert.ok(hold.held, 'two failures were enough to lose it');
       process.store.onRenew = async (requests) => requests.map(() => 'unknown' as const);
-      const { validUntil } = hold.grant.storeHold;
+      const { validUntil } = hold.lease.storeHold;
       await context.eventually(() => hold.signal.aborted, 'the loss');
       assert.ok(performance.now() >= validUntil);
       assert.ok(performance.now() - validUntil < ttl, 'the loss was noticed late');

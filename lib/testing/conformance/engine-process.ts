@@ -1,12 +1,11 @@
 import type { Clock, LockStore } from '../../contract/index.js';
 import type { Backend } from '../../engine/backend.js';
-import { DEFAULT_HAND_OFF, type HandOffLimits } from '../../engine/engine.context.js';
+import { DEFAULT_HAND_OFF, type HandOffLimits } from '../../engine/hand-off.js';
 import type { Hold } from '../../engine/hold.js';
 import { LockEngine } from '../../engine/lock.engine.js';
 import type { LockEvents } from '../../engine/lock.events.js';
-import type { LockRequest } from '../../engine/lock.request.js';
+import type { BodyCall, LockRequest } from '../../engine/lock.request.js';
 import type { Lock } from '../../engine/lock.js';
-import type { RunPlan } from '../../engine/lock.runner.js';
 import { observed, type ObservedStore } from './wrapped-stores.js';
 
 export interface ProcessOptions {
@@ -16,7 +15,9 @@ export interface ProcessOptions {
 }
 
 export type RequestOptions = Partial<Omit<LockRequest, 'key'>>;
-type PlanOptions<T> = RequestOptions & Partial<Pick<RunPlan<T>, 'onLost' | 'onContended' | 'reentrant'>>;
+type CallOptions<T> = RequestOptions &
+  Partial<BodyCall<T>['options']> &
+  Pick<BodyCall<T>, 'onContended' | 'bodySignal'>;
 
 /** An engine over a store of its own: what a process of an application is. */
 export class EngineProcess {
@@ -46,19 +47,18 @@ export class EngineProcess {
   run<T>(
     keys: string | readonly string[],
     body: (lock: Lock) => T | Promise<T>,
-    options: PlanOptions<T> = {},
+    options: CallOptions<T> = {},
   ): Promise<T> {
-    const { onLost = 'report', reentrant = false, onContended, signal, ...request } = options;
-    const plan: RunPlan<T> = {
+    const { onLost = 'report', reentrant = false, onContended, signal, bodySignal, ...request } = options;
+    const call: BodyCall<T> = {
       backend: this.#backend,
       keys: typeof keys === 'string' ? [keys] : keys,
-      request: { ...this.#defaults, ...request },
-      reentrant,
-      onLost,
+      options: { ...this.#defaults, ...request, reentrant, onLost, enabled: true },
       onContended,
       signal,
+      bodySignal,
     };
-    return this.engine.run(plan, body);
+    return this.engine.run(call, body);
   }
 
   forceRelease(key: string): Promise<boolean> {

@@ -1,6 +1,6 @@
 // One process of a fleet: does with its own engine what its parent asks for. See postgres.fleet.ts.
 import { setTimeout as sleep } from 'node:timers/promises';
-import { DEFAULT_HAND_OFF } from '../../../lib/engine/engine.context.js';
+import { DEFAULT_HAND_OFF } from '../../../lib/engine/hand-off.js';
 import { LockEngine } from '../../../lib/engine/lock.engine.js';
 import type { Hold } from '../../../lib/engine/hold.js';
 import { readPostgresOptions } from '../../../lib/stores/postgres/postgres.options.js';

@@ -3,6 +3,7 @@ import { afterEach, describe, expect, it } from '@jest/globals';
 import type { Logger } from '@nestjs/common';
 import type { LockStore, StoreHold } from '../../../lib/contract/index.js';
 import { LockEngine } from '../../../lib/engine/lock.engine.js';
+import { LockRuntime } from '../../../lib/lock.runtime.js';
 import { LockService } from '../../../lib/index.js';
 import { logLockEvents } from '../../../lib/observability/lock.logger.js';
 import { DEFAULT_LOCK_OPTIONS } from '../../../lib/options/index.js';
@@ -430,7 +431,7 @@ it('says in the log where it is when it opens, and that it is back after an outa
   cleanUps.push(() => engine.close(0));
   logLockEvents(engine.events, logger as unknown as Logger);
   await engine.open();
-  const locks = new LockService(engine, { ...DEFAULT_LOCK_OPTIONS, store: 'default' });
+  const locks = new LockService(new LockRuntime(engine, { ...DEFAULT_LOCK_OPTIONS, store: 'default' }));
   const take = () => locks.withLock('k', { wait: 100 }, async () => undefined);
   await take();
   await server.kill();

@@ -366,9 +366,7 @@ describe('several keys', () => {
     const plan = {
       backend: backendOf,
       keys: ['a', 'b'],
-      request: defaults,
-      reentrant: false,
-      onLost: 'report',
+      options: { ...defaults, reentrant: false, onLost: 'report', enabled: true },
     } as const;
     const run = engine.engine.run({ ...plan, onContended: undefined }, () => 'ran');
     expect((await timed(run)).error).toMatchObject({ code: 'LOCK_CONTENDED' });

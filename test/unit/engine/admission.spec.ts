@@ -3,9 +3,11 @@ import { expect, it } from '@jest/globals';
 import { Admission } from '../../../lib/engine/admission.js';
 import type { Backend } from '../../../lib/engine/backend.js';
 import { LockScope } from '../../../lib/interceptors/lock.scope.js';
-import { lockUntil } from '../../../lib/lock.internals.js';
+import { LockRuntime } from '../../../lib/lock.runtime.js';
+import { DEFAULT_LOCK_OPTIONS } from '../../../lib/options/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { fakeLockService, manualClock } from '../../../lib/testing/index.js';
+import { TestEngine } from '../../support/test-engine.js';
 
 const admissionFor = (capacity: number) =>
   new Admission(manualClock(), { name: 'default', store: memoryStore() } as Backend, capacity);
@@ -31,13 +33,16 @@ it('refuses a call whose client has gone before it waits', async () => {
 });
 
 it('admits the next call only when keys that outlast their body are released', async () => {
-  const locks = fakeLockService({ store: Object.assign(memoryStore(), { capacity: 2 }), wait: 10 });
+  const { engine } = new TestEngine(Object.assign(memoryStore(), { capacity: 2 }));
+  const locks = new LockRuntime(engine, { ...DEFAULT_LOCK_OPTIONS, store: 'default', wait: 0 });
   let release!: () => Promise<unknown>;
   const body = () => 'result';
-  await expect(lockUntil(locks, ['a', 'b'], {}, undefined, body, (given) => (release = given))).resolves.toBe('result');
-  await expect(locks.withLock(['c', 'd'], body)).rejects.toThrow('2 keys at once');
+  await expect(locks.withLock(['a', 'b'], {}, body, { deferRelease: (given) => (release = given) })).resolves.toBe(
+    'result',
+  );
+  await expect(locks.withLock(['c', 'd'], {}, body)).rejects.toThrow('2 keys at once');
   await release();
-  await expect(locks.withLock(['c', 'd'], body)).resolves.toBe('result');
+  await expect(locks.withLock(['c', 'd'], {}, body)).resolves.toBe('result');
 });
 
 it('does not wait for room for keys that the caller has already', async () => {

@@ -1,25 +1,8 @@
-import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { expect, test } from '@jest/globals';
-import { AsyncContext, endContext } from '../../../lib/engine/async-context.js';
-
-// The first: those below do not say when their values are of no more use.
-test('a value is forgotten soon after nobody asks for any more, and not before', async () => {
-  const context = new AsyncContext<string>();
-  await context.run('outer', async () => {
-    context.run('inner', () => undefined);
-    endContext();
-    await sleep(200);
-    expect(context.get()).toBe('outer');
-    endContext();
-    expect(context.get()).toBe('outer');
-    await sleep(200);
-    expect(context.get()).toBeUndefined();
-    context.run('new', () => expect(context.get()).toBe('new'));
-    endContext();
-  });
-});
+import { AsyncContext } from '../../../lib/engine/async-context.js';
 
 test('each context has its own value, which lasts as long as the async call chain', async () => {
   const a = new AsyncContext<string>();

@@ -1,6 +1,7 @@
 // Handles that are dropped, with and without release(). Run with --expose-gc.
 import { setTimeout as sleep } from 'node:timers/promises';
 import { LockEngine } from '../../../lib/engine/lock.engine.js';
+import { LockRuntime } from '../../../lib/lock.runtime.js';
 import { LockService } from '../../../lib/index.js';
 import { DEFAULT_LOCK_OPTIONS } from '../../../lib/options/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
@@ -10,7 +11,7 @@ const engine = new LockEngine({
   label: 'test',
   handOff: { max: 1, time: 1 },
 });
-const locks = new LockService(engine, { ...DEFAULT_LOCK_OPTIONS, store: 'default', ttl: 200 });
+const locks = new LockService(new LockRuntime(engine, { ...DEFAULT_LOCK_OPTIONS, store: 'default', ttl: 200 }));
 const leaked: unknown[] = [];
 locks.on('leaked', ({ key, template }) => leaked.push({ key, template }));
 

@@ -22,18 +22,17 @@ it('a call that is ended by a listener of `acquired` has its lock, and releases 
   await expect(rival.withLock('k', { wait: 0 }, () => 'ran')).resolves.toBe('ran');
 });
 
-it.each([0, 30])(
-  'a call that is ended by a listener of `contended` leaves the queue whole (wait: %d)',
-  async (wait) => {
-    const lock = await rival.acquire('k');
-    locks.on('contended', () => call.abort(new Error('enough')));
-    await expect(locks.withLock('k', { wait, signal: call.signal }, () => 'ran')).rejects.toThrow('enough');
-    const next = locks.withLock('k', () => 'ran');
-    await lock.release();
-    await expect(next).resolves.toBe('ran');
-    await expect(locks.withLock('k', () => 'ran')).resolves.toBe('ran');
-  },
-);
+it.each([0, 30])('a `contended` listener that aborts its own call leaves the queue intact (wait: %d)', async (wait) => {
+  const lock = await rival.acquire('k');
+  locks.on('contended', () => call.abort(new Error('enough')));
+  await expect(locks.withLock('k', { wait, signal: call.signal }, () => 'ran')).rejects.toMatchObject({
+    code: 'LOCK_CONTENDED',
+  });
+  const next = locks.withLock('k', () => 'ran');
+  await lock.release();
+  await expect(next).resolves.toBe('ran');
+  await expect(locks.withLock('k', () => 'ran')).resolves.toBe('ran');
+});
 
 it('one signal that ends many waits ends them all', async () => {
   const lock = await rival.acquire('k');

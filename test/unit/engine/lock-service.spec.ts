@@ -4,6 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { inspect } from 'node:util';
 import type { LockStore } from '../../../lib/contract/index.js';
 import { LockEngine } from '../../../lib/engine/lock.engine.js';
+import { LockRuntime } from '../../../lib/lock.runtime.js';
 import { LockService, type Lock, type LockError } from '../../../lib/index.js';
 import { DEFAULT_LOCK_OPTIONS } from '../../../lib/options/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
@@ -21,7 +22,7 @@ afterEach(() => engine.close(0));
 
 function start(label: string) {
   const engine = new LockEngine({ stores: new Map([['default', store]]), label, handOff: { max: 16, time: 50 } });
-  return { engine, locks: new LockService(engine, { ...DEFAULT_LOCK_OPTIONS, store: 'default' }) };
+  return { engine, locks: new LockService(new LockRuntime(engine, { ...DEFAULT_LOCK_OPTIONS, store: 'default' })) };
 }
 
 const free = async (key = 'k') => (await locks.inspect(key)) === undefined;
@@ -213,7 +214,7 @@ describe('extend', () => {
     const outage = Date.now() + 300;
     store.abandon = (key, owner) =>
       Date.now() < outage ? Promise.reject(new Error('no answer')) : abandon(key, owner);
-    const acquired = engine.holds.head?.grant.storeHold;
+    const acquired = engine.holds[0]?.lease.storeHold;
     Object.assign(acquired!, { release: () => Promise.reject(new Error('no answer')) });
     expect(await lock.release()).toBe(false);
     await (await locks.acquire('k', { wait: 5_000 })).release();
@@ -434,5 +435,5 @@ describe('shutdown', () => {
 it('leaves nothing behind over many keys', async () => {
   for (let i = 0; i < 5_000; i += 1) await locks.withLock(`k:${i}`, async () => undefined);
   await Promise.all(Array.from({ length: 500 }, (_, i) => locks.withLock(`k:${i % 50}`, () => sleep(0))));
-  expect([engine.holds.length, engine.pending.count, engine.queueCount]).toEqual([0, 0, 0]);
+  expect([engine.holds.length, engine.pendingCount, engine.queueCount]).toEqual([0, 0, 0]);
 });

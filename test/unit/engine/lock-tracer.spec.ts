@@ -1,5 +1,6 @@
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { LockEngine } from '../../../lib/engine/lock.engine.js';
+import { LockRuntime } from '../../../lib/lock.runtime.js';
 import { LockService, type HoldTrace, type LockStore, type LockTracer } from '../../../lib/index.js';
 import { DEFAULT_LOCK_OPTIONS } from '../../../lib/options/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
@@ -12,7 +13,7 @@ let story: string[];
 beforeEach(() => {
   store = memoryStore();
   engine = new LockEngine({ stores: new Map([['main', store]]), label: 'here', handOff: { max: 16, time: 50 } });
-  locks = new LockService(engine, { ...DEFAULT_LOCK_OPTIONS, store: 'main' });
+  locks = new LockService(new LockRuntime(engine, { ...DEFAULT_LOCK_OPTIONS, store: 'main' }));
   story = [];
 });
 

@@ -1,0 +1,120 @@
+import type { StoreGuarantees } from '../contract/index.js';
+import { LockLostError, LockOptionsError } from '../errors/index.js';
+import type { Duration } from '../options/duration.js';
+import type { Backend } from './backend.js';
+import type { Hold } from './hold.js';
+import type { HeldLock } from './lock.js';
+
+/** The holds of one call as one lock, which is lost as soon as any of them is. With `enabled: false` it has keys, but no holds. */
+export class HoldSet implements HeldLock {
+  readonly holds: Hold[] = [];
+  readonly #releaseCallbacks: (() => void)[] = [];
+  #token: bigint | undefined;
+  #signal: AbortSignal | undefined;
+  #isReleased = false;
+  #release = Promise.resolve(true);
+
+  constructor(
+    readonly backend: Backend,
+    readonly keys: readonly string[],
+  ) {}
+
+  get key(): string {
+    return this.keys.join(', ');
+  }
+
+  get store(): string {
+    return this.backend.name;
+  }
+
+  get guarantees(): StoreGuarantees {
+    return this.backend.store.guarantees;
+  }
+
+  get fencingToken(): bigint {
+    if (this.#token !== undefined) return this.#token;
+    const [first] = this.holds;
+    if (first === undefined) {
+      throw new LockOptionsError(
+        `There is no fencing token for "${this.key}": locking is switched off (enabled: false).`,
+      );
+    }
+    if (this.holds.length > 1 && this.guarantees.fencing === 'per-key') {
+      throw new LockOptionsError(
+        `The store "${this.store}" numbers each key by itself, so there is no one token for ${this.keys.length} keys. ` +
+          'Lock the keys one inside the other and use the token of each.',
+      );
+    }
+    return first.fencingToken;
+  }
+
+  get signal(): AbortSignal {
+    this.#signal ??= this.#onlyHold?.signal ?? AbortSignal.any(this.holds.map(({ signal }) => signal));
+    return this.#signal;
+  }
+
+  get held(): boolean {
+    return !this.#isReleased && this.holds.every(({ held }) => held);
+  }
+
+  /** Whether `release()` has been called, on a lost lock or not. */
+  get isReleased(): boolean {
+    return this.#isReleased;
+  }
+
+  get lostError(): LockLostError | undefined {
+    return this.holds.find(({ lostError }) => lostError)?.lostError;
+  }
+
+  /**
+   * Starts the holds and fixes the fencing token, after the last key has been acquired.
+   *
+   * @throws LockLostError if a key was lost while the call waited for the others
+   */
+  start(): void {
+    this.throwIfLost();
+    for (const hold of this.holds) hold.start();
+    if (this.holds.length === 0 || this.guarantees.fencing !== 'global') return;
+    const token = this.holds.map(({ fencingToken }) => fencingToken).reduce((a, b) => (a > b ? a : b));
+    if (this.holds.length > 1) for (const hold of this.holds) hold.shareToken(token);
+    this.#token = token;
+  }
+
+  remaining(): number {
+    return this.#isReleased ? 0 : Math.min(...this.holds.map((hold) => hold.remaining()));
+  }
+
+  throwIfLost(): void {
+    if (!this.held) throw this.lostError ?? new LockLostError(this.key, 'it was released');
+  }
+
+  async extend(duration?: Duration): Promise<number> {
+    this.throwIfLost();
+    await Promise.all(this.holds.map((hold) => hold.extend(duration)));
+    this.throwIfLost();
+    return this.remaining();
+  }
+
+  /** Gives up this call's share of each hold. A key that a reentrant call also uses stays locked until that call ends. */
+  release(): Promise<boolean> {
+    if (this.#isReleased) return this.#release;
+    this.#isReleased = true;
+    this.#release = this.#onlyHold?.leave() ?? this.#leaveAll();
+    for (const callback of this.#releaseCallbacks) void this.#release.then(callback);
+    return this.#release;
+  }
+
+  /** Calls back when the release has completed. */
+  onReleased(callback: () => void): void {
+    this.#releaseCallbacks.push(callback);
+  }
+
+  get #onlyHold(): Hold | undefined {
+    return this.holds.length === 1 ? this.holds[0] : undefined;
+  }
+
+  async #leaveAll(): Promise<boolean> {
+    const released = await Promise.all(this.holds.map((hold) => hold.leave()));
+    return released.every(Boolean);
+  }
+}
