@@ -25,9 +25,12 @@ const SEVERAL_KEYS = 'withLock([key, …], body) takes several, all or none of t
 @Injectable()
 export class LockService {
   /** @internal */
-  constructor(private readonly runtime: LockRuntime) {
+  declare readonly runtime: LockRuntime;
+
+  /** @internal */
+  constructor(runtime: LockRuntime) {
     // Keeps the internals out of logs and snapshots. A `#private` field could not be read through an instrumentation's Proxy.
-    Object.defineProperty(this, 'runtime', { enumerable: false });
+    Object.defineProperty(this, 'runtime', { value: runtime, enumerable: false });
   }
 
   /**

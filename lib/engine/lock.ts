@@ -10,8 +10,8 @@ export interface Lock extends AsyncDisposable {
   readonly store: string;
   readonly guarantees: StoreGuarantees;
   /**
-   * Larger than that of every earlier hold of the key: the guarded resource refuses a smaller one. It fits a signed 64-bit column. Of
-   * several keys it is the largest.
+   * A token that is larger than that of every earlier holder of the key, and fits a signed 64-bit column. With several keys, the largest of
+   * their tokens. Stamp it on the resource when you read, and require it when you write: see `fencedRow()` and `fencedKey()`.
    *
    * @throws LockOptionsError when the store has no fencing tokens
    */

@@ -11,8 +11,6 @@ import { testLocks } from './test-locks.js';
 
 const ENOUGH = { reach: 'network', survivesFailover: true } as const;
 
-const runtimes = new WeakMap<LockService, LockRuntime>();
-
 /**
  * A `LockService` without Nest, for unit tests: bodies run under real locks in memory, keys and options are checked, a second
  * call with a key waits or is refused. It need not be closed, and keeps no process alive.
@@ -30,16 +28,14 @@ export function fakeLockService(options: LockModuleOptions = {}): LockService {
     hasStore ? options : { ...testLocks({ guarantees: ENOUGH }).options, ...options },
   );
   const runtime = new LockRuntime(new LockEngine({ stores, label: instance, handOff, clock }), defaults);
-  const service = new LockService(runtime);
-  runtimes.set(service, runtime);
-  return service;
+  return new LockService(runtime);
 }
 
 /**
  * Gives an object that Nest has not created what its methods with `@DistributedLock` need.
  *
  * @param instance made by `new`; it is changed and returned
- * @param locks from {@link fakeLockService}; objects that get the same one exclude one another. Default: one of its own
+ * @param locks objects that get the same service exclude one another. Default: one of its own
  * @throws LockOptionsError when no method of the object has `@DistributedLock` or a job's decorator
  * @example
  * ```ts
@@ -53,14 +49,13 @@ export function withTestLocks<T extends object>(instance: T, locks: LockService 
       `withTestLocks(): ${show(instance)} has no method with @DistributedLock. Give it an object of such a class, made by new.`,
     );
   }
-  const runtime = runtimes.get(locks);
-  if (runtime === undefined) {
+  if (!(locks instanceof LockService)) {
     throw new LockOptionsError(
-      `withTestLocks(): the locks are ${show(locks)}, but must come from fakeLockService(), or from fakeLockService(locks.options) for what testLocks() returns.`,
+      `withTestLocks(): the locks are ${show(locks)}, but must be a LockService. Pass fakeLockService(), or fakeLockService(locks.options) for what testLocks() returns.`,
     );
   }
   // Not enumerable: the object still equals another one of its class.
-  return Object.defineProperty(instance, LOCK_RUNTIME, { value: runtime, configurable: true, writable: true });
+  return Object.defineProperty(instance, LOCK_RUNTIME, { value: locks.runtime, configurable: true, writable: true });
 }
 
 function hasLockedMethod(instance: unknown): boolean {

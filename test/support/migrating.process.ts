@@ -84,7 +84,7 @@ for (const each of [OrderService, WithBoth]) common.Injectable()(each);
 class MurLockApp {}
 common.Module({
   imports: [murlock.MurLockModule.forRoot({ redisOptions: { url }, wait: 100, maxAttempts: 1, logLevel: 'error' })],
-  providers: [OrderService, WithBoth, { provide: LockService, useValue: locks }],
+  providers: [OrderService, WithBoth, { provide: locks.runtime.constructor, useValue: locks.runtime }],
 })(MurLockApp);
 const murApp = await core.NestFactory.createApplicationContext(MurLockApp, { logger: ['error'] });
 await Object.assign(murApp.get(OrderService), { shop: shopFor('murlock, old') }).pay('7');

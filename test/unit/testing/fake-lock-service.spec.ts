@@ -64,7 +64,7 @@ describe('withTestLocks()', () => {
   it('refuses what is no LockService, and names what is', () => {
     for (const wrong of [testLocks(), testLocks().options, {}, null]) {
       expect(() => withTestLocks(new OrderService(repository), wrong as never)).toThrow(
-        /must come from.*fakeLockService\(locks\.options\)/,
+        /must be a LockService.*fakeLockService\(locks\.options\)/,
       );
     }
   });
