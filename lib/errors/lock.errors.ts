@@ -128,7 +128,7 @@ export class LockShutdownError extends LockError {
   }
 }
 
-/** The resource has seen a larger fencing token: the holder of this one has lost its lock. Nothing was written. */
+/** The resource is not claimed with this fencing token, usually because a later holder has claimed it. Nothing was written. */
 export class LockFencedError extends LockError {
   readonly code = LockErrorCode.Fenced;
   readonly statusCode = 409;

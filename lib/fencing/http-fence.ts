@@ -10,14 +10,15 @@ const DECIMAL = /^[1-9]\d{0,18}$/;
 export type HeadersLike =
   { get(name: string): string | null } | Readonly<Record<string, string | readonly string[] | undefined>>;
 
-/** What a caller holds, according to itself. */
+/** The lock that a remote caller says it holds. */
 export interface RemoteFence {
   readonly key: string;
   readonly fencingToken: bigint;
 }
 
 /**
- * For a call to another service under a lock of one key: that service can then refuse a caller that has lost it. The key is percent-encoded.
+ * Returns the headers that pass a lock's token and percent-encoded key to another service. Send them with the request that
+ * reads, which claims the resource, and with the request that writes.
  *
  * @throws LockOptionsError when the lock's store has no fencing tokens
  */
@@ -26,8 +27,9 @@ export function fencingHeaders(lock: RemoteFence): { readonly [TOKEN]: string; r
 }
 
 /**
- * The other side of {@link fencingHeaders}, for `sqlFence()` or `fencedCommand()`. Use it for trusted callers only: a request may carry any
- * token.
+ * Parses the headers of {@link fencingHeaders}. Pass the result to `fencedRow()` or `fencedKey()` in place of a lock.
+ * Call `claim()` in the handler that reads. A handler that stores a value computed by the caller must not claim: that
+ * would accept a value from an unprotected read. Use it for trusted callers only, since a request can carry any token.
  *
  * @throws FencingHeaderError (HTTP 400) when a header is missing, repeated, or is not what `fencingHeaders()` makes
  */
@@ -47,7 +49,7 @@ function read(headers: HeadersLike, name: string): string {
       `The header "${name}" is missing: the call must be made under a lock, with fencingHeaders(lock)`,
     );
   }
-  throw wrong(name, value, 'one text');
+  throw wrong(name, value, 'a single string');
 }
 
 function decode(text: string): string {

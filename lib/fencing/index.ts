@@ -1,4 +1,5 @@
 export type { Fenced } from './fence.js';
 export { fencingFrom, fencingHeaders, type HeadersLike, type RemoteFence } from './http-fence.js';
-export { fencedCommand, type FenceClient, type FencedCommandOptions } from './redis-fence.js';
-export { sqlFence, type FenceDialect, type SqlFence, type SqlFenceOptions } from './sql-fence.js';
+export { fencedKey, type FenceClient, type FencedKey, type FencedKeyOptions } from './redis-fence.js';
+export type { FenceAdapter, FenceDatabase, FenceDialect } from './sql-adapters.js';
+export { fencedRow, type FencedRow, type FencedRowOptions } from './sql-fence.js';

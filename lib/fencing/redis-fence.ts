@@ -1,80 +1,143 @@
-import { LockFencedError, LockOptionsError, LockUnavailableError } from '../errors/index.js';
-import { parseDuration, show, type Duration } from '../options/duration.js';
-import { tokenOf, type Fenced } from './fence.js';
+import { LockUnavailableError } from '../errors/index.js';
+import { parseDuration, type Duration } from '../options/duration.js';
+import { methodsMissing, optionError, show } from '../options/index.js';
+import { fencedError, tokenOf, type Fenced } from './fence.js';
 
 /** A client of ioredis, iovalkey or node-redis, of one node or a cluster. */
 export type FenceClient =
   | { eval(source: string, numberOfKeys: number, ...keysAndArgs: string[]): Promise<unknown> }
   | { evalSha: unknown; eval(source: string, options?: { keys?: string[]; arguments?: string[] }): Promise<unknown> };
 
-/** The options of {@link fencedCommand}. */
-export interface FencedCommandOptions {
-  /** How long a key's largest token is remembered after its last write: longer than any holder may be paused. @default '1d' */
+/** The options of {@link fencedKey}. */
+export interface FencedKeyOptions {
+  /** How long a claim lasts after the last `claim()` or `write()`. A write after that is refused. @default '1d' */
   readonly keepFor?: Duration | undefined;
 }
 
-const PLACE = 'fencedCommand()';
-const DAY = 86_400_000;
+/**
+ * A Redis key as one holder accesses it. Commands are given without the key, which becomes their first argument.
+ * Replies are not transformed: `HGETALL` returns a flat array. Errors of the client pass through unchanged.
+ */
+export interface FencedKey {
+  /**
+   * Atomically stores the holder's token and runs a read command, such as `claim('HGET', 'count')`. From then on, earlier
+   * holders cannot write the key. The key need not exist. Compute the write from this reply, never from an earlier read.
+   *
+   * @returns the reply of the command
+   * @throws LockFencedError when a later holder has claimed the key
+   * @throws LockOptionsError when the command is not a known read command
+   * @throws LockUnavailableError when the reply is not understood
+   */
+  claim(command: string, ...args: (string | number)[]): Promise<unknown>;
+  /**
+   * Runs a command, such as `write('HSET', 'count', 7)`, if the key is still claimed with the holder's token.
+   *
+   * @returns the reply of the command
+   * @throws LockFencedError when a later holder has claimed the key, or the claim is missing or has expired; nothing was written
+   * @throws LockUnavailableError when the reply is not understood; the command may have run
+   */
+  write(command: string, ...args: (string | number)[]): Promise<unknown>;
+}
 
-// Tokens are compared as text: Lua's numbers have 53 bits. The command runs first, so that one that fails remembers nothing.
+const PLACE = 'fencedKey()';
+
+// A claim that could write would accept a value that was computed from an unclaimed read.
+const READ_COMMANDS = [
+  'EXISTS GET GETBIT GETRANGE STRLEN JSON.GET',
+  'HEXISTS HGET HGETALL HKEYS HLEN HMGET HVALS',
+  'LINDEX LLEN LRANGE SCARD SISMEMBER SMEMBERS',
+  'ZCARD ZCOUNT ZRANGE ZRANK ZSCORE XLEN XRANGE XREVRANGE',
+].flatMap((group) => group.split(' '));
+
+// Runs a command if the stored token allows it. The command runs first, so that one that fails claims nothing.
+// Tokens are compared as strings, because Lua's numbers have 53 bits.
+// KEYS: the data, its token. ARGV: 'claim' or 'write', token, keepFor in ms, command, arguments.
+// Returns {1, reply} or {0, stored token}.
 const SCRIPT = `
-local token, last = ARGV[1], redis.call('GET', KEYS[2])
-if last and (#last > #token or (#last == #token and last > token)) then return {0, last} end
-local reply = redis.call(unpack(ARGV, 3))
-redis.call('SET', KEYS[2], token, 'PX', ARGV[2])
+local token, stored = ARGV[2], redis.call('GET', KEYS[2]) or '0'
+local newer = #token > #stored or (#token == #stored and token > stored)
+if token ~= stored and not (ARGV[1] == 'claim' and newer) then return {0, stored} end
+local reply = redis.call(ARGV[4], KEYS[1], unpack(ARGV, 5))
+redis.call('SET', KEYS[2], token, 'PX', ARGV[3])
 return {1, reply}`;
 
 /**
- * Runs one write command on one key unless the key was written with a larger token before: fencing for data in Redis. The largest token is
- * kept in the same slot, under `{key}:fence`.
+ * Protects a read-modify-write of one Redis key against holders that have lost their lock: read with `claim()`, then
+ * write with `write()`. The claim is stored in `{key}:claim`, or in `key:claim` if the key has a hash tag. On a cluster,
+ * the key needs a hash tag if it contains `}` or the client has a `keyPrefix`.
  *
- * @param command the command and its arguments; the key is the first of them
- * @returns the reply of the command
- * @throws LockFencedError when the key has been written with a larger token; nothing was written
- * @throws LockUnavailableError when the answer is not understood: the command may have been carried out
- * @throws LockOptionsError when an argument is wrong
- * @example await fencedCommand(redis, lock, ['SET', 'stock:42', '7']);
+ * @example
+ * ```ts
+ * const stock = fencedKey(redis, lock, 'stock:42');
+ * const count = Number(await stock.claim('GET'));
+ * await stock.write('SET', count - 1);
+ * ```
+ * @throws LockOptionsError when an argument is invalid, or the lock's store has no fencing tokens
  */
-export async function fencedCommand(
+export function fencedKey(
   client: FenceClient,
-  fenced: Fenced,
-  command: readonly [name: string, key: string, ...values: string[]],
-  { keepFor = DAY }: FencedCommandOptions = {},
-): Promise<unknown> {
-  const token = tokenOf(fenced, PLACE);
-  const life = parseDuration(keepFor, { min: 1 }, 'keepFor', PLACE);
-  if (!Array.isArray(command) || command.length < 2 || command.some((part) => typeof part !== 'string')) {
-    throw new LockOptionsError(
-      `${PLACE}: the command is ${show(command)}, but must be a list of texts: ['SET', key, value].`,
-    );
+  lock: Fenced,
+  key: string,
+  { keepFor = '1d' }: FencedKeyOptions = {},
+): FencedKey {
+  const token = tokenOf(lock, PLACE);
+  const keepForMs = Math.ceil(parseDuration(keepFor, { min: 1 }, 'keepFor', PLACE));
+  if (methodsMissing(client, ['eval']).length > 0) {
+    throw optionError(PLACE, `client is ${show(client)}, but must be a client of ioredis, iovalkey or node-redis`);
   }
-  const [, key] = command;
-  const keys = [key, fenceKey(key)];
-  const values = [String(token), String(Math.ceil(life)), ...(command as readonly string[])];
-  const answer = await run(client, keys, values);
-  const [written, reply] = (Array.isArray(answer) ? answer : []) as [written?: unknown, reply?: unknown];
-  if (String(written) === '1') return reply;
-  if (String(written) !== '0') {
+  if (typeof key !== 'string' || key === '') {
+    throw optionError(PLACE, `key is ${show(key)}, but must be a non-empty string`);
+  }
+
+  async function run(operation: keyof FencedKey, command: string, args: (string | number)[]): Promise<unknown> {
+    checkCommand(operation, command, args);
+    const argv = [operation, token, keepForMs, command, ...args].map(String);
+    const result = await evaluate(client, [key, claimKey(key)], argv);
+    const [accepted, reply] = (Array.isArray(result) ? result : []) as unknown[];
+    if (String(accepted) === '1') return reply;
+    if (String(accepted) === '0' && /^\d+$/.test(String(reply))) {
+      throw fencedError(`The key "${key}"`, token, BigInt(String(reply)));
+    }
     throw new LockUnavailableError(
-      `${PLACE}: Redis answered ${show(answer)}, which is not understood, and whether "${key}" was written is not known. ` +
-        'Does its client have an open MULTI, or a reply transformer?',
+      `${PLACE}: Redis replied ${show(result)}, which is not understood. ${command} may have run on "${key}". ` +
+        'Does the client have an open MULTI, or a reply transformer?',
     );
   }
-  throw new LockFencedError(
-    `"${key}" was not written with the fencing token ${token}: it has seen ${String(reply)}`,
-    token,
-  );
+
+  return {
+    claim: (command, ...args) => run('claim', command, args),
+    write: (command, ...args) => run('write', command, args),
+  };
 }
 
-/** In the slot of `key`, whether it has a hash tag of its own or is hashed as a whole. */
-function fenceKey(key: string): string {
+function checkCommand(operation: keyof FencedKey, command: unknown, args: readonly unknown[]): void {
+  if (typeof command !== 'string') {
+    throw optionError(
+      PLACE,
+      `the command of ${operation}() is ${show(command)}, but must be a name such as 'GET' or 'SET'`,
+    );
+  }
+  if (operation === 'claim' && !READ_COMMANDS.includes(command.toUpperCase())) {
+    throw optionError(
+      PLACE,
+      `the command of claim() is ${show(command)}, but must be one of ${READ_COMMANDS.join(', ')}. ` +
+        "For another read, call claim('EXISTS') first, then read from the primary",
+    );
+  }
+  for (const arg of args) {
+    if (typeof arg === 'string' || Number.isFinite(arg)) continue;
+    throw optionError(PLACE, `an argument of ${command} is ${show(arg)}, but must be a string or a finite number`);
+  }
+}
+
+/** Names a key in the cluster slot of `key`, whether that has a hash tag or is hashed as a whole. */
+function claimKey(key: string): string {
   const open = key.indexOf('{');
   const tagged = open >= 0 && key.indexOf('}', open + 1) > open + 1;
-  // A key with a closing brace before any tag cannot be a tag: its fence is in another slot of a cluster.
-  return tagged ? `${key}:fence` : `{${key}}:fence`;
+  return tagged ? `${key}:claim` : `{${key}}:claim`;
 }
 
-function run(client: FenceClient, keys: string[], values: string[]): Promise<unknown> {
-  if ('evalSha' in client) return client.eval(SCRIPT, { keys, arguments: values });
-  return client.eval(SCRIPT, keys.length, ...keys, ...values);
+function evaluate(client: FenceClient, keys: string[], argv: string[]): Promise<unknown> {
+  if ('evalSha' in client) return client.eval(SCRIPT, { keys, arguments: argv });
+  return client.eval(SCRIPT, keys.length, ...keys, ...argv);
 }

@@ -1,95 +1,233 @@
-import { LockFencedError, LockOptionsError } from '../errors/index.js';
-import { show } from '../options/duration.js';
-import { tokenOf, type Fenced } from './fence.js';
+import { LockFencedError, LockUnavailableError } from '../errors/index.js';
+import { isObject, optionError, show } from '../options/index.js';
+import { fencedError, tokenOf, type Fenced } from './fence.js';
+import { adapterFor, PLACE, type FenceAdapter, type FenceDatabase } from './sql-adapters.js';
 
-/** The SQL of PostgreSQL, of MySQL and MariaDB, or of SQLite. */
-export type FenceDialect = 'postgres' | 'mysql' | 'sqlite';
-
-/** The options of {@link sqlFence}. */
-export interface SqlFenceOptions {
-  /** The column that remembers the largest token: a signed or unsigned 64-bit integer, NULL or 0 before the first write. @default 'fence' */
-  readonly column?: string | undefined;
+/** The options of {@link fencedRow}. Names are those in the database, not entity properties, and are quoted. */
+export interface FencedRowOptions {
+  /** The table, as `'account'` or `'schema.account'`. */
+  readonly table: string;
+  /** The primary key or another unique key of the row, such as `{ id: 42 }`. */
+  readonly where: Readonly<Record<string, string | number | bigint | Date | Uint8Array>>;
+  /** The `BIGINT` column that stores the token; NULL or 0 until the first claim. @default 'fence' */
+  readonly fenceColumn?: string | undefined;
 }
 
-/** The parts of an UPDATE that refuses a stale holder. */
-export interface SqlFence {
-  /** For `SET`: remembers the token. @param placeholder `$2` or the like; `?` unless given */
-  set(placeholder?: string): string;
-  /** For `WHERE`: refuses a smaller token than that of the row. One hold may write more than once. */
-  where(placeholder?: string): string;
-  /** What to bind to each of the two placeholders: the token as text, since not every driver keeps 64 bits of a number. */
-  readonly value: string;
+/** A row as one holder accesses it. Errors of the driver, such as serialization failures, pass through unchanged. */
+export interface FencedRow<Row extends object = Record<string, unknown>> {
   /**
-   * Call it with the number of rows that the statement matched (`rowCount` of pg, `affectedRows` of mysql2, `changes` of SQLite). With
-   * MySQL's flag `FOUND_ROWS` off (mysql2 sets it by default), the same write a second time counts as 0.
+   * Stores the holder's token in the row and reads `columns`. From then on, earlier holders cannot update the row.
+   * Compute the update from this result, never from an earlier read.
    *
-   * @throws LockFencedError when it is 0: the row has a larger token, or is not there
+   * @returns the columns as the driver parses them, or `undefined` if the row does not exist
+   * @throws LockFencedError when a later holder has claimed the row
+   * @throws LockOptionsError when `where` matches several rows, or the fence column cannot store the token
+   * @throws LockUnavailableError when the driver's result is not understood
    */
-  check(rows: number | bigint | null | undefined): void;
+  claim<Column extends keyof Row & string>(columns: readonly Column[]): Promise<Pick<Row, Column> | undefined>;
+  /**
+   * Writes `values` if the row is still claimed with the holder's token. One claim allows any number of updates.
+   *
+   * @throws LockFencedError when the row was claimed by a later holder, was not claimed, or does not exist; nothing was written
+   * @throws LockOptionsError when `values` is empty, or contains `undefined` or the fence column
+   * @throws LockUnavailableError when the driver's result is not understood; the row may have been written
+   */
+  update(values: Partial<Row>): Promise<void>;
 }
-
-const PLACE = 'sqlFence()';
-// Bound as text, which MySQL may compare as doubles of 53 bits.
-const CASTS: Readonly<Record<FenceDialect, (placeholder: string) => string>> = {
-  postgres: (placeholder) => `${placeholder}::bigint`,
-  mysql: (placeholder) => `CAST(${placeholder} AS UNSIGNED)`,
-  sqlite: (placeholder) => `CAST(${placeholder} AS INTEGER)`,
-};
-const COLUMN = /^[A-Za-z_][A-Za-z0-9_]*(\.[A-Za-z_][A-Za-z0-9_]*)?$/;
-const PLACEHOLDER = /^(\?\d*|[$:@][A-Za-z0-9_]+)$/;
 
 /**
- * Fencing for a row of a table: the row keeps the largest token it was written with and refuses smaller ones, so that a holder that was
- * paused and lost its lock cannot overwrite its successor.
+ * Protects a read-modify-write of one row against holders that have lost their lock: read with `claim()`, then write
+ * with `update()`. The claim is stored in the row, so the two may use different connections, transactions or processes.
  *
  * @example
  * ```ts
- * const fence = sqlFence('postgres', lock);
- * const { rowCount } = await db.query(
- *   `UPDATE account SET balance = $1, ${fence.set('$2')} WHERE id = $3 AND ${fence.where('$2')}`,
- *   [balance, fence.value, id],
- * );
- * fence.check(rowCount);
+ * const account = fencedRow<Account>(dataSource, lock, { table: 'account', where: { id } });
+ * const row = await account.claim(['balance']);
+ * if (row) await account.update({ balance: row.balance + 10 });
  * ```
- * @throws LockOptionsError when an argument is wrong, or the lock's store has no fencing tokens
+ * @throws LockOptionsError when an argument is invalid, or the lock's store has no fencing tokens
  * @see https://martin.kleppmann.com/2016/02/08/how-to-do-distributed-locking.html
  */
-export function sqlFence(dialect: FenceDialect, fenced: Fenced, { column = 'fence' }: SqlFenceOptions = {}): SqlFence {
-  const token = tokenOf(fenced, PLACE);
-  if (!Object.hasOwn(CASTS, dialect)) {
-    throw new LockOptionsError(
-      `${PLACE}: the dialect is ${show(dialect)}, but must be one of ${Object.keys(CASTS).join(', ')}.`,
+export function fencedRow<Row extends object = Record<string, unknown>>(
+  db: FenceDatabase,
+  lock: Fenced,
+  options: FencedRowOptions,
+): FencedRow<Row> {
+  return new SqlFence(adapterFor(db), tokenOf(lock, PLACE), options);
+}
+
+// Tokens travel as strings and are cast on the server: drivers round 64-bit integers, and MySQL may compare a string
+// with an integer as doubles.
+const SYNTAX = {
+  postgres: { quote: '"', integer: 'bigint', text: 'text', currentRead: '' },
+  // Under REPEATABLE READ, InnoDB updates the current row, while a plain SELECT may return an older snapshot.
+  mysql: { quote: '`', integer: 'SIGNED', text: 'CHAR', currentRead: ' FOR UPDATE' },
+  // SQLite may take a misspelled name in double quotes for a string.
+  sqlite: { quote: '`', integer: 'INTEGER', text: 'TEXT', currentRead: '' },
+} as const;
+const NAME = /^[\p{L}\p{N}_$ -]+$/u;
+const TOKEN_ALIAS = '__fence';
+
+/** Adds a parameter to a statement and returns its placeholder. */
+type Bind = (value: unknown) => string;
+type ColumnValues = readonly (readonly [quotedColumn: string, value: unknown])[];
+
+class SqlFence<Row extends object> implements FencedRow<Row> {
+  private readonly table: string;
+  private readonly fence: string;
+  private readonly key: ColumnValues;
+
+  constructor(
+    private readonly db: FenceAdapter,
+    private readonly token: bigint,
+    options: FencedRowOptions,
+  ) {
+    if (!isObject(options)) throw optionError(PLACE, `options is ${show(options)}, but must be { table, where }`);
+    const { table, where, fenceColumn = 'fence' } = options;
+    const path = typeof table === 'string' ? table.split('.') : [table];
+    this.table = path.map((name) => this.quote(name, 'table')).join('.');
+    this.fence = this.quote(fenceColumn, 'fenceColumn');
+    this.key = this.columnValues(where, 'where', isScalar);
+  }
+
+  async claim<Column extends keyof Row & string>(columns: readonly Column[]): Promise<Pick<Row, Column> | undefined> {
+    if (!Array.isArray(columns)) {
+      throw optionError(PLACE, `claim() got ${show(columns)}, but needs the columns to read, such as ['balance']`);
+    }
+    const quoted = columns.map((column) => this.quote(column, 'a column of claim()'));
+    const { table, fence, token } = this;
+    const stamped = await this.execute(
+      (bind) =>
+        `UPDATE ${table} SET ${fence} = ${this.bindToken(bind)} ` +
+        `WHERE ${this.bindKey(bind)} AND (${fence} IS NULL OR ${fence} <= ${this.bindToken(bind)})`,
+    );
+    // No transaction is needed: a holder that gets in between the statements leaves its token, which is read with the data.
+    const found = await this.read(quoted);
+    if (!found) return undefined;
+    if (found.token === token) return found.row as Pick<Row, Column>;
+    if (found.token > token) throw fencedError(this.description, token, found.token);
+    // The row was inserted after the UPDATE, so it did not exist at the time of the claim.
+    if (!stamped) return undefined;
+    throw optionError(
+      PLACE,
+      `${table}.${fence} is ${found.token} after it was set to ${token}. It must be a BIGINT that nothing else writes, read from the primary`,
     );
   }
-  if (typeof column !== 'string' || !COLUMN.test(column)) {
-    throw new LockOptionsError(
-      `${PLACE}: column is ${show(column)}, but must be the name of a column, such as 'fence'.`,
+
+  async update(values: Partial<Row>): Promise<void> {
+    // pg serializes objects and arrays. MySQL's client-side escaping would expand them into SQL.
+    const takesObjects = this.db.dialect === 'postgres';
+    const changes = this.columnValues(
+      values,
+      'values',
+      (value) => value === null || isScalar(value) || (takesObjects && typeof value === 'object'),
     );
+    const statement = (bind: Bind): string =>
+      `UPDATE ${this.table} SET ${equalities(changes, bind).join(', ')} ` +
+      `WHERE ${this.bindKey(bind)} AND ${this.fence} = ${this.bindToken(bind)}`;
+
+    if (await this.execute(statement)) return;
+    await this.assertClaimed();
+    if (this.db.dialect !== 'mysql') {
+      throw new LockFencedError(
+        `${this.description} is claimed but was not updated. Await claim() before update(), and check the table's triggers and policies.`,
+        this.token,
+      );
+    }
+    // Without the FOUND_ROWS flag, MySQL does not count a row that already has the values. But the claim may also have
+    // arrived after the UPDATE. Only an UPDATE with the claim in place both before and after it has certainly matched.
+    if (!(await this.execute(statement))) await this.assertClaimed();
   }
-  const bound = (placeholder = '?'): string => {
-    if (PLACEHOLDER.test(placeholder)) return CASTS[dialect](placeholder);
-    throw new LockOptionsError(
-      `${PLACE}: the placeholder is ${show(placeholder)}, but must be like $2, ?, ?2 or :fence.`,
+
+  private get description(): string {
+    return `The row of ${this.table} with ${equalities(this.key, show).join(', ')}`;
+  }
+
+  private async assertClaimed(): Promise<void> {
+    const found = await this.read([]);
+    if (!found) throw new LockFencedError(`${this.description} does not exist. Nothing was written.`, this.token);
+    if (found.token !== this.token) throw fencedError(this.description, this.token, found.token);
+  }
+
+  private async read(quotedColumns: readonly string[]): Promise<{ token: bigint; row: object } | undefined> {
+    const { text, currentRead } = SYNTAX[this.db.dialect];
+    const list = [...quotedColumns, `CAST(COALESCE(${this.fence}, 0) AS ${text}) AS ${TOKEN_ALIAS}`].join(', ');
+    const rows: unknown = await this.db.select(
+      ...this.compile((bind) => `SELECT ${list} FROM ${this.table} WHERE ${this.bindKey(bind)} LIMIT 2${currentRead}`),
     );
-  };
-  return {
-    // The column of a SET has no table before it.
-    set: (placeholder) => `${column.slice(column.indexOf('.') + 1)} = ${bound(placeholder)}`,
-    where: (placeholder) => `(${column} IS NULL OR ${column} <= ${bound(placeholder)})`,
-    value: String(token),
-    check: (rows) => {
-      if (typeof rows !== 'number' && typeof rows !== 'bigint') {
-        throw new LockOptionsError(
-          `${PLACE}: check() got ${show(rows)}, but must get the number of rows that were written: rowCount of pg, ` +
-            'affectedRows of mysql2, or count in `const [, count] = await dataSource.query(…)` of TypeORM on Postgres. ' +
-            'The statement itself was sent.',
+    if (!Array.isArray(rows)) throw unexpected(rows, 'an array of rows');
+    if (rows.length === 0) return undefined;
+    const { [TOKEN_ALIAS]: token, ...row } = rows[0] as Record<string, unknown>;
+    if (!/^-?\d+$/.test(String(token))) throw unexpected(token, `an integer from the BIGINT column ${this.fence}`);
+    if (rows.length > 1)
+      throw optionError(PLACE, `where matches several rows of ${this.table}, but must be a unique key`);
+    return { token: BigInt(String(token)), row };
+  }
+
+  /** Runs an UPDATE and returns whether it affected a row. */
+  private async execute(statement: (bind: Bind) => string): Promise<boolean> {
+    const count: unknown = await this.db.update(...this.compile(statement));
+    if (typeof count !== 'bigint' && !Number.isInteger(count)) throw unexpected(count, 'the number of affected rows');
+    return Number(count) > 0;
+  }
+
+  private compile(statement: (bind: Bind) => string): [sql: string, values: unknown[]] {
+    const values: unknown[] = [];
+    const sql = statement((value) => {
+      values.push(value);
+      return this.db.dialect === 'postgres' ? `$${values.length}` : '?';
+    });
+    return [sql, values];
+  }
+
+  private bindKey(bind: Bind): string {
+    return equalities(this.key, bind).join(' AND ');
+  }
+
+  private bindToken(bind: Bind): string {
+    return `CAST(${bind(String(this.token))} AS ${SYNTAX[this.db.dialect].integer})`;
+  }
+
+  private quote(name: unknown, what: string): string {
+    if (typeof name !== 'string' || !NAME.test(name)) {
+      throw optionError(PLACE, `${what} is ${show(name)}, but must be an unquoted name, such as 'account_id'`);
+    }
+    const { quote } = SYNTAX[this.db.dialect];
+    return `${quote}${name}${quote}`;
+  }
+
+  private columnValues(given: unknown, what: string, isValid: (value: unknown) => boolean): ColumnValues {
+    const entries: [string, unknown][] = isObject(given) ? Object.entries(given) : [];
+    if (entries.length === 0) {
+      throw optionError(PLACE, `${what} is ${show(given)}, but must be an object with at least one column`);
+    }
+    return entries.map(([name, value]) => {
+      const column = this.quote(name, `a column of ${what}`);
+      if (column.toLowerCase() === this.fence.toLowerCase()) {
+        throw optionError(PLACE, `${what}.${name} is the fence column, which claim() maintains. Leave it out`);
+      }
+      if (!isValid(value)) {
+        throw optionError(
+          PLACE,
+          `${what}.${name} is ${show(value)}, but must be a string, number, bigint, boolean, Date or Buffer`,
         );
       }
-      if (Number(rows) > 0) return;
-      throw new LockFencedError(
-        `Nothing was written with the fencing token ${token}: the row has seen a larger one, or there is no such row`,
-        token,
-      );
-    },
-  };
+      return [column, value];
+    });
+  }
+}
+
+function equalities(pairs: ColumnValues, bind: Bind): string[] {
+  return pairs.map(([column, value]) => `${column} = ${bind(value)}`);
+}
+
+function isScalar(value: unknown): boolean {
+  if (typeof value === 'number') return !Number.isNaN(value);
+  return ['string', 'bigint', 'boolean'].includes(typeof value) || value instanceof Date || ArrayBuffer.isView(value);
+}
+
+function unexpected(result: unknown, expected: string): LockUnavailableError {
+  return new LockUnavailableError(
+    `${PLACE}: db returned ${show(result)} instead of ${expected}. The statement may have taken effect.`,
+  );
 }

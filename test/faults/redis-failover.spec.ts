@@ -2,7 +2,7 @@ import { afterAll, afterEach, beforeEach, describe, expect, it } from '@jest/glo
 import Database from 'better-sqlite3';
 import type { Hold } from '../../lib/engine/hold.js';
 import { LockErrorCode } from '../../lib/errors/index.js';
-import { fencedCommand, sqlFence, type FenceClient } from '../../lib/fencing/index.js';
+import { fencedKey, fencedRow, type FenceClient } from '../../lib/fencing/index.js';
 import { clientFamily } from '../support/redis-clients.js';
 import { ask } from '../support/redis-sentinel-ask.js';
 import { SentinelFixture } from '../support/redis-sentinel-fixture.js';
@@ -72,15 +72,13 @@ describe.each(['ioredis6', 'redis6'])('%s: a failover to a replica that has not 
     const database = new Database(':memory:');
     database.exec('CREATE TABLE stock (id INTEGER PRIMARY KEY, owner TEXT, fence BIGINT)');
     database.exec("INSERT INTO stock (id, owner) VALUES (1, 'nobody')");
-    const write = (owner: string, hold: Hold): void => {
-      const fence = sqlFence('sqlite', hold);
-      const sql = `UPDATE stock SET owner = ?, ${fence.set()} WHERE id = 1 AND ${fence.where()}`;
-      fence.check(database.prepare(sql).run(owner, fence.value, fence.value).changes);
-    };
+    const row = (hold: Hold) => fencedRow(database, hold, { table: 'stock', where: { id: 1 } });
     const { stale, holder } = await heldTwice(family);
-    write('the second', holder);
+    await row(stale).claim(['owner']);
+    await row(holder).claim(['owner']);
     expect(stale.held).toBe(true);
-    expect(() => write('the first', stale)).toThrow(expect.objectContaining({ code: LockErrorCode.Fenced }));
+    await expect(row(stale).update({ owner: 'the first' })).rejects.toMatchObject({ code: LockErrorCode.Fenced });
+    await row(holder).update({ owner: 'the second' });
     expect(database.prepare('SELECT owner FROM stock').get()).toEqual({ owner: 'the second' });
     await holder.release();
   }, 60_000);
@@ -88,13 +86,12 @@ describe.each(['ioredis6', 'redis6'])('%s: a failover to a replica that has not 
   it('lets nobody but the second write where the resource compares tokens: a key of another Redis', async () => {
     const user = await clientFamily('ioredis6').connect({ url: resource.url });
     try {
-      const write = (value: string, hold: Hold): Promise<unknown> =>
-        fencedCommand(user.client as FenceClient, hold, ['SET', key, value]);
+      const data = (hold: Hold) => fencedKey(user.client as FenceClient, hold, key);
       const { stale, holder } = await heldTwice(family);
-      // What the first does before the second has written cannot be distinguished from what it did in time.
-      await write('the first', stale);
-      await write('the second', holder);
-      await expect(write('the first again', stale)).rejects.toMatchObject({ code: LockErrorCode.Fenced });
+      await data(stale).claim('GET');
+      await data(holder).claim('GET');
+      await expect(data(stale).write('SET', 'the first')).rejects.toMatchObject({ code: LockErrorCode.Fenced });
+      await data(holder).write('SET', 'the second');
       expect(await user.send('GET', key)).toBe('the second');
       await holder.release();
     } finally {

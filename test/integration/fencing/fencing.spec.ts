@@ -1,154 +1,443 @@
-import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
+import { DatabaseSync } from '@photostructure/sqlite';
 import Database from 'better-sqlite3';
+import { Redis } from 'ioredis';
+import { CamelCasePlugin, Kysely, MysqlDialect, PostgresDialect, SqliteDialect, type Dialect } from 'kysely';
 import mysql from 'mysql2/promise';
+import { once } from 'node:events';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { createServer, type IncomingMessage } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { text } from 'node:stream/consumers';
+import { setTimeout } from 'node:timers/promises';
 import pg from 'pg';
-import { LockErrorCode } from '../../../lib/errors/index.js';
-import { fencedCommand, sqlFence, type FenceClient, type FenceDialect } from '../../../lib/fencing/index.js';
+import { DataSource, type DataSourceOptions } from 'typeorm';
+import { isLockError, LockErrorCode, LockFencedError } from '../../../lib/errors/index.js';
+import {
+  fencedKey,
+  fencedRow,
+  fencingFrom,
+  fencingHeaders,
+  type FenceAdapter,
+  type FenceClient,
+  type FenceDatabase,
+} from '../../../lib/fencing/index.js';
+import { adapterFor } from '../../../lib/fencing/sql-adapters.js';
+import { everyInterleaving, type Step } from '../../support/interleavings.js';
 import { MysqlServer, SERVER_NAME } from '../../support/mysql-server.js';
 import { PostgresServer } from '../../support/postgres-server.js';
-import { clientFamily } from '../../support/redis-clients.js';
+import { clientFamilies } from '../../support/redis-clients.js';
 import { RedisServer } from '../../support/redis-server.js';
 
-// Neighbours that doubles, which have 53 bits, cannot tell apart: a comparison by doubles would let the stale one through.
+// Equal as doubles, so any comparison with 53 bits lets the stale holder through.
 const OLD = 2n ** 62n + 1n;
 const NEW = OLD + 1n;
-
-/** Writes a balance with a token and gives the number of rows that were matched. */
-type Write = (balance: number, token: bigint) => Promise<void>;
-
-interface Bank {
-  readonly write: Write;
-  read(): Promise<unknown>;
-}
-
-function fencing(name: string, open: () => Promise<Bank>): void {
-  describe(name, () => {
-    let bank: Bank;
-    beforeAll(async () => void (bank = await open()));
-
-    it('lets larger tokens write, and the same one again', async () => {
-      await bank.write(1, OLD);
-      await bank.write(2, OLD);
-      await bank.write(3, NEW);
-      expect(Number(await bank.read())).toBe(3);
-    });
-
-    it('refuses a stale holder, and keeps what its successor wrote', async () => {
-      await expect(bank.write(4, OLD)).rejects.toMatchObject({ code: LockErrorCode.Fenced, fencingToken: OLD });
-      expect(Number(await bank.read())).toBe(3);
-      await bank.write(5, NEW);
-      expect(Number(await bank.read())).toBe(5);
-    });
-  });
-}
-
 const SCHEMA = 'CREATE TABLE account (id INTEGER PRIMARY KEY, balance INTEGER NOT NULL, fence BIGINT)';
-const FIRST = 'INSERT INTO account (id, balance) VALUES (1, 0)';
+
 const cleanUps: (() => unknown)[] = [];
 afterAll(async () => {
   for (const cleanUp of cleanUps.reverse()) await cleanUp();
 });
 
-function update(dialect: FenceDialect, token: bigint, first: string, second: string) {
-  const fence = sqlFence(dialect, token);
-  const sql = `UPDATE account SET balance = ${first}, ${fence.set(second)} WHERE id = 1 AND ${fence.where(second)}`;
-  return { fence, sql };
+function closing<T extends Record<Method, () => unknown>, Method extends string>(resource: T, method: Method): T {
+  cleanUps.push(() => resource[method]());
+  return resource;
 }
 
-fencing('PostgreSQL', async () => {
-  const server = await PostgresServer.start();
-  const client = new pg.Client({ connectionString: server.url });
-  await client.connect();
-  cleanUps.push(
-    () => server.stop(),
-    () => client.end(),
-  );
-  await client.query(`${SCHEMA}; ${FIRST}`);
+const refusal = (message: RegExp) => ({ code: LockErrorCode.Fenced, message: expect.stringMatching(message) });
+const account = (db: FenceDatabase, token: bigint, id = 1) =>
+  fencedRow<{ balance: number }>(db, token, { table: 'account', where: { id } });
+
+interface Bank {
+  /** Sets the balance to 100 and removes the token. */
+  reset(): Promise<unknown>;
+  balance(): Promise<number>;
+}
+/** A read-modify-write that sends each request through `step`. */
+type Deposit = (token: bigint, amount: number, step: Step) => Promise<unknown>;
+
+/** Returns the orders of requests in which the balance is not the sum of the accepted deposits. A is the stale holder. */
+async function lostUpdates(bank: Bank, deposit: Deposit): Promise<string[]> {
+  const lost: string[] = [];
+  const staleOutcomes = new Set<string>();
+  await everyInterleaving(async (run) => {
+    await bank.reset();
+    const { order, A, B } = await run(
+      (step) => deposit(OLD, 1, step),
+      (step) => deposit(NEW, 10, step),
+    );
+    if (B.status === 'rejected') throw B.reason;
+    if (A.status === 'rejected' && !isLockError(A.reason, LockErrorCode.Fenced)) throw A.reason;
+    staleOutcomes.add(A.status);
+    if ((await bank.balance()) !== (A.status === 'fulfilled' ? 111 : 110)) lost.push(order);
+  });
+  expect(staleOutcomes).toEqual(new Set(['fulfilled', 'rejected']));
+  return lost.sort();
+}
+/** Both read, then A writes before B. */
+const LOST_WITHOUT_CLAIM = ['ABAB', 'BAAB'];
+
+function stepwise(db: FenceDatabase, step: Step): FenceAdapter {
+  const adapter = adapterFor(db);
   return {
-    write: async (balance, token) => {
-      const { fence, sql } = update('postgres', token, '$1', '$2');
-      fence.check((await client.query(sql, [balance, fence.value])).rowCount);
-    },
-    read: async () => ((await client.query('SELECT balance FROM account')).rows[0] as { balance: number }).balance,
+    dialect: adapter.dialect,
+    select: (sql, values) => step(async () => adapter.select(sql, values)),
+    update: (sql, values) => step(async () => adapter.update(sql, values)),
   };
-});
+}
 
-describe(SERVER_NAME, () => {
-  let server: MysqlServer;
-  beforeAll(async () => {
-    server = await MysqlServer.start();
-    cleanUps.push(() => server.stop());
-  });
+async function depositInRow(db: FenceDatabase, token: bigint, amount: number): Promise<void> {
+  const row = await account(db, token).claim(['balance']);
+  await account(db, token).update({ balance: row!.balance + amount });
+}
 
-  for (const method of ['query', 'execute'] as const) {
-    fencing(`by ${method}()`, async () => {
-      const client = await mysql.createConnection(server.url);
-      cleanUps.push(() => client.end());
-      await client.query('DROP TABLE IF EXISTS account');
-      await client.query(SCHEMA);
-      await client.query(FIRST);
-      return {
-        write: async (balance, token) => {
-          const { fence, sql } = update('mysql', token, '?', '?');
-          const send = client[method].bind(client) as typeof client.execute;
-          const [result] = await send<mysql.ResultSetHeader>(sql, [balance, fence.value, fence.value]);
-          fence.check(result.affectedRows);
-        },
-        read: async () => ((await client.query('SELECT balance FROM account'))[0] as { balance: number }[])[0]?.balance,
-      };
-    });
-  }
-});
-
-fencing('SQLite', () => {
-  const database = new Database(':memory:');
-  cleanUps.push(() => database.close());
-  database.exec(`${SCHEMA}; ${FIRST}`);
-  return Promise.resolve({
-    write: (balance, token) => {
-      const { fence, sql } = update('sqlite', token, ':balance', ':fence');
-      return Promise.resolve().then(() =>
-        fence.check(database.prepare(sql).run({ balance, fence: fence.value }).changes),
-      );
+function sqlBank(db: FenceAdapter): Bank {
+  return {
+    reset: async () => {
+      await db.update('DELETE FROM account', []);
+      await db.update('INSERT INTO account (id, balance) VALUES (1, 100)', []);
     },
-    read: () => Promise.resolve((database.prepare('SELECT balance FROM account').get() as { balance: number }).balance),
+    balance: async () => ((await db.select('SELECT balance FROM account', []))[0] as { balance: number }).balance,
+  };
+}
+
+let postgresUrl: string;
+let mysqlUrl: string;
+let redisUrl: string;
+let file: string;
+beforeAll(async () => {
+  postgresUrl = closing(await PostgresServer.start(), 'stop').url;
+  mysqlUrl = closing(await MysqlServer.start(), 'stop').url;
+  redisUrl = closing(await RedisServer.start(), 'stop').url;
+  const folder = mkdtempSync(join(tmpdir(), 'lock-fencing-'));
+  cleanUps.push(() => rmSync(folder, { recursive: true }));
+  file = join(folder, 'bank.db');
+  sqliteFile().exec(`PRAGMA journal_mode = WAL; ${SCHEMA}`);
+  await (await pgClient()).query(SCHEMA);
+  await (await mysqlConnection()).query(SCHEMA);
+}, 120_000);
+
+async function pgClient(): Promise<pg.Client> {
+  const client = closing(new pg.Client(postgresUrl), 'end');
+  await client.connect();
+  return client;
+}
+const mysqlConnection = async (options: mysql.ConnectionOptions = {}) =>
+  closing(await mysql.createConnection({ uri: mysqlUrl, ...options }), 'end');
+const sqliteFile = () => closing(new Database(file), 'close');
+const pgPool = () => new pg.Pool({ connectionString: postgresUrl });
+const typeorm = async (options: DataSourceOptions) => closing(await new DataSource(options).initialize(), 'destroy');
+const kysely = (dialect: Dialect) => closing(new Kysely({ dialect, plugins: [new CamelCasePlugin()] }), 'destroy');
+
+describe.each<[string, () => FenceDatabase | Promise<FenceDatabase>]>([
+  ['PostgreSQL, pg client', pgClient],
+  ['PostgreSQL, pg pool', () => closing(pgPool(), 'end')],
+  ['PostgreSQL, TypeORM', () => typeorm({ type: 'postgres', url: postgresUrl })],
+  ['PostgreSQL, Kysely', () => kysely(new PostgresDialect({ pool: pgPool() }))],
+  [`${SERVER_NAME}, mysql2 without FOUND_ROWS`, () => mysqlConnection({ flags: ['-FOUND_ROWS'] })],
+  [`${SERVER_NAME}, mysql2 with array rows`, () => mysqlConnection({ rowsAsArray: true })],
+  [`${SERVER_NAME}, mysql2 pool`, () => closing(mysql.createPool(mysqlUrl), 'end')],
+  [`${SERVER_NAME}, mysql2 callback pool`, () => closing(mysql.createPool(mysqlUrl), 'end').pool],
+  [`${SERVER_NAME}, TypeORM`, () => typeorm({ type: 'mysql', url: mysqlUrl })],
+  [`${SERVER_NAME}, Kysely`, () => kysely(new MysqlDialect({ pool: mysql.createPool(mysqlUrl).pool as never }))],
+  ['SQLite, better-sqlite3', sqliteFile],
+  ['SQLite, the node:sqlite API', () => closing(new DatabaseSync(file), 'close')],
+  ['SQLite, TypeORM', () => typeorm({ type: 'better-sqlite3', database: file })],
+  ['SQLite, Kysely', () => kysely(new SqliteDialect({ database: new Database(file) }))],
+])('fencedRow() on %s', (_, connect) => {
+  let db: FenceDatabase;
+  let other: FenceDatabase;
+  let bank: Bank;
+  const dbOf = (token: bigint) => (token === OLD ? db : other);
+  const execute = async (sql: string) => adapterFor(other).update(sql, []);
+  beforeAll(async () => {
+    [db, other] = [await connect(), await connect()];
+    bank = sqlBank(adapterFor(other));
+  });
+  beforeEach(() => bank.reset());
+
+  it('loses no update in any interleaving of two holders', async () => {
+    const deposit: Deposit = (token, amount, step) => depositInRow(stepwise(dbOf(token), step), token, amount);
+    expect(await lostUpdates(bank, deposit)).toEqual([]);
+  });
+
+  it('control: checking the token only at the write loses updates', async () => {
+    const deposit: Deposit = async (token, amount, step) => {
+      const balance = await step(() => bank.balance());
+      const sql = `UPDATE account SET balance = ${balance + amount}, fence = ${token} WHERE fence IS NULL OR fence <= ${token}`;
+      if (!(await step(() => execute(sql)))) throw new LockFencedError('refused', token);
+    };
+    expect(await lostUpdates(bank, deposit)).toEqual(LOST_WITHOUT_CLAIM);
+  });
+
+  it('lets a holder repeat its claim and its update', async () => {
+    const row = account(db, OLD);
+    await row.claim(['balance']);
+    await row.update({ balance: 7 });
+    await row.update({ balance: 7 });
+    expect(await row.claim(['balance'])).toEqual({ balance: 7 });
+  });
+
+  it('refuses an update without a claim, even with the largest token', async () => {
+    await expect(account(db, NEW).update({ balance: 7 })).rejects.toMatchObject(refusal(/not claimed/));
+    await account(db, OLD).claim([]);
+    await expect(account(db, NEW).update({ balance: 7 })).rejects.toMatchObject(refusal(/not claimed/));
+    expect(await bank.balance()).toBe(100);
+  });
+
+  it('refuses the claim of a stale holder, and its update even if that changes nothing', async () => {
+    await account(db, NEW).claim([]);
+    await expect(account(db, OLD).claim([])).rejects.toMatchObject(refusal(/later holder/));
+    await expect(account(db, OLD).update({ balance: 100 })).rejects.toMatchObject(refusal(/later holder/));
+  });
+
+  it('reports the true outcome of an update that races its own claim', () =>
+    everyInterleaving(async (run) => {
+      await bank.reset();
+      const { A } = await run(
+        (step) => account(stepwise(db, step), OLD).update({ balance: 7 }),
+        (step) => account(stepwise(other, step), OLD).claim([]),
+      );
+      expect(await bank.balance()).toBe(A.status === 'fulfilled' ? 7 : 100);
+    }));
+
+  it('reports a missing row, and does not carry a claim over to a re-created row', async () => {
+    expect(await account(db, OLD, 2).claim(['balance'])).toBeUndefined();
+    await expect(account(db, OLD, 2).update({ balance: 7 })).rejects.toMatchObject(refusal(/does not exist/));
+    await account(db, OLD).claim([]);
+    await bank.reset();
+    await expect(account(db, OLD).update({ balance: 7 })).rejects.toMatchObject(refusal(/not claimed/));
+  });
+
+  it('accepts a composite key, but neither an ambiguous key nor an unknown column', async () => {
+    await execute('INSERT INTO account VALUES (2, 100, 0)');
+    const row = (where: Record<string, number>) => fencedRow(db, OLD, { table: 'account', where });
+    expect(await row({ balance: 100, id: 2 }).claim(['id'])).toEqual({ id: 2 });
+    await expect(row({ balance: 100 }).claim([])).rejects.toThrow(/several rows/);
+    await expect(row({ id: 1 }).claim(['typo'])).rejects.toMatchObject({ message: expect.stringContaining('typo') });
   });
 });
 
-describe('Redis', () => {
-  let server: RedisServer;
-  beforeAll(async () => {
-    server = await RedisServer.start();
-    cleanUps.push(() => server.stop());
+type Connection = { query(sql: string): Promise<unknown> };
+
+describe.each([
+  {
+    name: 'PostgreSQL',
+    connect: (): Promise<Connection> => pgClient(),
+    session: 'SESSION CHARACTERISTICS AS',
+    waiting: 'SELECT 1 FROM pg_locks WHERE NOT granted',
+  },
+  {
+    name: SERVER_NAME,
+    connect: (): Promise<Connection> => mysqlConnection(),
+    session: 'SESSION',
+    waiting: "SHOW GLOBAL STATUS WHERE Variable_name = 'Innodb_row_lock_current_waits' AND Value > 0",
+  },
+])('fencedRow() in transactions of $name', ({ connect, session, waiting }) => {
+  describe.each(['READ UNCOMMITTED', 'READ COMMITTED', 'REPEATABLE READ', 'SERIALIZABLE'])('at %s', (level) => {
+    let a: Connection;
+    let b: Connection;
+    let observer: FenceAdapter;
+    let bank: Bank;
+    beforeAll(async () => {
+      [a, b, observer] = [await connect(), await connect(), adapterFor(await connect())];
+      for (const db of [a, b]) await db.query(`SET ${session} TRANSACTION ISOLATION LEVEL ${level}`);
+      bank = sqlBank(observer);
+    });
+    beforeEach(() => bank.reset());
+
+    /** Takes the snapshot without locking the account's row. */
+    async function begin(db: Connection): Promise<void> {
+      await db.query('BEGIN');
+      await db.query('SELECT * FROM account WHERE id = 2');
+    }
+
+    /** Commits `work`, or rolls it back if it was fenced or could not be serialized. Returns whether it committed. */
+    async function commit(db: Connection, work: Promise<unknown>): Promise<boolean> {
+      try {
+        await work;
+        await db.query('COMMIT');
+        return true;
+      } catch (error) {
+        await db.query('ROLLBACK');
+        expect([LockErrorCode.Fenced, '40001', 'ER_CHECKREAD']).toContain((error as { code: string }).code);
+        return false;
+      }
+    }
+
+    async function untilBlocked(): Promise<void> {
+      while ((await observer.select(waiting, [])).length === 0) await setTimeout(5);
+    }
+
+    it('refuses a stale update whose snapshot still shows its own claim', async () => {
+      await account(a, OLD).claim([]);
+      await begin(a);
+      await account(b, NEW).claim([]);
+      expect(await commit(a, account(a, OLD).update({ balance: 101 }))).toBe(false);
+      expect(await bank.balance()).toBe(100);
+    });
+
+    it('does not claim a balance from an outdated snapshot', async () => {
+      await begin(b);
+      await depositInRow(a, OLD, 1);
+      const committed = await commit(b, depositInRow(b, NEW, 10));
+      expect(await bank.balance()).toBe(committed ? 111 : 101);
+    });
+
+    it('refuses a stale update that waited for an uncommitted claim', async () => {
+      await account(a, OLD).claim([]);
+      await Promise.all([begin(a), begin(b)]);
+      await account(b, NEW).claim([]);
+      const committed = await Promise.all([
+        commit(a, account(a, OLD).update({ balance: 101 })),
+        commit(b, untilBlocked()),
+      ]);
+      expect(committed).toEqual([false, true]);
+      expect(await bank.balance()).toBe(100);
+    });
+
+    it('keeps an uncommitted update for which a claim had to wait', async () => {
+      await Promise.all([begin(a), begin(b)]);
+      await depositInRow(a, OLD, 1);
+      const [committed] = await Promise.all([commit(b, depositInRow(b, NEW, 10)), commit(a, untilBlocked())]);
+      expect(await bank.balance()).toBe(committed ? 111 : 101);
+    });
+  });
+});
+
+describe('fencedRow()', () => {
+  it('takes part in the transaction of a TypeORM EntityManager or QueryRunner', async () => {
+    const source = await typeorm({ type: 'postgres', url: postgresUrl });
+    const bank = sqlBank(adapterFor(source));
+    await bank.reset();
+    const transaction = source.transaction(async (manager) => {
+      await depositInRow(manager, OLD, 1);
+      await depositInRow(manager.queryRunner!, OLD, 1);
+      throw new Error('rolled back');
+    });
+    await expect(transaction).rejects.toThrow('rolled back');
+    expect(await bank.balance()).toBe(100);
   });
 
-  for (const family of ['ioredis6', 'redis6']) {
-    fencing(`by ${family}`, async () => {
-      const connected = await clientFamily(family).connect({ url: server.url });
-      cleanUps.push(() => connected.close());
-      const client = connected.client as unknown as FenceClient;
-      const key = `stock:${family}`;
-      return {
-        write: async (balance, token) => {
-          expect(await fencedCommand(client, token, ['SET', key, String(balance)])).toBe('OK');
-        },
-        // A read by a command of its own would need each library's own name for it.
-        read: () => fencedCommand(client, NEW, ['GETRANGE', key, '0', '-1']),
-      };
+  it('quotes a schema, reserved words and a custom fence column', async () => {
+    const db = await pgClient();
+    await db.query('CREATE TABLE "order" ("user" int, data jsonb, "lockToken" bigint); INSERT INTO "order" VALUES (1)');
+    const order = fencedRow(db, OLD, { table: 'public.order', where: { user: 1 }, fenceColumn: 'lockToken' });
+    await order.claim(['data']);
+    await order.update({ data: { paid: true } });
+    expect((await db.query('TABLE "order"')).rows).toEqual([{ user: 1, data: { paid: true }, lockToken: String(OLD) }]);
+  });
+
+  it(`detects a fence column that ${SERVER_NAME} silently truncates`, async () => {
+    const db = await mysqlConnection({ multipleStatements: true });
+    await db.query("SET sql_mode = ''; CREATE TABLE narrow (id INT, fence INT); INSERT INTO narrow VALUES (1, 0)");
+    await expect(fencedRow(db, OLD, { table: 'narrow', where: { id: 1 } }).claim([])).rejects.toThrow(
+      /must be a BIGINT/,
+    );
+  });
+});
+
+describe('fencedKey()', () => {
+  let redis: Redis;
+  const bank: Bank = {
+    reset: () => redis.multi().flushall().set('balance', 100).exec(),
+    balance: async () => Number(await redis.get('balance')),
+  };
+  beforeAll(() => void (redis = closing(new Redis(redisUrl), 'quit')));
+  beforeEach(() => bank.reset());
+
+  describe.each(clientFamilies.map((family) => [family.name, family] as const))('on %s', (_, family) => {
+    let client: FenceClient;
+    beforeAll(async () => {
+      client = closing(await family.connect({ url: redisUrl }), 'close').client as FenceClient;
     });
+
+    it('loses no update in any interleaving of two holders', async () => {
+      const deposit: Deposit = async (token, amount, step) => {
+        const key = fencedKey(client, token, 'balance');
+        const balance = Number(await step(() => key.claim('GET')));
+        await step(() => key.write('SET', balance + amount));
+      };
+      expect(await lostUpdates(bank, deposit)).toEqual([]);
+    });
+
+    it('claims a missing key, and orders tokens of different lengths', async () => {
+      expect(await fencedKey(client, 9n, 'new').claim('GET')).toBeNull();
+      await fencedKey(client, 10n, 'new').claim('GET');
+      await expect(fencedKey(client, 9n, 'new').claim('GET')).rejects.toMatchObject(refusal(/later holder/));
+      await expect(fencedKey(client, 11n, 'new').write('SET', 1)).rejects.toMatchObject(refusal(/not claimed/));
+      expect(await fencedKey(client, 10n, 'new').write('SET', 1)).toBe('OK');
+    });
+  });
+
+  it('control: checking the token only at the write loses updates', async () => {
+    const script = `if (redis.call('GET', KEYS[2]) or '') > ARGV[2] then return false end
+      return redis.call('MSET', KEYS[1], ARGV[1], KEYS[2], ARGV[2])`;
+    const deposit: Deposit = async (token, amount, step) => {
+      const balance = await step(() => bank.balance());
+      const written = await step(() => redis.eval(script, 2, 'balance', 'fence', balance + amount, String(token)));
+      if (!written) throw new LockFencedError('refused', token);
+    };
+    expect(await lostUpdates(bank, deposit)).toEqual(LOST_WITHOUT_CLAIM);
+  });
+
+  it('claims nothing when the read fails, and refuses a write after the claim has expired', async () => {
+    await expect(fencedKey(redis, NEW, 'balance').claim('HGETALL')).rejects.toThrow(/WRONGTYPE/);
+    const key = fencedKey(redis, OLD, 'balance', { keepFor: '1h' });
+    await key.claim('GET');
+    expect(Math.ceil((await redis.ttl('{balance}:claim')) / 60)).toBe(60);
+    await redis.pexpire('{balance}:claim', 0);
+    await expect(key.write('SET', 1)).rejects.toMatchObject(refusal(/not claimed/));
+  });
+
+  it("applies the client's keyPrefix", async () => {
+    const key = fencedKey(closing(new Redis(redisUrl, { keyPrefix: 'app:' }), 'quit'), OLD, '{a}:b');
+    await key.claim('GET');
+    await key.write('SET', 1);
+    expect(await redis.mget('app:{a}:b', 'app:{a}:b:claim')).toEqual(['1', String(OLD)]);
+  });
+});
+
+describe('fencing across HTTP', () => {
+  let bank: Bank;
+  let url: string;
+  beforeAll(async () => {
+    const db = await pgClient();
+    bank = sqlBank(adapterFor(db));
+    const handle = async (request: IncomingMessage): Promise<unknown> => {
+      const row = fencedRow(db, fencingFrom(request.headers), { table: 'account', where: { id: 1 } });
+      if (request.method === 'PUT') return row.update({ balance: await text(request) });
+      return (await row.claim(['balance']))?.['balance'];
+    };
+    const server = createServer((request, response) => {
+      handle(request).then(
+        (result) => response.end(JSON.stringify(result)),
+        (error: unknown) => response.writeHead(isLockError(error) ? error.statusCode : 500).end(String(error)),
+      );
+    });
+    await once(closing(server, 'close').listen(0, '127.0.0.1'), 'listening');
+    url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  });
+
+  async function send(fencingToken: bigint, request: RequestInit): Promise<string> {
+    const response = await fetch(url, { ...request, headers: fencingHeaders({ key: 'account:1', fencingToken }) });
+    if (response.status === 409) throw new LockFencedError(await response.text(), fencingToken);
+    expect(response.status).toBe(200);
+    return response.text();
   }
 
-  it('remembers nothing when the command fails, and forgets a key that nobody writes', async () => {
-    const connected = await clientFamily('ioredis6').connect({ url: server.url });
-    cleanUps.push(() => connected.close());
-    const client = connected.client as unknown as FenceClient & {
-      call(name: string, ...values: string[]): Promise<unknown>;
+  it('loses no update in any interleaving of two holders', async () => {
+    const deposit: Deposit = async (token, amount, step) => {
+      const balance = Number(await step(() => send(token, { method: 'POST' })));
+      await step(() => send(token, { method: 'PUT', body: String(balance + amount) }));
     };
-    await fencedCommand(client, OLD, ['SET', 'text', 'words']);
-    await expect(fencedCommand(client, NEW, ['INCR', 'text'])).rejects.toThrow(/not an integer/);
-    await fencedCommand(client, OLD, ['SET', 'text', 'other words'], { keepFor: '10s' });
-    const life = Number(await client.call('PTTL', '{text}:fence'));
-    expect(life).toBeGreaterThan(5_000);
-    expect(life).toBeLessThanOrEqual(10_000);
+    expect(await lostUpdates(bank, deposit)).toEqual([]);
+  });
+
+  it('refuses a caller that sends its token only with the write', async () => {
+    await bank.reset();
+    await expect(send(NEW, { method: 'PUT', body: '7' })).rejects.toMatchObject(refusal(/not claimed/));
   });
 });

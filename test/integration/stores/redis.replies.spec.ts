@@ -3,7 +3,7 @@ import { Redis as Ioredis6, Command as Command6 } from 'ioredis';
 import { Redis as Ioredis5, Command as Command5 } from 'ioredis5';
 import { createClient as createClient6 } from 'redis';
 import { createClient as createClient5 } from 'redis5';
-import { fencedCommand } from '../../../lib/fencing/index.js';
+import { fencedKey } from '../../../lib/fencing/index.js';
 import type { LockStore } from '../../../lib/contract/index.js';
 import { redisStore, type RedisClient } from '../../../lib/stores/redis/index.js';
 import { redlockStore } from '../../../lib/stores/redlock/index.js';
@@ -193,6 +193,6 @@ it('a fenced write whose reply is not understood is unavailable, not refused', a
   const [family] = clientFamilies;
   const user = await connect(family!, servers[0]!.url);
   await user.send('MULTI');
-  const written = fencedCommand(user.client as Ioredis6, 7n, ['SET', 'stock', '1']);
+  const written = fencedKey(user.client as Ioredis6, 7n, 'stock').write('SET', 1);
   await expect(written).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE' });
 });

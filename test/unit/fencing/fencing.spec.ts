@@ -1,51 +1,58 @@
 import { describe, expect, it } from '@jest/globals';
 import { LockErrorCode } from '../../../lib/errors/index.js';
-import { fencedCommand, fencingFrom, fencingHeaders, sqlFence } from '../../../lib/fencing/index.js';
+import { fencedKey, fencedRow, fencingFrom, fencingHeaders, type FenceAdapter } from '../../../lib/fencing/index.js';
 
 const LARGEST = 2n ** 63n - 1n;
 
-describe('sqlFence()', () => {
-  it('casts its text where a server would compare otherwise', () => {
-    expect(sqlFence('postgres', 7n).where('$2')).toBe('(fence IS NULL OR fence <= $2::bigint)');
-    expect(sqlFence('mysql', 7n).set()).toBe('fence = CAST(? AS UNSIGNED)');
-    expect(sqlFence('sqlite', 7n, { column: 'account.token' }).where(':fence')).toBe(
-      '(account.token IS NULL OR account.token <= CAST(:fence AS INTEGER))',
-    );
-    expect(sqlFence('sqlite', 7n, { column: 'account.token' }).set(':fence')).toBe('token = CAST(:fence AS INTEGER)');
-    expect(sqlFence('postgres', LARGEST).value).toBe('9223372036854775807');
+const unreachable = () => Promise.reject(new Error('a request was sent'));
+
+function refuses(cases: [string, () => unknown, RegExp][]): void {
+  it.each(cases)('refuses %s', async (_, call, message) => {
+    await expect(Promise.resolve().then(call)).rejects.toMatchObject({
+      code: LockErrorCode.Options,
+      message: expect.stringMatching(message),
+    });
+  });
+}
+
+describe('fencedRow()', () => {
+  const db: FenceAdapter = { dialect: 'mysql', select: unreachable, update: unreachable };
+  const options = { table: 'account', where: { id: 1 } };
+  const row = (overrides = {}) => fencedRow(db, 7n, { ...options, ...overrides });
+  const replying = (count: unknown, rows: unknown) =>
+    fencedRow({ ...db, update: () => count as never, select: () => rows as never }, 7n, options);
+
+  refuses([
+    ['no token', () => fencedRow(db, undefined as never, options), /the fencing token is undefined/],
+    ['a number', () => fencedRow(db, 7 as never, options), /the fencing token is 7/],
+    ['0', () => fencedRow(db, 0n, options), /from 1 to/],
+    ['a token that is too large', () => fencedRow(db, LARGEST + 1n, options), /from 1 to/],
+    ['another dialect', () => fencedRow({ ...db, dialect: 'oracle' as never }, 7n, options), /db is .*adapter/s],
+    ['no options', () => fencedRow(db, 7n, undefined as never), /options is undefined/],
+    ['no table', () => row({ table: undefined }), /table is undefined/],
+    ['SQL in a name', () => row({ fenceColumn: 'a`; DROP' }), /fenceColumn is/],
+    ['an empty key', () => row({ where: {} }), /at least one column/],
+    ['an undefined key', () => row({ where: { id: undefined } }), /where.id is undefined/],
+    ['an object as key', () => row({ where: { id: { id: 1 } } }), /where.id is/],
+    ['a claim without columns', () => row().claim(undefined as never), /needs the columns/],
+    ['an object as value', () => row().update({ balance: { a: 1 } }), /values.balance is/],
+    ['an update of the fence', () => row().update({ FENCE: 0 }), /is the fence column/],
+  ]);
+
+  it.each([
+    [null, []],
+    [1, { rows: [] }],
+    [1, [[100, '7']]],
+  ])('reports the results %j and %j as not understood', async (count, rows) => {
+    await expect(replying(count, rows).claim([])).rejects.toMatchObject({ code: LockErrorCode.Unavailable });
   });
 
-  it.each<[string, () => unknown, RegExp]>([
-    ['no token', () => sqlFence('postgres', undefined as never), /the fencing token is undefined/],
-    ['a number', () => sqlFence('postgres', 7 as never), /the fencing token is 7/],
-    ['0', () => sqlFence('postgres', 0n), /from 1 to 2\^63 - 1/],
-    ['a token that is too large', () => sqlFence('postgres', LARGEST + 1n), /from 1 to 2\^63 - 1/],
-    ['another dialect', () => sqlFence('oracle' as never, 7n), /the dialect is 'oracle'.*postgres, mysql, sqlite/],
-    ['a column that is none', () => sqlFence('mysql', 7n, { column: 'a; DROP' }), /column is 'a; DROP'/],
-    ['a placeholder that is none', () => sqlFence('mysql', 7n).set('1'), /the placeholder is '1'/],
-    ['no number of rows', () => sqlFence('mysql', 7n).check({} as never), /the number of rows/],
-  ])('refuses %s', (_, call, message) => {
-    expect(call).toThrow(
-      expect.objectContaining({ code: LockErrorCode.Options, message: expect.stringMatching(message) }),
-    );
-  });
-
-  it('tells a stale holder from one that wrote', () => {
-    const fence = sqlFence('postgres', { fencingToken: 7n });
-    fence.check(1);
-    fence.check(2n);
-    expect(() => fence.check(0)).toThrow(expect.objectContaining({ code: LockErrorCode.Fenced, fencingToken: 7n }));
-    // No row count at all (MERGE, a driver's null) is a mistake, never a success.
-    expect(() => fence.check(null)).toThrow(expect.objectContaining({ code: LockErrorCode.Options }));
-  });
-
-  it('makes an error that can be logged', () => {
-    expect.assertions(1);
-    try {
-      sqlFence('postgres', 7n).check(0);
-    } catch (error) {
-      expect(JSON.parse(JSON.stringify(error))).toMatchObject({ code: 'LOCK_FENCED', statusCode: 409 });
-    }
+  it('throws an error that can be logged as JSON', async () => {
+    const error = await replying(0, [])
+      .update({ balance: 1 })
+      .catch((reason: unknown) => reason);
+    expect(error).toHaveProperty('fencingToken', 7n);
+    expect(JSON.parse(JSON.stringify(error))).toMatchObject({ code: 'LOCK_FENCED', statusCode: 409 });
   });
 });
 
@@ -65,7 +72,7 @@ describe('fencingHeaders() and fencingFrom()', () => {
     [
       'a repeated header',
       { 'fencing-token': ['7', '8'], 'fencing-key': 'k' },
-      /"fencing-token" is \['7', '8'\]|one text/,
+      /"fencing-token" is \['7', '8'\]|a single string/,
     ],
     ['no number', { 'fencing-token': '1e9', 'fencing-key': 'k' }, /"fencing-token" is '1e9'.*decimal/],
     ['a number that is too large', { 'fencing-token': String(2n ** 63n), 'fencing-key': 'k' }, /below 2\^63/],
@@ -81,21 +88,16 @@ describe('fencingHeaders() and fencingFrom()', () => {
   });
 });
 
-describe('fencedCommand()', () => {
-  const client = { eval: () => Promise.reject(new Error('was asked')) };
+describe('fencedKey()', () => {
+  const client = { eval: unreachable };
+  const key = fencedKey(client, 7n, 'k');
 
-  it.each<[string, readonly unknown[], RegExp]>([
-    ['no command', [undefined], /the command is undefined/],
-    ['a command without a key', [['FLUSHALL']], /the command is/],
-    ['values that are no texts', [['SET', 'k', 5]], /the command is/],
-  ])('refuses %s', async (_, [command], message) => {
-    await expect(fencedCommand(client, 7n, command as never)).rejects.toMatchObject({
-      code: LockErrorCode.Options,
-      message: expect.stringMatching(message),
-    });
-  });
-
-  it('refuses a life of no length', async () => {
-    await expect(fencedCommand(client, 7n, ['SET', 'k', 'v'], { keepFor: 0 })).rejects.toThrow(/keepFor is 0/);
-  });
+  refuses([
+    ['no client', () => fencedKey(undefined as never, 7n, 'k'), /client is undefined/],
+    ['an empty key', () => fencedKey(client, 7n, ''), /key is ''/],
+    ['a keepFor of 0', () => fencedKey(client, 7n, 'k', { keepFor: 0 }), /keepFor is 0/],
+    ['no command', () => key.write(undefined as never), /is undefined/],
+    ['a claim that writes', () => key.claim('SET', 1), /is 'SET', but must be one of/],
+    ['NaN', () => key.write('SET', NaN), /an argument of SET is NaN/],
+  ]);
 });
