@@ -1,4 +1,6 @@
 import SQLite from 'better-sqlite3';
+import { isLockError } from 'nestjs-distributed-lock';
+import { fencedRow } from 'nestjs-distributed-lock/fencing';
 import { locksOn, sleep, startRedis } from './support.mjs';
 
 /**
@@ -25,14 +27,19 @@ export default async function failover(master) {
   db.exec(`CREATE TABLE account (id TEXT, balance INTEGER, fence INTEGER);
     INSERT INTO account VALUES ('careless', 100, 0), ('fenced', 100, 0)`);
   const careless = db.prepare(`UPDATE account SET balance = ? WHERE id = 'careless'`);
-  const fenced = db.prepare(`UPDATE account SET balance = ?, fence = ? WHERE id = 'fenced' AND fence <= ?`);
-  for (const [{ fencingToken }, balance] of [
-    [second, 80],
-    [first, 100],
-  ]) {
-    careless.run(balance);
-    fenced.run(balance, fencingToken, fencingToken);
+  careless.run(80);
+  careless.run(100);
+
+  const fenced = (lock) => fencedRow(db, lock, { table: 'account', where: { id: 'fenced' } });
+  const stale = await fenced(first).claim(['balance']);
+  const current = await fenced(second).claim(['balance']);
+  await fenced(second).update({ balance: current.balance - 20 });
+  try {
+    await fenced(first).update({ balance: stale.balance });
+  } catch (error) {
+    if (!isLockError(error, 'LOCK_FENCED')) throw error;
   }
+
   const balanceOf = db.prepare('SELECT balance FROM account WHERE id = ?').pluck();
   const outcome = (account) => ({ heldTwice, newerWriteLost: balanceOf.get(account) !== 80 });
   const [wrong, right] = [outcome('careless'), outcome('fenced')];

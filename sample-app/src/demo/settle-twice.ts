@@ -39,13 +39,14 @@ export async function settleTwice(run: Run, { route, meets, pause = false }: Set
   const second = settle(pause ? PATIENCE : undefined);
   const other = await secondCall(run, meets ? MEETING_LIMIT : 1.25 * LOCK_TTL);
   if (other) run.step(`${other.instance} settles it too: the lock of ${call.instance} has ended`);
-  other?.answer();
-  if (pause) {
-    await second;
-    run.cluster.resume(call.instance);
-    run.step(`${call.instance} wakes up, and writes`);
-  }
   call.answer();
+  if (pause) {
+    // The stale holder writes between its successor's read and write, where only a claim made at the read stops it.
+    run.cluster.resume(call.instance);
+    run.step(`${call.instance} wakes up, and writes first`);
+    await first;
+  }
+  other?.answer();
   const answers = await Promise.all([first, second]);
 
   const vouchers = await vouchersOf(run, account);

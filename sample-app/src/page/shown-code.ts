@@ -39,7 +39,11 @@ const METHODS: Readonly<Record<ScenarioName, Readonly<Record<string, readonly st
     'settle-fixed-ttl': [`${SETTLEMENT}#settleWithFixedTtl`],
     'settle-renewed': [`${SETTLEMENT}#settle`],
     'settle-paused': [`${SETTLEMENT}#settle`],
-    'settle-fenced': [`${SETTLEMENT}#settleFenced`, 'points/account.repository.ts#exchangeFenced'],
+    'settle-fenced': [
+      `${SETTLEMENT}#settleFenced`,
+      'points/account.repository.ts#claimPoints',
+      'points/account.repository.ts#exchangeFenced',
+    ],
   },
 };
 

@@ -1,5 +1,7 @@
-import { ConflictException, Injectable } from '@nestjs/common';
-import { sql, type RawBuilder } from 'kysely';
+import { Injectable } from '@nestjs/common';
+import { sql, type Kysely } from 'kysely';
+import type { Lock } from 'nestjs-distributed-lock';
+import { fencedRow } from 'nestjs-distributed-lock/fencing';
 import { randomUUID } from 'node:crypto';
 import { Database } from '../common/database.js';
 import { Settings } from '../common/settings.js';
@@ -30,23 +32,31 @@ export class AccountRepository {
     });
   }
 
-  /** Changes the points for a voucher, whoever asks. */
+  /** Exchanges the points for a voucher, even if the caller has lost its lock. */
   async exchange(account: string, points: number): Promise<void> {
-    await this.addVoucher(account, points, sql`UPDATE account SET points = 0 WHERE id = ${account}`);
-  }
-
-  /** The same, unless a later holder of the lock has written: its fencing token was larger. */
-  async exchangeFenced(account: string, points: number, token: bigint): Promise<void> {
-    const update = sql`UPDATE account SET points = 0, fence = ${token} WHERE id = ${account} AND fence <= ${token}`;
-    await this.addVoucher(account, points, update);
-  }
-
-  private async addVoucher(account: string, points: number, update: RawBuilder<unknown>): Promise<void> {
     await this.db.transaction().execute(async (tx) => {
-      const { numAffectedRows } = await update.execute(tx);
-      if (numAffectedRows === 0n) throw new ConflictException('A later holder of the lock has written');
-      await sql`INSERT INTO voucher (id, account, points, instance)
-        VALUES (${randomUUID()}, ${account}, ${points}, ${this.settings.instance})`.execute(tx);
+      await sql`UPDATE account SET points = 0 WHERE id = ${account}`.execute(tx);
+      await this.addVoucher(tx, account, points);
     });
+  }
+
+  /** Reads the points and stores the lock's token in the row, which shuts out earlier holders. */
+  async claimPoints(id: string, lock: Lock): Promise<number> {
+    const account = fencedRow<{ points: number }>(this.db, lock, { table: 'account', where: { id } });
+    const row = await account.claim(['points']);
+    return row?.points ?? 0;
+  }
+
+  /** Exchanges the points for a voucher. Fails with HTTP 409 if a later holder has claimed the account. */
+  async exchangeFenced(id: string, points: number, lock: Lock): Promise<void> {
+    await this.db.transaction().execute(async (tx) => {
+      await fencedRow(tx, lock, { table: 'account', where: { id } }).update({ points: 0 });
+      await this.addVoucher(tx, id, points);
+    });
+  }
+
+  private async addVoucher(tx: Kysely<unknown>, account: string, points: number): Promise<void> {
+    await sql`INSERT INTO voucher (id, account, points, instance)
+      VALUES (${randomUUID()}, ${account}, ${points}, ${this.settings.instance})`.execute(tx);
   }
 }

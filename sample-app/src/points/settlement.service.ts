@@ -26,12 +26,14 @@ export class SettlementService {
     if (points > 0) await this.accounts.exchange(account, points);
   }
 
-  /** The database refuses the write of a holder that was paused for too long: the next holder had a larger fencing token. */
+  /** Claims the account when reading it. Once the next holder has done the same, the database refuses this holder's write. */
   @DistributedLock('account:<account>')
   async settleFenced(account: string): Promise<void> {
-    const { fencingToken } = this.locks.current()!;
-    const points = await this.prepareVoucher(account);
-    if (points > 0) await this.accounts.exchangeFenced(account, points, fencingToken);
+    const lock = this.locks.current()!;
+    const points = await this.accounts.claimPoints(account, lock);
+    if (points <= 0) return;
+    await this.partner.prepareVoucher(account, points);
+    await this.accounts.exchangeFenced(account, points, lock);
   }
 
   private async prepareVoucher(account: string): Promise<number> {

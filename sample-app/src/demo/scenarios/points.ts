@@ -17,7 +17,7 @@ export const points: Play = {
   name: 'points',
   title: 'Points: transfers in both directions at once, and settlements that take long',
   lesson:
-    'Take all locks in one call, have them renewed while you work, and give the database the fencing token: nothing else stops the late write of a paused process.',
+    'Take all locks in one call, have them renewed while you work, and read and write with the fencing token: nothing else stops the late write of a paused process.',
   protections: [
     { name: 'transfer-unprotected', title: 'transfer: no lock', faultExpected: true },
     { name: 'transfer-one-by-one', title: 'transfer: lock a, then b', faultExpected: true },
