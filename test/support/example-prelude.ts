@@ -12,6 +12,7 @@ export {
   Get,
   Injectable,
   Module,
+  NotFoundException,
   Param,
   ParseIntPipe,
   Post,
@@ -54,7 +55,6 @@ export {
   type OnLeadershipAcquired,
 } from 'nestjs-distributed-lock';
 export { etcdStore } from 'nestjs-distributed-lock/etcd';
-export { fencedCommand, fencingFrom, fencingHeaders, sqlFence } from 'nestjs-distributed-lock/fencing';
 export { memoryStore } from 'nestjs-distributed-lock/memory';
 export { mysqlSchema, mysqlStore } from 'nestjs-distributed-lock/mysql';
 export { openTelemetry } from 'nestjs-distributed-lock/opentelemetry';
@@ -85,7 +85,7 @@ export declare class Surroundings {
   computeTotal(signal: AbortSignal): Promise<number>;
   readCatalogue(): Promise<unknown>;
   replaceCatalogue(): Promise<void>;
-  computeBalance(): Promise<number>;
+  computeBalance(balance: number): Promise<number>;
   work(tick: number): Promise<void>;
 }
 

@@ -1,5 +1,8 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
+import * as common from '@nestjs/common';
+import { Test } from '@nestjs/testing';
 import Database from 'better-sqlite3';
+import { Redis } from 'ioredis';
 import mysql from 'mysql2/promise';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -7,7 +10,7 @@ import { join } from 'node:path';
 import pg from 'pg';
 import { DataSource } from 'typeorm';
 import type { LockStore } from '../../../lib/contract/index.js';
-import { fencedCommand, fencingFrom, fencingHeaders, sqlFence } from '../../../lib/fencing/index.js';
+import * as fencing from '../../../lib/fencing/index.js';
 import { LockErrorCode } from '../../../lib/index.js';
 import { mysqlStore } from '../../../lib/stores/mysql/index.js';
 import { postgresStore } from '../../../lib/stores/postgres/index.js';
@@ -16,6 +19,7 @@ import { testLocks } from '../../../lib/testing/index.js';
 import { examples, pages, runnable, statements, type Example } from '../../support/documentation.js';
 import { sharedMysql } from '../../support/mysql-server.js';
 import { sharedPostgres } from '../../support/postgres-server.js';
+import { RedisServer } from '../../support/redis-server.js';
 import { TestServices } from '../../support/test-services.js';
 
 type Dialect = 'postgres' | 'mysql' | 'sqlite';
@@ -121,93 +125,92 @@ describe.each(['postgres', 'mysql', 'sqlite'] as const)('what the documentation 
   });
 });
 
-describe('the statement that a fenced row is written by', () => {
-  const block = sqlBlocks.find(({ file, code }) => file === 'docs/safety.md' && code.startsWith('UPDATE account'))!;
-  const write = (balance: number, token: bigint, id = 1) =>
-    databases.postgres(statements(block.code)[0]!, [balance, String(token), id]);
-
-  beforeEach(async () => {
-    await databases.postgres('TRUNCATE account');
-    await databases.postgres('INSERT INTO account (id, balance) VALUES (1, 0)');
-  });
-
-  it('is what sqlFence() writes', () => {
-    const fence = sqlFence('postgres', 1n);
-    expect(statements(block.code)).toEqual([
-      `UPDATE account SET balance = $1, ${fence.set('$2')} WHERE id = $3 AND ${fence.where('$2')}`,
-    ]);
-  });
-
-  it('writes where the column is NULL, and twice in one hold; a stale holder and a missing row count 0', async () => {
-    expect(await write(1, 5n)).toMatchObject({ rowCount: 1 });
-    expect(await write(2, 5n)).toMatchObject({ rowCount: 1 });
-    expect(await write(3, 6n)).toMatchObject({ rowCount: 1 });
-    expect(await write(4, 5n)).toMatchObject({ rowCount: 0 });
-    expect(await write(5, 7n, 2)).toMatchObject({ rowCount: 0 });
-  });
+it('the fencing statements of docs/safety.md accept a write only from the last holder to claim', async () => {
+  const block = sqlBlocks.find(({ file }) => file === 'docs/safety.md')!;
+  const [claim, write] = statements(block.code) as [string, string];
+  await databases.postgres('TRUNCATE account; INSERT INTO account (id, balance) VALUES (1, 100)');
+  expect(await databases.postgres(claim, [1, 41])).toMatchObject({ rows: [{ balance: 100 }] });
+  expect(await databases.postgres(write, [1, 42, 110])).toMatchObject({ rowCount: 0 });
+  expect(await databases.postgres(claim, [1, 42])).toMatchObject({ rows: [{ balance: 100 }] });
+  expect(await databases.postgres(claim, [1, 41])).toMatchObject({ rowCount: 0 });
+  expect(await databases.postgres(write, [1, 41, 110])).toMatchObject({ rowCount: 0 });
+  expect(await databases.postgres(write, [1, 42, 110])).toMatchObject({ rowCount: 1 });
 });
 
-/** The examples that write with a fencing token. examples.spec.ts runs all others. */
-const fenced = examples('ts').filter(({ code }) => code.includes('sqlFence('));
-
+// examples.spec.ts runs all other examples.
 describe('an example that writes under a lock', () => {
-  const example = (file: string): Example => fenced.find((block) => block.file === file)!;
+  const example = (file: string, containing: string): Example =>
+    examples('ts').find((block) => block.file === file && block.code.includes(containing))!;
   const locks = testLocks();
   const services = new TestServices();
   const db = { query: (sql: string, values: readonly unknown[]) => databases.postgres(sql, values) };
   const rows = async (sql: string): Promise<unknown> => ((await databases.postgres(sql)) as pg.QueryResult).rows;
-  const fencing = { fencedCommand, fencingFrom, fencingHeaders, sqlFence };
+  const lock = { key: 'account:1', fencingToken: 5n };
+  const run = (block: Example, scope: object, self?: object): Promise<unknown> =>
+    (runnable(block, { ...common, ...fencing, lock, ...scope }) as () => Promise<unknown>).call(self);
 
   beforeEach(async () => {
     locks.reset();
-    await databases.postgres('TRUNCATE account, job');
+    await databases.postgres('TRUNCATE account, job; INSERT INTO account (id, balance) VALUES (1, 100)');
   });
   afterAll(() => services.close());
 
-  /** That of a README, with a body of its own for `computeBalance()`. */
-  async function readme(file: string, computeBalance: () => unknown): Promise<unknown> {
-    const run = runnable(example(file), fencing) as (this: unknown) => Promise<unknown>;
-    return run.call({ locks: services.start(locks), dataSource, computeBalance });
-  }
-
   describe.each(['README.md', 'README.zh-CN.md'])('%s', (file) => {
+    const readme = (computeBalance: (balance: number) => unknown): Promise<unknown> =>
+      run(example(file, 'fencedRow'), {}, { locks: services.start(locks), dataSource, computeBalance });
+
     it('writes', async () => {
-      await databases.postgres('INSERT INTO account (id, balance) VALUES (1, 0)');
-      await readme(file, () => 7);
+      await readme((balance) => balance + 10);
       expect(await rows('SELECT balance, fence FROM account')).toEqual([
-        { balance: 7, fence: String(locks.taken[0]!.fencingToken) },
+        { balance: 110, fence: String(locks.taken[0]!.fencingToken) },
       ]);
-      expect(locks.held('settlement')).toBe(false);
     });
 
-    it('fails where the row is missing, and where it was written with a larger token', async () => {
-      await expect(readme(file, () => 7)).rejects.toMatchObject({ code: LockErrorCode.Fenced });
-      await databases.postgres(`INSERT INTO account (id, balance, fence) VALUES (1, 0, ${2n ** 62n})`);
-      await expect(readme(file, () => 7)).rejects.toMatchObject({ code: LockErrorCode.Fenced });
-      expect(await rows('SELECT balance FROM account')).toEqual([{ balance: 0 }]);
+    it('fails when a later holder has read the row but not yet written', async () => {
+      const later = fencing.fencedRow(dataSource, 2n ** 62n, { table: 'account', where: { id: 1 } });
+      await expect(readme(() => later.claim(['balance']).then(() => 7))).rejects.toMatchObject({
+        code: LockErrorCode.Fenced,
+      });
+      expect(await rows('SELECT balance FROM account')).toEqual([{ balance: 100 }]);
     });
   });
 
-  it('docs/safety.md: writes the row, the key of Redis and the headers', async () => {
-    await databases.postgres('INSERT INTO account (id, balance) VALUES (1, 0)');
-    const sent: Record<string, string>[] = [];
-    const scope = {
-      ...fencing,
-      lock: { key: 'account:1', fencingToken: 5n },
-      redis: { eval: async () => [1, 'OK'] },
-      fetch: async (_: string, { headers }: { headers: Record<string, string> }) => sent.push(headers),
-      request: { headers: fencingHeaders({ key: 'account:1', fencingToken: 5n }) },
-      ...{ db, balance: 9, id: 1, url: 'http://localhost', body: '' },
-    };
-    await (runnable(example('docs/safety.md'), scope) as () => Promise<unknown>)();
-    expect(await rows('SELECT balance, fence FROM account')).toEqual([{ balance: 9, fence: '5' }]);
-    expect(sent).toMatchObject([{ 'fencing-token': '5' }]);
+  it('docs/safety.md: writes the row', async () => {
+    await run(example('docs/safety.md', '(db, lock'), { db: dataSource, id: 1 });
+    expect(await rows('SELECT balance, fence FROM account')).toEqual([{ balance: 110, fence: '5' }]);
   });
 
-  it('docs/scheduling.md: runs each tick once, also the first, and with a column that was NULL', async () => {
+  it('docs/safety.md: writes the Redis key', async () => {
+    const server = await RedisServer.start();
+    const redis = new Redis(server.url);
+    cleanUps.push(
+      () => server.stop(),
+      () => redis.quit(),
+    );
+    await redis.set('stock:42', 8);
+    await run(example('docs/safety.md', 'fencedKey'), { redis });
+    expect(await redis.mget('stock:42', '{stock:42}:claim')).toEqual(['7', '5']);
+  });
+
+  it('docs/safety.md: writes through another service, which refuses a stale caller', async () => {
+    const classes = await run(example('docs/safety.md', '@Controller'), { DataSource });
+    const module = await Test.createTestingModule({
+      controllers: Object.values(classes as Record<string, common.Type>),
+      providers: [{ provide: DataSource, useValue: dataSource }],
+    }).compile();
+    const app = module.createNestApplication({ logger: false });
+    cleanUps.push(() => app.close());
+    await app.listen(0, '127.0.0.1');
+    const url = `${await app.getUrl()}/accounts/1`;
+    const caller = example('docs/safety.md', 'fencingHeaders');
+    await run(caller, { url });
+    await expect(run(caller, { url, lock: { ...lock, fencingToken: 4n } })).rejects.toThrow('status 409');
+    expect(await rows('SELECT balance, fence FROM account')).toEqual([{ balance: 110, fence: '5' }]);
+  });
+
+  it('docs/scheduling.md: runs each tick once, also the first', async () => {
     const none = () => () => undefined;
-    const Job = runnable(example('docs/scheduling.md'), {
-      ...fencing,
+    const Job = runnable(example('docs/scheduling.md', 'INSERT INTO job'), {
       // The real clock may reach the next tick between two calls.
       Date: { now: () => 60_000 },
       Cron: none,
@@ -216,23 +219,12 @@ describe('an example that writes under a lock', () => {
       report(): Promise<void>;
     };
     const ticks: number[] = [];
-    const report = (fencingToken: bigint): Promise<void> =>
-      Object.assign(new Job(), {
-        ...{ db, locks: { current: () => ({ fencingToken }) }, work: (tick: number) => ticks.push(tick) },
-      }).report();
-    const again = () => databases.postgres('UPDATE job SET tick = tick - 1');
-    await report(5n);
+    const job = Object.assign(new Job(), { db, work: (tick: number) => ticks.push(tick) });
+    await job.report();
+    await job.report();
     expect(ticks).toHaveLength(1);
-    await report(6n); // the tick is done
-    expect(ticks).toHaveLength(1);
-    await again();
-    await report(4n); // stale
-    expect(ticks).toHaveLength(1);
-    await report(6n);
+    await databases.postgres('UPDATE job SET tick = tick - 1');
+    await job.report();
     expect(ticks).toHaveLength(2);
-    await again();
-    await databases.postgres('UPDATE job SET fence = NULL');
-    await report(7n);
-    expect(ticks).toHaveLength(3);
   });
 });

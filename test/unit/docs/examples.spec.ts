@@ -19,9 +19,8 @@ const GIVEN: Readonly<Record<string, string>> = {
   'docs/nest.md': 'declare const url: string;',
   'docs/observability.md': `declare const pager: { page(text: string): void }; declare const locks: LockService;
     declare const id: number; declare const from: number; declare const to: number;`,
-  'docs/safety.md': `import type { IncomingMessage } from 'node:http';
-    declare const lock: Lock; declare const db: Queryable; declare const redis: Redis; declare const request: IncomingMessage;
-    declare const balance: number; declare const id: number; declare const url: string; declare const body: string;`,
+  'docs/safety.md': `declare const lock: Lock; declare const db: Queryable; declare const redis: Redis;
+    declare const id: number; declare const url: string;`,
   'docs/testing.md': `import type { LockStore } from 'nestjs-distributed-lock';
     declare const myStore: (options: { url: string }) => LockStore; declare const url: string;
     declare const server: { stop(): void; continue(): void };`,
