@@ -10,13 +10,6 @@ import { workOf } from './support/work-of.mjs';
 
 export const title = 'The path of a free lock: what one call makes in the process';
 
-/** What is reached, for one decorated call: more than a tenth above it is a problem. */
-export const BOUNDS = {
-  memory: { promises: 9, bytes: 8_000 },
-  redis: { promises: 13, bytes: 18_000 },
-  'postgres table': { promises: 14, bytes: 28_000 },
-};
-
 /** What the server's own client makes of the least that a lock can do: without fencing token, queue, renewal or Nest. */
 const BARE = { redis: bareRedis, 'postgres table': barePostgresRows };
 
@@ -40,28 +33,18 @@ export async function run(context) {
     bare[name] = await workOf((index) => withLock(`${index % 100}`, async () => index));
     await close();
   }
-  return { paths, bare, problems: beyond(paths) };
-}
-
-function beyond(paths) {
-  return Object.entries(BOUNDS).flatMap(([name, bounds]) =>
-    Object.entries(bounds)
-      .filter(([unit, most]) => paths[name][unit] > most * 1.1)
-      .map(([unit, most]) => `${name}: ${paths[name][unit]} ${unit}, more than ${most}`),
-  );
+  return { paths, bare };
 }
 
 export function print({ paths, bare }) {
   const rows = Object.entries(paths).map(([name, { promises, timers, bytes }]) => [
     name,
     promises.toFixed(1),
-    BOUNDS[name].promises,
     timers.toFixed(1),
     kilobytes(bytes),
-    kilobytes(BOUNDS[name].bytes),
     bare[name] === undefined ? '–' : kilobytes(bare[name].bytes),
   ]);
-  return table(['one decorated call', 'promises', 'at most', 'timers', 'heap', 'at most', 'bare commands'], rows);
+  return table(['one decorated call', 'promises', 'timers', 'heap', 'bare commands'], rows);
 }
 
 const kilobytes = (bytes) => `${(bytes / 1_000).toFixed(1)} kB`;

@@ -27,6 +27,8 @@ async function install(folder) {
   console.log(`Installing dependencies (npm ci${place && ` in ${place}`}) …`);
   // The lock file has the checksum of each package: the registry need not be asked about one that was downloaded before.
   const options = ['--prefer-offline', ...(folder === root ? ['--ignore-scripts'] : [])];
+  // Otherwise `npm pack --dry-run` and NODE_ENV=production are inherited, and the compiler is not installed.
+  options.push('--no-dry-run', '--include=dev');
   if ((await runNpm(['ci', ...options], { cwd: folder })) !== 0) fail('npm ci failed.');
 }
 

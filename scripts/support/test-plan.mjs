@@ -6,9 +6,6 @@ const SPECS = 'test/integration/stores';
 /** The store that the contract's documentation shows. */
 const SHOWN = 'test/integration/conformance/key-value-store.spec.ts';
 
-/** Bytes and promises are counted where nothing else keeps the compiler from its work. */
-const PATH = 'test/integration/benchmark/path.spec.ts';
-
 /** What takes minutes and therefore runs separately: chaos by seed, clusters of servers that fail over, leaks over many keys. */
 const LONG = [
   'test/faults/cron.spec.ts',
@@ -94,7 +91,7 @@ export const QUICK = [
   specs(
     'integration',
     ['test/integration/**/*.spec.ts'],
-    [`${SPECS}/[a-z-]+\\.spec\\.ts`, SHOWN, PATH, MIGRATING, ...LONG, ...WAITING],
+    [`${SPECS}/[a-z-]+\\.spec\\.ts`, SHOWN, MIGRATING, ...LONG, ...WAITING],
   ),
   shown('store'),
   specs('faults', ['test/faults/**/*.spec.ts'], [...LONG, ...WAITING, DEMO]),
@@ -114,8 +111,8 @@ export const FULL_CONFORMANCE = [
   ...demos(['sqlite', ...Object.keys(SERVERS)]),
 ];
 
-/** One after the other: pages that are driven and looked at in Chromium, and what an uncontended lock costs. */
-export const ALONE = [specs('browser', ['test/browser/**/*.spec.ts']), specs('path', [PATH])];
+/** One after the other: pages that are driven and looked at in Chromium. */
+export const ALONE = [specs('browser', ['test/browser/**/*.spec.ts'])];
 
 /** These keep several servers and processes busy: no more than two at once. */
 export const LONG_FAULTS = [specs('faults', LONG)];

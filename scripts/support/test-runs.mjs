@@ -43,7 +43,7 @@ export async function longTests() {
   await ensureMysql();
   headline('the whole contract on every store and client');
   const contract = await jestProjects(FULL_CONFORMANCE, WORKERS);
-  headline('pages in a browser, and the cost of a lock');
+  headline('pages in a browser');
   const alone = await jestProjects(ALONE, ['--runInBand']);
   headline('chaos, clusters, leaks');
   return [contract, alone, await jestProjects(LONG_FAULTS, ['--maxWorkers=2'])];

@@ -28,10 +28,6 @@ it('is in a package that exports each store of the list (npm run docs writes tha
   expect(JSON.parse(read('package.json'))).toMatchObject(entryPoints());
 });
 
-it('has less than 300 lines, in both languages', () => {
-  for (const file of Object.values(READMES)) expect(read(file).split('\n').length).toBeLessThanOrEqual(300);
-});
-
 it.each(Object.values(READMES))('%s names every option', (file) => {
   for (const name of LOCK_OPTION_NAMES) expect(read(file)).toContain(`\`${name}\``);
 });

@@ -4,12 +4,12 @@ import { root } from '../run.mjs';
 import { npm } from './command.mjs';
 import { asTested, BUNDLERS, RUNNERS } from './matrix.mjs';
 
-/** What would be published, as a file in `folder`: its path, its files and their size in bytes. */
+/** Packs the library into `folder`. Returns the path of the tarball and the files in it. */
 export async function pack(folder) {
-  const [{ filename, files, unpackedSize }] = JSON.parse(
+  const [{ filename, files }] = JSON.parse(
     await npm(['pack', '--json', '--pack-destination', folder], { cwd: root }),
   );
-  return { path: join(folder, filename), files: files.map(({ path }) => path), unpackedSize };
+  return { path: join(folder, filename), files: files.map(({ path }) => path) };
 }
 
 /** A folder that has nothing but some packages. None of them needs its install scripts for what is tried here. */

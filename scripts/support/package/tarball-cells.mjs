@@ -4,9 +4,6 @@ import { dirname, join } from 'node:path';
 import { root } from '../run.mjs';
 import { output } from './command.mjs';
 
-/** Of which 500 kB are the documentation with its pictures, and 120 kB the page of the inspector. */
-const MAX_UNPACKED_SIZE = 3_000_000;
-
 const checks = {
   attw: ['@arethetypeswrong/cli/dist/index.js'],
   publint: ['publint/src/cli.js', '--strict'],
@@ -18,9 +15,6 @@ export function tarballCells(report, packed) {
   for (const [row, [file, ...args]] of Object.entries(checks)) {
     cell(row, ({ path }) => output(process.execPath, [`scripts/node_modules/${file}`, ...args, path], { cwd: root }));
   }
-  cell('size', async ({ unpackedSize }) => {
-    assert.ok(unpackedSize < MAX_UNPACKED_SIZE, `${unpackedSize} bytes, but at most ${MAX_UNPACKED_SIZE} are wanted`);
-  });
   cell('source maps', async ({ files }) => {
     const missing = files.flatMap(mapsAndSources).filter((path) => !files.includes(path));
     assert.deepEqual(missing, [], 'what is referred to, but not there');

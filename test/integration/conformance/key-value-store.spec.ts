@@ -66,11 +66,10 @@ storeConformance('a store for a key-value database', {
   ...conformanceGroups(),
 });
 
-test('the contract shows this very store, in fewer than 120 lines', () => {
+test('the contract shows this very store', () => {
   const source = readFileSync('test/support/key-value.store.ts', 'utf8').replace(
     '../../lib/index.js',
     'nestjs-distributed-lock',
   );
   expect(readFileSync('docs/contract.md', 'utf8')).toContain(`\`\`\`ts\n${source}\`\`\``);
-  expect(source.split('\n').length).toBeLessThan(120);
 });

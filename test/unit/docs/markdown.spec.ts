@@ -1,0 +1,14 @@
+import { expect, it } from '@jest/globals';
+import { examples, pages } from '../../support/documentation.js';
+
+it('bold text is shown as bold: its last character is no punctuation, unless a space or more punctuation follows', () => {
+  const broken = pages().flatMap(({ file, text }) =>
+    [...text.matchAll(/\*\*[^*\n]*\p{P}\*\*(?![\s\p{P}]|$)/gmu)].map(([bold]) => `${file}: ${bold}`),
+  );
+  expect(broken).toEqual([]);
+});
+
+it('commands have no comments: the shell of macOS takes them for arguments when they are typed', () => {
+  const commented = examples('sh').filter(({ code }) => /(^|\s)#/.test(code));
+  expect(commented.map(({ file, line }) => `${file}:${line}`)).toEqual([]);
+});
