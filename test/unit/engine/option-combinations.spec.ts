@@ -1,0 +1,212 @@
+import { beforeEach, describe, expect, it, jest } from '@jest/globals';
+import { AsyncLocalStorage } from 'node:async_hooks';
+import {
+  LockContendedError,
+  LockError,
+  LockLostError,
+  type AcquireRequest,
+  type Lock,
+  type LockOptions,
+  type LockService,
+} from '../../../lib/index.js';
+import { VirtualFleet, type Outcome } from '../../support/virtual-fleet.js';
+
+let fleet: VirtualFleet;
+let locks: LockService;
+
+beforeEach(() => {
+  fleet = new VirtualFleet();
+  locks = fleet.start();
+});
+
+describe('several keys', () => {
+  it('keeps the first key while it waits longer than maxHold for the second', async () => {
+    await fleet.occupy('b', 700);
+    const call = fleet.track(locks.withLock(['a', 'b'], { maxHold: 500 }, (lock) => lock.held));
+    await fleet.clock.advance(600);
+    expect(await fleet.start().tryAcquire('a')).toBeNull();
+    await fleet.clock.advance(100);
+    expect(call).toEqual({ value: true, settledAt: 700 });
+  });
+
+  it('counts maxHold from when all keys are held', async () => {
+    await fleet.occupy('b', 300);
+    const call = fleet.track(
+      locks.withLock(
+        ['a', 'b'],
+        { maxHold: 500 },
+        ({ signal }) => new Promise((resolve) => signal.addEventListener('abort', resolve)),
+      ),
+    );
+    await fleet.clock.advance(1_000);
+    expect(call.settledAt).toBe(800);
+  });
+
+  it('counts minHold from when all keys are held', async () => {
+    await fleet.occupy('b', 300);
+    void locks.withLock(['a', 'b'], { minHold: 500 }, () => undefined);
+    await fleet.clock.advance(790);
+    expect(await locks.list()).toHaveLength(2);
+    await fleet.clock.advance(30);
+    expect(await locks.list()).toEqual([]);
+  });
+
+  it('does not run the callback when a key expired during the wait for the next', async () => {
+    await fleet.occupy('b', 700);
+    const callback = jest.fn();
+    const call = fleet.track(locks.withLock(['a', 'b'], { ttl: 500, renew: false }, callback));
+    await fleet.clock.advance(700);
+    expect(callback).not.toHaveBeenCalled();
+    expect(call.error).toBeInstanceOf(LockLostError);
+    expect(await locks.list()).toEqual([]);
+  });
+
+  it('does not run the callback when a key was force-released during the wait for the next', async () => {
+    await fleet.occupy('b', 700);
+    const callback = jest.fn();
+    const call = fleet.track(locks.withLock(['a', 'b'], { ttl: 900, onContended: 'skip' }, callback));
+    await fleet.clock.advance(100);
+    await fleet.start().forceRelease('a');
+    await fleet.clock.advance(600);
+    expect(callback).not.toHaveBeenCalled();
+    expect(call.error).toBeInstanceOf(LockLostError);
+  });
+
+  it('keeps no key for minHold when the call is refused', async () => {
+    await fleet.occupy('b', 700);
+    const call = fleet.track(locks.withLock(['a', 'b'], { wait: 100, minHold: '10s' }, jest.fn()));
+    await fleet.clock.advance(100);
+    expect(call.error).toBeInstanceOf(LockContendedError);
+    expect(await locks.inspect('a')).toBeUndefined();
+  });
+
+  it('gives up at the end of wait when the round trips for free keys take longer', async () => {
+    const remote = fleet.start(fleet.remoteStore({ acquireDelay: 20 }));
+    const keys = Array.from({ length: 100 }, (_, index) => `item:${index}`);
+    const call = fleet.track(remote.withLock(keys, { wait: 500 }, jest.fn()));
+    await fleet.clock.advance(3_000);
+    expect(call.settledAt).toBeLessThanOrEqual(500);
+    expect(call.error).toBeInstanceOf(LockError);
+    expect(await locks.list()).toEqual([]);
+  });
+});
+
+describe('a lease that changes over a slow network', () => {
+  /** Lets another process compete for the key, and returns the first time at which both consider it theirs. */
+  async function firstOverlap(holder: Outcome<Lock>): Promise<number | undefined> {
+    let rival: Lock | null = null;
+    while (fleet.clock.now() < 10_000) {
+      await fleet.clock.advance(50);
+      rival ??= await locks.tryAcquire('key');
+      if (holder.value?.held && rival?.held) return fleet.clock.now();
+    }
+    expect(holder.value?.held || rival?.held).toBe(true);
+    return undefined;
+  }
+
+  it('has one holder when a waiter inherits a request with a longer ttl and the reply to the change is lost', async () => {
+    const renewalReply = () => (fleet.clock.now() < 2_500 ? { delay: 2_500, lost: true } : { delay: 0 });
+    const remote = fleet.start(fleet.remoteStore({ renewalReply }));
+    await fleet.occupy('key', 200);
+    const first = fleet.track(remote.acquire('key', { ttl: '30s', wait: 100 }));
+    const second = fleet.track(remote.acquire('key', { ttl: '4s', wait: '20s' }));
+    await fleet.clock.advance(200);
+    expect(first.error).toBeInstanceOf(LockContendedError);
+    expect(await firstOverlap(second)).toBeUndefined();
+  });
+
+  it.each([
+    ['is late', { delay: 2_000 }],
+    ['is lost', { delay: 200, lost: true }],
+    ['overtakes that of the extension', { delay: 10 }],
+  ])('has one holder when extend() races a renewal whose reply %s', async (_, reply) => {
+    const remote = fleet.start(fleet.remoteStore({ renewalReply: (ttl) => (ttl === 900 ? reply : { delay: 150 }) }));
+    const holder = fleet.track(remote.acquire('key', { ttl: 900 }));
+    // The first renewal is due after about 300 ms, while the extension is in flight.
+    await fleet.clock.advance(200);
+    const extension = fleet.track(holder.value!.extend('1m'));
+    expect(await firstOverlap(holder)).toBeUndefined();
+    expect(extension.value).toBeGreaterThan(55_000);
+  });
+});
+
+describe('maxWaiters', () => {
+  const burst = (size: number, options: LockOptions) =>
+    Array.from({ length: size }, () =>
+      fleet.track(locks.withLock('pool', { ...options, maxWaiters: 2 }, () => fleet.sleep(100))),
+    );
+
+  it.each([{ permits: 10 }, { mode: 'shared' as const }])(
+    'refuses no call that has room to run (%j)',
+    async (options) => {
+      const calls = burst(10, options);
+      await fleet.clock.advance(100);
+      expect(calls).toEqual(Array(10).fill({ settledAt: 100 }));
+    },
+  );
+
+  it('refuses only the calls beyond the permits and the queue', async () => {
+    const calls = burst(15, { permits: 10 });
+    await fleet.clock.advance(200);
+    expect(calls).toEqual([
+      ...Array(10).fill({ settledAt: 100 }),
+      ...Array(2).fill({ settledAt: 200 }),
+      ...Array(3).fill({ settledAt: 0, error: expect.any(LockContendedError) }),
+    ]);
+  });
+});
+
+describe('callers that share a timer', () => {
+  it("does not report one caller's loss in the async context of another", async () => {
+    const user = new AsyncLocalStorage<string>();
+    const seen: unknown[][] = [];
+    const record = () => void seen.push([user.getStore(), locks.current()?.key]);
+    locks.on('lost', record);
+    // Her renewal is due first, so her call schedules the timer.
+    void user.run('alice', () =>
+      locks.withLock('alice:outer', () => locks.withLock('alice:inner', { ttl: 300 }, () => fleet.sleep(1_000))),
+    );
+    await fleet.clock.advance(0);
+    void user.run('bob', () =>
+      locks.withLock('bob', { maxHold: 500 }, ({ signal }) => {
+        signal.addEventListener('abort', record);
+        return fleet.sleep(1_000);
+      }),
+    );
+    await fleet.clock.advance(1_000);
+    expect(seen).toHaveLength(2);
+    expect(seen.flat()).not.toContainEqual(expect.stringContaining('alice'));
+  });
+
+  it('ends a wait on time during a steady stream of new locks', async () => {
+    await fleet.occupy('busy', 1_000);
+    // The second wait ends less than one timer tick after the first.
+    fleet.track(locks.acquire('busy', { wait: 100 }));
+    await fleet.clock.advance(0.5);
+    const call = fleet.track(locks.acquire('busy', { wait: 100 }));
+    while (fleet.clock.now() < 300) {
+      await locks.withLock(`item:${fleet.clock.now()}`, () => undefined);
+      await fleet.clock.advance(0.5);
+    }
+    await fleet.clock.advance(10);
+    expect(call.error).toBeInstanceOf(LockContendedError);
+    expect(call.settledAt).toBeLessThanOrEqual(102);
+  });
+});
+
+describe('a store that wraps another', () => {
+  it('can copy a request with spread syntax', async () => {
+    let copy: AcquireRequest | undefined;
+    const prefixed = fleet.wrapStore({
+      acquire: (request) => {
+        copy = { ...request, key: `tenant:${request.key}` };
+        return fleet.store.acquire(copy);
+      },
+    });
+    await fleet.occupy('tenant:key', 1_000);
+    const call = fleet.track(fleet.start(prefixed).acquire('key', { wait: 100 }));
+    await fleet.clock.advance(100);
+    expect(copy?.signal).toHaveProperty('aborted', true);
+    expect(call.error).toBeInstanceOf(LockContendedError);
+  });
+});
