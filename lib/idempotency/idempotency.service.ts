@@ -55,13 +55,13 @@ export const IDEMPOTENCY_SETTINGS = Symbol('nestjs-distributed-lock:idempotency'
 /** Runs a body once for each key, and gives its result to all further calls. */
 @Injectable()
 export class IdempotencyService {
-  readonly #logger = new Logger('IdempotencyModule');
-  readonly #values: StoredValues;
-  readonly #queues = new CallQueues();
+  private readonly logger = new Logger('IdempotencyModule');
+  private readonly values: StoredValues;
+  private readonly queues = new CallQueues();
 
   /** @internal */
   constructor(@Inject(IDEMPOTENCY_SETTINGS) private readonly settings: IdempotencySettings) {
-    this.#values = new StoredValues(settings.encryption);
+    this.values = new StoredValues(settings.encryption);
   }
 
   /**
@@ -94,7 +94,7 @@ export class IdempotencyService {
   ): Promise<T> {
     const { place, transport, again = false } = origin;
     const settings = readCallOptions(this.settings, given, place);
-    const records = this.#recordsOf(settings.store);
+    const records = this.recordsOf(settings.store);
     const owner = ownerToken();
     const { signal } = given;
     signal?.throwIfAborted();
@@ -105,11 +105,11 @@ export class IdempotencyService {
       wait: settings.inFlight === 'reject' ? 0 : settings.wait,
       signal,
     };
-    const turn = await this.#queues.join(records, key, call, again);
-    if (turn.state === 'completed') return this.#replay(key, turn.response as Stored, transport) as T;
+    const turn = await this.queues.join(records, key, call, again);
+    if (turn.state === 'completed') return this.replay(key, turn.response as Stored, transport) as T;
     const run = { place, transport, again, records, key, owner, given, settings, body, over: turn.end };
     try {
-      return await this.#execute(run);
+      return await this.execute(run);
     } finally {
       turn.end();
     }
@@ -117,7 +117,7 @@ export class IdempotencyService {
 
   /** @internal */
   drain(timeout: number): Promise<void> {
-    return this.#queues.drain(timeout);
+    return this.queues.drain(timeout);
   }
 
   /** @internal */
@@ -125,42 +125,40 @@ export class IdempotencyService {
     return this.settings.replayHeaders;
   }
 
-  #recordsOf(name: string): RecordStore {
+  private recordsOf(name: string): RecordStore {
     const records = this.settings.records.get(name);
     if (records !== undefined) return records;
     const names = [...this.settings.records.keys()].join(', ');
     throw optionError('run()', `there is no store of records ${show(name)}. There are: ${names}`);
   }
 
-  async #execute<T>(run: Run<T>): Promise<T> {
+  private async execute<T>(run: Run<T>): Promise<T> {
     const { records, key, owner, settings, body } = run;
     const keeper = new LeaseKeeper(records, key, owner, settings.lockTtl);
     let result: T;
     let ended: boolean;
     try {
-      result = await this.#queues.run(body);
-      ended = await this.#end(run, { result });
+      result = await this.queues.run(body);
+      ended = await this.end(run, { result });
     } catch (error) {
-      await this.#end(run, { error });
+      await this.end(run, { error });
       throw error;
     } finally {
       keeper.stop();
     }
-    return ended ? result : this.#agreed(run, result);
+    return ended ? result : this.agreed(run, result);
   }
 
   /**
    * The process stood still for longer than its lease, or the store did not say whether it has the result. All callers are to get the same: the
    * result of the call that has run since, or else this one.
    */
-  async #agreed<T>({ key, given, transport, place, again, over }: Run<T>, result: T): Promise<T> {
+  private async agreed<T>({ key, given, transport, place, again, over }: Run<T>, result: T): Promise<T> {
     if (again) {
-      this.#logger.error(`${place}: the result could not be stored: a repeated call may run again.`);
+      this.logger.error(`${place}: the result could not be stored: a repeated call may run again.`);
       return result;
     }
-    this.#logger.warn(
-      `${place}: the lease was lost during a run: another call with the same key may have run as well.`,
-    );
+    this.logger.warn(`${place}: the lease was lost during a run: another call with the same key may have run as well.`);
     try {
       const agreed = this.runFor(key, { ...given, signal: undefined }, () => result, { transport, place, again: true });
       over();
@@ -168,16 +166,16 @@ export class IdempotencyService {
     } catch (error) {
       if (!isLockError(error)) throw error;
       // Not the error itself, which names the key.
-      this.#logger.error(`${place}: the result could not be stored (${error.code}): a repeated call may run again.`);
+      this.logger.error(`${place}: the result could not be stored (${error.code}): a repeated call may run again.`);
       return result;
     }
   }
 
   /** Stores what the body has made, or frees the key. Never rejects. @returns `false` when the lease had been lost */
-  async #end(run: Run<unknown>, outcome: IdempotencyOutcome): Promise<boolean> {
+  private async end(run: Run<unknown>, outcome: IdempotencyOutcome): Promise<boolean> {
     const { records, key, owner, settings } = run;
     try {
-      const stored = this.#isFinal(run, outcome) ? await this.#encode(run, outcome) : undefined;
+      const stored = this.isFinal(run, outcome) ? await this.encode(run, outcome) : undefined;
       if (stored) return await records.complete(key, owner, stored, settings.retain);
       await records.release(key, owner);
       return true;
@@ -186,40 +184,43 @@ export class IdempotencyService {
     }
   }
 
-  #isFinal({ settings, place }: Run<unknown>, outcome: IdempotencyOutcome): boolean {
+  private isFinal({ settings, place }: Run<unknown>, outcome: IdempotencyOutcome): boolean {
     try {
       if (settings.storeIf) return settings.storeIf(outcome);
     } catch (error) {
-      this.#logger.error(`${place}: storeIf failed, so the default decides: ${String(error)}`);
+      this.logger.error(`${place}: storeIf failed, so the default decides: ${String(error)}`);
     }
     return isFinal(outcome);
   }
 
   /** `undefined`: it cannot be stored. */
-  async #encode({ key, transport, place }: Run<unknown>, outcome: IdempotencyOutcome): Promise<Stored | undefined> {
+  private async encode(
+    { key, transport, place }: Run<unknown>,
+    outcome: IdempotencyOutcome,
+  ): Promise<Stored | undefined> {
     const kind = hasFailed(outcome) ? 'error' : 'result';
     let text: string;
     try {
       const value = kind === 'result' ? await serialized(outcome.result) : storedError(outcome.error);
-      text = this.#values.encode({ value, captured: transport?.capture() }, key);
+      text = this.values.encode({ value, captured: transport?.capture() }, key);
     } catch (cause) {
-      this.#logger.warn(
+      this.logger.warn(
         `${place}: the result cannot be stored, so a repeated call runs again: ${(cause as Error).message}`,
       );
       return undefined;
     }
     if (text.length <= this.settings.maxSize) return { kind, value: text };
-    this.#logger.error(
+    this.logger.error(
       `${place}: a result of ${text.length} bytes is too large to be stored (maxSize: ${this.settings.maxSize}), so repeated calls fail.`,
     );
     return { kind: 'too-large', value: '' };
   }
 
-  #replay(key: string, { kind, value }: Stored, transport: Transport | undefined): unknown {
+  private replay(key: string, { kind, value }: Stored, transport: Transport | undefined): unknown {
     if (kind === 'too-large') {
       throw new HttpException('It was done before, but its result was too large to be stored', 500);
     }
-    const { value: decoded, captured } = this.#values.decode(value, key) as { value: unknown; captured: unknown };
+    const { value: decoded, captured } = this.values.decode(value, key) as { value: unknown; captured: unknown };
     transport?.replay(captured);
     if (kind === 'result') return decoded;
     throw errorFrom(decoded as StoredError);

@@ -25,15 +25,15 @@ export class DeclaredLocks implements OnModuleInit {
 
   onModuleInit(): void {
     for (const { election, methods } of decoratedClasses(this.discovery, this.scanner)) {
-      if (election !== undefined) this.#addElection(election);
+      if (election !== undefined) this.addElection(election);
       for (const { job, method } of methods) {
-        if (job !== undefined) this.#addJob(job);
+        if (job !== undefined) this.addJob(job);
         for (const { options } of locksOf(method))
           [options.template ?? []].flat().forEach((each) => this.templates.add(each));
       }
     }
     // Those that are not declared.
-    this.locks.on('leadershipAcquired', ({ key, store }) => this.#addElection({ key, store }));
+    this.locks.on('leadershipAcquired', ({ key, store }) => this.addElection({ key, store }));
     for (const event of ['acquired', 'contended'] as const) {
       this.locks.on(event, ({ template }) => {
         if (template !== undefined) this.templates.add(template);
@@ -41,13 +41,13 @@ export class DeclaredLocks implements OnModuleInit {
     }
   }
 
-  #addElection(election: Election): void {
+  private addElection(election: Election): void {
     if (this.elections.has(election.key) || this.elections.size >= 100) return;
     this.elections.set(election.key, election);
     this.templates.add(election.key);
   }
 
-  #addJob(job: Job): void {
+  private addJob(job: Job): void {
     this.jobs.set(job.key, job);
     for (const key of [job.key, job.leaseKey]) {
       this.jobKeys.add(key);

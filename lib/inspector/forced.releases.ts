@@ -16,7 +16,7 @@ export type ReleaseAnswer = 'released' | 'free' | 'changed';
 /** Releases locks by hand, and keeps account of it in the log. */
 @Injectable()
 export class ForcedReleases {
-  readonly #logger = new Logger('LockInspector');
+  private readonly logger = new Logger('LockInspector');
 
   constructor(@Inject(LockService) private readonly locks: LockService) {}
 
@@ -27,7 +27,7 @@ export class ForcedReleases {
     const held = shownHolder(lock);
     if (held.holder !== holder || held.token !== token) return 'changed';
     // Before it happens: an answer that is lost must not keep it out of the log.
-    this.#logger.warn(
+    this.logger.warn(
       `${by} releases ${JSON.stringify(key)} (store "${store}", holder ${holder ?? 'unknown'}, token ${token ?? 'none'}) ` +
         `at ${new Date().toISOString()}.`,
     );

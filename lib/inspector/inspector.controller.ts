@@ -53,31 +53,31 @@ export function inspectorController(path: string, guards: readonly InspectorGuar
       // Relative, since a proxy may have cut off the start of the path.
       const address = originalUrl.replace(/\?.*/s, '');
       const folder = address.endsWith('/') ? '' : `${address.slice(address.lastIndexOf('/') + 1)}/`;
-      this.#send(response, 200, 'html', PAGE_FILES['inspector.html'].replaceAll('{folder}', folder));
+      this.send(response, 200, 'html', PAGE_FILES['inspector.html'].replaceAll('{folder}', folder));
     }
 
     @Get(':file')
     file(@Param('file') name: string, @Res() response: unknown): void {
       const type = name.slice(name.lastIndexOf('.') + 1) as keyof typeof TYPES;
-      if (Object.hasOwn(PAGE_FILES, name)) this.#send(response, 200, type, PAGE_FILES[name as keyof typeof PAGE_FILES]);
-      else this.#send(response, 404, 'json', { message: 'Not Found' });
+      if (Object.hasOwn(PAGE_FILES, name)) this.send(response, 200, type, PAGE_FILES[name as keyof typeof PAGE_FILES]);
+      else this.send(response, 404, 'json', { message: 'Not Found' });
     }
 
     /** By POST, so that what is searched for is in no access log. */
     @Post('state')
     async state(@Req() { body }: HttpRequest, @Res() response: unknown): Promise<void> {
       const request = readStateRequest(body, this.inspector.stores);
-      if (request === undefined) this.#send(response, 400, 'json', { message: 'Bad Request' });
-      else this.#send(response, 200, 'json', await this.inspector.state(request));
+      if (request === undefined) this.send(response, 400, 'json', { message: 'Bad Request' });
+      else this.send(response, 200, 'json', await this.inspector.state(request));
     }
 
     @Post('release')
     async release(@Req() request: HttpRequest, @Res() response: unknown): Promise<void> {
-      const [status, body] = await this.#release(request);
-      this.#send(response, status, 'json', body);
+      const [status, body] = await this.tryRelease(request);
+      this.send(response, status, 'json', body);
     }
 
-    async #release(request: HttpRequest): Promise<[status: number, body: object]> {
+    private async tryRelease(request: HttpRequest): Promise<[status: number, body: object]> {
       const { headers, body } = request;
       if (!isSameOrigin(headers)) {
         return [
@@ -93,7 +93,7 @@ export function inspectorController(path: string, guards: readonly InspectorGuar
     }
 
     /** Not by returning it: interceptors of the application may change what handlers return. */
-    #send(response: unknown, status: number, type: keyof typeof TYPES, body: unknown): void {
+    private send(response: unknown, status: number, type: keyof typeof TYPES, body: unknown): void {
       const { httpAdapter } = this.host;
       for (const [name, value] of Object.entries(HEADERS)) httpAdapter.setHeader(response, name, value);
       httpAdapter.setHeader(response, 'Content-Type', TYPES[type]);

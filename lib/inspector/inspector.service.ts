@@ -80,7 +80,7 @@ export interface InspectorState {
 /** Collects what the page shows. */
 @Injectable()
 export class InspectorService {
-  readonly #snapshots = new Snapshots();
+  private readonly snapshots = new Snapshots();
 
   constructor(
     @Inject(LockService) private readonly locks: LockService,
@@ -97,9 +97,9 @@ export class InspectorService {
 
   async state(request: StateRequest): Promise<InspectorState> {
     const [locks, leaders, jobs] = await Promise.all([
-      unlessUnavailable(this.#page(request)),
-      unlessUnavailable(this.#snapshots.get('leaders', () => this.#leaders())),
-      unlessUnavailable(this.#snapshots.get('jobs', () => this.#jobs())),
+      unlessUnavailable(this.page(request)),
+      unlessUnavailable(this.snapshots.get('leaders', () => this.leaders())),
+      unlessUnavailable(this.snapshots.get('jobs', () => this.jobs())),
     ]);
     const { instance } = this.locks;
     const { stores } = this;
@@ -110,17 +110,17 @@ export class InspectorService {
 
   /** The next state shows what has changed. */
   refresh(): void {
-    this.#snapshots.clear();
+    this.snapshots.clear();
   }
 
-  async #page({ store, prefix, order, page }: StateRequest): Promise<LocksPage> {
+  private async page({ store, prefix, order, page }: StateRequest): Promise<LocksPage> {
     const name = JSON.stringify([store, prefix]);
-    const { found, unlisted } = await this.#snapshots.get(name, () => this.#find(store, prefix));
+    const { found, unlisted } = await this.snapshots.get(name, () => this.find(store, prefix));
     const pages = Math.max(1, Math.ceil(found.length / PAGE));
     const shown = Math.min(page, pages - 1);
     const rows = found.toSorted(ORDERS[order]).slice(shown * PAGE, (shown + 1) * PAGE);
     return {
-      rows: rows.map((lock) => lockRow(lock, this.#nameOf(lock.key))),
+      rows: rows.map((lock) => lockRow(lock, this.nameOf(lock.key))),
       page: shown,
       pages,
       total: found.length,
@@ -130,7 +130,7 @@ export class InspectorService {
     };
   }
 
-  async #find(store: string, prefix: string): Promise<{ found: readonly LockInspection[]; unlisted: boolean }> {
+  private async find(store: string, prefix: string): Promise<{ found: readonly LockInspection[]; unlisted: boolean }> {
     try {
       return { found: await this.locks.list({ store, prefix, limit: MOST }), unlisted: false };
     } catch (error) {
@@ -140,31 +140,31 @@ export class InspectorService {
     }
   }
 
-  #nameOf(key: string): ShownName {
+  private nameOf(key: string): ShownName {
     if (this.settings.keys) return { name: key, shows: 'key' };
     const template = this.declared.templates.of(key);
     return template === undefined ? { name: hashOf(key), shows: 'hash' } : { name: template, shows: 'template' };
   }
 
-  #leaders(): Promise<ShownRole[]> {
+  private leaders(): Promise<ShownRole[]> {
     const leaders = [...this.declared.elections.values()].map(async ({ key, store }) => {
-      return { name: key, holder: await this.#holder(key, store) };
+      return { name: key, holder: await this.holder(key, store) };
     });
     return Promise.all(leaders);
   }
 
-  #jobs(): Promise<ShownRole[]> {
+  private jobs(): Promise<ShownRole[]> {
     const jobs = [...this.declared.jobs.values()].map(async (job) => {
       const [holder, running] = await Promise.all([
-        job.onOneInstance ? this.#holder(job.leaseKey, job.optionsOf('onOneInstance').store) : null,
-        job.withoutOverlapping ? this.#holder(job.key, job.optionsOf('withoutOverlapping').store) : undefined,
+        job.onOneInstance ? this.holder(job.leaseKey, job.optionsOf('onOneInstance').store) : null,
+        job.withoutOverlapping ? this.holder(job.key, job.optionsOf('withoutOverlapping').store) : undefined,
       ]);
       return { name: job.key, holder, ...(running !== undefined && { running }) };
     });
     return Promise.all(jobs);
   }
 
-  async #holder(key: string, store?: string): Promise<ShownHolder | null> {
+  private async holder(key: string, store?: string): Promise<ShownHolder | null> {
     const lock = await this.locks.inspect(key, store === undefined ? undefined : { store });
     return lock === undefined ? null : shownHolder(lock);
   }

@@ -31,7 +31,7 @@ type Rows = Map<string, Counts & Pick<LockEventAbout, 'store' | 'template'>>;
 /** Counts what the locks of this process went through in the last minutes. */
 @Injectable()
 export class RecentEvents implements OnModuleInit {
-  readonly #minutes = new Map<number, Rows>();
+  private readonly minutes = new Map<number, Rows>();
 
   constructor(
     @Inject(LockService) private readonly locks: LockService,
@@ -40,7 +40,7 @@ export class RecentEvents implements OnModuleInit {
 
   onModuleInit(): void {
     this.locks.on('acquired', (event) => {
-      const counts = this.#countsOf(event);
+      const counts = this.countsOf(event);
       counts.acquired += 1;
       counts.longestWait = Math.max(counts.longestWait, event.waited);
     });
@@ -48,7 +48,7 @@ export class RecentEvents implements OnModuleInit {
       this.locks.on(name, (event) => {
         // An instance that leaves a job to another one is no trouble.
         if (name === 'contended' && this.declared.jobKeys.has(event.key)) return;
-        this.#countsOf(event)[name] += 1;
+        this.countsOf(event)[name] += 1;
       });
     }
   }
@@ -57,7 +57,7 @@ export class RecentEvents implements OnModuleInit {
   recent(): RecentTemplate[] {
     const last = minuteNow();
     const found = new Map<string, RecentTemplate & { troubles: number[] }>();
-    for (const [minute, rows] of this.#minutes) {
+    for (const [minute, rows] of this.minutes) {
       if (minute <= last - MINUTES) continue;
       for (const [name, { store, template, ...counts }] of rows) {
         const sum = found.get(name);
@@ -76,8 +76,8 @@ export class RecentEvents implements OnModuleInit {
     return [...found.values()].sort((a, b) => troublesOf(b) - troublesOf(a) || b.longestWait - a.longestWait);
   }
 
-  #countsOf({ store, template }: LockEventAbout): Counts {
-    const rows = this.#rowsNow();
+  private countsOf({ store, template }: LockEventAbout): Counts {
+    const rows = this.rowsNow();
     const shown = rows.size < MOST ? template : undefined;
     const name = JSON.stringify([store, shown]);
     let counts = rows.get(name);
@@ -88,13 +88,13 @@ export class RecentEvents implements OnModuleInit {
     return counts;
   }
 
-  #rowsNow(): Rows {
+  private rowsNow(): Rows {
     const minute = minuteNow();
-    const known = this.#minutes.get(minute);
+    const known = this.minutes.get(minute);
     if (known !== undefined) return known;
     const rows: Rows = new Map();
-    this.#minutes.set(minute, rows);
-    for (const past of this.#minutes.keys()) if (past <= minute - MINUTES) this.#minutes.delete(past);
+    this.minutes.set(minute, rows);
+    for (const past of this.minutes.keys()) if (past <= minute - MINUTES) this.minutes.delete(past);
     return rows;
   }
 }

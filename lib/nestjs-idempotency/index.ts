@@ -1,4 +1,4 @@
-import type { FactoryProvider, Type } from '@nestjs/common';
+import type { FactoryProvider, OnApplicationShutdown, Type } from '@nestjs/common';
 import type { RecordStore } from '../contract/index.js';
 
 export type { RecordState, RecordStore, RecordWatch } from '../contract/index.js';
@@ -21,15 +21,15 @@ export interface RecordSourceRegistry {
 export function provideIdempotencyStore(
   storage: Type<RecordSourceRegistry>,
   records: RecordStore,
-): FactoryProvider<RecordStore> {
+): FactoryProvider<OnApplicationShutdown> {
   return {
     provide: Symbol('nestjs-distributed-lock:nestjs-idempotency'),
     inject: [storage],
     useFactory: async (registry: RecordSourceRegistry) => {
-      const source = Object.assign(records, { onApplicationShutdown: () => records.close() });
-      registry.registerSource(source);
+      registry.registerSource(records);
       await records.open();
-      return source;
+      // The store itself is not the provider: its #private members would throw behind an instrument's Proxy.
+      return { onApplicationShutdown: () => records.close() };
     },
   };
 }

@@ -43,8 +43,8 @@ class LongerSessions implements LockStore {
 
 /** A store of ours in the shape that `@nestjs/locks` asks for. Every method is one try, and rejects when the store did not answer. */
 export class NestjsLockStore {
-  readonly #engine: LockEngine;
-  readonly #holds = new Map<string, Hold>();
+  private readonly engine: LockEngine;
+  private readonly holds = new Map<string, Hold>();
 
   /** @throws LockOptionsError when the store has no leases or no fencing tokens */
   constructor(given: LockStore) {
@@ -61,25 +61,25 @@ export class NestjsLockStore {
     }
     const label = `${hostname()}:${process.pid}`;
     const stores = new Map([[NAME, hasSessions ? new LongerSessions(store) : store]]);
-    this.#engine = new LockEngine({ stores, label, handOff: { max: 0, time: 0 } });
+    this.engine = new LockEngine({ stores, label, handOff: { max: 0, time: 0 } });
   }
 
   /** Connects. Without it the first call does. */
   open(): Promise<void> {
-    return this.#engine.open();
+    return this.engine.open();
   }
 
   async acquire(key: string, owner: string, ttl: number): Promise<NestjsLockResult> {
     const request = { key: checkText(key, 'acquire()'), ttl: isTtl(ttl, 'ttl', 'acquire()') };
     try {
-      const hold = await this.#engine.acquire(this.#engine.backend(NAME, 'acquire()'), {
+      const hold = await this.engine.acquire(this.engine.backend(NAME, 'acquire()'), {
         ...request,
         ...{ renew: false, wait: 0, maxHold: Infinity, minHold: 0, maxWaiters: Infinity, handOff: false },
       });
       const id = idOf(key, owner);
-      this.#holds.set(id, hold);
+      this.holds.set(id, hold);
       // Nobody may ever ask for it again.
-      hold.signal.addEventListener('abort', () => this.#forget(id, hold), { once: true });
+      hold.signal.addEventListener('abort', () => this.forget(id, hold), { once: true });
       return { acquired: true, fencingToken: Number(hold.lease.storeHold.fence) };
     } catch (error) {
       if (error instanceof LockContendedError) return { acquired: false };
@@ -88,7 +88,7 @@ export class NestjsLockStore {
   }
 
   async renew(key: string, owner: string, ttl: number): Promise<boolean> {
-    const hold = this.#holds.get(idOf(key, owner));
+    const hold = this.holds.get(idOf(key, owner));
     if (!hold?.held) return false;
     const wanted = isTtl(ttl, 'ttl', 'renew()');
     if (!hold.lease.isRenewable) {
@@ -103,15 +103,15 @@ export class NestjsLockStore {
 
   async release(key: string, owner: string): Promise<boolean> {
     const id = idOf(key, owner);
-    const hold = this.#holds.get(id);
+    const hold = this.holds.get(id);
     if (!hold?.held) return false;
-    this.#forget(id, hold);
+    this.forget(id, hold);
     return hold.release();
   }
 
   /** Releases what is held, and closes the store. */
   async close(): Promise<void> {
-    await this.#engine.close(0);
+    await this.engine.close(0);
   }
 
   /** Nest calls it after `@nestjs/locks` has released its locks. */
@@ -119,8 +119,8 @@ export class NestjsLockStore {
     return this.close();
   }
 
-  #forget(id: string, hold: Hold): void {
-    if (this.#holds.get(id) === hold) this.#holds.delete(id);
+  private forget(id: string, hold: Hold): void {
+    if (this.holds.get(id) === hold) this.holds.delete(id);
   }
 }
 

@@ -43,8 +43,8 @@ const KEY = 'nestjs-distributed-lock:health';
 /** For `@nestjs/terminus`: `health.check([() => locks.pingCheck('locks')])` makes a round trip to each store. */
 @Injectable()
 export class LockHealthIndicator {
-  readonly #down = new Set<string>();
-  readonly #logger = new Logger('LockHealthIndicator');
+  private readonly down = new Set<string>();
+  private readonly logger = new Logger('LockHealthIndicator');
 
   /** @internal */
   constructor(@Inject(LockService) private readonly locks: LockService) {}
@@ -56,13 +56,11 @@ export class LockHealthIndicator {
    * @throws LockOptionsError for an unknown option or store
    */
   async pingCheck<Key extends string>(key: Key, options: LockHealthOptions = {}): Promise<Record<Key, LockHealth>> {
-    const { stores, timeout } = this.#resolve(options);
+    const { stores, timeout } = this.resolve(options);
     const result = (health: LockHealth) => ({ [key]: health }) as Record<Key, LockHealth>;
     // The module then starts without its stores.
     if (!this.locks.options().enabled) return result({ status: 'up', stores: {}, enabled: false });
-    const found = await Promise.all(
-      stores.map(async (store) => [store.name, await this.#ask(store, timeout)] as const),
-    );
+    const found = await Promise.all(stores.map(async (store) => [store.name, await this.ask(store, timeout)] as const));
     const status = found.every(([, health]) => health.status === 'up') ? 'up' : 'down';
     const health = result({ status, stores: Object.fromEntries(found) });
     const failure = status === 'down' ? await failureForTerminus10(key, health) : undefined;
@@ -70,7 +68,7 @@ export class LockHealthIndicator {
     return health;
   }
 
-  #resolve(options: LockHealthOptions): { stores: readonly StoreName[]; timeout: number } {
+  private resolve(options: LockHealthOptions): { stores: readonly StoreName[]; timeout: number } {
     const { store, timeout } = readOptions(SHAPE, RULES, options);
     const all = this.locks.stores();
     const stores = store === undefined ? all : all.filter(({ name }) => name === store);
@@ -79,10 +77,10 @@ export class LockHealthIndicator {
     throw optionError(SHAPE.place, `there is no store ${show(store)}; the module has ${known}`);
   }
 
-  async #ask({ name, backend }: StoreName, timeout: number): Promise<LockStoreHealth> {
+  private async ask({ name, backend }: StoreName, timeout: number): Promise<LockStoreHealth> {
     const since = performance.now();
     const answer = await answerOf(() => this.locks.inspect(KEY, { store: name }), timeout);
-    this.#log(name, answer);
+    this.log(name, answer);
     const responseTime = Math.round(performance.now() - since);
     if (answer === 'answered') return { status: 'up', backend, responseTime };
     const reason = answer === 'late' ? 'TIMEOUT' : (codeOf(answer.error) ?? 'UNAVAILABLE');
@@ -90,13 +88,13 @@ export class LockHealthIndicator {
   }
 
   /** Logs what must not be in a public answer, once for every change. */
-  #log(store: string, answer: Answer): void {
+  private log(store: string, answer: Answer): void {
     if (answer === 'answered') {
-      if (this.#down.delete(store)) this.#logger.log(`The store "${store}" answers again.`);
-    } else if (!this.#down.has(store)) {
-      this.#down.add(store);
+      if (this.down.delete(store)) this.logger.log(`The store "${store}" answers again.`);
+    } else if (!this.down.has(store)) {
+      this.down.add(store);
       const reason = answer === 'late' ? 'it gave no answer in time' : reasonOf(answer.error);
-      this.#logger.warn(`The store "${store}" is down: ${reason}`);
+      this.logger.warn(`The store "${store}" is down: ${reason}`);
     }
   }
 }

@@ -6,9 +6,7 @@ import { asTested, BUNDLERS, RUNNERS } from './matrix.mjs';
 
 /** Packs the library into `folder`. Returns the path of the tarball and the files in it. */
 export async function pack(folder) {
-  const [{ filename, files }] = JSON.parse(
-    await npm(['pack', '--json', '--pack-destination', folder], { cwd: root }),
-  );
+  const [{ filename, files }] = JSON.parse(await npm(['pack', '--json', '--pack-destination', folder], { cwd: root }));
   return { path: join(folder, filename), files: files.map(({ path }) => path) };
 }
 
