@@ -86,6 +86,7 @@ const ON_MYSQL = [
 /** `npm test`: every store and mode in minutes. All of these run side by side. */
 export const QUICK = [
   specs('unit', ['test/unit/**/*.spec.ts']),
+  specs('simulation', ['test/simulation/**/*.spec.ts']),
   specs('e2e', ['test/e2e/**/*.spec.ts']),
   // The conformance suite of each store follows below.
   specs(

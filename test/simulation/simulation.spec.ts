@@ -1,0 +1,40 @@
+import { spawnSync } from 'node:child_process';
+import { fileURLToPath } from 'node:url';
+import { describe, expect, it } from '@jest/globals';
+
+const MAIN = fileURLToPath(new URL('main.ts', import.meta.url));
+const TIMEOUT_MS = 300_000;
+
+/** Runs in a child process, because Jest's sandbox does not see unhandled rejections. */
+function simulate(...args: string[]) {
+  const { status, stdout, stderr } = spawnSync(process.execPath, ['--import', 'tsx', MAIN, ...args], {
+    encoding: 'utf8',
+    timeout: TIMEOUT_MS,
+    maxBuffer: Infinity,
+  });
+  return { status, stdout, stderr };
+}
+
+function histories(...args: string[]): string[] {
+  const { stdout } = simulate('--history', ...args);
+  return stdout.split('\n\n').filter((block) => /^Seed \d+\n/.test(block));
+}
+
+describe('the simulation', () => {
+  it('finds no violation in the fixed seeds', () => {
+    expect(simulate('--seeds', '800')).toMatchObject({ status: 0, stdout: '800 of 800 seeds passed.\n' });
+  });
+
+  it('replays a seed exactly, whichever seeds ran before it', () => {
+    const original = histories('--seed', '1', '--seeds', '60');
+    const replayed = histories('--seed', '21', '--seeds', '40');
+
+    expect(replayed).toHaveLength(40);
+    expect(replayed.join()).toContain('timeout of');
+    expect(replayed).toEqual(original.slice(20));
+  });
+
+  it('rejects a number of seeds that would test nothing', () => {
+    expect(simulate('--seeds', '0')).toMatchObject({ status: 1, stderr: expect.stringContaining('--seeds is "0"') });
+  });
+});

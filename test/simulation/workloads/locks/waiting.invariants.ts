@@ -1,0 +1,213 @@
+import { HAND_OFF_BITS, leaseDeadline } from '../../../../lib/contract/index.js';
+import { LockErrorCode } from '../../../../lib/index.js';
+import type { Invariant } from '../workload.js';
+import {
+  exceedLimit,
+  isExclusive,
+  mayReenter,
+  pairs,
+  queuesOnArrival,
+  shareKey,
+  TIMER_TOLERANCE_MS,
+  type Call,
+  type Holder,
+  type Records,
+} from './records.js';
+
+/** The longest interval between two polls, by the engine or by the store's client. */
+const MAX_POLL_INTERVAL_MS = 625;
+
+interface Period {
+  readonly from: number;
+  readonly to: number;
+}
+
+/** The invariants of waiting that hold under any fault. */
+export const WAITING_INVARIANTS: Record<string, Invariant<Records>> = {
+  *'a wait ends by its timeout or abort'({ calls, world }) {
+    for (const { name, keys, options, calledAt, waitEndedAt, process } of calls) {
+      const wait = options.wait > 0 ? options.wait : keys.length * world.environment.timeout;
+      const deadline = calledAt + Math.min(wait, options.abortAfter) + TIMER_TOLERANCE_MS;
+      if (
+        waitEndedAt > deadline &&
+        !process.host.wasPaused(options.wait > 0 ? deadline - TIMER_TOLERANCE_MS : calledAt, deadline)
+      ) {
+        yield `${name} waited ${waitEndedAt - calledAt} ms`;
+      }
+    }
+  },
+
+  *'a contended call uses its whole wait'({ calls }) {
+    for (const { name, options, calledAt, waitEndedAt } of calls.filter(wasContended)) {
+      if (options.maxWaiters === Infinity && waitEndedAt < calledAt + options.wait) {
+        yield `${name} gave up after ${waitEndedAt - calledAt} ms`;
+      }
+    }
+  },
+
+  *'no caller passes an earlier exclusive waiter of its process'({ calls, holders }) {
+    for (const [earlier, later] of pairs(calls.filter(queuesOnArrival))) {
+      if (!later.holder || !isExclusive(earlier) || !areLocalRivals(earlier, later)) continue;
+      const passed = earlier.holder
+        ? holders.indexOf(later.holder) < holders.indexOf(earlier.holder)
+        : later.waitEndedAt < earlier.waitEndedAt;
+      if (passed) yield `${later.name} passed ${earlier.name}`;
+    }
+  },
+
+  *'maxWaiters bounds the local queue'({ calls }) {
+    const queued = calls.filter(queuesOnArrival);
+    for (const [index, call] of queued.entries()) {
+      const ahead = queued
+        .slice(0, index)
+        .filter((other) => areLocalRivals(other, call) && other.waitEndedAt > call.calledAt);
+      if (ahead.length - call.options.limit >= call.options.maxWaiters && call.waitEndedAt > call.calledAt) {
+        yield `${call.name} queued behind ${ahead.length} callers`;
+      }
+    }
+  },
+
+  *'hand-offs stay within their limits'({ holders, world }) {
+    const { max, time } = world.environment.handOff;
+    for (const holder of holders.filter(({ call }) => queuesOnArrival(call))) {
+      const count = handOffsOf(holder);
+      const first = holders.find(({ token }) => token === holder.token - BigInt(count)) ?? holder;
+      const elapsed = holder.startedAt - first.startedAt;
+      if (count > max || elapsed > time) yield `${holder.call.name} got hand-off ${count} after ${elapsed} ms`;
+    }
+  },
+
+  *'an outage is not reported as contention'(records) {
+    for (const call of records.calls.filter(wasContended)) {
+      if (!hasEvidenceOfContention(records, call)) yield `${call.name} had no current sign of another holder`;
+    }
+  },
+};
+
+/** The invariants of liveness and fairness, which hold only in undisturbed runs. */
+export const UNDISTURBED_INVARIANTS: Record<string, Invariant<Records>> = {
+  *'free capacity is not refused'(records) {
+    for (const call of records.calls.filter(wasContended)) {
+      const period = { from: call.calledAt - transferTime(records), to: call.waitEndedAt };
+      const isFull = call.keys.some((key) => exceedLimit([call, ...rivals(records, call, key, period)]));
+      if (!isFull) yield `${call.name} was refused`;
+    }
+  },
+
+  *'nobody keeps waiting for a free key'(records) {
+    const { calls, world } = records;
+    // Nobody is notified when a lease expires.
+    const polls = world.environment.store === 'polling' || calls.some(({ options }) => !options.renew);
+    const delayPerKey = transferTime(records) + (polls ? MAX_POLL_INTERVAL_MS : 0);
+    for (const call of calls) {
+      for (const from of [call.calledAt, ...calls.map((other) => demandOf(other).to + 1)]) {
+        const period = { from, to: from + call.keys.length * delayPerKey };
+        if (from < call.calledAt || period.to >= call.waitEndedAt) continue;
+        const isBlocked = call.keys.some((key) => {
+          const others = rivals(records, call, key, period);
+          const isBusy = others.some((other) => mayHold(other, period) || other.waitEndedAt <= period.to);
+          return isBusy && exceedLimit([call, ...others]);
+        });
+        if (!isBlocked) yield `nothing blocked ${call.name} from ${from} to ${period.to}`;
+      }
+    }
+  },
+
+  *'a healthy store is not reported as unavailable'(records) {
+    for (const { name, outcome, options, keys } of records.calls) {
+      const hadTime = options.wait === 0 || options.wait > keys.length * transferTime(records);
+      if (outcome === LockErrorCode.Unavailable && hadTime) yield `${name} ended with ${outcome}`;
+    }
+  },
+
+  *'a lock is not lost without a reason'(records) {
+    for (const { call, startedAt, lostAt } of records.holders) {
+      const { renew, ttl, maxHold } = call.options;
+      const grantedAt = (call.keys.length > 1 ? call.calledAt : startedAt) - transferTime(records);
+      const end = Math.min(startedAt + maxHold, renew ? Infinity : leaseDeadline(grantedAt, ttl));
+      if (lostAt < end && !mayReenter(call)) yield `${call.name} lost its lock at ${lostAt}`;
+    }
+  },
+
+  *'a key stays taken for minHold'({ holders }) {
+    for (const [{ call, startedAt, lostAt, validUntil, releasedAt }, later] of pairs(holders)) {
+      if (lostAt !== Infinity || validUntil <= releasedAt || mayReenter(call) || mayReenter(later.call)) continue;
+      const conflicts = shareKey(call, later.call) && exceedLimit([call, later.call]);
+      if (conflicts && later.startedAt < startedAt + call.options.minHold) {
+        yield `${later.call.name} started ${later.startedAt - startedAt} ms after ${call.name}`;
+      }
+    }
+  },
+
+  *'processes get a key in the order of arrival'(records) {
+    if (records.world.environment.store === 'polling') return;
+    const margin = transferTime(records);
+    for (const [earlier, later] of pairs(records.calls.filter(queuesOnArrival))) {
+      if (!later.holder || handOffsOf(later.holder) > 0 || !shareKey(earlier, later)) continue;
+      if (later.calledAt <= earlier.calledAt + margin || later.waitEndedAt >= earlier.waitEndedAt - margin) continue;
+      // A caller behind others of its process has not necessarily reached the store.
+      const arrival = { from: earlier.calledAt - margin, to: earlier.calledAt };
+      if (!records.calls.some((other) => areLocalRivals(other, earlier) && overlap(demandOf(other), arrival))) {
+        yield `${later.name} passed ${earlier.name}`;
+      }
+    }
+  },
+
+  *'a refused or finished call leaves nothing behind'(records) {
+    for (const { key, owner, process, expiresAt } of records.world.server.grants) {
+      const end = { from: expiresAt - transferTime(records), to: expiresAt };
+      const wasNeeded = records.calls.some(
+        (call) => call.process.host.name === process && call.keys.includes(key) && overlap(demandOf(call), end),
+      );
+      if (!wasNeeded) yield `${owner} kept ${key} until ${expiresAt}`;
+    }
+  },
+};
+
+const wasContended = (call: Call): boolean => call.outcome === LockErrorCode.Contended;
+
+const overlap = (one: Period, other: Period): boolean => one.from <= other.to && other.from <= one.to;
+
+const handOffsOf = ({ token }: Holder): number => Number(token % (1n << HAND_OFF_BITS));
+
+const areLocalRivals = (one: Call, other: Call): boolean =>
+  one !== other && one.process === other.process && shareKey(one, other);
+
+/** Returns the time in which a key changes hands: round trips for a request in flight, the release, the acquire and a new ttl. */
+function transferTime({ world }: Records): number {
+  return 4 * 2 * world.environment.latency + TIMER_TOLERANCE_MS;
+}
+
+/** Returns the period in which a call waits for or keeps its keys. */
+function demandOf({ calledAt, waitEndedAt, holder, options }: Call): Period {
+  return { from: calledAt, to: holder ? Math.max(holder.releasedAt, holder.startedAt + options.minHold) : waitEndedAt };
+}
+
+function mayHold(call: Call, period: Period): boolean {
+  // A call for several keys holds some of them while it waits.
+  const from = call.keys.length > 1 ? call.calledAt : (call.holder?.startedAt ?? Infinity);
+  return overlap({ from, to: demandOf(call).to }, period);
+}
+
+function rivals({ calls }: Records, call: Call, key: string, period: Period): Call[] {
+  return calls.filter((other) => other !== call && other.keys.includes(key) && overlap(demandOf(other), period));
+}
+
+function hasEvidenceOfContention({ calls, world }: Records, call: Call): boolean {
+  const { keys, options, process, calledAt, waitEndedAt: to } = call;
+  // An outage comes to light at the latest when the next poll times out.
+  let from = to - MAX_POLL_INTERVAL_MS - keys.length * world.environment.timeout;
+  if (process.host.wasPaused(from, to)) return true;
+
+  const reports = process.store.reports.filter(({ key, at }) => keys.includes(key) && at <= to);
+  // Once the engine has been told of an outage, evidence from before the call no longer counts.
+  if (keys.length === 1 && reports.some(({ kind, at }) => kind === 'unreachable' && calledAt < at && at < to)) {
+    from = Math.max(from, calledAt);
+  }
+  const neighbours = calls.filter((other) => areLocalRivals(other, call));
+  return (
+    reports.some(({ kind, at }) => kind === 'contended' && at >= from) ||
+    neighbours.some((other) => mayHold(other, { from, to })) ||
+    neighbours.filter((other) => overlap(demandOf(other), { from: to, to })).length > options.maxWaiters
+  );
+}
