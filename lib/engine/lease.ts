@@ -55,7 +55,7 @@ export class Lease implements Due {
   #shortestUnconfirmedTtl = Infinity;
   #longestTtl: number;
   #renewal: Promise<Renewal> | undefined;
-  #nextRenewalAt = -Infinity;
+  #lastRenewalEndedAt = -Infinity;
 
   constructor(
     private readonly context: EngineContext,
@@ -98,7 +98,7 @@ export class Lease implements Due {
     if (!isNeeded || this.#ended || !this.isRenewable || this.#renewal !== undefined) return Infinity;
     const window = this.#reliableTtl * BATCH_WINDOW;
     const due = this.validUntil - this.#reliableTtl * RENEW_WHEN_LEFT;
-    return Math.max(Math.floor(due / window) * window, this.#nextRenewalAt);
+    return Math.max(Math.floor(due / window) * window, this.#lastRenewalEndedAt + this.#reliableTtl * RETRY_AFTER);
   }
 
   /** Gives the lease to a holder, and watches its expiry from now on. */
@@ -229,7 +229,7 @@ export class Lease implements Due {
     const shortestTtl = Math.min(ttl, this.#shortestUnconfirmedTtl);
     if (renewal.outcome === 'renewed') this.#worstCaseExpiry = leaseDeadline(sentAt, shortestTtl);
     else this.#shortestUnconfirmedTtl = shortestTtl;
-    this.#nextRenewalAt = this.context.clock.now() + this.#reliableTtl * RETRY_AFTER;
+    this.#lastRenewalEndedAt = this.context.clock.now();
     this.schedule();
     this.#listener?.onRenewal?.(renewal);
   }
