@@ -114,6 +114,8 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
     for (const lease of this.leases) {
       if (evicted.includes(lease)) {
         lease.lose('it was released by force');
+        // A retained lease has no holder left to release it, and may occupy a connection.
+        if (this.#leases.get(lease) !== undefined) lease.abandon();
         this.onLeaseEnded(lease);
       } else {
         // Only the store knows whether this one was granted before or after the forced release.
