@@ -58,6 +58,8 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
       this.#queue.push(waiter);
       if (waiter.isSingleAttempt) this.#singleAttempts += 1;
       waiter.start(this);
+      // A single attempt does not sit out the backoff of an earlier caller.
+      if (waiter.isSingleAttempt && this.#acquirer?.status?.kind === 'unreachable') this.#acquirer.pollNow();
     } else {
       waiter.reject(refusal);
     }
@@ -260,10 +262,15 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
   #refuseQueued(all = false): void {
     if (!all && this.#singleAttempts === 0) return;
     for (const waiter of [...this.#queue]) {
-      // A refusal can bring shared waiters to the head. They get an attempt of their own.
-      const isBlocked = this.#exclusiveLease !== undefined || this.#acquirerOf(waiter)?.status !== undefined;
-      if (isBlocked && (all || waiter.isSingleAttempt)) this.refuse(waiter);
+      const status = this.#acquirerOf(waiter)?.status;
+      const isBlocked = this.#exclusiveLease !== undefined || status !== undefined;
+      if (!isBlocked || !(all || waiter.isSingleAttempt)) continue;
+      const refusal = this.#diagnose(waiter);
+      if (this.#remove(waiter)) waiter.reject(refusal);
+      // Shared waiters that reach the head may fit beside the other holder, so they get an attempt of their own.
+      if (status?.kind === 'contended') this.#advance();
     }
+    this.#advance();
   }
 
   #refusalOnArrival(waiter: Waiter): Refusal | undefined {
