@@ -1,5 +1,5 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { HAND_OFF_BITS } from '../../../../lib/contract/index.js';
+import { HAND_OFF_BITS, leaseDeadline } from '../../../../lib/contract/index.js';
 import { isLockError, LockErrorCode, type AcquireOptions, type Lock } from '../../../../lib/index.js';
 import type { Process } from '../../model/process.js';
 import type { Grant } from '../../model/store.server.js';
@@ -139,6 +139,7 @@ export class Driver {
       validAtStart: lock.held,
       grants: this.#possibleGrants(call, token),
       validUntil: now + lock.remaining(),
+      extendedUntil: 0,
       lostAt: Infinity,
       releasedAt: Infinity,
     };
@@ -231,12 +232,15 @@ export class Driver {
   }
 }
 
-async function extend({ call, lock }: Holder, duration: number | undefined): Promise<void> {
+async function extend(holder: Holder, duration: number | undefined): Promise<void> {
+  const { call, lock } = holder;
   const { host } = call.process;
+  const until = leaseDeadline(host.now(), duration ?? call.options.ttl);
   host.log(`${call.name} extend(${duration ?? ''})`);
   const result = await lock
     .extend(duration)
     .catch((error: unknown) => expectCode(error, LockErrorCode.Lost, LockErrorCode.Unavailable));
+  if (typeof result === 'number') holder.extendedUntil = Math.max(holder.extendedUntil, until);
   host.log(`${call.name} extend settles: ${result}`);
 }
 

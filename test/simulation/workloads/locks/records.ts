@@ -46,6 +46,8 @@ export interface Holder {
   readonly grants: readonly Grant[];
   /** The end of the lease according to the latest `lock.remaining()`. */
   validUntil: number;
+  /** The latest end that a successful `extend()` has asked for, less clock drift; 0 without one. */
+  extendedUntil: number;
   /** When `lock.signal` aborted. */
   lostAt: number;
   /** When the holder called `release()` or its callback ended. */

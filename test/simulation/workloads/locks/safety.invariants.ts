@@ -66,7 +66,7 @@ export const SAFETY_INVARIANTS: Record<string, Invariant<Records>> = {
       for (const key of later.call.keys) {
         if (!earlier.call.keys.includes(key) || mayReenter(later.call, [key]) || isRevoked(later, key)) continue;
         // The token may be that of a further key, acquired after this one was revoked.
-        if (earlier.call.keys.length > 1 && isRevoked(earlier, key)) continue;
+        if ((earlier.call.keys.length > 1 || mayReenter(earlier.call)) && isRevoked(earlier, key)) continue;
         yield `${later.call.name} got ${later.token} for ${key} after ${earlier.call.name} got ${earlier.token}`;
       }
     }

@@ -2,6 +2,7 @@ import { HAND_OFF_BITS, leaseDeadline } from '../../../../lib/contract/index.js'
 import { LockErrorCode } from '../../../../lib/index.js';
 import type { Invariant } from '../workload.js';
 import {
+  ancestorsWith,
   exceedLimit,
   isExclusive,
   mayReenter,
@@ -121,10 +122,10 @@ export const UNDISTURBED_INVARIANTS: Record<string, Invariant<Records>> = {
   },
 
   *'a lock is not lost without a reason'(records) {
-    for (const { call, startedAt, lostAt } of records.holders) {
+    for (const { call, startedAt, extendedUntil, lostAt } of records.holders) {
       const { renew, ttl, maxHold } = call.options;
       const grantedAt = (call.keys.length > 1 ? call.calledAt : startedAt) - transferTime(records);
-      const end = Math.min(startedAt + maxHold, renew ? Infinity : leaseDeadline(grantedAt, ttl));
+      const end = Math.min(startedAt + maxHold, renew ? Infinity : Math.max(leaseDeadline(grantedAt, ttl), extendedUntil));
       if (lostAt < end && !mayReenter(call)) yield `${call.name} lost its lock at ${lostAt}`;
     }
   },
@@ -190,7 +191,10 @@ function mayHold(call: Call, period: Period): boolean {
 }
 
 function rivals({ calls }: Records, call: Call, key: string, period: Period): Call[] {
-  return calls.filter((other) => other !== call && other.keys.includes(key) && overlap(demandOf(other), period));
+  const active = calls.filter((other) => other !== call && other.keys.includes(key) && overlap(demandOf(other), period));
+  // A reentrant call keeps the key in the mode of its ancestor, even after the ancestor has ended.
+  const entered = active.flatMap((other) => (other.options.reentrant ? ancestorsWith(other, key) : []));
+  return [...new Set([...active, ...entered.map((ancestor) => ancestor.call)])];
 }
 
 function hasEvidenceOfContention({ calls, world }: Records, call: Call): boolean {
