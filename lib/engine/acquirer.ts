@@ -22,6 +22,8 @@ export interface AcquirerListener {
   /** Returns the request of the waiter that would get the key now. Not called after {@link Acquirer.stop}. */
   nextRequest(): LockRequest;
   onStatus(status: QueueStatus): void;
+  /** Called when an inspection of the key, rather than the acquisition itself, has updated the status. */
+  onInspected?(): void;
   /** Called once: with a valid lease that suits `nextRequest()`, or without one after {@link Acquirer.stop}. */
   onEnded(lease: Lease | undefined): void;
 }
@@ -139,14 +141,17 @@ export class Acquirer {
     return this.#pause.end();
   }
 
-  /** Verifies a `contended` status: a store that pushes is silent both while the key is held and while it is down. */
+  /** Verifies the last status: a store that pushes is silent both while the key is held and while it is down. */
   refreshStatus(): void {
-    if (this.#status?.kind !== 'contended' || this.#refreshingSince !== undefined) return;
+    const last = this.#status;
+    if (last === undefined || this.#refreshingSince !== undefined) return;
     const since = (this.#refreshingSince = this.context.clock.now());
     if (this.pollNow()) return;
-    void this.#inspect().then((status) => {
+    void this.#inspect(last).then((status) => {
       // A status that has arrived meanwhile is newer.
-      if (this.#refreshingSince === since) this.#setStatus(status);
+      if (this.#stopped || this.#refreshingSince !== since) return;
+      this.#setStatus(status);
+      this.listener.onInspected?.();
     });
   }
 
@@ -197,9 +202,10 @@ export class Acquirer {
     }
   }
 
-  async #inspect(): Promise<QueueStatus> {
+  async #inspect(last: QueueStatus): Promise<QueueStatus> {
     try {
-      return { kind: 'contended', holder: (await inspected(this.backend.store, this.key)) ?? this.holder };
+      const holder = await inspected(this.backend.store, this.key);
+      return holder === undefined ? last : { kind: 'contended', holder };
     } catch (cause) {
       return { kind: 'unreachable', cause };
     }

@@ -58,8 +58,8 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
       this.#queue.push(waiter);
       if (waiter.isSingleAttempt) this.#singleAttempts += 1;
       waiter.start(this);
-      // A single attempt does not sit out the backoff of an earlier caller.
-      if (waiter.isSingleAttempt && this.#acquirer?.status?.kind === 'unreachable') this.#acquirer.pollNow();
+      // A single attempt does not sit out the backoff or the wait of an earlier caller.
+      if (waiter.isSingleAttempt) this.#acquirerOf(waiter)?.refreshStatus();
     } else {
       waiter.reject(refusal);
     }
@@ -67,7 +67,8 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
   }
 
   refreshStatus(waiter: Waiter): void {
-    if (this.#exclusiveLease === undefined) this.#acquirerOf(waiter)?.refreshStatus();
+    const acquirer = this.#acquirerOf(waiter);
+    if (this.#exclusiveLease === undefined && acquirer?.isContended) acquirer.refreshStatus();
   }
 
   refuse(waiter: Waiter, refusal = this.#diagnose(waiter)): void {
@@ -150,6 +151,7 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
     const acquirer = new Acquirer(this.context, this.backend, this.key, {
       nextRequest: () => head().request,
       onStatus: (status) => this.#refuseQueued(isPermanent(status)),
+      onInspected: () => this.#refuseQueued(),
       onEnded: (lease) => {
         this.#acquirer = undefined;
         if (lease === undefined) {
