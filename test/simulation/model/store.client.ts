@@ -22,6 +22,7 @@ const HEARTBEAT_INTERVAL_MS = SESSION_TTL_MS / 3;
 /** What the engine was told about a key that it did not get. */
 export interface StatusReport {
   readonly key: string;
+  readonly exclusive: boolean;
   readonly kind: QueueStatus['kind'];
   readonly at: number;
 }
@@ -91,7 +92,7 @@ export class StoreClient implements LockStore {
       this.connections.add(owner);
       return await this.#acquire(owner, request);
     } catch (error) {
-      if (!request.signal.aborted) this.#report(request.key, 'unreachable');
+      if (!request.signal.aborted) this.#report(request, 'unreachable');
       throw error;
     } finally {
       if (!this.#holds.has(owner)) this.connections.delete(owner);
@@ -135,7 +136,7 @@ export class StoreClient implements LockStore {
         return { acquired: true, hold };
       }
 
-      this.#report(key, 'contended');
+      this.#report(request, 'contended');
       if (!queues) return { acquired: false };
       request.onStatus({ kind: 'contended' });
       signal.throwIfAborted();
@@ -241,7 +242,7 @@ export class StoreClient implements LockStore {
     this.connections.delete(owner);
   }
 
-  #report(key: string, kind: StatusReport['kind']): void {
-    this.reports.push({ key, kind, at: this.host.now() });
+  #report({ key, mode }: AcquireRequest, kind: StatusReport['kind']): void {
+    this.reports.push({ key, exclusive: mode.limit === 1, kind, at: this.host.now() });
   }
 }

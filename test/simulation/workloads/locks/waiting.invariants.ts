@@ -25,9 +25,10 @@ interface Period {
 
 /** The invariants of waiting that hold under any fault. */
 export const WAITING_INVARIANTS: Record<string, Invariant<Records>> = {
-  *'a wait ends by its timeout or abort'({ calls, world }) {
-    for (const { name, keys, options, calledAt, waitEndedAt, process } of calls) {
-      const wait = options.wait > 0 ? options.wait : keys.length * world.environment.timeout;
+  *'a wait ends by its timeout or abort'(records) {
+    for (const call of records.calls) {
+      const { name, options, calledAt, waitEndedAt, process } = call;
+      const wait = options.wait > 0 ? options.wait : singleAttemptTime(records, call);
       const deadline = calledAt + Math.min(wait, options.abortAfter) + TIMER_TOLERANCE_MS;
       if (
         waitEndedAt > deadline &&
@@ -125,7 +126,10 @@ export const UNDISTURBED_INVARIANTS: Record<string, Invariant<Records>> = {
     for (const { call, startedAt, extendedUntil, lostAt } of records.holders) {
       const { renew, ttl, maxHold } = call.options;
       const grantedAt = (call.keys.length > 1 ? call.calledAt : startedAt) - transferTime(records);
-      const end = Math.min(startedAt + maxHold, renew ? Infinity : Math.max(leaseDeadline(grantedAt, ttl), extendedUntil));
+      const end = Math.min(
+        startedAt + maxHold,
+        renew ? Infinity : Math.max(leaseDeadline(grantedAt, ttl), extendedUntil),
+      );
       if (lostAt < end && !mayReenter(call)) yield `${call.name} lost its lock at ${lostAt}`;
     }
   },
@@ -179,6 +183,19 @@ function transferTime({ world }: Records): number {
   return 4 * 2 * world.environment.latency + TIMER_TOLERANCE_MS;
 }
 
+/** Returns the time limit of a call with `wait: 0`: one request per key, after those that local callers ahead of it have left in flight. */
+function singleAttemptTime({ calls, world }: Records, call: Call): number {
+  const { timeout } = world.environment;
+  const gaveUp = calls.filter(
+    (other) =>
+      areLocalRivals(other, call) &&
+      other.holder === undefined &&
+      call.calledAt - timeout <= other.waitEndedAt &&
+      other.waitEndedAt < call.waitEndedAt,
+  );
+  return (call.keys.length + gaveUp.length) * timeout;
+}
+
 /** Returns the period in which a call waits for or keeps its keys. */
 function demandOf({ calledAt, waitEndedAt, holder, options }: Call): Period {
   return { from: calledAt, to: holder ? Math.max(holder.releasedAt, holder.startedAt + options.minHold) : waitEndedAt };
@@ -191,7 +208,9 @@ function mayHold(call: Call, period: Period): boolean {
 }
 
 function rivals({ calls }: Records, call: Call, key: string, period: Period): Call[] {
-  const active = calls.filter((other) => other !== call && other.keys.includes(key) && overlap(demandOf(other), period));
+  const active = calls.filter(
+    (other) => other !== call && other.keys.includes(key) && overlap(demandOf(other), period),
+  );
   // A reentrant call keeps the key in the mode of its ancestor, even after the ancestor has ended.
   const entered = active.flatMap((other) => (other.options.reentrant ? ancestorsWith(other, key) : []));
   return [...new Set([...active, ...entered.map((ancestor) => ancestor.call)])];
@@ -201,11 +220,14 @@ function hasEvidenceOfContention({ calls, world }: Records, call: Call): boolean
   const { keys, options, process, calledAt, waitEndedAt: to } = call;
   // An outage comes to light at the latest when the next poll times out.
   let from = to - MAX_POLL_INTERVAL_MS - keys.length * world.environment.timeout;
+  // A wait that ends before the first reply for a further key is contended if half of it was.
+  if (keys.length > 1) from -= (to - calledAt) / 2;
   if (process.host.wasPaused(from, to)) return true;
 
   const reports = process.store.reports.filter(({ key, at }) => keys.includes(key) && at <= to);
-  // Once the engine has been told of an outage, evidence from before the call no longer counts.
-  if (keys.length === 1 && reports.some(({ kind, at }) => kind === 'unreachable' && calledAt < at && at < to)) {
+  // Exclusive callers share one acquisition. Once that has failed, evidence from before the call no longer counts.
+  const failures = reports.filter(({ kind, exclusive }) => kind === 'unreachable' && exclusive);
+  if (keys.length === 1 && isExclusive(call) && failures.some(({ at }) => calledAt < at && at < to)) {
     from = Math.max(from, calledAt);
   }
   const neighbours = calls.filter((other) => areLocalRivals(other, call));
