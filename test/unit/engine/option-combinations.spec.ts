@@ -210,3 +210,54 @@ describe('a store that wraps another', () => {
     expect(call.error).toBeInstanceOf(LockContendedError);
   });
 });
+
+describe('a lease that outlives its caller', () => {
+  it('is renewed in time for a successor with a much shorter ttl', async () => {
+    await fleet.occupy('a', 200);
+    fleet.track(locks.acquire('a', { ttl: '30s', wait: 100 }));
+    const successor = fleet.track(locks.acquire('a', { ttl: 900 }));
+    await fleet.clock.advance(3_000);
+    expect(successor.value?.held).toBe(true);
+  });
+
+  it('is given back to the store when it is force-released during minHold', async () => {
+    const abandon = jest.fn((key: string, owner: string) => fleet.store.abandon(key, owner));
+    const service = fleet.start(fleet.wrapStore({ abandon }));
+    await service.withLock('a', { minHold: '10s' }, () => undefined);
+    await service.forceRelease('a');
+    expect(abandon).toHaveBeenCalledWith('a', expect.any(String));
+  });
+});
+
+describe('wait: 0 behind other callers during an outage', () => {
+  const unavailableAt = (settledAt: number) => ({ error: { code: 'LOCK_UNAVAILABLE' }, settledAt });
+  const refuse = () => Promise.reject(new Error('connection refused'));
+
+  it('does not sit out their backoff', async () => {
+    const service = fleet.start(fleet.wrapStore({ acquire: refuse }));
+    fleet.track(service.acquire('a'));
+    await fleet.clock.advance(2_000);
+    const call = fleet.track(service.tryAcquire('a'));
+    await fleet.clock.advance(1_000);
+    expect(call).toMatchObject(unavailableAt(2_000));
+  });
+
+  it('fails with the first timeout, whatever its mode', async () => {
+    const service = fleet.start(fleet.wrapStore({ acquire: () => fleet.sleep(100).then(refuse) }));
+    fleet.track(service.tryAcquire('a'));
+    const call = fleet.track(service.tryAcquire('a', { mode: 'shared' }));
+    await fleet.clock.advance(1_000);
+    expect(call).toMatchObject(unavailableAt(100));
+  });
+
+  it('does not wait for a store that is silent after a failed status refresh', async () => {
+    await fleet.occupy('a', 10_000);
+    const service = fleet.start(fleet.wrapStore({ inspect: refuse }));
+    fleet.track(service.acquire('a', { wait: Infinity }));
+    fleet.track(service.acquire('a', { wait: 1_000 }));
+    await fleet.clock.advance(2_000);
+    const call = fleet.track(service.tryAcquire('a'));
+    await fleet.clock.advance(1_000);
+    expect(call).toMatchObject(unavailableAt(2_000));
+  });
+});
