@@ -63,7 +63,7 @@ return {1, reply}`;
 
 /**
  * Protects a read-modify-write of one Redis key against holders that have lost their lock: read with `claim()`, then
- * write with `write()`. The claim is stored in `{key}:claim`, or in `key:claim` if the key has a hash tag. On a cluster,
+ * write with `write()`. The claim is stored in `{key}:claim`, or in `key.claim` if the key has a hash tag. On a cluster,
  * the key needs a hash tag if it contains `}` or the client has a `keyPrefix`.
  *
  * @example
@@ -134,7 +134,8 @@ function checkCommand(operation: keyof FencedKey, command: unknown, args: readon
 function claimKey(key: string): string {
   const open = key.indexOf('{');
   const tagged = open >= 0 && key.indexOf('}', open + 1) > open + 1;
-  return tagged ? `${key}:claim` : `{${key}}:claim`;
+  // Different suffixes keep the claims of `k` and `{k}` apart.
+  return tagged ? `${key}.claim` : `{${key}}:claim`;
 }
 
 function evaluate(client: FenceClient, keys: string[], argv: string[]): Promise<unknown> {

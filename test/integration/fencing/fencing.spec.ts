@@ -396,7 +396,7 @@ describe('fencedKey()', () => {
     const key = fencedKey(closing(new Redis(redisUrl, { keyPrefix: 'app:' }), 'quit'), OLD, '{a}:b');
     await key.claim('GET');
     await key.write('SET', 1);
-    expect(await redis.mget('app:{a}:b', 'app:{a}:b:claim')).toEqual(['1', String(OLD)]);
+    expect(await redis.mget('app:{a}:b', 'app:{a}:b.claim')).toEqual(['1', String(OLD)]);
   });
 });
 
