@@ -28,9 +28,8 @@ export interface ChainScope {
 export class CallChain {
   readonly #links = new AsyncContext<Link>();
 
-  /** @param signal also aborts the `signal` of the body's lock */
-  open(holds: HoldSet, signal?: AbortSignal): ChainScope {
-    const lock = new LockHandle(holds, signal);
+  open(holds: HoldSet): ChainScope {
+    const lock = new LockHandle(holds);
     const link: Link = { entry: { holds, lock }, outer: skipEnded(this.#links.get()) };
     return {
       // A Prisma or Knex query only starts when its `then()` is called, which must happen in this context.

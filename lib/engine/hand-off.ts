@@ -28,6 +28,7 @@ export function canHandOff(hold: Hold, next: LockRequest, { max, time }: HandOff
     isEligible(request) &&
     isEligible(next) &&
     next.ttl === request.ttl &&
+    !lease.mayExceedTtl &&
     !hold.sharesToken &&
     hold.handOffs < Math.min(max, MAX_HAND_OFFS) &&
     now - lease.grantedAt < time &&

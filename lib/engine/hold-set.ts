@@ -2,6 +2,8 @@ import type { StoreGuarantees } from '../contract/index.js';
 import { LockLostError, LockOptionsError } from '../errors/index.js';
 import type { Duration } from '../options/duration.js';
 import type { Backend } from './backend.js';
+import type { Caller } from './caller.js';
+import { onAbort } from './cancellation.js';
 import type { Hold } from './hold.js';
 import type { HeldLock } from './lock.js';
 
@@ -9,7 +11,7 @@ import type { HeldLock } from './lock.js';
 export class HoldSet implements HeldLock {
   readonly holds: Hold[] = [];
   readonly #releaseCallbacks: (() => void)[] = [];
-  #token: bigint | undefined;
+  readonly #extraSignals: AbortSignal[] = [];
   #signal: AbortSignal | undefined;
   #isReleased = false;
   #release = Promise.resolve(true);
@@ -17,6 +19,7 @@ export class HoldSet implements HeldLock {
   constructor(
     readonly backend: Backend,
     readonly keys: readonly string[],
+    private readonly caller: Caller,
   ) {}
 
   get key(): string {
@@ -32,7 +35,6 @@ export class HoldSet implements HeldLock {
   }
 
   get fencingToken(): bigint {
-    if (this.#token !== undefined) return this.#token;
     const [first] = this.holds;
     if (first === undefined) {
       throw new LockOptionsError(
@@ -45,11 +47,12 @@ export class HoldSet implements HeldLock {
           'Lock the keys one inside the other and use the token of each.',
       );
     }
-    return first.fencingToken;
+    // A reentrant call with further keys may have raised the token of any hold.
+    return this.holds.reduce((max, { fencingToken }) => (fencingToken > max ? fencingToken : max), first.fencingToken);
   }
 
   get signal(): AbortSignal {
-    this.#signal ??= this.#onlyHold?.signal ?? AbortSignal.any(this.holds.map(({ signal }) => signal));
+    this.#signal ??= this.#combine([...this.holds.map(({ signal }) => signal), ...this.#extraSignals]);
     return this.#signal;
   }
 
@@ -67,17 +70,21 @@ export class HoldSet implements HeldLock {
   }
 
   /**
-   * Starts the holds and fixes the fencing token, after the last key has been acquired.
+   * Starts the holds and gives them a common fencing token, after the last key has been acquired.
    *
    * @throws LockLostError if a key was lost while the call waited for the others
    */
   start(): void {
     this.throwIfLost();
     for (const hold of this.holds) hold.start();
-    if (this.holds.length === 0 || this.guarantees.fencing !== 'global') return;
-    const token = this.holds.map(({ fencingToken }) => fencingToken).reduce((a, b) => (a > b ? a : b));
-    if (this.holds.length > 1) for (const hold of this.holds) hold.shareToken(token);
-    this.#token = token;
+    if (this.holds.length === 1 || this.guarantees.fencing !== 'global') return;
+    const token = this.fencingToken;
+    for (const hold of this.holds) hold.shareToken(token);
+  }
+
+  /** Lets another signal abort {@link signal} without ending the lock. Must be called before the body starts. */
+  abortWith(signal: AbortSignal): void {
+    this.#extraSignals.push(signal);
   }
 
   remaining(): number {
@@ -111,6 +118,18 @@ export class HoldSet implements HeldLock {
 
   get #onlyHold(): Hold | undefined {
     return this.holds.length === 1 ? this.holds[0] : undefined;
+  }
+
+  /** Unlike `AbortSignal.any()`, which Node keeps in memory while it has a listener, this signal is detached at the release. */
+  #combine(sources: readonly AbortSignal[]): AbortSignal {
+    if (sources.length === 1 && this.#onlyHold !== undefined) return this.#onlyHold.signal;
+    const controller = new AbortController();
+    for (const source of sources) {
+      const abort = (): void => this.caller.run(() => controller.abort(source.reason));
+      if (source.aborted) abort();
+      else if (!this.#isReleased) this.onReleased(onAbort(source, abort));
+    }
+    return controller.signal;
   }
 
   async #leaveAll(): Promise<boolean> {

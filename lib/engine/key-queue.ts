@@ -278,11 +278,17 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
   #refusalOnArrival(waiter: Waiter): Refusal | undefined {
     const { request } = waiter;
     if (request.signal?.aborted) return { kind: 'cancelled', reason: request.signal.reason };
-    // As many waiters as there may be free permits are about to become holders.
-    const freePermits = this.#exclusiveLease === undefined ? Math.max(0, limitOf(request) - this.#leases.size) : 0;
-    if (this.waiters - freePermits >= request.maxWaiters) return this.#queueFull(waiter);
+    if (this.waiters - this.#placesInFront(waiter) >= request.maxWaiters) return this.#queueFull(waiter);
     if (waiter.isOverdue || (waiter.isSingleAttempt && this.#isTaken(waiter))) return this.#diagnose(waiter);
     return undefined;
+  }
+
+  /** The number of waiters that `maxWaiters` does not count, because they may be about to become holders. */
+  #placesInFront({ request }: Waiter): number {
+    if (this.#exclusiveLease !== undefined) return 0;
+    // Free permits are of no use behind an exclusive waiter.
+    const limit = this.#queue.length > 0 ? 1 : limitOf(request);
+    return Math.max(0, limit - this.#leases.size);
   }
 
   /** The number of dispatched waiters that the store has turned away. Without a local holder, the first one does not count. */

@@ -85,6 +85,11 @@ export class Lease implements Due {
     return this.backend.store.renew !== undefined;
   }
 
+  /** Whether a longer lease than the holder's ttl has been requested. */
+  get mayExceedTtl(): boolean {
+    return this.isRenewable && this.#longestTtl > this.#ttl;
+  }
+
   /** The time until which the store certainly keeps the lease, on the engine's clock. */
   get validUntil(): number {
     const { validUntil } = this.storeHold;
@@ -128,6 +133,7 @@ export class Lease implements Due {
   /** Makes the lease last for at least `duration` ms. Never rejects. */
   async extend(duration: number): Promise<Renewal> {
     const { clock } = this.context;
+    this.#longestTtl = Math.max(this.#longestTtl, duration);
     const until = leaseDeadline(clock.now(), duration);
     const renewal = await this.#renewInTurn(() =>
       Math.max(duration, Math.ceil(Math.max(this.validUntil, this.#promisedUntil) - clock.now())),

@@ -151,7 +151,8 @@ export class LockEngine implements LockTelemetrySource {
       throw error;
     }
 
-    const scope = this.chain.open(holds, call.bodySignal);
+    if (call.bodySignal !== undefined) holds.abortWith(call.bodySignal);
+    const scope = this.chain.open(holds);
     let result: T;
     try {
       // Another body may have blocked the event loop since the keys were granted.
@@ -188,10 +189,10 @@ export class LockEngine implements LockTelemetrySource {
     const { backend, options } = call;
     // Every process takes keys in the same order, which rules out circular waits.
     const keys = call.keys.length === 1 ? call.keys : [...new Set(call.keys)].sort();
-    const holds = new HoldSet(backend, keys);
+    const caller = new Caller(this.#context);
+    const holds = new HoldSet(backend, keys, caller);
     if (!options.enabled) return holds;
 
-    const caller = new Caller(this.#context);
     try {
       const admitted = this.#admit(call, keys);
       if (admitted !== undefined) holds.onReleased(await admitted);

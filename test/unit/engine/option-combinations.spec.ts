@@ -1,5 +1,7 @@
 import { beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { AsyncLocalStorage } from 'node:async_hooks';
+import { setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
 import {
   LockContendedError,
   LockError,
@@ -260,4 +262,41 @@ describe('wait: 0 behind other callers during an outage', () => {
     await fleet.clock.advance(1_000);
     expect(call).toMatchObject(unavailableAt(2_000));
   });
+});
+
+it('applies maxWaiters to readers behind a waiting writer', async () => {
+  const service = fleet.start();
+  await service.acquire('a', { mode: 'shared' });
+  fleet.track(service.acquire('a'));
+  const readers = [1, 2, 3].map(() => fleet.track(service.acquire('a', { mode: 'shared', maxWaiters: 2 })));
+  await fleet.clock.advance(1);
+  expect(readers.map(({ error }) => error instanceof LockContendedError)).toEqual([false, true, true]);
+});
+
+it('does not fence out a holder by its own reentrant call with further keys', async () => {
+  const service = fleet.start();
+  await service.withLock('a', async (outer) => {
+    const innerToken = await service.withLock(['a', 'b'], { reentrant: true }, (inner) => inner.fencingToken);
+    expect(outer.fencingToken).toBe(innerToken);
+  });
+});
+
+it('does not pass an extension on to the next holder', async () => {
+  const service = fleet.start();
+  const first = await service.acquire('a', { ttl: 1_000 });
+  const next = service.acquire('a', { ttl: 1_000 });
+  await first.extend('1h');
+  await first.release();
+  expect((await next).remaining()).toBeLessThanOrEqual(1_000);
+});
+
+it('frees the abort listeners of a call with several keys', async () => {
+  setFlagsFromString('--expose-gc');
+  const signal = await fleet.start().withLock(['a', 'b'], (lock) => {
+    lock.signal.addEventListener('abort', () => undefined);
+    return new WeakRef(lock.signal);
+  });
+  await fleet.clock.advance(1);
+  (runInNewContext('gc') as () => void)();
+  expect(signal.deref()).toBeUndefined();
 });
