@@ -205,7 +205,11 @@ export class Acquirer {
   async #inspect(last: QueueStatus): Promise<QueueStatus> {
     try {
       const holder = await inspected(this.backend.store, this.key);
-      return holder === undefined ? last : { kind: 'contended', holder };
+      if (holder === undefined) return last;
+      // A grant whose reply was lost is no sign of contention.
+      const mayBeOwn =
+        holder.owner === undefined ? holder.label === this.context.label : holder.owner === this.#owner?.token;
+      return mayBeOwn ? last : { kind: 'contended', holder };
     } catch (cause) {
       return { kind: 'unreachable', cause };
     }

@@ -1,5 +1,6 @@
 import {
   leaseDeadline,
+  modeOf,
   type AcquireRequest,
   type AcquireResult,
   type LockStore,
@@ -103,11 +104,11 @@ export class StoreClient implements LockStore {
     await this.#release(this.#owner(owner));
   }
 
-  inspect(key: string): Promise<StoreInspection | undefined> {
-    return this.#request(`inspect ${key}`, () => {
-      const [holder] = this.server.holdersOf(key);
-      return holder && { label: holder.process, fence: holder.fence };
-    });
+  async inspect(key: string): Promise<StoreInspection | undefined> {
+    const [holder] = await this.#request(`inspect ${key}`, () => this.server.holdersOf(key));
+    if (holder === undefined) return undefined;
+    if (holder.process !== this.host.name) this.#report({ key, mode: modeOf(holder.limit) }, 'contended');
+    return { label: holder.process, fence: holder.fence };
   }
 
   forceRelease(key: string): Promise<boolean> {
@@ -242,7 +243,7 @@ export class StoreClient implements LockStore {
     this.connections.delete(owner);
   }
 
-  #report({ key, mode }: AcquireRequest, kind: StatusReport['kind']): void {
+  #report({ key, mode }: Pick<AcquireRequest, 'key' | 'mode'>, kind: StatusReport['kind']): void {
     this.reports.push({ key, exclusive: mode.limit === 1, kind, at: this.host.now() });
   }
 }

@@ -244,6 +244,20 @@ describe('wait: 0 behind other callers during an outage', () => {
     expect(call).toMatchObject(unavailableAt(2_000));
   });
 
+  it('does not mistake their unconfirmed grant for another holder', async () => {
+    const acquire = (request: AcquireRequest) =>
+      fleet.store
+        .acquire(request)
+        .then(() => fleet.sleep(100))
+        .then(refuse);
+    const service = fleet.start(fleet.wrapStore({ acquire }));
+    fleet.track(service.acquire('a'));
+    await fleet.clock.advance(150);
+    const call = fleet.track(service.tryAcquire('a'));
+    await fleet.clock.advance(1_000);
+    expect(call).toMatchObject(unavailableAt(150));
+  });
+
   it('fails with the first timeout, whatever its mode', async () => {
     const service = fleet.start(fleet.wrapStore({ acquire: () => fleet.sleep(100).then(refuse) }));
     fleet.track(service.tryAcquire('a'));
