@@ -111,6 +111,8 @@ export class Acquirer {
         let { ttl } = owner;
         while (this.#isWanted() && ttl !== this.listener.nextRequest().ttl) {
           ({ ttl } = this.listener.nextRequest());
+          // The key is no longer contended, so a missing reply from here on is an outage.
+          this.#refreshingSince = this.context.clock.now();
           await changeTtl(lease, ttl);
         }
         if (this.#stopped) lease.release().catch(() => undefined);

@@ -222,6 +222,15 @@ describe('a lease that outlives its caller', () => {
     expect(successor.value?.held).toBe(true);
   });
 
+  it("reports an outage when the store does not confirm the successor's ttl", async () => {
+    await fleet.occupy('a', 200);
+    const remote = fleet.start(fleet.remoteStore({ renewalReply: () => ({ delay: 5_000, lost: true }) }));
+    fleet.track(remote.acquire('a', { ttl: '30s', wait: 100 }));
+    const successor = fleet.track(remote.acquire('a', { ttl: '4s', wait: 2_000 }));
+    await fleet.clock.advance(2_000);
+    expect(successor.error).toMatchObject({ code: 'LOCK_UNAVAILABLE' });
+  });
+
   it('is given back to the store when it is force-released during minHold', async () => {
     const abandon = jest.fn((key: string, owner: string) => fleet.store.abandon(key, owner));
     const service = fleet.start(fleet.wrapStore({ abandon }));
