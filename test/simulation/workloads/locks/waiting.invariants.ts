@@ -150,6 +150,7 @@ export const UNDISTURBED_INVARIANTS: Record<string, Invariant<Records>> = {
     for (const [earlier, later] of pairs(records.calls.filter(queuesOnArrival))) {
       if (!later.holder || handOffsOf(later.holder) > 0 || !shareKey(earlier, later)) continue;
       if (later.calledAt <= earlier.calledAt + margin || later.waitEndedAt >= earlier.waitEndedAt - margin) continue;
+      if (mayInheritPlace(records, later)) continue;
       // A caller behind others of its process has not necessarily reached the store.
       const arrival = { from: earlier.calledAt - margin, to: earlier.calledAt };
       if (!records.calls.some((other) => areLocalRivals(other, earlier) && overlap(demandOf(other), arrival))) {
@@ -199,6 +200,13 @@ function singleAttemptTime({ calls, world }: Records, call: Call): number {
 /** Returns the period in which a call waits for or keeps its keys. */
 function demandOf({ calledAt, waitEndedAt, holder, options }: Call): Period {
   return { from: calledAt, to: holder ? Math.max(holder.releasedAt, holder.startedAt + options.minHold) : waitEndedAt };
+}
+
+/** A process keeps its place in the store's queue when an exclusive waiter gives up and another is behind it. */
+function mayInheritPlace({ calls }: Records, call: Call): boolean {
+  const wait = { from: call.calledAt, to: call.waitEndedAt };
+  const gaveUp = calls.filter((other) => areLocalRivals(other, call) && isExclusive(other) && !other.holder);
+  return isExclusive(call) && gaveUp.some((other) => overlap(demandOf(other), wait));
 }
 
 function mayHold(call: Call, period: Period): boolean {
