@@ -1,4 +1,5 @@
 import { Injectable } from '@nestjs/common';
+import { attempt } from './attempt.js';
 import type { StoreGuarantees } from './contract/index.js';
 import { checkListener, type LockEventListener, type LockEventName } from './engine/lock.events.js';
 import type { Lock, LockBody } from './engine/lock.js';
@@ -78,13 +79,11 @@ export class LockService {
     body: LockBody<T>,
   ): Promise<T | Awaited<F>>;
   withLock<T>(keys: string | readonly string[], options: LockOptions, body: LockBody<T>): Promise<T>;
-  async withLock<T>(
-    keys: string | readonly string[],
-    options: LockOptions | LockBody<T>,
-    body?: LockBody<T>,
-  ): Promise<T> {
-    const { given, run } = optionsAndBody<LockOptions, LockBody<T>>(options, body, 'withLock');
-    return await this.runtime.withLock(keys, given, run);
+  withLock<T>(keys: string | readonly string[], options: LockOptions | LockBody<T>, body?: LockBody<T>): Promise<T> {
+    return attempt(() => {
+      const { given, run } = optionsAndBody<LockOptions, LockBody<T>>(options, body, 'withLock');
+      return this.runtime.withLock(keys, given, run);
+    });
   }
 
   /**

@@ -1,4 +1,10 @@
-import { EXCLUSIVE, type AcquireResult, type HolderInfo, type QueueStatus } from '../contract/index.js';
+import {
+  EXCLUSIVE,
+  type AcquireRequest,
+  type AcquireResult,
+  type HolderInfo,
+  type QueueStatus,
+} from '../contract/index.js';
 import type { Backend } from './backend.js';
 import { onAbort } from './cancellation.js';
 import { checkAcquired, inspected } from './check-answers.js';
@@ -82,7 +88,7 @@ export class Acquirer {
 
   /** Runs the acquisition to its end. Never rejects. */
   async run(): Promise<void> {
-    this.context.pending.add(this);
+    this.context.pending.add();
     let granted: Lease | undefined;
     let refusals = 0;
     let failures = 0;
@@ -128,7 +134,7 @@ export class Acquirer {
     }
     this.#stopped = true;
     this.listener.onEnded(granted);
-    this.context.pending.delete(this);
+    this.context.pending.done();
   }
 
   /** Cancels the acquisition. Whatever it has taken in the store is given back. */
@@ -163,8 +169,7 @@ export class Acquirer {
 
   async #attempt(owner: Owner, { mode = EXCLUSIVE, wait }: LockRequest): Promise<AcquireResult> {
     const { store } = this.backend;
-    const controller = this.#controller;
-    const request = {
+    const request = withLazySignal(this.#controller, {
       key: this.key,
       owner: owner.token,
       label: this.context.label,
@@ -172,11 +177,7 @@ export class Acquirer {
       ttl: owner.ttl,
       wait: wait > 0,
       onStatus: (status: QueueStatus) => this.#report(status),
-      // Node creates the signal on first use, and a free key needs none. As an own property, it survives `{ ...request }`.
-      get signal() {
-        return controller.signal;
-      },
-    };
+    });
     const wasKnown = owner.needsCleanup;
     owner.needsCleanup = true;
     const result = checkAcquired(store, request, await store.acquire(request));
@@ -228,6 +229,23 @@ export class Acquirer {
     this.#status = status;
     this.#refreshingSince = undefined;
   }
+}
+
+const CONTROLLER = Symbol('controller');
+const LAZY_SIGNAL: PropertyDescriptor = {
+  enumerable: true,
+  get(this: { [CONTROLLER]: AbortController }) {
+    return this[CONTROLLER].signal;
+  },
+};
+
+/**
+ * Adds `signal` as an own property, which survives `{ ...request }`. It is a getter because Node creates a signal on first use, which is slow,
+ * and a free key needs none. All requests share that getter: V8 would keep one per request until a major garbage collection.
+ */
+function withLazySignal(controller: AbortController, request: Omit<AcquireRequest, 'signal'>): AcquireRequest {
+  Object.assign(request, { [CONTROLLER]: controller });
+  return Object.defineProperty(request, 'signal', LAZY_SIGNAL) as AcquireRequest;
 }
 
 function newOwner(ttl: number): Owner {

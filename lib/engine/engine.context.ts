@@ -1,7 +1,6 @@
 import type { Clock } from '../contract/index.js';
 import type { Cleaner } from './cleaner.js';
 import type { HandOffLimits } from './hand-off.js';
-import type { Hold } from './hold.js';
 import type { LockEventHub } from './lock.events.js';
 import type { LockTracer } from './lock.telemetry.js';
 import type { WaitGroup } from './wait-group.js';
@@ -17,8 +16,8 @@ export interface EngineContext {
   readonly watchdog: Watchdog;
   readonly cleaner: Cleaner;
   /** Holds that are neither released nor lost. */
-  readonly holds: WaitGroup<Hold>;
+  readonly holds: WaitGroup;
   /** Store operations that must finish before the stores are closed. */
-  readonly pending: WaitGroup<object>;
+  readonly pending: WaitGroup;
   tracer: LockTracer | undefined;
 }

@@ -14,7 +14,7 @@ export class HoldSet implements HeldLock {
   readonly #extraSignals: AbortSignal[] = [];
   #signal: AbortSignal | undefined;
   #isReleased = false;
-  #release = Promise.resolve(true);
+  #release: Promise<boolean> | undefined;
 
   constructor(
     readonly backend: Backend,
@@ -104,7 +104,8 @@ export class HoldSet implements HeldLock {
 
   /** Gives up this call's share of each hold. A key that a reentrant call also uses stays locked until that call ends. */
   release(): Promise<boolean> {
-    if (this.#isReleased) return this.#release;
+    // A `released` listener can call this again before the first call has returned.
+    if (this.#isReleased) return this.#release ?? Promise.resolve(true);
     this.#isReleased = true;
     this.#release = this.#onlyHold?.leave() ?? this.#leaveAll();
     for (const callback of this.#releaseCallbacks) void this.#release.then(callback);

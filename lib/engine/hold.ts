@@ -68,7 +68,7 @@ export class Hold implements LeaseListener {
     this.lease = lease;
     this.handOffs = handOffs;
     this.acquiredAt = context.clock.now();
-    context.holds.add(this);
+    context.holds.add();
     lease.assign(this, request);
   }
 
@@ -182,6 +182,7 @@ export class Hold implements LeaseListener {
 
   /** Ends the hold and frees the key without waiting for the body, which may hang. */
   revoke(reason: string): void {
+    if (!this.#isActive) return;
     this.lease.lose(reason);
     this.lease.abandon();
   }
@@ -259,7 +260,7 @@ export class Hold implements LeaseListener {
   #end(state: 'released' | 'lost'): void {
     this.#state = state;
     this.#limitTimer?.cancel();
-    this.context.holds.delete(this);
+    this.context.holds.done();
   }
 
   #reportLoss(error: LockLostError, { atRelease }: { readonly atRelease: boolean }): void {

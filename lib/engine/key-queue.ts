@@ -47,6 +47,10 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
     return [...this.#leases.keys()];
   }
 
+  get holds(): Hold[] {
+    return this.leases.map(({ listener }) => listener).filter((listener) => listener instanceof Hold);
+  }
+
   /** Reports an expired exclusive lease ahead of the watchdog, so that it does not turn a new caller away. */
   checkExpiry(): void {
     this.#exclusiveLease?.check();
@@ -85,21 +89,21 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
   }
 
   /** Retains the lease of a released hold for `minHold`, hands it off, or releases it in the store. */
-  async release(hold: Hold): Promise<boolean> {
+  release(hold: Hold): Promise<boolean> {
     const { lease } = hold;
     const now = this.context.clock.now();
     const isValid = lease.check(now);
     if (isValid && now < hold.minHoldEnd) {
       this.#retain(lease, hold.minHoldEnd - now);
-      return true;
+      return Promise.resolve(true);
     }
     // Dispatched waiters came before the head of the queue.
     const next = this.#dispatched.size === 0 ? this.#queue.head : undefined;
     if (isValid && next !== undefined && canHandOff(hold, next.request, this.context.handOff, now)) {
       this.#grant(next, lease, hold.handOffs + 1);
-      return true;
+      return Promise.resolve(true);
     }
-    return await this.#releaseInStore(lease);
+    return this.#releaseInStore(lease);
   }
 
   onLeaseEnded(lease: Lease): void {
@@ -216,16 +220,12 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
     });
   }
 
-  async #releaseInStore(lease: Lease): Promise<boolean> {
+  #releaseInStore(lease: Lease): Promise<boolean> {
     const released = lease.release();
     // The next acquisition is sent right behind the release, which saves a round trip.
     this.onLeaseEnded(lease);
-    try {
-      return await released;
-    } finally {
-      // It may have overtaken the release.
-      this.#pollNow();
-    }
+    // It may overtake the release, so it is repeated after the reply.
+    return this.waiters === 0 ? released : released.finally(() => this.#pollNow());
   }
 
   /** Polls for the waiters that are next in line. */

@@ -80,6 +80,10 @@ export class Lease implements Due {
     });
   }
 
+  get listener(): LeaseListener | undefined {
+    return this.#listener;
+  }
+
   /** `false` where the store keeps the lock alive with a session or a connection. */
   get isRenewable(): boolean {
     return this.backend.store.renew !== undefined;
@@ -149,8 +153,8 @@ export class Lease implements Due {
     this.#promisedUntil = clock.now() + duration;
     this.assign(listener, { ttl: this.#ttl, renew: false });
     const renewal = this.renew(Math.ceil(duration) + RETENTION_MARGIN_MS);
-    pending.add(renewal);
-    void renewal.then(() => pending.delete(renewal));
+    pending.add();
+    void renewal.then(() => pending.done());
   }
 
   /** Ends the lease and notifies its listener. The store may still have it: see {@link abandon}. */
@@ -168,14 +172,14 @@ export class Lease implements Due {
    */
   async release(): Promise<boolean> {
     this.forget();
-    this.context.pending.add(this);
+    this.context.pending.add();
     try {
       return checkReleased(this.backend.store, 'release()', await this.storeHold.release());
     } catch (error) {
       this.abandon();
       throw error;
     } finally {
-      this.context.pending.delete(this);
+      this.context.pending.done();
     }
   }
 

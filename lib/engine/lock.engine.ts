@@ -108,12 +108,12 @@ export class LockEngine implements LockTelemetrySource {
 
   /** The holds that are neither released nor lost. */
   get holds(): readonly Hold[] {
-    return [...this.#context.holds];
+    return this.#allQueues().flatMap((queue) => queue.holds);
   }
 
   /** The number of acquisitions and releases in flight. */
   get pendingCount(): number {
-    return this.#context.pending.size;
+    return this.#context.pending.count;
   }
 
   /** @throws LockOptionsError if no store has that name */
@@ -153,25 +153,26 @@ export class LockEngine implements LockTelemetrySource {
 
     if (call.bodySignal !== undefined) holds.abortWith(call.bodySignal);
     const scope = this.chain.open(holds);
+    const release = (): Promise<boolean> => {
+      scope.end();
+      return holds.release();
+    };
     let result: T;
     try {
       // Another body may have blocked the event loop since the keys were granted.
       holds.throwIfLost();
       result = await scope.run(traced(holds, body));
     } catch (error) {
-      scope.end();
-      await holds.release();
+      await release();
       throw error;
     }
 
-    const release = async (): Promise<void> => {
-      scope.end();
-      await holds.release();
-      const lost = call.options.onLost === 'throw' ? holds.lostError : undefined;
-      if (lost !== undefined) throw new LockLostError(lost.key ?? '', lost.reason, lost.cause, result);
-    };
-    if (call.deferRelease === undefined) await release();
-    else call.deferRelease(release);
+    if (call.deferRelease === undefined) {
+      await release();
+      enforceOnLost(call, holds, result);
+    } else {
+      call.deferRelease(() => release().then(() => enforceOnLost(call, holds, result)));
+    }
     return result;
   }
 
@@ -248,8 +249,9 @@ export class LockEngine implements LockTelemetrySource {
     this.#shutdown.abort(new LockShutdownError());
     for (const admission of this.#admissions.values()) admission.close();
     for (const queue of this.#allQueues()) queue.shutDown(({ isNested }) => !isNested);
-    if (holds.size > 0 && timeout > 0) await waitAtMost(timeout, holds.idle());
-    for (const hold of holds) hold.revoke('the application shut down while it was held');
+    if (holds.count > 0 && timeout > 0) await waitAtMost(timeout, holds.idle());
+    // An abort listener can release another lock, which a nested waiter then takes by hand-off.
+    while (holds.count > 0) for (const hold of this.holds) hold.revoke('the application shut down while it was held');
     for (const queue of this.#allQueues()) queue.shutDown(() => true);
   }
 
@@ -329,6 +331,11 @@ function requestFor(call: LockCall, key: string, distinctKeys: readonly string[]
   const template = typeof call.template === 'object' ? call.template[call.keys.indexOf(key)] : call.template;
   const handOff = distinctKeys.length === 1;
   return { key, mode, ttl, renew, wait, maxHold, minHold, maxWaiters, handOff, template, signal: call.signal };
+}
+
+function enforceOnLost({ options }: LockCall, holds: HoldSet, result: unknown): void {
+  const lost = options.onLost === 'throw' ? holds.lostError : undefined;
+  if (lost !== undefined) throw new LockLostError(lost.key ?? '', lost.reason, lost.cause, result);
 }
 
 /** Wraps the body in the tracing span of the last acquired key. A reentrant call is already inside that span. */

@@ -1,27 +1,23 @@
-/** A set of active items whose completion can be awaited. */
-export class WaitGroup<T> {
-  readonly #items = new Set<T>();
-  #waiters: (() => void)[] = [];
+/** Counts operations in progress, so that their completion can be awaited. */
+export class WaitGroup {
+  #count = 0;
+  readonly #waiters: (() => void)[] = [];
 
-  get size(): number {
-    return this.#items.size;
+  get count(): number {
+    return this.#count;
   }
 
-  add(item: T): void {
-    this.#items.add(item);
+  add(): void {
+    this.#count += 1;
   }
 
-  delete(item: T): void {
-    this.#items.delete(item);
-    if (this.#items.size === 0) for (const resolve of this.#waiters.splice(0)) resolve();
+  done(): void {
+    this.#count -= 1;
+    while (this.#count === 0 && this.#waiters.length > 0) this.#waiters.pop()?.();
   }
 
-  /** Resolves when the group is empty. */
+  /** Resolves when no operation is in progress. */
   async idle(): Promise<void> {
-    while (this.#items.size > 0) await new Promise<void>((resolve) => this.#waiters.push(resolve));
-  }
-
-  [Symbol.iterator](): Iterator<T> {
-    return this.#items.values();
+    while (this.#count > 0) await new Promise<void>((resolve) => this.#waiters.push(resolve));
   }
 }
