@@ -101,7 +101,7 @@ export default {
       to: {
         pathNot: [
           layers('errors', 'load-package', 'observability', 'opentelemetry', 'options'),
-          '^lib/engine/lock\\.(telemetry|events)\\.ts$',
+          '^lib/core/engine/lock\\.(telemetry|events)\\.ts$',
           packages(['@opentelemetry/api']),
         ],
         dependencyTypesNot: ['core'],

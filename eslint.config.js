@@ -10,7 +10,7 @@ export default defineConfig(
     'coverage/',
     '**/node_modules/',
     'sample-app/dist/',
-    'scripts/site/.vitepress/{cache,dist}/',
+    'tools/site/.vitepress/{cache,dist}/',
   ]),
   js.configs.recommended,
   {
@@ -43,7 +43,7 @@ export default defineConfig(
   },
   {
     files: ['lib/**/*.ts'],
-    ignores: ['lib/engine/async-context.ts'],
+    ignores: ['lib/utils/async-context.ts'],
     rules: {
       'no-restricted-imports': [
         'error',

@@ -1,26 +1,30 @@
 export { LOCK_MODULE_OPTIONS, LockModule, type LockModuleExtras, type LockOptionsFactory } from './lock.module.js';
 export type { HandOffOptions, LockModuleOptions } from './lock-module.options.js';
 export { LockService } from './lock.service.js';
-export type { CampaignOptions } from './leaders/campaign.js';
-export type { ListOptions, LockHolder, LockInspection } from './lock.inspection.js';
-export { DistributedLock, type Lockable, type LockedMethodDecorator } from './decorators/distributed-lock.decorator.js';
-export type { ContendedCall, DistributedLockOptions, ReturnShape } from './decorators/distributed-lock.options.js';
-export { LockKey } from './decorators/lock-key.decorator.js';
-export { LockInterceptor } from './interceptors/lock.interceptor.js';
-export type { LockErrorAnswer, LockHandling } from './interceptors/lock.handling.js';
-export { OnOneInstance, WithoutOverlapping } from './jobs/job.decorators.js';
-export type { JobOptions } from './jobs/job.js';
+export type { CampaignOptions } from './core/campaign.js';
+export type { ListOptions, LockHolder, LockInspection } from './core/lock.inspection.js';
+export {
+  DistributedLock,
+  type Lockable,
+  type LockedMethodDecorator,
+} from './nest/decorators/distributed-lock.decorator.js';
+export type { ContendedCall, DistributedLockOptions, ReturnShape } from './nest/decorators/distributed-lock.options.js';
+export { LockKey } from './nest/decorators/lock-key.decorator.js';
+export { LockInterceptor } from './nest/interceptors/lock.interceptor.js';
+export type { LockErrorAnswer, LockHandling } from './nest/interceptors/lock.handling.js';
+export { OnOneInstance, WithoutOverlapping } from './nest/jobs/job.decorators.js';
+export type { JobOptions } from './nest/jobs/job.js';
 export {
   LeaderElection,
   type LeaderElectionOptions,
   type OnLeadershipAcquired,
   type OnLeadershipLost,
-} from './leaders/leader-election.decorator.js';
-export { lockKey, type KeyValue } from './keys/index.js';
-export type { Lock, LockBody, LockJson } from './engine/lock.js';
-export type { LockEventAbout, LockEventListener, LockEventName, LockEvents } from './engine/lock.events.js';
-export type { LockTelemetry, LockTelemetrySource, StoreName } from './engine/lock.telemetry.js';
-export type { HoldTrace, LockTracer, TracedLock, WaitTrace } from './engine/lock.telemetry.js';
+} from './nest/leaders/leader-election.decorator.js';
+export { lockKey, type KeyValue } from './core/keys/index.js';
+export type { Lock, LockBody, LockJson } from './core/engine/lock.js';
+export type { LockEventAbout, LockEventListener, LockEventName, LockEvents } from './core/engine/lock.events.js';
+export type { LockTelemetry, LockTelemetrySource, StoreName } from './core/engine/lock.telemetry.js';
+export type { HoldTrace, LockTracer, TracedLock, WaitTrace } from './core/engine/lock.telemetry.js';
 export type {
   AcquireOptions,
   ContendedInfo,
@@ -28,9 +32,9 @@ export type {
   LockOptions,
   OnContended,
   ResolvedLockOptions,
-} from './options/index.js';
-export * from './errors/index.js';
-export { leaseDeadline } from './contract/index.js';
+} from './core/options/index.js';
+export * from './core/errors/index.js';
+export { leaseDeadline } from './core/contract/index.js';
 export type {
   AcquireRequest,
   AcquireResult,
@@ -48,4 +52,4 @@ export type {
   StoreHolder,
   StoreInspection,
   Timer,
-} from './contract/index.js';
+} from './core/contract/index.js';

@@ -1,12 +1,12 @@
 import { hostname } from 'node:os';
-import type { Clock, LockStore } from './contract/index.js';
-import type { ContendedCall } from './decorators/distributed-lock.options.js';
-import { DEFAULT_HAND_OFF } from './engine/hand-off.js';
-import type { LockTelemetry } from './engine/lock.telemetry.js';
-import type { LockErrorAnswer, LockHandling } from './interceptors/lock.handling.js';
-import { requireSupport } from './engine/backend.js';
+import type { Clock, LockStore } from './core/contract/index.js';
+import type { ContendedCall } from './nest/decorators/distributed-lock.options.js';
+import { DEFAULT_HAND_OFF } from './core/engine/hand-off.js';
+import type { LockTelemetry } from './core/engine/lock.telemetry.js';
+import type { LockErrorAnswer, LockHandling } from './nest/interceptors/lock.handling.js';
+import { requireSupport } from './core/engine/backend.js';
 import type { LockModuleExtras } from './lock.module.js';
-import { storeRule } from './lock.store.rule.js';
+import { storeRule } from './core/options/store.rule.js';
 import {
   DEFAULT_LOCK_OPTIONS,
   lockRulesBut,
@@ -24,7 +24,7 @@ import {
   type Rule,
   type RulesFor,
   type Values,
-} from './options/index.js';
+} from './core/options/index.js';
 
 /** How long a lock may be passed on within one process before other processes get their turn. */
 export interface HandOffOptions {

@@ -8,19 +8,19 @@ import {
   type OnApplicationShutdown,
 } from '@nestjs/common';
 import { APP_INTERCEPTOR, DiscoveryModule } from '@nestjs/core';
-import { LockEngine } from './engine/lock.engine.js';
-import { LOCK_HANDLING } from './interceptors/lock.handling.js';
-import { LockInterceptor, ModuleInterceptor } from './interceptors/lock.interceptor.js';
-import { LockScope } from './interceptors/lock.scope.js';
-import { LeaderElections } from './leaders/leader.elections.js';
-import { LockExplorer } from './lock.explorer.js';
+import { LockEngine } from './core/engine/lock.engine.js';
+import { LOCK_HANDLING } from './nest/interceptors/lock.handling.js';
+import { LockInterceptor, ModuleInterceptor } from './nest/interceptors/lock.interceptor.js';
+import { LockScope } from './nest/interceptors/lock.scope.js';
+import { LeaderElections } from './nest/leaders/leader.elections.js';
+import { LockExplorer } from './nest/discovery/lock.explorer.js';
 import { resolveModuleOptions, type LockModuleOptions, type ResolvedModuleOptions } from './lock-module.options.js';
-import { LockRuntime } from './lock.runtime.js';
+import { LockRuntime } from './core/lock.runtime.js';
 import { LockService } from './lock.service.js';
-import { publishLockEvents } from './observability/lock.channels.js';
-import { logLockEvents } from './observability/lock.logger.js';
-import { otherCopies } from './other-copies.js';
-import { optionError, requireOptions, show, unitSlips } from './options/index.js';
+import { publishLockEvents } from './nest/observability/lock.channels.js';
+import { logLockEvents } from './nest/observability/lock.logger.js';
+import { otherCopies } from './nest/other-copies.js';
+import { optionError, requireOptions, show, unitSlips } from './core/options/index.js';
 
 const logger = new Logger('LockModule');
 const RESOLVED_OPTIONS = Symbol('nestjs-distributed-lock:options');

@@ -1,15 +1,15 @@
 import { Injectable } from '@nestjs/common';
-import { attempt } from './attempt.js';
-import type { StoreGuarantees } from './contract/index.js';
-import { checkListener, type LockEventListener, type LockEventName } from './engine/lock.events.js';
-import type { Lock, LockBody } from './engine/lock.js';
-import type { StoreName } from './engine/lock.telemetry.js';
-import { LockContendedError } from './errors/index.js';
-import { checkKey } from './keys/index.js';
-import { CAMPAIGN_OPTION_NAMES, leaderBody, type CampaignOptions } from './leaders/campaign.js';
-import { inspect, list, readListOptions, type ListOptions, type LockInspection } from './lock.inspection.js';
-import type { LockRuntime } from './lock.runtime.js';
-import { registerCopy } from './other-copies.js';
+import { attempt } from './utils/attempt.js';
+import type { StoreGuarantees } from './core/contract/index.js';
+import { checkListener, type LockEventListener, type LockEventName } from './core/engine/lock.events.js';
+import type { Lock, LockBody } from './core/engine/lock.js';
+import type { StoreName } from './core/engine/lock.telemetry.js';
+import { LockContendedError } from './core/errors/index.js';
+import { checkKey } from './core/keys/index.js';
+import { CAMPAIGN_OPTION_NAMES, leaderBody, type CampaignOptions } from './core/campaign.js';
+import { inspect, list, readListOptions, type ListOptions, type LockInspection } from './core/lock.inspection.js';
+import type { LockRuntime } from './core/lock.runtime.js';
+import { registerCopy } from './nest/other-copies.js';
 import {
   ACQUIRE_OPTION_NAMES,
   optionsAndBody,
@@ -18,7 +18,7 @@ import {
   type ContendedInfo,
   type LockOptions,
   type ResolvedLockOptions,
-} from './options/index.js';
+} from './core/options/index.js';
 
 const SEVERAL_KEYS = 'withLock([key, …], body) takes several, all or none of them.';
 

@@ -30,16 +30,16 @@ for (const [language, name] of Object.entries({ en: 'README.md', zh: 'README.zh-
 }
 
 // Not public: people read the table.
-const { LOCK_METRICS } = await import('../dist/esm/opentelemetry/lock.metrics.js');
+const { LOCK_METRICS } = await import('../dist/esm/integrations/opentelemetry/lock.metrics.js');
 const observability = join(root, 'docs/observability.md');
 writeFileSync(observability, withMetrics(readFileSync(observability, 'utf8'), metricsTable(LOCK_METRICS)));
 
 if (!noSite) {
   await writeApiReference(join(root, 'docs/api'));
   const vitepress = (command) =>
-    run(process.execPath, ['scripts/node_modules/vitepress/bin/vitepress.js', command, 'scripts/site']);
+    run(process.execPath, ['scripts/node_modules/vitepress/bin/vitepress.js', command, 'tools/site']);
   process.exitCode = await vitepress('build');
   if (process.exitCode === 0)
-    console.log('\nThe site is in scripts/site/.vitepress/dist. To read it: npm run docs -- --serve');
+    console.log('\nThe site is in tools/site/.vitepress/dist. To read it: npm run docs -- --serve');
   if (process.exitCode === 0 && serve) await vitepress('preview');
 }

@@ -2,9 +2,15 @@
 import { once } from 'node:events';
 import { createInterface } from 'node:readline/promises';
 import { parseArgs } from 'node:util';
-import { modeOf, type ListedKey, type LockStore, type StoreHolder, type StoreInspection } from '../contract/index.js';
-import { fencingToken } from '../engine/hand-off.js';
-import { LockOptionsError } from '../errors/index.js';
+import {
+  modeOf,
+  type ListedKey,
+  type LockStore,
+  type StoreHolder,
+  type StoreInspection,
+} from '../core/contract/index.js';
+import { fencingToken } from '../core/engine/hand-off.js';
+import { LockOptionsError } from '../core/errors/index.js';
 import { storeOf } from './store-of.js';
 
 const USAGE = `Usage: nestjs-distributed-lock <command> --url URL [options]

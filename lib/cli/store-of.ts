@@ -1,6 +1,6 @@
 import { existsSync } from 'node:fs';
-import type { LockStore } from '../contract/index.js';
-import { LockOptionsError } from '../errors/index.js';
+import type { LockStore } from '../core/contract/index.js';
+import { LockOptionsError } from '../core/errors/index.js';
 
 type Create = (url: string, options: object) => Promise<LockStore>;
 

@@ -1,5 +1,5 @@
-import { LockFencedError, LockOptionsError } from '../errors/index.js';
-import { show } from '../options/duration.js';
+import { LockFencedError, LockOptionsError } from '../core/errors/index.js';
+import { show } from '../core/options/duration.js';
 
 /** A lock, what {@link fencingFrom} has read from a request, or a bare token. */
 export type Fenced = bigint | { readonly fencingToken: bigint };

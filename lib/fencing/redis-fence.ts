@@ -1,6 +1,6 @@
-import { LockUnavailableError } from '../errors/index.js';
-import { parseDuration, type Duration } from '../options/duration.js';
-import { methodsMissing, optionError, show } from '../options/index.js';
+import { LockUnavailableError } from '../core/errors/index.js';
+import { parseDuration, type Duration } from '../core/options/duration.js';
+import { methodsMissing, optionError, show } from '../core/options/index.js';
 import { fencedError, tokenOf, type Fenced } from './fence.js';
 
 /** A client of ioredis, iovalkey or node-redis, of one node or a cluster. */

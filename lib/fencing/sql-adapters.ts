@@ -1,4 +1,4 @@
-import { methodsMissing, optionError, show } from '../options/index.js';
+import { methodsMissing, optionError, show } from '../core/options/index.js';
 
 /** The SQL dialect. `'mysql'` includes MariaDB. */
 export type FenceDialect = 'postgres' | 'mysql' | 'sqlite';

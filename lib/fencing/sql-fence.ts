@@ -1,5 +1,5 @@
-import { LockFencedError, LockUnavailableError } from '../errors/index.js';
-import { isObject, optionError, show } from '../options/index.js';
+import { LockFencedError, LockUnavailableError } from '../core/errors/index.js';
+import { isObject, optionError, show } from '../core/options/index.js';
 import { fencedError, tokenOf, type Fenced } from './fence.js';
 import { adapterFor, PLACE, type FenceAdapter, type FenceDatabase } from './sql-adapters.js';
 

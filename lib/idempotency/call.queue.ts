@@ -1,6 +1,12 @@
-import { systemClock, type RecordState, type RecordStore, type RecordWatch, type Timer } from '../contract/index.js';
-import { Pause } from '../engine/pause.js';
-import { IdempotencyConflictError, IdempotencyMismatchError } from '../errors/index.js';
+import {
+  systemClock,
+  type RecordState,
+  type RecordStore,
+  type RecordWatch,
+  type Timer,
+} from '../core/contract/index.js';
+import { Pause } from '../core/engine/pause.js';
+import { IdempotencyConflictError, IdempotencyMismatchError } from '../core/errors/index.js';
 
 /** A call that wants to run its body, or else the result of the one that has. */
 export interface Call {

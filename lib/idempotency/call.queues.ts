@@ -1,7 +1,7 @@
-import { systemClock, type RecordStore } from '../contract/index.js';
-import { AsyncContext } from '../engine/async-context.js';
-import { Pause } from '../engine/pause.js';
-import { LockShutdownError } from '../errors/index.js';
+import { systemClock, type RecordStore } from '../core/contract/index.js';
+import { AsyncContext } from '../utils/async-context.js';
+import { Pause } from '../core/engine/pause.js';
+import { LockShutdownError } from '../core/errors/index.js';
 import { CallQueue, type Call, type Turn } from './call.queue.js';
 
 /** The queues of a process: one for each key that a call runs or waits for, and none for any other. */

@@ -1,6 +1,6 @@
 import { BadRequestException } from '@nestjs/common';
-import { LockKeyError } from '../errors/index.js';
-import { show } from '../options/index.js';
+import { LockKeyError } from '../core/errors/index.js';
+import { show } from '../core/options/index.js';
 import type { HttpRequest } from './idempotent.decorator.js';
 
 export interface HeaderKeyOptions {

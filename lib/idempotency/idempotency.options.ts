@@ -1,4 +1,4 @@
-import type { RecordStore } from '../contract/index.js';
+import type { RecordStore } from '../core/contract/index.js';
 import {
   hasMethod,
   isObject,
@@ -11,7 +11,7 @@ import {
   type Duration,
   type RulesFor,
   type Values,
-} from '../options/index.js';
+} from '../core/options/index.js';
 
 /** What a call has come to. */
 export interface IdempotencyOutcome {

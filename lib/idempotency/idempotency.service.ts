@@ -1,9 +1,9 @@
 import { HttpException, Inject, Injectable, Logger } from '@nestjs/common';
-import type { RecordStore } from '../contract/index.js';
-import { ownerToken } from '../engine/owner-token.js';
-import { isLockError } from '../errors/index.js';
-import { checkKey } from '../keys/index.js';
-import { optionError, optionsAndBody, show } from '../options/index.js';
+import type { RecordStore } from '../core/contract/index.js';
+import { ownerToken } from '../core/engine/owner-token.js';
+import { isLockError } from '../core/errors/index.js';
+import { checkKey } from '../core/keys/index.js';
+import { optionError, optionsAndBody, show } from '../core/options/index.js';
 import { CallQueues } from './call.queues.js';
 import { fingerprintOf } from './fingerprint.js';
 import {

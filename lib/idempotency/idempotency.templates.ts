@@ -1,7 +1,7 @@
 import type { DiscoveryService, MetadataScanner } from '@nestjs/core';
 import 'reflect-metadata';
-import { decoratedClasses } from '../decorated-classes.js';
-import { optionError } from '../options/index.js';
+import { decoratedClasses } from '../nest/discovery/decorated-classes.js';
+import { optionError } from '../core/options/index.js';
 
 const TEMPLATE = Symbol.for('nestjs-distributed-lock:idempotency-template');
 

@@ -1,5 +1,5 @@
-export type { RecordState, RecordStore, RecordWatch } from '../contract/index.js';
-export { IdempotencyConflictError, IdempotencyMismatchError } from '../errors/index.js';
+export type { RecordState, RecordStore, RecordWatch } from '../core/contract/index.js';
+export { IdempotencyConflictError, IdempotencyMismatchError } from '../core/errors/index.js';
 export { header, type HeaderKey, type HeaderKeyOptions } from './header.key.js';
 export { IdempotencyModule } from './idempotency.module.js';
 export type {

@@ -1,4 +1,4 @@
-import type { RecordStore } from '../contract/index.js';
+import type { RecordStore } from '../core/contract/index.js';
 
 /** Renews the lease of a run until it is over. */
 export class LeaseKeeper {

@@ -1,5 +1,5 @@
 import { types } from 'node:util';
-import { hasMethod } from '../options/index.js';
+import { hasMethod } from '../core/options/index.js';
 
 interface ClassTransformer {
   instanceToPlain(value: unknown): unknown;

@@ -1,6 +1,6 @@
 import { createCipheriv, createDecipheriv, randomBytes } from 'node:crypto';
 import { deserialize, serialize } from 'node:v8';
-import { optionError } from '../options/index.js';
+import { optionError } from '../core/options/index.js';
 import type { IdempotencyEncryption } from './idempotency.options.js';
 
 const ALGORITHM = 'aes-256-gcm';

@@ -1,9 +1,9 @@
 import { Inject, Injectable, type OnModuleInit } from '@nestjs/common';
 import { DiscoveryService, MetadataScanner } from '@nestjs/core';
-import { locksOf } from '../decorators/lock.metadata.js';
-import type { Job } from '../jobs/job.js';
-import type { Election } from '../leaders/leader-election.decorator.js';
-import { decoratedClasses } from '../decorated-classes.js';
+import { locksOf } from '../nest/decorators/lock.metadata.js';
+import type { Job } from '../nest/jobs/job.js';
+import type { Election } from '../nest/leaders/leader-election.decorator.js';
+import { decoratedClasses } from '../nest/discovery/decorated-classes.js';
 import { LockService } from '../lock.service.js';
 import { Templates } from './templates.js';
 

@@ -1,8 +1,8 @@
 import { Controller, Get, Inject, Param, Post, Req, Res, UseGuards, VERSION_NEUTRAL, type Type } from '@nestjs/common';
 import { HttpAdapterHost } from '@nestjs/core';
 import type { IncomingHttpHeaders } from 'node:http';
-import type { StoreName } from '../engine/lock.telemetry.js';
-import { isObject } from '../options/index.js';
+import type { StoreName } from '../core/engine/lock.telemetry.js';
+import { isObject } from '../core/options/index.js';
 import { ForcedReleases, senderOf, type ReleaseRequest } from './forced.releases.js';
 import type { InspectorGuard } from './inspector.options.js';
 import { InspectorService, LOCK_ORDERS, type LockOrder, type StateRequest } from './inspector.service.js';

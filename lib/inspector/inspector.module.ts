@@ -1,6 +1,6 @@
 import { ConfigurableModuleBuilder, Logger, Module, type DynamicModule } from '@nestjs/common';
 import { DiscoveryModule } from '@nestjs/core';
-import { requireOptions } from '../options/index.js';
+import { requireOptions } from '../core/options/index.js';
 import { DeclaredLocks } from './declared.locks.js';
 import { inspectorController } from './inspector.controller.js';
 import {

@@ -1,5 +1,5 @@
 import type { CanActivate, ModuleMetadata, Type } from '@nestjs/common';
-import { hasMethod, optionError, readOptions, rules, show, type RulesFor, type Values } from '../options/index.js';
+import { hasMethod, optionError, readOptions, rules, show, type RulesFor, type Values } from '../core/options/index.js';
 
 /** As for `@UseGuards()`: a class that Nest creates, or an object. */
 export type InspectorGuard = Type<CanActivate> | CanActivate;

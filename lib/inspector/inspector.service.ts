@@ -1,9 +1,9 @@
 import { Inject, Injectable } from '@nestjs/common';
-import type { StoreName } from '../engine/lock.telemetry.js';
-import { isLockError, LockErrorCode } from '../errors/index.js';
-import type { LockInspection } from '../lock.inspection.js';
+import type { StoreName } from '../core/engine/lock.telemetry.js';
+import { isLockError, LockErrorCode } from '../core/errors/index.js';
+import type { LockInspection } from '../core/lock.inspection.js';
 import { LockService } from '../lock.service.js';
-import { codeOf } from '../observability/error-code.js';
+import { codeOf } from '../core/errors/error-code.js';
 import { DeclaredLocks } from './declared.locks.js';
 import type { InspectorSettings } from './inspector.options.js';
 import { MINUTES, RecentEvents, type RecentTemplate } from './recent.events.js';

@@ -1,6 +1,6 @@
 import { createHmac, randomBytes } from 'node:crypto';
-import { modeOf, type LockMode } from '../contract/index.js';
-import type { LockHolder, LockInspection } from '../lock.inspection.js';
+import { modeOf, type LockMode } from '../core/contract/index.js';
+import type { LockHolder, LockInspection } from '../core/lock.inspection.js';
 
 /** What a lock is called on the page. */
 export interface ShownName {

@@ -1,5 +1,5 @@
 import { Inject, Injectable, type OnModuleInit } from '@nestjs/common';
-import type { LockEventAbout } from '../engine/lock.events.js';
+import type { LockEventAbout } from '../core/engine/lock.events.js';
 import { LockService } from '../lock.service.js';
 import { DeclaredLocks } from './declared.locks.js';
 

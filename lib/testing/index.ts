@@ -2,7 +2,7 @@ export { storeConformance } from './conformance/store-conformance.js';
 export type { CreateWithSettings, StoreConformance } from './conformance/conformance.options.js';
 export type { ConformanceHooks, EndFault, Hook, NotApplicable } from './conformance/conformance.options.js';
 export type { ConformanceRunner } from './conformance/conformance.options.js';
-export { checkHistory, createHistoryChecker } from './history-checker.js';
+export { checkHistory, createHistoryChecker } from './conformance/history-checker.js';
 export type {
   HistoryChecker,
   FenceViolation,
@@ -10,11 +10,11 @@ export type {
   HistoryReport,
   Overlap,
   RecordedHold,
-} from './history-checker.js';
+} from './conformance/history-checker.js';
 export { fakeLockService, withTestLocks } from './fake-lock-service.js';
 export { manualClock, type ManualClock } from './manual-clock.js';
 export { testLocks } from './test-locks.js';
 export type { TakenLock, TestLockOptions, TestLocks, TestLocksOptions } from './test-locks.js';
 export type { OutageOptions } from './test-store.js';
 export type { Rival } from './rival.js';
-export { recordConformance } from './record-conformance.js';
+export { recordConformance } from './conformance/record-conformance.js';

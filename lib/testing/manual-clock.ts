@@ -1,4 +1,4 @@
-import type { Clock, Timer } from '../contract/index.js';
+import type { Clock, Timer } from '../core/contract/index.js';
 
 /** A clock that does not move until it is moved. */
 export interface ManualClock extends Clock {

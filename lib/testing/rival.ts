@@ -1,5 +1,5 @@
-import { EXCLUSIVE } from '../contract/index.js';
-import { ownerToken } from '../engine/owner-token.js';
+import { EXCLUSIVE } from '../core/contract/index.js';
+import { ownerToken } from '../core/engine/owner-token.js';
 import type { MemoryStore } from '../stores/memory/memory.store.js';
 
 /** Another owner that holds a key until the test releases it. Disposable: `using rival = locks.contend(key)`. */

@@ -1,4 +1,4 @@
-import type { AcquireRequest, AcquireResult, LockStore, StoreGuarantees, StoreHold } from '../contract/index.js';
+import type { AcquireRequest, AcquireResult, LockStore, StoreGuarantees, StoreHold } from '../core/contract/index.js';
 import type { MemoryStore } from '../stores/memory/memory.store.js';
 
 /** How a store fails that a test has made unavailable. */

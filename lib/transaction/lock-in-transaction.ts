@@ -1,5 +1,5 @@
-import { isLockError, LockErrorCode } from '../errors/index.js';
-import { checkKey } from '../keys/index.js';
+import { isLockError, LockErrorCode } from '../core/errors/index.js';
+import { checkKey } from '../core/keys/index.js';
 import { mysqlDialect } from './mysql.dialect.js';
 import { postgresDialect } from './postgres.dialect.js';
 import { RELEASE_SAVEPOINT, TransactionLock, type LockingDialect } from './transaction-lock.js';

@@ -1,5 +1,5 @@
-import { LockContendedError } from '../errors/index.js';
-import { hasMethod, isObject, optionError } from '../options/index.js';
+import { LockContendedError } from '../core/errors/index.js';
+import { hasMethod, isObject, optionError } from '../core/options/index.js';
 import type { OnceResult } from './once-in-transaction.js';
 import { resultOf, storedResult } from './once.result.js';
 

@@ -1,5 +1,12 @@
-import { checkKey } from '../keys/index.js';
-import { optionError, parseDuration, refuseUnknown, requireOptions, show, type Duration } from '../options/index.js';
+import { checkKey } from '../core/keys/index.js';
+import {
+  optionError,
+  parseDuration,
+  refuseUnknown,
+  requireOptions,
+  show,
+  type Duration,
+} from '../core/options/index.js';
 import { keyHash, readableKey } from '../stores/sql/key-hash.js';
 import { readText } from '../stores/sql/read-value.js';
 import { lockInTransaction } from './lock-in-transaction.js';

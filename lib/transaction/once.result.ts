@@ -1,5 +1,5 @@
 import { deserialize, serialize } from 'node:v8';
-import { optionError } from '../options/index.js';
+import { optionError } from '../core/options/index.js';
 
 /** @throws LockOptionsError when it is no data: what the transaction has done is then to be rolled back */
 export function storedResult(result: unknown, place: string): string {

@@ -1,4 +1,4 @@
-import { optionError, show } from '../options/index.js';
+import { optionError, show } from '../core/options/index.js';
 import { lockTables } from '../stores/sql/table-names.js';
 import { dialectOf } from './transaction-session.js';
 import type { TransactionDialect } from './transaction-source.js';

@@ -1,4 +1,4 @@
-import type { LockError } from '../errors/index.js';
+import type { LockError } from '../core/errors/index.js';
 import { readBigint, readBoolean, readText } from '../stores/sql/read-value.js';
 import { keyHash } from '../stores/sql/key-hash.js';
 import { SET_SAVEPOINT, type LockingDialect, type TransactionLock } from './transaction-lock.js';

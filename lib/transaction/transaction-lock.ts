@@ -1,6 +1,6 @@
-import { systemClock } from '../contract/index.js';
-import { LockContendedError, LockUnavailableError, type LockError } from '../errors/index.js';
-import { optionError } from '../options/index.js';
+import { systemClock } from '../core/contract/index.js';
+import { LockContendedError, LockUnavailableError, type LockError } from '../core/errors/index.js';
+import { optionError } from '../core/options/index.js';
 import { keyHash, readableKey } from '../stores/sql/key-hash.js';
 import { PLACE, type Row, type TransactionSession } from './transaction-session.js';
 import type { TransactionLockSettings } from './transaction.options.js';

@@ -1,5 +1,5 @@
-import { LockUnavailableError, type LockOptionsError } from '../errors/index.js';
-import { optionError } from '../options/index.js';
+import { LockUnavailableError, type LockOptionsError } from '../core/errors/index.js';
+import { optionError } from '../core/options/index.js';
 import { PLACE } from './transaction-session.js';
 
 /**

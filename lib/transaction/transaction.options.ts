@@ -1,4 +1,12 @@
-import { optionError, readOptions, rules, show, type Duration, type RulesFor, type Values } from '../options/index.js';
+import {
+  optionError,
+  readOptions,
+  rules,
+  show,
+  type Duration,
+  type RulesFor,
+  type Values,
+} from '../core/options/index.js';
 import { lockTables, type LockTables } from '../stores/sql/table-names.js';
 import { PLACE } from './transaction-session.js';
 import { DEFAULT_TABLE } from './transaction.schema.js';

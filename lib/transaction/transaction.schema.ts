@@ -1,5 +1,5 @@
-import { LockOptionsError } from '../errors/index.js';
-import { show } from '../options/duration.js';
+import { LockOptionsError } from '../core/errors/index.js';
+import { show } from '../core/options/duration.js';
 import { lockTables } from '../stores/sql/table-names.js';
 import { dialectOf } from './transaction-session.js';
 import type { TransactionDialect } from './transaction-source.js';

@@ -12,7 +12,7 @@ import { root } from './run.mjs';
 export async function startPrivateServer(name, { durable = false } = {}) {
   const server = spawn(
     process.execPath,
-    ['--import', 'tsx', 'test/support/serve.ts', name, ...(durable ? ['durable'] : [])],
+    ['--import', 'tsx', 'test/support/servers/serve.ts', name, ...(durable ? ['durable'] : [])],
     {
       cwd: root,
       stdio: ['pipe', 'pipe', 'inherit'],

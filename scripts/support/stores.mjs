@@ -50,7 +50,7 @@ export function entryPoints() {
         'opentelemetry',
         'terminus',
         'testing',
-      ].map((name) => [name, name]),
+      ].map((name) => [name, /^nestjs-|opentelemetry|terminus/.test(name) ? `integrations/${name}` : name]),
     ),
   };
   const conditions = (file) => {

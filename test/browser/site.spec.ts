@@ -9,7 +9,7 @@ import { barriersOf, TestBrowser } from './browser.js';
 
 jest.setTimeout(600_000);
 
-const SITE = 'scripts/site/.vitepress/dist';
+const SITE = 'tools/site/.vitepress/dist';
 let browser: TestBrowser;
 let server: Server;
 let url: string;

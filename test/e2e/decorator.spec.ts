@@ -19,7 +19,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Observable, firstValueFrom, interval, lastValueFrom, map, of, range, take, throwError, toArray } from 'rxjs';
 import { DistributedLock, LockKey, LockModule, LockService, type LockModuleOptions } from '../../lib/index.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
-import { silent } from '../support/silent-logger.js';
+import { silent } from '../support/fakes/silent-logger.js';
 
 let app: TestingModule | undefined;
 

@@ -3,7 +3,7 @@ import { expect, it } from '@jest/globals';
 import { Test } from '@nestjs/testing';
 import { LockModule, LockService } from '../../lib/index.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
-import { silent } from '../support/silent-logger.js';
+import { silent } from '../support/fakes/silent-logger.js';
 
 it('publishes events on diagnostics channels, in lower case with hyphens', async () => {
   const seen: string[] = [];

@@ -5,7 +5,7 @@ import { DistributedLock, LockModule, LockService, type LockStore, type StoreGua
 import { memoryStore } from '../../lib/stores/memory/index.js';
 import { redisStore } from '../../lib/stores/redis/index.js';
 import { sqliteStore } from '../../lib/stores/sqlite/index.js';
-import { silent } from '../support/silent-logger.js';
+import { silent } from '../support/fakes/silent-logger.js';
 
 /** A store that promises more than it keeps. */
 function promising(promises: Partial<StoreGuarantees>): LockStore {

@@ -6,8 +6,8 @@ import type { AddressInfo } from 'node:net';
 import { LockModule, type LockModuleOptions } from '../../lib/index.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
 import { redisStore } from '../../lib/stores/redis/index.js';
-import { LockHealthIndicator } from '../../lib/terminus/index.js';
-import { RedisServer } from '../support/redis-server.js';
+import { LockHealthIndicator } from '../../lib/integrations/terminus/index.js';
+import { RedisServer } from '../support/servers/redis/redis-server.js';
 
 const PASSWORD = 'open-sesame';
 

@@ -27,9 +27,9 @@ import type { AddressInfo } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { interval, map, take, throwError, type Observable } from 'rxjs';
 import { DistributedLock, LockModule, LockService, LockUnavailableError, type LockStore } from '../../lib/index.js';
-import { LockScope } from '../../lib/interceptors/lock.scope.js';
+import { LockScope } from '../../lib/nest/interceptors/lock.scope.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
-import { silent } from '../support/silent-logger.js';
+import { silent } from '../support/fakes/silent-logger.js';
 
 @Injectable()
 class Never implements CanActivate {

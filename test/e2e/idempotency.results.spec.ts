@@ -25,7 +25,7 @@ import {
 } from '../../lib/idempotency/index.js';
 import { LockModule } from '../../lib/index.js';
 import { memoryRecords, memoryStore } from '../../lib/stores/memory/index.js';
-import { silent } from '../support/silent-logger.js';
+import { silent } from '../support/fakes/silent-logger.js';
 
 // What a repeated call gets, and which calls count as one.
 const closing: (() => Promise<void>)[] = [];

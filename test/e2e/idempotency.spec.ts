@@ -30,7 +30,7 @@ import {
 } from '../../lib/idempotency/index.js';
 import { DistributedLock, LockModule } from '../../lib/index.js';
 import { memoryRecords, memoryStore } from '../../lib/stores/memory/index.js';
-import { silent } from '../support/silent-logger.js';
+import { silent } from '../support/fakes/silent-logger.js';
 
 const closing: (() => Promise<void>)[] = [];
 afterEach(async () => {

@@ -29,14 +29,14 @@ import {
   type LockModuleOptions,
 } from '../../lib/index.js';
 import { LockInspectorModule } from '../../lib/inspector/index.js';
-import { provideIdempotencyStore, type RecordStore } from '../../lib/nestjs-idempotency/index.js';
-import { provideLockStore, type NestjsLockStore } from '../../lib/nestjs-locks/index.js';
-import { openTelemetry } from '../../lib/opentelemetry/index.js';
+import { provideIdempotencyStore, type RecordStore } from '../../lib/integrations/nestjs-idempotency/index.js';
+import { provideLockStore, type NestjsLockStore } from '../../lib/integrations/nestjs-locks/index.js';
+import { openTelemetry } from '../../lib/integrations/opentelemetry/index.js';
 import { memoryRecords, memoryStore } from '../../lib/stores/memory/index.js';
-import { LockHealthIndicator } from '../../lib/terminus/index.js';
-import { silent } from '../support/silent-logger.js';
+import { LockHealthIndicator } from '../../lib/integrations/terminus/index.js';
+import { silent } from '../support/fakes/silent-logger.js';
 import { TelemetrySdk } from '../support/telemetry-sdk.js';
-import { VirtualFleet } from '../support/virtual-fleet.js';
+import { VirtualFleet } from '../support/fakes/virtual-fleet.js';
 
 let fleet: VirtualFleet;
 

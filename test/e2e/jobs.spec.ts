@@ -14,7 +14,7 @@ import {
 } from '../../lib/index.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
 import { testLocks } from '../../lib/testing/index.js';
-import { silent } from '../support/silent-logger.js';
+import { silent } from '../support/fakes/silent-logger.js';
 
 const apps: TestingModule[] = [];
 afterEach(async () => {

@@ -11,7 +11,7 @@ import {
   type OnLeadershipLost,
 } from '../../lib/index.js';
 import { fakeLockService, testLocks } from '../../lib/testing/index.js';
-import { silent } from '../support/silent-logger.js';
+import { silent } from '../support/fakes/silent-logger.js';
 
 const apps: TestingModule[] = [];
 afterEach(async () => {

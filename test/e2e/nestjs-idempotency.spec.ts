@@ -1,10 +1,10 @@
 import { Injectable } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { expect, it } from '@jest/globals';
-import { provideIdempotencyStore, type RecordStore } from '../../lib/nestjs-idempotency/index.js';
+import { provideIdempotencyStore, type RecordStore } from '../../lib/integrations/nestjs-idempotency/index.js';
 import { redisRecords } from '../../lib/stores/redis/index.js';
-import { RedisServer } from '../support/redis-server.js';
-import { silent } from '../support/silent-logger.js';
+import { RedisServer } from '../support/servers/redis/redis-server.js';
+import { silent } from '../support/fakes/silent-logger.js';
 
 // As `IdempotencyStorage` of @nestjs/idempotency, as far as it is used.
 @Injectable()

@@ -7,10 +7,10 @@ import type { AddressInfo } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { inspect } from 'node:util';
 import { DistributedLock, LockModule, LockService, type LockStore, type LockTelemetry } from '../../lib/index.js';
-import { LOCK_METRICS } from '../../lib/opentelemetry/lock.metrics.js';
-import { openTelemetry } from '../../lib/opentelemetry/index.js';
+import { LOCK_METRICS } from '../../lib/integrations/opentelemetry/lock.metrics.js';
+import { openTelemetry } from '../../lib/integrations/opentelemetry/index.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
-import { silent } from '../support/silent-logger.js';
+import { silent } from '../support/fakes/silent-logger.js';
 import { TelemetrySdk } from '../support/telemetry-sdk.js';
 
 /** A value that makes a key private; nothing that is exported may hold it. */

@@ -9,7 +9,7 @@ import { fakeLockService, manualClock, testLocks, withTestLocks } from 'nestjs-d
 import { readFileSync } from 'node:fs';
 import { setImmediate } from 'node:timers/promises';
 import request from 'supertest';
-import { silent } from '../support/silent-logger.js';
+import { silent } from '../support/fakes/silent-logger.js';
 
 @Injectable()
 class Shop {

@@ -13,11 +13,11 @@
 import { afterAll, expect, test } from '@jest/globals';
 import { Redis } from 'ioredis';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { JOB, LINES, type CronLine, type CronReport } from '../support/cron-worker.config.js';
-import { CronWorker } from '../support/cron-worker.process.js';
-import { RedisServer } from '../support/redis-server.js';
-import { say } from '../support/say.js';
-import { faultSeed, SeededRandom } from '../support/seeded-random.js';
+import { JOB, LINES, type CronLine, type CronReport } from '../support/workers/cron-worker.config.js';
+import { CronWorker } from '../support/workers/cron-worker.process.js';
+import { RedisServer } from '../support/servers/redis/redis-server.js';
+import { say } from '../support/workers/say.js';
+import { faultSeed, SeededRandom } from '../support/workers/seeded-random.js';
 
 const TICKS = 60;
 const SKEWS = [60, 0, -60];

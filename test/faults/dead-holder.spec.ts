@@ -1,11 +1,11 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, afterEach, beforeEach, describe, expect, test } from '@jest/globals';
-import { LockEngine } from '../../lib/engine/lock.engine.js';
-import type { Hold } from '../../lib/engine/hold.js';
-import { FaultRun } from '../support/fault-run.js';
-import { openStore, type StoreLocation } from '../support/fault-worker.config.js';
-import { RedisBackend } from '../support/redis-backend.js';
-import { SqliteBackend } from '../support/sqlite-backend.js';
+import { LockEngine } from '../../lib/core/engine/lock.engine.js';
+import type { Hold } from '../../lib/core/engine/hold.js';
+import { FaultRun } from '../support/workers/fault-run.js';
+import { openStore, type StoreLocation } from '../support/workers/fault-worker.config.js';
+import { RedisBackend } from '../support/servers/redis/redis-backend.js';
+import { SqliteBackend } from '../support/servers/sqlite-backend.js';
 
 const redis = await RedisBackend.start();
 const sqlite = new SqliteBackend();

@@ -1,7 +1,7 @@
 import { expect, it } from '@jest/globals';
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
-import { say } from '../support/say.js';
+import { say } from '../support/workers/say.js';
 import { chosenVariants } from '../support/variants.js';
 
 /** What each way to do the task of a scenario must come to. */

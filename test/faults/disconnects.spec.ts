@@ -3,12 +3,12 @@
 import { afterAll, expect, test } from '@jest/globals';
 import { Redis } from 'ioredis';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { RedisServer } from '../support/redis-server.js';
-import { say } from '../support/say.js';
-import { faultSeed, SeededRandom } from '../support/seeded-random.js';
-import { Storm, stormRequests, type Outcomes } from '../support/storm.js';
-import type { StormReport } from '../support/storm-worker.config.js';
-import { StormWorker } from '../support/storm-worker.process.js';
+import { RedisServer } from '../support/servers/redis/redis-server.js';
+import { say } from '../support/workers/say.js';
+import { faultSeed, SeededRandom } from '../support/workers/seeded-random.js';
+import { Storm, stormRequests, type Outcomes } from '../support/workers/storm.js';
+import type { StormReport } from '../support/workers/storm-worker.config.js';
+import { StormWorker } from '../support/workers/storm-worker.process.js';
 
 const WARM_UP = 2_000;
 const ROUNDS = 8;

@@ -1,16 +1,16 @@
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, afterEach, describe, expect, test } from '@jest/globals';
-import type { LockEngine } from '../../lib/engine/lock.engine.js';
+import type { LockEngine } from '../../lib/core/engine/lock.engine.js';
 import { etcdStore } from '../../lib/stores/etcd/index.js';
-import { Chaos, type Fault } from '../support/chaos.js';
-import { assertSound, describeRun } from '../support/chaos-report.js';
-import { EtcdCluster } from '../support/etcd-cluster.js';
-import { FaultRun } from '../support/fault-run.js';
-import { until } from '../support/redis-requests.js';
-import { say } from '../support/say.js';
-import { faultSeed } from '../support/seeded-random.js';
-import { TcpProxy } from '../support/tcp-proxy.js';
+import { Chaos, type Fault } from '../support/workers/chaos.js';
+import { assertSound, describeRun } from '../support/workers/chaos-report.js';
+import { EtcdCluster } from '../support/servers/etcd-cluster.js';
+import { FaultRun } from '../support/workers/fault-run.js';
+import { until } from '../support/servers/redis/redis-requests.js';
+import { say } from '../support/workers/say.js';
+import { faultSeed } from '../support/workers/seeded-random.js';
+import { TcpProxy } from '../support/servers/tcp-proxy.js';
 import { TestEngine } from '../support/test-engine.js';
 
 const cluster = await EtcdCluster.start();

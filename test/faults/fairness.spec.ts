@@ -1,9 +1,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, expect, test } from '@jest/globals';
-import { FaultRun } from '../support/fault-run.js';
-import type { FaultWorker } from '../support/fault-worker.process.js';
-import { RedisBackend } from '../support/redis-backend.js';
-import { say } from '../support/say.js';
+import { FaultRun } from '../support/workers/fault-run.js';
+import type { FaultWorker } from '../support/workers/fault-worker.process.js';
+import { RedisBackend } from '../support/servers/redis/redis-backend.js';
+import { say } from '../support/workers/say.js';
 
 const redis = await RedisBackend.start();
 const run = new FaultRun({ redis: redis.directUrl });

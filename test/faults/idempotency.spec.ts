@@ -4,11 +4,11 @@ import { Redis } from 'ioredis';
 import { setTimeout as sleep } from 'node:timers/promises';
 import pg from 'pg';
 import { onceSchema } from '../../lib/transaction/index.js';
-import { DeliveryWorker, type Answer } from '../support/delivery-worker.process.js';
-import { PostgresServer } from '../support/postgres-server.js';
-import { RedisServer } from '../support/redis-server.js';
-import { say } from '../support/say.js';
-import { faultSeed, SeededRandom } from '../support/seeded-random.js';
+import { DeliveryWorker, type Answer } from '../support/workers/delivery-worker.process.js';
+import { PostgresServer } from '../support/servers/postgres-server.js';
+import { RedisServer } from '../support/servers/redis/redis-server.js';
+import { say } from '../support/workers/say.js';
+import { faultSeed, SeededRandom } from '../support/workers/seeded-random.js';
 
 const CALLBACKS = 10;
 const DELIVERIES = 50;

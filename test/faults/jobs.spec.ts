@@ -2,9 +2,9 @@
 import { afterAll, expect, test } from '@jest/globals';
 import { Redis } from 'ioredis';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { JOB_RUNS, JOB_TTL, JobWorker, type JobRun } from '../support/job-worker.process.js';
-import { RedisServer } from '../support/redis-server.js';
-import { say } from '../support/say.js';
+import { JOB_RUNS, JOB_TTL, JobWorker, type JobRun } from '../support/workers/job-worker.process.js';
+import { RedisServer } from '../support/servers/redis/redis-server.js';
+import { say } from '../support/workers/say.js';
 
 const TICKS = 30;
 const server = await RedisServer.start();

@@ -1,10 +1,10 @@
 // Who leads after a leader has stepped down, died or been paused, and how long that took.
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from '@jest/globals';
-import { FaultRun } from '../support/fault-run.js';
-import { FAULT_STORES } from '../support/fault-stores.js';
-import type { FaultWorker } from '../support/fault-worker.process.js';
-import { say } from '../support/say.js';
+import { FaultRun } from '../support/workers/fault-run.js';
+import { FAULT_STORES } from '../support/workers/fault-stores.js';
+import type { FaultWorker } from '../support/workers/fault-worker.process.js';
+import { say } from '../support/workers/say.js';
 
 const TTL = 2_000;
 const KEY = 'leader';

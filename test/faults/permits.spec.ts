@@ -1,10 +1,10 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { test } from '@jest/globals';
-import { Chaos, processFaults } from '../support/chaos.js';
-import { assertSound } from '../support/chaos-report.js';
-import { FaultRun } from '../support/fault-run.js';
-import { FAULT_STORES } from '../support/fault-stores.js';
-import { faultDuration, faultSeed } from '../support/seeded-random.js';
+import { Chaos, processFaults } from '../support/workers/chaos.js';
+import { assertSound } from '../support/workers/chaos-report.js';
+import { FaultRun } from '../support/workers/fault-run.js';
+import { FAULT_STORES } from '../support/workers/fault-stores.js';
+import { faultDuration, faultSeed } from '../support/workers/seeded-random.js';
 
 const seed = faultSeed();
 const options = {

@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, afterEach, describe, test } from '@jest/globals';
-import { Chaos, rageOnBothSides, type Fault } from '../support/chaos.js';
-import { assertSound, describeRun } from '../support/chaos-report.js';
-import { FaultRun } from '../support/fault-run.js';
-import { RedisServer } from '../support/redis-server.js';
-import { faultDuration, faultSeed } from '../support/seeded-random.js';
-import { TcpProxy } from '../support/tcp-proxy.js';
+import { Chaos, rageOnBothSides, type Fault } from '../support/workers/chaos.js';
+import { assertSound, describeRun } from '../support/workers/chaos-report.js';
+import { FaultRun } from '../support/workers/fault-run.js';
+import { RedisServer } from '../support/servers/redis/redis-server.js';
+import { faultDuration, faultSeed } from '../support/workers/seeded-random.js';
+import { TcpProxy } from '../support/servers/tcp-proxy.js';
 
 const server = await RedisServer.start();
 const proxy = await TcpProxy.start(server.port);

@@ -2,12 +2,12 @@ import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { inspect } from 'node:util';
 import { afterAll, afterEach, describe, test } from '@jest/globals';
-import { FaultRun } from '../support/fault-run.js';
-import type { ClusterFamily } from '../support/redis-cluster-clients.js';
-import { RedisCluster } from '../support/redis-cluster.js';
-import { until } from '../support/redis-requests.js';
-import { say } from '../support/say.js';
-import { faultDuration, faultSeed, SeededRandom } from '../support/seeded-random.js';
+import { FaultRun } from '../support/workers/fault-run.js';
+import type { ClusterFamily } from '../support/servers/redis/redis-cluster-clients.js';
+import { RedisCluster } from '../support/servers/redis/redis-cluster.js';
+import { until } from '../support/servers/redis/redis-requests.js';
+import { say } from '../support/workers/say.js';
+import { faultDuration, faultSeed, SeededRandom } from '../support/workers/seeded-random.js';
 
 const PREFIX = 'faults';
 const families: ClusterFamily[] = ['ioredis6', 'redis6', 'ioredis5'];

@@ -1,13 +1,13 @@
 import { afterAll, afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import Database from 'better-sqlite3';
-import type { Hold } from '../../lib/engine/hold.js';
-import { LockErrorCode } from '../../lib/errors/index.js';
+import type { Hold } from '../../lib/core/engine/hold.js';
+import { LockErrorCode } from '../../lib/core/errors/index.js';
 import { fencedKey, fencedRow, type FenceClient } from '../../lib/fencing/index.js';
-import { clientFamily } from '../support/redis-clients.js';
-import { ask } from '../support/redis-sentinel-ask.js';
-import { SentinelFixture } from '../support/redis-sentinel-fixture.js';
-import { RedisSentinel } from '../support/redis-sentinel.js';
-import { RedisServer } from '../support/redis-server.js';
+import { clientFamily } from '../support/servers/redis/redis-clients.js';
+import { ask } from '../support/servers/redis/redis-sentinel-ask.js';
+import { SentinelFixture } from '../support/servers/redis/redis-sentinel-fixture.js';
+import { RedisSentinel } from '../support/servers/redis/redis-sentinel.js';
+import { RedisServer } from '../support/servers/redis/redis-server.js';
 
 // Longer than any failover here takes: whoever holds still believes so after it.
 const TTL = 60_000;

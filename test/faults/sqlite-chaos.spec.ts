@@ -1,10 +1,10 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, afterEach, test } from '@jest/globals';
-import { Chaos, rageOnBothSides, type Fault } from '../support/chaos.js';
-import { assertSound } from '../support/chaos-report.js';
-import { FaultRun } from '../support/fault-run.js';
-import { faultDuration, faultSeed } from '../support/seeded-random.js';
-import { SqliteBackend } from '../support/sqlite-backend.js';
+import { Chaos, rageOnBothSides, type Fault } from '../support/workers/chaos.js';
+import { assertSound } from '../support/workers/chaos-report.js';
+import { FaultRun } from '../support/workers/fault-run.js';
+import { faultDuration, faultSeed } from '../support/workers/seeded-random.js';
+import { SqliteBackend } from '../support/servers/sqlite-backend.js';
 
 const backend = new SqliteBackend();
 const seed = faultSeed();

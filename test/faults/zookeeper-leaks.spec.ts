@@ -1,8 +1,8 @@
 import { expect, test } from '@jest/globals';
 import { zookeeperStore } from '../../lib/stores/zookeeper/index.js';
-import { take, until } from '../support/redis-requests.js';
-import { connectedClient, ZookeeperBackend } from '../support/zookeeper-backend.js';
-import { TICK_TIME } from '../support/zookeeper-server.js';
+import { take, until } from '../support/servers/redis/redis-requests.js';
+import { connectedClient, ZookeeperBackend } from '../support/servers/zookeeper-backend.js';
+import { TICK_TIME } from '../support/servers/zookeeper-server.js';
 
 const KEYS = 50_000;
 const ROOT = '/leaks';

@@ -2,10 +2,10 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { text } from 'node:stream/consumers';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { modeOf, type LockStore } from '../../lib/contract/index.js';
-import { ownerToken } from '../../lib/engine/owner-token.js';
+import { modeOf, type LockStore } from '../../lib/core/contract/index.js';
+import { ownerToken } from '../../lib/core/engine/owner-token.js';
 import { sqliteStore } from '../../lib/stores/sqlite/index.js';
-import { SqliteBackend } from '../support/sqlite-backend.js';
+import { SqliteBackend } from '../support/servers/sqlite-backend.js';
 
 const backend = new SqliteBackend();
 const store: LockStore = sqliteStore({ filename: backend.filename });

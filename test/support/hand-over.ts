@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { LockStore } from '../../lib/contract/index.js';
-import { request, take, until } from './redis-requests.js';
+import type { LockStore } from '../../lib/core/contract/index.js';
+import { request, take, until } from './servers/redis/redis-requests.js';
 
 /** How long after the release of `holder` a waiter on `other` has the key, in ms. Both stores tell how many wait. */
 export async function handOver(holder: LockStore, other: LockStore, key: string): Promise<number> {

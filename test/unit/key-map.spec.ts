@@ -1,5 +1,5 @@
 import { expect, it } from '@jest/globals';
-import { KeyMap } from '../../lib/key-map.js';
+import { KeyMap } from '../../lib/utils/key-map.js';
 
 function filled(size: number): KeyMap<object> {
   const map = new KeyMap<object>();

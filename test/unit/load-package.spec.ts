@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
-import { loadPackage, type OptionalPackage } from '../../lib/load-package.js';
-import { loadApi } from '../../lib/opentelemetry/api.js';
+import { loadPackage, type OptionalPackage } from '../../lib/core/load-package.js';
+import { loadApi } from '../../lib/integrations/opentelemetry/api.js';
 import { ownClients } from '../../lib/stores/etcd/etcd.own-clients.js';
 import { ownPool as mysqlPool } from '../../lib/stores/mysql/mysql.driver.js';
 import { ownPool as postgresPool } from '../../lib/stores/postgres/postgres.pool.js';

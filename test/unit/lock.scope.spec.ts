@@ -5,8 +5,8 @@ import { expect, it } from '@jest/globals';
 import { Test } from '@nestjs/testing';
 import { lastValueFrom, defer, of } from 'rxjs';
 import { LockModule } from '../../lib/index.js';
-import { LockInterceptor, ModuleInterceptor } from '../../lib/interceptors/lock.interceptor.js';
-import { LockScope } from '../../lib/interceptors/lock.scope.js';
+import { LockInterceptor, ModuleInterceptor } from '../../lib/nest/interceptors/lock.interceptor.js';
+import { LockScope } from '../../lib/nest/interceptors/lock.scope.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
 
 function hasScope(interceptor: LockInterceptor): Promise<boolean> {

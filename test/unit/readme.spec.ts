@@ -1,7 +1,7 @@
 import { expect, it } from '@jest/globals';
 import { readFileSync } from 'node:fs';
-import { LOCK_OPTION_NAMES } from '../../lib/options/index.js';
-import { LockHandle } from '../../lib/engine/lock-handle.js';
+import { LOCK_OPTION_NAMES } from '../../lib/core/options/index.js';
+import { LockHandle } from '../../lib/core/engine/lock-handle.js';
 import { LockErrorCode, LockService } from '../../lib/index.js';
 import { guaranteesTable, withGuarantees } from '../../scripts/support/guarantees-table.mjs';
 import { documentedStores, entryPoints } from '../../scripts/support/stores.mjs';

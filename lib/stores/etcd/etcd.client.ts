@@ -1,4 +1,4 @@
-import { hasMethod, show } from '../../options/index.js';
+import { hasMethod, show } from '../../core/options/index.js';
 
 export interface EtcdHeader {
   readonly revision: string;

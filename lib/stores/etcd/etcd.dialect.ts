@@ -1,7 +1,7 @@
-import type { ListedKey, ListRequest, StoreInspection } from '../../contract/index.js';
-import { LockUnavailableError, type LockError } from '../../errors/index.js';
+import type { ListedKey, ListRequest, StoreInspection } from '../../core/contract/index.js';
+import { LockUnavailableError, type LockError } from '../../core/errors/index.js';
 import type { Opening } from '../shared/opened.js';
-import { unlessAborted } from '../shared/unless-aborted.js';
+import { unlessAborted } from '../../utils/unless-aborted.js';
 import type { Entered, Entry, QueuePosition, QueueClaim, QueueDialect } from '../shared/queue/queue.dialect.js';
 import type { EtcdClient } from './etcd.client.js';
 import { EtcdEntries } from './etcd.entries.js';

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { LockUnavailableError } from '../../errors/index.js';
+import { LockUnavailableError } from '../../core/errors/index.js';
 import { holderIn } from '../shared/queue/entry.value.js';
 import {
   holdersIn,

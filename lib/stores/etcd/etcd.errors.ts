@@ -1,4 +1,4 @@
-import { isLockError, LockUnavailableError, type LockError } from '../../errors/index.js';
+import { isLockError, LockUnavailableError, type LockError } from '../../core/errors/index.js';
 
 // gRPC's status codes, which are what etcd3's errors begin with.
 const CANCELLED = 1;

@@ -1,5 +1,5 @@
-import type { ListedKey, ListRequest, StoreHolder, StoreInspection } from '../../contract/index.js';
-import { LockUnavailableError } from '../../errors/index.js';
+import type { ListedKey, ListRequest, StoreHolder, StoreInspection } from '../../core/contract/index.js';
+import { LockUnavailableError } from '../../core/errors/index.js';
 import { makerOf } from '../shared/queue/entry.value.js';
 import { holdersIn } from '../shared/queue/queue.dialect.js';
 import type { EtcdKeyValue } from './etcd.client.js';

@@ -1,5 +1,5 @@
-import { LockOptionsError } from '../../errors/index.js';
-import { loadPackage, optionalPackage, type OptionalPackage } from '../../load-package.js';
+import { LockOptionsError } from '../../core/errors/index.js';
+import { loadPackage, optionalPackage, type OptionalPackage } from '../../core/load-package.js';
 import type { EtcdCall, EtcdCallOptions, EtcdClient } from './etcd.client.js';
 import type { EtcdSettings } from './etcd.options.js';
 

@@ -1,4 +1,4 @@
-import { show } from '../../options/duration.js';
+import { show } from '../../core/options/duration.js';
 import type { EtcdKeyValue, EtcdTxnReply } from './etcd.client.js';
 import { NotUnderstoodError } from './etcd.errors.js';
 import type { KeyRange } from './etcd.names.js';

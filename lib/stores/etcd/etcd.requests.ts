@@ -1,8 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { systemClock } from '../../contract/index.js';
-import type { LockError, LockUnavailableError } from '../../errors/index.js';
+import { systemClock } from '../../core/contract/index.js';
+import type { LockError, LockUnavailableError } from '../../core/errors/index.js';
 import { bounded } from '../shared/bounded.js';
-import { inChunks } from '../shared/in-chunks.js';
+import { inChunks } from '../../utils/in-chunks.js';
 import type { Opening } from '../shared/opened.js';
 import type { EtcdCall, EtcdCallOptions, EtcdClient, EtcdKeyValue, EtcdTxnReply } from './etcd.client.js';
 import { failureOf, isDeadline, isStaleLogin, noAnswerError, toLockError } from './etcd.errors.js';

@@ -1,4 +1,4 @@
-import { leaseDeadline, systemClock, type Timer } from '../../contract/index.js';
+import { leaseDeadline, systemClock, type Timer } from '../../core/contract/index.js';
 import { LiveSession } from '../shared/queue/live.session.js';
 import { OwnerRecord } from '../shared/queue/owner.record.js';
 import type { Entry } from '../shared/queue/queue.dialect.js';

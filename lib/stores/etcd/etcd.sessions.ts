@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { leaseDeadline, systemClock } from '../../contract/index.js';
-import { LockUnavailableError } from '../../errors/index.js';
+import { leaseDeadline, systemClock } from '../../core/contract/index.js';
+import { LockUnavailableError } from '../../core/errors/index.js';
 import { isLeaseGone, isLeaseTaken } from './etcd.errors.js';
 import type { EtcdNames } from './etcd.names.js';
 import { get, leaseTime, put, remove } from './etcd.protocol.js';

@@ -1,4 +1,4 @@
-import { systemClock, type Timer } from '../../contract/index.js';
+import { systemClock, type Timer } from '../../core/contract/index.js';
 import type { EtcdStream, EtcdWatchReply } from './etcd.client.js';
 import type { EtcdEndpoints } from './etcd.endpoints.js';
 

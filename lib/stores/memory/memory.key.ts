@@ -1,4 +1,11 @@
-import type { AcquireRequest, Clock, HolderInfo, StoreHolder, StoreInspection, Timer } from '../../contract/index.js';
+import type {
+  AcquireRequest,
+  Clock,
+  HolderInfo,
+  StoreHolder,
+  StoreInspection,
+  Timer,
+} from '../../core/contract/index.js';
 
 interface Holder {
   readonly owner: string;

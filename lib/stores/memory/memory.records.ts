@@ -1,6 +1,6 @@
-import type { RecordState, RecordStore, RecordWatch } from '../../contract/index.js';
-import { LockOptionsError } from '../../errors/index.js';
-import { readOptions, rules, type RulesFor } from '../../options/index.js';
+import type { RecordState, RecordStore, RecordWatch } from '../../core/contract/index.js';
+import { LockOptionsError } from '../../core/errors/index.js';
+import { readOptions, rules, type RulesFor } from '../../core/options/index.js';
 import { KeyListeners } from '../shared/key-listeners.js';
 import { recordState } from '../shared/record-state.js';
 

@@ -11,10 +11,10 @@ import {
   type RenewRequest,
   type StoreGuarantees,
   type StoreInspection,
-} from '../../contract/index.js';
-import { LockOptionsError } from '../../errors/index.js';
-import { KeyMap } from '../../key-map.js';
-import { readOptions, rules, type RulesFor } from '../../options/index.js';
+} from '../../core/contract/index.js';
+import { LockOptionsError } from '../../core/errors/index.js';
+import { KeyMap } from '../../utils/key-map.js';
+import { readOptions, rules, type RulesFor } from '../../core/options/index.js';
 import { extend, LeaseHold, type Releaser } from '../shared/lease.hold.js';
 import { MemoryKey } from './memory.key.js';
 

@@ -1,4 +1,4 @@
-import type { StoreInspection } from '../../contract/index.js';
+import type { StoreInspection } from '../../core/contract/index.js';
 import { readBigint, readNumber, readText } from '../sql/read-value.js';
 import { keyHash, readableKey } from '../sql/key-hash.js';
 import type { AskSession, SessionClaim } from '../sql/session/session.dialect.js';

@@ -1,4 +1,4 @@
-import { hasMethod, show } from '../../options/index.js';
+import { hasMethod, show } from '../../core/options/index.js';
 import type { PooledClient } from '../sql/pooled.connection.js';
 
 /** A pool of mysql2 (`mysql.createPool(…)`), in its promise or its callback form, as far as the store needs to know it. */

@@ -1,4 +1,4 @@
-import { LockUnavailableError } from '../../errors/index.js';
+import { LockUnavailableError } from '../../core/errors/index.js';
 import { MYSQL_PLAIN } from '../sql/plain-results.js';
 import { PooledConnection } from '../sql/pooled.connection.js';
 import type { SqlResult } from '../sql/sql.connection.js';

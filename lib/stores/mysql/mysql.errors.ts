@@ -1,4 +1,4 @@
-import { LockUnavailableError, isLockError, type LockError } from '../../errors/index.js';
+import { LockUnavailableError, isLockError, type LockError } from '../../core/errors/index.js';
 
 /** Another's transaction was in the way, and the server has undone the statement: the same may be sent again. */
 const CONFLICTS = new Set([1213, 1205, 1020]);

@@ -1,4 +1,4 @@
-import type { RecordStore } from '../../contract/index.js';
+import type { RecordStore } from '../../core/contract/index.js';
 import type { SqlResult } from '../sql/sql.connection.js';
 import { SqlRecords } from '../sql/sql.records.js';
 import { statement } from '../sql/statement.js';

@@ -1,4 +1,4 @@
-import { readOptions } from '../../options/index.js';
+import { readOptions } from '../../core/options/index.js';
 import { catchUp } from './table.sql.js';
 import { SCHEMA_RULES, type MysqlMode } from './mysql.options.js';
 import { mysqlTables, ROLES, tableName, type MysqlTables, type TableRole } from './mysql.tables.js';

@@ -1,4 +1,4 @@
-import { LockOptionsError } from '../../errors/index.js';
+import { LockOptionsError } from '../../core/errors/index.js';
 import { readNumber, readText, unlessNull } from '../sql/read-value.js';
 import { engineProblem, engineQuery } from './innodb.js';
 import { notOpenError } from '../shared/store-state.js';

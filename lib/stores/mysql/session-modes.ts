@@ -1,5 +1,5 @@
-import type { StoreInspection } from '../../contract/index.js';
-import { LockOptionsError } from '../../errors/index.js';
+import type { StoreInspection } from '../../core/contract/index.js';
+import { LockOptionsError } from '../../core/errors/index.js';
 import { readNumber } from '../sql/read-value.js';
 import { keyHash } from '../sql/key-hash.js';
 import type { AskSession } from '../sql/session/session.dialect.js';

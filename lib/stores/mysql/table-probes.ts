@@ -1,4 +1,4 @@
-import { LockOptionsError } from '../../errors/index.js';
+import { LockOptionsError } from '../../core/errors/index.js';
 import type { RunSql } from '../sql/table/table.dialect.js';
 import { errorNumber } from './mysql.errors.js';
 import type { TableRole } from './mysql.tables.js';

@@ -1,4 +1,4 @@
-import type { LockMode } from '../../contract/index.js';
+import type { LockMode } from '../../core/contract/index.js';
 import { readBigint, readBoolean, unlessNull } from '../sql/read-value.js';
 import { keyHash } from '../sql/key-hash.js';
 import type { AskSession, SessionClaim, SessionDialect } from '../sql/session/session.dialect.js';

@@ -1,4 +1,4 @@
-import { LockOptionsError, LockUnavailableError, isLockError, type LockError } from '../../errors/index.js';
+import { LockOptionsError, LockUnavailableError, isLockError, type LockError } from '../../core/errors/index.js';
 
 /** The SQLSTATE of an error of the server. https://www.postgresql.org/docs/current/errcodes-appendix.html */
 function sqlState(error: unknown): string | undefined {

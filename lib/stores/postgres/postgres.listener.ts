@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import { systemClock, type Timer } from '../../contract/index.js';
+import { systemClock, type Timer } from '../../core/contract/index.js';
 import { within } from '../shared/bounded.js';
 import type { TablePush } from '../sql/table/table.waiters.js';
 import { toLockError } from './postgres.errors.js';

@@ -1,4 +1,11 @@
-import { optionError, readOptions, rules, type Duration, type RulesFor, type Values } from '../../options/index.js';
+import {
+  optionError,
+  readOptions,
+  rules,
+  type Duration,
+  type RulesFor,
+  type Values,
+} from '../../core/options/index.js';
 import { unwrapped, type PoolOwner } from '../sql/pool-owner.js';
 import {
   addressOf,

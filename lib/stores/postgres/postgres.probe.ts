@@ -1,4 +1,4 @@
-import { LockOptionsError } from '../../errors/index.js';
+import { LockOptionsError } from '../../core/errors/index.js';
 import { readBoolean } from '../sql/read-value.js';
 import type { LockTables } from '../sql/table-names.js';
 import type { RunSql } from '../sql/table/table.dialect.js';

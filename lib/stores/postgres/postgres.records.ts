@@ -1,4 +1,4 @@
-import type { RecordStore } from '../../contract/index.js';
+import type { RecordStore } from '../../core/contract/index.js';
 import { SqlRecords } from '../sql/sql.records.js';
 import { statement } from '../sql/statement.js';
 import { isConflict, toLockError } from './postgres.errors.js';

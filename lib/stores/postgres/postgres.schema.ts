@@ -1,4 +1,4 @@
-import { readOptions } from '../../options/index.js';
+import { readOptions } from '../../core/options/index.js';
 import { SCHEMA_RULES, type PostgresMode, type PostgresStoreOptions } from './postgres.options.js';
 import type { LockTables } from '../sql/table-names.js';
 

@@ -1,4 +1,4 @@
-import { LockOptionsError, LockUnavailableError } from '../../errors/index.js';
+import { LockOptionsError, LockUnavailableError } from '../../core/errors/index.js';
 import { notOpenError } from '../shared/store-state.js';
 import type { SqlPool } from '../sql/sql.connection.js';
 import type { TableSetup } from '../sql/table-setup.js';

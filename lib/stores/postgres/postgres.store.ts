@@ -1,4 +1,4 @@
-import type { LockStore } from '../../contract/index.js';
+import type { LockStore } from '../../core/contract/index.js';
 import { SessionStore } from '../sql/session/session.store.js';
 import { serverTableStore } from '../sql/table/server-table.js';
 import { AdvisoryDialect } from './advisory.dialect.js';

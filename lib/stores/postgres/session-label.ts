@@ -1,4 +1,4 @@
-import type { StoreInspection } from '../../contract/index.js';
+import type { StoreInspection } from '../../core/contract/index.js';
 import { readBoolean, readNumber } from '../sql/read-value.js';
 import type { AskSession } from '../sql/session/session.dialect.js';
 

@@ -1,5 +1,5 @@
-import type { LockMode, StoreInspection } from '../../contract/index.js';
-import type { LockUnavailableError } from '../../errors/index.js';
+import type { LockMode, StoreInspection } from '../../core/contract/index.js';
+import type { LockUnavailableError } from '../../core/errors/index.js';
 import { Opened, type Opening } from '../shared/opened.js';
 
 /** Everything that exists from a successful open() to close(). */

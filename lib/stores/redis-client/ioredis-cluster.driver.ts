@@ -1,4 +1,4 @@
-import { LockUnavailableError } from '../../errors/index.js';
+import { LockUnavailableError } from '../../core/errors/index.js';
 import { OWN_CONNECTION, retryStrategy } from './client.options.js';
 import { explained, IoredisConnection, IoredisDriver, IoredisListener, type Address } from './ioredis.driver.js';
 import { slotOf, type Corkable, type IoredisClient, type IoredisCluster } from './redis.client.js';

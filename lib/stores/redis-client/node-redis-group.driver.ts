@@ -1,5 +1,5 @@
 import { EventEmitter } from 'node:events';
-import { systemClock, type Timer } from '../../contract/index.js';
+import { systemClock, type Timer } from '../../core/contract/index.js';
 import { bounded } from '../shared/bounded.js';
 import { retryStrategy } from './client.options.js';
 import { NodeRedisDriver, plainly, prefixOf, type Listening } from './node-redis.driver.js';

@@ -1,5 +1,5 @@
 import keySlot from 'cluster-key-slot';
-import { hasMethod, show } from '../../options/index.js';
+import { hasMethod, show } from '../../core/options/index.js';
 import type { ConnectionListener } from './redis.driver.js';
 
 /** The slot of a cluster in which a key is. */

@@ -1,4 +1,4 @@
-import { LockUnavailableError } from '../../errors/index.js';
+import { LockUnavailableError } from '../../core/errors/index.js';
 import type { RedisScript } from './redis.script.js';
 
 // Trying again cannot help until somebody changes the configuration.

@@ -1,5 +1,5 @@
-import { LockOptionsError } from '../../errors/index.js';
-import { findPackage, optionalPackage, type OptionalPackage } from '../../load-package.js';
+import { LockOptionsError } from '../../core/errors/index.js';
+import { findPackage, optionalPackage, type OptionalPackage } from '../../core/load-package.js';
 import { setDeadline } from '../shared/deadline.js';
 import { OWN_CONNECTION } from './client.options.js';
 import type { IoredisClient, RedisClient } from './redis.client.js';

@@ -1,7 +1,7 @@
-import { systemClock } from '../../contract/index.js';
-import { LockUnavailableError } from '../../errors/index.js';
+import { systemClock } from '../../core/contract/index.js';
+import { LockUnavailableError } from '../../core/errors/index.js';
 import { bounded } from '../shared/bounded.js';
-import { unlessAborted } from '../shared/unless-aborted.js';
+import { unlessAborted } from '../../utils/unless-aborted.js';
 import type { RedisDriver } from './redis.driver.js';
 import { clean, isVague, toLockError } from './redis.errors.js';
 

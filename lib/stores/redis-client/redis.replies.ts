@@ -1,5 +1,5 @@
-import { LockUnavailableError } from '../../errors/index.js';
-import { show } from '../../options/duration.js';
+import { LockUnavailableError } from '../../core/errors/index.js';
+import { show } from '../../core/options/duration.js';
 import type { RedisScript } from './redis.script.js';
 
 // What a client may make of a reply, and still be understood: numbers as text, and text as buffers. Anything else is refused.

@@ -1,5 +1,5 @@
-import { systemClock, type Timer } from '../../contract/index.js';
-import { LockUnavailableError } from '../../errors/index.js';
+import { systemClock, type Timer } from '../../core/contract/index.js';
+import { LockUnavailableError } from '../../core/errors/index.js';
 import { bounded } from '../shared/bounded.js';
 import { retryStrategy } from './client.options.js';
 import type { ListeningConnection, RedisDriver } from './redis.driver.js';

@@ -1,4 +1,4 @@
-import type { ServerUrl } from '../../options/server-url.js';
+import type { ServerUrl } from '../../core/options/server-url.js';
 
 /** The URL of one Redis. */
 export const REDIS_URL: ServerUrl = {

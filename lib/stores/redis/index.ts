@@ -1,4 +1,4 @@
-import type { LockStore } from '../../contract/index.js';
+import type { LockStore } from '../../core/contract/index.js';
 import { readRedisOptions, type RedisStoreOptions } from './redis.options.js';
 import { RedisStore } from './redis.store.js';
 

@@ -1,5 +1,5 @@
-import { systemClock } from '../../contract/index.js';
-import type { LockUnavailableError } from '../../errors/index.js';
+import { systemClock } from '../../core/contract/index.js';
+import type { LockUnavailableError } from '../../core/errors/index.js';
 import type { RedisNode } from '../redis-client/redis.driver.js';
 import { isNoScript } from '../redis-client/redis.errors.js';
 import { understood } from '../redis-client/redis.replies.js';

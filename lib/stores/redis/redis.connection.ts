@@ -1,5 +1,5 @@
-import { systemClock } from '../../contract/index.js';
-import { LockUnavailableError } from '../../errors/index.js';
+import { systemClock } from '../../core/contract/index.js';
+import { LockUnavailableError } from '../../core/errors/index.js';
 import type { RedisDriver } from '../redis-client/redis.driver.js';
 import { isMoved, toLockError } from '../redis-client/redis.errors.js';
 import { Readiness } from '../redis-client/redis.readiness.js';

@@ -1,4 +1,4 @@
-import type { ListedKey, ListRequest, LockMode, StoreInspection } from '../../contract/index.js';
+import type { ListedKey, ListRequest, LockMode, StoreInspection } from '../../core/contract/index.js';
 import { renewScript, whole } from '../redis-client/redis.script.js';
 import type { Lease, Releaser } from '../shared/lease.hold.js';
 import { AS_IT_IS, type ReplyHandler } from './redis.call.js';

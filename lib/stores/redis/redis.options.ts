@@ -8,7 +8,7 @@ import {
   type Duration,
   type RulesFor,
   type Values,
-} from '../../options/index.js';
+} from '../../core/options/index.js';
 import {
   ACCEPTED_GROUPS,
   groupProblem,

@@ -1,4 +1,4 @@
-import type { RecordWatch } from '../../contract/index.js';
+import type { RecordWatch } from '../../core/contract/index.js';
 import type { Subscriptions } from '../redis-client/redis.subscriptions.js';
 import { KeyListeners } from '../shared/key-listeners.js';
 

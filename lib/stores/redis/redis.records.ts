@@ -1,4 +1,4 @@
-import type { RecordState, RecordStore, RecordWatch } from '../../contract/index.js';
+import type { RecordState, RecordStore, RecordWatch } from '../../core/contract/index.js';
 import { flagOf, integerOf, listOf, textOf } from '../redis-client/redis.replies.js';
 import { script, whole, type RedisScript } from '../redis-client/redis.script.js';
 import { Opened } from '../shared/opened.js';

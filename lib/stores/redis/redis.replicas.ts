@@ -1,4 +1,4 @@
-import { LockUnavailableError } from '../../errors/index.js';
+import { LockUnavailableError } from '../../core/errors/index.js';
 import type { RedisNode } from '../redis-client/redis.driver.js';
 import { integerOf, textOf } from '../redis-client/redis.replies.js';
 

@@ -1,10 +1,10 @@
 import { randomBytes } from 'node:crypto';
 import { hostname } from 'node:os';
-import { systemClock } from '../../contract/index.js';
+import { systemClock } from '../../core/contract/index.js';
 import type { ClientResources } from '../redis-client/client.store.js';
 import type { Subscriptions } from '../redis-client/redis.subscriptions.js';
 import type { Opening } from '../shared/opened.js';
-import { WakeSignal } from '../shared/wake-signal.js';
+import { WakeSignal } from '../../utils/wake-signal.js';
 import { RedisKeys } from './redis.keys.js';
 import { RedisLink } from './redis.link.js';
 import { RedisLocks } from './redis.locks.js';

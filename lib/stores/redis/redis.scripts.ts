@@ -1,4 +1,4 @@
-import type { HolderInfo, StoreInspection } from '../../contract/index.js';
+import type { HolderInfo, StoreInspection } from '../../core/contract/index.js';
 import { flagOf, integerOf, listOf, textOf } from '../redis-client/redis.replies.js';
 import { script } from '../redis-client/redis.script.js';
 import { grantNext } from './redis.queue.js';

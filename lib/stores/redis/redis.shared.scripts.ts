@@ -1,4 +1,4 @@
-import type { StoreHolder, StoreInspection } from '../../contract/index.js';
+import type { StoreHolder, StoreInspection } from '../../core/contract/index.js';
 import { flagOf, flagsOf, integerOf, listOf, textOf } from '../redis-client/redis.replies.js';
 import { script } from '../redis-client/redis.script.js';
 import { grantNext } from './redis.queue.js';

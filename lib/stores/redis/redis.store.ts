@@ -7,10 +7,10 @@ import type {
   RenewOutcome,
   RenewRequest,
   StoreGuarantees,
-} from '../../contract/index.js';
+} from '../../core/contract/index.js';
 import { ClientStore } from '../redis-client/client.store.js';
 import { isIoredisCluster, isNodeRedisCluster } from '../redis-client/redis.client.js';
-import { inGroups } from '../shared/in-chunks.js';
+import { inGroups } from '../../utils/in-chunks.js';
 import { isShared, renewLeases } from '../shared/lease.hold.js';
 import { RedisAcquisition } from './redis.acquisition.js';
 import type { RedisSettings } from './redis.options.js';

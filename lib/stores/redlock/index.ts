@@ -1,4 +1,4 @@
-import type { LockStore } from '../../contract/index.js';
+import type { LockStore } from '../../core/contract/index.js';
 import { readRedlockOptions, type RedlockStoreOptions } from './redlock.options.js';
 import { RedlockStore } from './redlock.store.js';
 

@@ -1,4 +1,4 @@
-import { systemClock, type Timer } from '../../contract/index.js';
+import { systemClock, type Timer } from '../../core/contract/index.js';
 
 /** A vote that a node may have given, and that has to be withdrawn there. */
 export interface Withdrawal {

@@ -4,8 +4,8 @@ import {
   type HolderInfo,
   type RenewOutcome,
   type StoreInspection,
-} from '../../contract/index.js';
-import { LockUnavailableError } from '../../errors/index.js';
+} from '../../core/contract/index.js';
+import { LockUnavailableError } from '../../core/errors/index.js';
 import type { Lease } from '../shared/lease.hold.js';
 import { NodeFailure } from './node.link.js';
 import { poll, type NodeCall, type QuorumCall } from './quorum-call.js';

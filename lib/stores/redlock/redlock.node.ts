@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
-import { systemClock } from '../../contract/index.js';
-import { LockOptionsError, LockUnavailableError } from '../../errors/index.js';
+import { systemClock } from '../../core/contract/index.js';
+import { LockOptionsError, LockUnavailableError } from '../../core/errors/index.js';
 import { disconnect, type RedisDriver } from '../redis-client/redis.driver.js';
 import { renewScript, whole, type RedisScript } from '../redis-client/redis.script.js';
 import { Subscriptions } from '../redis-client/redis.subscriptions.js';

@@ -8,7 +8,7 @@ import {
   type Rule,
   type RulesFor,
   type Values,
-} from '../../options/index.js';
+} from '../../core/options/index.js';
 import type { ClientSource } from '../redis-client/driver-of.js';
 import { ACCEPTED_CLIENTS, clientProblem, type RedisClient } from '../redis-client/redis.client.js';
 import { REDIS_URL } from '../redis-client/redis.url.js';

@@ -1,9 +1,9 @@
-import { LockUnavailableError } from '../../errors/index.js';
+import { LockUnavailableError } from '../../core/errors/index.js';
 import type { ClientResources } from '../redis-client/client.store.js';
 import { driverFor } from '../redis-client/driver-of.js';
 import { within } from '../shared/bounded.js';
 import type { Opening } from '../shared/opened.js';
-import { unlessAborted } from '../shared/unless-aborted.js';
+import { unlessAborted } from '../../utils/unless-aborted.js';
 import { poll } from './quorum-call.js';
 import { RedlockLocks } from './redlock.locks.js';
 import { RedlockNode } from './redlock.node.js';

@@ -8,9 +8,9 @@ import {
   type RenewRequest,
   type StoreGuarantees,
   type StoreHold,
-} from '../../contract/index.js';
+} from '../../core/contract/index.js';
 import { ClientStore } from '../redis-client/client.store.js';
-import { inChunks } from '../shared/in-chunks.js';
+import { inChunks } from '../../utils/in-chunks.js';
 import { LeaseHold, leasesOf } from '../shared/lease.hold.js';
 import { answered, untilNextPoll, waitLoop, type Refusal } from '../shared/wait-loop.js';
 import { pause, type QuorumGrant } from './redlock.locks.js';

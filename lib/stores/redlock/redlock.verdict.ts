@@ -1,5 +1,5 @@
-import type { HolderInfo, StoreInspection } from '../../contract/index.js';
-import { LockUnavailableError } from '../../errors/index.js';
+import type { HolderInfo, StoreInspection } from '../../core/contract/index.js';
+import { LockUnavailableError } from '../../core/errors/index.js';
 import type { QuorumCall } from './quorum-call.js';
 import type { SeenVote, VoteReply } from './redlock.scripts.js';
 

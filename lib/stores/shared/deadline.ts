@@ -1,5 +1,5 @@
-import { systemClock } from '../../contract/index.js';
-import { DueQueue, type Due } from '../../due-queue.js';
+import { systemClock } from '../../core/contract/index.js';
+import { DueQueue, type Due } from '../../utils/due-queue.js';
 
 /** Something that has to happen within a time. `dueAt` is Infinity, and `slot` 0, while it has no deadline. */
 export interface Limited extends Due {

@@ -1,5 +1,5 @@
-import { leaseDeadline, type RenewOutcome, type RenewRequest, type StoreHold } from '../../contract/index.js';
-import { inChunks } from './in-chunks.js';
+import { leaseDeadline, type RenewOutcome, type RenewRequest, type StoreHold } from '../../core/contract/index.js';
+import { inChunks } from '../../utils/in-chunks.js';
 
 /** What releases the locks of a store: one object for all of them, since thousands may be held. */
 export interface Releaser {

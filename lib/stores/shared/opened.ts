@@ -1,5 +1,5 @@
-import type { LockUnavailableError } from '../../errors/index.js';
-import { attempt } from '../../attempt.js';
+import type { LockUnavailableError } from '../../core/errors/index.js';
+import { attempt } from '../../utils/attempt.js';
 import { closedError, notOpenError } from './store-state.js';
 
 /** When an opening is to end, and where it reports its failures. */

@@ -1,4 +1,4 @@
-import type { RecordState } from '../../contract/index.js';
+import type { RecordState } from '../../core/contract/index.js';
 
 /** What a live record of another owner means to a caller. @param response JSON; counts when there is no owner any more */
 export function recordState(owner: string | null | undefined, fingerprint: string, response: string): RecordState {

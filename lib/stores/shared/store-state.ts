@@ -1,4 +1,4 @@
-import { LockUnavailableError } from '../../errors/index.js';
+import { LockUnavailableError } from '../../core/errors/index.js';
 
 /** What is asked of a store after it was closed, or waits for it then. */
 export function closedError(name: string): LockUnavailableError {

@@ -1,5 +1,5 @@
-import type { AcquireRequest, AcquireResult, HolderInfo, StoreHold } from '../../contract/index.js';
-import { WakeSignal } from './wake-signal.js';
+import type { AcquireRequest, AcquireResult, HolderInfo, StoreHold } from '../../core/contract/index.js';
+import { WakeSignal } from '../../utils/wake-signal.js';
 
 /** Somebody else has the key: try again when notified, and after `retryIn` ms at the latest. */
 export interface Refusal {

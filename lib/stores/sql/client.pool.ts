@@ -1,4 +1,4 @@
-import { LockUnavailableError } from '../../errors/index.js';
+import { LockUnavailableError } from '../../core/errors/index.js';
 import { clearDeadline, setDeadline, type Limited } from '../shared/deadline.js';
 import type { Asker } from './pooled.connection.js';
 import type { SqlConnection, SqlPool, SqlResult, StatementLimits } from './sql.connection.js';

@@ -1,4 +1,4 @@
-import { methodsMissing, optionError, type Rule } from '../../options/index.js';
+import { methodsMissing, optionError, type Rule } from '../../core/options/index.js';
 
 /** What has connections that the store may use: a DataSource of TypeORM once it is initialized, or a database of Drizzle. */
 export type PoolOwner = { readonly isInitialized: boolean; readonly driver: object } | { readonly $client: unknown };

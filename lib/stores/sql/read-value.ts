@@ -1,4 +1,4 @@
-import { LockUnavailableError } from '../../errors/index.js';
+import { LockUnavailableError } from '../../core/errors/index.js';
 
 // Drivers give one value in several forms, as they and their clients are set up: a wide number as text, number or bigint, a boolean
 // as a word or a number. Each form that says the same is read. Any other is no answer: what it says about a lock is unknown.

@@ -6,7 +6,7 @@ import {
   type Duration,
   type Rule,
   type ServerUrl,
-} from '../../options/index.js';
+} from '../../core/options/index.js';
 import { lockTables } from './table-names.js';
 
 /** What the stores of all SQL servers take. */

@@ -1,4 +1,4 @@
-import type { RecordState, RecordStore, RecordWatch } from '../../contract/index.js';
+import type { RecordState, RecordStore, RecordWatch } from '../../core/contract/index.js';
 import { KeyListeners } from '../shared/key-listeners.js';
 import { recordState } from '../shared/record-state.js';
 import { readText, unlessNull } from './read-value.js';

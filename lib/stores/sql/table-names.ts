@@ -1,4 +1,4 @@
-import { rules, type Rule } from '../../options/index.js';
+import { rules, type Rule } from '../../core/options/index.js';
 
 /** What the lock table and its companions are called. */
 export interface LockTables {

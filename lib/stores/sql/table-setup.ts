@@ -1,4 +1,4 @@
-import type { StoreGuarantees } from '../../contract/index.js';
+import type { StoreGuarantees } from '../../core/contract/index.js';
 import type { SqlPool } from './sql.connection.js';
 import type { RunSql } from './table/table.dialect.js';
 

@@ -1,5 +1,5 @@
 import { realpathSync, statSync } from 'node:fs';
-import { LockOptionsError, LockUnavailableError } from '../../errors/index.js';
+import { LockOptionsError, LockUnavailableError } from '../../core/errors/index.js';
 import { closedError } from '../shared/store-state.js';
 import { loadDriver, type SqliteDatabase } from './sqlite.driver.js';
 import { isBusy, resultCode, toLockError, whyNotOpened } from './sqlite.errors.js';

@@ -1,5 +1,5 @@
-import { LockOptionsError } from '../../errors/index.js';
-import { findPackage, optionalPackage, type OptionalPackage } from '../../load-package.js';
+import { LockOptionsError } from '../../core/errors/index.js';
+import { findPackage, optionalPackage, type OptionalPackage } from '../../core/load-package.js';
 
 /** A prepared statement, as far as the store uses one. */
 export interface SqliteStatement {

@@ -1,6 +1,6 @@
 import { accessSync, constants, statSync } from 'node:fs';
 import { dirname } from 'node:path';
-import { LockUnavailableError, isLockError, type LockError } from '../../errors/index.js';
+import { LockUnavailableError, isLockError, type LockError } from '../../core/errors/index.js';
 
 // By number, as node:sqlite reports them. https://www.sqlite.org/rescode.html
 const NAMES: Partial<Record<number, string>> = {

@@ -1,4 +1,4 @@
-import type { HolderInfo, ListedKey, ListRequest, StoreInspection } from '../../contract/index.js';
+import type { HolderInfo, ListedKey, ListRequest, StoreInspection } from '../../core/contract/index.js';
 import type { Lease } from '../shared/lease.hold.js';
 import type { Claim, ClaimResult, KeyState } from '../sql/table/lock.table.js';
 import { holderOf, inspectShared, isSharedRow } from '../sql/table/shared.locks.js';

@@ -9,7 +9,7 @@ import {
   type Rule,
   type RulesFor,
   type Values,
-} from '../../options/index.js';
+} from '../../core/options/index.js';
 import { unwrapped, type PoolOwner } from '../sql/pool-owner.js';
 import { lockTables, type LockTables } from '../sql/table-names.js';
 import { driverNames, type SqliteDatabase, type SqliteDriver, type SqliteDriverName } from './sqlite.driver.js';

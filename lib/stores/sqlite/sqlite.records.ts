@@ -1,4 +1,4 @@
-import type { RecordState, RecordStore } from '../../contract/index.js';
+import type { RecordState, RecordStore } from '../../core/contract/index.js';
 import { recordState } from '../shared/record-state.js';
 import { hostClock } from './host-clock.js';
 import { SqliteConnection } from './sqlite.connection.js';

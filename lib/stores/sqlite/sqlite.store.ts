@@ -1,4 +1,4 @@
-import type { LockStore, StoreGuarantees } from '../../contract/index.js';
+import type { LockStore, StoreGuarantees } from '../../core/contract/index.js';
 import type { LockTable } from '../sql/table/lock.table.js';
 import { TableStore } from '../sql/table/table.store.js';
 import { SqliteConnection } from './sqlite.connection.js';

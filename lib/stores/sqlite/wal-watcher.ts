@@ -1,6 +1,6 @@
 import { watch, type FSWatcher } from 'node:fs';
-import type { AcquireRequest } from '../../contract/index.js';
-import type { WakeSignal } from '../shared/wake-signal.js';
+import type { AcquireRequest } from '../../core/contract/index.js';
+import type { WakeSignal } from '../../utils/wake-signal.js';
 import type { PollPace, TableWaiters } from '../sql/table/table.waiters.js';
 import type { SqliteConnection } from './sqlite.connection.js';
 

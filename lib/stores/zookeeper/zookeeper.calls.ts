@@ -1,5 +1,5 @@
-import { LockUnavailableError } from '../../errors/index.js';
-import { show } from '../../options/duration.js';
+import { LockUnavailableError } from '../../core/errors/index.js';
+import { show } from '../../core/options/duration.js';
 import { bounded } from '../shared/bounded.js';
 import { codeOf, isUnknown, unlessGone, ZK } from './zookeeper.errors.js';
 import type { ClientCalls, Done, Stat } from './zookeeper.client.js';

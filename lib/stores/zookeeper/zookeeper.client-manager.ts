@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { LockUnavailableError } from '../../errors/index.js';
+import { LockUnavailableError } from '../../core/errors/index.js';
 import type { Opening } from '../shared/opened.js';
-import { unlessAborted } from '../shared/unless-aborted.js';
+import { unlessAborted } from '../../utils/unless-aborted.js';
 import { isConnected, type ClientCalls } from './zookeeper.client.js';
 import { codeOf, toLockError, ZK } from './zookeeper.errors.js';
 import { ZookeeperConnection, type Using } from './zookeeper.connection.js';

@@ -1,4 +1,4 @@
-import { hasMethod, show } from '../../options/index.js';
+import { hasMethod, show } from '../../core/options/index.js';
 
 /** What is used of a client that `createClient()` of node-zookeeper-client returns. */
 export interface ZookeeperClient {

@@ -1,6 +1,6 @@
 import { EventEmitter, once } from 'node:events';
-import { systemClock } from '../../contract/index.js';
-import { LockUnavailableError, type LockError } from '../../errors/index.js';
+import { systemClock } from '../../core/contract/index.js';
+import { LockUnavailableError, type LockError } from '../../core/errors/index.js';
 import { within } from '../shared/bounded.js';
 import { CLIENT_STATE, isConnected, MANAGER_STATE, type ClientCalls } from './zookeeper.client.js';
 import { Calls } from './zookeeper.calls.js';

@@ -1,5 +1,5 @@
-import type { HolderInfo, ListedKey, ListRequest, StoreHolder, StoreInspection } from '../../contract/index.js';
-import { LockUnavailableError, type LockError } from '../../errors/index.js';
+import type { HolderInfo, ListedKey, ListRequest, StoreHolder, StoreInspection } from '../../core/contract/index.js';
+import { LockUnavailableError, type LockError } from '../../core/errors/index.js';
 import type { Opening } from '../shared/opened.js';
 import { holderIn, makerOf } from '../shared/queue/entry.value.js';
 import {

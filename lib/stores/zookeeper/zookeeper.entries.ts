@@ -1,4 +1,4 @@
-import { systemClock } from '../../contract/index.js';
+import { systemClock } from '../../core/contract/index.js';
 import type { EntryHold } from '../shared/queue/live.session.js';
 import { OwnerRecord } from '../shared/queue/owner.record.js';
 import type { Entry, QueueClaim } from '../shared/queue/queue.dialect.js';

@@ -1,4 +1,4 @@
-import { isLockError, LockUnavailableError, type LockError } from '../../errors/index.js';
+import { isLockError, LockUnavailableError, type LockError } from '../../core/errors/index.js';
 
 export const ZK = {
   connectionLoss: -4,

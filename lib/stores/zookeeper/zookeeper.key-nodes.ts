@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import { LockUnavailableError } from '../../errors/index.js';
+import { LockUnavailableError } from '../../core/errors/index.js';
 import { MODE, type Calls } from './zookeeper.calls.js';
 import type { ZookeeperConnection } from './zookeeper.connection.js';
 import { codeOf, ZK } from './zookeeper.errors.js';

@@ -7,7 +7,7 @@ import {
   type Duration,
   type RulesFor,
   type Values,
-} from '../../options/index.js';
+} from '../../core/options/index.js';
 import { clientProblem, type ClientCalls, type ZookeeperAcl, type ZookeeperClient } from './zookeeper.client.js';
 
 /** Credentials for `addAuthInfo()`. */

@@ -1,4 +1,4 @@
-import { loadPackage, optionalPackage, type OptionalPackage } from '../../load-package.js';
+import { loadPackage, optionalPackage, type OptionalPackage } from '../../core/load-package.js';
 import { MANAGER_STATE, type ClientCalls, type ConnectionManager } from './zookeeper.client.js';
 import type { ZookeeperSettings } from './zookeeper.options.js';
 

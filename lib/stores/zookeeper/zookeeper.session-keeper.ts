@@ -1,5 +1,5 @@
-import { leaseDeadline, systemClock, type Timer } from '../../contract/index.js';
-import { LockUnavailableError, type LockError } from '../../errors/index.js';
+import { leaseDeadline, systemClock, type Timer } from '../../core/contract/index.js';
+import { LockUnavailableError, type LockError } from '../../core/errors/index.js';
 import { LiveSession, type EntryHold } from '../shared/queue/live.session.js';
 import { Changes, type ConnectionListener, type ZookeeperConnection } from './zookeeper.connection.js';
 import { codeOf, ZK } from './zookeeper.errors.js';

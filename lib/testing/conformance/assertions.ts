@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
-import type { StoreInspection } from '../../contract/index.js';
-import { isLockError, type LockErrorCode, type LockErrorsByCode } from '../../errors/index.js';
+import type { StoreInspection } from '../../core/contract/index.js';
+import { isLockError, type LockErrorCode, type LockErrorsByCode } from '../../core/errors/index.js';
 
 /** A store that cannot tell the owner must tell the label; whatever it tells must be so. */
 export function assertHolder(

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import type { LockStore } from '../../contract/index.js';
+import type { LockStore } from '../../core/contract/index.js';
 import { isApplicable } from './conformance.options.js';
 import type { ConformanceSuite } from './conformance.suite.js';
 

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { LockErrorCode, isLockError } from '../../errors/index.js';
+import { LockErrorCode, isLockError } from '../../core/errors/index.js';
 import { succeeds } from './assertions.js';
 import type { ConformanceSuite } from './conformance.suite.js';
 

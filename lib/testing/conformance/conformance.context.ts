@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { EXCLUSIVE, type AcquireRequest, type LockStore, type StoreHold } from '../../contract/index.js';
-import { ownerToken } from '../../engine/owner-token.js';
+import { EXCLUSIVE, type AcquireRequest, type LockStore, type StoreHold } from '../../core/contract/index.js';
+import { ownerToken } from '../../core/engine/owner-token.js';
 import type { StoreConformance } from './conformance.options.js';
 import { EngineProcess, type ProcessOptions } from './engine-process.js';
 import { Queued } from './queued.js';

@@ -1,4 +1,4 @@
-import type { LockMode, LockStore, StoreGuarantees } from '../../contract/index.js';
+import type { LockMode, LockStore, StoreGuarantees } from '../../core/contract/index.js';
 
 /** Why a fault cannot be caused: a text, so that none is left out by mistake. */
 export type NotApplicable = `not applicable: ${string}`;

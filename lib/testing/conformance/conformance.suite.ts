@@ -1,4 +1,4 @@
-import type { LockStore, StoreGuarantees } from '../../contract/index.js';
+import type { LockStore, StoreGuarantees } from '../../core/contract/index.js';
 import { ConformanceContext } from './conformance.context.js';
 import { isApplicable } from './conformance.options.js';
 import type { ConformanceHooks, ConformanceRunner, StoreConformance } from './conformance.options.js';

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import * as clock from 'node:process';
-import { createHistoryChecker } from '../history-checker.js';
+import { createHistoryChecker } from './history-checker.js';
 import type { ConformanceSuite } from './conformance.suite.js';
 
 export function engineHandOff(suite: ConformanceSuite): void {

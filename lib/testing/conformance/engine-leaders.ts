@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import type { Lock } from '../../engine/lock.js';
-import { leaderBody } from '../../leaders/campaign.js';
+import type { Lock } from '../../core/engine/lock.js';
+import { leaderBody } from '../../core/campaign.js';
 import type { ConformanceSuite } from './conformance.suite.js';
 import type { EngineProcess } from './engine-process.js';
 

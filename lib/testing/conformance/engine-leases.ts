@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { systemClock, type Clock } from '../../contract/index.js';
-import { LockErrorCode, isLockError } from '../../errors/index.js';
+import { systemClock, type Clock } from '../../core/contract/index.js';
+import { LockErrorCode, isLockError } from '../../core/errors/index.js';
 import type { ConformanceSuite } from './conformance.suite.js';
 
 const ROUNDS = 5;

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { LockErrorCode } from '../../errors/index.js';
+import { LockErrorCode } from '../../core/errors/index.js';
 import type { ConformanceSuite } from './conformance.suite.js';
 
 /** What ends a hold, or keeps it, whatever the store's locks live by. */

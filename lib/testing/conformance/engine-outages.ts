@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { LockErrorCode, isLockError } from '../../errors/index.js';
+import { LockErrorCode, isLockError } from '../../core/errors/index.js';
 import { rejection, succeeds } from './assertions.js';
 import type { ConformanceSuite } from './conformance.suite.js';
 import type { EngineProcess } from './engine-process.js';

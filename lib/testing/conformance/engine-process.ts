@@ -1,11 +1,11 @@
-import type { Clock, LockStore } from '../../contract/index.js';
-import type { Backend } from '../../engine/backend.js';
-import { DEFAULT_HAND_OFF, type HandOffLimits } from '../../engine/hand-off.js';
-import type { Hold } from '../../engine/hold.js';
-import { LockEngine } from '../../engine/lock.engine.js';
-import type { LockEvents } from '../../engine/lock.events.js';
-import type { BodyCall, LockRequest } from '../../engine/lock.request.js';
-import type { Lock } from '../../engine/lock.js';
+import type { Clock, LockStore } from '../../core/contract/index.js';
+import type { Backend } from '../../core/engine/backend.js';
+import { DEFAULT_HAND_OFF, type HandOffLimits } from '../../core/engine/hand-off.js';
+import type { Hold } from '../../core/engine/hold.js';
+import { LockEngine } from '../../core/engine/lock.engine.js';
+import type { LockEvents } from '../../core/engine/lock.events.js';
+import type { BodyCall, LockRequest } from '../../core/engine/lock.request.js';
+import type { Lock } from '../../core/engine/lock.js';
 import { observed, type ObservedStore } from './wrapped-stores.js';
 
 export interface ProcessOptions {

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
-import type { Lock } from '../../engine/lock.js';
-import { LockErrorCode } from '../../errors/index.js';
+import type { Lock } from '../../core/engine/lock.js';
+import { LockErrorCode } from '../../core/errors/index.js';
 import { assertWaited } from './assertions.js';
 import type { ConformanceSuite } from './conformance.suite.js';
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
-import type { Hold } from '../../engine/hold.js';
-import { type LockContendedError, LockErrorCode } from '../../errors/index.js';
+import type { Hold } from '../../core/engine/hold.js';
+import { type LockContendedError, LockErrorCode } from '../../core/errors/index.js';
 import { assertWaited, rejection, timeOf } from './assertions.js';
 import type { ConformanceContext } from './conformance.context.js';
 import type { ConformanceSuite } from './conformance.suite.js';

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import type { StoreHold } from '../../contract/index.js';
+import type { StoreHold } from '../../core/contract/index.js';
 import { assertHolder } from './assertions.js';
 import type { ConformanceSuite } from './conformance.suite.js';
 

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import type { LockStore, RenewOutcome, StoreHold } from '../../contract/index.js';
+import type { LockStore, RenewOutcome, StoreHold } from '../../core/contract/index.js';
 import type { ConformanceSuite } from './conformance.suite.js';
 
 export function leases(suite: ConformanceSuite): void {

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
-import { EXCLUSIVE, modeOf, SHARED, type LockMode, type LockStore, type StoreHold } from '../../contract/index.js';
-import { ownerToken } from '../../engine/owner-token.js';
+import { EXCLUSIVE, modeOf, SHARED, type LockMode, type LockStore, type StoreHold } from '../../core/contract/index.js';
+import { ownerToken } from '../../core/engine/owner-token.js';
 import type { ConformanceContext } from './conformance.context.js';
 import type { ConformanceSuite } from './conformance.suite.js';
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { ownerToken } from '../../engine/owner-token.js';
-import { LockErrorCode } from '../../errors/index.js';
+import { ownerToken } from '../../core/engine/owner-token.js';
+import { LockErrorCode } from '../../core/errors/index.js';
 import { assertHolder, rejection, succeeds, timeOf } from './assertions.js';
 import type { ConformanceContext } from './conformance.context.js';
 import { type ConformanceHooks, isApplicable } from './conformance.options.js';

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import type { AcquireRequest, AcquireResult, LockStore, StoreHold } from '../../contract/index.js';
+import type { AcquireRequest, AcquireResult, LockStore, StoreHold } from '../../core/contract/index.js';
 
 /** An acquisition that waits in the store. */
 export class Queued {

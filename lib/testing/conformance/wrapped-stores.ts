@@ -1,5 +1,11 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { AcquireRequest, AcquireResult, LockStore, RenewOutcome, RenewRequest } from '../../contract/index.js';
+import type {
+  AcquireRequest,
+  AcquireResult,
+  LockStore,
+  RenewOutcome,
+  RenewRequest,
+} from '../../core/contract/index.js';
 
 const DEFAULT_RETRY = 50;
 

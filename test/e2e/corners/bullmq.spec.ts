@@ -4,9 +4,9 @@ import { Inject } from '@nestjs/common';
 import { Test, type TestingModule } from '@nestjs/testing';
 import { DelayedError, QueueEvents, type Job, type Queue } from 'bullmq';
 import { DistributedLock, LockService } from '../../../lib/index.js';
-import { until } from '../../support/redis-requests.js';
-import { RedisServer } from '../../support/redis-server.js';
-import { silent } from '../../support/silent-logger.js';
+import { until } from '../../support/servers/redis/redis-requests.js';
+import { RedisServer } from '../../support/servers/redis/redis-server.js';
+import { silent } from '../../support/fakes/silent-logger.js';
 import { Gauge, keysOf, lockModule } from './support.js';
 
 @Processor('orders', { concurrency: 5 })

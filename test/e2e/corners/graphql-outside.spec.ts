@@ -16,7 +16,7 @@ import { Test } from '@nestjs/testing';
 import { graphql, parse, subscribe, type ExecutionResult } from 'graphql';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { DistributedLock, LockService } from '../../../lib/index.js';
-import { silent } from '../../support/silent-logger.js';
+import { silent } from '../../support/fakes/silent-logger.js';
 import { keysOf, lockModule } from './support.js';
 
 @ObjectType()

@@ -17,7 +17,7 @@ import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { interval, map, take, type Observable } from 'rxjs';
 import { DistributedLock, LockInterceptor, LockService, type LockModuleOptions } from '../../../lib/index.js';
-import { silent } from '../../support/silent-logger.js';
+import { silent } from '../../support/fakes/silent-logger.js';
 import { listen, platforms } from './platforms.js';
 import { keysOf, lockModule, until } from './support.js';
 

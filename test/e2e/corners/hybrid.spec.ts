@@ -4,8 +4,8 @@ import { MessagePattern, Payload, Transport, type TcpOptions } from '@nestjs/mic
 import { Test } from '@nestjs/testing';
 import { firstValueFrom } from 'rxjs';
 import { DistributedLock, LockService } from '../../../lib/index.js';
-import { freePort } from '../../support/redis-server.js';
-import { silent } from '../../support/silent-logger.js';
+import { freePort } from '../../support/servers/redis/redis-server.js';
+import { silent } from '../../support/fakes/silent-logger.js';
 import { listen } from './platforms.js';
 import { clientOf, type Client } from './rpc-client.js';
 import { Gauge, lockModule } from './support.js';

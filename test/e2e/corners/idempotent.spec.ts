@@ -10,8 +10,8 @@ import { QueueEvents, type Job, type Queue } from 'bullmq';
 import { firstValueFrom } from 'rxjs';
 import { IdempotencyModule, Idempotent } from '../../../lib/idempotency/index.js';
 import { memoryRecords } from '../../../lib/stores/memory/index.js';
-import { freePort, RedisServer } from '../../support/redis-server.js';
-import { silent } from '../../support/silent-logger.js';
+import { freePort, RedisServer } from '../../support/servers/redis/redis-server.js';
+import { silent } from '../../support/fakes/silent-logger.js';
 import { clientOf } from './rpc-client.js';
 import { lockModule, until } from './support.js';
 

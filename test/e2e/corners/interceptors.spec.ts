@@ -16,7 +16,7 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { catchError, of, retry, timeout, type Observable } from 'rxjs';
 import { DistributedLock, LockService } from '../../../lib/index.js';
-import { silent } from '../../support/silent-logger.js';
+import { silent } from '../../support/fakes/silent-logger.js';
 import { listen, platforms } from './platforms.js';
 import { lockModule, until } from './support.js';
 

@@ -23,7 +23,7 @@ import { Cron, ScheduleModule, SchedulerRegistry } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
 import type { Observable } from 'rxjs';
 import { DistributedLock, LockInterceptor, LockService } from '../../../lib/index.js';
-import { silent } from '../../support/silent-logger.js';
+import { silent } from '../../support/fakes/silent-logger.js';
 import { listen, platforms } from './platforms.js';
 import { keysOf, lockModule } from './support.js';
 

@@ -1,7 +1,7 @@
 import { expect, it } from '@jest/globals';
 import { Test } from '@nestjs/testing';
 import { DistributedLock, type DistributedLockOptions, type LockModuleOptions } from '../../../lib/index.js';
-import { silent } from '../../support/silent-logger.js';
+import { silent } from '../../support/fakes/silent-logger.js';
 import { lockModule } from './support.js';
 
 it.each<[object, RegExp]>([

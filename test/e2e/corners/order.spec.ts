@@ -17,7 +17,7 @@ import { Test } from '@nestjs/testing';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { of, tap, type Observable } from 'rxjs';
 import { DistributedLock, LockKey, LockService } from '../../../lib/index.js';
-import { silent } from '../../support/silent-logger.js';
+import { silent } from '../../support/fakes/silent-logger.js';
 import { listen } from './platforms.js';
 import { lockModule } from './support.js';
 

@@ -13,7 +13,7 @@ import {
 import { REQUEST } from '@nestjs/core';
 import { Test } from '@nestjs/testing';
 import { DistributedLock, LockService, type LockModuleOptions } from '../../../lib/index.js';
-import { silent } from '../../support/silent-logger.js';
+import { silent } from '../../support/fakes/silent-logger.js';
 import { listen } from './platforms.js';
 import { Gauge, keysOf, lockModule } from './support.js';
 

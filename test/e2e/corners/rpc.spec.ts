@@ -13,7 +13,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { firstValueFrom, interval, lastValueFrom, take, tap, throwError, toArray, type Observable } from 'rxjs';
 import { DistributedLock, LockContendedError, LockService, type LockModuleOptions } from '../../../lib/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
-import { freePort, RedisServer } from '../../support/redis-server.js';
+import { freePort, RedisServer } from '../../support/servers/redis/redis-server.js';
 import { clientOf, type Client } from './rpc-client.js';
 import { ErrorLog, Gauge, keysOf, lockModule, until } from './support.js';
 

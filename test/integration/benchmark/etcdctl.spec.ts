@@ -3,8 +3,8 @@ import { once } from 'node:events';
 import { readdirSync, readFileSync } from 'node:fs';
 import { text } from 'node:stream/consumers';
 import { afterAll, expect, test } from '@jest/globals';
-import { EtcdServer } from '../../support/etcd-server.js';
-import { until } from '../../support/redis-requests.js';
+import { EtcdServer } from '../../support/servers/etcd-server.js';
+import { until } from '../../support/servers/redis/redis-requests.js';
 
 const server = await EtcdServer.start();
 afterAll(() => server.stop());

@@ -2,9 +2,9 @@ import { afterAll, expect, test } from '@jest/globals';
 import { Redis } from 'ioredis';
 import { readFileSync } from 'node:fs';
 import { storeConformance } from '../../../lib/testing/index.js';
-import { KeyValueStore, type KeyValue } from '../../support/key-value.store.js';
-import { RedisBackend } from '../../support/redis-backend.js';
-import { REFUSED } from '../../support/refused.js';
+import { KeyValueStore, type KeyValue } from '../../support/fakes/key-value.store.js';
+import { RedisBackend } from '../../support/servers/redis/redis-backend.js';
+import { REFUSED } from '../../support/servers/refused.js';
 import { conformanceGroups } from '../../support/variants.js';
 
 const backend = await RedisBackend.start();
@@ -67,7 +67,7 @@ storeConformance('a store for a key-value database', {
 });
 
 test('the contract shows this very store', () => {
-  const source = readFileSync('test/support/key-value.store.ts', 'utf8').replace(
+  const source = readFileSync('test/support/fakes/key-value.store.ts', 'utf8').replace(
     '../../lib/index.js',
     'nestjs-distributed-lock',
   );

@@ -2,13 +2,13 @@ import { randomUUID } from 'node:crypto';
 import { setImmediate } from 'node:timers/promises';
 import { afterAll, describe, expect, test } from '@jest/globals';
 import fc from 'fast-check';
-import { modeOf, type LockStore, type StoreHold } from '../../../lib/contract/index.js';
+import { modeOf, type LockStore, type StoreHold } from '../../../lib/core/contract/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { redisStore } from '../../../lib/stores/redis/index.js';
 import { sqliteStore } from '../../../lib/stores/sqlite/index.js';
-import { RedisServer } from '../../support/redis-server.js';
-import { say } from '../../support/say.js';
-import { SqliteBackend } from '../../support/sqlite-backend.js';
+import { RedisServer } from '../../support/servers/redis/redis-server.js';
+import { say } from '../../support/workers/say.js';
+import { SqliteBackend } from '../../support/servers/sqlite-backend.js';
 
 /** What a caller does: asks for the key in some mode, or gives up what it has. */
 type Step = { readonly caller: number; readonly limit: number };

@@ -19,9 +19,9 @@ import {
   type Example,
   type Runnable,
 } from '../../support/documentation.js';
-import { sharedPostgres } from '../../support/postgres-server.js';
-import { sharedRedis } from '../../support/redis-server.js';
-import { silent } from '../../support/silent-logger.js';
+import { sharedPostgres } from '../../support/servers/postgres-server.js';
+import { sharedRedis } from '../../support/servers/redis/redis-server.js';
+import { silent } from '../../support/fakes/silent-logger.js';
 
 /** Examples that another test runs, or that need what no test has. A page stands for all of its examples. */
 const NOT_HERE: Readonly<Record<string, string>> = {

@@ -1,14 +1,19 @@
 import { afterAll, beforeAll, expect, it } from '@jest/globals';
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
-import { RedisServer } from '../../support/redis-server.js';
+import { RedisServer } from '../../support/servers/redis/redis-server.js';
 
 let server: RedisServer;
 let seen: Record<string, unknown>;
 
 beforeAll(async () => {
   server = await RedisServer.start();
-  const args = ['--disable-warning=ExperimentalWarning', '--import', 'tsx', 'test/support/migrating.process.ts'];
+  const args = [
+    '--disable-warning=ExperimentalWarning',
+    '--import',
+    'tsx',
+    'test/support/workers/migrating.process.ts',
+  ];
   const env = { ...process.env, NODE_OPTIONS: '' };
   const { stdout } = await promisify(execFile)(process.execPath, [...args, server.url], { env });
   seen = JSON.parse(stdout.trim().split('\n').at(-1)!);

@@ -14,7 +14,7 @@ import { text } from 'node:stream/consumers';
 import { setTimeout } from 'node:timers/promises';
 import pg from 'pg';
 import { DataSource, type DataSourceOptions } from 'typeorm';
-import { isLockError, LockErrorCode, LockFencedError } from '../../../lib/errors/index.js';
+import { isLockError, LockErrorCode, LockFencedError } from '../../../lib/core/errors/index.js';
 import {
   fencedKey,
   fencedRow,
@@ -26,10 +26,10 @@ import {
 } from '../../../lib/fencing/index.js';
 import { adapterFor } from '../../../lib/fencing/sql-adapters.js';
 import { everyInterleaving, type Step } from '../../support/interleavings.js';
-import { MysqlServer, SERVER_NAME } from '../../support/mysql-server.js';
-import { PostgresServer } from '../../support/postgres-server.js';
-import { clientFamilies } from '../../support/redis-clients.js';
-import { RedisServer } from '../../support/redis-server.js';
+import { MysqlServer, SERVER_NAME } from '../../support/servers/mysql-server.js';
+import { PostgresServer } from '../../support/servers/postgres-server.js';
+import { clientFamilies } from '../../support/servers/redis/redis-clients.js';
+import { RedisServer } from '../../support/servers/redis/redis-server.js';
 
 // Equal as doubles, so any comparison with 53 bits lets the stale holder through.
 const OLD = 2n ** 62n + 1n;

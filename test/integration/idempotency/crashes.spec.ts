@@ -5,11 +5,11 @@ import pg from 'pg';
 import { IdempotencyModule, IdempotencyService } from '../../../lib/idempotency/index.js';
 import { redisRecords } from '../../../lib/stores/redis/index.js';
 import { onceSchema } from '../../../lib/transaction/index.js';
-import { CrashWorker, type Moment } from '../../support/crash-worker.process.js';
-import { startPayments } from '../../support/payments.js';
-import { PostgresServer } from '../../support/postgres-server.js';
-import { RedisServer } from '../../support/redis-server.js';
-import { silent } from '../../support/silent-logger.js';
+import { CrashWorker, type Moment } from '../../support/workers/crash-worker.process.js';
+import { startPayments } from '../../support/workers/payments.js';
+import { PostgresServer } from '../../support/servers/postgres-server.js';
+import { RedisServer } from '../../support/servers/redis/redis-server.js';
+import { silent } from '../../support/fakes/silent-logger.js';
 
 const postgres = await PostgresServer.start();
 const database = new pg.Pool({ connectionString: postgres.url });

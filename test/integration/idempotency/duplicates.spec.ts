@@ -1,7 +1,7 @@
 import { afterAll, expect, test } from '@jest/globals';
 import { Redis } from 'ioredis';
-import { DuplicatesWorker } from '../../support/duplicates-worker.process.js';
-import { RedisServer } from '../../support/redis-server.js';
+import { DuplicatesWorker } from '../../support/workers/duplicates-worker.process.js';
+import { RedisServer } from '../../support/servers/redis/redis-server.js';
 
 const KEYS = 12;
 const redis = await RedisServer.start();

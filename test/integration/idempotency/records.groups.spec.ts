@@ -1,10 +1,10 @@
 import { afterAll } from '@jest/globals';
 import { redisRecords } from '../../../lib/stores/redis/index.js';
 import { recordConformance } from '../../../lib/testing/index.js';
-import type { TestClient } from '../../support/redis-clients.js';
-import { RedisClusterBackend } from '../../support/redis-cluster-backend.js';
-import { clusterClients, type TestClusterClient } from '../../support/redis-cluster-clients.js';
-import { connectBySentinel, RedisSentinelBackend } from '../../support/redis-sentinel-backend.js';
+import type { TestClient } from '../../support/servers/redis/redis-clients.js';
+import { RedisClusterBackend } from '../../support/servers/redis/redis-cluster-backend.js';
+import { clusterClients, type TestClusterClient } from '../../support/servers/redis/redis-cluster-clients.js';
+import { connectBySentinel, RedisSentinelBackend } from '../../support/servers/redis/redis-sentinel-backend.js';
 
 const [cluster, sentinel] = await Promise.all([RedisClusterBackend.start(), RedisSentinelBackend.start()]);
 const clients: (TestClusterClient | TestClient)[] = [];

@@ -8,9 +8,9 @@ import { postgresRecords } from '../../../lib/stores/postgres/index.js';
 import { redisRecords } from '../../../lib/stores/redis/index.js';
 import { sqliteRecords } from '../../../lib/stores/sqlite/index.js';
 import { recordConformance } from '../../../lib/testing/index.js';
-import { sharedMysql } from '../../support/mysql-server.js';
-import { sharedPostgres } from '../../support/postgres-server.js';
-import { sharedRedis } from '../../support/redis-server.js';
+import { sharedMysql } from '../../support/servers/mysql-server.js';
+import { sharedPostgres } from '../../support/servers/postgres-server.js';
+import { sharedRedis } from '../../support/servers/redis/redis-server.js';
 
 const [redis, postgres, mariadb] = await Promise.all([sharedRedis(), sharedPostgres(), sharedMysql()]);
 const folder = mkdtempSync(join(tmpdir(), 'records-'));

@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { LockStore } from '../../../lib/index.js';
-import { lockStoreOf, type NestjsLockStore } from '../../../lib/nestjs-locks/index.js';
+import { lockStoreOf, type NestjsLockStore } from '../../../lib/integrations/nestjs-locks/index.js';
 import { etcdStore } from '../../../lib/stores/etcd/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { mysqlStore } from '../../../lib/stores/mysql/index.js';
@@ -15,11 +15,11 @@ import { redisStore } from '../../../lib/stores/redis/index.js';
 import { redlockStore } from '../../../lib/stores/redlock/index.js';
 import { zookeeperStore } from '../../../lib/stores/zookeeper/index.js';
 import { sqliteStore } from '../../../lib/stores/sqlite/index.js';
-import { EtcdServer } from '../../support/etcd-server.js';
-import { sharedMysql } from '../../support/mysql-server.js';
-import { memoryProcess } from '../../support/memory-process.js';
-import { sharedPostgres } from '../../support/postgres-server.js';
-import { sharedRedis } from '../../support/redis-server.js';
+import { EtcdServer } from '../../support/servers/etcd-server.js';
+import { sharedMysql } from '../../support/servers/mysql-server.js';
+import { memoryProcess } from '../../support/workers/memory-process.js';
+import { sharedPostgres } from '../../support/servers/postgres-server.js';
+import { sharedRedis } from '../../support/servers/redis/redis-server.js';
 
 const MONTH = 30 * 24 * 3_600_000;
 

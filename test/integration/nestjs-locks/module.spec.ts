@@ -2,9 +2,9 @@
 import { expect, it } from '@jest/globals';
 import { Injectable, Module } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
-import { provideLockStore, type NestjsLockStore } from '../../../lib/nestjs-locks/index.js';
+import { provideLockStore, type NestjsLockStore } from '../../../lib/integrations/nestjs-locks/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
-import { silent } from '../../support/silent-logger.js';
+import { silent } from '../../support/fakes/silent-logger.js';
 
 @Injectable()
 class LocksStorage {

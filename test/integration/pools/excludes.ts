@@ -1,6 +1,6 @@
 import { expect } from '@jest/globals';
 import { randomUUID } from 'node:crypto';
-import type { AcquireResult, LockStore } from '../../../lib/contract/index.js';
+import type { AcquireResult, LockStore } from '../../../lib/core/contract/index.js';
 
 /** Stores that are closed after each test, and whatever else is to be ended then. */
 export function openStores() {

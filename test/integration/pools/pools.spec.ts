@@ -7,14 +7,14 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import pg from 'pg';
 import { DataSource, type DataSourceOptions } from 'typeorm';
-import type { LockStore } from '../../../lib/contract/index.js';
+import type { LockStore } from '../../../lib/core/contract/index.js';
 import { LockErrorCode } from '../../../lib/index.js';
 import { mysqlStore } from '../../../lib/stores/mysql/index.js';
 import { postgresStore } from '../../../lib/stores/postgres/index.js';
 import { sqliteStore } from '../../../lib/stores/sqlite/index.js';
 import { mysqlOthers, mysqlOwners, postgresOthers, postgresOwners, sqliteOwners } from '../../packages/owners.mjs';
-import { sharedMysql } from '../../support/mysql-server.js';
-import { sharedPostgres } from '../../support/postgres-server.js';
+import { sharedMysql } from '../../support/servers/mysql-server.js';
+import { sharedPostgres } from '../../support/servers/postgres-server.js';
 import { excludes, openStores } from './excludes.js';
 import type { OpenOther, OpenOwner } from './owner.js';
 

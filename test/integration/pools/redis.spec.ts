@@ -3,7 +3,7 @@ import { Queue } from 'bullmq';
 import { Redis } from 'ioredis';
 import { redisStore } from '../../../lib/stores/redis/index.js';
 import { keyvClient } from '../../packages/owners.mjs';
-import { RedisServer } from '../../support/redis-server.js';
+import { RedisServer } from '../../support/servers/redis/redis-server.js';
 import { excludes, openStores } from './excludes.js';
 
 let redis: RedisServer;

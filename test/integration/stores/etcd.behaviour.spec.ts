@@ -15,11 +15,11 @@ import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { EtcdDialect } from '../../../lib/stores/etcd/etcd.dialect.js';
 import { readEtcdOptions } from '../../../lib/stores/etcd/etcd.options.js';
 import { QueueStore } from '../../../lib/stores/shared/queue/queue.store.js';
-import { CountedEtcd } from '../../support/counted-etcd.js';
-import { EtcdBackend } from '../../support/etcd-backend.js';
-import { EtcdServer } from '../../support/etcd-server.js';
-import { newOwner, request, take, until } from '../../support/redis-requests.js';
-import { TcpProxy } from '../../support/tcp-proxy.js';
+import { CountedEtcd } from '../../support/fakes/counted-etcd.js';
+import { EtcdBackend } from '../../support/servers/etcd-backend.js';
+import { EtcdServer } from '../../support/servers/etcd-server.js';
+import { newOwner, request, take, until } from '../../support/servers/redis/redis-requests.js';
+import { TcpProxy } from '../../support/servers/tcp-proxy.js';
 import { TestEngine } from '../../support/test-engine.js';
 
 const backend = await EtcdBackend.start();

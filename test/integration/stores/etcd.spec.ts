@@ -1,8 +1,8 @@
 import { afterAll } from '@jest/globals';
 import { etcdStore } from '../../../lib/stores/etcd/index.js';
 import { storeConformance } from '../../../lib/testing/index.js';
-import { EtcdBackend } from '../../support/etcd-backend.js';
-import { REFUSED } from '../../support/refused.js';
+import { EtcdBackend } from '../../support/servers/etcd-backend.js';
+import { REFUSED } from '../../support/servers/refused.js';
 import { conformanceGroups } from '../../support/variants.js';
 
 const backend = await EtcdBackend.start();

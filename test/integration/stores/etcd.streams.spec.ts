@@ -6,11 +6,11 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, expect, it } from '@jest/globals';
 import { Etcd3 } from 'etcd3';
 import { etcdStore, type EtcdLockStore, type EtcdStoreOptions } from '../../../lib/stores/etcd/index.js';
-import { EtcdServer } from '../../support/etcd-server.js';
+import { EtcdServer } from '../../support/servers/etcd-server.js';
 import { handOver } from '../../support/hand-over.js';
-import { request, take, until } from '../../support/redis-requests.js';
-import { freePort } from '../../support/redis-server.js';
-import { ServerProcess } from '../../support/server-process.js';
+import { request, take, until } from '../../support/servers/redis/redis-requests.js';
+import { freePort } from '../../support/servers/redis/redis-server.js';
+import { ServerProcess } from '../../support/servers/server-process.js';
 
 const USER = { username: 'app', password: 'hunter2' };
 const POLL = 20_000;

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from '@jest/globals';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { storeConformance } from '../../../lib/testing/index.js';
-import { memoryProcess } from '../../support/memory-process.js';
+import { memoryProcess } from '../../support/workers/memory-process.js';
 import { conformanceGroups } from '../../support/variants.js';
 
 const shared = memoryStore();

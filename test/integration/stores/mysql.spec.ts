@@ -1,10 +1,10 @@
 import { afterAll, describe } from '@jest/globals';
 import { mysqlStore, type MysqlMode } from '../../../lib/stores/mysql/index.js';
-import type { StoreGuarantees } from '../../../lib/contract/index.js';
+import type { StoreGuarantees } from '../../../lib/core/contract/index.js';
 import { storeConformance } from '../../../lib/testing/index.js';
-import { mysqlSettings } from '../../support/mysql-settings.js';
-import { MysqlBackend } from '../../support/mysql-backend.js';
-import { REFUSED } from '../../support/refused.js';
+import { mysqlSettings } from '../../support/servers/mysql-settings.js';
+import { MysqlBackend } from '../../support/servers/mysql-backend.js';
+import { REFUSED } from '../../support/servers/refused.js';
 import { conformanceGroups, conformanceVariants } from '../../support/variants.js';
 
 const session: StoreGuarantees = {

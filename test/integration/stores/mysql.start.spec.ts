@@ -2,11 +2,11 @@ import { createHash } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import mysql, { type Connection, type Pool, type PoolConnection } from 'mysql2/promise';
-import type { LockStore } from '../../../lib/contract/index.js';
+import type { LockStore } from '../../../lib/core/contract/index.js';
 import { mysqlSchema, mysqlStore, type MysqlMode, type MysqlStoreOptions } from '../../../lib/stores/mysql/index.js';
 import { EngineProcess } from '../../../lib/testing/conformance/engine-process.js';
-import { MysqlBackend } from '../../support/mysql-backend.js';
-import { request, take, until } from '../../support/redis-requests.js';
+import { MysqlBackend } from '../../support/servers/mysql-backend.js';
+import { request, take, until } from '../../support/servers/redis/redis-requests.js';
 
 const MODES: readonly MysqlMode[] = ['table', 'row', 'named'];
 const TABLES = { table: ['', '_waiter', '_fence'], row: ['_hold', '_row'], named: ['_named'] } as const;

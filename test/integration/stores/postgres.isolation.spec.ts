@@ -1,6 +1,6 @@
 import { afterAll, expect, test } from '@jest/globals';
 import { postgresStore, type PostgresMode } from '../../../lib/stores/postgres/index.js';
-import { PostgresBackend } from '../../support/postgres-backend.js';
+import { PostgresBackend } from '../../support/servers/postgres-backend.js';
 import { TestEngine } from '../../support/test-engine.js';
 
 const ENGINES = 8;

@@ -4,8 +4,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, afterEach, expect, test } from '@jest/globals';
 import pg from 'pg';
 import { postgresStore, type PostgresStoreOptions } from '../../../lib/stores/postgres/index.js';
-import { PostgresServer } from '../../support/postgres-server.js';
-import { until } from '../../support/redis-requests.js';
+import { PostgresServer } from '../../support/servers/postgres-server.js';
+import { until } from '../../support/servers/redis/redis-requests.js';
 import { TestEngine } from '../../support/test-engine.js';
 
 const server = await PostgresServer.start();

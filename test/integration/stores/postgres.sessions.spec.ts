@@ -1,11 +1,11 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, afterEach, describe, expect, test } from '@jest/globals';
 import pg from 'pg';
-import { LockErrorCode } from '../../../lib/errors/index.js';
+import { LockErrorCode } from '../../../lib/core/errors/index.js';
 import { postgresStore, type PgClient, type PgPool, type PostgresMode } from '../../../lib/stores/postgres/index.js';
 import { restoreSettings, setLimits } from '../../../lib/stores/postgres/session-settings.js';
-import { PostgresBackend } from '../../support/postgres-backend.js';
-import { until } from '../../support/redis-requests.js';
+import { PostgresBackend } from '../../support/servers/postgres-backend.js';
+import { until } from '../../support/servers/redis/redis-requests.js';
 import { TestEngine } from '../../support/test-engine.js';
 import { chosenVariants } from '../../support/variants.js';
 import { Fleet } from './postgres.fleet.js';

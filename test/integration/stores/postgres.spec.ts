@@ -1,10 +1,10 @@
 import { afterAll, describe } from '@jest/globals';
-import type { StoreGuarantees } from '../../../lib/contract/index.js';
+import type { StoreGuarantees } from '../../../lib/core/contract/index.js';
 import { postgresStore } from '../../../lib/stores/postgres/index.js';
 import { storeConformance } from '../../../lib/testing/index.js';
-import { pgSettings } from '../../support/pg-settings.js';
-import { PostgresBackend } from '../../support/postgres-backend.js';
-import { REFUSED } from '../../support/refused.js';
+import { pgSettings } from '../../support/servers/pg-settings.js';
+import { PostgresBackend } from '../../support/servers/postgres-backend.js';
+import { REFUSED } from '../../support/servers/refused.js';
 import { conformanceGroups, conformanceVariants } from '../../support/variants.js';
 
 interface Variant {

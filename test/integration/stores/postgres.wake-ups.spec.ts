@@ -3,8 +3,8 @@ import { afterAll, expect, test } from '@jest/globals';
 import pg from 'pg';
 import { postgresStore } from '../../../lib/stores/postgres/index.js';
 import { handOver } from '../../support/hand-over.js';
-import { PostgresBackend } from '../../support/postgres-backend.js';
-import { request, take, until } from '../../support/redis-requests.js';
+import { PostgresBackend } from '../../support/servers/postgres-backend.js';
+import { request, take, until } from '../../support/servers/redis/redis-requests.js';
 
 const POLL = 20_000;
 const backend = await PostgresBackend.start();

@@ -1,8 +1,8 @@
 // One process of a fleet: does with its own engine what its parent asks for. See postgres.fleet.ts.
 import { setTimeout as sleep } from 'node:timers/promises';
-import { DEFAULT_HAND_OFF } from '../../../lib/engine/hand-off.js';
-import { LockEngine } from '../../../lib/engine/lock.engine.js';
-import type { Hold } from '../../../lib/engine/hold.js';
+import { DEFAULT_HAND_OFF } from '../../../lib/core/engine/hand-off.js';
+import { LockEngine } from '../../../lib/core/engine/lock.engine.js';
+import type { Hold } from '../../../lib/core/engine/hold.js';
 import { readPostgresOptions } from '../../../lib/stores/postgres/postgres.options.js';
 import { storeOf } from '../../../lib/stores/postgres/postgres.store.js';
 import type { Start, Turn } from './postgres.fleet.js';

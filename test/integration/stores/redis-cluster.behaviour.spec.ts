@@ -2,11 +2,11 @@ import assert from 'node:assert/strict';
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, afterEach, describe, expect, it } from '@jest/globals';
-import type { StoreHold } from '../../../lib/contract/index.js';
-import { RedisClusterFixture } from '../../support/redis-cluster-fixture.js';
-import type { ClusterFamily } from '../../support/redis-cluster-clients.js';
-import { RedisCluster } from '../../support/redis-cluster.js';
-import { take, until } from '../../support/redis-requests.js';
+import type { StoreHold } from '../../../lib/core/contract/index.js';
+import { RedisClusterFixture } from '../../support/servers/redis/redis-cluster-fixture.js';
+import type { ClusterFamily } from '../../support/servers/redis/redis-cluster-clients.js';
+import { RedisCluster } from '../../support/servers/redis/redis-cluster.js';
+import { take, until } from '../../support/servers/redis/redis-requests.js';
 
 const cluster = await RedisCluster.start();
 afterAll(() => cluster.stop());

@@ -1,11 +1,11 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, afterEach, describe, expect, it } from '@jest/globals';
-import type { LockStore, StoreHold } from '../../../lib/contract/index.js';
-import { RedisClusterFixture } from '../../support/redis-cluster-fixture.js';
-import type { ClusterFamily } from '../../support/redis-cluster-clients.js';
-import type { RedisClusterNode } from '../../support/redis-cluster-node.js';
-import { RedisCluster } from '../../support/redis-cluster.js';
-import { newOwner, take, until } from '../../support/redis-requests.js';
+import type { LockStore, StoreHold } from '../../../lib/core/contract/index.js';
+import { RedisClusterFixture } from '../../support/servers/redis/redis-cluster-fixture.js';
+import type { ClusterFamily } from '../../support/servers/redis/redis-cluster-clients.js';
+import type { RedisClusterNode } from '../../support/servers/redis/redis-cluster-node.js';
+import { RedisCluster } from '../../support/servers/redis/redis-cluster.js';
+import { newOwner, take, until } from '../../support/servers/redis/redis-requests.js';
 
 const cluster = await RedisCluster.start();
 afterAll(() => cluster.stop());

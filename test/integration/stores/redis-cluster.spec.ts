@@ -1,12 +1,16 @@
 import { afterAll, afterEach, describe, expect, test } from '@jest/globals';
-import type { LockStore } from '../../../lib/contract/index.js';
+import type { LockStore } from '../../../lib/core/contract/index.js';
 import { redisStore } from '../../../lib/stores/redis/index.js';
 import { storeConformance } from '../../../lib/testing/index.js';
-import { RedisClusterBackend } from '../../support/redis-cluster-backend.js';
-import { clusterClients, type ClusterFamily, type TestClusterClient } from '../../support/redis-cluster-clients.js';
-import type { Address } from '../../support/redis-cluster.js';
-import { REFUSED } from '../../support/refused.js';
-import { ALL_MAPPED } from '../../support/redis-settings.js';
+import { RedisClusterBackend } from '../../support/servers/redis/redis-cluster-backend.js';
+import {
+  clusterClients,
+  type ClusterFamily,
+  type TestClusterClient,
+} from '../../support/servers/redis/redis-cluster-clients.js';
+import type { Address } from '../../support/servers/redis/redis-cluster.js';
+import { REFUSED } from '../../support/servers/refused.js';
+import { ALL_MAPPED } from '../../support/servers/redis/redis-settings.js';
 import { conformanceGroups, conformanceVariants } from '../../support/variants.js';
 
 interface Variant {

@@ -1,9 +1,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, afterEach, beforeEach, describe, expect, it } from '@jest/globals';
-import { until } from '../../support/redis-requests.js';
-import { ask } from '../../support/redis-sentinel-ask.js';
-import { COMMAND_TIMEOUT, SentinelFixture } from '../../support/redis-sentinel-fixture.js';
-import { RedisSentinel, type RedisSentinelNode } from '../../support/redis-sentinel.js';
+import { until } from '../../support/servers/redis/redis-requests.js';
+import { ask } from '../../support/servers/redis/redis-sentinel-ask.js';
+import { COMMAND_TIMEOUT, SentinelFixture } from '../../support/servers/redis/redis-sentinel-fixture.js';
+import { RedisSentinel, type RedisSentinelNode } from '../../support/servers/redis/redis-sentinel.js';
 
 // From a master's death to the first lock on the promoted replica: what a loaded machine may need at most.
 const FAILOVER = 20_000;

@@ -1,11 +1,15 @@
 import { afterAll, afterEach, describe } from '@jest/globals';
-import type { LockStore } from '../../../lib/contract/index.js';
+import type { LockStore } from '../../../lib/core/contract/index.js';
 import { redisStore } from '../../../lib/stores/redis/index.js';
 import { storeConformance } from '../../../lib/testing/index.js';
-import type { TestClient } from '../../support/redis-clients.js';
-import { ALL_MAPPED } from '../../support/redis-settings.js';
-import { REFUSED } from '../../support/refused.js';
-import { connectBySentinel, RedisSentinelBackend, type SentinelSet } from '../../support/redis-sentinel-backend.js';
+import type { TestClient } from '../../support/servers/redis/redis-clients.js';
+import { ALL_MAPPED } from '../../support/servers/redis/redis-settings.js';
+import { REFUSED } from '../../support/servers/refused.js';
+import {
+  connectBySentinel,
+  RedisSentinelBackend,
+  type SentinelSet,
+} from '../../support/servers/redis/redis-sentinel-backend.js';
 import { conformanceGroups, conformanceVariants } from '../../support/variants.js';
 
 interface Variant {

@@ -1,9 +1,9 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { Redis } from 'ioredis';
-import type { LockStore, StoreHold } from '../../../lib/contract/index.js';
+import type { LockStore, StoreHold } from '../../../lib/core/contract/index.js';
 import { redisStore, type RedisStoreOptions } from '../../../lib/stores/redis/index.js';
-import { newOwner, request, take, until } from '../../support/redis-requests.js';
-import { sharedRedis } from '../../support/redis-server.js';
+import { newOwner, request, take, until } from '../../support/servers/redis/redis-requests.js';
+import { sharedRedis } from '../../support/servers/redis/redis-server.js';
 
 const server = await sharedRedis();
 let redis: Redis;

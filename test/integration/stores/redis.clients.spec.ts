@@ -6,16 +6,16 @@ import { join } from 'node:path';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { inspect } from 'node:util';
 import { afterAll, afterEach, beforeAll, describe, expect, it, jest } from '@jest/globals';
-import type { LockStore } from '../../../lib/contract/index.js';
+import type { LockStore } from '../../../lib/core/contract/index.js';
 import { redisStore } from '../../../lib/stores/redis/index.js';
 import {
   clientFamilies,
   type ClientFamily,
   type ClientSettings,
   type TestClient,
-} from '../../support/redis-clients.js';
-import { newOwner, request, take, until } from '../../support/redis-requests.js';
-import { RedisServer } from '../../support/redis-server.js';
+} from '../../support/servers/redis/redis-clients.js';
+import { newOwner, request, take, until } from '../../support/servers/redis/redis-requests.js';
+import { RedisServer } from '../../support/servers/redis/redis-server.js';
 
 const cleanUps: (() => unknown)[] = [];
 

@@ -1,17 +1,17 @@
 import { inspect } from 'node:util';
 import { afterEach, describe, expect, it } from '@jest/globals';
 import type { Logger } from '@nestjs/common';
-import type { LockStore, StoreHold } from '../../../lib/contract/index.js';
-import { LockEngine } from '../../../lib/engine/lock.engine.js';
-import { LockRuntime } from '../../../lib/lock.runtime.js';
+import type { LockStore, StoreHold } from '../../../lib/core/contract/index.js';
+import { LockEngine } from '../../../lib/core/engine/lock.engine.js';
+import { LockRuntime } from '../../../lib/core/lock.runtime.js';
 import { LockService } from '../../../lib/index.js';
-import { logLockEvents } from '../../../lib/observability/lock.logger.js';
-import { DEFAULT_LOCK_OPTIONS } from '../../../lib/options/index.js';
+import { logLockEvents } from '../../../lib/nest/observability/lock.logger.js';
+import { DEFAULT_LOCK_OPTIONS } from '../../../lib/core/options/index.js';
 import { redisStore } from '../../../lib/stores/redis/index.js';
-import { clientFamilies, type ClientFamily, type TestClient } from '../../support/redis-clients.js';
-import { newOwner, request, take, until } from '../../support/redis-requests.js';
-import { freePort, RedisServer } from '../../support/redis-server.js';
-import { TcpProxy } from '../../support/tcp-proxy.js';
+import { clientFamilies, type ClientFamily, type TestClient } from '../../support/servers/redis/redis-clients.js';
+import { newOwner, request, take, until } from '../../support/servers/redis/redis-requests.js';
+import { freePort, RedisServer } from '../../support/servers/redis/redis-server.js';
+import { TcpProxy } from '../../support/servers/tcp-proxy.js';
 import { TestEngine } from '../../support/test-engine.js';
 
 const cleanUps: (() => unknown)[] = [];

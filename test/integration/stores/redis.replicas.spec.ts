@@ -1,9 +1,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import { redisStore, type RedisStoreOptions } from '../../../lib/stores/redis/index.js';
-import { clientFamilies, type ClientFamily, type TestClient } from '../../support/redis-clients.js';
-import { take } from '../../support/redis-requests.js';
-import { RedisServer } from '../../support/redis-server.js';
+import { clientFamilies, type ClientFamily, type TestClient } from '../../support/servers/redis/redis-clients.js';
+import { take } from '../../support/servers/redis/redis-requests.js';
+import { RedisServer } from '../../support/servers/redis/redis-server.js';
 
 const servers: RedisServer[] = [];
 afterAll(() => Promise.all(servers.map((server) => server.stop())));

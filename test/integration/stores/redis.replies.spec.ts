@@ -4,13 +4,13 @@ import { Redis as Ioredis5, Command as Command5 } from 'ioredis5';
 import { createClient as createClient6 } from 'redis';
 import { createClient as createClient5 } from 'redis5';
 import { fencedKey } from '../../../lib/fencing/index.js';
-import type { LockStore } from '../../../lib/contract/index.js';
+import type { LockStore } from '../../../lib/core/contract/index.js';
 import { redisStore, type RedisClient } from '../../../lib/stores/redis/index.js';
 import { redlockStore } from '../../../lib/stores/redlock/index.js';
-import { ALL_MAPPED } from '../../support/redis-settings.js';
-import { clientFamilies, type ClientFamily, type TestClient } from '../../support/redis-clients.js';
-import { newOwner, request, take, until } from '../../support/redis-requests.js';
-import { RedisServer } from '../../support/redis-server.js';
+import { ALL_MAPPED } from '../../support/servers/redis/redis-settings.js';
+import { clientFamilies, type ClientFamily, type TestClient } from '../../support/servers/redis/redis-clients.js';
+import { newOwner, request, take, until } from '../../support/servers/redis/redis-requests.js';
+import { RedisServer } from '../../support/servers/redis/redis-server.js';
 import { TestEngine } from '../../support/test-engine.js';
 
 const servers: RedisServer[] = [];

@@ -1,13 +1,13 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, afterEach, describe, expect, test } from '@jest/globals';
-import type { LockStore } from '../../../lib/contract/index.js';
+import type { LockStore } from '../../../lib/core/contract/index.js';
 import { redisStore } from '../../../lib/stores/redis/index.js';
 import { storeConformance } from '../../../lib/testing/index.js';
-import { RedisBackend } from '../../support/redis-backend.js';
-import { clientFamily, type TestClient } from '../../support/redis-clients.js';
-import { redisSettings } from '../../support/redis-settings.js';
-import { REFUSED } from '../../support/refused.js';
-import { take } from '../../support/redis-requests.js';
+import { RedisBackend } from '../../support/servers/redis/redis-backend.js';
+import { clientFamily, type TestClient } from '../../support/servers/redis/redis-clients.js';
+import { redisSettings } from '../../support/servers/redis/redis-settings.js';
+import { REFUSED } from '../../support/servers/refused.js';
+import { take } from '../../support/servers/redis/redis-requests.js';
 import { conformanceGroups, conformanceVariants } from '../../support/variants.js';
 
 interface Variant {

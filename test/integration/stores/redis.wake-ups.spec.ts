@@ -1,11 +1,16 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
-import type { LockStore } from '../../../lib/contract/index.js';
+import type { LockStore } from '../../../lib/core/contract/index.js';
 import { redisStore } from '../../../lib/stores/redis/index.js';
 import { redlockStore } from '../../../lib/stores/redlock/index.js';
-import { clientFamilies, clientFamily, type ClientFamily, type TestClient } from '../../support/redis-clients.js';
-import { request, take, until } from '../../support/redis-requests.js';
-import { RedisServer } from '../../support/redis-server.js';
-import { TcpProxy } from '../../support/tcp-proxy.js';
+import {
+  clientFamilies,
+  clientFamily,
+  type ClientFamily,
+  type TestClient,
+} from '../../support/servers/redis/redis-clients.js';
+import { request, take, until } from '../../support/servers/redis/redis-requests.js';
+import { RedisServer } from '../../support/servers/redis/redis-server.js';
+import { TcpProxy } from '../../support/servers/tcp-proxy.js';
 
 // A poll comes after 3.75 s at the soonest: whoever gets the key sooner was woken.
 const POLL = 5_000;

@@ -1,12 +1,12 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, describe, expect, it } from '@jest/globals';
-import type { AcquireResult, LockStore } from '../../../lib/contract/index.js';
+import type { AcquireResult, LockStore } from '../../../lib/core/contract/index.js';
 import { withdrawScript, voteScript } from '../../../lib/stores/redlock/redlock.scripts.js';
-import { clientFamilies } from '../../support/redis-clients.js';
-import { newOwner, request, take, until } from '../../support/redis-requests.js';
-import type { RedlockBackend, RedlockTestNode } from '../../support/redlock-backend.js';
-import { allFree, nodeFaults, RedlockFixture, timed } from '../../support/redlock-fixture.js';
-import { TcpProxy } from '../../support/tcp-proxy.js';
+import { clientFamilies } from '../../support/servers/redis/redis-clients.js';
+import { newOwner, request, take, until } from '../../support/servers/redis/redis-requests.js';
+import type { RedlockBackend, RedlockTestNode } from '../../support/servers/redis/redlock-backend.js';
+import { allFree, nodeFaults, RedlockFixture, timed } from '../../support/servers/redis/redlock-fixture.js';
+import { TcpProxy } from '../../support/servers/tcp-proxy.js';
 
 const fixture = new RedlockFixture();
 afterEach(async () => {

@@ -1,10 +1,10 @@
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { Redis } from 'ioredis';
-import type { LockStore, StoreHold } from '../../../lib/contract/index.js';
+import type { LockStore, StoreHold } from '../../../lib/core/contract/index.js';
 import { redlockStore, type RedlockStoreOptions } from '../../../lib/stores/redlock/index.js';
-import { newOwner, request, take } from '../../support/redis-requests.js';
-import { RedlockBackend } from '../../support/redlock-backend.js';
-import { packageRedlock, type PackageLock, type PackageOptions } from '../../support/redlock-package.js';
+import { newOwner, request, take } from '../../support/servers/redis/redis-requests.js';
+import { RedlockBackend } from '../../support/servers/redis/redlock-backend.js';
+import { packageRedlock, type PackageLock, type PackageOptions } from '../../support/servers/redis/redlock-package.js';
 
 let backend: RedlockBackend;
 let count = 0;

@@ -1,11 +1,11 @@
 import { afterAll, afterEach, beforeAll, describe } from '@jest/globals';
-import type { LockStore } from '../../../lib/contract/index.js';
+import type { LockStore } from '../../../lib/core/contract/index.js';
 import { redlockStore } from '../../../lib/stores/redlock/index.js';
 import { storeConformance } from '../../../lib/testing/index.js';
-import { clientFamily, type TestClient } from '../../support/redis-clients.js';
-import { redisSettings } from '../../support/redis-settings.js';
-import { RedlockBackend } from '../../support/redlock-backend.js';
-import { REFUSED } from '../../support/refused.js';
+import { clientFamily, type TestClient } from '../../support/servers/redis/redis-clients.js';
+import { redisSettings } from '../../support/servers/redis/redis-settings.js';
+import { RedlockBackend } from '../../support/servers/redis/redlock-backend.js';
+import { REFUSED } from '../../support/servers/refused.js';
 import { conformanceGroups, conformanceVariants } from '../../support/variants.js';
 
 interface Variant {

@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { createServer, type AddressInfo, type Socket } from 'node:net';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import type { LockStore } from '../../../lib/contract/index.js';
+import type { LockStore } from '../../../lib/core/contract/index.js';
 import { etcdStore } from '../../../lib/stores/etcd/index.js';
 import { mysqlStore } from '../../../lib/stores/mysql/index.js';
 import { postgresStore } from '../../../lib/stores/postgres/index.js';

@@ -6,8 +6,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { monitorEventLoopDelay } from 'node:perf_hooks';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { AcquireRequest, LockStore, QueueStatus, StoreHold } from '../../../lib/contract/index.js';
-import { LockOptionsError } from '../../../lib/errors/index.js';
+import type { AcquireRequest, LockStore, QueueStatus, StoreHold } from '../../../lib/core/contract/index.js';
+import { LockOptionsError } from '../../../lib/core/errors/index.js';
 import { sqliteSchema, sqliteStore, type SqliteStoreOptions } from '../../../lib/stores/sqlite/index.js';
 
 let folder: string;

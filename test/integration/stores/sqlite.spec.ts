@@ -1,9 +1,9 @@
 import { afterAll } from '@jest/globals';
 import Database from 'better-sqlite3';
-import type { LockStore } from '../../../lib/contract/index.js';
+import type { LockStore } from '../../../lib/core/contract/index.js';
 import { sqliteStore, type SqliteDriver } from '../../../lib/stores/sqlite/index.js';
 import { storeConformance } from '../../../lib/testing/index.js';
-import { SqliteBackend } from '../../support/sqlite-backend.js';
+import { SqliteBackend } from '../../support/servers/sqlite-backend.js';
 import { conformanceGroups } from '../../support/variants.js';
 
 const backend = new SqliteBackend();

@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { AcquireRequest, StoreHold } from '../../../lib/contract/index.js';
+import type { AcquireRequest, StoreHold } from '../../../lib/core/contract/index.js';
 import { sqliteStore, type SqliteStoreOptions } from '../../../lib/stores/sqlite/index.js';
 import type { RaceOptions, Turn } from './sqlite.fleet.js';
 

@@ -3,8 +3,8 @@ import { createServer, type AddressInfo } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, afterEach, describe, expect, test } from '@jest/globals';
 import { ACL, createClient, type Client } from 'node-zookeeper-client';
-import type { LockStore } from '../../../lib/contract/index.js';
-import { LockErrorCode } from '../../../lib/errors/index.js';
+import type { LockStore } from '../../../lib/core/contract/index.js';
+import { LockErrorCode } from '../../../lib/core/errors/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import {
   zookeeperStore,
@@ -13,11 +13,11 @@ import {
 } from '../../../lib/stores/zookeeper/index.js';
 import { keyNode } from '../../../lib/stores/zookeeper/zookeeper.names.js';
 import { kill, ownClient, patch } from '../../../lib/stores/zookeeper/zookeeper.own-client.js';
-import { newOwner, request, take, until } from '../../support/redis-requests.js';
-import { TcpProxy } from '../../support/tcp-proxy.js';
+import { newOwner, request, take, until } from '../../support/servers/redis/redis-requests.js';
+import { TcpProxy } from '../../support/servers/tcp-proxy.js';
 import { TestEngine } from '../../support/test-engine.js';
-import { connectedClient, ZookeeperBackend } from '../../support/zookeeper-backend.js';
-import { TICK_TIME, ZookeeperServer } from '../../support/zookeeper-server.js';
+import { connectedClient, ZookeeperBackend } from '../../support/servers/zookeeper-backend.js';
+import { TICK_TIME, ZookeeperServer } from '../../support/servers/zookeeper-server.js';
 
 const backend = await ZookeeperBackend.start({
   // Empty containers go at once, however many there are.

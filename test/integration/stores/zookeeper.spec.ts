@@ -1,9 +1,9 @@
 import { afterAll } from '@jest/globals';
 import { zookeeperStore } from '../../../lib/stores/zookeeper/index.js';
 import { storeConformance } from '../../../lib/testing/index.js';
-import { ZookeeperBackend } from '../../support/zookeeper-backend.js';
-import { REFUSED } from '../../support/refused.js';
-import { TICK_TIME } from '../../support/zookeeper-server.js';
+import { ZookeeperBackend } from '../../support/servers/zookeeper-backend.js';
+import { REFUSED } from '../../support/servers/refused.js';
+import { TICK_TIME } from '../../support/servers/zookeeper-server.js';
 import { conformanceGroups } from '../../support/variants.js';
 
 const backend = await ZookeeperBackend.start();

@@ -1,8 +1,8 @@
 import { afterAll, beforeAll, describe } from '@jest/globals';
 import mysql from 'mysql2/promise';
 import { onceSchema, transactionSchema } from '../../../lib/transaction/index.js';
-import { SERVER_NAME, sharedMysql } from '../../support/mysql-server.js';
-import { sharedPostgres } from '../../support/postgres-server.js';
+import { SERVER_NAME, sharedMysql } from '../../support/servers/mysql-server.js';
+import { sharedPostgres } from '../../support/servers/postgres-server.js';
 import { everyClient } from './every-client.js';
 import { poolOf } from './postgres.clients.js';
 import type { MakeClient } from './test-client.js';

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { LockErrorCode } from '../../../lib/errors/index.js';
+import { LockErrorCode } from '../../../lib/core/errors/index.js';
 import {
   lockInTransaction,
   onceInTransaction,
@@ -10,7 +10,7 @@ import {
   type TransactionSource,
 } from '../../../lib/transaction/index.js';
 import { openSession } from '../../../lib/transaction/transaction-session.js';
-import { onMysql } from '../../support/mysql-server.js';
+import { onMysql } from '../../support/servers/mysql-server.js';
 import type { MakeClient, TestClient } from './test-client.js';
 
 /** What has to hold for every library that is recognised, in every mode. The tables must exist. */

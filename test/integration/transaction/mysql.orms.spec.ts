@@ -1,5 +1,5 @@
 import { mysqlOrms } from '../../packages/clients.mjs';
-import { onMysql } from '../../support/mysql-server.js';
+import { onMysql } from '../../support/servers/mysql-server.js';
 import { everyClientOnMysql } from './every-client.on-servers.js';
 
 // It prepares its statements, among them SAVEPOINT: MySQL refuses that, and mysql.spec.ts has the error.

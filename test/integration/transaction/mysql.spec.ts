@@ -2,10 +2,10 @@ import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import mysql from 'mysql2/promise';
-import { LockErrorCode } from '../../../lib/errors/index.js';
+import { LockErrorCode } from '../../../lib/core/errors/index.js';
 import { lockInTransaction, LockTransactionError, transactionSchema } from '../../../lib/transaction/index.js';
-import { onMysql, SERVER_NAME, sharedMysql } from '../../support/mysql-server.js';
-import { TcpProxy } from '../../support/tcp-proxy.js';
+import { onMysql, SERVER_NAME, sharedMysql } from '../../support/servers/mysql-server.js';
+import { TcpProxy } from '../../support/servers/tcp-proxy.js';
 
 let server: Awaited<ReturnType<typeof sharedMysql>>;
 const connections: mysql.Connection[] = [];

@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { LockErrorCode } from '../../../lib/errors/index.js';
+import { LockErrorCode } from '../../../lib/core/errors/index.js';
 import { lockInTransaction, transactionSchema, type TransactionSource } from '../../../lib/transaction/index.js';
 
 const tx = { dialect: 'postgres' as const, query: async () => [] };

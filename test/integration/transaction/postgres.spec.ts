@@ -1,11 +1,11 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { createHash, randomUUID } from 'node:crypto';
 import pg from 'pg';
-import { LockErrorCode } from '../../../lib/errors/index.js';
+import { LockErrorCode } from '../../../lib/core/errors/index.js';
 import { lockInTransaction, LockTransactionError, transactionSchema } from '../../../lib/transaction/index.js';
-import { TcpProxy } from '../../support/tcp-proxy.js';
-import { PgBouncer } from '../../support/pgbouncer.js';
-import { sharedPostgres } from '../../support/postgres-server.js';
+import { TcpProxy } from '../../support/servers/tcp-proxy.js';
+import { PgBouncer } from '../../support/servers/pgbouncer.js';
+import { sharedPostgres } from '../../support/servers/postgres-server.js';
 
 let server: Awaited<ReturnType<typeof sharedPostgres>>;
 const clients: pg.Client[] = [];

@@ -5,8 +5,8 @@ import mysql from 'mysql2/promise';
 import pg from 'pg';
 import { transactionSchema } from '../../../lib/transaction/index.js';
 import { compiled } from '../../support/compiled.js';
-import { SERVER_NAME, sharedMysql } from '../../support/mysql-server.js';
-import { sharedPostgres } from '../../support/postgres-server.js';
+import { SERVER_NAME, sharedMysql } from '../../support/servers/mysql-server.js';
+import { sharedPostgres } from '../../support/servers/postgres-server.js';
 
 const PROCESSES = 4;
 const TIMES = 50;

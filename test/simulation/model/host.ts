@@ -1,5 +1,5 @@
 import { AsyncResource } from 'node:async_hooks';
-import type { Clock, Timer } from '../../../lib/contract/index.js';
+import type { Clock, Timer } from '../../../lib/core/contract/index.js';
 import type { Environment, Fault } from '../environment.js';
 import type { Timeline } from './timeline.js';
 

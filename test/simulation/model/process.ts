@@ -1,7 +1,7 @@
-import { LockEngine } from '../../../lib/engine/lock.engine.js';
-import { LockRuntime } from '../../../lib/lock.runtime.js';
+import { LockEngine } from '../../../lib/core/engine/lock.engine.js';
+import { LockRuntime } from '../../../lib/core/lock.runtime.js';
 import { LockService } from '../../../lib/lock.service.js';
-import { DEFAULT_LOCK_OPTIONS } from '../../../lib/options/index.js';
+import { DEFAULT_LOCK_OPTIONS } from '../../../lib/core/options/index.js';
 import type { Environment } from '../environment.js';
 import type { Host } from './host.js';
 import { StoreClient } from './store.client.js';

@@ -11,7 +11,7 @@ import {
   type StoreHold,
   type StoreInspection,
   type Timer,
-} from '../../../lib/contract/index.js';
+} from '../../../lib/core/contract/index.js';
 import type { Environment } from '../environment.js';
 import type { Host, Traffic } from './host.js';
 import type { StoreServer } from './store.server.js';

@@ -1,7 +1,7 @@
 import { setImmediate } from 'node:timers/promises';
 import FakeTimers from '@sinonjs/fake-timers';
-import type { Timer } from '../../../lib/contract/index.js';
-import { SeededRandom } from '../../support/seeded-random.js';
+import type { Timer } from '../../../lib/core/contract/index.js';
+import { SeededRandom } from '../../support/workers/seeded-random.js';
 
 /** The virtual time, the randomness and the history of one run. Replaces `setTimeout` and `Math.random` until restored. */
 export class Timeline {

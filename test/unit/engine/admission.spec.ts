@@ -1,10 +1,10 @@
 import type { ExecutionContext } from '@nestjs/common';
 import { expect, it } from '@jest/globals';
-import { Admission } from '../../../lib/engine/admission.js';
-import type { Backend } from '../../../lib/engine/backend.js';
-import { LockScope } from '../../../lib/interceptors/lock.scope.js';
-import { LockRuntime } from '../../../lib/lock.runtime.js';
-import { DEFAULT_LOCK_OPTIONS } from '../../../lib/options/index.js';
+import { Admission } from '../../../lib/core/engine/admission.js';
+import type { Backend } from '../../../lib/core/engine/backend.js';
+import { LockScope } from '../../../lib/nest/interceptors/lock.scope.js';
+import { LockRuntime } from '../../../lib/core/lock.runtime.js';
+import { DEFAULT_LOCK_OPTIONS } from '../../../lib/core/options/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { fakeLockService, manualClock } from '../../../lib/testing/index.js';
 import { TestEngine } from '../../support/test-engine.js';

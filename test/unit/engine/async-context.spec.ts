@@ -2,7 +2,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { expect, test } from '@jest/globals';
-import { AsyncContext } from '../../../lib/engine/async-context.js';
+import { AsyncContext } from '../../../lib/utils/async-context.js';
 
 test('each context has its own value, which lasts as long as the async call chain', async () => {
   const a = new AsyncContext<string>();

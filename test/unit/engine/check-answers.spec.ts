@@ -1,7 +1,7 @@
 import { afterEach, describe, expect, it } from '@jest/globals';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { AcquireResult, LockStore, RenewOutcome, StoreHold } from '../../../lib/contract/index.js';
-import type { LockEvents } from '../../../lib/engine/lock.events.js';
+import type { AcquireResult, LockStore, RenewOutcome, StoreHold } from '../../../lib/core/contract/index.js';
+import type { LockEvents } from '../../../lib/core/engine/lock.events.js';
 import { MemoryStore } from '../../../lib/stores/memory/memory.store.js';
 import { TestEngine } from '../../support/test-engine.js';
 

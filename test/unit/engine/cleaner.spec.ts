@@ -1,7 +1,7 @@
 import { expect, it } from '@jest/globals';
-import type { StoreGuarantees } from '../../../lib/contract/index.js';
-import { Backend } from '../../../lib/engine/backend.js';
-import { Cleaner } from '../../../lib/engine/cleaner.js';
+import type { StoreGuarantees } from '../../../lib/core/contract/index.js';
+import { Backend } from '../../../lib/core/engine/backend.js';
+import { Cleaner } from '../../../lib/core/engine/cleaner.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { manualClock } from '../../../lib/testing/index.js';
 

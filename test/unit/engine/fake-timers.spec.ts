@@ -1,6 +1,6 @@
 import { afterEach, expect, it, jest } from '@jest/globals';
-import { systemClock } from '../../../lib/contract/index.js';
-import { DueQueue, type Due } from '../../../lib/due-queue.js';
+import { systemClock } from '../../../lib/core/contract/index.js';
+import { DueQueue, type Due } from '../../../lib/utils/due-queue.js';
 import { fakeLockService } from '../../../lib/testing/index.js';
 
 const DAY = 86_400_000;

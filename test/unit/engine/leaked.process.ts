@@ -1,9 +1,9 @@
 // Handles that are dropped, with and without release(). Run with --expose-gc.
 import { setTimeout as sleep } from 'node:timers/promises';
-import { LockEngine } from '../../../lib/engine/lock.engine.js';
-import { LockRuntime } from '../../../lib/lock.runtime.js';
+import { LockEngine } from '../../../lib/core/engine/lock.engine.js';
+import { LockRuntime } from '../../../lib/core/lock.runtime.js';
 import { LockService } from '../../../lib/index.js';
-import { DEFAULT_LOCK_OPTIONS } from '../../../lib/options/index.js';
+import { DEFAULT_LOCK_OPTIONS } from '../../../lib/core/options/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 
 const engine = new LockEngine({

@@ -2,11 +2,11 @@ import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { getEventListeners } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { inspect } from 'node:util';
-import type { LockStore } from '../../../lib/contract/index.js';
-import { LockEngine } from '../../../lib/engine/lock.engine.js';
-import { LockRuntime } from '../../../lib/lock.runtime.js';
+import type { LockStore } from '../../../lib/core/contract/index.js';
+import { LockEngine } from '../../../lib/core/engine/lock.engine.js';
+import { LockRuntime } from '../../../lib/core/lock.runtime.js';
 import { LockService, type Lock, type LockError } from '../../../lib/index.js';
-import { DEFAULT_LOCK_OPTIONS } from '../../../lib/options/index.js';
+import { DEFAULT_LOCK_OPTIONS } from '../../../lib/core/options/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 
 let store: LockStore;

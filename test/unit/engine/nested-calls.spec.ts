@@ -11,8 +11,8 @@ import {
   LockService,
 } from '../../../lib/index.js';
 import { withTestLocks } from '../../../lib/testing/index.js';
-import { silent } from '../../support/silent-logger.js';
-import { VirtualFleet, type Outcome } from '../../support/virtual-fleet.js';
+import { silent } from '../../support/fakes/silent-logger.js';
+import { VirtualFleet, type Outcome } from '../../support/fakes/virtual-fleet.js';
 
 let fleet: VirtualFleet;
 let locks: LockService;

@@ -11,7 +11,7 @@ import {
   type LockOptions,
   type LockService,
 } from '../../../lib/index.js';
-import { VirtualFleet, type Outcome } from '../../support/virtual-fleet.js';
+import { VirtualFleet, type Outcome } from '../../support/fakes/virtual-fleet.js';
 
 let fleet: VirtualFleet;
 let locks: LockService;

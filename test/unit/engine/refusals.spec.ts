@@ -1,5 +1,5 @@
 import { expect, it } from '@jest/globals';
-import type { AcquireResult, LockStore } from '../../../lib/contract/index.js';
+import type { AcquireResult, LockStore } from '../../../lib/core/contract/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { manualClock } from '../../../lib/testing/index.js';
 import { TestEngine } from '../../support/test-engine.js';

@@ -1,7 +1,7 @@
 import { expect, it, jest } from '@jest/globals';
 import type { Logger } from '@nestjs/common';
-import { LockEngine } from '../../../lib/engine/lock.engine.js';
-import { logLockEvents } from '../../../lib/observability/lock.logger.js';
+import { LockEngine } from '../../../lib/core/engine/lock.engine.js';
+import { logLockEvents } from '../../../lib/nest/observability/lock.logger.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 
 it('what a store warns of when it is opened is reported, and logged', async () => {

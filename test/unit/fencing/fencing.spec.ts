@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { LockErrorCode } from '../../../lib/errors/index.js';
+import { LockErrorCode } from '../../../lib/core/errors/index.js';
 import { fencedKey, fencedRow, fencingFrom, fencingHeaders, type FenceAdapter } from '../../../lib/fencing/index.js';
 
 const LARGEST = 2n ** 63n - 1n;

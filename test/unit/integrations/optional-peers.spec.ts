@@ -1,8 +1,8 @@
 import { expect, it } from '@jest/globals';
-import { failureOf } from '../../../lib/opentelemetry/lock.spans.js';
-import { codeOf } from '../../../lib/observability/error-code.js';
+import { failureOf } from '../../../lib/integrations/opentelemetry/lock.spans.js';
+import { codeOf } from '../../../lib/core/errors/error-code.js';
 import { LockShutdownError, LockUnavailableError } from '../../../lib/index.js';
-import { failureForTerminus10 } from '../../../lib/terminus/lock.health-indicator.js';
+import { failureForTerminus10 } from '../../../lib/integrations/terminus/lock.health-indicator.js';
 
 it('throws a store that is down for Terminus 10 alone', async () => {
   class HealthCheckError extends Error {

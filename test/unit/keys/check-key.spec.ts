@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { checkKey, checkKeys, checkText, keyResolver, lockKey } from '../../../lib/keys/index.js';
+import { checkKey, checkKeys, checkText, keyResolver, lockKey } from '../../../lib/core/keys/index.js';
 
 describe('a key that the application has written', () => {
   it.each([['order:<id>'], ['order:<dto.items.0.id>:x'], ['<0>'], ['order:${id}'], ['заказ:<номер>']])(

@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { minify } from '@swc/core';
-import { keyResolver, lockKey, type KeySource } from '../../../lib/keys/index.js';
+import { keyResolver, lockKey, type KeySource } from '../../../lib/core/keys/index.js';
 
 type AnyFunction = (...args: never[]) => unknown;
 

@@ -1,8 +1,8 @@
 import { EventEmitter } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, describe, expect, it, jest } from '@jest/globals';
-import { EXCLUSIVE } from '../../../lib/contract/index.js';
-import { LockUnavailableError } from '../../../lib/errors/index.js';
+import { EXCLUSIVE } from '../../../lib/core/contract/index.js';
+import { LockUnavailableError } from '../../../lib/core/errors/index.js';
 import { failureOf, toLockError, unreached } from '../../../lib/stores/etcd/etcd.errors.js';
 import { EtcdEntries } from '../../../lib/stores/etcd/etcd.entries.js';
 import { EtcdNames, entryValue } from '../../../lib/stores/etcd/etcd.names.js';
@@ -13,7 +13,7 @@ import { EtcdSessions } from '../../../lib/stores/etcd/etcd.sessions.js';
 import { EtcdWatches } from '../../../lib/stores/etcd/etcd.watches.js';
 import type { EtcdClient } from '../../../lib/stores/etcd/etcd.client.js';
 import { makerOf } from '../../../lib/stores/shared/queue/entry.value.js';
-import { FakeEtcd } from '../../support/fake-etcd.js';
+import { FakeEtcd } from '../../support/fakes/fake-etcd.js';
 
 const names = new EtcdNames('lock');
 const closed = new LockUnavailableError('closed', { retryable: false });

@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
 import pg from 'pg';
-import { LockErrorCode } from '../../../lib/errors/index.js';
+import { LockErrorCode } from '../../../lib/core/errors/index.js';
 import { postgresSchema, postgresStore, type PostgresStoreOptions } from '../../../lib/stores/postgres/index.js';
 import { readPostgresOptions } from '../../../lib/stores/postgres/postgres.options.js';
 import { toLockError } from '../../../lib/stores/postgres/postgres.errors.js';

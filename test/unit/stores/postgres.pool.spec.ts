@@ -2,7 +2,7 @@ import { EventEmitter } from 'node:events';
 import { setImmediate as turn } from 'node:timers/promises';
 import { beforeEach, expect, test } from '@jest/globals';
 import pg from 'pg';
-import { LockErrorCode } from '../../../lib/errors/index.js';
+import { LockErrorCode } from '../../../lib/core/errors/index.js';
 import type { PgPool } from '../../../lib/stores/postgres/index.js';
 import { PgSessions } from '../../../lib/stores/postgres/postgres.pool.js';
 

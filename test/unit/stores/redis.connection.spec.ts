@@ -8,7 +8,7 @@ import { RedisWakeUps } from '../../../lib/stores/redis/redis.wake-ups.js';
 import type { Subscriptions } from '../../../lib/stores/redis-client/redis.subscriptions.js';
 import type { ConnectionListener, RedisDriver, RedisNode } from '../../../lib/stores/redis-client/redis.driver.js';
 import { script } from '../../../lib/stores/redis-client/redis.script.js';
-import { newOwner, request, until } from '../../support/redis-requests.js';
+import { newOwner, request, until } from '../../support/servers/redis/redis-requests.js';
 
 const echoScript = script('echo', (reply) => reply, 'return 1');
 

@@ -3,7 +3,7 @@ import { describe, expect, it } from '@jest/globals';
 import { Cluster, Redis } from 'ioredis';
 import { createClient, createClientPool, createCluster, createSentinel } from 'redis';
 import { createCluster as createCluster5 } from 'redis5';
-import type { Imported } from '../../../lib/load-package.js';
+import type { Imported } from '../../../lib/core/load-package.js';
 import { driverOf } from '../../../lib/stores/redis-client/driver-of.js';
 import { redisStore, type RedisStoreOptions } from '../../../lib/stores/redis/index.js';
 import { ownClient } from '../../../lib/stores/redis-client/redis.own-client.js';

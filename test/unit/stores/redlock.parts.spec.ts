@@ -11,8 +11,8 @@ import {
   type VoteReply,
 } from '../../../lib/stores/redlock/redlock.scripts.js';
 import { contention, holderSeen, noQuorum } from '../../../lib/stores/redlock/redlock.verdict.js';
-import { LockUnavailableError } from '../../../lib/errors/index.js';
-import { until } from '../../support/redis-requests.js';
+import { LockUnavailableError } from '../../../lib/core/errors/index.js';
+import { until } from '../../support/servers/redis/redis-requests.js';
 
 const me = 'a'.repeat(32);
 const failed = (retryable = true) => new NodeFailure(new LockUnavailableError('away', { retryable }), true);

@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { LockOptionsError } from '../../../lib/errors/index.js';
+import { LockOptionsError } from '../../../lib/core/errors/index.js';
 import { sqliteSchema, sqliteStore, type SqliteStoreOptions } from '../../../lib/stores/sqlite/index.js';
 import { readSqliteOptions } from '../../../lib/stores/sqlite/sqlite.options.js';
 

@@ -1,5 +1,5 @@
 import { describe, expect, it, jest } from '@jest/globals';
-import { LockOptionsError, LockUnavailableError } from '../../../lib/errors/index.js';
+import { LockOptionsError, LockUnavailableError } from '../../../lib/core/errors/index.js';
 import { loadDriver } from '../../../lib/stores/sqlite/sqlite.driver.js';
 import { pollDelay } from '../../../lib/stores/sql/table/table.waiters.js';
 import { retryWhileBusy } from '../../../lib/stores/sqlite/sqlite.connection.js';

@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
-import type { AcquireRequest, StoreHold } from '../../../lib/contract/index.js';
-import { WakeSignal } from '../../../lib/stores/shared/wake-signal.js';
+import type { AcquireRequest, StoreHold } from '../../../lib/core/contract/index.js';
+import { WakeSignal } from '../../../lib/utils/wake-signal.js';
 import { jitter, waitLoop, type Attempt } from '../../../lib/stores/shared/wait-loop.js';
 
 const never = new AbortController().signal;

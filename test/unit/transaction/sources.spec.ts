@@ -4,7 +4,7 @@ import { DummyDriver, Kysely, PostgresAdapter, PostgresIntrospector, PostgresQue
 import mysql from 'mysql2';
 import pg from 'pg';
 import { DataSource } from 'typeorm';
-import { LockErrorCode } from '../../../lib/errors/index.js';
+import { LockErrorCode } from '../../../lib/core/errors/index.js';
 import { lockInTransaction, type TransactionSource } from '../../../lib/transaction/index.js';
 
 /** What is said of something that is no open transaction. */

@@ -1,4 +1,4 @@
-import type { HolderInfo } from '../../../contract/index.js';
+import type { HolderInfo } from '../../../core/contract/index.js';
 
 /** Who made an entry, as far as its value says, which is JSON for people. */
 export function makerOf(value: Buffer | undefined): {

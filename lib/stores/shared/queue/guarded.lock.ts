@@ -1,4 +1,4 @@
-import type { LockStore } from '../../../contract/index.js';
+import type { LockStore } from '../../../core/contract/index.js';
 
 /** A lock, as bodies are handed it. */
 export interface GuardedLock {

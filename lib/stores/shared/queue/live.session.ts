@@ -1,4 +1,4 @@
-import { systemClock, type StoreHold, type Timer } from '../../../contract/index.js';
+import { systemClock, type StoreHold, type Timer } from '../../../core/contract/index.js';
 import type { Entry } from './queue.dialect.js';
 
 /** A session of a coordination service. The server removes its entries when it is not kept alive. */

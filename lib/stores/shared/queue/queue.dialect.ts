@@ -1,5 +1,11 @@
-import type { AcquireRequest, HolderInfo, ListedKey, ListRequest, StoreInspection } from '../../../contract/index.js';
-import type { LockError, LockUnavailableError } from '../../../errors/index.js';
+import type {
+  AcquireRequest,
+  HolderInfo,
+  ListedKey,
+  ListRequest,
+  StoreInspection,
+} from '../../../core/contract/index.js';
+import type { LockError, LockUnavailableError } from '../../../core/errors/index.js';
 import type { Opening } from '../opened.js';
 import type { LiveSession } from './live.session.js';
 

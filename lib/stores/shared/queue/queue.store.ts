@@ -6,12 +6,12 @@ import {
   type ListRequest,
   type StoreGuarantees,
   type StoreInspection,
-} from '../../../contract/index.js';
-import { LockLostError, LockOptionsError } from '../../../errors/index.js';
-import { show } from '../../../options/duration.js';
+} from '../../../core/contract/index.js';
+import { LockLostError, LockOptionsError } from '../../../core/errors/index.js';
+import { show } from '../../../core/options/duration.js';
 import { Opened } from '../opened.js';
 import { closedError } from '../store-state.js';
-import { WakeSignal } from '../wake-signal.js';
+import { WakeSignal } from '../../../utils/wake-signal.js';
 import { jitter } from '../wait-loop.js';
 import type { ForEachKey, GuardedLock, GuardingLockStore } from './guarded.lock.js';
 import { EntryHold, type LiveSession } from './live.session.js';

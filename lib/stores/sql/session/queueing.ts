@@ -1,4 +1,4 @@
-import { systemClock, type AcquireRequest, type Timer } from '../../../contract/index.js';
+import { systemClock, type AcquireRequest, type Timer } from '../../../core/contract/index.js';
 import type { SessionDialect } from './session.dialect.js';
 import type { SessionPool } from './session.pool.js';
 import type { Session } from './session.js';

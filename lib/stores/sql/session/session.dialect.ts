@@ -1,5 +1,5 @@
-import type { AcquireRequest, LockStore, StoreInspection } from '../../../contract/index.js';
-import type { LockError } from '../../../errors/index.js';
+import type { AcquireRequest, LockStore, StoreInspection } from '../../../core/contract/index.js';
+import type { LockError } from '../../../core/errors/index.js';
 import type { TableSetup } from '../table-setup.js';
 import type { SqlPool, SqlResult } from '../sql.connection.js';
 

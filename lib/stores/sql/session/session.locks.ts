@@ -1,6 +1,6 @@
-import type { AcquireRequest } from '../../../contract/index.js';
-import { KeyMap } from '../../../key-map.js';
-import { isLockError } from '../../../errors/index.js';
+import type { AcquireRequest } from '../../../core/contract/index.js';
+import { KeyMap } from '../../../utils/key-map.js';
+import { isLockError } from '../../../core/errors/index.js';
 import { watchQueue } from './queueing.js';
 import type { SessionClaim, SessionDialect } from './session.dialect.js';
 import type { SessionPool } from './session.pool.js';

@@ -1,4 +1,4 @@
-import { LockUnavailableError, isLockError } from '../../../errors/index.js';
+import { LockUnavailableError, isLockError } from '../../../core/errors/index.js';
 import type { SqlPool } from '../sql.connection.js';
 import type { AskSession, SessionDialect } from './session.dialect.js';
 import { Reaper } from './reaper.js';

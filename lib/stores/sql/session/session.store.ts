@@ -4,7 +4,7 @@ import type {
   LockStore,
   StoreGuarantees,
   StoreInspection,
-} from '../../../contract/index.js';
+} from '../../../core/contract/index.js';
 import { closedError } from '../../shared/store-state.js';
 import { SERVER_GUARANTEES } from '../table-setup.js';
 import type { SqlPool } from '../sql.connection.js';

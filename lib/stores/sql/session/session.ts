@@ -1,5 +1,5 @@
-import { systemClock, type LockMode, type StoreHold, type Timer } from '../../../contract/index.js';
-import { KeyMap } from '../../../key-map.js';
+import { systemClock, type LockMode, type StoreHold, type Timer } from '../../../core/contract/index.js';
+import { KeyMap } from '../../../utils/key-map.js';
 import type { SqlConnection } from '../sql.connection.js';
 import type { RunnerSettings } from '../sql.runner.js';
 import type { AskSession, SessionClaim, SessionDialect } from './session.dialect.js';

@@ -1,4 +1,4 @@
-import type { HolderInfo, ListedKey, ListRequest, LockStore } from '../../../contract/index.js';
+import type { HolderInfo, ListedKey, ListRequest, LockStore } from '../../../core/contract/index.js';
 import type { Lease } from '../../shared/lease.hold.js';
 
 /** What an acquisition writes. */

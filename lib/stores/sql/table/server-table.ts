@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { ListedKey, ListRequest, StoreGuarantees, StoreInspection } from '../../../contract/index.js';
-import { LockUnavailableError } from '../../../errors/index.js';
+import type { ListedKey, ListRequest, StoreGuarantees, StoreInspection } from '../../../core/contract/index.js';
+import { LockUnavailableError } from '../../../core/errors/index.js';
 import { readBigint, readNumber, readText, unlessNull } from '../read-value.js';
 import { keyHash, readableKey } from '../key-hash.js';
 import { SERVER_GUARANTEES } from '../table-setup.js';

@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
-import type { AcquireRequest, HolderInfo, StoreHolder, StoreInspection } from '../../../contract/index.js';
-import { LockUnavailableError } from '../../../errors/index.js';
+import type { AcquireRequest, HolderInfo, StoreHolder, StoreInspection } from '../../../core/contract/index.js';
+import { LockUnavailableError } from '../../../core/errors/index.js';
 import type { Lease } from '../../shared/lease.hold.js';
 import type { Claim, ClaimResult, KeyState, LockTable } from './lock.table.js';
 

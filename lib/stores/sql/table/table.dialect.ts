@@ -1,4 +1,4 @@
-import type { LockError } from '../../../errors/index.js';
+import type { LockError } from '../../../core/errors/index.js';
 import type { TableSetup } from '../table-setup.js';
 import type { SqlResult } from '../sql.connection.js';
 import type { Statement } from '../statement.js';

@@ -10,8 +10,8 @@ import {
   type StoreGuarantees,
   type StoreHold,
   type StoreInspection,
-} from '../../../contract/index.js';
-import { inChunks, inGroups } from '../../shared/in-chunks.js';
+} from '../../../core/contract/index.js';
+import { inChunks, inGroups } from '../../../utils/in-chunks.js';
 import { extend, isShared, LeaseHold, leasesOf, SharedHold, type Releaser } from '../../shared/lease.hold.js';
 import { closedError } from '../../shared/store-state.js';
 import { waitLoop, type Refusal } from '../../shared/wait-loop.js';

@@ -1,6 +1,6 @@
-import type { AcquireRequest } from '../../../contract/index.js';
+import type { AcquireRequest } from '../../../core/contract/index.js';
 import { jitter, type Waiters } from '../../shared/wait-loop.js';
-import type { WakeSignal } from '../../shared/wake-signal.js';
+import type { WakeSignal } from '../../../utils/wake-signal.js';
 import type { SqlPool } from '../sql.connection.js';
 import type { Refused } from './lock.table.js';
 

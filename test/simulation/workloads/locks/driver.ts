@@ -1,5 +1,5 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { HAND_OFF_BITS, leaseDeadline } from '../../../../lib/contract/index.js';
+import { HAND_OFF_BITS, leaseDeadline } from '../../../../lib/core/contract/index.js';
 import { isLockError, LockErrorCode, type AcquireOptions, type Lock } from '../../../../lib/index.js';
 import type { Process } from '../../model/process.js';
 import type { Grant } from '../../model/store.server.js';

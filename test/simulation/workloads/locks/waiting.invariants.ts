@@ -1,4 +1,4 @@
-import { HAND_OFF_BITS, leaseDeadline } from '../../../../lib/contract/index.js';
+import { HAND_OFF_BITS, leaseDeadline } from '../../../../lib/core/contract/index.js';
 import { LockErrorCode } from '../../../../lib/index.js';
 import type { Invariant } from '../workload.js';
 import {

@@ -1,4 +1,0 @@
-export * from './clock.js';
-export * from './lease-deadline.js';
-export * from './store.contract.js';
-export * from './record.contract.js';

@@ -1,0 +1,278 @@
+import {
+  EXCLUSIVE,
+  type AcquireRequest,
+  type AcquireResult,
+  type HolderInfo,
+  type QueueStatus,
+} from '../contract/index.js';
+import type { Backend } from './backend.js';
+import { onAbort } from '../../utils/cancellation.js';
+import { checkAcquired, inspected } from './check-answers.js';
+import type { EngineContext } from './engine.context.js';
+import { Lease } from './lease.js';
+import type { LockRequest } from './lock.request.js';
+import { ownerToken } from './owner-token.js';
+import { Pause } from './pause.js';
+
+const MIN_POLL_MS = 1;
+const FIRST_POLL_MS = 50;
+const FIRST_RETRY_MS = 20;
+const MAX_BACKOFF_MS = 500;
+/** How long a call with `wait: 0` waits for the store's first connection. */
+const SINGLE_ATTEMPT_CONNECT_MS = 1_000;
+/** A store that has not replied for this long counts as unavailable when a wait ends. */
+export const MAX_SILENCE_MS = 250;
+
+/** The local side of an acquisition. */
+export interface AcquirerListener {
+  /** Returns the request of the waiter that would get the key now. Not called after {@link Acquirer.stop}. */
+  nextRequest(): LockRequest;
+  onStatus(status: QueueStatus): void;
+  /** Called when an inspection of the key, rather than the acquisition itself, has updated the status. */
+  onInspected?(): void;
+  /** Called once: with a valid lease that suits `nextRequest()`, or without one after {@link Acquirer.stop}. */
+  onEnded(lease: Lease | undefined): void;
+}
+
+/** An identity in the store. Retries reuse it, to keep its place in the queue and to find a grant whose reply was lost. */
+interface Owner {
+  readonly token: string;
+  /** The same in all of its requests, so that it does not matter which of them arrives last. */
+  readonly ttl: number;
+  /** Whether the store may have a queue entry or a lease for it. */
+  needsCleanup: boolean;
+  hasUnconfirmedRequest: boolean;
+}
+
+/** Acquires one key in the store: polls and retries until the key is granted or no caller waits for it. */
+export class Acquirer {
+  readonly #controller = new AbortController();
+  readonly #pause: Pause;
+  #stopped = false;
+  #owner: Owner | undefined;
+  #status: QueueStatus | undefined;
+  /** The start of a status refresh that has had no reply yet. */
+  #refreshingSince: number | undefined;
+
+  constructor(
+    private readonly context: EngineContext,
+    private readonly backend: Backend,
+    private readonly key: string,
+    private readonly listener: AcquirerListener,
+  ) {
+    this.#pause = new Pause(context.clock);
+  }
+
+  get stopped(): boolean {
+    return this.#stopped;
+  }
+
+  /** The last status that the store has reported. */
+  get status(): QueueStatus | undefined {
+    return this.#status;
+  }
+
+  get holder(): HolderInfo | undefined {
+    return this.#status?.kind === 'contended' ? this.#status.holder : undefined;
+  }
+
+  /** How long a status refresh has been without a reply, in ms. */
+  get silentFor(): number {
+    return this.#refreshingSince === undefined ? 0 : this.context.clock.now() - this.#refreshingSince;
+  }
+
+  /** Whether the store has reported another holder, and has not gone silent since. */
+  get isContended(): boolean {
+    return this.#status?.kind === 'contended' && this.silentFor < MAX_SILENCE_MS;
+  }
+
+  /** Runs the acquisition to its end. Never rejects. */
+  async run(): Promise<void> {
+    this.context.pending.add();
+    let granted: Lease | undefined;
+    let refusals = 0;
+    let failures = 0;
+
+    while (granted === undefined && this.#isWanted()) {
+      this.#pause.begin();
+      try {
+        const request = this.listener.nextRequest();
+        if (!this.backend.isOpen) {
+          await this.#open(request);
+          continue;
+        }
+        const owner = (this.#owner ??= newOwner(request.ttl));
+        const result = await this.#attempt(owner, request);
+        if (!result.acquired) {
+          failures = 0;
+          this.#report({ kind: 'contended', holder: result.holder });
+          // After a single attempt, callers that have arrived meanwhile join the store's queue at once.
+          if (request.wait > 0) await this.#pause.last(pollDelay(result, refusals++));
+          continue;
+        }
+
+        const lease = new Lease(this.context, this.backend, result.hold, owner);
+        this.#owner = undefined;
+        // The waiter that the request was sent for may have left, and the next one may have another ttl.
+        let { ttl } = owner;
+        while (this.#isWanted() && ttl !== this.listener.nextRequest().ttl) {
+          ({ ttl } = this.listener.nextRequest());
+          // The key is no longer contended, so a missing reply from here on is an outage.
+          this.#refreshingSince = this.context.clock.now();
+          await changeTtl(lease, ttl);
+        }
+        if (this.#stopped) lease.release().catch(() => undefined);
+        else granted = requireValid(lease, ttl);
+      } catch (cause) {
+        this.#report({ kind: 'unreachable', cause });
+        await this.#pause.last(backoff(FIRST_RETRY_MS, failures++));
+      }
+    }
+
+    if (this.#owner?.needsCleanup) {
+      this.context.cleaner.abandon(this.backend, this.key, this.#owner.token, this.#owner.ttl);
+    }
+    this.#stopped = true;
+    this.listener.onEnded(granted);
+    this.context.pending.done();
+  }
+
+  /** Cancels the acquisition. Whatever it has taken in the store is given back. */
+  stop(): void {
+    this.#stopped = true;
+    this.#controller.abort();
+    this.#pause.end();
+  }
+
+  /** Skips the rest of the poll interval, because the key may be free. Returns whether the acquirer was pausing. */
+  pollNow(): boolean {
+    return this.#pause.end();
+  }
+
+  /** Verifies the last status: a store that pushes is silent both while the key is held and while it is down. */
+  refreshStatus(): void {
+    const last = this.#status;
+    if (last === undefined || this.#refreshingSince !== undefined) return;
+    const since = (this.#refreshingSince = this.context.clock.now());
+    if (this.pollNow()) return;
+    void this.#inspect(last).then((status) => {
+      // A status that has arrived meanwhile is newer.
+      if (this.#stopped || this.#refreshingSince !== since) return;
+      this.#setStatus(status);
+      this.listener.onInspected?.();
+    });
+  }
+
+  #isWanted(): boolean {
+    return !this.#stopped;
+  }
+
+  async #attempt(owner: Owner, { mode = EXCLUSIVE, wait }: LockRequest): Promise<AcquireResult> {
+    const { store } = this.backend;
+    const request = withLazySignal(this.#controller, {
+      key: this.key,
+      owner: owner.token,
+      label: this.context.label,
+      mode,
+      ttl: owner.ttl,
+      wait: wait > 0,
+      onStatus: (status: QueueStatus) => this.#report(status),
+    });
+    const wasKnown = owner.needsCleanup;
+    owner.needsCleanup = true;
+    const result = checkAcquired(store, request, await store.acquire(request));
+    // A refused single attempt leaves nothing in the store.
+    if (!result.acquired && !request.wait) owner.needsCleanup = wasKnown;
+    return result;
+  }
+
+  async #open({ wait }: LockRequest): Promise<void> {
+    const { backend } = this;
+    let giveUp!: (error: Error) => void;
+    const givenUp = new Promise<never>((_, reject) => (giveUp = reject));
+    const onTimeout = (): void => {
+      const { trouble: cause } = backend;
+      const detail = cause instanceof Error ? `: ${cause.message}` : '';
+      giveUp(new Error(`it was not open within ${SINGLE_ATTEMPT_CONNECT_MS} ms${detail}`, { cause }));
+    };
+    const timer = wait > 0 ? undefined : this.context.clock.after(SINGLE_ATTEMPT_CONNECT_MS, onTimeout);
+    const stopListening = onAbort(this.#controller.signal, () => giveUp(new Error('the acquisition was cancelled')));
+    try {
+      await Promise.race([backend.open(), givenUp]);
+    } finally {
+      timer?.cancel();
+      stopListening();
+    }
+  }
+
+  async #inspect(last: QueueStatus): Promise<QueueStatus> {
+    try {
+      const holder = await inspected(this.backend.store, this.key);
+      if (holder === undefined) return last;
+      // A grant whose reply was lost is no sign of contention.
+      const mayBeOwn =
+        holder.owner === undefined ? holder.label === this.context.label : holder.owner === this.#owner?.token;
+      return mayBeOwn ? last : { kind: 'contended', holder };
+    } catch (cause) {
+      return { kind: 'unreachable', cause };
+    }
+  }
+
+  #report(status: QueueStatus): void {
+    if (this.#stopped) return;
+    if (status.kind === 'unreachable' && this.#owner !== undefined) this.#owner.hasUnconfirmedRequest = true;
+    this.#setStatus(status);
+    this.listener.onStatus(status);
+  }
+
+  #setStatus(status: QueueStatus): void {
+    this.#status = status;
+    this.#refreshingSince = undefined;
+  }
+}
+
+const CONTROLLER = Symbol('controller');
+const LAZY_SIGNAL: PropertyDescriptor = {
+  enumerable: true,
+  get(this: { [CONTROLLER]: AbortController }) {
+    return this[CONTROLLER].signal;
+  },
+};
+
+/**
+ * Adds `signal` as an own property, which survives `{ ...request }`. It is a getter because Node creates a signal on first use, which is slow,
+ * and a free key needs none. All requests share that getter: V8 would keep one per request until a major garbage collection.
+ */
+function withLazySignal(controller: AbortController, request: Omit<AcquireRequest, 'signal'>): AcquireRequest {
+  Object.assign(request, { [CONTROLLER]: controller });
+  return Object.defineProperty(request, 'signal', LAZY_SIGNAL) as AcquireRequest;
+}
+
+function newOwner(ttl: number): Owner {
+  return { token: ownerToken(), ttl, needsCleanup: false, hasUnconfirmedRequest: false };
+}
+
+/** Sets the ttl of a new lease, or abandons it and throws. */
+async function changeTtl(lease: Lease, ttl: number): Promise<void> {
+  const { outcome, cause } = await lease.renew(ttl);
+  if (outcome === 'renewed') return;
+  lease.abandon();
+  throw new Error(`it did not confirm the ttl (${ttl} ms) of a granted lease`, { cause });
+}
+
+/** Returns a new lease if it is valid, or abandons it and throws. */
+function requireValid(lease: Lease, ttl: number): Lease {
+  if (lease.check()) return lease;
+  lease.abandon();
+  throw new Error(`the store took longer than the ttl (${ttl} ms) to answer, or lost the key at once`);
+}
+
+function pollDelay({ retryIn, holder }: Extract<AcquireResult, { acquired: false }>, refusals: number): number {
+  const delay = Number.isFinite(retryIn) ? (retryIn as number) : backoff(FIRST_POLL_MS, refusals);
+  const { remaining = Infinity } = holder ?? {};
+  return Math.max(MIN_POLL_MS, Math.min(delay, remaining > 0 ? remaining : Infinity));
+}
+
+function backoff(first: number, attempts: number): number {
+  return Math.min(first * 2 ** attempts, MAX_BACKOFF_MS) * (0.75 + Math.random() / 2);
+}

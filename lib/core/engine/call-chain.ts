@@ -1,0 +1,80 @@
+import { AsyncContext } from '../../utils/async-context.js';
+import type { Backend } from './backend.js';
+import type { HoldSet } from './hold-set.js';
+import type { Hold } from './hold.js';
+import { LockHandle } from './lock-handle.js';
+import type { Lock, LockBody } from './lock.js';
+
+interface Entry {
+  readonly holds: HoldSet;
+  readonly lock: Lock;
+}
+
+interface Link {
+  /** Cleared when the call ends. Work that the body has started can outlive it, and must not keep it in memory. */
+  entry: Entry | undefined;
+  outer: Link | undefined;
+}
+
+/** A body's place in the call chain. */
+export interface ChainScope {
+  /** Runs the body, and everything that it starts, under the lock. */
+  run<T>(body: LockBody<T>): Promise<T>;
+  /** Removes the lock from the chain of any work that is still running. */
+  end(): void;
+}
+
+/** The locks that the current async call chain runs under. A lost lock stays in the chain, so that its body can find out. */
+export class CallChain {
+  readonly #links = new AsyncContext<Link>();
+
+  open(holds: HoldSet): ChainScope {
+    const lock = new LockHandle(holds);
+    const link: Link = { entry: { holds, lock }, outer: skipEnded(this.#links.get()) };
+    return {
+      // A Prisma or Knex query only starts when its `then()` is called, which must happen in this context.
+      run: (body) => this.#links.run(link, () => Promise.resolve(body(lock))),
+      end: () => {
+        link.entry = undefined;
+        link.outer = skipEnded(link.outer);
+      },
+    };
+  }
+
+  /** Returns the innermost lock, or the innermost one that includes `key`. It may be lost. */
+  current(key?: string): Lock | undefined {
+    return this.#find(({ keys }) => key === undefined || keys.includes(key))?.lock;
+  }
+
+  /** Returns the chain's innermost hold of a key. It may be lost. */
+  holdOf(backend: Backend, key: string): Hold | undefined {
+    const matches = (hold: Hold): boolean => hold.backend === backend && hold.key === key;
+    return this.#find(({ holds }) => holds.some(matches))?.holds.holds.find(matches);
+  }
+
+  /** Whether the chain has any valid lock. */
+  get isLocked(): boolean {
+    return this.#find(({ held }) => held) !== undefined;
+  }
+
+  /** The number of links that the chain keeps in memory. */
+  get depth(): number {
+    let depth = 0;
+    for (let link = this.#links.get(); link !== undefined; link = link.outer) depth += 1;
+    return depth;
+  }
+
+  #find(matches: (holds: HoldSet) => boolean): Entry | undefined {
+    for (let link = this.#links.get(); link !== undefined; link = link.outer) {
+      const { entry } = link;
+      if (entry !== undefined && !entry.holds.isReleased && matches(entry.holds)) return entry;
+    }
+    return undefined;
+  }
+}
+
+function skipEnded(first: Link | undefined): Link | undefined {
+  let link = first;
+  while (link !== undefined && link.entry === undefined) link = link.outer;
+  return link;
+}

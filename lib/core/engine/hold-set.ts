@@ -1,0 +1,140 @@
+import type { StoreGuarantees } from '../contract/index.js';
+import { LockLostError, LockOptionsError } from '../errors/index.js';
+import type { Duration } from '../options/duration.js';
+import type { Backend } from './backend.js';
+import type { Caller } from './caller.js';
+import { onAbort } from '../../utils/cancellation.js';
+import type { Hold } from './hold.js';
+import type { HeldLock } from './lock.js';
+
+/** The holds of one call as one lock, which is lost as soon as any of them is. With `enabled: false` it has keys, but no holds. */
+export class HoldSet implements HeldLock {
+  readonly holds: Hold[] = [];
+  readonly #releaseCallbacks: (() => void)[] = [];
+  readonly #extraSignals: AbortSignal[] = [];
+  #signal: AbortSignal | undefined;
+  #isReleased = false;
+  #release: Promise<boolean> | undefined;
+
+  constructor(
+    readonly backend: Backend,
+    readonly keys: readonly string[],
+    private readonly caller: Caller,
+  ) {}
+
+  get key(): string {
+    return this.keys.join(', ');
+  }
+
+  get store(): string {
+    return this.backend.name;
+  }
+
+  get guarantees(): StoreGuarantees {
+    return this.backend.store.guarantees;
+  }
+
+  get fencingToken(): bigint {
+    const [first] = this.holds;
+    if (first === undefined) {
+      throw new LockOptionsError(
+        `There is no fencing token for "${this.key}": locking is switched off (enabled: false).`,
+      );
+    }
+    if (this.holds.length > 1 && this.guarantees.fencing === 'per-key') {
+      throw new LockOptionsError(
+        `The store "${this.store}" numbers each key by itself, so there is no one token for ${this.keys.length} keys. ` +
+          'Lock the keys one inside the other and use the token of each.',
+      );
+    }
+    // A reentrant call with further keys may have raised the token of any hold.
+    return this.holds.reduce((max, { fencingToken }) => (fencingToken > max ? fencingToken : max), first.fencingToken);
+  }
+
+  get signal(): AbortSignal {
+    this.#signal ??= this.#combine([...this.holds.map(({ signal }) => signal), ...this.#extraSignals]);
+    return this.#signal;
+  }
+
+  get held(): boolean {
+    return !this.#isReleased && this.holds.every(({ held }) => held);
+  }
+
+  /** Whether `release()` has been called, on a lost lock or not. */
+  get isReleased(): boolean {
+    return this.#isReleased;
+  }
+
+  get lostError(): LockLostError | undefined {
+    return this.holds.find(({ lostError }) => lostError)?.lostError;
+  }
+
+  /**
+   * Starts the holds and gives them a common fencing token, after the last key has been acquired.
+   *
+   * @throws LockLostError if a key was lost while the call waited for the others
+   */
+  start(): void {
+    this.throwIfLost();
+    for (const hold of this.holds) hold.start();
+    if (this.holds.length === 1 || this.guarantees.fencing !== 'global') return;
+    const token = this.fencingToken;
+    for (const hold of this.holds) hold.shareToken(token);
+  }
+
+  /** Lets another signal abort {@link signal} without ending the lock. Must be called before the body starts. */
+  abortWith(signal: AbortSignal): void {
+    this.#extraSignals.push(signal);
+  }
+
+  remaining(): number {
+    return this.#isReleased ? 0 : Math.min(...this.holds.map((hold) => hold.remaining()));
+  }
+
+  throwIfLost(): void {
+    if (!this.held) throw this.lostError ?? new LockLostError(this.key, 'it was released');
+  }
+
+  async extend(duration?: Duration): Promise<number> {
+    this.throwIfLost();
+    await Promise.all(this.holds.map((hold) => hold.extend(duration)));
+    this.throwIfLost();
+    return this.remaining();
+  }
+
+  /** Gives up this call's share of each hold. A key that a reentrant call also uses stays locked until that call ends. */
+  release(): Promise<boolean> {
+    // A `released` listener can call this again before the first call has returned.
+    if (this.#isReleased) return this.#release ?? Promise.resolve(true);
+    this.#isReleased = true;
+    this.#release = this.#onlyHold?.leave() ?? this.#leaveAll();
+    for (const callback of this.#releaseCallbacks) void this.#release.then(callback);
+    return this.#release;
+  }
+
+  /** Calls back when the release has completed. */
+  onReleased(callback: () => void): void {
+    this.#releaseCallbacks.push(callback);
+  }
+
+  get #onlyHold(): Hold | undefined {
+    return this.holds.length === 1 ? this.holds[0] : undefined;
+  }
+
+  /** Unlike `AbortSignal.any()`, which Node keeps in memory while it has a listener, this signal is detached at the release. */
+  #combine(sources: readonly AbortSignal[]): AbortSignal {
+    if (sources.length === 1 && this.#onlyHold !== undefined) return this.#onlyHold.signal;
+    const controller = new AbortController();
+    for (const source of sources) {
+      const abort = (): void => this.caller.run(() => controller.abort(source.reason));
+      if (source.aborted) abort();
+      else if (!this.#isReleased) this.onReleased(onAbort(source, abort));
+    }
+    return controller.signal;
+  }
+
+  async #leaveAll(): Promise<boolean> {
+    const released = await Promise.all(this.holds.map((hold) => hold.leave()));
+    return released.every(Boolean);
+  }
+}

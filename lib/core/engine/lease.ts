@@ -1,0 +1,254 @@
+import { leaseDeadline, type RenewOutcome, type RenewRequest, type StoreHold } from '../contract/index.js';
+import type { Due } from '../../utils/due-queue.js';
+import type { Backend } from './backend.js';
+import { checkReleased, isTime, renewed } from './check-answers.js';
+import type { EngineContext } from './engine.context.js';
+
+/** The fraction of the ttl that remains at the first renewal attempt. It leaves time for retries. */
+const RENEW_WHEN_LEFT = 2 / 3;
+/** Renewals that are due within this fraction of the ttl are sent in one batch. */
+const BATCH_WINDOW = 1 / 30;
+/** The minimum pause between two renewals, as a fraction of the ttl. */
+const RETRY_AFTER = 1 / 6;
+/** A retained lease outlasts `minHold` by this margin, so that it is released before it expires. */
+const RETENTION_MARGIN_MS = 500;
+
+const GONE = 'its store no longer has it';
+
+export interface Renewal {
+  readonly outcome: RenewOutcome;
+  /** The store's error, if the outcome is unknown. */
+  readonly cause?: unknown;
+}
+
+/** The current user of a lease. */
+export interface LeaseListener {
+  onLost(reason: string, cause?: unknown): void;
+  onRenewal?(renewal: Renewal): void;
+}
+
+/**
+ * One grant of the store, from acquisition to release. With hand-off it serves several holds in turn.
+ *
+ * Only this class changes a lease in the store. A renewal *sets* the expiry and can therefore shorten it, so three rules keep
+ * {@link validUntil} at or below the store's expiry:
+ *
+ * 1. At most one renewal is in flight.
+ * 2. A shorter lease counts from when it is sent, a longer one from when it is confirmed.
+ * 3. A request without a reply may still arrive, even after newer ones. Its ttl limits every later renewal.
+ */
+export class Lease implements Due {
+  dueAt = Infinity;
+  slot = 0;
+  readonly grantedAt: number;
+
+  #ended = false;
+  #listener: LeaseListener | undefined;
+  #ttl: number;
+  #autoRenew = false;
+  /** The time promised by `extend()` or `minHold`. */
+  #promisedUntil = -Infinity;
+  /** The last well-formed `validUntil` of the store. */
+  #reportedUntil = -Infinity;
+  /** The earliest expiry that an unconfirmed request can cause. */
+  #worstCaseExpiry = Infinity;
+  #shortestUnconfirmedTtl = Infinity;
+  #longestTtl: number;
+  #renewal: Promise<Renewal> | undefined;
+  #lastRenewalEndedAt = -Infinity;
+
+  constructor(
+    private readonly context: EngineContext,
+    readonly backend: Backend,
+    readonly storeHold: StoreHold,
+    { ttl, hasUnconfirmedRequest }: { readonly ttl: number; readonly hasUnconfirmedRequest: boolean },
+  ) {
+    this.grantedAt = context.clock.now();
+    this.#ttl = this.#longestTtl = ttl;
+    if (hasUnconfirmedRequest) this.#shortestUnconfirmedTtl = ttl;
+    storeHold.onLost = (cause) => this.lose(GONE, cause);
+  }
+
+  /** Renews leases of one store in a single request. None of them may have a renewal in flight. */
+  static renewAll(backend: Backend, leases: readonly Lease[]): void {
+    const requests = leases.map((lease) => ({ hold: lease.storeHold, ttl: lease.#renewalTtl }));
+    const sentAt = leases[0]?.context.clock.now() ?? 0;
+    const replies = sendRenewals(backend, requests);
+    leases.forEach((lease, index) => {
+      const reply = replies.then((renewals) => renewals[index] as Renewal);
+      void lease.#trackRenewal((requests[index] as RenewRequest).ttl, sentAt, reply);
+    });
+  }
+
+  get listener(): LeaseListener | undefined {
+    return this.#listener;
+  }
+
+  /** `false` where the store keeps the lock alive with a session or a connection. */
+  get isRenewable(): boolean {
+    return this.backend.store.renew !== undefined;
+  }
+
+  /** Whether a longer lease than the holder's ttl has been requested. */
+  get mayExceedTtl(): boolean {
+    return this.isRenewable && this.#longestTtl > this.#ttl;
+  }
+
+  /** The time until which the store certainly keeps the lease, on the engine's clock. */
+  get validUntil(): number {
+    const { validUntil } = this.storeHold;
+    if (isTime(validUntil)) this.#reportedUntil = validUntil;
+    return Math.min(this.#reportedUntil, this.#worstCaseExpiry);
+  }
+
+  /** The time of the next automatic renewal; `Infinity` if none is needed or one is in flight. */
+  get renewAt(): number {
+    const isNeeded = this.#autoRenew || this.#worstCaseExpiry < this.#promisedUntil;
+    if (!isNeeded || this.#ended || !this.isRenewable || this.#renewal !== undefined) return Infinity;
+    const window = this.#reliableTtl * BATCH_WINDOW;
+    const due = this.validUntil - this.#reliableTtl * RENEW_WHEN_LEFT;
+    return Math.max(Math.floor(due / window) * window, this.#lastRenewalEndedAt + this.#reliableTtl * RETRY_AFTER);
+  }
+
+  /** Gives the lease to a holder, and watches its expiry from now on. */
+  assign(listener: LeaseListener, { ttl, renew }: { readonly ttl: number; readonly renew: boolean }): void {
+    this.#listener = listener;
+    this.#ttl = ttl;
+    this.#autoRenew = renew;
+    this.schedule();
+  }
+
+  /** Registers the next renewal or the expiry with the watchdog. */
+  schedule(): void {
+    if (!this.#ended) this.context.watchdog.watch(this, Math.min(this.renewAt, this.validUntil));
+  }
+
+  /** Returns whether the lease is valid, and reports it as lost if it has expired. */
+  check(now = this.context.clock.now()): boolean {
+    if (now >= this.validUntil) this.lose('its lease ran out before it could be renewed');
+    return !this.#ended;
+  }
+
+  /** Sets the lease to `ttl` ms from now, after any renewal in flight. Without `ttl`, renews it as the watchdog does. Never rejects. */
+  renew(ttl?: number): Promise<Renewal> {
+    return this.#renewInTurn(() => ttl ?? this.#renewalTtl);
+  }
+
+  /** Makes the lease last for at least `duration` ms. Never rejects. */
+  async extend(duration: number): Promise<Renewal> {
+    const { clock } = this.context;
+    this.#longestTtl = Math.max(this.#longestTtl, duration);
+    const until = leaseDeadline(clock.now(), duration);
+    const renewal = await this.#renewInTurn(() =>
+      Math.max(duration, Math.ceil(Math.max(this.validUntil, this.#promisedUntil) - clock.now())),
+    );
+    if (renewal.outcome === 'renewed') this.#promisedUntil = Math.max(this.#promisedUntil, until);
+    this.schedule();
+    return renewal;
+  }
+
+  /** Keeps the lease for `duration` ms without a holder. It expires soon afterwards, even if this process is gone by then. */
+  retain(duration: number, listener: LeaseListener): void {
+    const { clock, pending } = this.context;
+    this.#promisedUntil = clock.now() + duration;
+    this.assign(listener, { ttl: this.#ttl, renew: false });
+    const renewal = this.renew(Math.ceil(duration) + RETENTION_MARGIN_MS);
+    pending.add();
+    void renewal.then(() => pending.done());
+  }
+
+  /** Ends the lease and notifies its listener. The store may still have it: see {@link abandon}. */
+  lose(reason: string, cause?: unknown): void {
+    if (this.#ended) return;
+    this.forget();
+    this.#listener?.onLost(reason, cause);
+  }
+
+  /**
+   * Releases the key in the store.
+   *
+   * @returns whether the store still had the lease
+   * @throws the store's error if the outcome is unknown; the release is then retried in the background
+   */
+  async release(): Promise<boolean> {
+    this.forget();
+    this.context.pending.add();
+    try {
+      return checkReleased(this.backend.store, 'release()', await this.storeHold.release());
+    } catch (error) {
+      this.abandon();
+      throw error;
+    } finally {
+      this.context.pending.done();
+    }
+  }
+
+  /** Removes the lease from the store in the background. */
+  abandon(): void {
+    this.forget();
+    this.context.cleaner.abandon(this.backend, this.storeHold.key, this.storeHold.owner, this.#longestTtl);
+  }
+
+  /** Stops watching the lease, and leaves the store as it is. */
+  forget(): void {
+    this.#ended = true;
+    this.storeHold.onLost = undefined;
+    this.context.watchdog.forget(this);
+  }
+
+  /** The ttl that an automatic renewal requests. It does not undo an extension. */
+  get #renewalTtl(): number {
+    return Math.max(this.#ttl, Math.ceil(this.#promisedUntil - this.context.clock.now()));
+  }
+
+  /** The ttl that an automatic renewal can be relied on for. */
+  get #reliableTtl(): number {
+    return Math.min(this.#ttl, this.#shortestUnconfirmedTtl);
+  }
+
+  async #renewInTurn(getTtl: () => number): Promise<Renewal> {
+    while (this.#renewal !== undefined) await this.#renewal;
+    if (!this.check()) return { outcome: 'lost' };
+    if (!this.isRenewable) return { outcome: 'renewed' };
+    const ttl = getTtl();
+    const sentAt = this.context.clock.now();
+    const reply = sendRenewals(this.backend, [{ hold: this.storeHold, ttl }]).then(([renewal]) => renewal as Renewal);
+    return this.#trackRenewal(ttl, sentAt, reply);
+  }
+
+  #trackRenewal(ttl: number, sentAt: number, reply: Promise<Renewal>): Promise<Renewal> {
+    this.#longestTtl = Math.max(this.#longestTtl, ttl);
+    this.#worstCaseExpiry = Math.min(
+      this.validUntil,
+      leaseDeadline(sentAt, Math.min(ttl, this.#shortestUnconfirmedTtl)),
+    );
+    this.#renewal = reply.then((renewal) => {
+      this.#renewal = undefined;
+      if (!this.#ended) this.#applyRenewal(renewal, ttl, sentAt);
+      return renewal;
+    });
+    this.schedule();
+    return this.#renewal;
+  }
+
+  #applyRenewal(renewal: Renewal, ttl: number, sentAt: number): void {
+    if (renewal.outcome === 'lost') {
+      this.lose(GONE, new Error('a renewal found that the key is gone or has another owner'));
+      return;
+    }
+    const shortestTtl = Math.min(ttl, this.#shortestUnconfirmedTtl);
+    if (renewal.outcome === 'renewed') this.#worstCaseExpiry = leaseDeadline(sentAt, shortestTtl);
+    else this.#shortestUnconfirmedTtl = shortestTtl;
+    this.#lastRenewalEndedAt = this.context.clock.now();
+    this.schedule();
+    this.#listener?.onRenewal?.(renewal);
+  }
+}
+
+async function sendRenewals({ store }: Backend, requests: readonly RenewRequest[]): Promise<Renewal[]> {
+  try {
+    return (await renewed(store, requests)).map((outcome) => ({ outcome }));
+  } catch (cause) {
+    return requests.map(() => ({ outcome: 'unknown', cause }));
+  }
+}

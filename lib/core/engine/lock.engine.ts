@@ -1,0 +1,366 @@
+import {
+  systemClock,
+  type Clock,
+  type ListedKey,
+  type ListRequest,
+  type LockStore,
+  type StoreInspection,
+} from '../contract/index.js';
+import {
+  LockContendedError,
+  LockLostError,
+  LockOptionsError,
+  LockReentrancyError,
+  LockShutdownError,
+  LockUnavailableError,
+} from '../errors/index.js';
+import { KeyMap } from '../../utils/key-map.js';
+import { Admission } from './admission.js';
+import { Backend } from './backend.js';
+import { CallChain } from './call-chain.js';
+import { Caller } from './caller.js';
+import { checkReleased, inspected } from './check-answers.js';
+import { Cleaner } from './cleaner.js';
+import type { EngineContext } from './engine.context.js';
+import { guardedTracer } from './guarded-tracer.js';
+import type { HandOffLimits } from './hand-off.js';
+import { HoldSet } from './hold-set.js';
+import type { Hold } from './hold.js';
+import { keepAliveUntil } from '../../utils/keep-alive.js';
+import { KeyQueue } from './key-queue.js';
+import { LockHandle } from './lock-handle.js';
+import { about, LockEventHub, type LockEventListener, type LockEventName } from './lock.events.js';
+import type { Lock, LockBody } from './lock.js';
+import { limitOf, type BodyCall, type LockCall, type LockRequest } from './lock.request.js';
+import type { LockTelemetrySource, LockTracer, StoreName } from './lock.telemetry.js';
+import { WaitGroup } from '../../utils/wait-group.js';
+import { Waiter } from './waiter.js';
+import { Watchdog } from './watchdog.js';
+
+export interface EngineOptions {
+  /** At least one store, by name. */
+  readonly stores: ReadonlyMap<string, LockStore>;
+  /** The name that stores show for this process. */
+  readonly label: string;
+  readonly handOff: HandOffLimits;
+  /** Default: the process's monotonic clock. */
+  readonly clock?: Clock | undefined;
+}
+
+/**
+ * Implements everything that is the same for all stores.
+ *
+ * A call takes its keys one by one. For each, a `Waiter` joins the `KeyQueue`, whose `Acquirer` obtains a `Lease` from the store. The waiter then
+ * becomes a `Hold`, and the holds of the call form its `HoldSet`.
+ */
+export class LockEngine implements LockTelemetrySource {
+  readonly clock: Clock;
+  readonly label: string;
+  readonly events = new LockEventHub();
+  readonly chain = new CallChain();
+
+  readonly #context: EngineContext;
+  readonly #backends = new Map<string, Backend>();
+  readonly #queues = new Map<Backend, KeyMap<KeyQueue>>();
+  readonly #admissions = new Map<Backend, Admission>();
+  readonly #shutdown = new AbortController();
+  /** A dropped handle is reported, not released: the work under its lock may still be running. */
+  readonly #handles = new FinalizationRegistry<Hold>((hold) => {
+    if (!hold.held) return;
+    this.events.emit('leaked', { ...about(hold.backend, hold.request), held: this.clock.now() - hold.acquiredAt });
+  });
+
+  constructor({ stores, label, handOff, clock = systemClock }: EngineOptions) {
+    this.clock = clock;
+    this.label = label;
+    this.#context = {
+      clock,
+      label,
+      handOff,
+      events: this.events,
+      watchdog: new Watchdog(clock),
+      cleaner: new Cleaner(clock),
+      holds: new WaitGroup(),
+      pending: new WaitGroup(),
+      tracer: undefined,
+    };
+    for (const [name, store] of stores) {
+      const backend = new Backend(name, store, this.events);
+      this.#backends.set(name, backend);
+      this.#queues.set(backend, new KeyMap());
+      if (store.capacity !== undefined) this.#admissions.set(backend, new Admission(clock, backend, store.capacity));
+    }
+  }
+
+  get stores(): readonly StoreName[] {
+    return [...this.#backends.values()].map(({ name, store }) => ({ name, backend: store.name }));
+  }
+
+  /** Aborts when the application begins to shut down. */
+  get shuttingDown(): AbortSignal {
+    return this.#shutdown.signal;
+  }
+
+  /** The number of keys that this process holds or waits for. */
+  get queueCount(): number {
+    return this.#allQueues().length;
+  }
+
+  /** The holds that are neither released nor lost. */
+  get holds(): readonly Hold[] {
+    return this.#allQueues().flatMap((queue) => queue.holds);
+  }
+
+  /** The number of acquisitions and releases in flight. */
+  get pendingCount(): number {
+    return this.#context.pending.count;
+  }
+
+  /** @throws LockOptionsError if no store has that name */
+  backend(name: string, place: string): Backend {
+    const backend = this.#backends.get(name);
+    if (backend !== undefined) return backend;
+    const known = [...this.#backends.keys()].map((known) => `"${known}"`).join(', ');
+    throw new LockOptionsError(`${place}: there is no store "${name}"; the module has ${known}.`);
+  }
+
+  on<E extends LockEventName>(event: E, listener: LockEventListener<E>): () => void {
+    return this.events.on(event, listener);
+  }
+
+  trace(tracer: LockTracer): void {
+    this.#context.tracer = guardedTracer(tracer, (error) => this.events.onError?.(error, 'tracer'));
+  }
+
+  /** Opens all stores. If one fails, closes them and throws its error. */
+  async open(): Promise<void> {
+    const opened = await Promise.allSettled([...this.#backends.values()].map((backend) => backend.open()));
+    const failure = opened.find((result) => result.status === 'rejected');
+    if (failure === undefined) return;
+    await this.close(0);
+    throw failure.reason;
+  }
+
+  /** Runs a body under the keys of a call. Only `onLost: 'throw'` can replace its result, and nothing replaces its error. */
+  async run<T>(call: BodyCall<T>, body: LockBody<T>): Promise<T> {
+    let holds: HoldSet;
+    try {
+      holds = await this.acquireAll(call);
+    } catch (error) {
+      if (call.onContended !== undefined && error instanceof LockContendedError) return call.onContended(error);
+      throw error;
+    }
+
+    if (call.bodySignal !== undefined) holds.abortWith(call.bodySignal);
+    const scope = this.chain.open(holds);
+    const release = (): Promise<boolean> => {
+      scope.end();
+      return holds.release();
+    };
+    let result: T;
+    try {
+      // Another body may have blocked the event loop since the keys were granted.
+      holds.throwIfLost();
+      result = await scope.run(traced(holds, body));
+    } catch (error) {
+      await release();
+      throw error;
+    }
+
+    if (call.deferRelease === undefined) {
+      await release();
+      enforceOnLost(call, holds, result);
+    } else {
+      call.deferRelease(() => release().then(() => enforceOnLost(call, holds, result)));
+    }
+    return result;
+  }
+
+  /** Acquires the keys of a call for a caller that releases them manually. */
+  async acquireHandle(call: LockCall): Promise<Lock> {
+    const holds = await this.acquireAll(call);
+    const handle = new LockHandle(holds);
+    for (const hold of holds.holds) this.#handles.register(handle, hold, holds);
+    holds.onReleased(() => this.#handles.unregister(holds));
+    return handle;
+  }
+
+  /** Acquires all keys of a call or none, under one deadline. */
+  async acquireAll(call: LockCall): Promise<HoldSet> {
+    const { backend, options } = call;
+    // Every process takes keys in the same order, which rules out circular waits.
+    const keys = call.keys.length === 1 ? call.keys : [...new Set(call.keys)].sort();
+    const caller = new Caller(this.#context);
+    const holds = new HoldSet(backend, keys, caller);
+    if (!options.enabled) return holds;
+
+    try {
+      const admitted = this.#admit(call, keys);
+      if (admitted !== undefined) holds.onReleased(await admitted);
+      for (const key of keys) {
+        const hold = this.#reenter(call, key) ?? (await this.#enqueue(backend, requestFor(call, key, keys), caller));
+        holds.holds.push(hold);
+      }
+      holds.start();
+      return holds;
+    } catch (error) {
+      // Not awaited: `wait` bounds the call even if the store has stopped replying.
+      void holds.release();
+      throw error;
+    }
+  }
+
+  /** Acquires a single key, for code that needs access to the hold and its lease. */
+  async acquire(backend: Backend, request: LockRequest): Promise<Hold> {
+    const hold = await this.#enqueue(backend, request, new Caller(this.#context));
+    hold.start();
+    return hold;
+  }
+
+  /** @throws LockUnavailableError if the store fails */
+  inspect(backend: Backend, key: string): Promise<StoreInspection | undefined> {
+    return callStore(backend, key, () => inspected(backend.store, key));
+  }
+
+  /** Lists the keys that are held now. @throws LockUnavailableError if the store fails */
+  list(backend: Backend, request: ListRequest): Promise<readonly ListedKey[]> {
+    return callStore(backend, `${request.prefix}*`, async () => (await backend.store.list?.(request)) ?? []);
+  }
+
+  /** @throws LockUnavailableError if the store fails */
+  forceRelease(backend: Backend, key: string): Promise<boolean> {
+    const queues = this.#queuesOf(backend);
+    return callStore(backend, key, async () => {
+      const evicted = queues.get(key)?.leases ?? [];
+      const released = checkReleased(backend.store, 'forceRelease()', await backend.store.forceRelease(key));
+      queues.get(key)?.onForceRelease(evicted);
+      return released;
+    });
+  }
+
+  /** Returns the number of callers in this process that wait for the key. */
+  localWaiters(backend: Backend, key: string): number {
+    return this.#queuesOf(backend).get(key)?.waiters ?? 0;
+  }
+
+  /** Refuses new calls, gives holders up to `timeout` ms to finish, and then revokes their locks. */
+  async drain(timeout: number): Promise<void> {
+    const { holds } = this.#context;
+    this.#shutdown.abort(new LockShutdownError());
+    for (const admission of this.#admissions.values()) admission.close();
+    for (const queue of this.#allQueues()) queue.shutDown(({ isNested }) => !isNested);
+    if (holds.count > 0 && timeout > 0) await waitAtMost(timeout, holds.idle());
+    // An abort listener can release another lock, which a nested waiter then takes by hand-off.
+    while (holds.count > 0) for (const hold of this.holds) hold.revoke('the application shut down while it was held');
+    for (const queue of this.#allQueues()) queue.shutDown(() => true);
+  }
+
+  /** Drains the engine, then closes the stores. */
+  close(timeout: number): Promise<void> {
+    return keepAliveUntil(this.#close(timeout));
+  }
+
+  async #close(timeout: number): Promise<void> {
+    await this.drain(timeout);
+    // A request in flight may still win its key, which must be released while the store is open.
+    await this.#context.pending.idle();
+    for (const queue of this.#allQueues()) queue.close();
+    await this.#context.cleaner.close();
+    await Promise.allSettled([...this.#backends.values()].map((backend) => backend.close()));
+  }
+
+  /** Reserves connections for a call with several keys, if the store needs one per key. Resolves to the function that returns them. */
+  #admit({ backend, options, signal }: LockCall, keys: readonly string[]): Promise<() => void> | undefined {
+    const admission = this.#admissions.get(backend);
+    if (admission === undefined) return undefined;
+    const needed = keys.filter((key) => this.chain.holdOf(backend, key) === undefined);
+    // A call that queues behind its own ancestor must time out on that key, not on the ancestor's connections.
+    const waitsForAncestor = !options.reentrant && needed.length < keys.length;
+    if (needed.length < 2 || waitsForAncestor) return undefined;
+    this.#refuseDuringShutdown(needed[0]);
+    return admission.enter(needed, options.wait, signal);
+  }
+
+  /** Enters the call chain's own hold of the key, if there is one and the call is reentrant. */
+  #reenter({ backend, options }: LockCall, key: string): Hold | undefined {
+    const hold = options.reentrant ? this.chain.holdOf(backend, key) : undefined;
+    if (hold === undefined) return undefined;
+    // A new lock would give the ancestor's stale data a token that passes the fence.
+    hold.throwIfLost();
+    if (limitOf(hold.request) > limitOf(options)) throw new LockReentrancyError(key, true);
+    hold.enter();
+    return hold;
+  }
+
+  #enqueue(backend: Backend, request: LockRequest, caller: Caller): Promise<Hold> {
+    const { key } = request;
+    this.#refuseDuringShutdown(key);
+    const ancestor = this.chain.holdOf(backend, key);
+    const waiter = new Waiter(this.#context, { backend, caller, request, ancestor, isNested: this.chain.isLocked });
+    const queues = this.#queuesOf(backend);
+    queues.get(key)?.checkExpiry();
+    (queues.get(key) ?? this.#createQueue(backend, key)).enqueue(waiter);
+    return waiter.promise;
+  }
+
+  /** A body that already runs under a lock may take the further locks that it needs to finish. */
+  #refuseDuringShutdown(key: string | undefined): void {
+    if (this.shuttingDown.aborted && !this.chain.isLocked) throw new LockShutdownError(key);
+  }
+
+  #createQueue(backend: Backend, key: string): KeyQueue {
+    const queues = this.#queuesOf(backend);
+    const queue = new KeyQueue(this.#context, backend, key, () => {
+      if (queues.get(key) === queue) queues.delete(key);
+    });
+    queues.set(key, queue);
+    return queue;
+  }
+
+  #queuesOf(backend: Backend): KeyMap<KeyQueue> {
+    return this.#queues.get(backend) as KeyMap<KeyQueue>;
+  }
+
+  #allQueues(): KeyQueue[] {
+    return [...this.#queues.values()].flatMap((queues) => [...queues.values()]);
+  }
+}
+
+function requestFor(call: LockCall, key: string, distinctKeys: readonly string[]): LockRequest {
+  const { mode, ttl, renew, wait, maxHold, minHold, maxWaiters } = call.options;
+  const template = typeof call.template === 'object' ? call.template[call.keys.indexOf(key)] : call.template;
+  const handOff = distinctKeys.length === 1;
+  return { key, mode, ttl, renew, wait, maxHold, minHold, maxWaiters, handOff, template, signal: call.signal };
+}
+
+function enforceOnLost({ options }: LockCall, holds: HoldSet, result: unknown): void {
+  const lost = options.onLost === 'throw' ? holds.lostError : undefined;
+  if (lost !== undefined) throw new LockLostError(lost.key ?? '', lost.reason, lost.cause, result);
+}
+
+/** Wraps the body in the tracing span of the last acquired key. A reentrant call is already inside that span. */
+function traced<T>({ holds }: HoldSet, body: LockBody<T>): LockBody<T> {
+  const hold = holds.at(-1);
+  const trace = hold?.isReentered ? undefined : hold?.trace;
+  return trace === undefined ? body : (lock) => trace.run(() => Promise.resolve(body(lock)));
+}
+
+async function callStore<T>(backend: Backend, key: string, operation: () => Promise<T>): Promise<T> {
+  try {
+    if (!backend.isOpen) await backend.open();
+    return await operation();
+  } catch (cause) {
+    throw new LockUnavailableError(`Could not inspect or release "${key}": ${backend.failure(cause)}`, { key, cause });
+  }
+}
+
+/** Uses the system clock, because an injected clock does not advance while its application closes. */
+function waitAtMost(timeout: number, promise: Promise<void>): Promise<void> {
+  return new Promise((resolve) => {
+    const timer = systemClock.after(timeout, resolve, true);
+    void promise.then(() => {
+      timer.cancel();
+      resolve();
+    });
+  });
+}

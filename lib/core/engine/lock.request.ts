@@ -1,0 +1,54 @@
+import type { LockMode } from '../contract/index.js';
+import type { LockContendedError } from '../errors/index.js';
+import type { ResolvedLockOptions } from '../options/index.js';
+import type { Backend } from './backend.js';
+import type { Cancellation } from '../../utils/cancellation.js';
+
+/** The options that apply to each key of a call. Durations are in ms. */
+export interface KeyOptions extends Pick<
+  ResolvedLockOptions,
+  'ttl' | 'renew' | 'wait' | 'maxHold' | 'minHold' | 'maxWaiters'
+> {
+  /** Default: exclusive. */
+  readonly mode?: LockMode | undefined;
+}
+
+/** A request for one key. */
+export interface LockRequest extends KeyOptions {
+  readonly key: string;
+  /** Whether the caller may receive a lease by hand-off, and pass it on. */
+  readonly handOff: boolean;
+  /** Cancels the wait. */
+  readonly signal?: AbortSignal | Cancellation | undefined;
+  /** The key template for events and telemetry, such as `order:<orderId>`. */
+  readonly template?: string | undefined;
+}
+
+/** A request for one or more keys, all or none. */
+export interface LockCall {
+  readonly backend: Backend;
+  readonly keys: readonly string[];
+  readonly options: KeyOptions & Pick<ResolvedLockOptions, 'reentrant' | 'onLost' | 'enabled'>;
+  /** One template for all keys, or one for each. */
+  readonly template?: string | readonly string[] | undefined;
+  /** Cancels the wait. */
+  readonly signal?: LockRequest['signal'];
+}
+
+/** A call that runs a body under its keys. */
+export interface BodyCall<T> extends LockCall {
+  /** Returns the fallback result for a contended call. Default: the error is thrown. */
+  readonly onContended?: ((error: LockContendedError) => T | Promise<T>) | undefined;
+  /** Aborts `lock.signal` without ending the lock, for example when the client disconnects. */
+  readonly bodySignal?: AbortSignal | undefined;
+  /**
+   * Takes over the release after the body has succeeded, to hold the keys for longer. With `onLost: 'throw'`, `release` rejects if the lock
+   * was lost.
+   */
+  readonly deferRelease?: ((release: () => Promise<void>) => void) | undefined;
+}
+
+/** Returns the maximum number of concurrent holders that the options allow. */
+export function limitOf({ mode }: Pick<KeyOptions, 'mode'>): number {
+  return mode?.limit ?? 1;
+}

@@ -1,0 +1,200 @@
+import type { Timer } from '../contract/index.js';
+import { LockContendedError, LockReentrancyError, LockUnavailableError } from '../errors/index.js';
+import type { Backend } from './backend.js';
+import type { Caller } from './caller.js';
+import { onAbort } from '../../utils/cancellation.js';
+import type { EngineContext } from './engine.context.js';
+import type { Queued } from '../../utils/fifo.js';
+import type { Hold } from './hold.js';
+import { about } from './lock.events.js';
+import { limitOf, type LockRequest } from './lock.request.js';
+import type { WaitTrace } from './lock.telemetry.js';
+
+/** In a shorter wait, the store's last status is recent enough to tell contention from an outage. */
+const MIN_REFRESHED_WAIT_MS = 600;
+const MAX_REFRESH_LEAD_MS = 1_000;
+const NESTED_WAIT_WARNING_MS = 1_000;
+
+/** The reason why a waiter does not get its key. */
+export type Refusal =
+  | {
+      readonly kind: 'contended';
+      /** Default: the waiter's key. */
+      readonly key?: string | undefined;
+      readonly holder: string | undefined;
+      /** Set if the local queue was full. */
+      readonly maxWaiters?: number;
+    }
+  | { readonly kind: 'unavailable'; readonly cause: unknown; readonly silentFor: number }
+  | { readonly kind: 'cancelled'; readonly reason: unknown };
+
+export interface WaiterQueue {
+  /** Called shortly before the timeout. */
+  refreshStatus(waiter: Waiter): void;
+  /** Ends the wait. The default refusal follows from the store's last status. */
+  refuse(waiter: Waiter, refusal?: Refusal): void;
+}
+
+export interface WaiterOptions {
+  readonly backend: Backend;
+  readonly caller: Caller;
+  readonly request: LockRequest;
+  /** Whether the caller runs under any lock. Such a caller may continue during a shutdown. */
+  readonly isNested: boolean;
+  /** The hold of the same key in the caller's own async call chain. */
+  readonly ancestor: Hold | undefined;
+}
+
+/** One caller's wait for one key. */
+export class Waiter implements Queued<Waiter> {
+  before: Waiter | undefined;
+  behind: Waiter | undefined;
+
+  readonly caller: Caller;
+  readonly request: LockRequest;
+  readonly isNested: boolean;
+  readonly enqueuedAt: number;
+  readonly promise: Promise<Hold>;
+
+  readonly #backend: Backend;
+  readonly #ancestor: Hold | undefined;
+  readonly #trace: WaitTrace | undefined;
+  #resolve!: (hold: Hold) => void;
+  #reject!: (reason: unknown) => void;
+  #timer: Timer | undefined;
+  #warningTimer: Timer | undefined;
+  #stopListening: (() => void) | undefined;
+
+  constructor(
+    private readonly context: EngineContext,
+    { backend, caller, request, isNested, ancestor }: WaiterOptions,
+  ) {
+    this.caller = caller;
+    this.request = request;
+    this.isNested = isNested;
+    this.#backend = backend;
+    this.#ancestor = ancestor;
+    this.enqueuedAt = context.clock.now();
+    this.#trace = context.tracer?.wait({ store: backend.name, template: request.template });
+    this.promise = new Promise((resolve, reject) => {
+      this.#resolve = resolve;
+      this.#reject = reject;
+    });
+  }
+
+  /** Whether `wait` is 0: there is no timeout, and the store's first reply decides. */
+  get isSingleAttempt(): boolean {
+    return this.request.wait === 0;
+  }
+
+  get isExclusive(): boolean {
+    return limitOf(this.request) === 1;
+  }
+
+  /** Whether the earlier keys of the call have used up its wait. */
+  get isOverdue(): boolean {
+    return !this.isSingleAttempt && this.caller.acquiredKeys > 0 && this.enqueuedAt >= this.#deadline;
+  }
+
+  /** Starts the timeout, and listens to the caller's signal. */
+  start(queue: WaiterQueue): void {
+    const { wait, signal } = this.request;
+    if (wait > 0 && wait !== Infinity) this.#startTimeout(queue);
+    if (this.#ancestor !== undefined && wait > NESTED_WAIT_WARNING_MS) {
+      this.#warningTimer = this.context.clock.after(NESTED_WAIT_WARNING_MS, () => this.#warnOfNesting());
+    }
+    if (signal !== undefined) {
+      this.#stopListening = onAbort(signal, () => queue.refuse(this, { kind: 'cancelled', reason: signal.reason }));
+    }
+  }
+
+  grant(hold: Hold): void {
+    const { handOffs, acquiredAt } = hold;
+    const handedOff = handOffs > 0;
+    this.#stop();
+    this.caller.acquiredKeys += 1;
+    hold.trace = this.#trace?.granted(handedOff);
+    if (handedOff) this.caller.emit('handedOff', () => ({ ...this.#about, handOffs }));
+    this.caller.emit('acquired', () => ({ ...this.#about, waited: acquiredAt - this.enqueuedAt, handedOff }));
+    this.#resolve(hold);
+  }
+
+  reject(refusal: Refusal): void {
+    this.#stop();
+    const error = this.#report(refusal);
+    this.#trace?.refused(error);
+    this.#reject(error);
+  }
+
+  get #deadline(): number {
+    return this.caller.since + this.request.wait;
+  }
+
+  get #about() {
+    return about(this.#backend, this.request);
+  }
+
+  #startTimeout(queue: WaiterQueue): void {
+    const { wait } = this.request;
+    const awaitDeadline = (): void => this.#at(this.#deadline, () => queue.refuse(this));
+    if (wait < MIN_REFRESHED_WAIT_MS) {
+      awaitDeadline();
+      return;
+    }
+    this.#at(this.#deadline - Math.min(wait / 2, MAX_REFRESH_LEAD_MS), () => {
+      awaitDeadline();
+      queue.refreshStatus(this);
+    });
+  }
+
+  /** Calls back at `time`, and keeps the process alive until then. */
+  #at(time: number, callback: () => void): void {
+    const { clock } = this.context;
+    // Node's timers can fire up to 1 ms early.
+    const onTimer = (): void => (clock.now() < time ? this.#at(time, callback) : callback());
+    this.#timer = clock.after(Math.max(1, time - clock.now()), onTimer, true);
+  }
+
+  #warnOfNesting(): void {
+    if (this.#ancestor?.held) this.caller.emit('nestedWait', () => ({ ...this.#about, waited: this.caller.waited }));
+  }
+
+  /** Emits the event for a refusal, and returns its error. */
+  #report(refusal: Refusal): unknown {
+    const { key } = this.request;
+    const { waited } = this.caller;
+    switch (refusal.kind) {
+      case 'cancelled':
+        return refusal.reason;
+      case 'contended': {
+        if (this.#ancestor?.held) {
+          return new LockReentrancyError(key, limitOf(this.#ancestor.request) > limitOf(this.request));
+        }
+        const { holder, maxWaiters } = refusal;
+        this.caller.emit('contended', () => ({ ...this.#about, waited, holder }));
+        return new LockContendedError({ key: refusal.key ?? key, holder, waited, maxWaiters });
+      }
+      case 'unavailable': {
+        const cause = refusal.cause ?? this.#backend.trouble;
+        this.caller.emit('unavailable', () => ({ ...this.#about, waited, cause }));
+        const failure = this.#backend.failure(cause ?? this.#describeSilence(refusal.silentFor));
+        return new LockUnavailableError(`"${key}" was not locked: ${failure}`, { key, cause });
+      }
+    }
+  }
+
+  #describeSilence(silentFor: number): string {
+    const { acquiredKeys } = this.caller;
+    if (acquiredKeys > 0) {
+      return `it granted only ${acquiredKeys} of the keys within wait (${this.request.wait} ms); each key takes a round trip`;
+    }
+    const problem = this.#backend.isOpen ? 'it gave no answer' : 'its first connection was not made';
+    return `${problem} within ${Math.round(silentFor)} ms`;
+  }
+
+  #stop(): void {
+    this.#timer?.cancel();
+    this.#warningTimer?.cancel();
+    this.#stopListening?.();
+  }
+}

@@ -1,0 +1,38 @@
+import type { Clock } from '../contract/index.js';
+import { DueQueue } from '../../utils/due-queue.js';
+import type { Backend } from './backend.js';
+import { Lease } from './lease.js';
+
+/** Further leases follow in a later turn, so that thousands of them do not block the event loop. */
+const MAX_LEASES_PER_TURN = 1_000;
+
+/** Watches all leases with one timer: reports those that have expired, and renews the others in one batch per store. */
+export class Watchdog {
+  readonly #due: DueQueue<Lease>;
+
+  constructor(clock: Clock) {
+    this.#due = new DueQueue(clock, (now) => this.#check(now));
+  }
+
+  watch(lease: Lease, dueAt: number): void {
+    this.#due.set(lease, dueAt);
+  }
+
+  forget(lease: Lease): void {
+    this.#due.remove(lease);
+  }
+
+  #check(now: number): void {
+    const leases = [...this.#due.takeDue(now, MAX_LEASES_PER_TURN)];
+    // Losses come first, because their listeners may release or extend the other leases.
+    for (const lease of leases) lease.check(now);
+
+    const batches = new Map<Backend, Lease[]>();
+    for (const lease of leases) {
+      if (now < lease.renewAt) lease.schedule();
+      else if (batches.has(lease.backend)) batches.get(lease.backend)?.push(lease);
+      else batches.set(lease.backend, [lease]);
+    }
+    for (const [backend, batch] of batches) Lease.renewAll(backend, batch);
+  }
+}

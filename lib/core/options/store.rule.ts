@@ -1,0 +1,18 @@
+import type { LockStore } from '../contract/index.js';
+import { methodsMissing, optionError, show, type Rule } from './index.js';
+
+const STORE_METHODS = ['open', 'acquire', 'abandon', 'inspect', 'forceRelease', 'close'] as const;
+
+/** What `redisStore()` and the like return. */
+export const storeRule: Rule<LockStore> = (value, name, place) => {
+  const missing = methodsMissing(value, STORE_METHODS);
+  if (missing.length === 0) return value as LockStore;
+  const fix =
+    value instanceof Promise
+      ? 'Await it, in the useFactory of forRootAsync()'
+      : "Give what redisStore(), postgresStore() or another store's function returns";
+  throw optionError(
+    place,
+    `${name} is ${show(value)}, which is no store (it has no ${missing.join('(), no ')}()). ${fix}`,
+  );
+};

@@ -1,0 +1,48 @@
+import { AsyncResource } from 'node:async_hooks';
+import { Observable, takeWhile } from 'rxjs';
+import { optionError } from '../../core/options/index.js';
+import { lockedCall, type LockedMethod, type Method } from './locked-method.js';
+
+/** Holds the lock until the method's promise has settled or, for a handler, until its scope has ended. */
+export function lockedPromise(locked: LockedMethod): Method {
+  return async function (this: unknown, ...args: never[]): Promise<unknown> {
+    const call = lockedCall(locked, this, args);
+    const run = () => locked.method.apply(this, args);
+    if (call === undefined) return await run();
+    const { scope } = call;
+    if (scope === undefined) return await call.withLock(async () => refuseStream(await run(), locked.place));
+    return await call.withLock(async () => bindStream(await run()), {
+      deferRelease: (release) => scope.deferRelease(release),
+    });
+  };
+}
+
+/** Makes a handler's stream run in the async context of its lock, and its subscribers in their own. */
+function bindStream(result: unknown): unknown {
+  if (!(result instanceof Observable)) return result;
+  const inside = new AsyncResource('LockedStream');
+  return new Observable((subscriber) => {
+    const outside = new AsyncResource('LockSubscriber');
+    return inside.runInAsyncScope(() =>
+      // A synchronous source emits before there is a subscription to cancel.
+      result.pipe(takeWhile(() => !subscriber.closed)).subscribe({
+        next: (value) => outside.runInAsyncScope(() => subscriber.next(value)),
+        error: (error: unknown) => outside.runInAsyncScope(() => subscriber.error(error)),
+        complete: () => outside.runInAsyncScope(() => subscriber.complete()),
+      }),
+    );
+  });
+}
+
+/** Returns the result, unless it is a stream: that would run after the lock has been released. */
+function refuseStream(result: unknown, place: string): unknown {
+  const stream = result as { subscribe?: unknown; [Symbol.asyncIterator]?: unknown } | null | undefined;
+  const isObservable = typeof stream?.subscribe === 'function';
+  if (!isObservable && typeof stream?.[Symbol.asyncIterator] !== 'function') return result;
+  const shape = isObservable ? 'observable' : 'asyncIterable';
+  throw optionError(
+    place,
+    'the method returned a stream that its declaration does not show, so the lock would end before it. ' +
+      `Declare the return type (without Promise<…> around it), or set returns: '${shape}'`,
+  );
+}

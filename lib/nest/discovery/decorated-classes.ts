@@ -1,0 +1,27 @@
+import type { DiscoveryService, MetadataScanner } from '@nestjs/core';
+import { Job } from '../jobs/job.js';
+import { electionOf, type Election } from '../leaders/leader-election.decorator.js';
+
+export interface DecoratedClass {
+  readonly type: { readonly name: string };
+  /** The election that it is a candidate in. */
+  readonly election: Election | undefined;
+  readonly methods: readonly {
+    readonly name: string;
+    readonly method: object;
+    readonly job: Job | undefined;
+  }[];
+}
+
+/** The classes of an application's providers and controllers, with what the decorators of this package say of them. */
+export function* decoratedClasses(discovery: DiscoveryService, scanner: MetadataScanner): Generator<DecoratedClass> {
+  for (const { metatype } of [...discovery.getProviders(), ...discovery.getControllers()]) {
+    if (typeof metatype !== 'function') continue;
+    const prototype = metatype.prototype as Record<string, unknown> | undefined;
+    const methods = (prototype ? scanner.getAllMethodNames(prototype) : []).flatMap((name) => {
+      const method = prototype?.[name];
+      return typeof method === 'function' ? [{ name, method, job: Job.of(method) }] : [];
+    });
+    yield { type: metatype, election: electionOf(metatype), methods };
+  }
+}

@@ -1,0 +1,59 @@
+import { Inject, Injectable, Logger, type OnModuleInit } from '@nestjs/common';
+import { DiscoveryService, MetadataScanner } from '@nestjs/core';
+import { decoratedClasses, type DecoratedClass } from './decorated-classes.js';
+import { locksOf } from '../decorators/lock.metadata.js';
+import { KeyClaims, scheduleTrap } from '../jobs/job.checks.js';
+import { LockRuntime } from '../../core/lock.runtime.js';
+
+const logger = new Logger('LockModule');
+
+/** Looks at every locked method at start, for what could not be known when its class was defined. */
+@Injectable()
+export class LockExplorer implements OnModuleInit {
+  private readonly claims = new KeyClaims();
+
+  constructor(
+    @Inject(DiscoveryService) private readonly discovery: DiscoveryService,
+    @Inject(MetadataScanner) private readonly scanner: MetadataScanner,
+    @Inject(LockRuntime) private readonly runtime: LockRuntime,
+  ) {}
+
+  /** @throws LockOptionsError when a method's store is missing or cannot give what it asks, or its options contradict the module's */
+  async onModuleInit(): Promise<void> {
+    try {
+      for (const decorated of decoratedClasses(this.discovery, this.scanner)) this.check(decorated);
+    } catch (error) {
+      // Nest closes nothing of an application that did not start: the stores' connections would keep the process alive.
+      await this.runtime.engine.close(0);
+      throw error;
+    }
+    this.lookForOthers();
+  }
+
+  /** Meant where each is seen by some modules only, a mistake more often. */
+  private lookForOthers(): void {
+    const runtimes = this.discovery.getProviders().filter(({ token }) => token === LockRuntime);
+    // Each of them looks, one warns.
+    if (runtimes.length < 2 || (runtimes[0]?.instance as LockRuntime).engine !== this.runtime.engine) return;
+    logger.warn(
+      `This application configures ${runtimes.length} LockModules, each with a LockService of its own: locks of one do not ` +
+        'exclude locks of another, unless their stores are the same backend with the same prefix. For several stores in one module: ' +
+        'LockModule.forRoot({ stores: { default: …, other: … } }).',
+    );
+  }
+
+  private check({ type, election, methods }: DecoratedClass): void {
+    if (election !== undefined) this.claims.claim(election.key, `@LeaderElection("${election.key}")`);
+    for (const { name, method, job } of methods) {
+      if (job !== undefined) this.claims.claimJob(type, name, job);
+      for (const lock of locksOf(method)) {
+        const { options, place } = lock;
+        const resolved = this.runtime.resolve(options, place);
+        const backend = this.runtime.backendFor(resolved, place);
+        const trap = job === undefined ? scheduleTrap(method, lock, resolved) : undefined;
+        // Where locks are one process's own, there are no other instances.
+        if (trap !== undefined && !['thread', 'process'].includes(backend.store.guarantees.reach)) logger.warn(trap);
+      }
+    }
+  }
+}

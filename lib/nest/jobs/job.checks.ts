@@ -1,0 +1,53 @@
+import 'reflect-metadata';
+import type { LockMetadata } from '../decorators/lock.metadata.js';
+import { LockOptionsError } from '../../core/errors/index.js';
+import type { ResolvedLockOptions } from '../../core/options/index.js';
+import type { Job } from './job.js';
+
+/** What `@Cron()`, `@Interval()` and `@Timeout()` of `@nestjs/schedule` leave on a method. */
+const SCHEDULED = 'SCHEDULER_TYPE';
+
+/** Which jobs and elections use which keys: two that share one by accident would keep each other from running. */
+export class KeyClaims {
+  readonly #users = new Map<string, { readonly by: string; readonly type: unknown; readonly shares: boolean }>();
+
+  /** @param type the class that has the job, which may have inherited it */
+  claimJob(type: { readonly name: string }, method: string, { key, leaseKey, givenKey }: Job): void {
+    this.claim(key, `${type.name}.${method}`, { type, shares: givenKey !== undefined });
+    this.claim(leaseKey, `the lease of the job "${key}"`);
+  }
+
+  /**
+   * @param type the class, where another one of the same name is another user
+   * @param shares whether others may use the key that say so too
+   * @throws LockOptionsError when another one uses the key
+   */
+  claim(
+    key: string,
+    by: string,
+    { type, shares = false }: { readonly type?: object; readonly shares?: boolean } = {},
+  ): void {
+    const other = this.#users.get(key);
+    if (other !== undefined && (other.by !== by || other.type !== type) && !(other.shares && shares)) {
+      throw new LockOptionsError(
+        `${other.by} and ${by} both use the lock key "${key}", so one would keep the other from running. ` +
+          "Give each a key of its own, as in @OnOneInstance('nightly-export').",
+      );
+    }
+    this.#users.set(key, { by, type, shares });
+  }
+}
+
+/** Why a scheduled method with a plain lock does not run once a tick, if it does not. */
+export function scheduleTrap(
+  method: object,
+  { place }: LockMetadata,
+  { wait, minHold }: ResolvedLockOptions,
+): string | undefined {
+  if (!Reflect.hasOwnMetadata(SCHEDULED, method) || minHold > 0) return undefined;
+  const why =
+    wait > 0
+      ? 'each instance waits for its turn, then runs the job again'
+      : 'instances that come late run the job again';
+  return `${place} is scheduled: ${why}. For one run a tick use @OnOneInstance() in its place, or set wait: 0 and minHold.`;
+}

@@ -1,0 +1,120 @@
+import assert from 'node:assert/strict';
+import { randomUUID } from 'node:crypto';
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { RecordStore } from '../../core/contract/index.js';
+import { globalRunner, type ConformanceRunner } from './conformance.options.js';
+
+const TIMEOUT = 30_000;
+const HOUR = 3_600_000;
+const MONTH = 30 * 24 * HOUR;
+
+/**
+ * Defines the tests that every store of idempotency records must pass, below a `describe(name)`.
+ *
+ * @param create makes a store on the same records as all others that it makes, as another process would
+ * @param runner the test runner's functions, where they are not global
+ */
+export function recordConformance(
+  name: string,
+  create: () => RecordStore,
+  runner: ConformanceRunner = globalRunner(),
+): void {
+  const test = (title: string, body: (a: RecordStore, b: RecordStore, key: string) => Promise<void>): unknown =>
+    runner.test(
+      title,
+      async () => {
+        const [a, b] = [create(), create()];
+        try {
+          await Promise.all([a.open(), b.open()]);
+          await body(a, b, `key ${randomUUID()}`);
+        } finally {
+          await Promise.all([a.close(), b.close()]);
+        }
+      },
+      TIMEOUT,
+    );
+
+  runner.describe(name, () => {
+    test('a key is taken once, kept by its owner, and then gives its result', async (a, b, key) => {
+      assert.deepEqual(await a.acquire(key, 'one', 'f', HOUR), { state: 'acquired' });
+      assert.deepEqual(await a.acquire(key, 'one', 'f', HOUR), { state: 'acquired' }, 'the same owner asks again');
+      assert.deepEqual(await b.acquire(key, 'two', 'g', HOUR), { state: 'in-flight', fingerprint: 'f' });
+      assert.equal(await b.complete(key, 'two', 'wrong', HOUR), false);
+      const response = { text: 'é 漢 🔑 \0 "quoted" \\', list: [1, null, true], nested: { __proto__: null, a: 1.5 } };
+      assert.equal(await a.complete(key, 'one', response, HOUR), true);
+      const found = await b.acquire(key, 'two', 'g', HOUR);
+      assert.ok(found.state === 'completed');
+      assert.equal(found.fingerprint, 'f');
+      assert.equal(JSON.stringify(found.response), JSON.stringify(response));
+    });
+
+    test('a result is not released, extended or stored again', async (a, _b, key) => {
+      await a.acquire(key, 'one', 'f', HOUR);
+      assert.equal(await a.complete(key, 'one', 1, HOUR), true);
+      assert.equal(await a.complete(key, 'one', 2, HOUR), false);
+      assert.equal(await a.release(key, 'one'), false);
+      assert.equal(await a.extend(key, 'one', HOUR), false);
+      assert.equal((await a.acquire(key, 'one', 'f', HOUR)).state, 'completed');
+    });
+
+    test('a lease that is released is free, by its owner alone', async (a, b, key) => {
+      await a.acquire(key, 'one', 'f', HOUR);
+      assert.equal(await b.release(key, 'two'), false);
+      assert.equal(await a.release(key, 'one'), true);
+      assert.equal(await a.release(key, 'one'), false);
+      assert.equal((await b.acquire(key, 'two', 'f', HOUR)).state, 'acquired');
+    });
+
+    test('a lease ends unless it is extended, and its owner then changes nothing', async (a, b, key) => {
+      const kept = `${key} kept`;
+      await a.acquire(key, 'one', 'f', 400);
+      await a.acquire(kept, 'one', 'f', 400);
+      assert.equal(await a.extend(kept, 'one', HOUR), true);
+      await sleep(500);
+      assert.equal((await b.acquire(kept, 'two', 'f', HOUR)).state, 'in-flight');
+      assert.equal(await a.extend(key, 'one', HOUR), false);
+      assert.equal(await a.complete(key, 'one', 1, HOUR), false);
+      assert.equal((await b.acquire(key, 'two', 'g', HOUR)).state, 'acquired');
+      assert.equal(await a.release(key, 'one'), false);
+      assert.equal(await b.complete(key, 'two', 2, 300), true);
+      await sleep(400);
+      assert.equal((await a.acquire(key, 'one', 'f', HOUR)).state, 'acquired', 'a result ends too');
+    });
+
+    test('one who waits is notified when the run ends, where the store can push', async (a, b, key) => {
+      for (const end of ['complete', 'release'] as const) {
+        const name = `${key} ${end}`;
+        await a.acquire(name, 'one', 'f', HOUR);
+        let notify = (): void => undefined;
+        const notified = new Promise<void>((resolve) => (notify = resolve));
+        const watch = b.watch?.(name, notify);
+        if (watch === undefined) return;
+        while (!watch.live) await sleep(20);
+        assert.equal((await b.acquire(name, 'two', 'f', HOUR)).state, 'in-flight');
+        assert.equal(await (end === 'complete' ? a.complete(name, 'one', 1, HOUR) : a.release(name, 'one')), true);
+        await notified;
+        watch.stop();
+      }
+    });
+
+    test('of 32 callers exactly one takes a free key, and an expired one', async (a, b, key) => {
+      for (const name of [key, `${key} expired`]) {
+        if (name !== key) {
+          await a.acquire(name, 'gone', 'f', 50);
+          await sleep(100);
+        }
+        const race = Array.from({ length: 32 }, (_, index) =>
+          (index % 2 === 0 ? a : b).acquire(name, String(index), 'f', HOUR),
+        );
+        const won = (await Promise.all(race)).filter(({ state }) => state === 'acquired');
+        assert.equal(won.length, 1);
+      }
+    });
+
+    test('keys are kept apart exactly, and may be long; a month is no time too long', async (a, _b, key) => {
+      const keys = ['k', 'K', 'k ', ' k', 'é', 'e\u0301', '__proto__', '🔑', '漢'.repeat(500)].map((end) => key + end);
+      for (const each of keys) assert.equal((await a.acquire(each, 'one', 'f', MONTH)).state, 'acquired', each);
+      for (const each of keys) assert.equal(await a.complete(each, 'one', each, MONTH), true);
+    });
+  });
+}

@@ -1,0 +1,94 @@
+import {
+  leaseDeadline,
+  type AcquireRequest,
+  type AcquireResult,
+  type LockStore,
+  type RenewRequest,
+  type StoreGuarantees,
+} from '../../../lib/index.js';
+
+/** What the database must be able to do. Each call rejects when there is no answer in time. */
+export interface KeyValue {
+  connect(): Promise<void>;
+  get(key: string): Promise<string | undefined>;
+  /**
+   * Writes `next` for `ttl` ms, or removes the key if it is `undefined`: in one step, and only if the value is `expected` (`undefined`: there is none).
+   *
+   * @returns whether it did
+   */
+  compareAndSwap(key: string, expected: string | undefined, next: string | undefined, ttl: number): Promise<boolean>;
+  close(): Promise<void>;
+}
+
+/** Locks in a key-value database with compare-and-swap and a time to live. A key's value is its owner token and the owner's label. */
+export class KeyValueStore implements LockStore {
+  readonly name = 'key-value';
+  readonly modes = ['exclusive'] as const;
+  readonly guarantees: StoreGuarantees = {
+    ownership: true,
+    // A counter beside the key would have to outlive it.
+    fencing: 'none',
+    survivesFailover: false,
+    fifo: false,
+    reach: 'network',
+    expiry: 'lease',
+    wakeUp: 'poll',
+  };
+
+  constructor(private readonly database: KeyValue) {}
+
+  open(): Promise<void> {
+    return this.database.connect();
+  }
+
+  async acquire({ key, owner, label, ttl }: AcquireRequest): Promise<AcquireResult> {
+    const start = performance.now();
+    const value = `${owner} ${label}`;
+    let acquired = await this.database.compareAndSwap(key, undefined, value, ttl);
+    // It may be a win of this owner whose answer was lost. Then its lease begins again.
+    acquired ||= await this.database.compareAndSwap(key, value, value, ttl);
+    if (!acquired) return { acquired: false, holder: await this.inspect(key) };
+    const release = () => this.#remove(key, owner);
+    return { acquired: true, hold: { key, owner, fence: undefined, validUntil: leaseDeadline(start, ttl), release } };
+  }
+
+  renew(requests: readonly RenewRequest[]) {
+    return Promise.all(
+      requests.map(async ({ hold, ttl }) => {
+        const start = performance.now();
+        const value = await this.#valueOf(hold.key, hold.owner);
+        const renewed = value !== undefined && (await this.database.compareAndSwap(hold.key, value, value, ttl));
+        if (renewed) Object.assign(hold, { validUntil: leaseDeadline(start, ttl) });
+        return renewed ? ('renewed' as const) : ('lost' as const);
+      }),
+    );
+  }
+
+  async abandon(key: string, owner: string): Promise<void> {
+    await this.#remove(key, owner);
+  }
+
+  async inspect(key: string) {
+    const [owner, ...label] = (await this.database.get(key))?.split(' ') ?? [];
+    return owner === undefined ? undefined : { owner, label: label.join(' ') };
+  }
+
+  async forceRelease(key: string): Promise<boolean> {
+    const value = await this.database.get(key);
+    return value !== undefined && (await this.database.compareAndSwap(key, value, undefined, 0));
+  }
+
+  close(): Promise<void> {
+    return this.database.close();
+  }
+
+  async #remove(key: string, owner: string): Promise<boolean> {
+    const value = await this.#valueOf(key, owner);
+    return value !== undefined && (await this.database.compareAndSwap(key, value, undefined, 0));
+  }
+
+  async #valueOf(key: string, owner: string): Promise<string | undefined> {
+    const value = await this.database.get(key);
+    return value?.startsWith(`${owner} `) ? value : undefined;
+  }
+}
