@@ -1,0 +1,6 @@
+export function findBinary(name: string): string | undefined;
+export function binary(name: string): string;
+export function findMysqld(): string | undefined;
+export function findZookeeper(): { java: string; classPath: string } | undefined;
+export function findChromium(): string | undefined;
+export function hasServer(name: string): boolean;
