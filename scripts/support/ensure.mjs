@@ -56,7 +56,7 @@ export const ensureBrowserPackages = () => ensurePackages('test/browser');
 
 /** Other locks, and what the benchmarks measure and draw with. */
 export async function ensureBenchmarkPackages() {
-  await ensurePackages('benchmark');
+  await ensurePackages('tools/benchmark');
   await ensureBetterSqlite3();
 }
 

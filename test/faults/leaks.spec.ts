@@ -3,7 +3,7 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 
 it('leaves neither memory nor Redis keys behind over a million keys, each used once', async () => {
-  const bench = spawn(process.execPath, ['scripts/bench.mjs', '--only', 'leaks'], {
+  const bench = spawn(process.execPath, ['tools/benchmark/bench.mjs', '--only', 'leaks'], {
     stdio: ['ignore', 'pipe', 'inherit'],
   });
   let output = '';

@@ -24,7 +24,7 @@ const clients = (): number =>
 
 test('a benchmark that fails leaves no process of etcdctl behind', async () => {
   const script = `
-    import { etcdctlLock } from './benchmark/contestants/etcd.mjs';
+    import { etcdctlLock } from './tools/benchmark/contestants/etcd.mjs';
     const { withLock } = await etcdctlLock({ etcdUrl: '${server.url}' });
     withLock('k', () => new Promise(() => undefined));
     withLock('k', () => undefined).catch(() => undefined);

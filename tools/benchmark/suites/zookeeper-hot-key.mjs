@@ -1,0 +1,11 @@
+import { hotKey, overlapsOf } from '../support/hot-key.mjs';
+
+export { printHotKey as print } from '../support/hot-key.table.mjs';
+
+export const title = 'ZooKeeper: one hot key';
+
+export async function run(context) {
+  const loads = { '4 processes × 10, held 2 ms': { waiters: 10, hold: 2, seconds: 3 } };
+  const results = await hotKey(['ours (zookeeper)'], context, { processes: 4, loads });
+  return { loads: results, problems: overlapsOf(results, 'ZooKeeper') };
+}
