@@ -12,7 +12,6 @@ import {
 } from 'node:fs';
 import { delimiter, dirname, join, relative } from 'node:path';
 import { alone } from './alone.mjs';
-import { build, buildStamp } from './build.mjs';
 import { mysqld, mysqlFolder } from './mysqld.mjs';
 import { fail, root, run } from './run.mjs';
 import { programsOf, STORES, urlVariable } from './stores.mjs';
@@ -107,12 +106,14 @@ function readPackages(file) {
   return JSON.parse(readFileSync(file, 'utf8')).packages;
 }
 
+export const buildStamp = join(root, 'dist/cjs/package.json');
+
 /** Builds unless dist is newer than the sources. */
 export async function ensureBuild() {
   await alone(async () => {
     if (existsSync(buildStamp) && statSync(buildStamp).mtimeMs >= newestSource()) return;
     console.log('Building …');
-    if ((await build()) !== 0) fail('The build failed.');
+    if ((await run(process.execPath, ['scripts/build.mjs'])) !== 0) fail('The build failed.');
   });
 }
 

@@ -2,7 +2,7 @@ import { existsSync, readdirSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { alone } from './alone.mjs';
-import { buildStamp } from './build.mjs';
+import { buildStamp } from './ensure.mjs';
 import { fail, root, runBin, tsc } from './run.mjs';
 
 const folder = join(root, 'sample-app');
