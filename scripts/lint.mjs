@@ -1,4 +1,4 @@
-import { readApi } from './support/docs/api-reference.mjs';
+import { readApi } from '../tools/site/api-reference.mjs';
 import {
   ensureBrowserPackages,
   ensureBuild,

@@ -8,4 +8,3 @@ export const STORES: Readonly<Record<string, StoreEntry>>;
 export function documentedStores(
   load: (name: string) => Promise<object>,
 ): Promise<Pick<LockStore, 'name' | 'guarantees'>[]>;
-export function entryPoints(): { readonly exports: object; readonly typesVersions: object };

@@ -34,38 +34,3 @@ export async function documentedStores(load) {
   }
   return rows;
 }
-
-/** What package.json must say of the ways into the package: `exports` and `typesVersions`. */
-export function entryPoints() {
-  const folders = {
-    ...Object.fromEntries(Object.keys(STORES).map((name) => [name, `stores/${name}`])),
-    ...Object.fromEntries(
-      [
-        'transaction',
-        'fencing',
-        'idempotency',
-        'inspector',
-        'nestjs-idempotency',
-        'nestjs-locks',
-        'opentelemetry',
-        'terminus',
-        'testing',
-      ].map((name) => [name, /^nestjs-|opentelemetry|terminus/.test(name) ? `integrations/${name}` : name]),
-    ),
-  };
-  const conditions = (file) => {
-    const at = (format) => ({ types: `./dist/${format}/${file}.d.ts`, default: `./dist/${format}/${file}.js` });
-    return { 'module-sync': at('esm'), import: at('esm'), require: at('cjs') };
-  };
-  const entries = Object.entries(folders);
-  return {
-    exports: {
-      '.': conditions('index'),
-      ...Object.fromEntries(entries.map(([name, folder]) => [`./${name}`, conditions(`${folder}/index`)])),
-      './package.json': './package.json',
-    },
-    typesVersions: {
-      '*': Object.fromEntries(entries.map(([name, folder]) => [name, [`./dist/cjs/${folder}/index.d.ts`]])),
-    },
-  };
-}

@@ -15,7 +15,7 @@ let server: Server;
 let url: string;
 
 beforeAll(async () => {
-  await promisify(execFile)(process.execPath, ['scripts/docs.mjs'], { env: { ...process.env, NODE_OPTIONS: '' } });
+  await promisify(execFile)(process.execPath, ['tools/site/docs.mjs'], { env: { ...process.env, NODE_OPTIONS: '' } });
   server = express().use(express.static(SITE)).listen(0);
   await once(server, 'listening');
   url = `http://localhost:${(server.address() as AddressInfo).port}`;

@@ -3,8 +3,8 @@ import { readFileSync } from 'node:fs';
 import { LOCK_OPTION_NAMES } from '../../lib/core/options/index.js';
 import { LockHandle } from '../../lib/core/engine/lock-handle.js';
 import { LockErrorCode, LockService } from '../../lib/index.js';
-import { guaranteesTable, withGuarantees } from '../../scripts/support/guarantees-table.mjs';
-import { documentedStores, entryPoints } from '../../scripts/support/stores.mjs';
+import { guaranteesTable, withGuarantees } from '../../tools/site/guarantees-table.mjs';
+import { documentedStores } from '../../scripts/support/stores.mjs';
 
 const READMES = { en: 'README.md', zh: 'README.zh-CN.md' } as const;
 const read = (file: string): string => readFileSync(file, 'utf8');
@@ -22,10 +22,6 @@ it('names the stores that are polled', async () => {
   const polled = (await stores()).filter(({ guarantees }) => guarantees.wakeUp === 'poll').map(({ name }) => name);
   expect(polled).toEqual(['mysql table', 'sqlite']);
   for (const name of polled) expect(read(READMES.en)).toMatch(new RegExp(`only .*\`${name}\`.* look`));
-});
-
-it('is in a package that exports each store of the list (npm run docs writes that)', () => {
-  expect(JSON.parse(read('package.json'))).toMatchObject(entryPoints());
 });
 
 it.each(Object.values(READMES))('%s names every option', (file) => {

@@ -1,7 +1,7 @@
 import { expect, it } from '@jest/globals';
 import { existsSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { slug } from '../../../scripts/support/docs/slug.mjs';
+import { slug } from '../../../tools/site/slug.mjs';
 import { pages } from '../../support/documentation.js';
 
 /** What the package has, and the site. */

@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { LOCK_EVENT_NAMES } from '../../../lib/core/engine/lock.events.js';
 import { ATTRIBUTE } from '../../../lib/integrations/opentelemetry/attributes.js';
 import { LOCK_METRICS } from '../../../lib/integrations/opentelemetry/lock.metrics.js';
-import { metricsTable, prometheusName, withMetrics } from '../../../scripts/support/metrics-table.mjs';
+import { metricsTable, prometheusName, withMetrics } from '../../../tools/site/metrics-table.mjs';
 
 const docs = readFileSync('docs/observability.md', 'utf8');
 const dashboard = JSON.parse(readFileSync('docs/observability/dashboard.json', 'utf8'));

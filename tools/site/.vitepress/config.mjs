@@ -1,7 +1,7 @@
 import { copyFileSync, mkdirSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { defineConfig } from 'vitepress';
-import { slug } from '../../../scripts/support/docs/slug.mjs';
+import { slug } from '../slug.mjs';
 import { root } from '../../../scripts/support/run.mjs';
 import { extendMarkdown } from '../markdown.mjs';
 import { chineseSidebar, rewrites, sidebar } from '../pages.mjs';

@@ -1,6 +1,6 @@
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { root } from '../run.mjs';
+import { root } from '../../scripts/support/run.mjs';
 
 const { name: packageName, exports: subpaths } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
 
@@ -30,7 +30,7 @@ export async function readApi(folder = 'nowhere') {
   const { Application, Converter } = await import('typedoc');
   const pages = entryPoints();
   const app = await Application.bootstrapWithPlugins({
-    options: join(root, 'typedoc.json'),
+    options: join(root, 'tools/site/typedoc.json'),
     out: folder,
     basePath: root,
     entryPoints: pages.map(({ file }) => join(root, file)),
