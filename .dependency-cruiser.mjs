@@ -1,139 +1,73 @@
-import { existsSync, readdirSync } from 'node:fs';
-import { STORES } from './scripts/support/stores.mjs';
+// The import rules of lib. ARCHITECTURE.md explains the layers.
 
-/** The folder that reaches a store's servers, where other stores reach them as well. */
-const connections = {
-  redis: 'redis-client',
-  redlock: 'redis-client',
+/** Optional peers, and the only folder that may import each: users must not need a package that they do not use, even to type-check. */
+const PEERS = {
+  'stores/redis-client': ['ioredis', 'iovalkey', 'redis', '@redis'],
+  'stores/postgres': ['pg'],
+  'stores/mysql': ['mysql2'],
+  'stores/sqlite': ['better-sqlite3'],
+  'stores/etcd': ['etcd3'],
+  'stores/zookeeper': ['node-zookeeper-client'],
+  'integrations/opentelemetry': ['@opentelemetry'],
+  'integrations/terminus': ['@nestjs/terminus'],
 };
 
-/** The client packages that a folder may import, and further ones that come with ours; a store without a list may import none. */
-const listOf = (kind) =>
-  Object.fromEntries(
-    Object.entries(STORES).flatMap(([name, entry]) => (entry[kind] ? [[connections[name] ?? name, entry[kind]]] : [])),
-  );
-const clients = listOf('clients');
-const helpers = listOf('helpers');
+const FOUNDATION = ['utils', 'core/(contract|errors|keys|options|load-package)'];
 
-const nest = '(^|node_modules/)@nestjs/';
-const packages = (names) => `(^|node_modules/)(@types/)?(${names.join('|')})(/|$)`;
-// A layer is a folder, or one file while it is small.
-const layers = (...names) => `^lib/(${names.join('|')})(/|\\.ts$)`;
+const lib = (...paths) => `^lib/(${paths.join('|')})(/|\\.ts$)`;
+const packages = (...names) => `(^|node_modules/)(@types/)?(${names.join('|')})(/|$)`;
 
-const stores = existsSync('lib/stores')
-  ? readdirSync('lib/stores', { withFileTypes: true }).filter((entry) => entry.isDirectory())
-  : [];
+/** Restricts what a part of lib may import from the rest of it. */
+const layer = (name, from, allowed) => ({
+  name,
+  severity: 'error',
+  from: { path: from },
+  to: { path: '^lib/', pathNot: lib(...allowed) },
+});
 
 export default {
   forbidden: [
-    {
-      name: 'engine-knows-no-nest-and-no-backend',
-      severity: 'error',
-      from: { path: layers('engine') },
-      to: {
-        pathNot: layers('contract', 'due-queue', 'errors', 'key-map', 'options', 'engine'),
-        dependencyTypesNot: ['core'],
-      },
-    },
-    ...stores.map(({ name }) => ({
-      name: `store-${name}-knows-the-contract-and-its-client`,
-      severity: 'error',
-      from: { path: `^lib/stores/${name}/` },
-      to: {
-        pathNot: [
-          layers('attempt', 'contract', 'due-queue', 'errors', 'key-map', 'options', 'load-package'),
-          `^lib/stores/(shared|sql|${connections[name] ?? name}|${name})/`,
-          ...[clients, helpers].flatMap((by) => (by[name] ? [packages(by[name])] : [])),
-        ],
-        dependencyTypesNot: ['core'],
-      },
-    })),
-    ...Object.entries(clients).map(([name, names]) => ({
-      name: `only-store-${name}-knows-its-client`,
-      comment: 'Nobody may need a client that they do not use, not even to type-check.',
-      severity: 'error',
-      from: { path: '^lib/', pathNot: `^lib/stores/${name}/` },
-      to: { path: packages(names) },
-    })),
-    {
-      name: 'transaction-locks-know-no-nest-and-no-engine',
-      severity: 'error',
-      from: { path: layers('transaction') },
-      to: {
-        pathNot: [
-          layers('contract', 'errors', 'options', 'keys', 'transaction'),
-          layers('stores/sql', 'stores/mysql/innodb'),
-        ],
-        dependencyTypesNot: ['core'],
-      },
-    },
-    {
-      name: 'foundations-know-nothing-above-them',
-      severity: 'error',
-      from: { path: layers('contract', 'errors', 'keys', 'options', 'load-package') },
-      to: { path: [nest, layers('engine', 'stores')] },
-    },
-    {
-      name: 'nobody-imports-observability',
-      comment: "It listens to the engine's events; only the module wires it up.",
-      severity: 'error',
-      from: {
-        path: '^lib/',
-        pathNot: [
-          layers('inspector', 'observability', 'opentelemetry', 'terminus'),
-          '^lib/lock\\.module\\.ts$',
-          '^lib/index\\.ts$',
-        ],
-      },
-      to: { path: layers('observability') },
-    },
-    {
-      name: 'nobody-imports-integrations',
-      comment: 'Each has a peer that only those install who use it.',
-      severity: 'error',
-      from: { path: '^lib/', pathNot: layers('opentelemetry', 'terminus') },
-      to: { path: [layers('opentelemetry', 'terminus'), packages(['@opentelemetry', '@nestjs/terminus'])] },
-    },
-    {
-      name: 'opentelemetry-listens-to-the-engine',
-      severity: 'error',
-      from: { path: layers('opentelemetry') },
-      to: {
-        pathNot: [
-          layers('errors', 'load-package', 'observability', 'opentelemetry', 'options'),
-          '^lib/core/engine/lock\\.(telemetry|events)\\.ts$',
-          packages(['@opentelemetry/api']),
-        ],
-        dependencyTypesNot: ['core'],
-      },
-    },
+    layer('utils-know-no-locks', lib('utils'), ['utils']),
+    layer('foundation-knows-no-engine', lib(...FOUNDATION), FOUNDATION),
+    layer('engine-knows-only-the-foundation', lib('core/engine'), [...FOUNDATION, 'core/engine']),
+    layer('core-knows-no-backend', lib('core'), ['utils', 'core']),
+    layer('nest-knows-only-core', lib('nest'), ['utils', 'core', 'nest']),
+    layer('stores-know-no-engine-and-no-other-store', '^lib/stores/([^/]+)/', [
+      ...FOUNDATION,
+      'stores/($1|shared|sql|redis-client)',
+    ]),
+    layer('fencing-knows-no-engine', lib('fencing'), [...FOUNDATION, 'fencing']),
+    layer('transaction-knows-no-engine', lib('transaction'), [
+      ...FOUNDATION,
+      'transaction',
+      'stores/sql',
+      'stores/mysql/innodb',
+    ]),
+    layer('main-entry-loads-no-subpath', '^lib/[^/]+$', ['utils', 'core', 'nest', 'lock[^/]+']),
     {
       name: 'nest-only-at-the-surface',
       severity: 'error',
       from: {
-        path: '^lib/',
-        pathNot: [
-          '^lib/[^/]+\\.ts$',
-          layers(
-            'decorators',
-            'interceptors',
-            'jobs',
-            'leaders',
-            'idempotency',
-            'inspector',
-            'nestjs-idempotency',
-            'nestjs-locks',
-            'observability',
-            'terminus',
-            'module',
-          ),
-        ],
+        path: lib('utils', 'core', 'stores', 'fencing', 'transaction', 'cli', 'testing', 'integrations/opentelemetry'),
       },
-      to: { path: nest },
+      to: { path: packages('@nestjs') },
     },
     {
-      name: 'no-circular',
-      comment: 'Types may refer to one another: nothing of that is left at run time.',
+      name: 'nothing-imports-integrations',
+      severity: 'error',
+      from: { pathNot: lib('integrations') },
+      to: { path: lib('integrations') },
+    },
+    ...Object.entries(PEERS).map(([folder, names]) => ({
+      name: `only-${folder}-imports-${names[0]}`,
+      severity: 'error',
+      from: { path: '^lib/', pathNot: lib(folder) },
+      to: { path: packages(...names) },
+    })),
+    { name: 'no-folder-cycles', severity: 'error', scope: 'folder', from: { path: '^lib/' }, to: { circular: true } },
+    {
+      name: 'no-module-cycles',
+      comment: 'Types may refer to one another, because they do not exist at run time.',
       severity: 'error',
       from: {},
       to: { circular: true, viaOnly: { dependencyTypesNot: ['type-only'] } },

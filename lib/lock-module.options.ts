@@ -1,12 +1,8 @@
 import { hostname } from 'node:os';
 import type { Clock, LockStore } from './core/contract/index.js';
-import type { ContendedCall } from './nest/decorators/distributed-lock.options.js';
+import { requireSupport } from './core/engine/backend.js';
 import { DEFAULT_HAND_OFF } from './core/engine/hand-off.js';
 import type { LockTelemetry } from './core/engine/lock.telemetry.js';
-import type { LockErrorAnswer, LockHandling } from './nest/interceptors/lock.handling.js';
-import { requireSupport } from './core/engine/backend.js';
-import type { LockModuleExtras } from './lock.module.js';
-import { storeRule } from './core/options/store.rule.js';
 import {
   DEFAULT_LOCK_OPTIONS,
   lockRulesBut,
@@ -25,6 +21,10 @@ import {
   type RulesFor,
   type Values,
 } from './core/options/index.js';
+import { storeRule } from './core/options/store.rule.js';
+import type { LockModuleExtras } from './lock.module.js';
+import type { ContendedCall } from './nest/decorators/distributed-lock.options.js';
+import type { LockErrorAnswer, LockHandling } from './nest/interceptors/lock.handling.js';
 
 /** How long a lock may be passed on within one process before other processes get their turn. */
 export interface HandOffOptions {

@@ -9,18 +9,18 @@ import {
 } from '@nestjs/common';
 import { APP_INTERCEPTOR, DiscoveryModule } from '@nestjs/core';
 import { LockEngine } from './core/engine/lock.engine.js';
+import { LockRuntime } from './core/lock.runtime.js';
+import { optionError, requireOptions, show, unitSlips } from './core/options/index.js';
+import { resolveModuleOptions, type LockModuleOptions, type ResolvedModuleOptions } from './lock-module.options.js';
+import { LockService } from './lock.service.js';
+import { LockExplorer } from './nest/discovery/lock.explorer.js';
 import { LOCK_HANDLING } from './nest/interceptors/lock.handling.js';
 import { LockInterceptor, ModuleInterceptor } from './nest/interceptors/lock.interceptor.js';
 import { LockScope } from './nest/interceptors/lock.scope.js';
 import { LeaderElections } from './nest/leaders/leader.elections.js';
-import { LockExplorer } from './nest/discovery/lock.explorer.js';
-import { resolveModuleOptions, type LockModuleOptions, type ResolvedModuleOptions } from './lock-module.options.js';
-import { LockRuntime } from './core/lock.runtime.js';
-import { LockService } from './lock.service.js';
 import { publishLockEvents } from './nest/observability/lock.channels.js';
 import { logLockEvents } from './nest/observability/lock.logger.js';
 import { otherCopies } from './nest/other-copies.js';
-import { optionError, requireOptions, show, unitSlips } from './core/options/index.js';
 
 const logger = new Logger('LockModule');
 const RESOLVED_OPTIONS = Symbol('nestjs-distributed-lock:options');
@@ -88,7 +88,7 @@ export const LOCK_MODULE_OPTIONS: string | symbol = definition.MODULE_OPTIONS_TO
         publishLockEvents(engine.events);
         await telemetry?.attach(engine);
         if (!lazyConnect) await engine.open();
-        return new LockRuntime(engine, defaults);
+        return new LockRuntime(engine, defaults, logger);
       },
     },
     {

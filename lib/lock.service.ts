@@ -1,24 +1,23 @@
 import { Injectable } from '@nestjs/common';
-import { attempt } from './utils/attempt.js';
+import { campaign, type CampaignOptions } from './core/campaign.js';
 import type { StoreGuarantees } from './core/contract/index.js';
 import { checkListener, type LockEventListener, type LockEventName } from './core/engine/lock.events.js';
 import type { Lock, LockBody } from './core/engine/lock.js';
 import type { StoreName } from './core/engine/lock.telemetry.js';
 import { LockContendedError } from './core/errors/index.js';
 import { checkKey } from './core/keys/index.js';
-import { CAMPAIGN_OPTION_NAMES, leaderBody, type CampaignOptions } from './core/campaign.js';
 import { inspect, list, readListOptions, type ListOptions, type LockInspection } from './core/lock.inspection.js';
-import type { LockRuntime } from './core/lock.runtime.js';
-import { registerCopy } from './nest/other-copies.js';
+import { LockRuntime } from './core/lock.runtime.js';
 import {
   ACQUIRE_OPTION_NAMES,
   optionsAndBody,
-  UNTIL_RELEASED,
   type AcquireOptions,
   type ContendedInfo,
   type LockOptions,
   type ResolvedLockOptions,
 } from './core/options/index.js';
+import { registerCopy } from './nest/other-copies.js';
+import { attempt } from './utils/attempt.js';
 
 const SEVERAL_KEYS = 'withLock([key, …], body) takes several, all or none of them.';
 
@@ -108,14 +107,8 @@ export class LockService {
   campaign<T>(key: string, options: CampaignOptions, body: LockBody<T>): Promise<T>;
   campaign<T>(key: string, body: LockBody<T>): Promise<T>;
   async campaign<T>(key: string, options: CampaignOptions | LockBody<T>, body?: LockBody<T>): Promise<T> {
-    const place = 'campaign()';
     const { given, run } = optionsAndBody<CampaignOptions, LockBody<T>>(options, body, 'campaign');
-    const all = { ...UNTIL_RELEASED, template: key, ...given, wait: given?.wait ?? Infinity };
-    this.runtime.resolve(all, place, CAMPAIGN_OPTION_NAMES);
-    const { engine } = this.runtime;
-    return this.runtime.withLock(checkKey(key, place), all, leaderBody(engine, run), {
-      bodySignal: engine.shuttingDown,
-    });
+    return campaign(this.runtime, key, given, run);
   }
 
   /** Who leads, in whichever process, or `undefined` when nobody does. @throws LockUnavailableError when the store did not answer */
@@ -184,6 +177,7 @@ export class LockService {
 }
 
 registerCopy(LockService);
+registerCopy(LockRuntime);
 
 function acquireHandle(
   runtime: LockRuntime,

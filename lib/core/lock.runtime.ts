@@ -3,10 +3,9 @@ import type { LockEngine } from './engine/lock.engine.js';
 import type { LockBody } from './engine/lock.js';
 import type { BodyCall, LockCall } from './engine/lock.request.js';
 import type { LockContendedError } from './errors/index.js';
-import { JobRunner } from '../nest/jobs/job.runner.js';
+import { JobRunner, type JobLogger } from './job.runner.js';
 import { checkKeys } from './keys/index.js';
 import { checkTemplates, resolveOptions, type LockOptions, type ResolvedLockOptions } from './options/index.js';
-import { registerCopy } from '../nest/other-copies.js';
 
 /** The module's defaults for every lock. */
 export type LockDefaults = ResolvedLockOptions & { readonly store: string };
@@ -20,14 +19,17 @@ export type CallControls = Pick<BodyCall<unknown>, 'signal' | 'bodySignal' | 'de
  * Like every provider, it has no `#private` members: instrumentation wraps providers in a Proxy, through which those cannot be read.
  */
 export class LockRuntime {
-  readonly jobs = new JobRunner(this);
+  readonly jobs: JobRunner;
   /** Decorators pass the same frozen options to every call, so they are validated once. */
   private readonly resolved = new WeakMap<LockOptions, ResolvedLockOptions>();
 
   constructor(
     readonly engine: LockEngine,
     readonly defaults: LockDefaults,
-  ) {}
+    logger?: JobLogger,
+  ) {
+    this.jobs = new JobRunner(this, logger);
+  }
 
   /** Runs `body` under the keys. @throws LockKeyError, LockOptionsError synchronously, for invalid input */
   withLock<T>(
@@ -85,8 +87,6 @@ export class LockRuntime {
     return backend;
   }
 }
-
-registerCopy(LockRuntime);
 
 function fallbackFor<T>({ onContended }: ResolvedLockOptions, keys: readonly string[]): BodyCall<T>['onContended'] {
   if (onContended === 'throw') return undefined;

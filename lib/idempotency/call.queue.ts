@@ -5,8 +5,9 @@ import {
   type RecordWatch,
   type Timer,
 } from '../core/contract/index.js';
-import { Pause } from '../core/engine/pause.js';
 import { IdempotencyConflictError, IdempotencyMismatchError } from '../core/errors/index.js';
+import { jitter } from '../utils/jitter.js';
+import { WakeSignal } from '../utils/wake-signal.js';
 
 /** A call that wants to run its body, or else the result of the one that has. */
 export interface Call {
@@ -49,7 +50,7 @@ export class CallQueue {
   /** The fingerprint of the run under way; `undefined`: the store is being asked. */
   #running: string | undefined;
   /** Between two questions: until notified, or until nobody waits any more. */
-  readonly #pause = new Pause(systemClock);
+  readonly #wakeSignal = new WakeSignal({ clock: systemClock, keepAlive: true });
 
   /** @param onEmpty called when nobody is left: later calls need a new queue */
   constructor(
@@ -77,7 +78,7 @@ export class CallQueue {
     let pause = FIRST_PAUSE;
     try {
       for (let [next] = this.#waiters; next !== undefined; [next] = this.#waiters) {
-        this.#pause.begin();
+        this.#wakeSignal.reset();
         this.#running = undefined;
         const isPushed = watch?.live ?? false;
         const found = await this.#ask(next.call);
@@ -89,8 +90,8 @@ export class CallQueue {
         if (found.state === 'completed') this.#answer(found);
         this.#setRunning(found.fingerprint);
         if (this.#waiters.size === 0) break;
-        watch ??= this.records.watch?.(this.key, () => this.#pause.end());
-        await this.#pause.last((isPushed ? PAUSE_WITH_PUSH : pause) * (0.75 + Math.random() / 2));
+        watch ??= this.records.watch?.(this.key, () => this.#wakeSignal.notify());
+        await this.#wakeSignal.sleep(jitter(isPushed ? PAUSE_WITH_PUSH : pause));
         pause = Math.min(2 * pause, LONGEST_PAUSE);
       }
       this.onEmpty();
@@ -170,6 +171,6 @@ export class CallQueue {
     this.#waiters.delete(waiter);
     waiter.timer?.cancel();
     waiter.call.signal?.removeEventListener('abort', waiter.abort);
-    if (this.#waiters.size === 0) this.#pause.end();
+    if (this.#waiters.size === 0) this.#wakeSignal.notify();
   }
 }

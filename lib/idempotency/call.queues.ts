@@ -1,7 +1,7 @@
 import { systemClock, type RecordStore } from '../core/contract/index.js';
-import { AsyncContext } from '../utils/async-context.js';
-import { Pause } from '../core/engine/pause.js';
 import { LockShutdownError } from '../core/errors/index.js';
+import { AsyncContext } from '../utils/async-context.js';
+import { WakeSignal } from '../utils/wake-signal.js';
 import { CallQueue, type Call, type Turn } from './call.queue.js';
 
 /** The queues of a process: one for each key that a call runs or waits for, and none for any other. */
@@ -11,7 +11,7 @@ export class CallQueues {
   readonly #running = new AsyncContext<true>();
   #draining = false;
   /** Lasts while something runs at the shutdown. */
-  readonly #drain = new Pause(systemClock);
+  readonly #drain = new WakeSignal({ clock: systemClock, keepAlive: true });
 
   /**
    * Resolves when the call may run its body, or has a result.
@@ -41,7 +41,7 @@ export class CallQueues {
     for (const queues of this.#queues.values()) {
       for (const [key, queue] of queues) queue.refuse(new LockShutdownError(key));
     }
-    if (!this.#isEmpty && timeout > 0) await this.#drain.last(timeout);
+    if (!this.#isEmpty && timeout > 0) await this.#drain.sleep(timeout);
   }
 
   get #isEmpty(): boolean {
@@ -50,6 +50,6 @@ export class CallQueues {
 
   #delete(queues: Map<string, CallQueue>, key: string): void {
     queues.delete(key);
-    if (this.#draining && this.#isEmpty) this.#drain.end();
+    if (this.#draining && this.#isEmpty) this.#drain.notify();
   }
 }

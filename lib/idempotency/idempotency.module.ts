@@ -8,9 +8,9 @@ import {
   type OnModuleInit,
 } from '@nestjs/common';
 import { DiscoveryModule, DiscoveryService, MetadataScanner } from '@nestjs/core';
-import { checkTemplates } from './idempotency.templates.js';
 import { readModuleOptions, type IdempotencyModuleOptions, type IdempotencySettings } from './idempotency.options.js';
 import { IDEMPOTENCY_SETTINGS, IdempotencyService } from './idempotency.service.js';
+import { checkTemplates } from './idempotency.templates.js';
 
 const definition = new ConfigurableModuleBuilder<IdempotencyModuleOptions>({ moduleName: 'Idempotency' })
   .setClassMethodName('forRoot')

@@ -1,7 +1,7 @@
-import type { DiscoveryService, MetadataScanner } from '@nestjs/core';
 import 'reflect-metadata';
-import { decoratedClasses } from '../nest/discovery/decorated-classes.js';
+import type { DiscoveryService, MetadataScanner } from '@nestjs/core';
 import { optionError } from '../core/options/index.js';
+import { decoratedClasses } from '../nest/discovery/decorated-classes.js';
 
 const TEMPLATE = Symbol.for('nestjs-distributed-lock:idempotency-template');
 

@@ -1,18 +1,18 @@
 import { BadRequestException, UseInterceptors, type ExecutionContext } from '@nestjs/common';
 import { isObservable, lastValueFrom } from 'rxjs';
+import { keyResolver } from '../core/keys/index.js';
+import { optionError, requireOptions, show } from '../core/options/index.js';
 import { decoratedMethod, refuseBareUse } from '../nest/decorators/check-use.js';
 import { injectService, keepIdentity } from '../nest/decorators/distributed-lock.decorator.js';
 import { namedParameters } from '../nest/decorators/lock-key.decorator.js';
 import type { Method } from '../nest/decorators/locked-method.js';
 import { LockInterceptor } from '../nest/interceptors/lock.interceptor.js';
 import { LockScope } from '../nest/interceptors/lock.scope.js';
-import { keyResolver } from '../core/keys/index.js';
-import { optionError, requireOptions, show } from '../core/options/index.js';
-import { httpTransport } from './http.transport.js';
 import { HeaderKey } from './header.key.js';
-import { markTemplate } from './idempotency.templates.js';
-import { IdempotencyService } from './idempotency.service.js';
+import { httpTransport } from './http.transport.js';
 import { checkCallOptions, type IdempotencyOptions } from './idempotency.options.js';
+import { IdempotencyService } from './idempotency.service.js';
+import { markTemplate } from './idempotency.templates.js';
 
 export interface IdempotentOptions extends Omit<IdempotencyOptions, 'fingerprint' | 'signal'> {
   /** What a repeated call must have in common with the first one. Default for a header's key: the method, the URL and the body of the request. */

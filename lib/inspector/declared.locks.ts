@@ -1,11 +1,10 @@
 import { Inject, Injectable, type OnModuleInit } from '@nestjs/common';
 import { DiscoveryService, MetadataScanner } from '@nestjs/core';
-import { locksOf } from '../nest/decorators/lock.metadata.js';
-import type { Job } from '../nest/jobs/job.js';
-import type { Election } from '../nest/leaders/leader-election.decorator.js';
-import { decoratedClasses } from '../nest/discovery/decorated-classes.js';
+import type { Job } from '../core/job.js';
 import { LockService } from '../lock.service.js';
-import { Templates } from './templates.js';
+import { locksOf } from '../nest/decorators/lock.metadata.js';
+import { decoratedClasses } from '../nest/discovery/decorated-classes.js';
+import type { Election } from '../nest/leaders/leader-election.decorator.js';
 
 /** What the application's code says of its locks: templates, jobs and elections. */
 @Injectable()
@@ -55,3 +54,31 @@ export class DeclaredLocks implements OnModuleInit {
     }
   }
 }
+
+/** More are not remembered: who makes a template from data would fill the memory. */
+const MOST = 1_000;
+
+/** Finds out what keys were made from. The store does not know it, and other instances hold keys too. */
+class Templates {
+  readonly #patterns = new Map<string, RegExp>();
+  #sorted: readonly (readonly [template: string, pattern: RegExp])[] | undefined;
+
+  add(template: string): void {
+    if (this.#patterns.has(template) || this.#patterns.size >= MOST) return;
+    // A value has no colon in it: see valueEncoder().
+    const pattern = fixedParts(template).map(escape).join('[^:]+');
+    this.#patterns.set(template, new RegExp(`^${pattern}$`));
+    this.#sorted = undefined;
+  }
+
+  /** The template that has most of a key in it as fixed text. */
+  of(key: string): string | undefined {
+    const length = (template: string): number => fixedParts(template).join('').length;
+    this.#sorted ??= [...this.#patterns].sort(([a], [b]) => length(b) - length(a));
+    return this.#sorted.find(([, pattern]) => pattern.test(key))?.[0];
+  }
+}
+
+const fixedParts = (template: string): string[] => template.split(/<[^<>]+>/);
+
+const escape = (text: string): string => text.replace(/[\\^$.*+?()[\]{}|/-]/g, '\\$&');

@@ -2,6 +2,7 @@ import { ConfigurableModuleBuilder, Logger, Module, type DynamicModule } from '@
 import { DiscoveryModule } from '@nestjs/core';
 import { requireOptions } from '../core/options/index.js';
 import { DeclaredLocks } from './declared.locks.js';
+import { ForcedReleases } from './forced.releases.js';
 import { inspectorController } from './inspector.controller.js';
 import {
   readGuards,
@@ -11,7 +12,6 @@ import {
   type InspectorRoute,
   type LockInspectorOptions,
 } from './inspector.options.js';
-import { ForcedReleases } from './forced.releases.js';
 import { INSPECTOR_SETTINGS, InspectorService } from './inspector.service.js';
 import { RecentEvents } from './recent.events.js';
 

@@ -1,13 +1,13 @@
 import { Inject, Injectable } from '@nestjs/common';
 import type { StoreName } from '../core/engine/lock.telemetry.js';
+import { codeOf } from '../core/errors/error-code.js';
 import { isLockError, LockErrorCode } from '../core/errors/index.js';
 import type { LockInspection } from '../core/lock.inspection.js';
 import { LockService } from '../lock.service.js';
-import { codeOf } from '../core/errors/error-code.js';
 import { DeclaredLocks } from './declared.locks.js';
 import type { InspectorSettings } from './inspector.options.js';
-import { MINUTES, RecentEvents, type RecentTemplate } from './recent.events.js';
 import { hashOf, shownHolder, lockRow, type ShownHolder, type LockRow, type ShownName } from './lock.row.js';
+import { MINUTES, RecentEvents, type RecentTemplate } from './recent.events.js';
 import { Snapshots } from './snapshots.js';
 
 export const INSPECTOR_SETTINGS = Symbol('nestjs-distributed-lock:inspector');

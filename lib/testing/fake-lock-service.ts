@@ -1,12 +1,12 @@
-import { locksOf } from '../nest/decorators/lock.metadata.js';
-import { LOCK_RUNTIME } from '../nest/decorators/locked-method.js';
 import { LockEngine } from '../core/engine/lock.engine.js';
 import { LockOptionsError } from '../core/errors/index.js';
-import { Job } from '../nest/jobs/job.js';
-import { resolveModuleOptions, type LockModuleOptions } from '../lock-module.options.js';
+import { Job } from '../core/job.js';
 import { LockRuntime } from '../core/lock.runtime.js';
-import { LockService } from '../lock.service.js';
 import { show } from '../core/options/index.js';
+import { resolveModuleOptions, type LockModuleOptions } from '../lock-module.options.js';
+import { LockService } from '../lock.service.js';
+import { locksOf } from '../nest/decorators/lock.metadata.js';
+import { LOCK_RUNTIME } from '../nest/decorators/locked-method.js';
 import { testLocks } from './test-locks.js';
 
 const ENOUGH = { reach: 'network', survivesFailover: true } as const;

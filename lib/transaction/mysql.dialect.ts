@@ -1,7 +1,7 @@
 import { LockOptionsError, type LockError } from '../core/errors/index.js';
 import { optionError } from '../core/options/index.js';
-import { readBigint, readBoolean, readNumber, readText } from '../stores/sql/read-value.js';
 import { engineProblem, engineQuery } from '../stores/mysql/innodb.js';
+import { readBigint, readBoolean, readNumber, readText } from '../stores/sql/read-value.js';
 import { SET_SAVEPOINT, UNDO_TO_SAVEPOINT, type LockingDialect, type TransactionLock } from './transaction-lock.js';
 import { PLACE } from './transaction-session.js';
 import { deadlock, LockTransactionError, notInTransaction, serverError } from './transaction.errors.js';

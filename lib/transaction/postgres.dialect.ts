@@ -1,6 +1,6 @@
 import type { LockError } from '../core/errors/index.js';
-import { readBigint, readBoolean, readText } from '../stores/sql/read-value.js';
 import { keyHash } from '../stores/sql/key-hash.js';
+import { readBigint, readBoolean, readText } from '../stores/sql/read-value.js';
 import { SET_SAVEPOINT, type LockingDialect, type TransactionLock } from './transaction-lock.js';
 import { deadlock, LockTransactionError, notInTransaction, serverError } from './transaction.errors.js';
 

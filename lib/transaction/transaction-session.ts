@@ -1,8 +1,8 @@
 import { promisify } from 'node:util';
+import type { LockOptionsError } from '../core/errors/index.js';
+import { methodsMissing, optionError, show } from '../core/options/index.js';
 import { MYSQL_PLAIN, PG_PLAIN } from '../stores/sql/plain-results.js';
 import { isShape, type Shape } from '../stores/sql/pool-owner.js';
-import { methodsMissing, optionError, show } from '../core/options/index.js';
-import type { LockOptionsError } from '../core/errors/index.js';
 
 export const PLACE = 'lockInTransaction()';
 

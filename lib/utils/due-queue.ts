@@ -1,5 +1,5 @@
 import { AsyncResource } from 'node:async_hooks';
-import type { Clock, Timer } from '../core/contract/index.js';
+import type { Clock, Timer } from './clock.js';
 
 /** An item of at most one {@link DueQueue}. */
 export interface Due {

@@ -1,42 +1,62 @@
-import { systemClock } from '../core/contract/index.js';
+import { systemClock, type Clock } from './clock.js';
 
-/** Wakes one sleeper. A notify while nobody sleeps is kept, so that the next sleep ends at once. */
+/** An interruptible sleep for one sleeper. A notification that arrives while it is awake ends its next sleep at once. */
 export class WakeSignal {
+  readonly #clock: Clock;
+  readonly #keepAlive: boolean;
   #notified = false;
   #failure: { readonly reason: unknown } | undefined;
   #wake: (() => void) | undefined;
+
+  /** With `keepAlive`, a sleep keeps the process alive. */
+  constructor({
+    clock = systemClock,
+    keepAlive = false,
+  }: { readonly clock?: Clock; readonly keepAlive?: boolean } = {}) {
+    this.#clock = clock;
+    this.#keepAlive = keepAlive;
+  }
+
+  get isSleeping(): boolean {
+    return this.#wake !== undefined;
+  }
 
   notify(): void {
     this.#notified = true;
     this.#wake?.();
   }
 
-  /** Ends the present sleep and every later one with `reason`: the store is closing. */
+  /** Discards a pending notification. */
+  reset(): void {
+    this.#notified = false;
+  }
+
+  /** Rejects the current sleep and every later one. */
   fail(reason: unknown): void {
     this.#failure ??= { reason };
     this.#wake?.();
   }
 
-  /** Resolves when notified or after `delay` ms. Rejects when `signal` aborts, and after {@link fail}. */
-  async sleep(delay: number, signal: AbortSignal): Promise<void> {
-    signal.throwIfAborted();
-    if (!this.#notified && !this.#failure) await this.#nap(delay, signal);
-    this.#notified = false;
+  /** Resolves when notified, or after `delay` ms. Rejects when `signal` aborts, and after {@link fail}. */
+  async sleep(delay: number, signal?: AbortSignal): Promise<void> {
+    signal?.throwIfAborted();
+    if (!this.#notified && !this.#failure) await this.#untilWoken(delay, signal);
+    this.reset();
     if (this.#failure) throw this.#failure.reason;
-    signal.throwIfAborted();
+    signal?.throwIfAborted();
   }
 
-  #nap(delay: number, signal: AbortSignal): Promise<void> {
+  #untilWoken(delay: number, signal: AbortSignal | undefined): Promise<void> {
     return new Promise((resolve) => {
       const wake = (): void => {
         this.#wake = undefined;
         timer.cancel();
-        signal.removeEventListener('abort', wake);
+        signal?.removeEventListener('abort', wake);
         resolve();
       };
-      const timer = systemClock.after(delay, wake);
+      const timer = this.#clock.after(delay, wake, this.#keepAlive);
       this.#wake = wake;
-      signal.addEventListener('abort', wake);
+      signal?.addEventListener('abort', wake);
     });
   }
 }

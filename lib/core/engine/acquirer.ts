@@ -1,3 +1,6 @@
+import { onAbort } from '../../utils/cancellation.js';
+import { jitter } from '../../utils/jitter.js';
+import { WakeSignal } from '../../utils/wake-signal.js';
 import {
   EXCLUSIVE,
   type AcquireRequest,
@@ -6,13 +9,11 @@ import {
   type QueueStatus,
 } from '../contract/index.js';
 import type { Backend } from './backend.js';
-import { onAbort } from '../../utils/cancellation.js';
 import { checkAcquired, inspected } from './check-answers.js';
 import type { EngineContext } from './engine.context.js';
 import { Lease } from './lease.js';
 import type { LockRequest } from './lock.request.js';
 import { ownerToken } from './owner-token.js';
-import { Pause } from './pause.js';
 
 const MIN_POLL_MS = 1;
 const FIRST_POLL_MS = 50;
@@ -47,7 +48,7 @@ interface Owner {
 /** Acquires one key in the store: polls and retries until the key is granted or no caller waits for it. */
 export class Acquirer {
   readonly #controller = new AbortController();
-  readonly #pause: Pause;
+  readonly #wakeSignal: WakeSignal;
   #stopped = false;
   #owner: Owner | undefined;
   #status: QueueStatus | undefined;
@@ -60,7 +61,7 @@ export class Acquirer {
     private readonly key: string,
     private readonly listener: AcquirerListener,
   ) {
-    this.#pause = new Pause(context.clock);
+    this.#wakeSignal = new WakeSignal({ clock: context.clock, keepAlive: true });
   }
 
   get stopped(): boolean {
@@ -94,7 +95,7 @@ export class Acquirer {
     let failures = 0;
 
     while (granted === undefined && this.#isWanted()) {
-      this.#pause.begin();
+      this.#wakeSignal.reset();
       try {
         const request = this.listener.nextRequest();
         if (!this.backend.isOpen) {
@@ -107,7 +108,7 @@ export class Acquirer {
           failures = 0;
           this.#report({ kind: 'contended', holder: result.holder });
           // After a single attempt, callers that have arrived meanwhile join the store's queue at once.
-          if (request.wait > 0) await this.#pause.last(pollDelay(result, refusals++));
+          if (request.wait > 0) await this.#wakeSignal.sleep(pollDelay(result, refusals++));
           continue;
         }
 
@@ -125,7 +126,7 @@ export class Acquirer {
         else granted = requireValid(lease, ttl);
       } catch (cause) {
         this.#report({ kind: 'unreachable', cause });
-        await this.#pause.last(backoff(FIRST_RETRY_MS, failures++));
+        await this.#wakeSignal.sleep(backoff(FIRST_RETRY_MS, failures++));
       }
     }
 
@@ -141,12 +142,14 @@ export class Acquirer {
   stop(): void {
     this.#stopped = true;
     this.#controller.abort();
-    this.#pause.end();
+    this.#wakeSignal.notify();
   }
 
   /** Skips the rest of the poll interval, because the key may be free. Returns whether the acquirer was pausing. */
   pollNow(): boolean {
-    return this.#pause.end();
+    const { isSleeping } = this.#wakeSignal;
+    this.#wakeSignal.notify();
+    return isSleeping;
   }
 
   /** Verifies the last status: a store that pushes is silent both while the key is held and while it is down. */
@@ -274,5 +277,5 @@ function pollDelay({ retryIn, holder }: Extract<AcquireResult, { acquired: false
 }
 
 function backoff(first: number, attempts: number): number {
-  return Math.min(first * 2 ** attempts, MAX_BACKOFF_MS) * (0.75 + Math.random() / 2);
+  return jitter(Math.min(first * 2 ** attempts, MAX_BACKOFF_MS));
 }

@@ -1,9 +1,9 @@
+import { onAbort } from '../../utils/cancellation.js';
+import { Fifo, type Queued } from '../../utils/fifo.js';
 import type { Clock } from '../contract/index.js';
 import { LockShutdownError, LockUnavailableError } from '../errors/index.js';
 import type { Backend } from './backend.js';
-import { Fifo, type Queued } from '../../utils/fifo.js';
 import type { LockRequest } from './lock.request.js';
-import { onAbort } from '../../utils/cancellation.js';
 
 interface Candidate extends Queued<Candidate> {
   readonly keys: readonly string[];

@@ -1,7 +1,7 @@
-import { LockOptionsError } from '../errors/index.js';
-import type { LockStore, StoreGuarantees } from '../contract/index.js';
-import type { ResolvedLockOptions } from '../options/index.js';
 import { keepAliveUntil } from '../../utils/keep-alive.js';
+import type { LockStore, StoreGuarantees } from '../contract/index.js';
+import { LockOptionsError } from '../errors/index.js';
+import type { ResolvedLockOptions } from '../options/index.js';
 import { LockEventHub } from './lock.events.js';
 
 /** Stores of applications that have ended. */

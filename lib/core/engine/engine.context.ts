@@ -1,9 +1,9 @@
+import type { WaitGroup } from '../../utils/wait-group.js';
 import type { Clock } from '../contract/index.js';
 import type { Cleaner } from './cleaner.js';
 import type { HandOffLimits } from './hand-off.js';
 import type { LockEventHub } from './lock.events.js';
 import type { LockTracer } from './lock.telemetry.js';
-import type { WaitGroup } from '../../utils/wait-group.js';
 import type { Watchdog } from './watchdog.js';
 
 /** The collaborators that all queues, holds and leases of one engine share. */

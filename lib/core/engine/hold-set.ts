@@ -1,9 +1,9 @@
+import { onAbort } from '../../utils/cancellation.js';
 import type { StoreGuarantees } from '../contract/index.js';
 import { LockLostError, LockOptionsError } from '../errors/index.js';
 import type { Duration } from '../options/duration.js';
 import type { Backend } from './backend.js';
 import type { Caller } from './caller.js';
-import { onAbort } from '../../utils/cancellation.js';
 import type { Hold } from './hold.js';
 import type { HeldLock } from './lock.js';
 

@@ -1,9 +1,9 @@
+import { Fifo } from '../../utils/fifo.js';
 import type { QueueStatus, Timer } from '../contract/index.js';
 import { LockShutdownError } from '../errors/index.js';
 import { Acquirer, MAX_SILENCE_MS } from './acquirer.js';
 import type { Backend } from './backend.js';
 import type { EngineContext } from './engine.context.js';
-import { Fifo } from '../../utils/fifo.js';
 import { canHandOff } from './hand-off.js';
 import { Hold, type HoldQueue } from './hold.js';
 import type { Lease } from './lease.js';

@@ -1,3 +1,6 @@
+import { keepAliveUntil } from '../../utils/keep-alive.js';
+import { KeyMap } from '../../utils/key-map.js';
+import { WaitGroup } from '../../utils/wait-group.js';
 import {
   systemClock,
   type Clock,
@@ -14,7 +17,6 @@ import {
   LockShutdownError,
   LockUnavailableError,
 } from '../errors/index.js';
-import { KeyMap } from '../../utils/key-map.js';
 import { Admission } from './admission.js';
 import { Backend } from './backend.js';
 import { CallChain } from './call-chain.js';
@@ -22,18 +24,15 @@ import { Caller } from './caller.js';
 import { checkReleased, inspected } from './check-answers.js';
 import { Cleaner } from './cleaner.js';
 import type { EngineContext } from './engine.context.js';
-import { guardedTracer } from './guarded-tracer.js';
 import type { HandOffLimits } from './hand-off.js';
 import { HoldSet } from './hold-set.js';
 import type { Hold } from './hold.js';
-import { keepAliveUntil } from '../../utils/keep-alive.js';
 import { KeyQueue } from './key-queue.js';
 import { LockHandle } from './lock-handle.js';
 import { about, LockEventHub, type LockEventListener, type LockEventName } from './lock.events.js';
 import type { Lock, LockBody } from './lock.js';
 import { limitOf, type BodyCall, type LockCall, type LockRequest } from './lock.request.js';
-import type { LockTelemetrySource, LockTracer, StoreName } from './lock.telemetry.js';
-import { WaitGroup } from '../../utils/wait-group.js';
+import { guardedTracer, type LockTelemetrySource, type LockTracer, type StoreName } from './lock.telemetry.js';
 import { Waiter } from './waiter.js';
 import { Watchdog } from './watchdog.js';
 

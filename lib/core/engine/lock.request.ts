@@ -1,8 +1,8 @@
+import type { Cancellation } from '../../utils/cancellation.js';
 import type { LockMode } from '../contract/index.js';
 import type { LockContendedError } from '../errors/index.js';
 import type { ResolvedLockOptions } from '../options/index.js';
 import type { Backend } from './backend.js';
-import type { Cancellation } from '../../utils/cancellation.js';
 
 /** The options that apply to each key of a call. Durations are in ms. */
 export interface KeyOptions extends Pick<

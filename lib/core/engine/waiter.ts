@@ -1,10 +1,10 @@
+import { onAbort } from '../../utils/cancellation.js';
+import type { Queued } from '../../utils/fifo.js';
 import type { Timer } from '../contract/index.js';
 import { LockContendedError, LockReentrancyError, LockUnavailableError } from '../errors/index.js';
 import type { Backend } from './backend.js';
 import type { Caller } from './caller.js';
-import { onAbort } from '../../utils/cancellation.js';
 import type { EngineContext } from './engine.context.js';
-import type { Queued } from '../../utils/fifo.js';
 import type { Hold } from './hold.js';
 import { about } from './lock.events.js';
 import { limitOf, type LockRequest } from './lock.request.js';

@@ -1,5 +1,5 @@
-import type { Clock } from '../contract/index.js';
 import { DueQueue } from '../../utils/due-queue.js';
+import type { Clock } from '../contract/index.js';
 import type { Backend } from './backend.js';
 import { Lease } from './lease.js';
 

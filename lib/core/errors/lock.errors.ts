@@ -1,4 +1,3 @@
-import type { IdempotencyConflictError, IdempotencyMismatchError } from './idempotency.errors.js';
 import { LockError, LockErrorCode } from './lock.error.js';
 
 /** Another owner holds the key, and it did not become free within `wait`. */
@@ -172,4 +171,26 @@ export function isLockError(error: unknown, code?: LockErrorCode): error is Lock
   const found = (error as { code?: unknown } | null | undefined)?.code;
   const known = typeof found === 'string' && (Object.values(LockErrorCode) as string[]).includes(found);
   return known && error instanceof Error && (code === undefined || found === code);
+}
+
+/** Another call with the same key is under way, and did not end in time. */
+export class IdempotencyConflictError extends LockError {
+  readonly code = LockErrorCode.IdempotencyConflict;
+  readonly statusCode = 409;
+  /** Seconds after which a new try makes sense; sent as `Retry-After`. */
+  readonly retryAfter = 1;
+
+  constructor(key: string, waited: number) {
+    super(`another call with the idempotency key "${key}" is under way; gave up after ${Math.round(waited)} ms`, key);
+  }
+}
+
+/** The same key was used before for a call with another payload. */
+export class IdempotencyMismatchError extends LockError {
+  readonly code = LockErrorCode.IdempotencyMismatch;
+  readonly statusCode = 422;
+
+  constructor(key: string) {
+    super(`the idempotency key "${key}" was used before for a call with another payload`, key);
+  }
 }

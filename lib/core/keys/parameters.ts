@@ -1,5 +1,5 @@
-import { LockKeyError } from '../errors/index.js';
 import { parse, type AnyNode, type Function as FunctionNode, type Pattern } from 'acorn';
+import { LockKeyError } from '../errors/index.js';
 
 /** Reads one parameter, or a part of one, from the arguments of a call. */
 export type ReadArgument = (args: readonly unknown[]) => unknown;

@@ -4,8 +4,8 @@ import type { Hold } from '../../core/engine/hold.js';
 import { LockEngine } from '../../core/engine/lock.engine.js';
 import { LockContendedError, LockUnavailableError } from '../../core/errors/index.js';
 import { checkText } from '../../core/keys/index.js';
-import { storeRule } from '../../core/options/store.rule.js';
 import { optionError, rules } from '../../core/options/index.js';
+import { storeRule } from '../../core/options/store.rule.js';
 
 /** What `acquire()` of a store for `@nestjs/locks` answers. */
 export type NestjsLockResult = { acquired: true; fencingToken: number } | { acquired: false };

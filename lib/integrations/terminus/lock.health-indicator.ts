@@ -1,8 +1,8 @@
 import { Inject, Injectable, Logger } from '@nestjs/common';
 import type { StoreName } from '../../core/engine/lock.telemetry.js';
-import { LockService } from '../../lock.service.js';
 import { codeOf } from '../../core/errors/error-code.js';
 import { optionError, readOptions, rules, show, type Duration, type RulesFor } from '../../core/options/index.js';
+import { LockService } from '../../lock.service.js';
 import { bounded } from '../../stores/shared/bounded.js';
 
 export interface LockHealthOptions {

@@ -1,18 +1,18 @@
-import { Inject, Logger, UseInterceptors, type Type } from '@nestjs/common';
 import 'reflect-metadata';
+import { Inject, Logger, UseInterceptors, type Type } from '@nestjs/common';
 import type { Observable } from 'rxjs';
 import { LockOptionsError } from '../../core/errors/index.js';
-import { LockInterceptor } from '../interceptors/lock.interceptor.js';
-import { LockScope } from '../interceptors/lock.scope.js';
 import { keepParameters, keyResolver, type KeySource } from '../../core/keys/index.js';
 import { LockRuntime } from '../../core/lock.runtime.js';
 import { checkTemplates, show, unitSlips } from '../../core/options/index.js';
+import { LockInterceptor } from '../interceptors/lock.interceptor.js';
+import { LockScope } from '../interceptors/lock.scope.js';
 import { checkDecoratorOptions, decoratedMethod, refuseBareUse } from './check-use.js';
 import type { DistributedLockOptions, ReturnShape } from './distributed-lock.options.js';
-import { LOCK_RUNTIME, type Method } from './locked-method.js';
-import { addLockMetadata } from './lock.metadata.js';
 import { namedParameters } from './lock-key.decorator.js';
+import { addLockMetadata } from './lock.metadata.js';
 import { lockedAsyncIterable } from './locked-async-iterable.js';
+import { LOCK_RUNTIME, type Method } from './locked-method.js';
 import { lockedObservable } from './locked-observable.js';
 import { lockedPromise } from './locked-promise.js';
 

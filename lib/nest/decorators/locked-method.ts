@@ -1,7 +1,7 @@
-import { LockScope } from '../interceptors/lock.scope.js';
 import type { ResolveKeys } from '../../core/keys/index.js';
 import type { CallControls, LockRuntime } from '../../core/lock.runtime.js';
 import { optionError, show, type ContendedInfo, type LockOptions } from '../../core/options/index.js';
+import { LockScope } from '../interceptors/lock.scope.js';
 import type { ContendedCall } from './distributed-lock.options.js';
 import { locksOf } from './lock.metadata.js';
 

@@ -1,5 +1,5 @@
 import type { DiscoveryService, MetadataScanner } from '@nestjs/core';
-import { Job } from '../jobs/job.js';
+import { Job } from '../../core/job.js';
 import { electionOf, type Election } from '../leaders/leader-election.decorator.js';
 
 export interface DecoratedClass {

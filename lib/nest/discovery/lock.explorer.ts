@@ -1,9 +1,9 @@
 import { Inject, Injectable, Logger, type OnModuleInit } from '@nestjs/common';
 import { DiscoveryService, MetadataScanner } from '@nestjs/core';
-import { decoratedClasses, type DecoratedClass } from './decorated-classes.js';
+import { LockRuntime } from '../../core/lock.runtime.js';
 import { locksOf } from '../decorators/lock.metadata.js';
 import { KeyClaims, scheduleTrap } from '../jobs/job.checks.js';
-import { LockRuntime } from '../../core/lock.runtime.js';
+import { decoratedClasses, type DecoratedClass } from './decorated-classes.js';
 
 const logger = new Logger('LockModule');
 

@@ -1,6 +1,12 @@
 import { AsyncResource } from 'node:async_hooks';
-import { Inject, Injectable, Optional } from '@nestjs/common';
-import type { CallHandler, ExecutionContext, NestInterceptor } from '@nestjs/common';
+import {
+  Inject,
+  Injectable,
+  Optional,
+  type CallHandler,
+  type ExecutionContext,
+  type NestInterceptor,
+} from '@nestjs/common';
 import { catchError, Observable } from 'rxjs';
 import { LOCK_HANDLING, type LockHandling } from './lock.handling.js';
 import { LockScope } from './lock.scope.js';

@@ -1,8 +1,8 @@
 import { HttpException, type ExecutionContext } from '@nestjs/common';
 import { systemClock } from '../../core/contract/index.js';
-import { DueQueue, type Due } from '../../utils/due-queue.js';
 import { AsyncContext } from '../../utils/async-context.js';
 import type { Cancellation } from '../../utils/cancellation.js';
+import { DueQueue, type Due } from '../../utils/due-queue.js';
 import { isClientGone, onClientGone } from './client.connection.js';
 
 /** ms. Most waits are shorter. Listening to a client takes longer than locking a free key. */

@@ -1,8 +1,8 @@
 import 'reflect-metadata';
-import type { LockMetadata } from '../decorators/lock.metadata.js';
 import { LockOptionsError } from '../../core/errors/index.js';
+import type { Job } from '../../core/job.js';
 import type { ResolvedLockOptions } from '../../core/options/index.js';
-import type { Job } from './job.js';
+import type { LockMetadata } from '../decorators/lock.metadata.js';
 
 /** What `@Cron()`, `@Interval()` and `@Timeout()` of `@nestjs/schedule` leave on a method. */
 const SCHEDULED = 'SCHEDULER_TYPE';

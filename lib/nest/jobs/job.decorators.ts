@@ -1,8 +1,8 @@
+import { Job, readJobOptions, type JobKind, type JobOptions } from '../../core/job.js';
+import { optionError } from '../../core/options/index.js';
 import { decoratedMethod, refuseBareUse } from '../decorators/check-use.js';
 import { injectService, keepIdentity } from '../decorators/distributed-lock.decorator.js';
 import { runtimeOf, type Method } from '../decorators/locked-method.js';
-import { optionError } from '../../core/options/index.js';
-import { Job, readJobOptions, type JobKind, type JobOptions } from './job.js';
 
 /**
  * Runs a job on one instance of the application: the first whose tick comes takes the job and keeps it while it lives. On all others the

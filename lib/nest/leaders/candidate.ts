@@ -1,8 +1,9 @@
+import { campaign } from '../../core/campaign.js';
 import { LockHandle } from '../../core/engine/lock-handle.js';
 import type { Lock } from '../../core/engine/lock.js';
-import { onAbort } from '../../utils/cancellation.js';
 import { LockShutdownError } from '../../core/errors/index.js';
-import type { LockService } from '../../lock.service.js';
+import type { LockRuntime } from '../../core/lock.runtime.js';
+import { onAbort } from '../../utils/cancellation.js';
 import type { Election, OnLeadershipAcquired, OnLeadershipLost } from './leader-election.decorator.js';
 
 /** A provider that takes part. */
@@ -15,7 +16,7 @@ export class Candidate {
   #reported: unknown;
 
   constructor(
-    private readonly locks: LockService,
+    private readonly runtime: LockRuntime,
     readonly election: Election,
     private readonly onError: (what: string, error: unknown) => void,
   ) {}
@@ -25,7 +26,7 @@ export class Candidate {
     const { key, ...options } = this.election;
     for (;;) {
       try {
-        await this.locks.campaign(key, options, (lock) => this.#lead(lock));
+        await campaign(this.runtime, key, options, (lock) => this.#lead(lock));
       } catch (error) {
         if (error instanceof LockShutdownError) return;
         if (error !== this.#reported) this.onError('it is no longer the leader, or could not be elected', error);

@@ -2,7 +2,7 @@ import { Inject, Injectable, Logger, type OnApplicationBootstrap, type OnModuleI
 import { DiscoveryService } from '@nestjs/core';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { LockOptionsError } from '../../core/errors/index.js';
-import { LockService } from '../../lock.service.js';
+import { LockRuntime } from '../../core/lock.runtime.js';
 import { Candidate, type Participant } from './candidate.js';
 import { electionOf, type Election } from './leader-election.decorator.js';
 
@@ -14,7 +14,7 @@ export class LeaderElections implements OnModuleInit, OnApplicationBootstrap {
 
   constructor(
     @Inject(DiscoveryService) private readonly discovery: DiscoveryService,
-    @Inject(LockService) private readonly locks: LockService,
+    @Inject(LockRuntime) private readonly runtime: LockRuntime,
   ) {}
 
   /** @throws LockOptionsError when a provider cannot be a candidate, or two disagree about one election */
@@ -58,7 +58,7 @@ export class LeaderElections implements OnModuleInit, OnApplicationBootstrap {
   }
 
   private newCandidate(election: Election): Candidate {
-    const candidate = new Candidate(this.locks, election, (what, error) => {
+    const candidate = new Candidate(this.runtime, election, (what, error) => {
       const text = error instanceof Error ? error.message : String(error);
       this.logger.error(
         `Election "${election.key}": ${what}: ${text}`,
@@ -71,7 +71,7 @@ export class LeaderElections implements OnModuleInit, OnApplicationBootstrap {
 
   /** Others get their chance first, and an error that stays does not fill the log. */
   private async pause({ election }: Candidate): Promise<void> {
-    const { ttl } = this.locks.options(election.ttl === undefined ? {} : { ttl: election.ttl });
+    const { ttl } = this.runtime.resolve({ ttl: election.ttl }, '@LeaderElection()');
     await sleep(ttl / 3, undefined, { ref: false });
   }
 }

@@ -1,13 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { LockUnavailableError } from '../../core/errors/index.js';
+import { holdersIn } from '../shared/holder-limit.js';
 import { holderIn } from '../shared/queue/entry.value.js';
-import {
-  holdersIn,
-  type Entered,
-  type Entry,
-  type QueuePosition,
-  type QueueClaim,
-} from '../shared/queue/queue.dialect.js';
+import type { Entered, Entry, QueuePosition, QueueClaim } from '../shared/queue/queue.dialect.js';
 import type { EtcdKeyValue, EtcdTxnReply } from './etcd.client.js';
 import { isLeaseGone } from './etcd.errors.js';
 import { entryValue, limitOf, type EtcdNames } from './etcd.names.js';

@@ -1,13 +1,13 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { systemClock } from '../../core/contract/index.js';
 import type { LockError, LockUnavailableError } from '../../core/errors/index.js';
-import { bounded } from '../shared/bounded.js';
 import { inChunks } from '../../utils/in-chunks.js';
+import { bounded } from '../shared/bounded.js';
 import type { Opening } from '../shared/opened.js';
 import type { EtcdCall, EtcdCallOptions, EtcdClient, EtcdKeyValue, EtcdTxnReply } from './etcd.client.js';
+import type { EtcdEndpoints } from './etcd.endpoints.js';
 import { failureOf, isDeadline, isStaleLogin, noAnswerError, toLockError } from './etcd.errors.js';
 import { created, found, hasRemoved, MOST_OPERATIONS, remove, txnReply, type EtcdTxn } from './etcd.protocol.js';
-import type { EtcdEndpoints } from './etcd.endpoints.js';
 
 export interface Answer<T> {
   readonly reply: T;

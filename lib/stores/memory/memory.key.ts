@@ -6,6 +6,7 @@ import type {
   StoreInspection,
   Timer,
 } from '../../core/contract/index.js';
+import { hasRoom } from '../shared/holder-limit.js';
 
 interface Holder {
   readonly owner: string;
@@ -44,7 +45,7 @@ export class MemoryKey {
 
   /** Whether an owner who asks now gets the key: it has it already, or nobody is ahead and there is room. */
   grantable({ owner, mode }: AcquireRequest): boolean {
-    return this.holdOf(owner) !== undefined || (this.#queue.length === 0 && this.#hasRoom(mode.limit));
+    return this.holdOf(owner) !== undefined || (this.#queue.length === 0 && hasRoom(this.#live(), mode.limit));
   }
 
   /** The owner's new hold, or the one it has already. */
@@ -119,15 +120,10 @@ export class MemoryKey {
     return this.#holders;
   }
 
-  #hasRoom(limit: number): boolean {
-    const holders = this.#live();
-    return holders.length < limit && holders.every((holder) => holders.length < holder.limit);
-  }
-
   #grantNext(): void {
     this.#expiry?.cancel();
     this.#expiry = undefined;
-    for (let next = this.#queue[0]; next !== undefined && this.#hasRoom(next.limit); next = this.#queue[0]) {
+    for (let next = this.#queue[0]; next !== undefined && hasRoom(this.#live(), next.limit); next = this.#queue[0]) {
       this.#queue.shift();
       next.stopListening();
       next.grant();

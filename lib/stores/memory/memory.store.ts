@@ -13,8 +13,8 @@ import {
   type StoreInspection,
 } from '../../core/contract/index.js';
 import { LockOptionsError } from '../../core/errors/index.js';
-import { KeyMap } from '../../utils/key-map.js';
 import { readOptions, rules, type RulesFor } from '../../core/options/index.js';
+import { KeyMap } from '../../utils/key-map.js';
 import { extend, LeaseHold, type Releaser } from '../shared/lease.hold.js';
 import { MemoryKey } from './memory.key.js';
 

@@ -1,6 +1,6 @@
 import type { StoreInspection } from '../../core/contract/index.js';
-import { readBigint, readNumber, readText } from '../sql/read-value.js';
 import { keyHash, readableKey } from '../sql/key-hash.js';
+import { readBigint, readNumber, readText } from '../sql/read-value.js';
 import type { AskSession, SessionClaim } from '../sql/session/session.dialect.js';
 import { CLOCK, milliseconds, NOW } from './mysql.time.js';
 import { marks, text } from './table.sql.js';

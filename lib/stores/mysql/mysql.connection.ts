@@ -1,10 +1,10 @@
 import { LockUnavailableError } from '../../core/errors/index.js';
 import { MYSQL_PLAIN } from '../sql/plain-results.js';
 import { PooledConnection } from '../sql/pooled.connection.js';
+import { notUnderstood, readBigint, readNumber, readRows } from '../sql/read-value.js';
 import type { SqlResult } from '../sql/sql.connection.js';
 import type { CoreConnection, MysqlReply } from './mysql.client.js';
 import { isNotPrepared, isReadOnly } from './mysql.errors.js';
-import { notUnderstood, readBigint, readNumber, readRows } from '../sql/read-value.js';
 
 // Of the status flags that come with every answer but that of a query, of which the driver keeps them to itself.
 const IN_TRANSACTION = 1;

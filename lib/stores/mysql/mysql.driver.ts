@@ -1,11 +1,11 @@
 import { LockUnavailableError, LockOptionsError } from '../../core/errors/index.js';
+import { loadPackage, optionalPackage, type OptionalPackage } from '../../core/load-package.js';
 import { within } from '../shared/bounded.js';
 import { ClientPool } from '../sql/client.pool.js';
 import { corePool, type CoreConnection, type CorePool, type MysqlPool } from './mysql.client.js';
 import { MysqlConnection } from './mysql.connection.js';
 import { isMissingTable } from './mysql.errors.js';
 import type { MysqlSettings } from './mysql.options.js';
-import { loadPackage, optionalPackage, type OptionalPackage } from '../../core/load-package.js';
 
 // More than a pool is likely to have lost at once.
 const STALE_CONNECTIONS = 20;

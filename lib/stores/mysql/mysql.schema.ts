@@ -1,7 +1,7 @@
 import { readOptions } from '../../core/options/index.js';
-import { catchUp } from './table.sql.js';
 import { SCHEMA_RULES, type MysqlMode } from './mysql.options.js';
 import { mysqlTables, ROLES, tableName, type MysqlTables, type TableRole } from './mysql.tables.js';
+import { catchUp } from './table.sql.js';
 
 export interface MysqlSchemaOptions {
   /** The store's `mode` option. @default 'table' */

@@ -3,9 +3,9 @@ import { keyHash, readableKey } from '../sql/key-hash.js';
 import type { AskSession, SessionClaim, SessionDialect } from '../sql/session/session.dialect.js';
 import type { WrittenHold } from './holds.js';
 import { errorNumber } from './mysql.errors.js';
+import { NOW } from './mysql.time.js';
 import { enterSession, type ServerSession } from './server-session.js';
 import { SessionModes } from './session-modes.js';
-import { NOW } from './mysql.time.js';
 
 /** How MySQL and MariaDB, in this order, say that NOWAIT would have to wait. */
 const BUSY = new Set([3572, 1205]);

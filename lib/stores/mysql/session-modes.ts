@@ -1,13 +1,13 @@
 import type { StoreInspection } from '../../core/contract/index.js';
 import { LockOptionsError } from '../../core/errors/index.js';
-import { readNumber } from '../sql/read-value.js';
 import { keyHash } from '../sql/key-hash.js';
+import { readNumber } from '../sql/read-value.js';
 import type { AskSession } from '../sql/session/session.dialect.js';
 import type { SqlPool } from '../sql/sql.connection.js';
-import { endedByServer, isMissingTable, toLockError } from './mysql.errors.js';
 import { Holds, type WrittenHold } from './holds.js';
-import type { MysqlSetup } from './mysql.setup.js';
+import { endedByServer, isMissingTable, toLockError } from './mysql.errors.js';
 import type { MysqlSettings } from './mysql.options.js';
+import type { MysqlSetup } from './mysql.setup.js';
 import { endSession, isBusy, kill, leaveSession, type ServerSession } from './server-session.js';
 
 // The server waits for hours, by default, for a client whose network has swallowed its farewell.

@@ -1,6 +1,6 @@
 import { readText } from '../sql/read-value.js';
-import type { SqlResult } from '../sql/sql.connection.js';
-import type { HashedLease, RunSql, TableDialect, TableStatements } from '../sql/table/table.dialect.js';
+import type { RunSql, SqlResult } from '../sql/sql.connection.js';
+import type { HashedLease, TableDialect, TableStatements } from '../sql/table/table.dialect.js';
 import type { MysqlDriver } from './mysql.driver.js';
 import { isConflict, isMissingTable, toLockError } from './mysql.errors.js';
 import type { MysqlSetup } from './mysql.setup.js';

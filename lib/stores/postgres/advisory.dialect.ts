@@ -1,10 +1,10 @@
 import type { LockMode } from '../../core/contract/index.js';
-import { readBigint, readBoolean, unlessNull } from '../sql/read-value.js';
 import { keyHash } from '../sql/key-hash.js';
+import { readBigint, readBoolean, unlessNull } from '../sql/read-value.js';
 import type { AskSession, SessionClaim, SessionDialect } from '../sql/session/session.dialect.js';
 import type { SqlResult } from '../sql/sql.connection.js';
-import { PostgresSessionDialect } from './session.dialect.js';
 import type { HolderRow } from './session-label.js';
+import { PostgresSessionDialect } from './session.dialect.js';
 
 // pg_locks has a bigint key as two halves.
 const ONE_KEY = `

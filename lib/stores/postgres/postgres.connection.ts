@@ -1,11 +1,11 @@
 import { createHash } from 'node:crypto';
 import type { Socket } from 'node:net';
-import { isInFailedTransaction, isNotPrepared, isReadOnly } from './postgres.errors.js';
-import { readBoolean } from '../sql/read-value.js';
 import { PG_PLAIN } from '../sql/plain-results.js';
 import { PooledConnection } from '../sql/pooled.connection.js';
+import { readBoolean } from '../sql/read-value.js';
 import type { SqlResult } from '../sql/sql.connection.js';
 import type { PgClient, PgResult } from './postgres.client.js';
+import { isInFailedTransaction, isNotPrepared, isReadOnly } from './postgres.errors.js';
 
 /** What the server says of a session whenever it is ready: idle, in a transaction, or in one that has failed. */
 type TransactionStatus = 'I' | 'T' | 'E';

@@ -1,9 +1,9 @@
 import { randomBytes } from 'node:crypto';
 import { systemClock, type Timer } from '../../core/contract/index.js';
 import { within } from '../shared/bounded.js';
-import type { TablePush } from '../sql/table/table.waiters.js';
-import { toLockError } from './postgres.errors.js';
+import type { TablePush } from '../sql/sql.connection.js';
 import type { PgConnection } from './postgres.connection.js';
+import { toLockError } from './postgres.errors.js';
 import type { PostgresSettings } from './postgres.options.js';
 import type { PgSessions } from './postgres.pool.js';
 

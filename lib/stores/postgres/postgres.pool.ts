@@ -1,9 +1,9 @@
 import { LockUnavailableError } from '../../core/errors/index.js';
+import { loadPackage, optionalPackage, type OptionalPackage } from '../../core/load-package.js';
 import { ClientPool } from '../sql/client.pool.js';
 import { hasAnother, type PgClient, type PgConfig, type PgPool } from './postgres.client.js';
 import { PgConnection, type Preparing } from './postgres.connection.js';
 import type { PostgresSettings } from './postgres.options.js';
-import { loadPackage, optionalPackage, type OptionalPackage } from '../../core/load-package.js';
 
 /** Takes sessions out of a pool of pg. */
 export class PgSessions extends ClientPool<PgPool, PgClient, PgConnection> {

@@ -1,6 +1,6 @@
 import { readOptions } from '../../core/options/index.js';
-import { SCHEMA_RULES, type PostgresMode, type PostgresStoreOptions } from './postgres.options.js';
 import type { LockTables } from '../sql/table-names.js';
+import { SCHEMA_RULES, type PostgresMode, type PostgresStoreOptions } from './postgres.options.js';
 
 /** The names of the tables, quoted, and within their schema where there is one. */
 export function qualified(tables: LockTables, schema: string | undefined): LockTables {

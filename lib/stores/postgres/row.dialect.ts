@@ -1,9 +1,9 @@
-import { readBigint } from '../sql/read-value.js';
 import { keyHash, readableKey } from '../sql/key-hash.js';
+import { readBigint } from '../sql/read-value.js';
 import type { AskSession, SessionClaim, SessionDialect } from '../sql/session/session.dialect.js';
 import { isLockNotAvailable } from './postgres.errors.js';
-import { PostgresSessionDialect } from './session.dialect.js';
 import type { HolderRow } from './session-label.js';
+import { PostgresSessionDialect } from './session.dialect.js';
 
 // One that waits for a locked row waits for the transaction that has it.
 const WAITERS_FOR_ME = `

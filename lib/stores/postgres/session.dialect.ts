@@ -1,6 +1,6 @@
 import type { StoreInspection } from '../../core/contract/index.js';
-import { readNumber, readText } from '../sql/read-value.js';
 import { keyHash } from '../sql/key-hash.js';
+import { readNumber, readText } from '../sql/read-value.js';
 import type { AskSession } from '../sql/session/session.dialect.js';
 import type { SqlPool } from '../sql/sql.connection.js';
 import { refuseTransactionPooling } from './pooling.js';

@@ -1,8 +1,8 @@
 import { readBigint, readBoolean, readText } from '../sql/read-value.js';
-import type { SqlResult } from '../sql/sql.connection.js';
+import type { RunSql, SqlResult } from '../sql/sql.connection.js';
 import { statement, type Statement } from '../sql/statement.js';
 import type { LockTables } from '../sql/table-names.js';
-import type { HashedLease, RunSql, TableDialect, TableStatements } from '../sql/table/table.dialect.js';
+import type { HashedLease, TableDialect, TableStatements } from '../sql/table/table.dialect.js';
 import { isConflict, isMissingTable, toLockError } from './postgres.errors.js';
 import type { PostgresSettings } from './postgres.options.js';
 import { PostgresSetup } from './postgres.setup.js';

@@ -1,7 +1,7 @@
 import { systemClock } from '../../core/contract/index.js';
 import { LockUnavailableError } from '../../core/errors/index.js';
-import { bounded } from '../shared/bounded.js';
 import { unlessAborted } from '../../utils/unless-aborted.js';
+import { bounded } from '../shared/bounded.js';
 import type { RedisDriver } from './redis.driver.js';
 import { clean, isVague, toLockError } from './redis.errors.js';
 

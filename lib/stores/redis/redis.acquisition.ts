@@ -1,7 +1,7 @@
 import { leaseDeadline, type AcquireRequest, type AcquireResult, type HolderInfo } from '../../core/contract/index.js';
+import { WakeSignal } from '../../utils/wake-signal.js';
 import { LeaseHold, SharedHold } from '../shared/lease.hold.js';
 import { untilNextPoll, waitLoop, type Refusal } from '../shared/wait-loop.js';
-import { WakeSignal } from '../../utils/wake-signal.js';
 import type { ReplyHandler } from './redis.call.js';
 import type { LockNames } from './redis.locks.js';
 import type { RedisResources } from './redis.resources.js';

@@ -1,5 +1,5 @@
-import { attempt } from '../../utils/attempt.js';
 import { systemClock } from '../../core/contract/index.js';
+import { attempt } from '../../utils/attempt.js';
 import type { RedisDriver } from '../redis-client/redis.driver.js';
 import { isNoScript } from '../redis-client/redis.errors.js';
 import { script, type RedisScript } from '../redis-client/redis.script.js';

@@ -1,8 +1,8 @@
+import { unlessAborted } from '../../utils/unless-aborted.js';
 import { driverFor } from '../redis-client/driver-of.js';
 import { disconnect, type RedisDriver } from '../redis-client/redis.driver.js';
 import { Subscriptions } from '../redis-client/redis.subscriptions.js';
 import type { Opening } from '../shared/opened.js';
-import { unlessAborted } from '../../utils/unless-aborted.js';
 import { RedisConnection } from './redis.connection.js';
 import type { RedisSettings } from './redis.options.js';
 

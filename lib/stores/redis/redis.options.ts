@@ -9,6 +9,7 @@ import {
   type RulesFor,
   type Values,
 } from '../../core/options/index.js';
+import type { ClientSource } from '../redis-client/driver-of.js';
 import {
   ACCEPTED_GROUPS,
   groupProblem,
@@ -17,9 +18,8 @@ import {
   type RedisClient,
   type RedisGroup,
 } from '../redis-client/redis.client.js';
-import type { ClientSource } from '../redis-client/driver-of.js';
-import type { WaitReplicas } from './redis.replicas.js';
 import { REDIS_URL } from '../redis-client/redis.url.js';
+import type { WaitReplicas } from './redis.replicas.js';
 
 /** How to reach Redis: exactly one of `client` and `url`. */
 export interface RedisStoreOptions {

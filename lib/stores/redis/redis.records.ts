@@ -1,12 +1,13 @@
 import type { RecordState, RecordStore, RecordWatch } from '../../core/contract/index.js';
 import { flagOf, integerOf, listOf, textOf } from '../redis-client/redis.replies.js';
 import { script, whole, type RedisScript } from '../redis-client/redis.script.js';
+import type { Subscriptions } from '../redis-client/redis.subscriptions.js';
+import { KeyListeners } from '../shared/key-listeners.js';
 import { Opened } from '../shared/opened.js';
-import { RedisRecordEvents } from './redis.record-events.js';
 import { AS_IT_IS } from './redis.call.js';
 import { RedisLink } from './redis.link.js';
-import { warningsOf } from './redis.warnings.js';
 import { readRedisOptions, type RedisSettings, type RedisStoreOptions } from './redis.options.js';
+import { warningsOf } from './redis.warnings.js';
 
 export type RedisRecordsOptions = Pick<
   RedisStoreOptions,
@@ -157,4 +158,42 @@ class RedisRecords implements RecordStore {
  */
 export function redisRecords(options: RedisRecordsOptions): RecordStore {
   return new RedisRecords(readRedisOptions({ prefix: 'idempotency', ...options }, 'redisRecords'));
+}
+
+/** The runs that have ended: their keys are published on one channel, to which a process listens from its first wait on. */
+class RedisRecordEvents {
+  readonly #listeners = new KeyListeners();
+  #state: 'silent' | 'subscribing' | 'live' = 'silent';
+
+  constructor(
+    private readonly subscriber: Subscriptions,
+    private readonly channel: string,
+  ) {}
+
+  watch(key: string, notify: () => void): RecordWatch {
+    this.#subscribe();
+    const isLive = (): boolean => {
+      this.#subscribe();
+      void this.subscriber.verify();
+      return this.#state === 'live';
+    };
+    return {
+      stop: this.#listeners.add(key, notify),
+      get live() {
+        return isLive();
+      },
+    };
+  }
+
+  #subscribe(): void {
+    if (this.#state !== 'silent') return;
+    this.#state = 'subscribing';
+    this.subscriber
+      .subscribe(this.channel, (key) => this.#listeners.notify(key))
+      .then(
+        () => (this.#state = 'live'),
+        // The next who asks tries again.
+        () => (this.#state = 'silent'),
+      );
+  }
 }

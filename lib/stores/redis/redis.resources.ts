@@ -1,10 +1,10 @@
 import { randomBytes } from 'node:crypto';
 import { hostname } from 'node:os';
 import { systemClock } from '../../core/contract/index.js';
+import { WakeSignal } from '../../utils/wake-signal.js';
 import type { ClientResources } from '../redis-client/client.store.js';
 import type { Subscriptions } from '../redis-client/redis.subscriptions.js';
 import type { Opening } from '../shared/opened.js';
-import { WakeSignal } from '../../utils/wake-signal.js';
 import { RedisKeys } from './redis.keys.js';
 import { RedisLink } from './redis.link.js';
 import { RedisLocks } from './redis.locks.js';
@@ -98,7 +98,7 @@ async function probe(locks: RedisLocks, wakeUps: RedisWakeUps, label: string): P
   await locks.acquire({ key, owner: waiter, label, ttl: PROBE_TTL, wait: true }, handler);
   await locks.inspect(key);
   await locks.release(key, holder);
-  await wakeSignal.sleep(WAKE_UP_PATIENCE, new AbortController().signal);
+  await wakeSignal.sleep(WAKE_UP_PATIENCE);
   wakeUps.delete(waiting, wakeSignal, false);
   await locks.release(key, waiter);
 }

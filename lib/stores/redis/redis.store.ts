@@ -8,9 +8,9 @@ import type {
   RenewRequest,
   StoreGuarantees,
 } from '../../core/contract/index.js';
+import { inGroups } from '../../utils/in-chunks.js';
 import { ClientStore } from '../redis-client/client.store.js';
 import { isIoredisCluster, isNodeRedisCluster } from '../redis-client/redis.client.js';
-import { inGroups } from '../../utils/in-chunks.js';
 import { isShared, renewLeases } from '../shared/lease.hold.js';
 import { RedisAcquisition } from './redis.acquisition.js';
 import type { RedisSettings } from './redis.options.js';

@@ -1,9 +1,9 @@
 import { randomBytes } from 'node:crypto';
 import type { AcquireRequest } from '../../core/contract/index.js';
 import { KeyMap } from '../../utils/key-map.js';
+import type { WakeSignal } from '../../utils/wake-signal.js';
 import type { Subscriptions } from '../redis-client/redis.subscriptions.js';
 import type { Waiters } from '../shared/wait-loop.js';
-import type { WakeSignal } from '../../utils/wake-signal.js';
 
 const OWNER_LENGTH = 32;
 

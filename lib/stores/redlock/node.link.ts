@@ -1,6 +1,6 @@
-import { attempt } from '../../utils/attempt.js';
 import { systemClock, type Timer } from '../../core/contract/index.js';
 import { LockUnavailableError } from '../../core/errors/index.js';
+import { attempt } from '../../utils/attempt.js';
 import type { RedisDriver } from '../redis-client/redis.driver.js';
 import { isNoScript, toLockError } from '../redis-client/redis.errors.js';
 import { Readiness, type ReadinessWait } from '../redis-client/redis.readiness.js';

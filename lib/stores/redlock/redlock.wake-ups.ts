@@ -1,7 +1,7 @@
 import { systemClock, type AcquireRequest, type Timer } from '../../core/contract/index.js';
+import type { WakeSignal } from '../../utils/wake-signal.js';
 import type { Subscriptions } from '../redis-client/redis.subscriptions.js';
 import type { Waiters } from '../shared/wait-loop.js';
-import type { WakeSignal } from '../../utils/wake-signal.js';
 
 /** How long a key's channels are kept after its last waiter, in ms: who waits for a busy key is soon back. */
 const LINGER = 1_000;

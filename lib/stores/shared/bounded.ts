@@ -1,5 +1,5 @@
-import { attempt } from '../../utils/attempt.js';
 import { LockUnavailableError } from '../../core/errors/index.js';
+import { attempt } from '../../utils/attempt.js';
 import { clearDeadline, setDeadline, type Limited } from './deadline.js';
 
 export interface Bound<T, R = T> {

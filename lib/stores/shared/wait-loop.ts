@@ -1,4 +1,5 @@
 import type { AcquireRequest, AcquireResult, HolderInfo, StoreHold } from '../../core/contract/index.js';
+import { jitter } from '../../utils/jitter.js';
 import { WakeSignal } from '../../utils/wake-signal.js';
 
 /** Somebody else has the key: try again when notified, and after `retryIn` ms at the latest. */
@@ -54,9 +55,4 @@ export function answered(outcome: StoreHold | Refusal): AcquireResult {
 /** ms until the next poll of a store that pushes: soon after the lease has run out, and now and then before, for a message that was lost. */
 export function untilNextPoll(pollInterval: number, remaining = Infinity): number {
   return Math.min(jitter(pollInterval), remaining + 1 + Math.random() * 10);
-}
-
-/** `delay` give or take a quarter, so that processes that started together do not poll together. */
-export function jitter(delay: number): number {
-  return delay * (0.75 + Math.random() * 0.5);
 }

@@ -40,3 +40,17 @@ export interface SqlPool {
   /** Closes the pool if it was made by the store, and nothing that it was handed. */
   close(): Promise<void>;
 }
+
+/** Runs one statement on any connection, within the command timeout. */
+export type RunSql = (text: string, params: readonly unknown[]) => Promise<SqlResult>;
+
+/** The notification channel that wakes the waiters of a table. */
+export interface TablePush {
+  /** Whether notifications currently arrive, so that waiters can poll rarely. */
+  readonly live: boolean;
+  /** Called when notifications stop although the server replies, and when they resume. */
+  onWarning: ((warning: string) => void) | undefined;
+  /** Starts listening. Never throws. */
+  start(notify: (owner: string) => void): void;
+  close(): Promise<void>;
+}

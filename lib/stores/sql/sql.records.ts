@@ -1,13 +1,12 @@
 import type { RecordState, RecordStore, RecordWatch } from '../../core/contract/index.js';
 import { KeyListeners } from '../shared/key-listeners.js';
 import { recordState } from '../shared/record-state.js';
-import { readText, unlessNull } from './read-value.js';
 import { keyHash, readableKey } from './key-hash.js';
-import type { SqlPool, SqlResult } from './sql.connection.js';
+import { readText, unlessNull } from './read-value.js';
+import type { TablePush, SqlPool, SqlResult } from './sql.connection.js';
 import { SqlRunner, type ErrorDialect, type RunnerSettings } from './sql.runner.js';
 import type { Statement } from './statement.js';
 import { Sweeper } from './sweeper.js';
-import type { TablePush } from './table/table.waiters.js';
 
 /**
  * The statements of a table of records. Each commits by itself; a row counts only until its end, by the server's clock.

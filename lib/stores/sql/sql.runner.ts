@@ -1,5 +1,5 @@
-import { attempt } from '../../utils/attempt.js';
 import type { LockError } from '../../core/errors/index.js';
+import { attempt } from '../../utils/attempt.js';
 import { closedError } from '../shared/store-state.js';
 import type { SqlPool, SqlResult, StatementLimits } from './sql.connection.js';
 import { parameters, type Statement } from './statement.js';

@@ -1,6 +1,5 @@
 import type { StoreGuarantees } from '../../core/contract/index.js';
-import type { SqlPool } from './sql.connection.js';
-import type { RunSql } from './table/table.dialect.js';
+import type { RunSql, SqlPool } from './sql.connection.js';
 
 /** What all locks in a server promise. */
 export const SERVER_GUARANTEES = {

@@ -3,9 +3,9 @@ import { LockOptionsError, LockUnavailableError } from '../../core/errors/index.
 import { closedError } from '../shared/store-state.js';
 import { loadDriver, type SqliteDatabase } from './sqlite.driver.js';
 import { isBusy, resultCode, toLockError, whyNotOpened } from './sqlite.errors.js';
-import { schemaOf } from './sqlite.schema.js';
 import { SqliteOperations, transactionsOf } from './sqlite.operations.js';
 import type { SqliteSettings } from './sqlite.options.js';
+import { schemaOf } from './sqlite.schema.js';
 
 /**
  * The store's own connection: opened at the first use, and again after it failed or after the file was replaced.

@@ -1,8 +1,8 @@
 import type { HolderInfo, ListedKey, ListRequest, StoreInspection } from '../../core/contract/index.js';
 import type { Lease } from '../shared/lease.hold.js';
+import type { LockTables } from '../sql/table-names.js';
 import type { Claim, ClaimResult, KeyState } from '../sql/table/lock.table.js';
 import { holderOf, inspectShared, isSharedRow } from '../sql/table/shared.locks.js';
-import type { LockTables } from '../sql/table-names.js';
 import { hostClock } from './host-clock.js';
 import type { SqliteDatabase, SqliteStatement } from './sqlite.driver.js';
 import { sqlOf, type StatementName } from './sqlite.sql.js';

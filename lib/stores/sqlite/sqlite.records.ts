@@ -3,8 +3,8 @@ import { recordState } from '../shared/record-state.js';
 import { hostClock } from './host-clock.js';
 import { SqliteConnection } from './sqlite.connection.js';
 import type { SqliteStatement } from './sqlite.driver.js';
-import { readSqliteOptions, type SqliteSettings, type SqliteStoreOptions } from './sqlite.options.js';
 import { plain, transactionsOf, type SqliteOperations } from './sqlite.operations.js';
+import { readSqliteOptions, type SqliteSettings, type SqliteStoreOptions } from './sqlite.options.js';
 
 export type SqliteRecordsOptions = Pick<
   SqliteStoreOptions,

@@ -1,8 +1,8 @@
 import { LockUnavailableError } from '../../core/errors/index.js';
 import { show } from '../../core/options/duration.js';
 import { bounded } from '../shared/bounded.js';
-import { codeOf, isUnknown, unlessGone, ZK } from './zookeeper.errors.js';
 import type { ClientCalls, Done, Stat } from './zookeeper.client.js';
+import { codeOf, isUnknown, unlessGone, ZK } from './zookeeper.errors.js';
 import { queueOf, type EntryName } from './zookeeper.names.js';
 import type { ZookeeperSettings } from './zookeeper.options.js';
 import { creatingContainers, tellingStats, withoutRetries, type Created } from './zookeeper.protocol-extensions.js';

@@ -1,10 +1,10 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { LockUnavailableError } from '../../core/errors/index.js';
-import type { Opening } from '../shared/opened.js';
 import { unlessAborted } from '../../utils/unless-aborted.js';
+import type { Opening } from '../shared/opened.js';
 import { isConnected, type ClientCalls } from './zookeeper.client.js';
-import { codeOf, toLockError, ZK } from './zookeeper.errors.js';
 import { ZookeeperConnection, type Using } from './zookeeper.connection.js';
+import { codeOf, toLockError, ZK } from './zookeeper.errors.js';
 import type { ZookeeperSettings } from './zookeeper.options.js';
 import { ownClient } from './zookeeper.own-client.js';
 import { ZookeeperSessionKeeper, type SessionListener, type ZookeeperSession } from './zookeeper.session-keeper.js';

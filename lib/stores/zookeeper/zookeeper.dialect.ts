@@ -1,15 +1,9 @@
 import type { HolderInfo, ListedKey, ListRequest, StoreHolder, StoreInspection } from '../../core/contract/index.js';
 import { LockUnavailableError, type LockError } from '../../core/errors/index.js';
+import { holdersIn } from '../shared/holder-limit.js';
 import type { Opening } from '../shared/opened.js';
 import { holderIn, makerOf } from '../shared/queue/entry.value.js';
-import {
-  holdersIn,
-  type Entered,
-  type Entry,
-  type QueuePosition,
-  type QueueClaim,
-  type QueueDialect,
-} from '../shared/queue/queue.dialect.js';
+import type { Entered, Entry, QueuePosition, QueueClaim, QueueDialect } from '../shared/queue/queue.dialect.js';
 import type { Calls } from './zookeeper.calls.js';
 import { ClientManager } from './zookeeper.client-manager.js';
 import { EntryRegistry, type EntryNode } from './zookeeper.entries.js';

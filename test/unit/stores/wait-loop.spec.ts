@@ -1,7 +1,8 @@
 import { describe, expect, it } from '@jest/globals';
 import type { AcquireRequest, StoreHold } from '../../../lib/core/contract/index.js';
+import { waitLoop, type Attempt } from '../../../lib/stores/shared/wait-loop.js';
+import { jitter } from '../../../lib/utils/jitter.js';
 import { WakeSignal } from '../../../lib/utils/wake-signal.js';
-import { jitter, waitLoop, type Attempt } from '../../../lib/stores/shared/wait-loop.js';
 
 const never = new AbortController().signal;
 const hold = { owner: 'me', release: async () => true } as StoreHold;

@@ -39,16 +39,6 @@ export type Entered =
   /** Only for a claim that does not wait. */
   | { readonly entry: undefined; readonly holder: HolderInfo | undefined };
 
-/** How many entries of a queue have the key, counted from the first, by how many holders each allows: see `LockMode`. */
-export function holdersIn(limits: readonly number[]): number {
-  let least = Infinity;
-  const blocked = limits.findIndex((limit, index) => {
-    least = Math.min(least, limit);
-    return index >= least;
-  });
-  return blocked < 0 ? limits.length : blocked;
-}
-
 /**
  * What differs between services in which a lock is a queue of entries, each bound to a session, and the first entry has the key; in a
  * mode that allows several holders, so do the next ones.

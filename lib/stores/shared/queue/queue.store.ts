@@ -9,10 +9,10 @@ import {
 } from '../../../core/contract/index.js';
 import { LockLostError, LockOptionsError } from '../../../core/errors/index.js';
 import { show } from '../../../core/options/duration.js';
+import { jitter } from '../../../utils/jitter.js';
+import { WakeSignal } from '../../../utils/wake-signal.js';
 import { Opened } from '../opened.js';
 import { closedError } from '../store-state.js';
-import { WakeSignal } from '../../../utils/wake-signal.js';
-import { jitter } from '../wait-loop.js';
 import type { ForEachKey, GuardedLock, GuardingLockStore } from './guarded.lock.js';
 import { EntryHold, type LiveSession } from './live.session.js';
 import type { Entry, QueuePosition, QueueDialect } from './queue.dialect.js';

@@ -1,7 +1,7 @@
 import type { AcquireRequest, LockStore, StoreInspection } from '../../../core/contract/index.js';
 import type { LockError } from '../../../core/errors/index.js';
-import type { TableSetup } from '../table-setup.js';
 import type { SqlPool, SqlResult } from '../sql.connection.js';
+import type { TableSetup } from '../table-setup.js';
 
 /** Runs one statement on one certain session. Without `timeout` within the command timeout; `Infinity`: as long as it takes. */
 export type AskSession = (text: string, params?: readonly unknown[], timeout?: number) => Promise<SqlResult>;

@@ -6,13 +6,13 @@ import type {
   StoreInspection,
 } from '../../../core/contract/index.js';
 import { closedError } from '../../shared/store-state.js';
-import { SERVER_GUARANTEES } from '../table-setup.js';
 import type { SqlPool } from '../sql.connection.js';
 import { Sweeper } from '../sweeper.js';
+import { SERVER_GUARANTEES } from '../table-setup.js';
 import type { SessionDialect } from './session.dialect.js';
+import type { SessionHold, SessionSettings } from './session.js';
 import { SessionLocks } from './session.locks.js';
 import { SessionPool } from './session.pool.js';
-import type { SessionHold, SessionSettings } from './session.js';
 
 /**
  * Locks that live as long as a session of an SQL server. They need no renewal: when the session ends, for whatever reason, the

@@ -1,19 +1,18 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ListedKey, ListRequest, StoreGuarantees, StoreInspection } from '../../../core/contract/index.js';
 import { LockUnavailableError } from '../../../core/errors/index.js';
-import { readBigint, readNumber, readText, unlessNull } from '../read-value.js';
-import { keyHash, readableKey } from '../key-hash.js';
-import { SERVER_GUARANTEES } from '../table-setup.js';
-import type { SqlPool } from '../sql.connection.js';
-import type { RunnerSettings } from '../sql.runner.js';
-import type { Statement } from '../statement.js';
 import type { Lease } from '../../shared/lease.hold.js';
+import { keyHash, readableKey } from '../key-hash.js';
+import { readBigint, readNumber, readText, unlessNull } from '../read-value.js';
+import type { RunSql, TablePush, SqlPool } from '../sql.connection.js';
+import { SqlRunner, type RunnerSettings } from '../sql.runner.js';
+import type { Statement } from '../statement.js';
+import { SERVER_GUARANTEES } from '../table-setup.js';
 import type { Claim, ClaimResult, KeyState, LockTable, Refused } from './lock.table.js';
 import { holderOf, inspectShared, isSharedRow } from './shared.locks.js';
-import type { RunSql, TableDialect } from './table.dialect.js';
+import type { TableDialect } from './table.dialect.js';
 import { TableStore } from './table.store.js';
-import { ServerWaiters, type ServerPace, type TablePush } from './table.waiters.js';
-import { TableRunner } from './table.runner.js';
+import { ServerWaiters, type ServerPace } from './table.waiters.js';
 
 type Values = Readonly<Record<string, unknown>>;
 
@@ -231,4 +230,61 @@ export function serverTableStore(
   const { pollInterval, fastPollInterval } = settings;
   const ticketLife = Math.max(1_000, 4 * pollInterval, 10 * fastPollInterval);
   return new TableStore(new ServerTable(dialect, pool, settings), new ServerWaiters(pool, settings, push), ticketLife);
+}
+
+/** Runs the statements of a lock table, and knows which of them may be carried out late. */
+class TableRunner extends SqlRunner<TableDialect> {
+  /** Owners of which something was sent that got no answer, and until when it might still be carried out. */
+  readonly #uncertain = new Map<string, number>();
+
+  /** Makes the tables where that is wanted, and else sees whether they are there. */
+  async check(): Promise<void> {
+    this.checkOpen();
+    const { setup } = this.dialect;
+    try {
+      await setup.find(this.pool);
+      if (this.settings.createTable) await this.#createTables();
+      await setup.probe((text, params) => this.once(text, params));
+      this.dialect.onOpen?.();
+    } catch (error) {
+      throw this.dialect.toLockError(error, this.pool.address);
+    }
+    await this.run(this.dialect.statements.look, { id: keyHash(''), owner: '' });
+  }
+
+  async #createTables(): Promise<void> {
+    for (const text of this.dialect.setup.schema) await this.send(text, [], (error) => this.dialect.isConflict(error));
+  }
+
+  protected override async mayRepeat(error: unknown): Promise<boolean> {
+    if (this.dialect.isConflict(error)) return true;
+    if (!this.settings.createTable || !this.dialect.isMissingTable(error)) return false;
+    await this.#createTables();
+    return true;
+  }
+
+  markUncertain<T>(owner: string, work: Promise<T>): Promise<T> {
+    return work.catch(this.uncertain(owner));
+  }
+
+  /** What to do with the error of a call for this owner: it may be carried out although it failed. */
+  uncertain(owner: string): (error: unknown) => never {
+    return (error) => {
+      this.#forgetOldDoubts();
+      this.#uncertain.set(owner, performance.now() + 60_000);
+      throw error;
+    };
+  }
+
+  takeUncertain(owner: string): boolean {
+    return this.#uncertain.delete(owner);
+  }
+
+  #forgetOldDoubts(): void {
+    const now = performance.now();
+    for (const [owner, until] of this.#uncertain) {
+      if (until > now) return;
+      this.#uncertain.delete(owner);
+    }
+  }
 }

@@ -1,6 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import type { AcquireRequest, HolderInfo, StoreHolder, StoreInspection } from '../../../core/contract/index.js';
 import { LockUnavailableError } from '../../../core/errors/index.js';
+import { hasRoom } from '../../shared/holder-limit.js';
 import type { Lease } from '../../shared/lease.hold.js';
 import type { Claim, ClaimResult, KeyState, LockTable } from './lock.table.js';
 
@@ -176,10 +177,6 @@ export class SharedLocks {
     const next = { key, owner: MARK + randomBytes(16).toString('hex').slice(1), label, ttl };
     return this.table.replace(owner, next, caller);
   }
-}
-
-function hasRoom(others: readonly Holder[], limit: number): boolean {
-  return others.length < Math.min(limit, ...others.map((holder) => holder.limit));
 }
 
 function liveHolders(state: Row): Holder[] {

@@ -1,7 +1,7 @@
 import type { LockError } from '../../../core/errors/index.js';
-import type { TableSetup } from '../table-setup.js';
-import type { SqlResult } from '../sql.connection.js';
+import type { RunSql, SqlResult } from '../sql.connection.js';
 import type { Statement } from '../statement.js';
+import type { TableSetup } from '../table-setup.js';
 
 /**
  * The statements of a lock table. Each is complete in itself and commits by itself; all times are the server's own at
@@ -56,9 +56,6 @@ export interface HashedLease {
   /** ms */
   readonly ttl: number;
 }
-
-/** Runs one statement on some session, within the command timeout. */
-export type RunSql = (text: string, params: readonly unknown[]) => Promise<SqlResult>;
 
 /** What differs between servers for a lock table. */
 export interface TableDialect {

@@ -15,9 +15,9 @@ import { inChunks, inGroups } from '../../../utils/in-chunks.js';
 import { extend, isShared, LeaseHold, leasesOf, SharedHold, type Releaser } from '../../shared/lease.hold.js';
 import { closedError } from '../../shared/store-state.js';
 import { waitLoop, type Refusal } from '../../shared/wait-loop.js';
+import { Sweeper } from '../sweeper.js';
 import type { ClaimResult, LockTable, Refused } from './lock.table.js';
 import { SharedLocks } from './shared.locks.js';
-import { Sweeper } from '../sweeper.js';
 import { pollDelay, type TableWaiters } from './table.waiters.js';
 
 const SECOND_LOOK = 20;

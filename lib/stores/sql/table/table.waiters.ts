@@ -1,7 +1,8 @@
 import type { AcquireRequest } from '../../../core/contract/index.js';
-import { jitter, type Waiters } from '../../shared/wait-loop.js';
+import { jitter } from '../../../utils/jitter.js';
 import type { WakeSignal } from '../../../utils/wake-signal.js';
-import type { SqlPool } from '../sql.connection.js';
+import type { Waiters } from '../../shared/wait-loop.js';
+import type { TablePush, SqlPool } from '../sql.connection.js';
 import type { Refused } from './lock.table.js';
 
 export interface ServerPace {
@@ -9,17 +10,6 @@ export interface ServerPace {
   readonly pollInterval: number;
   /** ms between two looks of the first in the queue where nobody notifies it. */
   readonly fastPollInterval: number;
-}
-
-/** How the waiting processes of a table learn that their turn has come. */
-export interface TablePush {
-  /** Whether releases are announced at present: waiters may then look rarely. */
-  readonly live: boolean;
-  /** Called when releases are not announced although statements are answered, and when they are again. */
-  onWarning: ((warning: string) => void) | undefined;
-  /** Somebody waits here: begin to listen. Never throws. */
-  start(notify: (owner: string) => void): void;
-  close(): Promise<void>;
 }
 
 export interface PollPace {

@@ -1,6 +1,6 @@
 import 'reflect-metadata';
-import { checkText } from '../../core/keys/index.js';
-import { optionError, readOptions, rules, type Duration, type RulesFor } from '../../core/options/index.js';
+import { checkText } from './keys/index.js';
+import { optionError, readOptions, rules, type Duration, type RulesFor } from './options/index.js';
 
 /** What `@OnOneInstance()` and `@WithoutOverlapping()` take. A method that has both shares them: set each on either. */
 export interface JobOptions {

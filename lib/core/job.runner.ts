@@ -1,16 +1,20 @@
-import { Logger } from '@nestjs/common';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { HoldSet } from '../../core/engine/hold-set.js';
-import { LockContendedError } from '../../core/errors/index.js';
-import type { LockRuntime } from '../../core/lock.runtime.js';
-import { UNTIL_RELEASED, type AcquireOptions } from '../../core/options/index.js';
+import type { HoldSet } from './engine/hold-set.js';
+import { LockContendedError } from './errors/index.js';
 import type { Job, JobOptions } from './job.js';
+import type { LockRuntime } from './lock.runtime.js';
+import { UNTIL_RELEASED, type AcquireOptions } from './options/index.js';
 
 /**
  * ms. An instance that shuts down keeps a job for this long after its last run has started: an instance whose clock is behind would
  * otherwise run the same tick again.
  */
 const GRACE = 1_000;
+
+export interface JobLogger {
+  log(message: string): void;
+  debug(message: string): void;
+}
 
 /** What this instance knows of one job's lease. */
 class Lease {
@@ -25,12 +29,13 @@ class Lease {
 
 /** Runs the jobs of one application: see `@OnOneInstance()` and `@WithoutOverlapping()`. */
 export class JobRunner {
-  readonly #logger = new Logger('LockModule');
+  readonly #logger: JobLogger | undefined;
   readonly #leases = new Map<string, Lease>();
   #stopping = false;
   readonly #runtime: LockRuntime;
 
-  constructor(runtime: LockRuntime) {
+  constructor(runtime: LockRuntime, logger?: JobLogger) {
+    this.#logger = logger;
     this.#runtime = runtime;
   }
 
@@ -123,12 +128,12 @@ export class JobRunner {
 
   /** Once for each change. */
   #logOwner(job: Job, lease: Lease, owner: string): void {
-    if (lease.owner !== owner) this.#logger.log(`The job ${job.name} runs on ${owner} (key "${job.leaseKey}").`);
+    if (lease.owner !== owner) this.#logger?.log(`The job ${job.name} runs on ${owner} (key "${job.leaseKey}").`);
     lease.owner = owner;
   }
 
   #skip(job: Job, reason: string): void {
-    this.#logger.debug(`Skipped the job ${job.name}: ${reason}.`);
+    this.#logger?.debug(`Skipped the job ${job.name}: ${reason}.`);
   }
 }
 

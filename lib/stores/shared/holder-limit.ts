@@ -1,0 +1,19 @@
+/**
+ * The admission rule of all lock modes: a key may have no more holders than the limit of each of them allows. Redis applies it in Lua.
+ *
+ * @param limits the limit of each request, in queue order
+ * @returns how many requests at the front of the queue hold the key together
+ */
+export function holdersIn(limits: readonly number[]): number {
+  let smallest = Infinity;
+  const firstBlocked = limits.findIndex((limit, index) => {
+    smallest = Math.min(smallest, limit);
+    return index >= smallest;
+  });
+  return firstBlocked < 0 ? limits.length : firstBlocked;
+}
+
+/** Whether a request with `limit` can join the current holders. */
+export function hasRoom(holders: readonly { readonly limit: number }[], limit: number): boolean {
+  return holdersIn([...holders.map((holder) => holder.limit), limit]) > holders.length;
+}
