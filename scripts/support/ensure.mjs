@@ -18,7 +18,7 @@ import { programsOf, STORES, urlVariable } from './stores.mjs';
 
 /** Runs `npm ci` in a folder unless what is installed there is what its package-lock.json names. */
 export async function ensureDependencies(folder = root) {
-  await alone(() => installedMatchesLock(folder) || install(folder));
+  if ((await run(process.execPath, ['scripts/bootstrap.mjs'])) !== 0) process.exit(1);
 }
 
 async function install(folder) {
@@ -38,10 +38,10 @@ function runNpm(args, options) {
 }
 
 /** The checkers of packages and the generator of the API reference. */
-export const ensureScriptPackages = () => ensurePackages('scripts');
+export const ensureScriptPackages = () => ensureDependencies();
 
 /** What only some tests use, such as GraphQL and the libraries that make SQL. */
-export const ensureTestPackages = () => ensurePackages('test');
+export const ensureTestPackages = () => ensureDependencies();
 
 /** All packages that a test may use. */
 export async function ensureTestDependencies() {
@@ -51,11 +51,11 @@ export async function ensureTestDependencies() {
 }
 
 /** What drives a browser. */
-export const ensureBrowserPackages = () => ensurePackages('test/browser');
+export const ensureBrowserPackages = () => ensureDependencies();
 
 /** Other locks, and what the benchmarks measure and draw with. */
 export async function ensureBenchmarkPackages() {
-  await ensurePackages('tools/benchmark');
+  await ensureDependencies();
   await ensureBetterSqlite3();
 }
 

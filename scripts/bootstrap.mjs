@@ -1,0 +1,88 @@
+// Installs missing packages, so that every npm script works in a fresh clone. Writes to stderr only.
+//
+// Usage: node scripts/bootstrap.mjs [--build] [--sqlite] [<workspace folder> ...]
+//   <workspace folder>  install only the root and these workspaces (default: all)
+//   --build             build dist if it is older than the sources
+//   --sqlite            download or compile the native addon of better-sqlite3
+import { spawnSync } from 'node:child_process';
+import { existsSync, lstatSync, readdirSync, readFileSync, statSync } from 'node:fs';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { parseArgs } from 'node:util';
+import { hasServer } from '../test/support/servers/binaries.mjs';
+
+process.chdir(fileURLToPath(new URL('..', import.meta.url)));
+
+const readJson = (file) => JSON.parse(readFileSync(file, 'utf8'));
+const run = (command, env) =>
+  spawnSync(command, { shell: true, stdio: ['ignore', 2, 2], env: { ...process.env, ...env } }).status === 0;
+
+function fail(message) {
+  console.error(message);
+  process.exit(1);
+}
+
+/** Returns whether all direct dependencies are installed, and no installed package differs from the lock file. */
+function isInstalled(workspaces) {
+  if (!existsSync('node_modules/.package-lock.json')) return false;
+  const locked = readJson('package-lock.json').packages;
+  const installed = readJson('node_modules/.package-lock.json').packages;
+  const isComplete = (folder) =>
+    Object.keys({ ...locked[folder].dependencies, ...locked[folder].devDependencies }).every(
+      (name) => installed[`node_modules/${name}`] ?? installed[`${folder}/node_modules/${name}`],
+    );
+  const isCurrent = (path) => !locked[path] || locked[path].version === installed[path].version;
+  return ['', ...workspaces].every(isComplete) && Object.keys(installed).every(isCurrent);
+}
+
+function install(workspaces) {
+  if (lstatSync('node_modules', { throwIfNoEntry: false })?.isSymbolicLink()) {
+    console.error('node_modules is out of date, but is a symbolic link. Run npm install in the checkout that owns it.');
+    return;
+  }
+  console.error('Installing packages …');
+  const command = [
+    // Unlike `npm ci`, this keeps what is already installed. Only better-sqlite3 needs its install script.
+    'npm install --no-save --ignore-scripts --prefer-offline --no-audit --no-fund --loglevel=error',
+    // Overrides what `npm pack --dry-run` and NODE_ENV=production pass down.
+    '--no-dry-run --include=dev',
+    '--include-workspace-root',
+    ...workspaces.map((folder) => `--workspace=./${folder}`),
+  ];
+  if (!run(command.join(' '))) fail('npm install failed.');
+}
+
+function isBuilt() {
+  const modified = (file) => statSync(file, { throwIfNoEntry: false })?.mtimeMs ?? 0;
+  const configs = readdirSync('.').filter((name) => name.startsWith('tsconfig'));
+  // Folders are included, because deleting a file changes only the time of its folder.
+  const sources = readdirSync('lib', { recursive: true }).map((name) => join('lib', name));
+  // The build writes this file last.
+  const built = modified('dist/cjs/package.json');
+  return ['package.json', 'lib', ...configs, ...sources].every((file) => modified(file) <= built);
+}
+
+function buildBetterSqlite3() {
+  console.error('Downloading or compiling better-sqlite3 …');
+  // With the headers of the running Node.js, node-gyp needs no download.
+  const prefix = join(process.execPath, '../..');
+  const headers = existsSync(join(prefix, 'include/node/node.h')) ? { npm_config_nodedir: prefix } : {};
+  if (run('npm rebuild better-sqlite3 --loglevel=silent', { JOBS: 'max', ...headers })) return;
+  console.error('Continuing without better-sqlite3. To see why it failed, run: npm rebuild better-sqlite3');
+}
+
+const { values, positionals } = parseArgs({
+  options: { build: { type: 'boolean' }, sqlite: { type: 'boolean' } },
+  allowPositionals: true,
+});
+const { workspaces } = readJson('package.json');
+const unknown = positionals.find((folder) => !workspaces.includes(folder));
+if (unknown) fail(`"${unknown}" is not a workspace. Use one of: ${workspaces.join(', ')}.`);
+const wanted = positionals.length > 0 ? positionals : workspaces;
+
+if (!isInstalled(wanted)) install(wanted);
+if (values.sqlite && !hasServer('better-sqlite3')) buildBetterSqlite3();
+if (values.build && !isBuilt()) {
+  console.error('Building the library …');
+  if (!run('node scripts/build.mjs')) fail('The build failed.');
+}
