@@ -10,13 +10,17 @@ const entriesIn = (parent: string) =>
     .filter((folder) => existsSync(`lib/${folder}/index.ts`));
 
 /** Tells a store from the code that stores share: only a store exports a factory named after its folder. */
-const isStore = (folder: string) => readFileSync(`lib/${folder}/index.ts`, 'utf8').includes(` ${basename(folder)}Store`);
+const isStore = (folder: string) =>
+  readFileSync(`lib/${folder}/index.ts`, 'utf8').includes(` ${basename(folder)}Store`);
 
 const FEATURES = ['fencing', 'idempotency', 'inspector', 'testing', 'transaction'];
 const folders = [...entriesIn('stores').filter(isStore), ...entriesIn('integrations'), ...FEATURES];
 
 function conditions(file: string) {
-  const build = (format: string) => ({ types: `./dist/${format}/${file}.d.ts`, default: `./dist/${format}/${file}.js` });
+  const build = (format: string) => ({
+    types: `./dist/${format}/${file}.d.ts`,
+    default: `./dist/${format}/${file}.js`,
+  });
   return { 'module-sync': build('esm'), import: build('esm'), require: build('cjs') };
 }
 

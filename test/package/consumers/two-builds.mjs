@@ -1,11 +1,11 @@
-// However a tree comes to hold both builds, each knows the errors of the other.
+// When a process loads both builds, each recognises the errors of the other.
 import assert from 'node:assert/strict';
 import { createRequire } from 'node:module';
 
 const require = createRequire(import.meta.url);
-const { paths } = JSON.parse(process.argv[2]);
-const builds = paths
-  ? [await import(paths.esm), require(paths.cjs)]
+const dist = './node_modules/nestjs-distributed-lock/dist';
+const builds = process.argv.includes('--by-path')
+  ? [await import(`${dist}/esm/index.js`), require(`${dist}/cjs/index.js`)]
   : // Only where Node does not require ESM does one name lead to both.
     [await import('nestjs-distributed-lock'), require('nestjs-distributed-lock')];
 assert.notEqual(builds[0].LockService, builds[1].LockService, 'one build instead of two');
@@ -28,7 +28,7 @@ for (const [maker, other] of [builds, builds.toReversed()]) {
   );
 }
 
-/** One of each class. Whatever their constructors want: a description of a contention is a text to the others. */
+/** Creates one error of each class. Constructors that expect a message convert the argument to a string. */
 function errorsOf(build) {
   return Object.values(build)
     .filter((value) => typeof value === 'function' && value.prototype instanceof build.LockError)

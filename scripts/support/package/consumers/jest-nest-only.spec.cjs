@@ -1,5 +1,0 @@
-const { test } = require('@jest/globals');
-
-test('Nest alone can be required', () => {
-  require('@nestjs/common');
-});

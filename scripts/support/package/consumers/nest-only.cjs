@@ -1,1 +1,0 @@
-require('@nestjs/common');

@@ -1,0 +1,105 @@
+// Installs the packed library into temporary projects outside the repository, as an application would.
+import { afterAll, beforeAll } from '@jest/globals';
+import { execFile } from 'node:child_process';
+import { cpSync, mkdirSync, mkdtempSync, readFileSync, realpathSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+
+/** Timeout for a test or hook, in milliseconds. Installations depend on the network. */
+export const TIMEOUT_MS = 600_000;
+
+const manifest = JSON.parse(readFileSync('package.json', 'utf8')) as {
+  name: string;
+  exports: object;
+  peerDependenciesMeta: object;
+};
+
+export const SUBPATHS = Object.keys(manifest.exports)
+  .filter((path) => path !== './package.json')
+  .map((path) => manifest.name + path.slice(1));
+
+export const OPTIONAL_PEERS = Object.keys(manifest.peerDependenciesMeta);
+
+export const NEST_MAJORS = [10, 11, 12] as const;
+export type NestMajor = (typeof NEST_MAJORS)[number];
+
+export const NEST_VERSIONS = {
+  10: { core: '10.4.22', testing: '10.4.22' },
+  11: { core: '11.2.10', testing: '11.2.6' },
+  12: { core: '12.5.1', testing: '12.1.1' },
+};
+
+/** Returns `name@version` for the version that this repository has installed. */
+export function pinned(name: string): string {
+  const { version } = JSON.parse(readFileSync(`node_modules/${name}/package.json`, 'utf8')) as { version: string };
+  return `${name}@${version}`;
+}
+
+/** Runs a program and returns its stdout. Rejects with its whole output if it fails. */
+export function run(program: string, args: readonly string[], cwd = process.cwd()): Promise<string> {
+  // Consumers must work without the flags and module paths of this test run.
+  const env = { ...process.env, NODE_OPTIONS: undefined, NODE_PATH: undefined, NODE_ENV: undefined };
+  return new Promise((resolve, reject) => {
+    execFile(program, args, { cwd, env, maxBuffer: Infinity, timeout: TIMEOUT_MS }, (error, stdout) => {
+      if (error) reject(new Error(`${error.message}\n${stdout}\nin ${cwd}`));
+      else resolve(stdout);
+    });
+  });
+}
+
+// On Windows, npm is a shell script that execFile() cannot start.
+function npm(args: readonly string[], cwd?: string): Promise<string> {
+  const cli = process.env['npm_execpath'];
+  return cli ? run(process.execPath, [cli, ...args], cwd) : run('npm', args, cwd);
+}
+
+/** A temporary folder with a tarball of the current `dist`, and the projects that install it. */
+class Sandbox {
+  tarball = '';
+  /** The paths in the tarball. */
+  files: string[] = [];
+  private root = '';
+
+  async open(): Promise<void> {
+    // Node and the test runners disagree about files behind a symbolic link, such as the temporary folder on macOS.
+    this.root = realpathSync(mkdtempSync(join(tmpdir(), 'lock-package-')));
+    // Without prepack, which could rebuild dist while another spec reads it.
+    const output = await npm(['pack', '--json', '--ignore-scripts', '--pack-destination', this.root]);
+    const [{ filename, files }] = JSON.parse(output) as [{ filename: string; files: { path: string }[] }];
+    this.tarball = this.path(filename);
+    this.files = files.map(({ path }) => path);
+    if (!this.files.includes('dist/cjs/package.json')) throw new Error('dist is missing. Run `npm run build` first.');
+  }
+
+  close(): void {
+    if (!process.env['TEST_KEEP_PROJECTS']) rmSync(this.root, { recursive: true, force: true });
+  }
+
+  path(...segments: string[]): string {
+    return join(this.root, ...segments);
+  }
+
+  async install(folder: string, packages: readonly string[]): Promise<void> {
+    mkdirSync(this.path(folder), { recursive: true });
+    writeFileSync(this.path(folder, 'package.json'), '{ "private": true }\n');
+    const flags = ['--no-audit', '--no-fund', '--no-bin-links', '--ignore-scripts', '--prefer-offline'];
+    // Overrides the repository's .npmrc, which `npm run` exports: a wrong peer range must fail the installation.
+    await npm(['install', '--no-legacy-peer-deps', ...flags, ...packages], this.path(folder));
+  }
+
+  /** Creates `nest-<major>` with the tarball, its required peers, `packages`, and the files in consumers/. */
+  async createProject(nest: NestMajor, packages: readonly string[]): Promise<void> {
+    const { core } = NEST_VERSIONS[nest];
+    const peers = [`@nestjs/common@${core}`, `@nestjs/core@${core}`, pinned('reflect-metadata'), pinned('rxjs')];
+    await this.install(`nest-${nest}`, [this.tarball, ...peers, ...packages]);
+    cpSync('test/package/consumers', this.path(`nest-${nest}`), { recursive: true });
+  }
+}
+
+/** Returns a sandbox that exists while the tests of the calling spec run. */
+export function useSandbox(): Sandbox {
+  const sandbox = new Sandbox();
+  beforeAll(() => sandbox.open(), TIMEOUT_MS);
+  afterAll(() => sandbox.close(), TIMEOUT_MS);
+  return sandbox;
+}

@@ -1,0 +1,89 @@
+// Runs the programs in consumers/. Each makes its own assertions, and fails with a non-zero exit code.
+import { beforeAll, describe, expect, jest, test } from '@jest/globals';
+import {
+  NEST_MAJORS,
+  NEST_VERSIONS,
+  OPTIONAL_PEERS,
+  pinned,
+  run,
+  SUBPATHS,
+  TIMEOUT_MS,
+  useSandbox,
+} from './project.js';
+
+jest.setTimeout(TIMEOUT_MS);
+const sandbox = useSandbox();
+
+const NODE_MAJORS = [20, 22, 24];
+const ALL_PAIRS = NEST_MAJORS.flatMap((nest) => NODE_MAJORS.map((node) => ({ nest, node })));
+
+/** Every version at least once. Nest 12 is ESM only, so it runs on both the oldest and the newest module loader. */
+const COVERING_PAIRS = [
+  { nest: 10, node: 20 },
+  { nest: 11, node: 22 },
+  { nest: 12, node: 20 },
+  { nest: 12, node: 24 },
+];
+
+// The packages that the `node` package selects from. Installing them directly needs no install script.
+const os = process.platform === 'win32' ? 'win' : process.platform;
+const NODE_PACKAGE = `${os === 'darwin' && process.arch === 'arm64' ? 'node-bin' : 'node'}-${os}-${process.arch}`;
+
+const EXPORTS = JSON.stringify({ subpaths: SUBPATHS, peers: OPTIONAL_PEERS });
+const JEST = ['../node_modules/jest/bin/jest.js', '--runInBand', '--cacheDirectory=../jest-cache', '--runTestsByPath'];
+const VM_MODULES = '--experimental-vm-modules';
+
+beforeAll(async () => {
+  // Installed above the projects, so that all of them find the runners.
+  const binaries = NODE_MAJORS.map((node) => `node-${node}@npm:${NODE_PACKAGE}@${node}`);
+  await sandbox.install('.', [pinned('jest'), 'vitest@3.2.7', ...binaries]);
+  for (const nest of NEST_MAJORS) {
+    const { core, testing } = NEST_VERSIONS[nest];
+    await sandbox.createProject(nest, [`@nestjs/platform-express@${core}`, `@nestjs/testing@${testing}`]);
+  }
+});
+
+function runOn({ nest, node }: { nest: number; node: number }, ...args: string[]): Promise<string> {
+  return run(sandbox.path(`node_modules/node-${node}/bin/node`), args, sandbox.path(`nest-${nest}`));
+}
+
+describe.each(ALL_PAIRS)('Nest $nest on Node $node', (pair) => {
+  test.each(['application.mjs', 'application.cjs'])('%s locks with the service and the decorator', async (file) => {
+    expect(await runOn(pair, file)).toContain('as expected');
+  });
+});
+
+describe.each(COVERING_PAIRS)('Nest $nest on Node $node', (pair) => {
+  const esmOnly = pair.nest >= 12;
+
+  test.each([
+    ['every subpath can be imported without optional peers', ['import-all.mjs', EXPORTS]],
+    ['every subpath can be required without optional peers', ['require-all.cjs', EXPORTS]],
+    ['import and require return the same classes', ['one-class.mjs', EXPORTS]],
+    ['each build recognises the errors of the other', ['two-builds.mjs', '--by-path']],
+    ['stack traces point to the sources', ['--enable-source-maps', 'source-maps.mjs']],
+    ['the command line runs', ['command-line.mjs']],
+    ['a store serves @nestjs/locks', ['nestjs-locks.mjs']],
+    ['an idempotent route replays its response', ['idempotency.mjs']],
+    ['the inspector serves its page', ['inspector.mjs']],
+    ['node:test runs an ESM spec', ['node-test.spec.mjs']],
+    ['node:test runs a CommonJS spec', ['node-test.spec.cjs']],
+    ['Vitest runs a spec', ['../node_modules/vitest/vitest.mjs', 'run']],
+    ['Jest runs an ESM spec', [VM_MODULES, ...JEST, 'jest.spec.mjs']],
+  ])('%s', async (_title, args) => {
+    await runOn(pair, ...args);
+  });
+
+  // Jest can require ESM only with the flag, and only since Node 24.9.
+  if (!esmOnly || pair.node >= 24) {
+    test('Jest runs a CommonJS spec', async () => {
+      await runOn(pair, ...(esmOnly ? [VM_MODULES] : []), ...JEST, 'jest.spec.cjs');
+    });
+  }
+
+  // As before Node 20.19 and 22.12, where require() loads the CommonJS build and cannot load Nest 12.
+  const requiring = esmOnly ? [] : ['application.cjs', 'require-all.cjs', 'two-builds.mjs'];
+  test.each(['application.mjs', ...requiring])('%s runs without require(esm)', async (file) => {
+    await runOn(pair, '--no-experimental-require-module', file, EXPORTS);
+  });
+});

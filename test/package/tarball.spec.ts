@@ -1,0 +1,41 @@
+import { expect, jest, test } from '@jest/globals';
+import { readFileSync } from 'node:fs';
+import { dirname, join } from 'node:path/posix';
+import { run, TIMEOUT_MS, useSandbox } from './project.js';
+
+jest.setTimeout(TIMEOUT_MS);
+const sandbox = useSandbox();
+
+const packed = (pattern: RegExp) => sandbox.files.filter((path) => pattern.test(path));
+const notPacked = (paths: string[]) => paths.filter((path) => !sandbox.files.includes(path));
+
+test.each([
+  { tool: 'attw', command: ['node_modules/@arethetypeswrong/cli/dist/index.js'] },
+  { tool: 'publint', command: ['node_modules/publint/src/cli.js', '--strict'] },
+])('$tool finds no problem', async ({ command }) => {
+  await run(process.execPath, [...command, sandbox.tarball]);
+});
+
+test('includes a map and the source of every compiled file', () => {
+  const maps = packed(/^dist\/.*\.(js|d\.ts)$/).map((path) => `${path}.map`);
+  expect(maps).toContain('dist/esm/index.js.map');
+  expect(notPacked(maps)).toEqual([]);
+  expect(notPacked(maps.flatMap(sourcesOf))).toEqual([]);
+});
+
+test('includes every file that the documentation links to', () => {
+  const pages = packed(/\.md$/);
+  expect(pages).toContain('docs/README.md');
+  expect(notPacked(pages.flatMap(localLinksOf))).toEqual([]);
+});
+
+function sourcesOf(map: string): string[] {
+  const { sources } = JSON.parse(readFileSync(map, 'utf8')) as { sources: string[] };
+  return sources.map((source) => join(dirname(map), source));
+}
+
+function localLinksOf(page: string): string[] {
+  const prose = readFileSync(page, 'utf8').replaceAll(/^ *```[^]*?^ *```$|`[^`\n]*`/gm, '');
+  const targets = prose.match(/(?<=\]\()[^)#\s]+|(?<=\b(?:src|srcset)=")[^"]+/g) ?? [];
+  return targets.filter((target) => !/^[a-z]+:/.test(target)).map((target) => join(dirname(page), target));
+}

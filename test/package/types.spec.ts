@@ -1,0 +1,77 @@
+// No optional peer is installed: an application must compile without the clients that it does not use.
+import { beforeAll, describe, jest, test } from '@jest/globals';
+import { mkdtempSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { NEST_MAJORS, type NestMajor, pinned, run, SUBPATHS, TIMEOUT_MS, useSandbox } from './project.js';
+
+jest.setTimeout(TIMEOUT_MS);
+const sandbox = useSandbox();
+
+const MAIN_ENTRY = `
+import { LockModule, LockService } from 'nestjs-distributed-lock';
+export const run = (locks: LockService): Promise<number> => locks.withLock('order:1', () => 1);
+// @ts-expect-error a number is not a key, unless the types resolve to any
+export const wrong = (locks: LockService) => locks.withLock(1, () => 1);
+`;
+
+const ALL_SUBPATHS = `${MAIN_ENTRY}
+import { memoryStore } from 'nestjs-distributed-lock/memory';
+export const imported = LockModule.forRoot({ store: memoryStore() });
+${SUBPATHS.map((path, index) => `export * as subpath${index} from '${path}';`).join('\n')}
+`;
+
+const COMPILERS = { 6: 'node_modules/typescript/bin/tsc', 7: 'node_modules/typescript7/bin/tsc' };
+
+interface Setup {
+  readonly typescript: keyof typeof COMPILERS;
+  readonly file: string;
+  readonly module: string;
+  readonly moduleResolution: string;
+}
+
+const NODENEXT: Setup = { typescript: 7, file: 'app.mts', module: 'nodenext', moduleResolution: 'nodenext' };
+const NODE16_CJS: Setup = { typescript: 7, file: 'app.cts', module: 'node16', moduleResolution: 'node16' };
+
+// TypeScript 6 is several times slower, so it checks the declarations of each build only once.
+const SETUPS: Setup[] = [
+  { typescript: 6, file: 'app.ts', module: 'commonjs', moduleResolution: 'node10' },
+  { ...NODENEXT, typescript: 6 },
+  NODENEXT,
+  { ...NODENEXT, file: 'app.cts' },
+  NODE16_CJS,
+  { ...NODE16_CJS, file: 'app.mts' },
+  { typescript: 7, file: 'app.ts', module: 'esnext', moduleResolution: 'bundler' },
+];
+
+describe.each([...NEST_MAJORS])('Nest %i', (nest) => {
+  beforeAll(() => sandbox.createProject(nest, [pinned('@types/node')]));
+
+  // Nest 12 is ESM only, and node16 does not let a CommonJS file import ESM.
+  const setups = SETUPS.filter((setup) => nest < 12 || setup !== NODE16_CJS);
+
+  test.each(setups)('every subpath compiles in $file with $moduleResolution on TypeScript $typescript', (setup) =>
+    compile(nest, setup, ALL_SUBPATHS),
+  );
+
+  test('the main entry compiles alone', () => compile(nest, NODENEXT, MAIN_ENTRY));
+});
+
+async function compile(nest: NestMajor, { typescript, file, ...resolution }: Setup, source: string): Promise<void> {
+  const compilerOptions = {
+    target: 'es2022',
+    lib: ['es2023', 'esnext.disposable'],
+    types: ['node'],
+    strict: true,
+    noEmit: true,
+    // Otherwise the library's own declarations are not checked.
+    skipLibCheck: false,
+    skipDefaultLibCheck: true,
+    experimentalDecorators: true,
+    ...resolution,
+    ...(resolution.moduleResolution === 'node10' && { ignoreDeprecations: '6.0' }),
+  };
+  const folder = mkdtempSync(sandbox.path(`nest-${nest}`, 'types-'));
+  writeFileSync(join(folder, file), source);
+  writeFileSync(join(folder, 'tsconfig.json'), JSON.stringify({ compilerOptions, files: [file] }));
+  await run(process.execPath, [COMPILERS[typescript], '-p', folder]);
+}
