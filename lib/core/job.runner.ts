@@ -1,9 +1,9 @@
-import { setTimeout as sleep } from 'node:timers/promises';
 import type { HoldSet } from './engine/hold-set.js';
 import { LockContendedError } from './errors/index.js';
 import type { Job, JobOptions } from './job.js';
 import type { LockRuntime } from './lock.runtime.js';
 import { UNTIL_RELEASED, type AcquireOptions } from './options/index.js';
+import { sleep } from '../utils/clock.js';
 
 /**
  * ms. An instance that shuts down keeps a job for this long after its last run has started: an instance whose clock is behind would
@@ -66,10 +66,11 @@ export class JobRunner {
   /** Lets other instances have the jobs, each as soon as its runs have ended. */
   async stop(): Promise<void> {
     this.#stopping = true;
+    const { clock } = this.#runtime.engine;
     const freed = [...this.#leases.values()].map(async (lease) => {
       await Promise.allSettled(lease.runs);
       if (!lease.lock?.held) return;
-      await sleep(Math.max(0, lease.lastRun + GRACE - performance.now()));
+      await sleep(clock, Math.max(0, lease.lastRun + GRACE - clock.now()));
       await lease.lock.release();
     });
     await Promise.all(freed);
@@ -82,7 +83,7 @@ export class JobRunner {
       return undefined;
     }
     const start = (): T | Promise<T> => {
-      if (lease !== undefined) lease.lastRun = performance.now();
+      if (lease !== undefined) lease.lastRun = this.#runtime.engine.clock.now();
       return body();
     };
     if (job.withoutOverlapping === undefined) return this.#runUnder(owned as HoldSet, start);

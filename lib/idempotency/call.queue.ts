@@ -1,10 +1,4 @@
-import {
-  systemClock,
-  type RecordState,
-  type RecordStore,
-  type RecordWatch,
-  type Timer,
-} from '../core/contract/index.js';
+import type { Clock, RecordState, RecordStore, RecordWatch, Timer } from '../core/contract/index.js';
 import { IdempotencyConflictError, IdempotencyMismatchError } from '../core/errors/index.js';
 import { jitter } from '../utils/jitter.js';
 import { WakeSignal } from '../utils/wake-signal.js';
@@ -50,20 +44,23 @@ export class CallQueue {
   /** The fingerprint of the run under way; `undefined`: the store is being asked. */
   #running: string | undefined;
   /** Between two questions: until notified, or until nobody waits any more. */
-  readonly #wakeSignal = new WakeSignal({ clock: systemClock, keepAlive: true });
+  readonly #wakeSignal: WakeSignal;
 
   /** @param onEmpty called when nobody is left: later calls need a new queue */
   constructor(
+    private readonly clock: Clock,
     private readonly records: RecordStore,
     private readonly key: string,
     private readonly onEmpty: () => void,
-  ) {}
+  ) {
+    this.#wakeSignal = new WakeSignal({ clock, keepAlive: true });
+  }
 
   /** @param first whether it goes before all others */
   join(call: Call, first: boolean): Promise<Turn> {
     return new Promise((resolve, reject) => {
       const abort = (): void => this.#reject(waiter, call.signal?.reason);
-      const waiter: Waiter = { call, since: systemClock.now(), abort, resolve, reject };
+      const waiter: Waiter = { call, since: this.clock.now(), abort, resolve, reject };
       call.signal?.addEventListener('abort', abort);
       const others = first ? [...this.#waiters] : [];
       for (const other of others) this.#waiters.delete(other);
@@ -149,7 +146,7 @@ export class CallQueue {
   #check(waiter: Waiter): void {
     if (this.#running === undefined) return;
     const { call, since } = waiter;
-    const waited = systemClock.now() - since;
+    const waited = this.clock.now() - since;
     if (call.fingerprint !== this.#running) this.#reject(waiter, new IdempotencyMismatchError(this.key));
     else if (waited >= call.wait) this.#reject(waiter, new IdempotencyConflictError(this.key, waited));
     else {
@@ -158,7 +155,7 @@ export class CallQueue {
         this.#check(waiter);
       };
       // Somebody waits for this: it keeps the process alive.
-      waiter.timer ??= systemClock.after(call.wait - waited, late, true);
+      waiter.timer ??= this.clock.after(call.wait - waited, late, true);
     }
   }
 

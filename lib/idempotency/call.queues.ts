@@ -1,4 +1,4 @@
-import { systemClock, type RecordStore } from '../core/contract/index.js';
+import { systemClock, type Clock, type RecordStore } from '../core/contract/index.js';
 import { LockShutdownError } from '../core/errors/index.js';
 import { AsyncContext } from '../utils/async-context.js';
 import { WakeSignal } from '../utils/wake-signal.js';
@@ -10,8 +10,10 @@ export class CallQueues {
   /** Whose calls belong to a run under way. */
   readonly #running = new AsyncContext<true>();
   #draining = false;
-  /** Lasts while something runs at the shutdown. */
+  /** Uses the system clock, because an injected clock does not advance while its application closes. */
   readonly #drain = new WakeSignal({ clock: systemClock, keepAlive: true });
+
+  constructor(private readonly clock: Clock) {}
 
   /**
    * Resolves when the call may run its body, or has a result.
@@ -24,7 +26,7 @@ export class CallQueues {
     const queues = this.#queues.get(records) ?? new Map<string, CallQueue>();
     this.#queues.set(records, queues);
     const known = queues.get(key);
-    const queue = known ?? new CallQueue(records, key, () => this.#delete(queues, key));
+    const queue = known ?? new CallQueue(this.clock, records, key, () => this.#delete(queues, key));
     queues.set(key, queue);
     const turn = queue.join({ ...call, nested }, first);
     if (known === undefined) void queue.serve();

@@ -1,4 +1,4 @@
-import type { RecordStore } from '../core/contract/index.js';
+import { systemClock, type Clock, type RecordStore } from '../core/contract/index.js';
 import {
   hasMethod,
   isObject,
@@ -61,6 +61,8 @@ export interface IdempotencyModuleOptions extends Omit<IdempotencyOptions, 'fing
   readonly shutdownTimeout?: Duration;
   /** Encrypts stored results by AES-256-GCM. */
   readonly encryption?: IdempotencyEncryption;
+  /** For tests: the clock for waits and renewals. Give `memoryRecords()` the same one. Default: the process's monotonic clock. */
+  readonly clock?: Clock;
 }
 
 const CALL_RULES = {
@@ -108,6 +110,7 @@ const RULES = {
     throw optionError(place, `${name} must be a list of names of headers`);
   },
   shutdownTimeout: rules.durationOr('10s', 0),
+  clock: rules.withDefault(systemClock, rules.clock),
   encryption: rules.optional(
     nested('{ keys, current }', {
       keys: rules.must<IdempotencyEncryption['keys']>('keys by their ids', () => undefined),

@@ -57,11 +57,12 @@ export const IDEMPOTENCY_SETTINGS = Symbol('nestjs-distributed-lock:idempotency'
 export class IdempotencyService {
   private readonly logger = new Logger('IdempotencyModule');
   private readonly values: StoredValues;
-  private readonly queues = new CallQueues();
+  private readonly queues: CallQueues;
 
   /** @internal */
   constructor(@Inject(IDEMPOTENCY_SETTINGS) private readonly settings: IdempotencySettings) {
     this.values = new StoredValues(settings.encryption);
+    this.queues = new CallQueues(settings.clock);
   }
 
   /**
@@ -134,7 +135,7 @@ export class IdempotencyService {
 
   private async execute<T>(run: Run<T>): Promise<T> {
     const { records, key, owner, settings, body } = run;
-    const keeper = new LeaseKeeper(records, key, owner, settings.lockTtl);
+    const keeper = new LeaseKeeper(this.settings.clock, records, key, owner, settings.lockTtl);
     let result: T;
     let ended: boolean;
     try {

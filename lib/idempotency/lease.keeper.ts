@@ -1,11 +1,12 @@
-import type { RecordStore } from '../core/contract/index.js';
+import type { Clock, RecordStore, Timer } from '../core/contract/index.js';
 
 /** Renews the lease of a run until it is over. */
 export class LeaseKeeper {
-  #timer: NodeJS.Timeout | undefined;
+  #timer: Timer | undefined;
   #stopped = false;
 
   constructor(
+    private readonly clock: Clock,
     private readonly records: RecordStore,
     private readonly key: string,
     private readonly owner: string,
@@ -16,12 +17,12 @@ export class LeaseKeeper {
 
   stop(): void {
     this.#stopped = true;
-    clearTimeout(this.#timer);
+    this.#timer?.cancel();
   }
 
   #schedule(): void {
     if (this.#stopped) return;
-    this.#timer = setTimeout(() => void this.#renew(), this.ttl / 3).unref();
+    this.#timer = this.clock.after(this.ttl / 3, () => void this.#renew());
   }
 
   async #renew(): Promise<void> {

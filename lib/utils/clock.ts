@@ -44,3 +44,8 @@ export const systemClock: Clock = {
   now: () => performance.now(),
   after: (delay, callback, keepAlive = false) => new SystemTimer(delay, callback, keepAlive),
 };
+
+/** Resolves after `delay` ms on `clock`. It keeps the process alive unless `keepAlive` is `false`. */
+export function sleep(clock: Clock, delay: number, { keepAlive = true } = {}): Promise<void> {
+  return new Promise((resolve) => void clock.after(delay, resolve, keepAlive));
+}

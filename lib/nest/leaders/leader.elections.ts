@@ -1,10 +1,10 @@
 import { Inject, Injectable, Logger, type OnApplicationBootstrap, type OnModuleInit } from '@nestjs/common';
 import { DiscoveryService } from '@nestjs/core';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { LockOptionsError } from '../../core/errors/index.js';
 import { LockRuntime } from '../../core/lock.runtime.js';
 import { Candidate, type Participant } from './candidate.js';
 import { electionOf, type Election } from './leader-election.decorator.js';
+import { sleep } from '../../utils/clock.js';
 
 /** Finds the providers with `@LeaderElection()` and lets them campaign while the application runs. */
 @Injectable()
@@ -72,6 +72,6 @@ export class LeaderElections implements OnModuleInit, OnApplicationBootstrap {
   /** Others get their chance first, and an error that stays does not fill the log. */
   private async pause({ election }: Candidate): Promise<void> {
     const { ttl } = this.runtime.resolve({ ttl: election.ttl }, '@LeaderElection()');
-    await sleep(ttl / 3, undefined, { ref: false });
+    await sleep(this.runtime.engine.clock, ttl / 3, { keepAlive: false });
   }
 }

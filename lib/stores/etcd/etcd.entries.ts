@@ -1,4 +1,3 @@
-import { setTimeout as sleep } from 'node:timers/promises';
 import { LockUnavailableError } from '../../core/errors/index.js';
 import { holdersIn } from '../shared/holder-limit.js';
 import { holderIn } from '../shared/queue/entry.value.js';
@@ -23,6 +22,7 @@ import {
 import { mayStillHappen, type Answer, type EtcdRequests } from './etcd.requests.js';
 import type { EtcdSession, EtcdRecord } from './etcd.session.js';
 import { SESSION_END_NOTICE, type EtcdSessions } from './etcd.sessions.js';
+import { sleep, systemClock } from '../../utils/clock.js';
 
 // Others may come and go between two requests, but not for ever.
 const MOST_TRIES = 20;
@@ -72,7 +72,7 @@ export class EtcdEntries {
     if (holdersIn([...ahead.map(limitOf), limit]) > ahead.length) {
       if (sessions.every((_, index) => found(reply, 3 + index) !== undefined)) return FIRST;
       // It was not released, but has gone with its session: its holder is about to be notified of that.
-      await sleep(SESSION_END_NOTICE);
+      await sleep(systemClock, SESSION_END_NOTICE);
       return this.look(claim, entry);
     }
     const holder = holderIn(found(reply, 1)?.value);

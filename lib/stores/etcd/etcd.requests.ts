@@ -1,4 +1,3 @@
-import { setTimeout as sleep } from 'node:timers/promises';
 import { systemClock } from '../../core/contract/index.js';
 import type { LockError, LockUnavailableError } from '../../core/errors/index.js';
 import { inChunks } from '../../utils/in-chunks.js';
@@ -8,6 +7,7 @@ import type { EtcdCall, EtcdCallOptions, EtcdClient, EtcdKeyValue, EtcdTxnReply 
 import type { EtcdEndpoints } from './etcd.endpoints.js';
 import { failureOf, isDeadline, isStaleLogin, noAnswerError, toLockError } from './etcd.errors.js';
 import { created, found, hasRemoved, MOST_OPERATIONS, remove, txnReply, type EtcdTxn } from './etcd.protocol.js';
+import { sleep } from '../../utils/clock.js';
 
 export interface Answer<T> {
   readonly reply: T;
@@ -120,7 +120,8 @@ class Request<T> {
       }
       // No member is asked twice in a row without a pause.
       const pause = Math.min(FIRST_PAUSE * 2 ** Math.floor(failures / endpoints.hosts.length), LONGEST_PAUSE);
-      if ((failures + 1) % endpoints.hosts.length === 0) await sleep(Math.min(pause, Math.max(1, this.#left())));
+      if ((failures + 1) % endpoints.hosts.length === 0)
+        await sleep(systemClock, Math.min(pause, Math.max(1, this.#left())));
     }
   }
 

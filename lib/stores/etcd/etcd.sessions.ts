@@ -1,5 +1,4 @@
 import { randomBytes } from 'node:crypto';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { leaseDeadline, systemClock } from '../../core/contract/index.js';
 import { LockUnavailableError } from '../../core/errors/index.js';
 import { isLeaseGone, isLeaseTaken } from './etcd.errors.js';
@@ -8,6 +7,7 @@ import { get, leaseTime, put, remove } from './etcd.protocol.js';
 import type { EtcdRequests } from './etcd.requests.js';
 import { EtcdSession, type EtcdRecord } from './etcd.session.js';
 import type { EtcdWatches } from './etcd.watches.js';
+import { sleep } from '../../utils/clock.js';
 
 /**
  * ms. When etcd has ended a session, its locks stay taken for this long: their holder must be notified first. Before 3.5.13 a leader that
@@ -96,7 +96,7 @@ export class EtcdSessions {
 
   async #grant(seconds: number): Promise<EtcdSession> {
     const early = this.#notBefore - systemClock.now();
-    if (early > 0) await sleep(early);
+    if (early > 0) await sleep(systemClock, early);
     const lease = newLease();
     try {
       const { reply, start } = await this.requests.grantLease(lease, seconds);
@@ -119,7 +119,7 @@ export class EtcdSessions {
   async #release({ lease, records }: EtcdSession): Promise<void> {
     await this.requests.each([...records.values()].map(({ name }) => remove(name))).catch(() => undefined);
     // Those who were woken look whose end it was: they must find that the session still exists.
-    if (records.size > 0) await sleep(LAST_LOOKS);
+    if (records.size > 0) await sleep(systemClock, LAST_LOOKS);
     await this.#revoke(lease);
   }
 
@@ -132,7 +132,7 @@ export class EtcdSessions {
       } catch (error) {
         if (this.#closed || !(error as LockUnavailableError).retryable || isLeaseGone(error)) return;
       }
-      await sleep(REVOKE_PAUSE, undefined, { ref: false });
+      await sleep(systemClock, REVOKE_PAUSE, { keepAlive: false });
     }
   }
 }

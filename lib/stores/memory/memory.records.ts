@@ -1,4 +1,10 @@
-import type { RecordState, RecordStore, RecordWatch } from '../../core/contract/index.js';
+import {
+  systemClock,
+  type Clock,
+  type RecordState,
+  type RecordStore,
+  type RecordWatch,
+} from '../../core/contract/index.js';
 import { LockOptionsError } from '../../core/errors/index.js';
 import { readOptions, rules, type RulesFor } from '../../core/options/index.js';
 import { KeyListeners } from '../shared/key-listeners.js';
@@ -7,6 +13,8 @@ import { recordState } from '../shared/record-state.js';
 export interface MemoryRecordsOptions {
   /** Whether there is one process for good: allows them with `NODE_ENV=production` too. @default false */
   readonly singleProcess?: boolean;
+  /** For tests: the clock by which records expire, such as `manualClock()`. Default: the process's monotonic clock. */
+  readonly clock?: Clock;
 }
 
 interface Entry {
@@ -18,7 +26,10 @@ interface Entry {
   readonly expiresAt: number;
 }
 
-const RULES = { singleProcess: rules.withDefault(false, rules.bool) } satisfies RulesFor<MemoryRecordsOptions>;
+const RULES = {
+  singleProcess: rules.withDefault(false, rules.bool),
+  clock: rules.withDefault(systemClock, rules.clock),
+} satisfies RulesFor<MemoryRecordsOptions>;
 const SWEEP_INTERVAL = 60_000;
 
 class MemoryRecords implements RecordStore {
@@ -27,7 +38,10 @@ class MemoryRecords implements RecordStore {
   readonly #listeners = new KeyListeners();
   #sweepAt = 0;
 
-  constructor(private readonly singleProcess: boolean) {}
+  constructor(
+    private readonly singleProcess: boolean,
+    private readonly clock: Clock,
+  ) {}
 
   async open(): Promise<void> {
     if (this.singleProcess || process.env['NODE_ENV'] !== 'production') return;
@@ -41,7 +55,7 @@ class MemoryRecords implements RecordStore {
     this.#sweep();
     const found = this.#live(key);
     if (found && found.owner !== owner) return recordState(found.owner, found.fingerprint, found.response);
-    this.#entries.set(key, { owner, fingerprint, response: 'null', expiresAt: performance.now() + lockTtl });
+    this.#entries.set(key, { owner, fingerprint, response: 'null', expiresAt: this.clock.now() + lockTtl });
     return { state: 'acquired' };
   }
 
@@ -72,18 +86,18 @@ class MemoryRecords implements RecordStore {
 
   #live(key: string): Entry | undefined {
     const entry = this.#entries.get(key);
-    return entry && entry.expiresAt > performance.now() ? entry : undefined;
+    return entry && entry.expiresAt > this.clock.now() ? entry : undefined;
   }
 
   #change(key: string, owner: string, changes: Partial<Entry>, ttl: number): boolean {
     const entry = this.#live(key);
     if (entry?.owner !== owner) return false;
-    this.#entries.set(key, { ...entry, ...changes, expiresAt: performance.now() + ttl });
+    this.#entries.set(key, { ...entry, ...changes, expiresAt: this.clock.now() + ttl });
     return true;
   }
 
   #sweep(): void {
-    const now = performance.now();
+    const now = this.clock.now();
     if (now < this.#sweepAt) return;
     this.#sweepAt = now + SWEEP_INTERVAL;
     for (const [key, { expiresAt }] of this.#entries) if (expiresAt <= now) this.#entries.delete(key);
@@ -92,10 +106,10 @@ class MemoryRecords implements RecordStore {
 
 /** Idempotency records of one process, for development and tests. */
 export function memoryRecords(options: MemoryRecordsOptions = {}): RecordStore {
-  const { singleProcess } = readOptions(
+  const { singleProcess, clock } = readOptions(
     { place: 'memoryRecords()', example: '{ singleProcess: true }' },
     RULES,
     options,
   );
-  return new MemoryRecords(singleProcess);
+  return new MemoryRecords(singleProcess, clock);
 }

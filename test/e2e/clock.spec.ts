@@ -1,0 +1,75 @@
+import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
+import { Injectable, type ModuleMetadata } from '@nestjs/common';
+import { Test, type TestingModule } from '@nestjs/testing';
+import { IdempotencyModule, IdempotencyService } from '../../lib/idempotency/index.js';
+import { LeaderElection, LockModule, LockService, OnOneInstance } from '../../lib/index.js';
+import { memoryRecords, memoryStore } from '../../lib/stores/memory/index.js';
+import { manualClock, type ManualClock } from '../../lib/testing/index.js';
+import { silent } from '../support/fakes/silent-logger.js';
+import { Gate } from '../support/time.js';
+
+const HOUR = 3_600_000;
+
+describe('an injected clock', () => {
+  let clock: ManualClock;
+  let app: TestingModule;
+
+  beforeEach(() => void (clock = manualClock()));
+  afterEach(() => app.close());
+
+  async function start({ imports = [], providers = [] }: ModuleMetadata): Promise<void> {
+    const locks = LockModule.forRoot({ store: memoryStore({ clock }), clock });
+    app = await Test.createTestingModule({ imports: [locks, ...imports], providers })
+      .setLogger(silent)
+      .compile();
+    await app.init();
+  }
+
+  it('times the grace period of a job at shutdown', async () => {
+    @Injectable()
+    class Reports {
+      @OnOneInstance('report')
+      async write(): Promise<void> {}
+    }
+    await start({ providers: [Reports] });
+    const releasedAt: number[] = [];
+    app.get(LockService).on('released', () => releasedAt.push(clock.now()));
+    await app.get(Reports).write();
+    await clock.advance(400);
+    await Promise.all([app.close(), clock.advance(600)]);
+    expect(releasedAt).toEqual([1_000]);
+  });
+
+  it('times the next campaign of a leader that has failed', async () => {
+    const electedAt: number[] = [];
+    @Injectable()
+    @LeaderElection('feed', { ttl: '3m' })
+    class Feed {
+      onLeadershipAcquired(): void {
+        electedAt.push(clock.now());
+        throw new Error('no feed');
+      }
+    }
+    await start({ providers: [Feed] });
+    await clock.advance(60_000);
+    expect(electedAt).toEqual([0, 60_000]);
+  });
+
+  it('times the wait, renewal and retention of an idempotent call', async () => {
+    const records = memoryRecords({ clock });
+    await start({ imports: [IdempotencyModule.forRoot({ records, clock, lockTtl: HOUR, wait: HOUR, retain: HOUR })] });
+    const idempotency = app.get(IdempotencyService);
+    const gate = new Gate();
+    const first = idempotency.run('k', () => gate.pass().then(() => 'first'));
+    const second = idempotency.run('k', () => 'second').catch((error: unknown) => error);
+    await clock.advance(2 * HOUR);
+    expect(await second).toMatchObject({ code: 'IDEMPOTENCY_CONFLICT' });
+    expect(await records.acquire('k', 'rival', '', HOUR)).not.toMatchObject({ state: 'acquired' });
+    gate.open();
+    await first;
+    await clock.advance(HOUR - 1);
+    expect(await idempotency.run('k', () => 'third')).toBe('first');
+    await clock.advance(1);
+    expect(await idempotency.run('k', () => 'fourth')).toBe('fourth');
+  });
+});

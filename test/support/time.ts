@@ -1,0 +1,72 @@
+import { afterAll, beforeAll, jest } from '@jest/globals';
+
+function installFakeTimers(): void {
+  jest.useFakeTimers({ doNotFake: ['nextTick', 'queueMicrotask'] });
+  jest.setTimerTickMode({ mode: 'nextAsync' });
+}
+
+/**
+ * Runs the enclosing file or `describe` block in virtual time: the clock stands still while code runs, then jumps to
+ * the next timer. Elapsed times are exact and cost nothing. The clock does not wait for I/O, so do not use sockets.
+ */
+export function useVirtualTime(): void {
+  beforeAll(installFakeTimers);
+  afterAll(() => void jest.useRealTimers());
+}
+
+/** Exempts a test from {@link useVirtualTime}, because it is about the phases of the real event loop. */
+export function inRealTime(test: () => Promise<void>): () => Promise<void> {
+  return () => {
+    jest.useRealTimers();
+    return test().finally(installFakeTimers);
+  };
+}
+
+/** Resolves with `value` after `ms` of virtual time. Jest does not fake `node:timers/promises`. */
+export function elapse<T = void>(ms: number, value?: T): Promise<T> {
+  return new Promise((resolve) => setTimeout(() => resolve(value as T), ms));
+}
+
+/** Runs `check` as if the event loop had been blocked for `ms`: the clock has moved, but no timer has fired. */
+export function afterBlocking(ms: number, check: () => void): void {
+  const later = performance.now() + ms;
+  const now = jest.spyOn(performance, 'now').mockReturnValue(later);
+  try {
+    check();
+  } finally {
+    now.mockRestore();
+  }
+}
+
+/** Resolves after all pending promise callbacks have run. */
+export function nextTurn(): Promise<void> {
+  return new Promise((resolve) => setImmediate(resolve));
+}
+
+/** Polls until `condition` is true, in real or virtual time. The timeout only gives a failure a useful message. */
+export async function until(condition: () => boolean | Promise<boolean>, timeout = 20_000): Promise<void> {
+  const deadline = performance.now() + timeout;
+  while (!(await condition())) {
+    if (performance.now() > deadline) throw new Error(`Still false after ${timeout} ms: ${String(condition)}`);
+    await elapse(5);
+  }
+}
+
+/** Suspends the code under test at a chosen point until the test lets it continue. */
+export class Gate {
+  #arrive!: () => void;
+  #open!: () => void;
+  readonly #opened = new Promise<void>((resolve) => (this.#open = resolve));
+  /** Resolves when the first caller has arrived at {@link pass}. */
+  readonly reached = new Promise<void>((resolve) => (this.#arrive = resolve));
+
+  /** Resolves once the gate is open. */
+  pass(): Promise<void> {
+    this.#arrive();
+    return this.#opened;
+  }
+
+  open(): void {
+    this.#open();
+  }
+}
