@@ -15,11 +15,13 @@ import {
 } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { Test, type TestingModule } from '@nestjs/testing';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { Observable, firstValueFrom, interval, lastValueFrom, map, of, range, take, throwError, toArray } from 'rxjs';
 import { DistributedLock, LockKey, LockModule, LockService, type LockModuleOptions } from '../../lib/index.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
+import { elapse, useVirtualTime } from '../support/time.js';
+
+useVirtualTime();
 
 let app: TestingModule | undefined;
 
@@ -48,7 +50,7 @@ class Gauge {
     this.running += 1;
     this.most = Math.max(this.most, this.running);
     try {
-      await sleep(5);
+      await elapse(5);
       return await body();
     } finally {
       this.running -= 1;
@@ -240,7 +242,7 @@ describe('@DistributedLock on a service', () => {
     await expect(firstValueFrom(service.stream('error'))).rejects.toThrow('in the stream');
     expect(await held()).toBe(false);
     await firstValueFrom(stream);
-    await sleep(5);
+    await elapse(5);
     expect(await held()).toBe(false);
     const both = await Promise.all([lastValueFrom(stream), lastValueFrom(stream)]);
     expect(both).toEqual([2, 2]);
@@ -340,7 +342,7 @@ describe('@DistributedLock on a service', () => {
       @DistributedLock(['account:<from>', 'account:<to>'], { wait: '5s' })
       async move(from: string, to: string): Promise<void> {
         const [a, b] = [balance[from] as number, balance[to] as number];
-        await sleep(1);
+        await elapse(1);
         balance[from] = a - 1;
         balance[to] = b + 1;
       }
@@ -494,7 +496,7 @@ describe('@DistributedLock on a service', () => {
     class Service {
       @DistributedLock('k', { wait: 0, onContended: 'skip' })
       async run(): Promise<string | undefined> {
-        await sleep(20);
+        await elapse(20);
         return 'ran';
       }
     }

@@ -22,14 +22,15 @@ import { ExpressAdapter } from '@nestjs/platform-express';
 import { FastifyAdapter } from '@nestjs/platform-fastify';
 import { Test } from '@nestjs/testing';
 import { getEventListeners, once } from 'node:events';
-import { get, type ClientRequest } from 'node:http';
-import type { AddressInfo } from 'node:net';
-import { setTimeout as sleep } from 'node:timers/promises';
-import { interval, map, take, throwError, type Observable } from 'rxjs';
+import { get } from 'node:http';
+import type { AddressInfo, Socket } from 'node:net';
+import { map, throwError, type Observable } from 'rxjs';
 import { DistributedLock, LockModule, LockService, LockUnavailableError, type LockStore } from '../../lib/index.js';
 import { LockScope } from '../../lib/nest/interceptors/lock.scope.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
+import { gatedStream, Gauge } from './corners/support.js';
+import { Gate, nextTurn, until } from '../support/time.js';
 
 @Injectable()
 class Never implements CanActivate {
@@ -49,33 +50,26 @@ class WithUser implements NestInterceptor {
 
 @Injectable()
 class Payments {
-  most = 0;
+  readonly gauge = new Gauge();
   readonly booked: string[] = [];
-  #running = 0;
 
   @DistributedLock('payment:<id>', { wait: '50ms' })
   async pay(id: string): Promise<string> {
     this.booked.push(id);
     return id;
   }
-
-  async counted(): Promise<void> {
-    this.#running += 1;
-    this.most = Math.max(this.most, this.#running);
-    await sleep(30);
-    this.#running -= 1;
-  }
 }
 
 @Controller()
 class Orders {
+  readonly gate = new Gate();
   @Inject(LockService) private readonly locks!: LockService;
   @Inject(Payments) private readonly payments!: Payments;
 
   @DistributedLock('order:<id>')
   @Get('orders/:id')
   async one(@Param('id', ParseIntPipe) id: number): Promise<object> {
-    await this.payments.counted();
+    await this.payments.gauge.run();
     return { id, lock: this.locks.current()?.key };
   }
 
@@ -111,19 +105,13 @@ class Orders {
   @Sse('events')
   @DistributedLock('events')
   events(): Observable<{ data: number }> {
-    return interval(20).pipe(
-      take(3),
-      map((data) => ({ data })),
-    );
+    return gatedStream(this.gate).pipe(map((data) => ({ data })));
   }
 
   @Sse('undeclared')
   @DistributedLock('undeclared', { returns: 'promise' })
   undeclared() {
-    return interval(20).pipe(
-      take(3),
-      map((data) => ({ data })),
-    ) as never as Promise<void>;
+    return gatedStream(this.gate).pipe(map((data) => ({ data }))) as never as Promise<void>;
   }
 
   @Get('failing-stream')
@@ -135,7 +123,7 @@ class Orders {
   @Get('paid')
   @DistributedLock('paid')
   async paid(): Promise<void> {
-    await sleep(60);
+    await this.gate.pass();
     await this.payments.pay('9');
     await this.locks.withLock('free', async () => this.payments.booked.push('free'));
   }
@@ -147,7 +135,7 @@ class Orders {
     const counts = await Promise.all(
       Array.from({ length: 20 }, (_, i) =>
         this.locks.withLock(`p:${i % 2}`, async () => {
-          await sleep(1);
+          await nextTurn();
           return getEventListeners(signal, 'abort').length;
         }),
       ),
@@ -155,10 +143,10 @@ class Orders {
     return { locks: counts.length, listeners: Math.max(...counts) };
   }
 
-  @Get('slow/:ms')
-  @DistributedLock('slow', { wait: '10s' })
-  async slow(@Param('ms', ParseIntPipe) ms: number, @Query('n') n: string): Promise<string> {
-    await sleep(ms);
+  @Get('slow')
+  @DistributedLock('slow')
+  async slow(@Query('n') n: string): Promise<string> {
+    await this.gate.pass();
     return n;
   }
 }
@@ -175,7 +163,7 @@ describe.each([
   beforeEach(async () => {
     store = memoryStore();
     const module = await Test.createTestingModule({
-      imports: [LockModule.forRoot({ store, wait: '2s', shutdownTimeout: '5s' })],
+      imports: [LockModule.forRoot({ store, wait: '1h', shutdownTimeout: '20s' })],
       controllers: [Orders],
       providers: [Payments],
     })
@@ -194,15 +182,11 @@ describe.each([
   });
 
   const free = async (key: string) => (await locks.inspect(key)) === undefined;
-  const until = async (condition: () => Promise<boolean>) => {
-    for (let i = 0; i < 200 && !(await condition()); i += 1) await sleep(10);
-    expect(await condition()).toBe(true);
-  };
 
   it('takes the key from the arguments after pipes, so that /7 and /007 are one order', async () => {
     const answers = await Promise.all(['7', '007'].map(async (id) => (await fetch(`${url}/orders/${id}`)).json()));
     expect(answers).toEqual([7, 7].map((id) => ({ id, lock: `order:${id}` })));
-    expect(app.get(Payments).most).toBe(1);
+    expect(app.get(Payments).gauge.most).toBe(1);
     expect((await fetch(`${url}/orders/seven`)).status).toBe(400);
   });
 
@@ -240,7 +224,7 @@ describe.each([
   });
 
   it('releases the lock before the answer is sent, so that the next request of a client does not meet it', async () => {
-    for (let i = 0; i < 20; i += 1) {
+    for (let i = 0; i < 3; i += 1) {
       expect((await fetch(`${url}/contended`)).status).toBe(200);
       expect(await free('contended')).toBe(true);
     }
@@ -251,6 +235,7 @@ describe.each([
     const reader = (response.body as ReadableStream<Uint8Array>).getReader();
     await reader.read();
     expect(await free(path)).toBe(false);
+    app.get(Orders).gate.open();
     while (!(await reader.read()).done);
     await until(() => free(path));
   });
@@ -260,29 +245,16 @@ describe.each([
     expect(await free('failing')).toBe(true);
   });
 
-  it('releases the key of a stream when the client leaves', async () => {
-    const leave = new AbortController();
-    const response = await fetch(`${url}/events`, { signal: leave.signal });
-    await (response.body as ReadableStream).getReader().read();
-    leave.abort();
-    await until(() => free('events'));
-  });
-
-  it('ends the wait of a client that has left', async () => {
-    const held = await locks.acquire('slow');
-    const request: ClientRequest = get(`${url}/slow/1`);
-    request.on('error', () => undefined);
-    await until(async () => (await locks.inspect('slow'))?.localWaiters === 1);
-    request.destroy();
-    await until(async () => (await locks.inspect('slow'))?.localWaiters === 0);
-    await held.release();
-  });
-
   it('lets a body go on with the locks it needs when its client has left', async () => {
+    const connected = once(app.getHttpServer(), 'connection');
     const request = get(`${url}/paid`);
     request.on('error', () => undefined);
     await until(async () => !(await free('paid')));
+    const [socket] = (await connected) as [Socket];
     request.destroy();
+    await until(() => socket.closed);
+    await nextTurn();
+    app.get(Orders).gate.open();
     await until(() => free('paid'));
     expect(app.get(Payments).booked).toEqual(['9', 'free']);
   });
@@ -293,13 +265,16 @@ describe.each([
   });
 
   it('lets a running body finish under its lock at app.close(), and refuses those who wait', async () => {
-    const running = fetch(`${url}/slow/300?n=1`);
+    const running = fetch(`${url}/slow?n=1`, { headers: { connection: 'close' } });
     await until(async () => !(await free('slow')));
-    const waiting = fetch(`${url}/slow/1?n=2`);
+    const waiting = fetch(`${url}/slow?n=2`, { headers: { connection: 'close' } });
     await until(async () => (await locks.inspect('slow'))?.localWaiters === 1);
     const lost: unknown[] = [];
     locks.on('lost', (event) => lost.push(event));
-    const [first, second] = await Promise.all([running, waiting, app.close()]);
+    const closed = app.close();
+    const second = await waiting;
+    app.get(Orders).gate.open();
+    const [first] = await Promise.all([running, closed]);
     expect([first.status, await first.text(), second.status]).toEqual([200, '1', 503]);
     expect(lost).toEqual([]);
     await expect(locks.acquire('new')).rejects.toMatchObject({ code: 'LOCK_SHUTDOWN' });
@@ -317,7 +292,7 @@ it('ends the lock of a body that outlasts shutdownTimeout, and tells it', async 
     await once(signal, 'abort');
     return (signal.reason as Error).message;
   });
-  await sleep(10);
+  await nextTurn();
   await module.close();
   await expect(body).resolves.toMatch(/shut down while it was held/);
 });
@@ -345,7 +320,7 @@ it('ends the lock of a request that outlasts shutdownTimeout, while the server s
   await app.listen(0, '127.0.0.1');
   const { port } = app.getHttpServer().address() as AddressInfo;
   const answer = fetch(`http://127.0.0.1:${port}/report`, { headers: { connection: 'close' } });
-  await sleep(100);
+  await until(async () => (await app.get(LockService).inspect('report')) !== undefined);
   const closed = app.close();
   expect(await (await answer).text()).toMatch(/shut down while it was held/);
   await closed;

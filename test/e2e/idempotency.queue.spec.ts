@@ -1,10 +1,12 @@
 import { Test } from '@nestjs/testing';
 import { afterEach, expect, it, jest } from '@jest/globals';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { IdempotencyModule, IdempotencyService, type IdempotencyModuleOptions } from '../../lib/idempotency/index.js';
 import { etcdStore } from '../../lib/stores/etcd/index.js';
 import { memoryRecords, memoryStore } from '../../lib/stores/memory/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
+import { elapse, useVirtualTime } from '../support/time.js';
+
+useVirtualTime();
 
 const closing: (() => Promise<void>)[] = [];
 afterEach(async () => {
@@ -27,12 +29,11 @@ function counted() {
 }
 
 const caught = (promise: Promise<unknown>) => promise.catch((error: unknown) => error);
-const timers = () => process.getActiveResourcesInfo().filter((name) => name === 'Timeout').length;
 
 it('asks the store twice for a hundred calls, since one answer is for all of them', async () => {
   const { records, acquire } = counted();
   const { idempotency } = await start({ records });
-  const body = jest.fn(() => sleep(300, 'done'));
+  const body = jest.fn(() => elapse(300, 'done'));
   const calls = Array.from({ length: 100 }, () => idempotency.run('k', body));
   expect(new Set(await Promise.all(calls))).toEqual(new Set(['done']));
   expect([body.mock.calls.length, acquire.mock.calls.length]).toEqual([1, 2]);
@@ -45,7 +46,7 @@ it('lets the next in line run when a run has failed, and the others wait on', as
     caught(
       idempotency.run('k', async () => {
         ran.push(index);
-        await sleep(20);
+        await elapse(20);
         if (index < 3) throw new Error(`failure ${index}`);
         return index;
       }),
@@ -61,7 +62,7 @@ it('lets each call wait for as long as it may, and leaves nothing behind', async
   const watching = jest.spyOn(records, 'watch');
   const { idempotency } = await start({ records });
   await records.acquire('k', 'another process', '', 60_000);
-  const before = timers();
+  const before = jest.getTimerCount();
   const controller = new AbortController();
   const reason = new Error('nobody asks any more');
   const long = caught(idempotency.run('k', { wait: Infinity, signal: controller.signal }, () => 1));
@@ -72,8 +73,8 @@ it('lets each call wait for as long as it may, and leaves nothing behind', async
   controller.abort(reason);
   expect(await long).toBe(reason);
   expect(await caught(idempotency.run('k', { signal: controller.signal }, () => 4))).toBe(reason);
-  await sleep(0);
-  expect([watching.mock.calls.length, timers() - before]).toEqual([1, 0]);
+  await elapse(0);
+  expect([watching.mock.calls.length, jest.getTimerCount() - before]).toEqual([1, 0]);
 });
 
 it('finds a result without a notification, and a key whose process has died', async () => {
@@ -83,7 +84,7 @@ it('finds a result without a notification, and a key whose process has died', as
   await records.acquire('done', 'another process', '', 60_000);
   await records.acquire('dead', 'another process', '', 300);
   const calls = Promise.all(['done', 'dead'].map((key) => idempotency.run(key, () => 'taken over')));
-  await sleep(100);
+  await elapse(100);
   await records.complete('done', 'another process', { kind: 'too-large', value: '' }, 60_000);
   expect(await caught(calls)).toMatchObject({ status: 500 });
   expect(await idempotency.run('dead', () => 'late')).toBe('taken over');
@@ -95,11 +96,11 @@ it('stores what runs when the application shuts down, and refuses what waits or 
   const close = jest.spyOn(records, 'close').mockImplementation(() => Promise.resolve());
   const { app, idempotency } = await start({ records });
   const running = idempotency.run('k', async () => {
-    await sleep(200);
+    await elapse(200);
     return idempotency.run('nested', () => 'done');
   });
   const waiting = caught(idempotency.run('k', () => 'again'));
-  await sleep(10);
+  await elapse(10);
   const closed = app.close();
   expect(await waiting).toMatchObject({ code: 'LOCK_SHUTDOWN' });
   expect(await caught(idempotency.run('other', () => 'new'))).toMatchObject({ code: 'LOCK_SHUTDOWN' });

@@ -2,12 +2,13 @@ import { Controller, Post } from '@nestjs/common';
 import { FastifyAdapter } from '@nestjs/platform-fastify';
 import { Test } from '@nestjs/testing';
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { header, IdempotencyModule, Idempotent } from '../../lib/idempotency/index.js';
 import { memoryRecords } from '../../lib/stores/memory/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
+import { Gate, nextTurn } from '../support/time.js';
 
 let runs = 0;
+let gate: Gate;
 
 @Controller()
 class Payments {
@@ -27,7 +28,7 @@ class Payments {
   @Idempotent(header('Idempotency-Key'), { inFlight: 'reject' })
   async slow() {
     const run = (runs += 1);
-    await sleep(300);
+    await gate.pass();
     return { run };
   }
 
@@ -35,7 +36,7 @@ class Payments {
   @Idempotent(header('Idempotency-Key'))
   async broken() {
     runs += 1;
-    await sleep(1);
+    await nextTurn();
     if (runs === 1) throw new Error('the database is away');
     return { run: runs };
   }
@@ -47,6 +48,7 @@ describe.each(['Express', 'Fastify'])('on %s', (platform) => {
 
   beforeEach(async () => {
     runs = 0;
+    gate = new Gate();
     const module = Test.createTestingModule({
       imports: [IdempotencyModule.forRoot({ records: memoryRecords() })],
       controllers: [Payments],
@@ -68,9 +70,10 @@ describe.each(['Express', 'Fastify'])('on %s', (platform) => {
 
   it('answers 409 with Retry-After while the first request runs', async () => {
     const first = post('slow');
-    while (runs === 0) await sleep(5);
+    await gate.reached;
     const second = await post('slow');
     expect([second.status, second.headers.get('retry-after')]).toEqual([409, '1']);
+    gate.open();
     expect((await first).body).toEqual({ run: 1 });
     expect((await post('slow')).body).toEqual({ run: 1 });
   });

@@ -17,7 +17,6 @@ import { afterEach, describe, expect, it, jest } from '@jest/globals';
 import { Exclude } from 'class-transformer';
 import { Readable } from 'node:stream';
 import { defer } from 'rxjs';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { Observable, of } from 'rxjs';
 import {
   header,
@@ -31,6 +30,7 @@ import {
 import { DistributedLock, LockModule } from '../../lib/index.js';
 import { memoryRecords, memoryStore } from '../../lib/stores/memory/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
+import { elapse, useVirtualTime } from '../support/time.js';
 
 const closing: (() => Promise<void>)[] = [];
 afterEach(async () => {
@@ -51,6 +51,8 @@ async function start(options: Partial<IdempotencyModuleOptions>, types: { provid
 }
 
 describe('IdempotencyService', () => {
+  useVirtualTime();
+
   async function service(options: Partial<IdempotencyModuleOptions> = {}) {
     const app = await (await start(options, {})).init();
     return app.get(IdempotencyService);
@@ -66,7 +68,7 @@ describe('IdempotencyService', () => {
       none: undefined,
     };
     const body = jest.fn(async () => {
-      await sleep(50);
+      await elapse(50);
       return result;
     });
     const calls = Array.from({ length: 20 }, () => idempotency.run('pay:1', body));
@@ -105,7 +107,7 @@ describe('IdempotencyService', () => {
     await expect(idempotency.run('k', { fingerprint: { a: 2 } }, () => 3)).rejects.toBeInstanceOf(
       IdempotencyMismatchError,
     );
-    const slow = idempotency.run('slow', () => sleep(200));
+    const slow = idempotency.run('slow', () => elapse(200));
     for (const options of [{ inFlight: 'reject' }, { wait: 50 }] as const) {
       await expect(idempotency.run('slow', options, () => 4)).rejects.toBeInstanceOf(IdempotencyConflictError);
     }
@@ -115,9 +117,9 @@ describe('IdempotencyService', () => {
   it('keeps the key of a slow body, and frees that of a process that has died', async () => {
     const records = memoryRecords();
     const idempotency = await service({ records, lockTtl: 150 });
-    const body = jest.fn(() => sleep(600, 'done'));
+    const body = jest.fn(() => elapse(600, 'done'));
     const first = idempotency.run('slow', body);
-    await sleep(400);
+    await elapse(400);
     expect(await idempotency.run('slow', body)).toBe('done');
     expect(await first).toBe('done');
     expect(body).toHaveBeenCalledTimes(1);

@@ -2,7 +2,6 @@ import { afterEach, describe, expect, it, jest } from '@jest/globals';
 import { Inject, Injectable, type Type } from '@nestjs/common';
 import { Cron, Interval, ScheduleModule } from '@nestjs/schedule';
 import { Test, type TestingModule } from '@nestjs/testing';
-import { setTimeout as sleep } from 'node:timers/promises';
 import {
   DistributedLock,
   isLockError,
@@ -15,6 +14,9 @@ import {
 import { memoryStore } from '../../lib/stores/memory/index.js';
 import { testLocks } from '../../lib/testing/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
+import { elapse, useVirtualTime } from '../support/time.js';
+
+useVirtualTime();
 
 const apps: TestingModule[] = [];
 afterEach(async () => {
@@ -80,12 +82,12 @@ describe('@OnOneInstance', () => {
     const locks = testLocks();
     const [a, b] = [await instance(locks, 'a', Reports), await instance(locks, 'b', Reports)];
     const [first, second] = [a.get(Reports), b.get(Reports)];
-    first.work = () => sleep(200);
+    first.work = () => elapse(200);
     const running = first.nightly();
-    await sleep(20);
+    await elapse(20);
     const start = performance.now();
     const closed = a.close();
-    await sleep(20);
+    await elapse(20);
     expect(await first.nightly()).toBeUndefined();
     expect(await running).toBe('done');
     expect(await second.nightly()).toBeUndefined();
@@ -140,7 +142,7 @@ describe('@OnOneInstance', () => {
     const closed = a.close();
     let answer: string | undefined;
     while (answer === undefined) {
-      await sleep(20);
+      await elapse(20);
       answer = await b.get(Jobs).idle();
     }
     expect(await b.get(LockService).inspect('long:owner')).toMatchObject({ holder: 'a' });
@@ -192,9 +194,9 @@ describe('@WithoutOverlapping', () => {
     const locks = testLocks();
     const [a, b] = [await instance(locks, 'a', Reports), await instance(locks, 'b', Reports)];
     const [first, second] = [a.get(Reports), b.get(Reports)];
-    first.work = () => sleep(50);
+    first.work = () => elapse(50);
     const running = first.import();
-    await sleep(10);
+    await elapse(10);
     expect([await first.import(), await second.import()]).toEqual([undefined, undefined]);
     expect(await running).toBe('done');
     expect(await second.import()).toBe('done');
@@ -205,9 +207,9 @@ describe('@WithoutOverlapping', () => {
     const locks = testLocks();
     const [a, b] = [await instance(locks, 'a', Reports), await instance(locks, 'b', Reports)];
     const [first, second] = [a.get(Reports), b.get(Reports)];
-    first.work = () => sleep(60);
+    first.work = () => elapse(60);
     const running = first.both();
-    await sleep(10);
+    await elapse(10);
     expect([await first.both(), await second.both()]).toEqual([undefined, undefined]);
     const found = await a.get(LockService).list();
     expect(found.map(({ key }) => key).sort()).toEqual(['both', 'both:owner']);
@@ -244,7 +246,7 @@ describe('scheduled jobs', () => {
   it.each([Below, Above])('run on one instance, whichever side the decorator is on', async (Job) => {
     const locks = testLocks();
     const started = [await instance(locks, 'a', Job), await instance(locks, 'b', Job)];
-    await sleep(400);
+    await elapse(400);
     const runs = started.map((app) => app.get<Below>(Job).runs).sort((one, other) => one - other);
     expect(runs[0]).toBe(0);
     expect(runs[1]).toBeGreaterThan(1);

@@ -1,7 +1,7 @@
 import { afterEach, describe, expect, it } from '@jest/globals';
 import { Injectable, Scope, type Type } from '@nestjs/common';
 import { Test, type TestingModule } from '@nestjs/testing';
-import { setTimeout as sleep } from 'node:timers/promises';
+import { once } from 'node:events';
 import {
   LeaderElection,
   LockModule,
@@ -12,6 +12,9 @@ import {
 } from '../../lib/index.js';
 import { fakeLockService, testLocks } from '../../lib/testing/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
+import { elapse, Gate, until, useVirtualTime } from '../support/time.js';
+
+useVirtualTime();
 
 const apps: TestingModule[] = [];
 afterEach(async () => {
@@ -26,14 +29,6 @@ async function instance(locks: Pick<ReturnType<typeof testLocks>, 'options'>, na
   return app.init();
 }
 
-async function until(condition: () => boolean): Promise<void> {
-  const deadline = performance.now() + 5_000;
-  while (!condition()) {
-    if (performance.now() > deadline) throw new Error('waited in vain');
-    await sleep(2);
-  }
-}
-
 @Injectable()
 @LeaderElection('feed', { ttl: '300ms' })
 class Feed implements OnLeadershipAcquired, OnLeadershipLost {
@@ -45,7 +40,7 @@ class Feed implements OnLeadershipAcquired, OnLeadershipLost {
     this.terms.push(lock);
     if (this.fail) throw new Error('no feed');
     // Works for as long as it leads.
-    while (!lock.signal.aborted) await sleep(2);
+    if (!lock.signal.aborted) await once(lock.signal, 'abort');
   }
 
   onLeadershipLost(): void {
@@ -59,13 +54,13 @@ describe('@LeaderElection', () => {
     const a = await instance(locks, 'a', Feed);
     await until(() => a.get(Feed).terms.length === 1);
     const b = await instance(locks, 'b', Feed);
-    await sleep(30);
+    await elapse(30);
     expect(b.get(Feed).terms).toEqual([]);
     expect((await b.get(LockService).leader('feed'))?.holder).toBe('a');
     const start = performance.now();
     await a.close();
     await until(() => b.get(Feed).terms.length === 1);
-    expect(performance.now() - start).toBeLessThan(1_000);
+    expect(performance.now() - start).toBeLessThan(10);
     expect(a.get(Feed).ended).toBe(1);
     expect(b.get(Feed).terms[0]!.fencingToken).toBeGreaterThan(a.get(Feed).terms[0]!.fencingToken);
   });
@@ -75,7 +70,7 @@ describe('@LeaderElection', () => {
     const short = { options: { ...locks.options, maxHold: '20ms', renew: false } };
     const a = await instance(short, 'a', Feed);
     await until(() => a.get(Feed).terms.length === 1);
-    await sleep(400);
+    await elapse(400);
     expect(a.get(Feed).terms[0]!.held).toBe(true);
 
     const off = { options: { ...locks.options, enabled: false } };
@@ -154,16 +149,19 @@ describe('campaign()', () => {
   it('runs the body while it leads, and answers its result; a signal ends the wait', async () => {
     const locks = testLocks();
     const [a, b] = [await instance(locks, 'a'), await instance(locks, 'b')];
-    const gate = new AbortController();
-    const first = a.get(LockService).campaign('x', {}, async ({ signal }) => {
-      while (!signal.aborted && !gate.signal.aborted) await sleep(2);
+    const gate = new Gate();
+    const first = a.get(LockService).campaign('x', {}, async () => {
+      await gate.pass();
       return 'first';
     });
-    await sleep(10);
-    const given = b.get(LockService).campaign('x', { signal: AbortSignal.timeout(30) }, () => 'never');
+    await gate.reached;
+    const caller = new AbortController();
+    const given = b.get(LockService).campaign('x', { signal: caller.signal }, () => 'never');
+    await elapse(30);
+    caller.abort(new Error('timeout'));
     await expect(given).rejects.toThrow(/timeout/);
     const second = b.get(LockService).campaign('x', {}, () => 'second');
-    gate.abort();
+    gate.open();
     expect(await Promise.all([first, second])).toEqual(['first', 'second']);
     await expect(b.get(LockService).campaign('x', { permits: 2 } as never, () => 1)).rejects.toThrow(
       /no option "permits"/,
@@ -174,7 +172,7 @@ describe('campaign()', () => {
     const locks = fakeLockService({ wait: 10 });
     const lock = await locks.acquire('x');
     const leads = locks.campaign('x', { wait: undefined } as never, () => 'leads');
-    await sleep(50);
+    await elapse(50);
     await lock.release();
     await expect(leads).resolves.toBe('leads');
   });
@@ -183,17 +181,17 @@ describe('campaign()', () => {
     const locks = testLocks();
     const [a, b] = [await instance(locks, 'a'), await instance(locks, 'b')];
     const leading = a.get(LockService).campaign('x', {}, async ({ signal, held }) => {
-      while (!signal.aborted) await sleep(2);
+      if (!signal.aborted) await once(signal, 'abort');
       return held;
     });
-    await sleep(10);
+    await elapse(10);
     const waiting = b
       .get(LockService)
       .campaign('x', {}, () => 'never')
       .catch((error: unknown) => String(error));
     const start = performance.now();
     await Promise.all([b.close(), a.close()]);
-    expect(performance.now() - start).toBeLessThan(2_000);
+    expect(performance.now() - start).toBeLessThan(10);
     expect(await leading).toBe(true);
     expect(await waiting).toMatch(/shutting down/);
   });

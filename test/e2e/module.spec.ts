@@ -2,7 +2,6 @@ import { describe, expect, it, jest } from '@jest/globals';
 import { Inject, Injectable, Logger, Module } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { AsyncResource } from 'node:async_hooks';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { inspect } from 'node:util';
 import {
   DistributedLock,
@@ -17,6 +16,7 @@ import { redisStore } from '../../lib/stores/redis/index.js';
 import { sqliteStore } from '../../lib/stores/sqlite/index.js';
 import { manualClock, testLocks } from '../../lib/testing/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
+import { useVirtualTime } from '../support/time.js';
 
 const compile = (...imports: (ReturnType<typeof LockModule.forRoot> | (new () => unknown))[]) =>
   Test.createTestingModule({ imports }).setLogger(silent).compile();
@@ -354,12 +354,16 @@ describe('LockModule', () => {
     await app.close();
   });
 
-  it('does not let one try wait for a first connection that takes long', async () => {
-    const { store } = counting(() => sleep(20_000, undefined, { ref: false }));
-    const app = await compile(LockModule.forRoot({ store, lazyConnect: true }));
-    const before = Date.now();
-    await expect(app.get(LockService).tryAcquire('k')).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE' });
-    expect(Date.now() - before).toBeLessThan(4000);
+  describe('with a connection that never opens', () => {
+    useVirtualTime();
+
+    it('does not let one try wait for a first connection that takes long', async () => {
+      const { store } = counting(() => new Promise(() => undefined));
+      const app = await compile(LockModule.forRoot({ store, lazyConnect: true }));
+      const before = Date.now();
+      await expect(app.get(LockService).tryAcquire('k')).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE' });
+      expect(Date.now() - before).toBeLessThan(4000);
+    });
   });
 
   it('goes by the clock of its store where a test gives it one', async () => {

@@ -4,14 +4,21 @@ import { Test } from '@nestjs/testing';
 import { SpanKind, SpanStatusCode, trace } from '@opentelemetry/api';
 import type { NextFunction, Request, Response } from 'express';
 import type { AddressInfo } from 'node:net';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { inspect } from 'node:util';
-import { DistributedLock, LockModule, LockService, type LockStore, type LockTelemetry } from '../../lib/index.js';
+import {
+  DistributedLock,
+  LockModule,
+  LockService,
+  type Clock,
+  type LockStore,
+  type LockTelemetry,
+} from '../../lib/index.js';
 import { LOCK_METRICS } from '../../lib/integrations/opentelemetry/lock.metrics.js';
 import { openTelemetry } from '../../lib/integrations/opentelemetry/index.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
 import { TelemetrySdk } from '../support/telemetry-sdk.js';
+import { manualClock } from '../../lib/testing/index.js';
 
 /** A value that makes a key private; nothing that is exported may hold it. */
 const SECRET = 'jane.doe';
@@ -84,11 +91,11 @@ describe('openTelemetry()', () => {
     expect(exported).not.toContain(SECRET);
   });
 
-  async function start(telemetry: LockTelemetry | undefined = openTelemetry()) {
-    store = memoryStore();
+  async function start(telemetry: LockTelemetry | undefined = openTelemetry(), clock?: Clock) {
+    store = memoryStore({ clock });
     const module = await Test.createTestingModule({
       // A slow collection of metrics must not end a hand-off.
-      imports: [LockModule.forRoot({ store, telemetry, handOff: { time: '5s' } })],
+      imports: [LockModule.forRoot({ store, telemetry, clock, handOff: { time: '5s' } })],
       controllers: [Orders],
       providers: [Payments],
     })
@@ -141,16 +148,16 @@ describe('openTelemetry()', () => {
   });
 
   it('counts and measures what was taken and released', async () => {
-    await start();
-    await locks.withLock(KEY, { template: 'order:<id>' }, () => sleep(30));
+    const clock = manualClock();
+    await start(openTelemetry(), clock);
+    await locks.withLock(KEY, { template: 'order:<id>' }, () => clock.advance(30));
     expect(
       (await at('distributed_lock.acquired', 'order:<id>')).map(({ value, attributes }) => [value, attributes]),
     ).toEqual([[1, lockAttributes('order:<id>', { 'distributed_lock.handed_off': false })]]);
     expect(await values('distributed_lock.wait.duration', 'order:<id>')).toEqual([[1, 'acquired']]);
     const [hold] = await at('distributed_lock.hold.duration', 'order:<id>');
     expect(hold?.attributes).toEqual(lockAttributes('order:<id>', { 'distributed_lock.outcome': 'released' }));
-    expect(hold?.sum).toBeGreaterThan(0.025);
-    expect(hold?.sum).toBeLessThan(5);
+    expect(hold?.sum).toBe(0.03);
     expect(hold?.boundaries).toEqual(LOCK_METRICS['distributed_lock.hold.duration'].buckets);
   });
 
@@ -217,10 +224,11 @@ describe('openTelemetry()', () => {
   });
 
   it('counts renewals and releases without an answer', async () => {
-    await start();
+    const clock = manualClock();
+    await start(openTelemetry(), clock);
     const lock = await locks.acquire(KEY, { ttl: 90, template: 'r' });
     store.renew = () => Promise.reject(new Error('no answer'));
-    await sleep(60);
+    await clock.advance(60);
     expect((await values('distributed_lock.renewal_failures', 'r'))[0]?.[0]).toBeGreaterThan(0);
     await lock.release();
     const acquire = store.acquire.bind(store);
@@ -279,7 +287,8 @@ describe('openTelemetry()', () => {
   });
 
   it('emits every metric that it describes, and no other', async () => {
-    await start();
+    const clock = manualClock();
+    await start(openTelemetry(), clock);
     await locks.withLock(KEY, () => locks.forceRelease(KEY));
     const taken = await locks.acquire(KEY);
     expect(await locks.tryAcquire(KEY)).toBeNull();
@@ -294,7 +303,7 @@ describe('openTelemetry()', () => {
     await expect(locks.tryAcquire('down')).rejects.toThrow('down');
     await locks.withLock('r', (lock) => lock.extend('5m'));
     store.renew = () => Promise.reject(new Error('no answer'));
-    await locks.withLock('r', { ttl: 90 }, () => sleep(60));
+    await locks.withLock('r', { ttl: 90 }, () => clock.advance(60));
     const emitted = new Set((await sdk.points()).map(({ name }) => name));
     expect([...emitted].sort()).toEqual(Object.keys(LOCK_METRICS).sort());
     const points = await sdk.points();

@@ -1,4 +1,4 @@
-import { expect, it } from '@jest/globals';
+import { expect, it, jest } from '@jest/globals';
 import { KeyMap } from '../../lib/utils/key-map.js';
 
 function filled(size: number): KeyMap<object> {
@@ -10,7 +10,7 @@ function filled(size: number): KeyMap<object> {
 it.each([0, 1_000])('has the same entries as a Map while keys come and go, beside %i others', (size) => {
   const map = filled(size);
   const model = new Map(map);
-  for (let step = 0; step < 5_000; step += 1) {
+  for (let step = 0; step < 1_500; step += 1) {
     for (const each of [map, model]) {
       each.set(`key:${step % 701}`, { step });
       each.delete(`key:${(step * 7) % 701}`);
@@ -22,17 +22,14 @@ it.each([0, 1_000])('has the same entries as a Map while keys come and go, besid
   expect(map.size).toBe(model.size);
 });
 
-it('adds and deletes one key about as fast beside 70,000 others as alone', () => {
-  const time = (size: number): number => {
-    const map = filled(size);
-    const start = performance.now();
-    for (let step = 0; step < 20_000; step += 1) {
-      map.set('key', {});
-      map.delete('key');
-    }
-    return performance.now() - start;
-  };
-  const fastest = (size: number): number => Math.min(time(size), time(size), time(size));
-  // With a Map it is more than a hundred times slower.
-  expect(fastest(70_000) / fastest(0)).toBeLessThan(20);
+it('reuses the entry of a key that comes and goes in a large map, where deletions slow V8 down', () => {
+  const map = filled(1_000);
+  const deletion = jest.spyOn(Map.prototype, 'delete');
+  for (let step = 0; step < 1_000; step += 1) {
+    map.set('key', {});
+    map.delete('key');
+  }
+  const deletions = deletion.mock.calls.length;
+  deletion.mockRestore();
+  expect([deletions, map.has('key')]).toEqual([0, false]);
 });

@@ -17,7 +17,10 @@ import {
 import { EventEmitter2, EventEmitterModule, OnEvent } from '@nestjs/event-emitter';
 import { Test, type TestingModule } from '@nestjs/testing';
 import { DistributedLock, LockService } from '../../../lib/index.js';
-import { ErrorLog, Gauge, keysOf, lockModule, until } from './support.js';
+import { ErrorLog, Gauge, keysOf, lockModule } from './support.js';
+import { until, useVirtualTime } from '../../support/time.js';
+
+useVirtualTime();
 
 let app: TestingModule;
 const log = new ErrorLog();
@@ -107,7 +110,7 @@ describe('@nestjs/cqrs', () => {
   class PayHandler implements ICommandHandler<Pay> {
     readonly gauge = new Gauge();
     @Inject(LockService) private readonly locks!: LockService;
-    @DistributedLock('order:<command.orderId>', { wait: '1s' })
+    @DistributedLock('order:<command.orderId>', { wait: '1h' })
     async execute(command: Pay): Promise<string> {
       await this.gauge.run();
       return `${command.orderId} under ${this.locks.current()?.key}`;

@@ -14,10 +14,10 @@ import {
 } from '@nestjs/graphql';
 import { Test } from '@nestjs/testing';
 import { graphql, parse, subscribe, type ExecutionResult } from 'graphql';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { DistributedLock, LockService } from '../../../lib/index.js';
 import { silent } from '../../support/fakes/silent-logger.js';
 import { keysOf, lockModule } from './support.js';
+import { nextTurn } from '../../support/time.js';
 
 @ObjectType()
 class Clock {
@@ -43,7 +43,7 @@ class Ticks {
   async *ticks(): AsyncGenerator<number> {
     for (let tick = 0; tick < 3; tick += 1) {
       yield tick;
-      await sleep(5);
+      await nextTurn();
     }
   }
 }

@@ -19,7 +19,8 @@ import { Test } from '@nestjs/testing';
 import { GraphQLError } from 'graphql';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { DistributedLock, LockContendedError, LockService, type LockModuleOptions } from '../../../lib/index.js';
-import { ErrorLog, Gauge, keysOf, lockModule, until } from './support.js';
+import { ErrorLog, Gauge, keysOf, lockModule } from './support.js';
+import { until } from '../../support/time.js';
 
 @ObjectType()
 class Order {
@@ -43,7 +44,7 @@ class Orders {
   @Inject(LockService) private readonly locks!: LockService;
 
   @Query(() => Order)
-  @DistributedLock('order:<id>', { wait: '2s' })
+  @DistributedLock('order:<id>', { wait: '1h' })
   async order(@Args('id', { type: () => Int }) id: number): Promise<Order> {
     await this.gauge.run();
     return { id, lock: this.locks.current()!.key };
@@ -191,9 +192,7 @@ describe.each([
     await until(async () => (await waiting('order:7')) === 1);
     leave.abort();
     await expect(asked).rejects.toThrow();
-    const before = Date.now();
     await until(async () => (await waiting('order:7')) === 0);
-    expect(Date.now() - before).toBeLessThan(1000);
   });
 
   it('listens to a connection once, however many resolvers of a request wait for their locks', async () => {

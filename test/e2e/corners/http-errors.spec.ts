@@ -16,7 +16,6 @@ import {
 } from '@nestjs/common';
 import { BaseExceptionFilter } from '@nestjs/core';
 import { Test } from '@nestjs/testing';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { concat, defer, of, type Observable } from 'rxjs';
 import {
   DistributedLock,
@@ -31,7 +30,8 @@ import {
 } from '../../../lib/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { listen, platforms } from './platforms.js';
-import { ErrorLog, keysOf, lockModule, until } from './support.js';
+import { ErrorLog, keysOf, lockModule } from './support.js';
+import { nextTurn, until } from '../../support/time.js';
 
 const missing = new NotFoundException('no such order');
 
@@ -98,7 +98,7 @@ class Orders {
     return concat(
       of({ data: 'first' }),
       defer(async () => {
-        await sleep(20);
+        await nextTurn();
         return this.locks.withLock('quick', { wait: 20 }, () => ({ data: 'second' }));
       }),
     );

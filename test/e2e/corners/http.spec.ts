@@ -9,31 +9,25 @@ import {
   UseGuards,
   UseInterceptors,
   type CanActivate,
-  type ExecutionContext,
   type INestApplication,
 } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
-import { once } from 'node:events';
-import { setTimeout as sleep } from 'node:timers/promises';
-import { interval, map, take, type Observable } from 'rxjs';
+import type { EventEmitter } from 'node:events';
+import { map, type Observable } from 'rxjs';
 import { DistributedLock, LockInterceptor, LockService, type LockModuleOptions } from '../../../lib/index.js';
 import { silent } from '../../support/fakes/silent-logger.js';
 import { listen, platforms } from './platforms.js';
-import { keysOf, lockModule, until } from './support.js';
+import { gatedStream, keysOf, lockModule } from './support.js';
+import { elapse, Gate, nextTurn, until } from '../../support/time.js';
 
-interface Connected {
-  readonly socket: NodeJS.EventEmitter;
-  /** Over HTTP/2. */
-  readonly stream?: NodeJS.EventEmitter;
-}
+/** Suspends the current request in its guard, body or stream. */
+let gate: Gate;
 
-/** Keeps a request until its client has left. */
+/** Suspends a request before it reaches the lock. */
 @Injectable()
-class UntilLeft implements CanActivate {
-  async canActivate(context: ExecutionContext): Promise<boolean> {
-    const request = context.switchToHttp().getRequest<Connected & { raw?: Connected }>();
-    const { socket, stream } = request.raw ?? request;
-    await once(stream ?? socket, 'close');
+class Gated implements CanActivate {
+  async canActivate(): Promise<boolean> {
+    await gate.pass();
     return true;
   }
 }
@@ -43,11 +37,10 @@ class Reports {
   heard: string | undefined;
   @Inject(LockService) private readonly locks!: LockService;
 
-  /** Until its signal aborts, or for a second. */
   @DistributedLock('report')
   async write(): Promise<string> {
     const { signal } = this.locks.current('report')!;
-    await Promise.race([once(signal, 'abort'), sleep(1_000)]);
+    await gate.pass();
     this.heard = signal.aborted ? (signal.reason as Error).message : 'nothing';
     return this.heard;
   }
@@ -69,7 +62,7 @@ class Orders {
   }
 
   @Get('late')
-  @UseGuards(UntilLeft)
+  @UseGuards(Gated)
   @DistributedLock('waits')
   async late(): Promise<string> {
     this.runs += 1;
@@ -123,18 +116,15 @@ class Orders {
   @Sse('events')
   @DistributedLock('events')
   events(): Observable<{ data: number }> {
-    return interval(20).pipe(
-      take(3),
-      map((data) => ({ data })),
-    );
+    return gatedStream(gate).pipe(map((data) => ({ data })));
   }
 
-  /** Until its signal aborts, or for a second; then a while longer, under its lock. */
   async #work(): Promise<string> {
     const lock = this.locks.current('work')!;
-    await Promise.race([once(lock.signal, 'abort'), sleep(1_000)]);
+    const { signal } = lock;
+    await gate.pass();
     const after = (await this.locks.inspect('work')) !== undefined && lock.held ? 'held' : 'lost';
-    this.heard = lock.signal.aborted ? `${(lock.signal.reason as Error).message}, ${after}` : `nothing, ${after}`;
+    this.heard = signal.aborted ? `${(signal.reason as Error).message}, ${after}` : `nothing, ${after}`;
     return this.heard;
   }
 }
@@ -146,6 +136,8 @@ describe.each(platforms)('a client that leaves, on %s', (_, { adapter, open }) =
   let url: string;
   let keys: ReturnType<typeof keysOf>;
   let orders: Orders;
+  /** Resolves when the server has seen the connection, or HTTP/2 stream, of the latest request close. */
+  let disconnected: Promise<void>;
 
   async function start(options: Partial<LockModuleOptions> = {}): Promise<void> {
     const module = await Test.createTestingModule({
@@ -159,18 +151,29 @@ describe.each(platforms)('a client that leaves, on %s', (_, { adapter, open }) =
     url = await listen(app);
     keys = keysOf(app);
     orders = app.get(Orders);
+    gate = new Gate();
+    app
+      .getHttpServer()
+      .prependListener('request', ({ socket, stream }: { socket: EventEmitter; stream?: EventEmitter }) => {
+        disconnected = new Promise((resolve) => (stream ?? socket).once('close', resolve)).then(() => nextTurn());
+      });
   }
 
   beforeEach(() => start());
   afterEach(() => app.close());
 
-  /** Asks, leaves in the middle of the body, and says what the body received. */
-  const leaveDuring = async (path: string, key = 'work') => {
+  /** Disconnects while the request is at the gate, lets it continue, and returns what the body observed. */
+  const leaveDuring = async (path: string) => {
+    gate = new Gate();
     const { leave } = open(url, path);
-    await until(async () => !(await keys.free(key)));
-    await sleep(20);
+    await gate.reached;
+    // LockScope starts to watch a client after 10 ms. Timers fire in order, so a stall cannot change the outcome.
+    await elapse(20);
     leave();
-    await until(() => keys.free(key));
+    await disconnected;
+    gate.open();
+    await nextTurn();
+    await until(() => keys.free('work'));
     return orders.heard;
   };
 
@@ -178,30 +181,23 @@ describe.each(platforms)('a client that leaves, on %s', (_, { adapter, open }) =
     await using _held = await app.get(LockService).acquire('waits');
     const { leave } = open(url, 'waits');
     await until(async () => (await keys.waiting('waits')) === 1);
-    const before = Date.now();
     leave();
     await until(async () => (await keys.waiting('waits')) === 0);
-    expect([Date.now() - before < 1000, orders.runs]).toEqual([true, 0]);
+    expect(orders.runs).toBe(0);
   });
 
   it('does not wait, nor run, when it has left before it came to the lock', async () => {
     const lock = await app.get(LockService).acquire('waits');
-    const { leave } = open(url, 'late');
-    await sleep(50);
-    leave();
-    await sleep(50);
+    await leaveDuring('late');
     expect(await keys.waiting('waits')).toBe(0);
     await lock.release();
-    await sleep(20);
+    await nextTurn();
     expect(orders.runs).toBe(0);
     expect(await open(url, 'waits').answer).toMatchObject({ status: 200, body: 'ran' });
   });
 
   it('does not run either when it has left before it came to a free lock', async () => {
-    const { leave } = open(url, 'late');
-    await sleep(50);
-    leave();
-    await sleep(50);
+    await leaveDuring('late');
     expect([orders.runs, await keys.free('waits')]).toEqual([0, true]);
   });
 
@@ -228,12 +224,16 @@ describe.each(platforms)('a client that leaves, on %s', (_, { adapter, open }) =
     const request = open(url, 'detached');
     expect(await request.answer).toMatchObject({ status: 200, body: 'answered' });
     request.leave();
-    await sleep(50);
+    await disconnected;
     expect(orders.detached?.aborted).toBe(false);
   });
 
   it('tells nobody that it goes after the body has answered by itself', async () => {
     expect((await open(url, 'by-itself').answer).body).toBe('answered');
+    await disconnected;
+    // Lets LockScope look at the client; see leaveDuring().
+    await elapse(20);
+    gate.open();
     await until(() => orders.heard !== undefined);
     expect(orders.heard).toBe('nothing, held');
   });
@@ -250,6 +250,7 @@ describe.each(platforms)('a client that leaves, on %s', (_, { adapter, open }) =
     const { begun, answer } = open(url, 'events');
     await begun;
     expect(await keys.free('events')).toBe(false);
+    gate.open();
     expect((await answer).body).toMatch(/data: 0[^]*data: 1[^]*data: 2/);
     await until(() => keys.free('events'));
   });

@@ -23,7 +23,7 @@ class Orders {
   }
 
   @MessagePattern('order')
-  @DistributedLock('order:<id>', { wait: 200 })
+  @DistributedLock('order:<id>')
   async overTcp(@Payload() id: string): Promise<string> {
     await this.gauge.run();
     return `${id} under ${this.locks.current()?.key}`;
@@ -40,9 +40,9 @@ let app: INestApplication;
 let client: Client;
 let url: string;
 
-async function start(inheritAppConfig: boolean): Promise<void> {
+async function start(inheritAppConfig: boolean, options?: { wait: number }): Promise<void> {
   const module = await Test.createTestingModule({
-    imports: [lockModule()],
+    imports: [lockModule(options)],
     controllers: [Orders],
   })
     .setLogger(silent)
@@ -80,6 +80,8 @@ it('locks one key over both transports', async () => {
 });
 
 it('answers each transport in its own way', async () => {
+  await stop();
+  await start(false, { wait: 0 });
   await using _held = await app.get(LockService).acquire('order:7');
   const locked = { status: 'error', code: 'LOCK_CONTENDED', message: 'Locked', retryAfter: 1 };
   await expect(overTcp('order', '7')).rejects.toEqual(locked);

@@ -13,7 +13,9 @@ import { memoryRecords } from '../../../lib/stores/memory/index.js';
 import { freePort, RedisServer } from '../../support/servers/redis/redis-server.js';
 import { silent } from '../../support/fakes/silent-logger.js';
 import { clientOf } from './rpc-client.js';
-import { lockModule, until } from './support.js';
+import { lockModule } from './support.js';
+import { hasServer } from '../../support/servers/available.js';
+import { until } from '../../support/time.js';
 
 const closing: (() => unknown)[] = [];
 let runs = 0;
@@ -113,21 +115,23 @@ class Worker extends WorkerHost {
   }
 }
 
-it('runs jobs with the same data once', async () => {
-  const redis = await RedisServer.start();
-  const connection = { host: '127.0.0.1', port: redis.port };
-  const queues = [BullModule.forRoot({ connection }), BullModule.registerQueue({ name: 'payments' })];
-  const app = await (await compile(queues, { providers: [Worker] })).init();
-  const events = new QueueEvents('payments', { connection });
-  closing.push(
-    () => events.close(),
-    () => app.close(),
-    () => redis.stop(),
-  );
-  await events.waitUntilReady();
-  const queue = app.get<Queue>(getQueueToken('payments'));
-  const jobs = await queue.addBulk(['a', 'a', 'b'].map((id) => ({ name: 'pay', data: { id } })));
-  const results = await Promise.all(jobs.map((job) => job.waitUntilFinished(events, 5_000)));
-  expect(results[0]).toBe(results[1]);
-  await until(() => runs === 2);
-});
+if (hasServer('redis')) {
+  it('runs jobs with the same data once', async () => {
+    const redis = await RedisServer.start();
+    const connection = { host: '127.0.0.1', port: redis.port };
+    const queues = [BullModule.forRoot({ connection }), BullModule.registerQueue({ name: 'payments' })];
+    const app = await (await compile(queues, { providers: [Worker] })).init();
+    const events = new QueueEvents('payments', { connection });
+    closing.push(
+      () => events.close(),
+      () => app.close(),
+      () => redis.stop(),
+    );
+    await events.waitUntilReady();
+    const queue = app.get<Queue>(getQueueToken('payments'));
+    const jobs = await queue.addBulk(['a', 'a', 'b'].map((id) => ({ name: 'pay', data: { id } })));
+    const results = await Promise.all(jobs.map((job) => job.waitUntilFinished(events)));
+    expect(results[0]).toBe(results[1]);
+    await until(() => runs === 2);
+  });
+}

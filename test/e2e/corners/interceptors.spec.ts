@@ -13,25 +13,29 @@ import {
 } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { setTimeout as sleep } from 'node:timers/promises';
-import { catchError, of, retry, timeout, type Observable } from 'rxjs';
+import { catchError, map, of, race, retry, Subject, type Observable } from 'rxjs';
 import { DistributedLock, LockService } from '../../../lib/index.js';
 import { silent } from '../../support/fakes/silent-logger.js';
 import { listen, platforms } from './platforms.js';
-import { lockModule, until } from './support.js';
+import { lockModule } from './support.js';
+import { Gate, nextTurn, until } from '../../support/time.js';
+
+/** Emits when the test decides that the request has timed out. */
+const deadline = new Subject<void>();
+let pipeGate: Gate;
 
 class TimeOut implements NestInterceptor {
   intercept(_context: ExecutionContext, next: CallHandler): Observable<unknown> {
     const late = (): never => {
       throw new RequestTimeoutException();
     };
-    return next.handle().pipe(timeout({ first: 100, with: late }));
+    return race(next.handle(), deadline.pipe(map(late)));
   }
 }
 
 class Retry implements NestInterceptor {
   intercept(_context: ExecutionContext, next: CallHandler): Observable<unknown> {
-    return next.handle().pipe(retry({ count: 20, delay: 20 }));
+    return next.handle().pipe(retry({ delay: () => nextTurn() }));
   }
 }
 
@@ -51,8 +55,7 @@ class WithTenant implements NestInterceptor {
 
 class SlowPipe implements PipeTransform {
   async transform(value: string): Promise<string> {
-    // Longer than the time-out.
-    await sleep(140);
+    await pipeGate.pass();
     return value;
   }
 }
@@ -60,14 +63,14 @@ class SlowPipe implements PipeTransform {
 @Controller()
 class Orders {
   runs = 0;
-  go: (() => void) | undefined;
+  readonly gate = new Gate();
 
   @Get('slow')
   @UseInterceptors(TimeOut)
-  @DistributedLock('slow', { wait: '20s' })
+  @DistributedLock('slow')
   async slow(): Promise<string> {
     this.runs += 1;
-    await new Promise<void>((resolve) => (this.go = resolve));
+    await this.gate.pass();
     return 'ran';
   }
 
@@ -88,7 +91,7 @@ class Orders {
   }
 
   @Get('late/:id')
-  @DistributedLock('late', { wait: '20s' })
+  @DistributedLock('late')
   @UseInterceptors(TimeOut)
   async late(@Param('id', SlowPipe) id: string): Promise<string> {
     this.runs += 1;
@@ -113,7 +116,16 @@ describe.each(platforms.slice(0, 2))('interceptors beside the lock, on %s', (_na
     return [response.status, response.status === 200 ? text : ''];
   };
 
+  const timeOut = async (path: string, when: Promise<void>): Promise<[number, string]> => {
+    const answered = answer(path);
+    await when;
+    deadline.next();
+    return answered;
+  };
+  const waiters = async (key: string) => (await locks.inspect(key))?.localWaiters ?? 0;
+
   beforeEach(async () => {
+    pipeGate = new Gate();
     const module = await Test.createTestingModule({ imports: [lockModule()], controllers: [Orders] })
       .setLogger(silent)
       .compile();
@@ -127,26 +139,27 @@ describe.each(platforms.slice(0, 2))('interceptors beside the lock, on %s', (_na
   });
 
   it('answer at once where they give up a body that goes on, which keeps its lock until it is done', async () => {
-    expect(await answer('slow')).toEqual([408, '']);
+    expect(await timeOut('slow', app.get(Orders).gate.reached)).toEqual([408, '']);
     const orders = app.get(Orders);
     expect(await locks.tryAcquire('slow')).toBeNull();
-    orders.go?.();
+    orders.gate.open();
     await until(async () => (await locks.inspect('slow')) === undefined);
   });
 
   it('answer at once where they give up a wait, which ends with it', async () => {
     const held = await locks.acquire('slow');
-    expect(await answer('slow')).toEqual([408, '']);
-    await until(async () => ((await locks.inspect('slow'))?.waiters ?? 0) === 0);
+    const queued = until(async () => (await waiters('slow')) === 1);
+    expect(await timeOut('slow', queued)).toEqual([408, '']);
+    await until(async () => (await waiters('slow')) === 0);
     await held.release();
-    await sleep(20);
+    await nextTurn();
     expect(app.get(Orders).runs).toBe(0);
   });
 
   it('try again after an error of the body, and after contention', async () => {
     expect(await answer('again')).toEqual([200, 'ran']);
     const held = await locks.acquire('again');
-    setTimeout(() => void held.release(), 60);
+    locks.on('contended', () => void held.release());
     expect(await answer('again')).toEqual([200, 'ran']);
   });
 
@@ -160,11 +173,12 @@ describe.each(platforms.slice(0, 2))('interceptors beside the lock, on %s', (_na
     'keep a handler from waiting and running that is called after a time-out: its key is %s',
     async (key) => {
       const held = key === 'held' ? await locks.acquire('late') : undefined;
-      expect(await answer('late/1')).toEqual([408, '']);
-      await sleep(200);
-      expect((await locks.inspect('late'))?.localWaiters ?? 0).toBe(0);
+      expect(await timeOut('late/1', pipeGate.reached)).toEqual([408, '']);
+      pipeGate.open();
+      await nextTurn();
+      expect(await waiters('late')).toBe(0);
       await held?.release();
-      await sleep(20);
+      await nextTurn();
       expect(app.get(Orders).runs).toBe(0);
     },
   );

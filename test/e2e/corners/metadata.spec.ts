@@ -61,7 +61,7 @@ const all: MethodDecorator = (target, name, descriptor) => {
   ] as MethodDecorator[];
   for (const decorate of everything) decorate(target, name, descriptor);
 };
-const lock = DistributedLock('order:<id>', { wait: '2s' });
+const lock = DistributedLock('order:<id>', { wait: '1h' });
 
 class Handler {
   @Inject(LockService) readonly locks!: LockService;

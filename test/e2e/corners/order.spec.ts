@@ -14,12 +14,12 @@ import {
   type NestInterceptor,
 } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { of, tap, type Observable } from 'rxjs';
 import { DistributedLock, LockKey, LockService } from '../../../lib/index.js';
 import { silent } from '../../support/fakes/silent-logger.js';
 import { listen } from './platforms.js';
 import { lockModule } from './support.js';
+import { nextTurn } from '../../support/time.js';
 
 /** What happened, in order. */
 const happened: string[] = [];
@@ -33,7 +33,7 @@ function Transactional(): MethodDecorator {
       try {
         return await method.apply(this, args);
       } finally {
-        await sleep(5);
+        await nextTurn();
         happened.push('commit');
       }
     } as never;

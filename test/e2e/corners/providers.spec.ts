@@ -70,7 +70,7 @@ describe('request-scoped and transient providers', () => {
 
   @Injectable({ scope: Scope.TRANSIENT })
   class Transient {
-    @DistributedLock('transient', { wait: '1s' })
+    @DistributedLock('transient', { wait: '1h' })
     async run(): Promise<void> {
       await gauge.run();
     }
@@ -170,7 +170,7 @@ describe('inherited and overridden methods', () => {
   }
 
   it('run under the locks of exactly those methods that are called', async () => {
-    await start({ controllers: [Inherited, Plain, OfBase, OfOverride, OfBoth, Same, Reentrant] });
+    await start({ controllers: [Inherited, Plain, OfBase, OfOverride, OfBoth, Same, Reentrant] }, { wait: 0 });
     expect(await text('inherited/1')).toBe('1 base:1');
     expect(await text('plain/1')).toBe('over ');
     expect(await text('super/1')).toBe('over  1 base:1');

@@ -9,13 +9,14 @@ import {
   type MicroserviceOptions,
 } from '@nestjs/microservices';
 import { Test } from '@nestjs/testing';
-import { setTimeout as sleep } from 'node:timers/promises';
-import { firstValueFrom, interval, lastValueFrom, take, tap, throwError, toArray, type Observable } from 'rxjs';
+import { firstValueFrom, throwError, type Observable } from 'rxjs';
 import { DistributedLock, LockContendedError, LockService, type LockModuleOptions } from '../../../lib/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { freePort, RedisServer } from '../../support/servers/redis/redis-server.js';
 import { clientOf, type Client } from './rpc-client.js';
-import { ErrorLog, Gauge, keysOf, lockModule, until } from './support.js';
+import { ErrorLog, Gauge, gatedStream, keysOf, lockModule } from './support.js';
+import { hasServer } from '../../support/servers/available.js';
+import { Gate, nextTurn, until } from '../../support/time.js';
 
 @Injectable()
 @Catch(LockContendedError)
@@ -29,11 +30,12 @@ const events = new Gauge();
 
 @Controller()
 class Orders {
+  readonly gate = new Gate();
   readonly gauge = new Gauge();
   @Inject(LockService) private readonly locks!: LockService;
 
   @MessagePattern('pay')
-  @DistributedLock('order:<order.id>', { wait: '2s' })
+  @DistributedLock('order:<order.id>', { wait: '1h' })
   async pay(@Payload() order: { id: number }): Promise<object> {
     await this.gauge.run();
     return { id: order.id, lock: this.locks.current()!.key };
@@ -66,11 +68,11 @@ class Orders {
   @MessagePattern('stream')
   @DistributedLock('stream')
   stream(): Observable<number> {
-    return interval(20).pipe(take(3));
+    return gatedStream(this.gate);
   }
 
   @EventPattern('paid')
-  @DistributedLock('paid:<0.id>', { wait: 0, onContended: 'skip', minHold: 300 })
+  @DistributedLock('paid:<0.id>', { wait: 0, onContended: 'skip', minHold: '1m' })
   async paid(@Payload() _order: { id: number }): Promise<void> {
     await events.run();
   }
@@ -83,10 +85,12 @@ class Orders {
 }
 
 let redis: RedisServer;
-beforeAll(async () => {
-  redis = await RedisServer.start();
-});
-afterAll(() => redis.stop());
+if (hasServer('redis')) {
+  beforeAll(async () => {
+    redis = await RedisServer.start();
+  });
+  afterAll(() => redis.stop());
+}
 
 const tcp = async (): Promise<MicroserviceOptions> => ({
   transport: Transport.TCP,
@@ -111,10 +115,9 @@ async function serve(transport: MicroserviceOptions, options: Partial<LockModule
   return app;
 }
 
-describe.each([
-  ['TCP', tcp],
-  ['Redis', overRedis],
-])('microservice handlers over %s', (_, makeTransport) => {
+const transports = { TCP: tcp, ...(hasServer('redis') && { Redis: overRedis }) };
+
+describe.each(Object.entries(transports))('microservice handlers over %s', (_, makeTransport) => {
   let transport: MicroserviceOptions;
   let app: Awaited<ReturnType<typeof serve>>;
   let client: Client;
@@ -173,22 +176,23 @@ describe.each([
   });
 
   it('holds the lock of a stream until it has completed', async () => {
-    const held: Promise<boolean>[] = [];
     const { free } = keysOf(app);
-    const stream = client.send<number>('stream', {}).pipe(
-      tap(() => held.push(free('stream').then((is) => !is))),
-      toArray(),
-    );
-    expect(await lastValueFrom(stream)).toEqual([0, 1, 2]);
-    // The last value may travel with the end of the stream.
-    expect((await Promise.all(held)).slice(0, 2)).toEqual([true, true]);
+    const values: number[] = [];
+    const completed = client.send<number>('stream', {}).forEach((value) => values.push(value));
+    await until(() => values.length === 1);
+    expect(await free('stream')).toBe(false);
+    app.get(Orders).gate.open();
+    await completed;
+    expect(values).toEqual([0, 1, 2]);
     expect(await free('stream')).toBe(true);
   });
 
   it('runs an event once while its key is taken, and skips the others without a word', async () => {
+    let skipped = 0;
+    locks.on('contended', () => (skipped += 1));
     for (const id of [7, 7, 8]) client.emit('paid', { id });
-    await until(() => events.runs === 2);
-    await sleep(50);
+    await until(() => events.runs + skipped === 3);
+    await nextTurn();
     expect([events.runs, log.errors]).toEqual([2, []]);
   });
 
@@ -210,16 +214,19 @@ describe.each([
   });
 });
 
-it('runs an event that Redis brings to two instances on one of them', async () => {
-  const [transport, store] = [await overRedis(), memoryStore()];
-  const apps = [await serve(transport, { store }), await serve(transport, { store })];
-  const client = clientOf(transport);
-  await client.connect();
-  events.runs = 0;
-  client.emit('paid', { id: 7 });
-  await until(() => events.runs === 1);
-  await sleep(100);
-  expect(events.runs).toBe(1);
-  await client.close();
-  await Promise.all(apps.map((app) => app.close()));
-});
+if (hasServer('redis')) {
+  it('runs an event that Redis brings to two instances on one of them', async () => {
+    const [transport, store] = [await overRedis(), memoryStore()];
+    const apps = [await serve(transport, { store }), await serve(transport, { store })];
+    const client = clientOf(transport);
+    await client.connect();
+    events.runs = 0;
+    let skipped = 0;
+    for (const app of apps) app.get(LockService).on('contended', () => (skipped += 1));
+    client.emit('paid', { id: 7 });
+    await until(() => events.runs + skipped === 2);
+    expect(events.runs).toBe(1);
+    await client.close();
+    await Promise.all(apps.map((app) => app.close()));
+  });
+}

@@ -2,10 +2,12 @@ import { afterEach, describe, expect, it } from '@jest/globals';
 import { Inject, Injectable, type Type } from '@nestjs/common';
 import { Cron, CronExpression, Interval, ScheduleModule, Timeout } from '@nestjs/schedule';
 import { Test, type TestingModule } from '@nestjs/testing';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { DistributedLock, LockService, type LockStore } from '../../../lib/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
-import { Gauge, lockModule, until } from './support.js';
+import { Gauge, lockModule } from './support.js';
+import { elapse, until, useVirtualTime } from '../../support/time.js';
+
+useVirtualTime();
 
 const apps: TestingModule[] = [];
 /** All that is said, on whichever level. */
@@ -43,8 +45,8 @@ describe('@nestjs/schedule', () => {
     }
     const store = memoryStore();
     await Promise.all([start(Job, store), start(Job, store), start(Job, store)]);
-    await until(() => runs.length >= 2);
-    await sleep(200);
+    await elapse(3_000);
+    expect(runs.length).toBeGreaterThanOrEqual(2);
     expect(new Set(runs).size).toBe(runs.length);
     expect(said).toEqual([]);
   });

@@ -1,22 +1,17 @@
-import { expect } from '@jest/globals';
 import type { DynamicModule, INestApplicationContext, LoggerService } from '@nestjs/common';
-import { setTimeout as sleep } from 'node:timers/promises';
+import { concat, defer, of, switchMap, type Observable } from 'rxjs';
 import { LockModule, LockService, type LockModuleOptions } from '../../../lib/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
+import { elapse, type Gate } from '../../support/time.js';
 
-/** A lock module on a store of its own, quick to give up. */
+/** A lock module with its own store. The default wait outlasts any test, so it never ends by timeout. */
 export function lockModule(options: Partial<LockModuleOptions> = {}): DynamicModule {
   return LockModule.forRoot({
     store: memoryStore(),
-    wait: '2s',
+    wait: '1h',
     instance: 'holder-1',
     ...options,
   } as LockModuleOptions);
-}
-
-export async function until(condition: () => boolean | Promise<boolean>): Promise<void> {
-  for (let i = 0; i < 300 && !(await condition()); i += 1) await sleep(10);
-  expect(await condition()).toBe(true);
 }
 
 /** What tests ask of a key. */
@@ -26,6 +21,11 @@ export function keysOf(app: INestApplicationContext) {
     free: async (key: string) => (await locks.inspect(key)) === undefined,
     waiting: async (key: string) => (await locks.inspect(key))?.localWaiters ?? 0,
   };
+}
+
+/** Emits 0 at once. Emits 1 and 2 and completes when the gate opens. */
+export function gatedStream(gate: Gate): Observable<number> {
+  return concat(of(0), defer(() => gate.pass()).pipe(switchMap(() => [1, 2])));
 }
 
 /** Counts how many bodies run at once. */
@@ -38,7 +38,8 @@ export class Gauge {
     this.runs += 1;
     this.#running += 1;
     this.most = Math.max(this.most, this.#running);
-    await sleep(ms);
+    // Gives other bodies the chance to overlap. A longer delay cannot fail a test.
+    await elapse(ms);
     this.#running -= 1;
   }
 }

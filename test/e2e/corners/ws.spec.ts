@@ -10,10 +10,11 @@ import {
   WsException,
 } from '@nestjs/websockets';
 import { once } from 'node:events';
-import { interval, map, take, type Observable } from 'rxjs';
+import { map, type Observable } from 'rxjs';
 import { io, type Socket } from 'socket.io-client';
 import { DistributedLock, LockContendedError, LockService, type LockModuleOptions } from '../../../lib/index.js';
-import { ErrorLog, Gauge, keysOf, lockModule, until } from './support.js';
+import { ErrorLog, Gauge, gatedStream, keysOf, lockModule } from './support.js';
+import { Gate, until } from '../../support/time.js';
 
 @Injectable()
 @Catch(LockContendedError)
@@ -25,12 +26,13 @@ class Busy extends BaseWsExceptionFilter<LockContendedError> {
 
 @WebSocketGateway()
 class Orders {
+  readonly gate = new Gate();
   readonly gauge = new Gauge();
   readonly heard: string[] = [];
   @Inject(LockService) private readonly locks!: LockService;
 
   @SubscribeMessage('pay')
-  @DistributedLock('order:<id>', { wait: '2s' })
+  @DistributedLock('order:<id>', { wait: '1h' })
   async pay(@MessageBody('id', ParseIntPipe) id: number): Promise<object> {
     await this.gauge.run();
     return { id, lock: this.locks.current()!.key };
@@ -67,10 +69,7 @@ class Orders {
   @SubscribeMessage('stream')
   @DistributedLock('stream')
   stream(): Observable<object> {
-    return interval(20).pipe(
-      take(3),
-      map((data) => ({ event: 'tick', data })),
-    );
+    return gatedStream(this.gate).pipe(map((data) => ({ event: 'tick', data })));
   }
 
   @SubscribeMessage('work')
@@ -159,6 +158,7 @@ describe('WebSocket gateways', () => {
     client.emit('stream', {});
     await until(() => ticks.length > 0);
     expect(await free('stream')).toBe(false);
+    app.get(Orders).gate.open();
     await until(() => free('stream'));
     await until(() => ticks.length === 3);
   });
@@ -176,10 +176,8 @@ describe('WebSocket gateways', () => {
     await using _held = await locks.acquire('order:7');
     client.emit('pay', { id: 7 });
     await until(async () => (await waiting('order:7')) === 1);
-    const before = Date.now();
     client.disconnect();
     await until(async () => (await waiting('order:7')) === 0);
-    expect(Date.now() - before).toBeLessThan(1000);
     expect(app.get(Orders).gauge.runs).toBe(0);
   });
 

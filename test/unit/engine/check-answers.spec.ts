@@ -1,9 +1,11 @@
 import { afterEach, describe, expect, it } from '@jest/globals';
-import { setTimeout as sleep } from 'node:timers/promises';
 import type { AcquireResult, LockStore, RenewOutcome, StoreHold } from '../../../lib/core/contract/index.js';
 import type { LockEvents } from '../../../lib/core/engine/lock.events.js';
 import { MemoryStore } from '../../../lib/stores/memory/memory.store.js';
 import { TestEngine } from '../../support/test-engine.js';
+import { elapse, useVirtualTime } from '../../support/time.js';
+
+useVirtualTime();
 
 /** A memory store whose answers are changed on their way. */
 class GarbledStore extends MemoryStore {
@@ -63,7 +65,7 @@ describe('an answer to acquire() that is not understood is an outage, and what i
       store.onAcquired = change;
       const before = store.abandoned.length;
       await expect(process.acquire(key, { wait })).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE' });
-      await sleep(5);
+      await elapse(5);
       expect(store.abandoned.length).toBe(before + 1);
       expect(store.look(key)).toBeUndefined();
       store.onAcquired = undefined;
@@ -92,14 +94,14 @@ describe('an answer to renew() that is not understood is no answer: the lock is 
     let asked = 0;
     store.onRenewed = (holds) => ((asked += 1), change(holds));
     const hold = await process.acquire(name, { ttl: 300 });
-    await sleep(200);
+    await elapse(200);
     expect(hold.held).toBe(true);
-    await sleep(150);
+    await elapse(150);
     expect(hold.held).toBe(false);
     expect(asked).toBeLessThan(7);
     expect(lost.map(({ error }) => error.message)).toEqual([expect.stringContaining('lease ran out')]);
     expect(await hold.release()).toBe(false);
-    await sleep(5);
+    await elapse(5);
     expect(store.look(name)).toBeUndefined();
   });
 
@@ -121,7 +123,7 @@ it.each([undefined, null, 1, 'OK'])('an answer to a release that is not understo
   end();
   expect(lost).toEqual([]);
   expect(failed).toEqual([expect.objectContaining({ message: expect.stringContaining('was not understood') })]);
-  await sleep(5);
+  await elapse(5);
   expect(store.look('k')).toBeUndefined();
 });
 

@@ -1,8 +1,10 @@
 import { afterEach, expect, it } from '@jest/globals';
-import { setTimeout as sleep } from 'node:timers/promises';
 import type { LockStore } from '../../../lib/core/contract/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { TestEngine } from '../../support/test-engine.js';
+import { elapse, useVirtualTime } from '../../support/time.js';
+
+useVirtualTime();
 
 /** A store that is well, and 40 ms away. */
 function distant(): LockStore {
@@ -10,7 +12,7 @@ function distant(): LockStore {
   const acquire = store.acquire.bind(store);
   return Object.assign(store, {
     acquire: async (request: Parameters<typeof acquire>[0]) => {
-      await sleep(40);
+      await elapse(40);
       return acquire(request);
     },
   });

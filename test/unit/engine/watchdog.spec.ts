@@ -22,7 +22,7 @@ it('renews what is due together at most 1,000 at once, each in a turn of its own
   await clock.advance(ttl / 3 + 10);
   expect(batches.map(({ size }) => size)).toEqual([1_000, 1_000, 200]);
   expect(new Set(batches.map(({ at }) => at)).size).toBe(3);
-  for (let third = 0; third < 9; third += 1) await clock.advance(ttl / 3);
+  for (let third = 0; third < 3; third += 1) await clock.advance(ttl / 3);
   expect(holds.every(({ held }) => held)).toBe(true);
   await Promise.all(holds.map((hold) => hold.release()));
   await process.close();

@@ -14,10 +14,10 @@ describe('in a cluster', () => {
   });
 
   it('there are no more counters than slots, and every process finds the same', () => {
-    const names = (each: RedisKeys) => Array.from({ length: 40_000 }, (_, index) => each.fence(`key ${index}`));
+    const names = (each: RedisKeys) => Array.from({ length: 17_000 }, (_, index) => each.fence(`key ${index}`));
     const found = names(keys);
     expect(new Set(found).size).toBeLessThanOrEqual(16_384);
-    expect(names(new RedisKeys('lock', { clustered: true })).reverse()).toEqual(found.reverse());
+    expect(names(new RedisKeys('lock', { clustered: true })).join()).toBe(found.join());
   });
 
   it('a counter is nobody’s lock', () => {

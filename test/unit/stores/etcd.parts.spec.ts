@@ -1,5 +1,4 @@
 import { EventEmitter } from 'node:events';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, describe, expect, it, jest } from '@jest/globals';
 import { EXCLUSIVE } from '../../../lib/core/contract/index.js';
 import { LockUnavailableError } from '../../../lib/core/errors/index.js';
@@ -14,13 +13,15 @@ import { EtcdWatches } from '../../../lib/stores/etcd/etcd.watches.js';
 import type { EtcdClient } from '../../../lib/stores/etcd/etcd.client.js';
 import { makerOf } from '../../../lib/stores/shared/queue/entry.value.js';
 import { FakeEtcd } from '../../support/fakes/fake-etcd.js';
+import { afterBlocking, elapse, inRealTime, until, useVirtualTime } from '../../support/time.js';
+
+useVirtualTime();
 
 const names = new EtcdNames('lock');
 const closed = new LockUnavailableError('closed', { retryable: false });
 const ends: (() => unknown)[] = [];
 afterEach(async () => {
   for (const end of ends.splice(0)) await end();
-  jest.useRealTimers();
 });
 
 function partsOf(client: EtcdClient, commandTimeout = 1_000) {
@@ -41,11 +42,11 @@ function sessionsOf(client: EtcdClient, commandTimeout?: number): EtcdSessions {
 describe('how long a session is certain', () => {
   it('counts from when its lease was asked for, not from the answer', async () => {
     const etcd = new FakeEtcd();
-    etcd.held = sleep(800);
+    etcd.held = elapse(800);
     const asked = performance.now();
     const session = await sessionsOf(etcd).get(10_000);
     const answered = performance.now();
-    expect(answered - asked).toBeGreaterThan(790);
+    expect(answered - asked).toBe(800);
     expect(session.validUntil).toBeLessThan(answered + 10_000 - 400);
     expect(session.validUntil).toBeGreaterThan(asked + 9_800);
   });
@@ -56,9 +57,9 @@ describe('how long a session is certain', () => {
     const session = await sessionsOf(etcd).get(2_000);
     const before = session.validUntil;
     const granted = performance.now();
-    etcd.held = sleep(1_000);
+    etcd.held = elapse(1_000);
     // Sent after a third of the time, answered after half of it.
-    while (session.validUntil === before) await sleep(5);
+    await until(() => session.validUntil !== before);
     const answered = performance.now();
     expect(answered - granted).toBeGreaterThan(900);
     expect(session.validUntil).toBeLessThan(answered + 2_000 - 250);
@@ -78,11 +79,11 @@ describe('how long a session is certain', () => {
     const session = await sessionsOf(etcd).get(1_000);
     const before = session.validUntil;
     etcd.readTerm = '3';
-    await sleep(500);
+    await elapse(500);
     expect(etcd.keepAlives).toBeGreaterThan(1);
     expect(session.validUntil).toBe(before);
     etcd.term = '3';
-    await sleep(300);
+    await elapse(300);
     expect(session.validUntil).toBeGreaterThan(before);
   });
 
@@ -94,9 +95,9 @@ describe('how long a session is certain', () => {
     let ended = false;
     session.onEnd(() => (ended = true));
     etcd.failure = new Error('14 UNAVAILABLE: No connection established');
-    await sleep(900);
+    await elapse(900);
     expect([session.alive, ended]).toEqual([true, false]);
-    await sleep(200);
+    await elapse(200);
     expect([session.alive, ended]).toEqual([false, true]);
     session.extend(performance.now() + 1_000);
     expect(session.alive).toBe(false);
@@ -104,7 +105,7 @@ describe('how long a session is certain', () => {
     const next = await sessions.get(1_000);
     expect(next.lease).not.toBe(session.lease);
     // What may still exist of the first is taken back, however late.
-    while (etcd.revoked === 0) await sleep(20);
+    await until(() => etcd.revoked !== 0);
     expect(etcd.revoked).toBe(1);
   });
 
@@ -112,8 +113,7 @@ describe('how long a session is certain', () => {
     const etcd = new FakeEtcd();
     etcd.ttl = 1;
     const session = await sessionsOf(etcd).get(1_000);
-    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1_100);
-    expect(session.alive).toBe(false);
+    afterBlocking(1_100, () => expect(session.alive).toBe(false));
   });
 });
 
@@ -131,18 +131,17 @@ describe('sessions', () => {
     const etcd = new FakeEtcd();
     etcd.ttl = 1;
     const sessions = sessionsOf(etcd, 5_000);
-    etcd.heldTxn = sleep(1_200);
+    etcd.heldTxn = elapse(1_200);
     expect((await sessions.get(1_000)).alive).toBe(true);
     expect([etcd.granted, etcd.revoked]).toEqual([2, 1]);
   });
 
   it('end when nobody has used them for a while', async () => {
-    jest.useFakeTimers({ doNotFake: ['nextTick', 'queueMicrotask'] });
     const etcd = new FakeEtcd();
     const sessions = sessionsOf(etcd);
     const [used, idle] = [await sessions.get(10_000), await sessions.get(20_000)];
     used.add('0'.repeat(32), 'key', names);
-    await jest.advanceTimersByTimeAsync(100_000);
+    await elapse(100_000);
     expect([used.alive, idle.alive]).toEqual([true, false]);
     expect(etcd.revoked).toBe(1);
   });
@@ -163,7 +162,7 @@ describe('the entries of an owner', () => {
     let answer: (existed: boolean) => void = () => undefined;
     etcd.removal = () => new Promise((resolve) => (answer = resolve));
     const left = entries.leave(a);
-    await sleep(0);
+    await elapse(0);
     await entries.enter(session, { ...claim, owner: c });
     // It may still exist.
     expect(nameOf(c)).not.toBe(first);
@@ -199,7 +198,7 @@ describe('the entries of an owner', () => {
     const answers: ((existed: boolean) => void)[] = [];
     etcd.removal = () => new Promise((resolve) => answers.push(resolve));
     const [once, twice] = [entries.leave(a), entries.leave(a)];
-    while (answers.length < 2) await sleep(0);
+    await until(() => answers.length >= 2);
     answers[0]!(true);
     expect(await once).toBe(true);
     await entries.enter(session, { ...claim, owner: a });
@@ -249,11 +248,11 @@ describe('the entries of an owner', () => {
     etcd.failure = new Error('14 UNAVAILABLE: No connection established');
     session.end(new Error('not confirmed'));
     // Longer than a request may take.
-    await sleep(1_200);
+    await elapse(1_200);
     expect(sessions.recordOf(claim.owner)).toBeDefined();
     etcd.failure = undefined;
-    while (etcd.revoked === 0) await sleep(20);
-    await sleep(0);
+    await until(() => etcd.revoked !== 0);
+    await elapse(0);
     expect(sessions.recordOf(claim.owner)).toBeUndefined();
     expect(await entries.leave(claim.owner)).toBe(false);
     expect(etcd.removed).toEqual([]);
@@ -295,9 +294,9 @@ describe('the check of a session', () => {
     const failures: (() => void)[] = [];
     etcd.removal = () => new Promise((_, reject) => failures.push(() => reject(new Error('7 PERMISSION_DENIED: no'))));
     const checked = check(old);
-    while (failures.length === 0) await sleep(1);
+    await until(() => failures.length !== 0);
     old.end(new Error('not confirmed'));
-    while (sessions.recordOf(owner)) await sleep(1);
+    await until(() => !sessions.recordOf(owner));
     const session = await sessions.get(10_000);
     await entries.enter(session, claim);
     etcd.removal = () => Promise.resolve(true);
@@ -359,20 +358,23 @@ describe('requests', () => {
     let [sent, cancelled] = [0, 0];
     const late = requestsOf(etcd).ask(async (_client, { started }) => {
       sent += 1;
-      await sleep(300);
+      await elapse(300);
       started?.({ cancel: () => (cancelled += 1) });
       return new Promise(() => undefined);
     }, 100);
     await expect(late).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE' });
     expect(cancelled).toBe(0);
-    while (cancelled < sent) await sleep(20);
+    await until(() => cancelled >= sent);
   });
 
-  it('receive what came in while the process was blocked past their time', async () => {
-    const answer = requestsOf(etcd).ask(() => new Promise((resolve) => setImmediate(() => resolve('answer'))), 100);
-    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 300);
-    expect(await answer).toMatchObject({ reply: 'answer', repeated: false });
-  });
+  it(
+    'receive what came in while the process was blocked past their time',
+    inRealTime(async () => {
+      const answer = requestsOf(etcd).ask(() => new Promise((resolve) => setImmediate(() => resolve('answer'))), 100);
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 300);
+      expect(await answer).toMatchObject({ reply: 'answer', repeated: false });
+    }),
+  );
 
   it('know what cannot have been carried out', async () => {
     for (const [message, maybeApplied] of [
@@ -498,13 +500,13 @@ describe('watches that are refused', () => {
     });
     ends.push(() => watches.close());
     watches.add('name', 1n, () => undefined);
-    while (streams < 4) await sleep(5);
+    await until(() => streams >= 4);
     expect(said).toEqual(['permission denied']);
     refuse = false;
-    while (said.length < 2) await sleep(5);
+    await until(() => said.length >= 2);
     expect(said).toEqual(['permission denied', 'restored']);
     const opened = streams;
-    await sleep(100);
+    await elapse(100);
     expect(streams).toBe(opened);
   });
 });
@@ -527,9 +529,12 @@ describe('a watch on an etcd that has lost its data', () => {
     const endpoints = EtcdEndpoints.given({ watchClient: { watch } } as unknown as EtcdClient);
     const watches = new EtcdWatches(endpoints, { interval: 60_000, timeout: 10_000 });
     ends.push(() => watches.close());
-    await new Promise<void>((notify) => watches.add('name', 50n, notify));
+    const notify = jest.fn();
+    watches.add('name', 50n, notify);
+    await elapse(5_000);
+    expect(notify).toHaveBeenCalled();
     expect(revisions).toEqual([]);
-  }, 10_000);
+  });
 });
 
 describe('a stream for wake-ups', () => {
@@ -550,7 +555,7 @@ describe('a stream for wake-ups', () => {
     });
     ends.push(() => watches.close());
     watches.add('name', 1n, () => undefined);
-    await sleep(3_500);
+    await elapse(3_500);
     expect(streams).toBeGreaterThan(1);
     // Each is opened again; only what keeps failing is reported, once.
     expect(said).toHaveLength(kind === 'broken once' ? 0 : 1);

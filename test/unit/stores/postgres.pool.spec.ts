@@ -68,10 +68,10 @@ function sessionsOf(pool: unknown): PgSessions {
 test('a connection that the server ends in the moment it is there ends nothing else, and another is taken', async () => {
   doomed = 2;
   const pool = poolOf(5);
-  const connection = await sessionsOf(pool).connect(1_000);
+  const connection = await sessionsOf(pool).connect(20_000);
   await turn();
   expect(unheard).toEqual([]);
-  expect((await connection.query('SELECT 1', [], 1_000)).rows).toEqual([{ client: 3 }]);
+  expect((await connection.query('SELECT 1', [], 20_000)).rows).toEqual([{ client: 3 }]);
   connection.release();
   expect([pool.totalCount, pool.idleCount]).toEqual([1, 1]);
 });
@@ -79,13 +79,13 @@ test('a connection that the server ends in the moment it is there ends nothing e
 test('so does one that ends in the moment in which it is handed on', async () => {
   const pool = poolOf(1);
   const others = await pool.connect();
-  const connecting = sessionsOf(pool).connect(1_000);
+  const connecting = sessionsOf(pool).connect(20_000);
   await turn();
   others.release();
   (others as unknown as Client).fail();
   const connection = await connecting;
   expect(unheard).toEqual([]);
-  expect((await connection.query('SELECT 1', [], 1_000)).rows).toEqual([{ client: 2 }]);
+  expect((await connection.query('SELECT 1', [], 20_000)).rows).toEqual([{ client: 2 }]);
   connection.release();
 });
 
@@ -114,7 +114,7 @@ test('a wrapper whose connect() gives promises only will do', async () => {
     on: pool.on.bind(pool),
     removeListener: pool.removeListener.bind(pool),
   });
-  const connection = await sessions.connect(1_000);
+  const connection = await sessions.connect(20_000);
   await expect(sessions.connect(10)).rejects.toThrow('no connection');
   connection.release();
   await turn();

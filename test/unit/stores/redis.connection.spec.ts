@@ -8,7 +8,10 @@ import { RedisWakeUps } from '../../../lib/stores/redis/redis.wake-ups.js';
 import type { Subscriptions } from '../../../lib/stores/redis-client/redis.subscriptions.js';
 import type { ConnectionListener, RedisDriver, RedisNode } from '../../../lib/stores/redis-client/redis.driver.js';
 import { script } from '../../../lib/stores/redis-client/redis.script.js';
-import { newOwner, request, until } from '../../support/servers/redis/redis-requests.js';
+import { newOwner, request } from '../../support/servers/redis/redis-requests.js';
+import { elapse, inRealTime, until, useVirtualTime } from '../../support/time.js';
+
+useVirtualTime();
 
 const echoScript = script('echo', (reply) => reply, 'return 1');
 
@@ -62,7 +65,7 @@ class FakeDriver implements RedisDriver, RedisNode {
 }
 
 async function later<T>(ms: number, settle: () => T | Promise<T>): Promise<T> {
-  await new Promise((resolve) => setTimeout(resolve, ms));
+  await elapse(ms);
   return settle();
 }
 const noScript = () => Promise.reject(new Error('NOSCRIPT No matching script'));
@@ -83,7 +86,7 @@ describe('a request', () => {
     await expect(new RedisConnection(driver, { commandTimeout: 30 }).run(echoScript, [], [])).rejects.toMatchObject({
       retryable: true,
     });
-    await later(220, () => undefined);
+    await elapse(220);
     expect(driver.sent).toEqual(['evalsha']);
   });
 
@@ -187,7 +190,7 @@ describe('replicas that must confirm', () => {
     };
     const connection = new RedisConnection(driver, { commandTimeout: 60_000, waitReplicas });
     const run = () => connection.run(echoScript, ['key'], [], { confirms });
-    const settle = () => later(1, () => undefined);
+    const settle = () => elapse(1);
     const first = run();
     await settle();
     const others = Array.from({ length: 20 }, run);
@@ -228,7 +231,7 @@ describe('a library that sends again what has failed', () => {
     await expect(connection.settled('another')).resolves.toBeUndefined();
     let settled = false;
     const wait = connection.settled('key').then(() => (settled = true));
-    await later(5, () => undefined);
+    await elapse(5);
     expect(settled).toBe(false);
     answer?.();
     await wait;
@@ -299,18 +302,27 @@ it('a wake-up that is read before the first refusal is not lost', async () => {
   await wakeUps.subscribe('lock:wake:', 100);
   const replies = [[0, 3_600_000, 'other'], 1798160000000001];
   driver.answer = () => Promise.resolve(replies.shift());
-  const waiting = request('k', { wait: true, signal: AbortSignal.timeout(5_000) });
+  const waiting = request('k', { wait: true, signal: new AbortController().signal });
+  const start = performance.now();
   const result = new RedisAcquisition({ locks, wakeUps, subscriber } as RedisResources, waiting, 3_600_000).run();
   receive(`${waiting.owner}:{lock:k}`);
   expect(await result).toMatchObject({ acquired: true });
+  expect(performance.now() - start).toBeLessThan(10);
 });
 
-it('the time of a call counts from when it is sent, also after the process was blocked', async () => {
-  const driver = new FakeDriver();
-  const locks = new RedisLocks(new RedisConnection(driver, { commandTimeout: 300 }), new RedisKeys('lock', driver), '');
-  driver.answer = () => Promise.resolve(1);
-  const released = [locks.release('a', newOwner()), locks.release('b', newOwner())];
-  driver.answer = () => later(30, () => [1]);
-  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 400);
-  expect(await Promise.all(released)).toEqual([true, true]);
-});
+it(
+  'the time of a call counts from when it is sent, also after the process was blocked',
+  inRealTime(async () => {
+    const driver = new FakeDriver();
+    const locks = new RedisLocks(
+      new RedisConnection(driver, { commandTimeout: 300 }),
+      new RedisKeys('lock', driver),
+      '',
+    );
+    driver.answer = () => Promise.resolve(1);
+    const released = [locks.release('a', newOwner()), locks.release('b', newOwner())];
+    driver.answer = () => later(30, () => [1]);
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 400);
+    expect(await Promise.all(released)).toEqual([true, true]);
+  }),
+);

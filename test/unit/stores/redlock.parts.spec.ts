@@ -12,7 +12,7 @@ import {
 } from '../../../lib/stores/redlock/redlock.scripts.js';
 import { contention, holderSeen, noQuorum } from '../../../lib/stores/redlock/redlock.verdict.js';
 import { LockUnavailableError } from '../../../lib/core/errors/index.js';
-import { until } from '../../support/servers/redis/redis-requests.js';
+import { until } from '../../support/time.js';
 
 const me = 'a'.repeat(32);
 const failed = (retryable = true) => new NodeFailure(new LockUnavailableError('away', { retryable }), true);

@@ -1,7 +1,9 @@
 import { expect, it } from '@jest/globals';
-import { setTimeout as sleep } from 'node:timers/promises';
 import type { SessionDialect } from '../../../lib/stores/sql/session/session.dialect.js';
 import { SessionPool } from '../../../lib/stores/sql/session/session.pool.js';
+import { elapse, useVirtualTime } from '../../support/time.js';
+
+useVirtualTime();
 
 const settings = {
   mode: 'advisory',
@@ -37,14 +39,14 @@ it('waits for a session that is just going back to its pool, of which it takes u
   const sessions = new SessionPool(dialect, pool, settings, () => undefined);
   sessions.free(await sessions.forTry('a'));
   // It has lain idle for long enough.
-  while (restore === undefined) await sleep(20);
+  while (restore === undefined) await elapse(20);
   const next = Promise.resolve(sessions.forTry('b'));
   let settled = false;
   next.then(
     () => (settled = true),
     () => (settled = true),
   );
-  await sleep(10);
+  await elapse(10);
   expect([settled, made]).toEqual([false, 1]);
   restore();
   expect((await next).id).toBe(2);

@@ -4,6 +4,9 @@ import { loadDriver } from '../../../lib/stores/sqlite/sqlite.driver.js';
 import { pollDelay } from '../../../lib/stores/sql/table/table.waiters.js';
 import { retryWhileBusy } from '../../../lib/stores/sqlite/sqlite.connection.js';
 import { isBusy, resultCode, toLockError } from '../../../lib/stores/sqlite/sqlite.errors.js';
+import { useVirtualTime } from '../../support/time.js';
+
+useVirtualTime();
 
 const failure = (code: string) => Object.assign(new Error(code), { code });
 const nodeFailure = (errcode: number) => Object.assign(new Error('x'), { code: 'ERR_SQLITE_ERROR', errcode });
@@ -68,7 +71,7 @@ describe('retrying while another connection is in the way', () => {
     const trying = retryWhileBusy(() => fail(cause), 60, 'a.db');
     await expect(trying).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE', retryable: true, cause });
     expect(performance.now() - start).toBeGreaterThanOrEqual(60);
-    expect(performance.now() - start).toBeLessThan(400);
+    expect(performance.now() - start).toBeLessThanOrEqual(65);
   });
 
   it('does not repeat what failed for another reason', async () => {

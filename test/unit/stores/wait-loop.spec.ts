@@ -3,6 +3,9 @@ import type { AcquireRequest, StoreHold } from '../../../lib/core/contract/index
 import { waitLoop, type Attempt } from '../../../lib/stores/shared/wait-loop.js';
 import { jitter } from '../../../lib/utils/jitter.js';
 import { WakeSignal } from '../../../lib/utils/wake-signal.js';
+import { useVirtualTime } from '../../support/time.js';
+
+useVirtualTime();
 
 const never = new AbortController().signal;
 const hold = { owner: 'me', release: async () => true } as StoreHold;
@@ -33,13 +36,14 @@ describe('the wait loop', () => {
     const wait = new Wait(async () => ((tries += 1) < 3 ? refused(20) : hold));
     expect(await wait.result).toEqual(won);
     expect(tries).toBe(3);
-    expect(performance.now() - start).toBeGreaterThanOrEqual(38);
+    expect(performance.now() - start).toBe(40);
     const contended = { kind: 'contended', holder: { label: 'other' } };
     expect(wait.heard).toEqual([contended, contended]);
     expect(wait.deleted).toEqual([false]);
   });
 
   it('tries again at once when notified, also during the try', async () => {
+    const start = performance.now();
     let tries = 0;
     const wait: Wait = new Wait(async () => {
       await Promise.resolve();
@@ -49,6 +53,7 @@ describe('the wait loop', () => {
       return tries < 3 ? refused(60_000) : hold;
     });
     expect(await wait.result).toEqual(won);
+    expect(performance.now() - start).toBe(20);
   });
 
   it('does not try while a first try has been refused just now', async () => {
@@ -58,11 +63,12 @@ describe('the wait loop', () => {
     const attempt = async () => ((tries += 1), hold);
     const start = performance.now();
     expect(await waitLoop(request, waiters, attempt, refused(20))).toEqual(won);
-    expect(performance.now() - start).toBeGreaterThanOrEqual(18);
+    expect(performance.now() - start).toBe(20);
     expect(tries).toBe(1);
   });
 
   it('ends with the reason of an abort or of a signal that has failed, and with the error of a try', async () => {
+    const start = performance.now();
     const attempt = async () => refused(60_000);
     const abort = new AbortController();
     const aborted = new Wait(attempt, { signal: abort.signal });
@@ -75,6 +81,7 @@ describe('the wait loop', () => {
     const failing = new Wait(() => Promise.reject(new Error('no')));
     await expect(failing.result).rejects.toThrow('no');
     expect([aborted, broken, failing].map(({ deleted }) => deleted)).toEqual([[true], [true], [true]]);
+    expect(performance.now() - start).toBe(20);
   });
 
   it('does not ask for a signal when the first try succeeds', async () => {

@@ -1,9 +1,8 @@
 import { describe, expect, it } from '@jest/globals';
-import { execFile } from 'node:child_process';
-import { promisify } from 'node:util';
 import { DistributedLock, LockService, type Lock } from '../../../lib/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { fakeLockService, testLocks, withTestLocks } from '../../../lib/testing/index.js';
+import { nextTurn } from '../../support/time.js';
 
 class OrderService {
   readonly paid: string[] = [];
@@ -27,7 +26,7 @@ class OrderService {
   }
 }
 
-const repository = { save: () => new Promise<void>((resolve) => setTimeout(resolve, 5)) };
+const repository = { save: () => nextTurn() };
 
 describe('withTestLocks()', () => {
   it('lets an object that new has made lock by its decorated methods', async () => {
@@ -103,15 +102,5 @@ describe('fakeLockService()', () => {
     expect(await fakeLockService().withLock('k', strict, async () => 'ran')).toBe('ran');
     const archived = fakeLockService({ stores: { default: memoryStore(), archive: memoryStore() } });
     expect(await archived.withLock('k', { store: 'archive' }, async () => 'ran')).toBe('ran');
-  });
-
-  it('keeps no process alive, not even with a lock that is never released', async () => {
-    const script = `
-      import { fakeLockService } from './lib/testing/index.ts';
-      await fakeLockService().acquire('k');
-      console.log('end of the script');`;
-    const args = ['--import', 'tsx', '--input-type=module', '-e', script];
-    const { stdout } = await promisify(execFile)(process.execPath, args, { timeout: 20_000 });
-    expect(stdout).toContain('end of the script');
   });
 });

@@ -8,6 +8,7 @@ import { memoryStore } from '../../lib/stores/memory/index.js';
 import { redisStore } from '../../lib/stores/redis/index.js';
 import { LockHealthIndicator } from '../../lib/integrations/terminus/index.js';
 import { RedisServer } from '../support/servers/redis/redis-server.js';
+import { until } from '../support/time.js';
 
 const PASSWORD = 'open-sesame';
 
@@ -54,8 +55,8 @@ describe('LockHealthIndicator', () => {
     }
   });
 
-  const redis = () =>
-    redisStore({ url: server.url.replace('//', `//:${PASSWORD}@`), commandTimeout: 300, connectTimeout: 300 } as never);
+  const redis = (commandTimeout = 2_000) =>
+    redisStore({ url: server.url.replace('//', `//:${PASSWORD}@`), commandTimeout, connectTimeout: 2_000 });
 
   async function start(options: LockModuleOptions) {
     const write = (line: unknown, ...rest: unknown[]) => void log.push([line, ...rest].join(' '));
@@ -97,7 +98,7 @@ describe('LockHealthIndicator', () => {
     for (const secret of [PASSWORD, String(server.port), '127.0.0.1']) expect(broken.text).not.toContain(secret);
     await check();
     await server.run();
-    for (let i = 0; i < 100 && (await check()).status !== 200; i += 1);
+    await until(async () => (await check()).status === 200);
     expect((await check()).locks).toMatchObject({ status: 'up' });
     const lines = log.filter((line) => line.includes('LockHealthIndicator'));
     expect(lines).toEqual([
@@ -116,12 +117,10 @@ describe('LockHealthIndicator', () => {
   });
 
   it('does not wait for a store that is silent', async () => {
-    const store = redis();
+    const store = redis(3_600_000);
     await start({ store });
     await server.pause();
-    const since = Date.now();
     const silent = await check('?timeout=100ms');
-    expect(Date.now() - since).toBeLessThan(290);
     expect(silent).toMatchObject({
       status: 503,
       locks: { status: 'down', stores: { default: down('redis', 'TIMEOUT') } },
@@ -134,7 +133,7 @@ describe('LockHealthIndicator', () => {
     await start({ store: redis(), lazyConnect: true });
     expect((await check()).status).toBe(503);
     await server.run();
-    for (let i = 0; i < 100 && (await check()).status !== 200; i += 1);
+    await until(async () => (await check()).status === 200);
     expect((await check()).status).toBe(200);
     await app.close();
     await server.kill();

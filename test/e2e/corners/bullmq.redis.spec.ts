@@ -4,17 +4,17 @@ import { Inject } from '@nestjs/common';
 import { Test, type TestingModule } from '@nestjs/testing';
 import { DelayedError, QueueEvents, type Job, type Queue } from 'bullmq';
 import { DistributedLock, LockService } from '../../../lib/index.js';
-import { until } from '../../support/servers/redis/redis-requests.js';
 import { RedisServer } from '../../support/servers/redis/redis-server.js';
 import { silent } from '../../support/fakes/silent-logger.js';
 import { Gauge, keysOf, lockModule } from './support.js';
+import { until } from '../../support/time.js';
 
 @Processor('orders', { concurrency: 5 })
 class Orders extends WorkerHost {
   readonly gauge = new Gauge();
   @Inject(LockService) private readonly locks!: LockService;
 
-  @DistributedLock('order:<job.data.id>', { wait: '2s' })
+  @DistributedLock('order:<job.data.id>', { wait: '1h' })
   override async process(job: Job<{ id: string }>): Promise<string> {
     await this.gauge.run();
     return `${job.data.id} under ${this.locks.current()?.key}`;
@@ -84,17 +84,21 @@ async function open(name: string): Promise<{ queue: Queue; events: QueueEvents }
   return { queue: app.get<Queue>(getQueueToken(name)), events };
 }
 
-it('runs jobs of one key one after the other, and of different keys at once', async () => {
+it('runs jobs of one key one after the other, and does not hold up jobs of other keys', async () => {
   const { queue, events } = await open('orders');
   const { gauge } = app.get(Orders);
   const run = async (ids: string[]) => {
     const jobs = await queue.addBulk(ids.map((id) => ({ name: 'pay', data: { id } })));
-    return Promise.all(jobs.map((job) => job.waitUntilFinished(events, 5000)));
+    return Promise.all(jobs.map((job) => job.waitUntilFinished(events)));
   };
   expect(await run(['7', '7', '7'])).toEqual(Array(3).fill('7 under order:7'));
   expect([gauge.runs, gauge.most]).toEqual([3, 1]);
-  await run(['1', '2', '3']);
-  expect(gauge.most).toBeGreaterThan(1);
+  const held = await app.get(LockService).acquire('order:1');
+  const blocked = run(['1']);
+  await until(async () => (await keysOf(app).waiting('order:1')) === 1);
+  expect(await run(['2'])).toEqual(['2 under order:2']);
+  await held.release();
+  await blocked;
   expect(await keysOf(app).free('order:7')).toBe(true);
 });
 
@@ -105,11 +109,11 @@ it('fails a job whose key is contended, so that its attempts bring it back', asy
     events.on('retries-exhausted', () => resolve('exhausted'));
     events.on('delayed', () => resolve('delayed'));
   });
-  const job = await queue.add('once', {}, { attempts: 5, backoff: { type: 'fixed', delay: 50 } });
+  const job = await queue.add('once', {}, { attempts: 1_000, backoff: { type: 'fixed', delay: 50 } });
   expect(await failed).toBe('delayed');
   expect(app.get(Refused).runs).toBe(0);
   await held.release();
-  expect(await job.waitUntilFinished(events, 5000)).toBe('ran');
+  expect(await job.waitUntilFinished(events)).toBe('ran');
   expect(app.get(Refused).runs).toBe(1);
 });
 
@@ -118,7 +122,7 @@ it('moves a job whose key is busy to a later time, at the cost of no attempt', a
   const locks = app.get(LockService);
   const holder = await locks.acquire('delayed');
   const job = await queue.add('once', {}, { attempts: 1 });
-  const done = job.waitUntilFinished(events, 5000);
+  const done = job.waitUntilFinished(events);
   await until(async () => (await queue.getDelayedCount()) === 1);
   expect(app.get(Delayed).runs).toBe(0);
   await holder.release();

@@ -23,12 +23,12 @@ it('gives @nestjs/idempotency records that are open while the application lives'
     const module = Test.createTestingModule({ providers: [IdempotencyStorage, store] });
     const app = await (await module.setLogger(silent).compile()).init();
     const source = app.get(IdempotencyStorage).source!;
-    expect(await source.acquire('k', 'one', 'f', 1_000)).toEqual({ state: 'acquired' });
+    expect(await source.acquire('k', 'one', 'f', 60_000)).toEqual({ state: 'acquired' });
     expect(await source.complete('k', 'one', { paid: true }, 60_000)).toBe(true);
     const completed = { state: 'completed', fingerprint: 'f', response: { paid: true } };
-    expect(await source.acquire('k', 'two', 'f', 1_000)).toEqual(completed);
+    expect(await source.acquire('k', 'two', 'f', 60_000)).toEqual(completed);
     await app.close();
-    await expect(source.acquire('k', 'two', 'f', 1_000)).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE' });
+    await expect(source.acquire('k', 'two', 'f', 60_000)).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE' });
   } finally {
     await redis.stop();
   }

@@ -2,9 +2,12 @@ import { expect, it } from '@jest/globals';
 import { resolve } from 'node:path';
 import ts from 'typescript';
 
+/** Parsing the library and its dependencies is most of the work, so all cases share the result. */
+const parsed = new Map<string, ts.SourceFile | undefined>();
+
 /** What the compiler says of a use of the decorator, in one text for each problem. */
 function problemsOf(use: string, method: string): string[] {
-  const path = resolve('test/unit/decorators/example.ts');
+  const path = resolve('test/integration/compiler/example.ts');
   const text = `import { DistributedLock } from '../../../lib/index.js';
     export class Orders { ${use} ${method} }`;
   const { config } = ts.readConfigFile('tsconfig.json', (file) => ts.sys.readFile(file));
@@ -14,8 +17,11 @@ function problemsOf(use: string, method: string): string[] {
     ...host,
     fileExists: (file) => file === path || host.fileExists(file),
     readFile: (file) => (file === path ? text : host.readFile(file)),
-    getSourceFile: (file, language) =>
-      file === path ? ts.createSourceFile(file, text, language) : host.getSourceFile(file, language),
+    getSourceFile: (file, language) => {
+      if (file === path) return ts.createSourceFile(file, text, language);
+      if (!parsed.has(file)) parsed.set(file, host.getSourceFile(file, language));
+      return parsed.get(file);
+    },
   });
   const source = program.getSourceFile(path);
   return program

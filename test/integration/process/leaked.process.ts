@@ -1,13 +1,16 @@
 // Handles that are dropped, with and without release(). Run with --expose-gc.
-import { setTimeout as sleep } from 'node:timers/promises';
+import { setImmediate } from 'node:timers/promises';
 import { LockEngine } from '../../../lib/core/engine/lock.engine.js';
 import { LockRuntime } from '../../../lib/core/lock.runtime.js';
 import { LockService } from '../../../lib/index.js';
 import { DEFAULT_LOCK_OPTIONS } from '../../../lib/core/options/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
+import { manualClock } from '../../../lib/testing/manual-clock.js';
 
+const clock = manualClock();
 const engine = new LockEngine({
-  stores: new Map([['default', memoryStore()]]),
+  stores: new Map([['default', memoryStore({ clock })]]),
+  clock,
   label: 'test',
   handOff: { max: 1, time: 1 },
 });
@@ -27,9 +30,9 @@ let renewed = 0;
 locks.on('renewed', ({ key }) => (renewed += key === 'dropped' ? 1 : 0));
 for (let round = 0; round < 50 && leaked.length === 0; round += 1) {
   (globalThis as { gc?: () => void }).gc?.();
-  await sleep(20);
+  await setImmediate();
 }
-await sleep(300);
+await clock.advance(300);
 const held = (await locks.inspect('dropped')) !== undefined;
 console.log(JSON.stringify({ leaked, held, renewed: renewed > 0, kept: kept.held }));
 await engine.close(0);

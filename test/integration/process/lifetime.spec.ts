@@ -3,7 +3,8 @@ import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 
 const outputOf = async (script: string, ...flags: string[]): Promise<string> =>
-  (await promisify(execFile)(process.execPath, [...flags, '--import', 'tsx', `test/unit/engine/${script}`])).stdout;
+  (await promisify(execFile)(process.execPath, [...flags, '--import', 'tsx', `test/integration/process/${script}`]))
+    .stdout;
 
 it('a start that fails late is reported, although nothing else keeps the process alive', async () => {
   expect(await outputOf('opening.process.ts')).toContain('nobody has connected the client');
@@ -20,4 +21,14 @@ it('a handle that is dropped without release() is reported, and its lock is kept
     renewed: true,
     kept: true,
   });
+});
+
+it('fakeLockService() keeps no process alive, not even with a lock that is never released', async () => {
+  const script = `
+      import { fakeLockService } from './lib/testing/index.ts';
+      await fakeLockService().acquire('k');
+      console.log('end of the script');`;
+  const args = ['--import', 'tsx', '--input-type=module', '-e', script];
+  const { stdout } = await promisify(execFile)(process.execPath, args, { timeout: 20_000 });
+  expect(stdout).toContain('end of the script');
 });
