@@ -1,9 +1,25 @@
-/** @type {import('jest').Config} */
-export default {
-  testEnvironment: '<rootDir>/test/support/stall-aware.environment.mjs',
-  roots: ['<rootDir>/test'],
-  testMatch: ['**/*.spec.ts'],
-  testTimeout: 30_000,
+import { availableParallelism } from 'node:os';
+import { hasServer, serverUrl } from './test/support/servers/binaries.mjs';
+
+const SERVERS = ['redis', 'redlock', 'postgres', 'pgbouncer', 'mysql', 'etcd', 'zookeeper', 'sqlite'];
+
+const SLOW = '[.]slow[.]spec[.]ts$';
+const CONTRACT = '([.](table|row|advisory|named|node-redis))?[.]spec';
+
+/** Matches the specs whose file name mentions a missing server. Contract tests can use an external server instead. */
+function unavailable(servers) {
+  return servers
+    .filter((name) => !hasServer(name))
+    .map((name) => {
+      const exception = serverUrl(name) ? `^(?!.*/integration/stores/${name}${CONTRACT}).*` : '';
+      return `${exception}[/.]${name}[.-][^/]*$`;
+    });
+}
+
+const shared = {
+  testEnvironment: '<rootDir>/test/support/environment.mjs',
+  // With lib, coverage also reports the files that no spec loads.
+  roots: ['<rootDir>/lib', '<rootDir>/test'],
   // `.js` first: an installed package that also ships its sources must not be loaded from them.
   moduleFileExtensions: ['js', 'mjs', 'cjs', 'ts', 'json', 'node'],
   extensionsToTreatAsEsm: ['.ts'],
@@ -31,4 +47,40 @@ export default {
       },
     ],
   },
+};
+
+const project = (displayName, patterns, { ignore = [], servers = SERVERS, globals = {} } = {}) => ({
+  ...shared,
+  displayName,
+  globals,
+  testMatch: patterns.map((pattern) => `<rootDir>/test/${pattern}.spec.ts`),
+  testPathIgnorePatterns: ['/node_modules/', ...ignore, ...unavailable(servers)],
+});
+
+/** @type {import('jest').Config} */
+export default {
+  projects: [
+    // `npm test` runs these four.
+    project('unit', ['unit/**/*'], { ignore: [SLOW], servers: ['sqlite'] }),
+    project('simulation', ['simulation/**/*'], { ignore: [SLOW] }),
+    project('e2e', ['e2e/**/*'], { ignore: [SLOW] }),
+    project('integration', ['integration/**/*'], { ignore: [SLOW] }),
+
+    project('slow', ['{unit,simulation,e2e,integration}/**/*.slow']),
+    // Repeats on MySQL what the other projects run on MariaDB, if both are installed.
+    project('mysql8', ['integration/**/{mysql,mysql.*,*.mysql,*.mysql.*}'], {
+      ignore: hasServer('mariadb') && hasServer('mysql8') ? [] : ['.'],
+      globals: { PREFER_MYSQL: true },
+    }),
+    project('faults', ['faults/**/*']),
+    project('browser', ['browser/**/*']),
+    project('package', ['package/*']),
+  ],
+  testTimeout: 60_000,
+  // One more than the cores, because many specs wait for a server or a lease.
+  maxWorkers: Math.min(availableParallelism() + 1, 8),
+  // Jest never unloads the ES modules of a spec.
+  workerIdleMemoryLimit: '800MB',
+  collectCoverageFrom: ['lib/**/*.ts'],
+  coverageReporters: ['text-summary', 'lcov'],
 };

@@ -104,3 +104,6 @@ export function hasServer(name) {
   }
   return Boolean(DETECTORS[name]());
 }
+
+/** Returns the URL of an external server, from `TEST_<NAME>_URL`. */
+export const serverUrl = (name) => env[`TEST_${name.toUpperCase()}_URL`] || undefined;

@@ -3,6 +3,7 @@ import { mkdtemp, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
+import { binary, findMysqld, hasServer } from './binaries.mjs';
 import { freePort } from './redis/redis-server.js';
 import { ServerProcess } from './server-process.js';
 import { TestServer } from './test-server.js';
@@ -32,7 +33,7 @@ const mariadb: Product = {
   args: ['--skip-name-resolve', MARIADB_LOG],
   install: (data, args) =>
     run(
-      'mariadb-install-db',
+      binary('mariadb-install-db'),
       ['--no-defaults', data, '--auth-root-authentication-method=normal', MARIADB_LOG, ...args],
       {
         timeout: 60_000,
@@ -52,8 +53,9 @@ const mysql = (program: string): Product => ({
   },
 });
 
-/** The program of MySQL where a run asks for it; set by the scripts for a Jest project, or for all by the environment. */
-const mysqld = (globalThis as { MYSQLD?: string }).MYSQLD ?? process.env['MYSQLD'];
+// MariaDB is the default. The Jest project `mysql8` sets this global.
+const { PREFER_MYSQL } = globalThis as { PREFER_MYSQL?: boolean };
+const mysqld = PREFER_MYSQL || !hasServer('mariadb') ? findMysqld() : undefined;
 /** What the tests run on. */
 export const SERVER_NAME = mysqld ? 'MySQL' : 'MariaDB';
 export const onMysql = Boolean(mysqld);

@@ -1,30 +1,15 @@
-import { execFile } from 'node:child_process';
+import { execFile, spawnSync } from 'node:child_process';
 import { chownSync, existsSync, mkdtempSync, readdirSync, readFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { delimiter, join } from 'node:path';
+import { join } from 'node:path';
 import { promisify } from 'node:util';
+import { binary } from './binaries.mjs';
 import { freePort } from './redis/redis-server.js';
 import { ServerProcess } from './server-process.js';
 import { TestServer } from './test-server.js';
 
 const run = promisify(execFile);
 const USER = 'postgres';
-
-/** Where Debian, Homebrew and others keep the programs of the server: not always on the PATH. */
-export function postgresProgram(name: string): string {
-  const roots = ['/usr/lib/postgresql', '/usr/pgsql'];
-  const versions = roots.flatMap((root) =>
-    existsSync(root) ? readdirSync(root).map((version) => join(root, version)) : [],
-  );
-  const newestFirst = versions.sort((a, b) => b.localeCompare(a, undefined, { numeric: true }));
-  const folders = [
-    ...newestFirst.map((version) => join(version, 'bin')),
-    ...(process.env['PATH'] ?? '').split(delimiter),
-  ];
-  const found = folders.map((folder) => join(folder, name)).find((file) => existsSync(file));
-  if (!found) throw new Error(`${name} was not found: is PostgreSQL installed?`);
-  return found;
-}
 
 /** The user to run a server as that refuses to be run by root. */
 export function serverUser(): { uid?: number; gid?: number } {
@@ -58,7 +43,7 @@ export class PostgresServer extends TestServer {
   static async start(settings: Readonly<Record<string, string>> = {}): Promise<PostgresServer> {
     const folder = serverFolder('postgres-test-');
     const options = ['-D', folder, '-U', USER, '--auth=trust', '--no-sync', '--encoding=UTF8', '--locale=C'];
-    await run(postgresProgram('initdb'), options, { ...serverUser(), cwd: folder, timeout: 60_000 });
+    await run(binary('initdb'), options, { ...serverUser(), cwd: folder, timeout: 60_000 });
     const server = new PostgresServer(await freePort(), folder, settings);
     await server.run();
     return server;
@@ -83,7 +68,7 @@ export class PostgresServer extends TestServer {
     };
     const options = Object.entries(settings).flatMap(([name, value]) => ['-c', `${name}=${value}`]);
     this.process = new ServerProcess(
-      postgresProgram('postgres'),
+      'postgres',
       ['-D', this.folder, '-p', String(this.port), ...options],
       { ...serverUser(), cwd: this.folder, detached: true, pidsOf: withChildren },
     );
@@ -93,6 +78,10 @@ export class PostgresServer extends TestServer {
 
 // Each session is a process group of its own, so that the group of the first reaches only that one.
 function withChildren(parent: number): number[] {
+  if (!existsSync('/proc')) {
+    const { stdout } = spawnSync('pgrep', ['-P', String(parent)], { encoding: 'utf8' });
+    return [parent, ...stdout.split('\n').filter(Boolean).map(Number)];
+  }
   const pids = readdirSync('/proc').filter((name) => /^\d+$/.test(name));
   return [parent, ...pids.filter((pid) => parentOf(pid) === parent).map(Number)];
 }

@@ -1,15 +1,21 @@
 import { spawn, type ChildProcess, type SpawnOptions } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { isAbsolute, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { binary } from './binaries.mjs';
 
 export interface ServerProcessOptions extends Pick<SpawnOptions, 'cwd' | 'uid' | 'gid' | 'detached'> {
   /** All processes of the server, of which the first was started. Default: that one alone. */
   readonly pidsOf?: (first: number) => readonly number[];
 }
 
-/** A server's process. One that its test leaves behind ends with the test's own. */
+const runningServers = new Set<ServerProcess>();
+// Read by the Jest environment. The listener serves the tools that start servers outside of Jest.
+Object.assign(globalThis, { runningServers });
+process.once('exit', () => runningServers.forEach((server) => void server.kill()));
+
+/** The process of a server. It is killed at the latest when the spec or tool that started it ends. */
 export class ServerProcess {
   readonly #process: ChildProcess;
   readonly #pidsOf: (first: number) => readonly number[];
@@ -17,22 +23,21 @@ export class ServerProcess {
   #output = '';
 
   constructor(
-    program: string,
+    readonly name: string,
     args: readonly string[],
     { pidsOf = (first) => [first], ...options }: ServerProcessOptions = {},
   ) {
-    const started = spawn(program, args, { ...options, stdio: ['ignore', 'pipe', 'pipe'] });
+    const started = spawn(isAbsolute(name) ? name : binary(name), args, { ...options, stdio: ['ignore', 'pipe', 'pipe'] });
     this.#process = started;
     this.#pidsOf = pidsOf;
-    const end = (): void => this.#signal('SIGKILL');
-    process.once('exit', end);
-    started.once('exit', () => process.off('exit', end));
+    runningServers.add(this);
+    started.once('exit', () => runningServers.delete(this));
     for (const stream of [started.stdout, started.stderr]) {
       stream.on('data', (chunk: Buffer) => (this.#output = (this.#output + chunk.toString()).slice(-20_000)));
     }
     this.#failed = new Promise<never>((_, reject) => {
-      started.once('error', (cause) => reject(new Error(`${program} cannot be run: is it installed?`, { cause })));
-      started.once('exit', (code) => reject(new Error(`${program} ended with code ${code}:\n${this.#output}`)));
+      started.once('error', (cause) => reject(new Error(`${name} cannot be run: is it installed?`, { cause })));
+      started.once('exit', (code) => reject(new Error(`${name} ended with code ${code}:\n${this.#output}`)));
     });
     this.#failed.catch(() => undefined);
   }

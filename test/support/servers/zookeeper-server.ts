@@ -3,6 +3,7 @@ import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { findZookeeper } from './binaries.mjs';
 import { freePort } from './redis/redis-server.js';
 import { ServerProcess } from './server-process.js';
 import { TestServer } from './test-server.js';
@@ -18,8 +19,6 @@ export interface ZookeeperServerOptions {
 
 /** ms. A session is two of them long at the least. */
 export const TICK_TIME = 500;
-
-const JAR = '/usr/share/java/zookeeper.jar';
 
 /** A ZooKeeper server of one's own, on a free port, in a temporary folder. */
 export class ZookeeperServer extends TestServer {
@@ -58,12 +57,14 @@ export class ZookeeperServer extends TestServer {
 
   /** Starts the process without waiting for it: alone, a member of an ensemble does not become ready. */
   launch(): void {
+    const installation = findZookeeper();
+    if (!installation) throw new Error('ZooKeeper was not found. Set ZOOKEEPER_HOME, or run: npm run setup:servers');
     const { properties = [] } = this.options;
     // Little memory, and quick to start. What is written need not be on the disk: the machine outlives the test.
     const machine = ['-Xmx128m', '-Xshare:auto', '-XX:+UseSerialGC', '-XX:TieredStopAtLevel=1', '-XX:-UsePerfData'];
     const quick = ['-Dzookeeper.forceSync=no', '-Dznode.container.checkIntervalMs=60000'];
-    const args = [...machine, ...quick, ...properties, '-cp', JAR, this.#main, join(this.folder, 'zoo.cfg')];
-    this.process = new ServerProcess('java', args);
+    const args = [...machine, ...quick, ...properties, '-cp', installation.classPath, this.#main, join(this.folder, 'zoo.cfg')];
+    this.process = new ServerProcess(installation.java, args);
   }
 
   /** What it answers to one of its four-letter words. */

@@ -13,7 +13,7 @@ import { resolve } from 'node:path';
 import { examples, pages, runnable, type Example } from '../documentation.js';
 
 /* eslint-disable @typescript-eslint/no-explicit-any -- Half of these packages have no types, or types of another Nest. */
-const load = createRequire(resolve('tools/benchmark/packages/package.json')) as (name: string) => any;
+const load = createRequire(resolve('tools/benchmark/package.json')) as (name: string) => any;
 const common = load('@nestjs/common');
 const core = load('@nestjs/core');
 const url = process.argv[2]!;
