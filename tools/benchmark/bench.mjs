@@ -1,14 +1,13 @@
 // What a lock costs, alone and beside others. Figures are of the machine they were taken on: compare ratios.
-import { fork } from 'node:child_process';
+import { execFileSync, fork } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { availableParallelism, cpus, loadavg, release, tmpdir, totalmem, type } from 'node:os';
 import { join } from 'node:path';
-import { benchmarks, serversOf, withPeers } from './suites/index.mjs';
+import { benchmarks, serversOf } from './suites/index.mjs';
 import { printChanges } from './support/compare.mjs';
 import { cleanUp, onEnd } from '../../scripts/support/cleanup.mjs';
 import { readOptions } from '../../scripts/support/options.mjs';
-import { prepare } from '../../scripts/support/prepare.mjs';
 import { place, placement } from './support/placement.mjs';
 import { root } from '../../scripts/support/run.mjs';
 import { SERVERS } from '../../scripts/support/servers.mjs';
@@ -46,12 +45,7 @@ async function main() {
   if (options.compare) return printChanges(readRun(options.compare), readRun(options.others[0]));
   if (options.page) return writePage(options.page);
   const wanted = benchmarks.filter((name) => options.only?.split(',').includes(name) ?? true);
-  const servers = [...new Set(wanted.flatMap((name) => serversOf[name] ?? []))].map((name) => [name, SERVERS[name]]);
-  const missing = servers.filter(([, { variable }]) => process.env[variable] === undefined);
-  // One of its contestants is a program.
-  const contestants = wanted.includes('etcd-hot-key') ? ['etcdctl'] : [];
-  if (wanted.some((name) => withPeers.includes(name))) contestants.push('benchmark-packages');
-  await prepare(...new Set(missing.map(([, { program }]) => program)), ...contestants);
+  installServers(wanted.flatMap((name) => serversOf[name] ?? []));
 
   const started = performance.now();
   const folder = mkdtempSync(join(tmpdir(), 'lock-bench-'));
@@ -88,8 +82,15 @@ async function main() {
   return problems.length === 0 ? 0 : 1;
 }
 
+/** Installs the servers for which the environment has no URL. */
+function installServers(names) {
+  const local = names.filter((name) => process.env[SERVERS[name].variable] === undefined);
+  const servers = new Set(local.map((name) => (name === 'redlock' ? 'redis' : name)));
+  if (servers.size === 0) return;
+  execFileSync(process.execPath, [join(root, 'scripts/setup-servers.mjs'), ...servers], { stdio: 'inherit' });
+}
+
 async function writePage(file) {
-  await prepare('benchmark-packages');
   const { performancePage } = await import('./page/index.mjs');
   await performancePage(readRun(file), join(root, 'docs'));
   return 0;

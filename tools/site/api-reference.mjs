@@ -1,5 +1,6 @@
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { Application, Converter } from 'typedoc';
 import { root } from '../../scripts/support/run.mjs';
 
 const { name: packageName, exports: subpaths } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
@@ -26,8 +27,6 @@ export async function writeApiReference(folder) {
  * @throws Error when an exported type refers to one that is not exported, or a link is broken
  */
 export async function readApi(folder = 'nowhere') {
-  // Not at the top: the scripts are loaded before they install what they need.
-  const { Application, Converter } = await import('typedoc');
   const pages = entryPoints();
   const app = await Application.bootstrapWithPlugins({
     options: join(root, 'tools/site/typedoc.json'),

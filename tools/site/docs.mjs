@@ -1,12 +1,12 @@
 // Updates the generated tables in the documentation, and builds the documentation site.
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import * as vitepress from 'vitepress';
 import { writeApiReference } from './api-reference.mjs';
-import { ensureBuild, ensureDependencies, ensureScriptPackages } from '../../scripts/support/ensure.mjs';
 import { guaranteesTable, withGuarantees } from './guarantees-table.mjs';
 import { metricsTable, withMetrics } from './metrics-table.mjs';
 import { readOptions } from '../../scripts/support/options.mjs';
-import { root, run } from '../../scripts/support/run.mjs';
+import { root } from '../../scripts/support/run.mjs';
 import { documentedStores } from '../../scripts/support/stores.mjs';
 
 const usage = `npm run docs [-- --serve | --no-site]
@@ -15,10 +15,8 @@ const usage = `npm run docs [-- --serve | --no-site]
   --no-site  only updates the tables of guarantees and metrics`;
 
 const { serve, 'no-site': noSite } = readOptions(usage, { serve: { type: 'boolean' }, 'no-site': { type: 'boolean' } });
-await ensureDependencies();
-await ensureScriptPackages();
-await ensureBuild();
-const stores = await documentedStores((name) => import(`nestjs-distributed-lock/${name}`));
+
+const stores = await documentedStores((name) => import(`../../dist/esm/stores/${name}/index.js`));
 for (const [language, name] of Object.entries({ en: 'README.md', zh: 'README.zh-CN.md' })) {
   const readme = join(root, name);
   writeFileSync(readme, withGuarantees(readFileSync(readme, 'utf8'), guaranteesTable(stores, language)));
@@ -31,10 +29,8 @@ writeFileSync(observability, withMetrics(readFileSync(observability, 'utf8'), me
 
 if (!noSite) {
   await writeApiReference(join(root, 'docs/api'));
-  const vitepress = (command) =>
-    run(process.execPath, ['scripts/node_modules/vitepress/bin/vitepress.js', command, 'tools/site']);
-  process.exitCode = await vitepress('build');
-  if (process.exitCode === 0)
-    console.log('\nThe site is in tools/site/.vitepress/dist. To read it: npm run docs -- --serve');
-  if (process.exitCode === 0 && serve) await vitepress('preview');
+  const site = join(root, 'tools/site');
+  await vitepress.build(site);
+  if (serve) await vitepress.serve({ root: site });
+  else console.log('The site is in tools/site/.vitepress/dist. To read it: npm run docs -- --serve');
 }

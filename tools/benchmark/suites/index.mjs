@@ -53,16 +53,3 @@ export const serversOf = {
   scale: ['redis'],
   leaks: ['redis'],
 };
-
-/** Those that measure other libraries too, or with the help of some. */
-export const withPeers = [
-  'redis',
-  'redis-parallel',
-  'redis-hot-key',
-  'idempotency',
-  'sqlite',
-  'sqlite-hot-key',
-  'postgres',
-  'http',
-  'hand-off',
-];

@@ -13,7 +13,7 @@ export default defineConfig({
   title: 'nestjs-distributed-lock',
   description: 'Distributed locks for NestJS services that run as more than one process',
   srcDir: root,
-  srcExclude: ['{lib,sample-app,scripts,test,tools}/**'],
+  srcExclude: ['{etc,lib,sample-app,scripts,test,tools}/**'],
   rewrites,
   markdown: {
     config: extendMarkdown,
