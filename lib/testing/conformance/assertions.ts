@@ -34,15 +34,3 @@ export function succeeds(promise: Promise<unknown>): Promise<boolean> {
     () => false,
   );
 }
-
-/** @returns how long it took, in ms */
-export async function timeOf(work: () => Promise<unknown>): Promise<number> {
-  const start = performance.now();
-  await work();
-  return performance.now() - start;
-}
-
-/** A wait ends when it is over, on a busy machine somewhat later. */
-export function assertWaited(waited: number, wait: number, most = wait * 2 + 200): void {
-  assert.ok(waited >= wait - 5 && waited < most, `waited ${waited} ms for ${wait} ms`);
-}

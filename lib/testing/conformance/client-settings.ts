@@ -23,7 +23,7 @@ export function clientSettings(suite: ConformanceSuite): void {
           last = hold.fence;
           assert.equal(await context.attempt(plain, key), undefined);
           assert.deepEqual(shown(await shaped.inspect(key)), shown(await plain.inspect(key)));
-          const renewed = await shaped.renew?.([{ hold, ttl: context.ms(10_000) }]);
+          const renewed = await shaped.renew?.([{ hold, ttl: context.longTtl }]);
           assert.deepEqual(renewed ?? ['renewed'], ['renewed']);
           assert.equal(await hold.release(), true);
         }
@@ -35,7 +35,7 @@ export function clientSettings(suite: ConformanceSuite): void {
         assert.equal(await context.attempt(shaped, key), undefined);
         const waiter = await context.queue(shaped, key);
         assert.equal(await other.release(), true);
-        await context.soonDone(waiter.hold(), 'the key');
+        await context.completes(waiter.hold(), 'the key');
         assert.equal(await shaped.forceRelease(key), true);
 
         const left = await context.take(shaped, key);

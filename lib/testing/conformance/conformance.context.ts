@@ -3,9 +3,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { EXCLUSIVE, type AcquireRequest, type LockStore, type StoreHold } from '../../core/contract/index.js';
 import { ownerToken } from '../../core/engine/owner-token.js';
 import type { StoreConformance } from './conformance.options.js';
-import { EngineProcess, type ProcessOptions } from './engine-process.js';
+import { EngineProcess, LONG_TTL, type ProcessOptions } from './engine-process.js';
 import { Queued } from './queued.js';
-import { waitingStore } from './wrapped-stores.js';
+import { waitingStore } from './waiting-store.js';
 
 type RequestOptions = Partial<Omit<AcquireRequest, 'key'>>;
 
@@ -16,6 +16,9 @@ interface StartOptions extends ProcessOptions {
   readonly open?: boolean;
   readonly store?: LockStore;
 }
+
+/** How long a test waits for something that must happen, in ms. It detects a hang and says nothing about speed. */
+const TIMEOUT = 20_000;
 
 let keys = 0;
 
@@ -28,9 +31,14 @@ export class ConformanceContext {
     this.timeScale = options.timeScale ?? 1;
   }
 
-  /** In ms: a short lease, or a session's time. */
-  get lease(): number {
-    return this.options.sessionTime ?? this.ms(1_000);
+  /** A ttl in ms that a test can wait out, and that survives a stall of one second between two renewals. */
+  get shortTtl(): number {
+    return this.options.sessionTime ?? this.ms(2_500);
+  }
+
+  /** The default ttl in ms. It outlasts the test, so that expiry cannot stand in for a release. */
+  get longTtl(): number {
+    return this.ms(LONG_TTL);
   }
 
   ms(duration: number): number {
@@ -81,7 +89,7 @@ export class ConformanceContext {
       owner: ownerToken(),
       label: 'conformance',
       mode: EXCLUSIVE,
-      ttl: this.ms(10_000),
+      ttl: this.longTtl,
       wait: false,
       signal: new AbortController().signal,
       onStatus: () => undefined,
@@ -102,6 +110,13 @@ export class ConformanceContext {
     return hold;
   }
 
+  /** Shortens a lease and waits until it has expired. Acquiring with so short a ttl could fail on a slow machine. */
+  async expire(store: LockStore, hold: StoreHold): Promise<StoreHold> {
+    await store.renew?.([{ hold, ttl: this.ms(100) }]);
+    await this.sleep(200);
+    return hold;
+  }
+
   /** Whether one try gets the key; `false` also where the store does not answer. */
   async getsKey(store: LockStore, key: string, options?: RequestOptions): Promise<boolean> {
     return (await this.attempt(store, key, options).catch(() => undefined)) !== undefined;
@@ -109,7 +124,7 @@ export class ConformanceContext {
 
   /** Whether another owner is refused. */
   async isTaken(store: LockStore, key: string): Promise<boolean> {
-    const hold = await this.attempt(store, key, { ttl: this.ms(200) });
+    const hold = await this.attempt(store, key);
     await hold?.release();
     return hold === undefined;
   }
@@ -123,7 +138,7 @@ export class ConformanceContext {
     };
     const queued = new Queued(store, this.request(key, { ...options, wait: true, onStatus }));
     this.onEnd(() => queued.abort());
-    await this.soonDone(contended, 'the store to report that it waits');
+    await this.completes(contended, 'the store to report that it waits');
     return queued;
   }
 
@@ -134,10 +149,10 @@ export class ConformanceContext {
   }
 
   /** The promise's value, or a failure that names what was waited for. */
-  async within<T>(duration: number, promise: Promise<T>, what: string): Promise<T> {
+  async completes<T>(promise: Promise<T>, what: string, duration = TIMEOUT): Promise<T> {
     const controller = new AbortController();
     const timeout = sleep(this.ms(duration), undefined, { signal: controller.signal }).then(
-      () => assert.fail(`waited ${this.ms(duration)} ms in vain for ${what}`),
+      () => assert.fail(`timed out after ${this.ms(duration)} ms waiting for ${what}`),
       () => new Promise<never>(() => undefined),
     );
     try {
@@ -147,18 +162,18 @@ export class ConformanceContext {
     }
   }
 
-  /** "At once": far longer than it should take, far shorter than a lease of the default length. */
-  soonDone<T>(promise: Promise<T>, what: string): Promise<T> {
-    return this.within(2_000, promise, what);
-  }
-
-  /** Asks until the answer is yes. */
-  async eventually(condition: () => boolean | Promise<boolean>, what: string, duration = 2_000): Promise<void> {
+  /** Polls until the condition is true. */
+  async eventually(condition: () => boolean | Promise<boolean>, what: string, duration = TIMEOUT): Promise<void> {
     const deadline = performance.now() + this.ms(duration);
     while (!(await condition())) {
-      assert.ok(performance.now() < deadline, `waited ${this.ms(duration)} ms in vain for ${what}`);
-      await sleep(2);
+      assert.ok(performance.now() < deadline, `timed out after ${this.ms(duration)} ms waiting for ${what}`);
+      await sleep(10);
     }
+  }
+
+  /** Waits until the key has `count` waiters. Resolves at once for a store that does not count them. */
+  waiters(store: LockStore, key: string, count: number): Promise<void> {
+    return this.eventually(async () => ((await store.inspect(key))?.waiters ?? count) === count, `${count} waiters`);
   }
 
   onEnd(cleanUp: () => unknown): void {

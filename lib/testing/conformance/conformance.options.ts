@@ -44,11 +44,11 @@ export interface StoreConformance {
   readonly hooks: ConformanceHooks;
   /** Stores on the same backend whose clients are configured to return values in other forms: parsers, numbers as text, rows as arrays. */
   readonly clientSettings: Hook<Readonly<Record<string, CreateWithSettings>>>;
-  /** `store`: only the store by itself, for further clients of one server. `engine`: only what `store` leaves out. Default `all`. */
-  readonly groups?: 'all' | 'store' | 'engine';
+  /** `store` omits the tests that run through the engine, which a second client of the same store need not repeat. Default `all`. */
+  readonly groups?: 'all' | 'store';
   /** Factor for every lease, wait and bound: 1 for leases in ms (shortest: 100 ms), 20 for leases in whole seconds, from two. Default 1. */
   readonly timeScale?: number;
-  /** The shortest session timeout of the backend in ms, where locks live in sessions. Default 1000. */
+  /** The session timeout in ms, for a store whose sessions do not follow the `ttl` of a lock. Default 2500, times `timeScale`. */
   readonly sessionTime?: number;
 }
 

@@ -21,9 +21,9 @@ interface GroupOf<Client> {
   ) => void;
 }
 
-const TEST_TIMEOUT = 30_000;
+const TEST_TIMEOUT = 90_000;
 // Ends a test that hangs before its runner does, so that faults are ended and stores closed.
-const BODY_TIMEOUT = 25_000;
+const BODY_TIMEOUT = 60_000;
 
 /** Where the parts of the suite put their tests. */
 export class ConformanceSuite {
@@ -63,7 +63,7 @@ export class ConformanceSuite {
     const run = async (): Promise<void> => {
       const context = new ConformanceContext(this.options);
       try {
-        await context.within(BODY_TIMEOUT, body(context), 'the test to end');
+        await context.completes(body(context), 'the test to end', BODY_TIMEOUT);
       } finally {
         await context.end();
       }

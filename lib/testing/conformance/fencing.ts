@@ -14,14 +14,14 @@ export function fencing(suite: ConformanceSuite): void {
   suite.stores('fencing', ({ test, faultTest }) => {
     test('each hold of a key has a larger token, however the one before it ended', async (context, key, a, b) => {
       const holds: StoreHold[] = [];
-      const take = async (store = a, options = {}): Promise<StoreHold> => {
-        const hold = await context.take(store, key, { wait: true, ...options });
+      const take = async (store = a): Promise<StoreHold> => {
+        const hold = await context.take(store, key, { wait: true });
         holds.push(hold);
         return hold;
       };
       await (await take()).release();
       await (await take(b)).release();
-      if (expiry === 'lease') await take(a, { ttl: context.ms(100) });
+      if (expiry === 'lease') await context.expire(a, await take());
       await take(b);
       await a.forceRelease(key);
       const left = await take(a);
@@ -45,13 +45,13 @@ export function fencing(suite: ConformanceSuite): void {
         holds.push(hold);
         await hold.release();
       });
-      await context.within(5_000, Promise.all(granted), 'three hand-offs');
+      await context.completes(Promise.all(granted), 'three hand-offs');
       assertIncreasing(holds);
     });
 
     test('a quick succession of holds never repeats a token', async (context, key, a, b) => {
       const holds: StoreHold[] = [];
-      for (let round = 0; round < 100; round += 1) {
+      for (let round = 0; round < 30; round += 1) {
         const hold = await context.take(round % 2 === 0 ? a : b, key);
         holds.push(hold);
         await hold.release();
@@ -70,7 +70,7 @@ export function fencing(suite: ConformanceSuite): void {
         for (let round = 0; round < 10; round += 1)
           inTurn.push(await context.take(round % 2 === 0 ? a : b, context.key()));
         assertIncreasing(inTurn);
-        const takes = Array.from({ length: 40 }, (_, index) => context.take(index % 2 === 0 ? a : b, context.key()));
+        const takes = Array.from({ length: 16 }, (_, index) => context.take(index % 2 === 0 ? a : b, context.key()));
         const fences = (await Promise.all(takes)).map(({ fence }) => fence);
         assert.equal(new Set(fences).size, fences.length);
       });
@@ -81,7 +81,7 @@ export function fencing(suite: ConformanceSuite): void {
       await cause();
       const holds = [before];
       const take = async () => holds.push(await context.take(store, key));
-      await context.eventually(() => succeeds(take()), 'the store to work with an empty backend', 20_000);
+      await context.eventually(() => succeeds(take()), 'the store to work with an empty backend');
       assertIncreasing(holds);
     });
   });

@@ -45,7 +45,7 @@ export function keys(suite: ConformanceSuite): void {
           assert.equal(await context.attempt(b, key), undefined);
         }
         for (const [index, hold] of holds.entries()) {
-          const outcomes = await a.renew?.([{ hold, ttl: context.ms(10_000) }]);
+          const outcomes = await a.renew?.([{ hold, ttl: context.longTtl }]);
           assert.deepEqual(outcomes ?? ['renewed'], ['renewed']);
           assert.equal(await hold.release(), true);
           for (const later of holds.slice(index + 1)) assertHolder(await b.inspect(later.key), later.owner);
@@ -58,7 +58,7 @@ export function keys(suite: ConformanceSuite): void {
         const hold = await context.take(a, key);
         const waiter = await context.queue(b, key);
         await hold.release();
-        await (await context.soonDone(waiter.hold(), `a waiter for ${key.slice(0, 20)}`)).release();
+        await (await context.completes(waiter.hold(), `a waiter for ${key.slice(0, 20)}`)).release();
       }
     });
   });

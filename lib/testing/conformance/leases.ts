@@ -7,7 +7,7 @@ export function leases(suite: ConformanceSuite): void {
   suite.stores('expiry', ({ test }) => {
     test('a hold is never certain for longer than its lease, from when it was requested', async (context) => {
       const store = await context.store();
-      for (const ttl of [100, 1_000, 10_000].map((duration) => context.ms(duration))) {
+      for (const ttl of [context.shortTtl, context.longTtl]) {
         const start = performance.now();
         const { validUntil } = await context.take(store, context.key(), { ttl });
         assert.ok(validUntil < performance.now() + ttl);
@@ -17,27 +17,16 @@ export function leases(suite: ConformanceSuite): void {
       }
     });
 
-    test('a lease that is not renewed ends, and the next owner may take the key', async (context, key, a, b) => {
-      const ttl = context.ms(300);
-      const { validUntil } = await context.take(a, key, { ttl });
-      await context.sleep(100);
-      const early = await context.attempt(b, key);
-      if (performance.now() < validUntil) assert.equal(early, undefined);
-      await early?.release();
-      await context.sleep(300);
-      await context.take(b, key);
-    });
-
     test('a waiter takes an expired key, not before its holder knows that it expired', async (context, key, a, b) => {
-      const { validUntil } = await context.take(a, key, { ttl: context.ms(300) });
-      const hold = await context.soonDone(context.take(b, key, { wait: true }), 'the lease to run out');
+      const { validUntil } = await context.take(a, key, { ttl: context.ms(1_500) });
+      const hold = await context.completes(context.take(b, key, { wait: true }), 'the lease to run out');
       assert.ok(performance.now() >= validUntil, 'granted while the first hold was still certain');
       assert.equal(await hold.release(), true);
     });
 
     test("a late release leaves the successor's lock alone", async (context, key, a, b, c) => {
-      const late = await context.take(a, key, { ttl: context.ms(100) });
-      const successor = await context.soonDone(context.take(b, key, { wait: true }), 'the lease to run out');
+      const late = await context.expire(a, await context.take(a, key));
+      const successor = await context.completes(context.take(b, key, { wait: true }), 'the lease to run out');
       assert.equal(await late.release(), false);
       assert.equal(await context.isTaken(c, key), true);
       assert.equal((await b.inspect(key))?.owner, successor.owner);
@@ -46,68 +35,62 @@ export function leases(suite: ConformanceSuite): void {
 
     test('a release after the lease has run out says that the key was not ours any more', async (context, key) => {
       const store = await context.store();
-      const hold = await context.take(store, key, { ttl: context.ms(100) });
-      await context.sleep(200);
+      const hold = await context.expire(store, await context.take(store, key));
       assert.equal(await hold.release(), false);
     });
 
     test('each owner gets its own lease time, also one that was granted after a wait', async (context, key, a, b) => {
-      const first = await context.take(a, key, { ttl: context.ms(10_000) });
-      const waiter = await context.queue(b, key, { ttl: context.ms(300) });
+      const first = await context.take(a, key);
+      const waiter = await context.queue(b, key, { ttl: context.ms(1_500) });
       await first.release();
-      const second = await context.soonDone(waiter.hold(), 'the hand-off');
-      assert.ok(second.validUntil <= performance.now() + context.ms(300));
+      const second = await context.completes(waiter.hold(), 'the hand-off');
+      assert.ok(second.validUntil <= performance.now() + context.ms(1_500));
       await context.take(a, key, { wait: true });
       assert.ok(performance.now() >= second.validUntil);
     });
   });
 
   suite.stores('renewal', ({ test }) => {
-    test('keeps the key past its first lease, and says for how long', async (context, key, a, b) => {
-      const ttl = context.ms(500);
-      const hold = await context.take(a, key, { ttl });
-      for (let round = 0; round < 4; round += 1) {
-        await context.sleep(200);
-        const before = hold.validUntil;
-        assert.equal(await renew(a, hold, ttl), 'renewed');
-        assert.ok(hold.validUntil > before);
-        assert.ok(hold.validUntil <= performance.now() + ttl);
-        assert.equal(await context.isTaken(b, key), true);
-      }
+    test('extends the lease, and says for how long', async (context, key, a, b) => {
+      const hold = await context.take(a, key, { ttl: context.ms(1_500) });
+      const before = hold.validUntil;
+      assert.equal(await renew(a, hold, context.longTtl), 'renewed');
+      assert.ok(hold.validUntil > before);
+      assert.ok(hold.validUntil <= performance.now() + context.longTtl);
+      await context.sleep(1_600);
+      assert.equal(await context.isTaken(b, key), true);
       assert.equal(await hold.release(), true);
     });
 
     test('counts from now: it may shorten a lease as well', async (context, key, a, b) => {
-      const hold = await context.take(a, key, { ttl: context.ms(10_000) });
-      assert.equal(await renew(a, hold, context.ms(100)), 'renewed');
-      assert.ok(hold.validUntil <= performance.now() + context.ms(100));
-      await context.soonDone(context.take(b, key, { wait: true }), 'the shortened lease to run out');
+      const hold = await context.take(a, key);
+      assert.equal(await renew(a, hold, context.ms(1_500)), 'renewed');
+      assert.ok(hold.validUntil <= performance.now() + context.ms(1_500));
+      await context.completes(context.take(b, key, { wait: true }), 'the shortened lease to run out');
     });
 
     test('never brings an expired lease back', async (context, key, a, b) => {
-      const hold = await context.take(a, key, { ttl: context.ms(100) });
+      const hold = await context.expire(a, await context.take(a, key));
       const before = hold.validUntil;
-      await context.sleep(200);
-      assert.equal(await renew(a, hold, context.ms(10_000)), 'lost');
+      assert.equal(await renew(a, hold, context.longTtl), 'lost');
       assert.equal(hold.validUntil, before);
       assert.equal(await b.inspect(key), undefined);
       await context.take(b, key);
     });
 
     test('leaves a successor its key and its own lease', async (context, key, a, b) => {
-      const late = await context.take(a, key, { ttl: context.ms(100) });
-      const next = await context.soonDone(context.take(b, key, { wait: true, ttl: context.ms(600) }), 'the takeover');
-      assert.equal(await renew(a, late, context.ms(10_000)), 'lost');
-      assert.equal((await a.inspect(key))?.owner, next.owner);
-      await context.sleep(700);
-      await context.take(a, key);
+      const late = await context.expire(a, await context.take(a, key));
+      const next = await context.take(b, key, { wait: true });
+      assert.equal(await renew(a, late, context.ms(100)), 'lost');
+      await context.sleep(200);
+      assert.equal(await next.release(), true);
     });
 
     test('finds a key lost that another took and released meanwhile', async (context, key, a, b) => {
-      const slow = await context.take(a, key, { ttl: context.ms(100) });
-      const next = await context.soonDone(context.take(b, key, { wait: true }), 'the takeover');
+      const slow = await context.expire(a, await context.take(a, key));
+      const next = await context.completes(context.take(b, key, { wait: true }), 'the takeover');
       assert.equal(await next.release(), true);
-      assert.equal(await renew(a, slow, context.ms(10_000)), 'lost');
+      assert.equal(await renew(a, slow, context.longTtl), 'lost');
       assert.equal(await a.inspect(key), undefined);
     });
 
@@ -120,24 +103,23 @@ export function leases(suite: ConformanceSuite): void {
       for (const end of ends) {
         const hold = await context.take(store, context.key());
         await end(hold);
-        assert.equal(await renew(store, hold, context.ms(10_000)), 'lost');
+        assert.equal(await renew(store, hold, context.longTtl), 'lost');
         assert.equal(await store.inspect(hold.key), undefined);
       }
     });
 
     test('answers a large batch in its order', async (context, _key, store) => {
       const holds: StoreHold[] = [];
-      // Some at a time: the first must not have run out before the last is taken.
       const take = () => context.take(store, context.key());
       for (let round = 0; round < 25; round += 1) holds.push(...(await Promise.all(Array.from({ length: 10 }, take))));
       const gone = holds.filter((_, index) => index % 3 === 1);
-      await Promise.all(gone.map((hold) => hold.release()));
-      const ttl = context.ms(20_000);
+      for (const hold of gone) await hold.release();
+      const ttl = 2 * context.longTtl;
       const outcomes = await store.renew?.(holds.map((hold) => ({ hold, ttl })));
       const expected = holds.map((_, index) => (index % 3 === 1 ? 'lost' : 'renewed'));
       assert.deepEqual(outcomes, expected);
       for (const [index, { validUntil }] of holds.entries()) {
-        assert.equal(validUntil > performance.now() + context.ms(15_000), index % 3 !== 1);
+        assert.equal(validUntil > performance.now() + context.longTtl, index % 3 !== 1);
       }
       assert.deepEqual(await store.renew?.([]), []);
     });

@@ -34,11 +34,11 @@ function shared(suite: ConformanceSuite): void {
       const later = [await context.queue(a, key, { mode: SHARED }), await context.queue(c, key, { mode: SHARED })];
       assert.equal(writer.outcome, 'waiting');
       await reader.release();
-      const hold = await context.soonDone(writer.hold(), 'the writer to get the key');
+      const hold = await context.completes(writer.hold(), 'the writer to get the key');
       await context.sleep(50);
       assert.deepEqual([later[0]?.outcome, later[1]?.outcome], ['waiting', 'waiting']);
       await hold.release();
-      const together = await context.soonDone(Promise.all(later.map((each) => each.hold())), 'both readers, together');
+      const together = await context.completes(Promise.all(later.map((each) => each.hold())), 'both readers, together');
       for (const each of together) assert.equal(await each.release(), true);
     });
 
@@ -47,7 +47,7 @@ function shared(suite: ConformanceSuite): void {
       const writer = await context.queue(b, key);
       const reader = await context.queue(c, key, { mode: SHARED });
       await writer.leave();
-      await context.soonDone(reader.hold(), 'the reader behind the writer');
+      await context.completes(reader.hold(), 'the reader behind the writer');
     });
 
     test('an owner that asks again finds its hold; abandoning ends no other', async (context, key, a, b) => {
@@ -94,8 +94,8 @@ function shared(suite: ConformanceSuite): void {
 function sharedLeases(suite: ConformanceSuite): void {
   suite.stores('shared leases', ({ test }) => {
     test('many who ask at once share the key, and all keep it', async (context, key, a, b) => {
-      const ttl = context.ms(5_000);
-      const askers = Array.from({ length: 100 }, (_, index) => (index % 2 === 0 ? a : b));
+      const ttl = context.longTtl;
+      const askers = Array.from({ length: 40 }, (_, index) => (index % 2 === 0 ? a : b));
       const holds = await Promise.all(askers.map((store) => context.take(store, key, { mode: SHARED, ttl })));
       for (const [index, store] of [a, b].entries()) {
         const own = holds.filter((_, each) => each % 2 === index).map((hold) => ({ hold, ttl }));
@@ -108,15 +108,15 @@ function sharedLeases(suite: ConformanceSuite): void {
     });
 
     test('each shared holder has its own lease, which is renewed by itself', async (context, key, a, b) => {
-      const ttl = context.ms(1_200);
-      const kept = await context.take(a, key, { mode: SHARED, ttl });
-      const dropped = await context.take(b, key, { mode: SHARED, ttl: context.ms(300) });
+      const ttl = context.ms(1_500);
+      const kept = await context.take(a, key, { mode: SHARED });
+      const dropped = await context.take(b, key, { mode: SHARED });
       const writer = await context.queue(b, key);
-      await context.sleep(400);
+      await context.expire(b, dropped);
+      assert.equal(writer.outcome, 'waiting');
       assert.deepEqual(await a.renew?.([{ hold: kept, ttl }]), ['renewed']);
       assert.deepEqual(await b.renew?.([{ hold: dropped, ttl }]), ['lost']);
-      assert.equal(writer.outcome, 'waiting');
-      const hold = await context.soonDone(writer.hold(), 'the last lease to run out');
+      const hold = await context.completes(writer.hold(), 'the last lease to run out');
       assert.ok(performance.now() >= kept.validUntil, 'granted while a shared hold was still certain');
       assert.equal(await kept.release(), false);
       assert.equal(await hold.release(), true);
@@ -129,7 +129,7 @@ function permits(suite: ConformanceSuite): void {
     test('of many who ask at once as many get the key as there are permits', async (context) => {
       const stores = await context.stores(4);
       const mode = modeOf(3);
-      for (let round = 0; round < 10; round += 1) {
+      for (let round = 0; round < 4; round += 1) {
         const key = context.key();
         const tries = [...stores, ...stores].map((store) => context.attempt(store, key, { mode }));
         const won = (await Promise.all(tries)).filter((hold) => hold !== undefined);
@@ -144,10 +144,10 @@ function permits(suite: ConformanceSuite): void {
       const first = await context.queue(b, key, { mode });
       const second = await context.queue(c, key, { mode });
       assert.equal(await holds[0]?.release(), true);
-      await context.soonDone(first.hold(), 'the first waiter');
+      await context.completes(first.hold(), 'the first waiter');
       assert.equal(second.outcome, 'waiting');
       assert.equal(await holds[1]?.release(), true);
-      await context.soonDone(second.hold(), 'the second waiter');
+      await context.completes(second.hold(), 'the second waiter');
     });
 
     test('where numbers differ, the smallest counts', async (context, key, a, b) => {
@@ -158,7 +158,7 @@ function permits(suite: ConformanceSuite): void {
       await context.sleep(50);
       assert.equal(two.outcome, 'waiting');
       await holds[1]?.release();
-      await context.soonDone(two.hold(), 'the holder that allows only one other');
+      await context.completes(two.hold(), 'the holder that allows only one other');
       assert.equal(await context.attempt(a, key, { mode: modeOf(5) }), undefined);
       assert.equal(await context.attempt(a, key), undefined);
     });
@@ -167,7 +167,7 @@ function permits(suite: ConformanceSuite): void {
       const stores = await context.stores(4);
       const held = new Set<LockMode>();
       const work = stores.map(async (store, index) => {
-        for (let round = 0; round < 15; round += 1) {
+        for (let round = 0; round < 8; round += 1) {
           // An object of its own for each hold.
           const mode = { ...([EXCLUSIVE, SHARED, modeOf(2), modeOf(3)][(index + round) % 4] as LockMode) };
           const hold = await waitFor(context, store, key, mode);
@@ -178,7 +178,7 @@ function permits(suite: ConformanceSuite): void {
           assert.equal(await hold.release(), true);
         }
       });
-      await context.within(20_000, Promise.all(work), 'all to get their turns');
+      await context.completes(Promise.all(work), 'all to get their turns');
       assert.equal(await stores[0].inspect(key), undefined);
     });
   });

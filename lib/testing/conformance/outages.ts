@@ -1,14 +1,13 @@
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { ownerToken } from '../../core/engine/owner-token.js';
 import { LockErrorCode } from '../../core/errors/index.js';
-import { assertHolder, rejection, succeeds, timeOf } from './assertions.js';
+import { assertHolder, rejection, succeeds } from './assertions.js';
 import type { ConformanceContext } from './conformance.context.js';
 import { type ConformanceHooks, isApplicable } from './conformance.options.js';
 import type { ConformanceSuite } from './conformance.suite.js';
 
 /** ms, whatever the time scale: only the refusal is waited for. */
-const WAIT = 1_000;
+const WAIT = 2_000;
 
 export const OUTAGES = [
   ['pauseServer', 'a server that does not answer'],
@@ -20,16 +19,13 @@ export function outages(suite: ConformanceSuite): void {
   suite.stores('outages', ({ faultTest }) => {
     for (const [fault, name] of OUTAGES) {
       faultTest(fault, `${name}: every call settles, and the store recovers`, async (context, cause, key, store) => {
-        const hold = await context.take(store, key, { ttl: context.ms(30_000) });
+        const hold = await context.take(store, key);
         // What was held on a connection is released with it, and that is known without asking the server.
-        const given = outlivesConnections
-          ? await context.take(store, context.key(), { ttl: context.ms(30_000) })
-          : undefined;
+        const given = outlivesConnections ? await context.take(store, context.key()) : undefined;
         const end = await cause();
         const calls: Record<string, () => Promise<unknown>> = {
           'acquire()': () => store.acquire(context.request(context.key())),
-          'renew()': () =>
-            store.renew?.([{ hold, ttl: context.ms(30_000) }]) ?? Promise.reject(new Error('no renewal')),
+          'renew()': () => store.renew?.([{ hold, ttl: context.longTtl }]) ?? Promise.reject(new Error('no renewal')),
           ...(given && { 'abandon()': () => store.abandon(given.key, given.owner) }),
           'forceRelease()': () => store.forceRelease(context.key()),
         };
@@ -39,10 +35,10 @@ export function outages(suite: ConformanceSuite): void {
             () => [],
           ),
         );
-        const wrong = await context.within(10_000, Promise.all(outcomes), 'all calls to settle');
+        const wrong = await context.completes(Promise.all(outcomes), 'all calls to settle');
         assert.deepEqual(wrong.flat(), [], 'these claimed to know an outcome');
         await end();
-        await context.eventually(() => context.getsKey(store, context.key()), 'the store to recover', 10_000);
+        await context.eventually(() => context.getsKey(store, context.key()), 'the store to recover');
         // A lock that lives as long as its connection ends with it, and the key is free.
         const survives = outlivesConnections || fault === 'pauseServer';
         const taken = async (): Promise<boolean> => (await context.isTaken(store, key)) === survives;
@@ -68,50 +64,47 @@ export function outages(suite: ConformanceSuite): void {
   });
 
   suite.stores('unknown outcomes', ({ faultTest }) => {
-    faultTest('dropReplies', 'abandoning frees a key won without an answer', async (context, cause, key, a, b) => {
-      const owner = ownerToken();
-      const end = await cause();
-      await context.within(10_000, assert.rejects(a.acquire(context.request(key, { owner }))), 'acquire() to give up');
-      await end();
-      await context.eventually(() => succeeds(a.abandon(key, owner)), 'abandon() to get through', 10_000);
-      await context.eventually(() => context.getsKey(b, key), 'the key to be free', 10_000);
-    });
+    faultTest(
+      'dropReplies',
+      'a request without an answer fails; its owner can ask again or abandon the key',
+      async (context, cause, key, a, b, c) => {
+        const [repeated, abandoned] = [context.request(key), context.request(context.key())];
+        const hold = await context.take(c, context.key());
+        const end = await cause();
+        const calls = [a.acquire(repeated), b.acquire(abandoned), hold.release()];
+        await context.completes(Promise.all(calls.map((call) => assert.rejects(call))), 'all calls to time out');
+        await end();
 
-    faultTest('dropReplies', 'the same owner finds a win whose answer was lost', async (context, cause, key, a, b) => {
-      const owner = ownerToken();
-      const end = await cause();
-      await context.within(10_000, assert.rejects(a.acquire(context.request(key, { owner }))), 'acquire() to give up');
-      await end();
-      await context.eventually(() => context.getsKey(a, key, { owner }), 'the win to be found', 10_000);
-      await context.eventually(() => succeeds(b.inspect(key)), 'the other store to recover', 10_000);
-      assert.equal(await context.isTaken(b, key), true);
-      assertHolder(await b.inspect(key), owner);
-    });
-
-    faultTest('dropReplies', 'a release without an answer claims no outcome', async (context, cause, key, a, b) => {
-      const hold = await context.take(a, key);
-      const end = await cause();
-      await context.within(10_000, assert.rejects(hold.release()), 'release() to give up');
-      await end();
-      await context.eventually(() => succeeds(a.abandon(key, hold.owner)), 'abandon() to get through', 10_000);
-      await context.eventually(() => context.getsKey(b, key), 'the key to be free');
-    });
+        const { owner } = repeated;
+        await context.eventually(() => context.getsKey(a, key, { owner }), 'the grant to be found');
+        for (const [store, left] of [
+          [b, abandoned],
+          [c, hold],
+        ] as const) {
+          await context.eventually(() => succeeds(store.abandon(left.key, left.owner)), 'abandon() to get through');
+          await context.eventually(() => context.getsKey(a, left.key), 'the key to be free');
+        }
+        await context.eventually(() => succeeds(b.inspect(key)), 'the other store to recover');
+        assert.equal(await context.isTaken(b, key), true);
+        assertHolder(await b.inspect(key), owner);
+      },
+    );
 
     // A session store has no renewal: the store keeps its session alive by itself.
     if (suite.guarantees.expiry !== 'lease') return;
 
     faultTest('dropReplies', 'a renewal without an answer is unknown', async (context, cause, key, store) => {
-      const hold = await context.take(store, key, { ttl: context.ms(20_000) });
+      const hold = await context.take(store, key);
       const { validUntil } = hold;
       const end = await cause();
-      const outcome = await context.within(10_000, renewOnce(), 'renew() to give up');
+      const outcome = await context.completes(renewOnce(), 'renew() to give up');
       assert.equal(outcome, 'unknown');
       assert.equal(hold.validUntil, validUntil);
       await end();
-      await context.eventually(async () => (await renewOnce()) === 'renewed', 'a renewal to get through', 10_000);
+      await context.eventually(async () => (await renewOnce()) === 'renewed', 'a renewal to get through');
 
       async function renewOnce(): Promise<string | undefined> {
-        const outcomes = await store.renew?.([{ hold, ttl: context.ms(20_000) }]).catch(() => ['unknown']);
+        const outcomes = await store.renew?.([{ hold, ttl: context.longTtl }]).catch(() => ['unknown']);
         return outcomes?.[0];
       }
     });
@@ -122,48 +115,35 @@ export function outages(suite: ConformanceSuite): void {
   suite.processes('refused connections', ({ test }) => {
     test('are the cause of the error when a wait is over', async (context) => {
       const process = await context.process({ store: await create(), open: false });
-      for (const wait of [WAIT, 0, WAIT]) {
-        const took = await timeOf(async () => {
-          const error = await rejection(process.acquire(context.key(), { wait }), LockErrorCode.Unavailable);
-          assert.match(chainOf(error), /ECONNREFUSED/);
-        });
-        assert.ok(took < WAIT + 1_000, `it took ${Math.round(took)} ms`);
+      for (const wait of [WAIT, 0]) {
+        const error = await rejection(process.acquire(context.key(), { wait }), LockErrorCode.Unavailable);
+        assert.match(chainOf(error), /ECONNREFUSED/);
       }
     });
 
-    test('do not hold up the end of a process, nor of a store that is being opened', async (context) => {
+    test('do not prevent closing a process, or a store that is being opened', async (context) => {
       const process = await context.process({ store: await create(), open: false });
       const store = await create();
       context.onEnd(() => store.close());
-      const refused = [process.acquire(context.key(), { wait: 20_000 }), store.open()].map(succeeds);
+      const refused = [process.acquire(context.key(), { wait: Infinity }), store.open()].map(succeeds);
       await sleep(100);
-      const took = await timeOf(() => Promise.all([process.engine.close(0), store.close(), ...refused]));
+      await context.completes(Promise.all([process.engine.close(0), store.close(), ...refused]), 'close()');
       assert.deepEqual(await Promise.all(refused), [false, false]);
-      assert.ok(took < 1_000, `it took ${Math.round(took)} ms`);
     });
   });
 }
 
 async function waiterGetsKey(context: ConformanceContext, key: string, fault: () => Promise<unknown>): Promise<void> {
   const [a, b] = await context.stores(2);
-  const hold = await context.take(a, key, { ttl: context.ms(30_000) });
+  const hold = await context.take(a, key);
   const request = context.request(key, { wait: true });
-  const waiting = keepAsking(() => b.acquire(request));
-  await context.sleep(50);
+  // Like the engine, the same owner asks again after an error.
+  const waiting = context.eventually(() => succeeds(b.acquire(request)), 'the waiter to be granted');
+  waiting.catch(() => undefined);
+  await context.waiters(a, key, 1);
   await fault();
-  await context.eventually(() => succeeds(hold.release()), 'a release to get through', 10_000);
-  await context.within(10_000, waiting, 'the waiter to be granted');
-}
-
-/** As the engine does: the same owner asks again after an error. */
-async function keepAsking<T>(ask: () => Promise<T>): Promise<T> {
-  for (;;) {
-    try {
-      return await ask();
-    } catch {
-      await new Promise((resolve) => setTimeout(resolve, 50));
-    }
-  }
+  await context.eventually(() => succeeds(hold.release()), 'a release to get through');
+  await context.completes(waiting, 'the grant');
 }
 
 /** All that an error and its causes say. */

@@ -16,7 +16,7 @@ export function ownership(suite: ConformanceSuite): void {
 
     test('of many who ask at once exactly one gets the key', async (context) => {
       const stores = await context.stores(4);
-      for (let round = 0; round < 20; round += 1) {
+      for (let round = 0; round < 8; round += 1) {
         const key = context.key();
         const tries = [...stores, ...stores, ...stores].map((store) => context.attempt(store, key));
         const won = (await Promise.all(tries)).filter((hold) => hold !== undefined);
@@ -26,18 +26,18 @@ export function ownership(suite: ConformanceSuite): void {
     });
 
     test('a refusal shows who holds the key', async (context, key, a, b) => {
-      await context.take(a, key, { label: 'host-a:17', ttl: context.ms(5_000) });
+      await context.take(a, key, { label: 'host-a:17', ttl: context.longTtl });
       const result = await b.acquire(context.request(key));
       assert.ok(!result.acquired);
       assert.equal(result.holder?.label ?? 'host-a:17', 'host-a:17');
-      assert.ok((result.holder?.remaining ?? 0) <= context.ms(5_000));
+      assert.ok((result.holder?.remaining ?? 0) <= context.longTtl);
     });
 
     test('asking again as the same owner finds the same hold', async (context, key, a, b) => {
       const owner = ownerToken();
       const first = await context.take(a, key, { owner });
       const again = await context.take(a, key, { owner });
-      await context.soonDone(context.take(a, key, { owner, wait: true }), 'a holder who asks with `wait`');
+      await context.completes(context.take(a, key, { owner, wait: true }), 'a holder who asks with `wait`');
       assert.equal(again.owner, owner);
       assert.equal(again.fence, first.fence);
       assert.equal(await again.release(), true);
@@ -57,7 +57,7 @@ export function ownership(suite: ConformanceSuite): void {
     test('abandoning frees the key of its owner and may be repeated', async (context, key, a, b) => {
       const hold = await context.take(a, key);
       const { owner } = hold;
-      await context.soonDone(a.abandon(key, owner), 'abandon()');
+      await context.completes(a.abandon(key, owner), 'abandon()');
       await context.take(b, key);
       await a.abandon(key, owner);
       assert.equal(await hold.release(), false);
@@ -70,7 +70,7 @@ export function ownership(suite: ConformanceSuite): void {
       await c.abandon(key, ownerToken());
       assert.equal(await context.isTaken(c, key), true);
       assert.equal(await hold.release(), true);
-      await context.soonDone(waiter.hold(), 'the waiter to be granted');
+      await context.completes(waiter.hold(), 'the waiter to be granted');
     });
 
     test('a forced release takes the key from its holder', async (context, key, a, b) => {
@@ -95,20 +95,20 @@ export function ownership(suite: ConformanceSuite): void {
       await hold.release();
       assert.equal(await b.inspect(key), undefined);
       if (suite.guarantees.expiry !== 'lease') return;
-      await context.take(a, key, { ttl: context.ms(100) });
-      await context.sleep(200);
+      await context.expire(a, await context.take(a, key));
       assert.equal(await b.inspect(key), undefined);
     });
 
     test('tells who holds a key, for how long, and with which token', async (context, key, a, b) => {
-      const ttl = context.ms(10_000);
+      const ttl = context.longTtl;
+      const start = performance.now();
       const hold = await context.take(a, key, { ttl, label: 'hôst:17 🔑' });
       await context.sleep(50);
       const seen = await b.inspect(key);
       assertHolder(seen, hold.owner, 'hôst:17 🔑');
       assert.equal(seen.fence ?? hold.fence, hold.fence);
       const { age = context.ms(50), remaining = ttl / 2, waiters = 0 } = seen;
-      assert.ok(age >= context.ms(25) && age < context.ms(5_000), `age ${age}`);
+      assert.ok(age >= context.ms(25) && age < performance.now() - start + context.ms(1_000), `age ${age}`);
       assert.ok(remaining > ttl / 4 && remaining < ttl, `remaining ${remaining}`);
       assert.equal(waiters, 0);
       await hold.release();

@@ -68,9 +68,9 @@ export function recordConformance(
     test('a lease ends unless it is extended, and its owner then changes nothing', async (a, b, key) => {
       const kept = `${key} kept`;
       await a.acquire(key, 'one', 'f', 400);
-      await a.acquire(kept, 'one', 'f', 400);
+      await a.acquire(kept, 'one', 'f', 1_500);
       assert.equal(await a.extend(kept, 'one', HOUR), true);
-      await sleep(500);
+      await sleep(1_600);
       assert.equal((await b.acquire(kept, 'two', 'f', HOUR)).state, 'in-flight');
       assert.equal(await a.extend(key, 'one', HOUR), false);
       assert.equal(await a.complete(key, 'one', 1, HOUR), false);

@@ -1,15 +1,10 @@
 import assert from 'node:assert/strict';
 import { clientSettings } from './client-settings.js';
-import { closing, engineClosing } from './closing.js';
+import { closing } from './closing.js';
 import { globalRunner, type ConformanceRunner, type StoreConformance } from './conformance.options.js';
 import { ConformanceSuite } from './conformance.suite.js';
-import { engineHandOff } from './engine-hand-off.js';
-import { engineLeaders } from './engine-leaders.js';
-import { engineLeases } from './engine-leases.js';
-import { engineLimits } from './engine-limits.js';
+import { engine } from './engine.js';
 import { engineOutages } from './engine-outages.js';
-import { engineSeveralKeys } from './engine-several-keys.js';
-import { engineWaiting } from './engine-waiting.js';
 import { fencing } from './fencing.js';
 import { keys } from './keys.js';
 import { leases } from './leases.js';
@@ -19,16 +14,7 @@ import { ownership } from './ownership.js';
 import { waiting } from './waiting.js';
 
 const STORE_PARTS = [promises, ownership, leases, waiting, modes, fencing, keys, outages, closing, clientSettings];
-const ENGINE_PARTS = [
-  engineWaiting,
-  engineHandOff,
-  engineLeases,
-  engineLimits,
-  engineSeveralKeys,
-  engineLeaders,
-  engineOutages,
-  engineClosing,
-];
+const ENGINE_PARTS = [engine, engineOutages];
 
 /**
  * Defines the tests that every store must pass, below a `describe(name)`: the store by itself, and under the engine
@@ -57,7 +43,7 @@ export function storeConformance(
 ): void {
   const suite = new ConformanceSuite(options, runner);
   suite.group(name, () => {
-    if (options.groups !== 'engine') for (const part of STORE_PARTS) part(suite);
+    for (const part of STORE_PARTS) part(suite);
     if (options.groups !== 'store') for (const part of ENGINE_PARTS) part(suite);
   });
 }

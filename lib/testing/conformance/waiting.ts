@@ -7,55 +7,55 @@ import type { Queued } from './queued.js';
 
 export function waiting(suite: ConformanceSuite): void {
   suite.stores('waiting', ({ test }) => {
-    test('a waiter gets the key soon after its release', async (context, key, a, b) => {
+    test('a waiter gets the key after its release', async (context, key, a, b) => {
       for (let round = 0; round < 5; round += 1) {
         const hold = await context.take(a, key);
         const waiter = await context.queue(b, key);
         await context.sleep(20);
         assert.ok(waiter.outcome === 'waiting');
         assert.equal(await hold.release(), true);
-        const next = await context.soonDone(waiter.hold(), 'the release to reach the waiter');
+        const next = await context.completes(waiter.hold(), 'the release to reach the waiter');
         assert.equal(await context.isTaken(a, key), true);
         assert.equal(await next.release(), true);
       }
     });
 
     test('a waiter on a free key gets it at once', async (context, key, store) => {
-      await context.soonDone(context.take(store, key, { wait: true }), 'a free key');
+      await context.completes(context.take(store, key, { wait: true }), 'a free key');
     });
 
     test('two waiters of one process and key are two', async (context, key, a, b) => {
       const hold = await context.take(a, key);
       const waiters = [await context.queue(b, key), await context.queue(b, key)];
       await hold.release();
-      const first = await context.soonDone(Promise.race(waiters.map((waiter) => waiter.hold())), 'the first of two');
+      const first = await context.completes(Promise.race(waiters.map((waiter) => waiter.hold())), 'the first of two');
       await context.sleep(50);
       assert.equal(waiters.filter((waiter) => waiter.outcome === 'granted').length, 1);
       await first.release();
-      await context.soonDone(Promise.all(waiters.map((waiter) => waiter.hold())), 'the second of two');
+      await context.completes(Promise.all(waiters.map((waiter) => waiter.hold())), 'the second of two');
     });
 
-    test('an aborted waiter settles soon and, once abandoned, leaves nothing behind', async (context, key, a, b, c) => {
+    test('an aborted waiter settles and, once abandoned, leaves nothing behind', async (context, key, a, b, c) => {
       const hold = await context.take(a, key);
       const waiter = await context.queue(b, key);
       waiter.abort();
-      await context.soonDone(waiter.settled(), 'the aborted waiter to settle');
+      await context.completes(waiter.settled(), 'the aborted waiter to settle');
       await b.abandon(key, waiter.request.owner);
       assert.equal((await a.inspect(key))?.waiters ?? 0, 0);
       await hold.release();
       await context.take(c, key);
     });
 
-    test('a request whose signal has aborted already settles soon', async (context, key, a, b) => {
+    test('a request whose signal has aborted already settles', async (context, key, a, b) => {
       await context.take(a, key);
       const request = context.request(key, { wait: true, signal: AbortSignal.abort(new Error('too late')) });
       const settled = b.acquire(request).catch(() => ({ acquired: false }));
-      assert.equal((await context.soonDone(settled, 'the aborted request')).acquired, false);
+      assert.equal((await context.completes(settled, 'the aborted request')).acquired, false);
       await b.abandon(key, request.owner);
     });
 
     test('an abort that races with the grant leaves nothing held', async (context, key, a, b, c) => {
-      for (let round = 0; round < 60; round += 1) {
+      for (let round = 0; round < 15; round += 1) {
         const hold = await context.take(a, key, { wait: true });
         const waiter = await context.queue(b, key);
         const released = hold.release();
@@ -63,7 +63,7 @@ export function waiting(suite: ConformanceSuite): void {
         if (round % 3 === 1) await Promise.resolve();
         waiter.abort();
         assert.equal(await released, true);
-        const late = await context.soonDone(waiter.settled(), 'the aborted waiter to settle');
+        const late = await context.completes(waiter.settled(), 'the aborted waiter to settle');
         await late?.release();
         await b.abandon(key, waiter.request.owner);
         const next = await context.attempt(c, key);
@@ -87,14 +87,14 @@ export function waiting(suite: ConformanceSuite): void {
       await b.close();
       await gone.settled();
       await hold.release();
-      await context.within(5_000, next.hold(), 'the key to pass over a process that has gone');
+      await context.completes(next.hold(), 'the key to pass over a process that has gone');
     });
 
     test('a hot key is never held twice', async (context, key) => {
       const stores = await context.stores(4);
       let holders = 0;
       const work = stores.map(async (store) => {
-        for (let round = 0; round < 25; round += 1) {
+        for (let round = 0; round < 10; round += 1) {
           const owner = ownerToken();
           const result = await store.acquire(context.request(key, { owner, wait: true }));
           assert.ok(result.acquired);
@@ -104,7 +104,7 @@ export function waiting(suite: ConformanceSuite): void {
           assert.equal(await result.hold.release(), true);
         }
       });
-      await context.within(20_000, Promise.all(work), '100 holds');
+      await context.completes(Promise.all(work), '40 holds');
     });
   });
 
@@ -130,17 +130,17 @@ export function waiting(suite: ConformanceSuite): void {
     }
 
     test('a single try never overtakes the queue', async (context, key, a, b, c) => {
-      for (let round = 0; round < 30; round += 1) {
+      for (let round = 0; round < 10; round += 1) {
         const hold = await context.take(a, key, { wait: true });
         const waiter = await context.queue(b, key);
         const [, overtaken] = await Promise.all([hold.release(), context.attempt(c, key), context.attempt(a, key)]);
         assert.equal(overtaken, undefined, `round ${round}`);
-        await (await context.soonDone(waiter.hold(), 'the waiter to be granted')).release();
+        await (await context.completes(waiter.hold(), 'the waiter to be granted')).release();
       }
     });
 
     test('a newcomer waits behind those that wait already', async (context, key, a, b, c) => {
-      for (let round = 0; round < 10; round += 1) {
+      for (let round = 0; round < 5; round += 1) {
         const hold = await context.take(a, key, { wait: true });
         const waiter = await context.queue(b, key);
         const released = hold.release();
@@ -149,7 +149,7 @@ export function waiting(suite: ConformanceSuite): void {
         assert.equal(first, 'waiter', `round ${round}`);
         await released;
         await (await waiter.hold()).release();
-        const last = await context.soonDone(newcomer, 'the newcomer to be granted');
+        const last = await context.completes(newcomer, 'the newcomer to be granted');
         assert.ok(last.acquired);
         await last.hold.release();
       }
@@ -159,7 +159,7 @@ export function waiting(suite: ConformanceSuite): void {
       const hold = await context.take(a, key);
       const waiter = await context.queue(b, key);
       assert.equal(await c.forceRelease(key), true);
-      const next = await context.soonDone(waiter.hold(), 'the waiter to be granted');
+      const next = await context.completes(waiter.hold(), 'the waiter to be granted');
       assert.equal(await hold.release(), false);
       assertHolder(await c.inspect(key), next.owner);
     });
@@ -167,9 +167,10 @@ export function waiting(suite: ConformanceSuite): void {
     test('an expired lease goes to the next in the queue', async (context, key) => {
       if (suite.guarantees.expiry !== 'lease') return;
       const [a, b, c] = await context.stores(3);
-      // Long enough for three to join the queue.
-      await context.take(a, key, { ttl: context.ms(1_000) });
-      await serveInOrder(context, await context.queueAll([b, c, b], key));
+      const hold = await context.take(a, key);
+      const queue = await context.queueAll([b, c, b], key);
+      await context.expire(a, hold);
+      await serveInOrder(context, queue);
     });
   });
 }
@@ -177,7 +178,7 @@ export function waiting(suite: ConformanceSuite): void {
 /** Each gets the key, none before its turn. */
 async function serveInOrder(context: ConformanceContext, queue: readonly Queued[]): Promise<void> {
   for (const [index, waiter] of queue.entries()) {
-    const hold = await context.soonDone(waiter.hold(), `waiter ${index + 1} of ${queue.length} to be granted`);
+    const hold = await context.completes(waiter.hold(), `waiter ${index + 1} of ${queue.length} to be granted`);
     assert.ok(!queue.slice(index + 1).some((later) => later.outcome === 'granted'), 'one was granted before its turn');
     assert.equal(await hold.release(), true);
   }

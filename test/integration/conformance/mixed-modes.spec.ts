@@ -1,4 +1,7 @@
 import { randomUUID } from 'node:crypto';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { setImmediate } from 'node:timers/promises';
 import { afterAll, describe, expect, test } from '@jest/globals';
 import fc from 'fast-check';
@@ -6,9 +9,8 @@ import { modeOf, type LockStore, type StoreHold } from '../../../lib/core/contra
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { redisStore } from '../../../lib/stores/redis/index.js';
 import { sqliteStore } from '../../../lib/stores/sqlite/index.js';
-import { RedisServer } from '../../support/servers/redis/redis-server.js';
-import { say } from '../../support/workers/say.js';
-import { SqliteBackend } from '../../support/servers/sqlite-backend.js';
+import { hasServer } from '../../support/servers/available.js';
+import { sharedRedis } from '../../support/servers/redis/redis-server.js';
 
 /** What a caller does: asks for the key in some mode, or gives up what it has. */
 type Step = { readonly caller: number; readonly limit: number };
@@ -77,17 +79,17 @@ class Callers {
   }
 }
 
-const server = await RedisServer.start();
-const sqlite = new SqliteBackend();
+const server = hasServer('redis') ? await sharedRedis() : undefined;
+const folder = hasServer('sqlite') ? mkdtempSync(join(tmpdir(), 'lock-modes-')) : undefined;
 const stores: Readonly<Record<string, LockStore>> = {
   memory: memoryStore(),
-  redis: redisStore({ url: server.url }),
-  sqlite: sqliteStore({ filename: sqlite.filename }),
+  ...(server && { redis: redisStore({ url: server.url, commandTimeout: '10s', claimTtl: '10s' }) }),
+  ...(folder && { sqlite: sqliteStore({ filename: join(folder, 'locks.db'), commandTimeout: '10s' }) }),
 };
 afterAll(async () => {
   await Promise.all(Object.values(stores).map((store) => store.close()));
-  sqlite.stop();
-  await server.stop();
+  if (folder) rmSync(folder, { recursive: true });
+  await server?.stop();
 });
 
 const steps = fc.array(
@@ -99,14 +101,13 @@ describe('a queue of mixed modes has the holders that the rule says', () => {
   test.each(Object.entries(stores))('%s', async (name, store) => {
     await store.open();
     const seed = Number(process.env['FAULT_SEED'] ?? Date.now() % 2 ** 31);
-    say(`mixed modes on ${name}: FAULT_SEED=${seed}`);
     const property = fc.asyncProperty(steps, async (sequence) => {
       const [model, callers] = [new Model(), new Callers(store, randomUUID())];
       for (const step of sequence) {
         model.take(step);
         await callers.take(step);
         const wanted = model.holders.toSorted();
-        const end = performance.now() + 3_000;
+        const end = performance.now() + 15_000;
         // A release lets others in a moment later.
         while (String(callers.holders.toSorted()) !== String(wanted) && performance.now() < end) await setImmediate();
         expect(callers.holders.toSorted()).toEqual(wanted);

@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { afterAll, expect, test } from '@jest/globals';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { sqliteStore } from '../../../lib/stores/sqlite/index.js';
+import { hasServer } from '../../support/servers/available.js';
 
 const folder = mkdtempSync(join(tmpdir(), 'lock-threads-'));
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
@@ -34,8 +35,10 @@ test('a memory store excludes its own thread only, and says so', async () => {
   expect(await holders()).toBe(2);
 });
 
-test('a store that says more excludes other threads too', async () => {
-  const filename = join(folder, 'locks.db');
-  expect(sqliteStore({ filename }).guarantees.reach).toBe('host');
-  expect(await holders(filename)).toBe(1);
-});
+if (hasServer('sqlite')) {
+  test('a store that says more excludes other threads too', async () => {
+    const filename = join(folder, 'locks.db');
+    expect(sqliteStore({ filename }).guarantees.reach).toBe('host');
+    expect(await holders(filename)).toBe(1);
+  });
+}

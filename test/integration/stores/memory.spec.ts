@@ -3,12 +3,10 @@ import { test } from '@jest/globals';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { storeConformance } from '../../../lib/testing/index.js';
 import { memoryProcess } from '../../support/workers/memory-process.js';
-import { conformanceGroups } from '../../support/variants.js';
 
 const shared = memoryStore();
 
 storeConformance('memory', {
-  ...conformanceGroups(),
   createStore: () => memoryProcess(shared),
   guarantees: {
     ownership: true,

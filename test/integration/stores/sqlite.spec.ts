@@ -4,7 +4,6 @@ import type { LockStore } from '../../../lib/core/contract/index.js';
 import { sqliteStore, type SqliteDriver } from '../../../lib/stores/sqlite/index.js';
 import { storeConformance } from '../../../lib/testing/index.js';
 import { SqliteBackend } from '../../support/servers/sqlite-backend.js';
-import { conformanceGroups } from '../../support/variants.js';
 
 const backend = new SqliteBackend();
 afterAll(() => backend.stop());
@@ -19,13 +18,12 @@ function withDriver(setUp: (database: Database.Database) => unknown): LockStore 
   return sqliteStore({
     filename: backend.filename,
     driver: Configured as unknown as SqliteDriver,
-    commandTimeout: '500ms',
+    commandTimeout: '2s',
   });
 }
 
 storeConformance('sqlite', {
-  ...conformanceGroups(),
-  createStore: () => sqliteStore({ filename: backend.filename, driver: 'better-sqlite3', commandTimeout: '500ms' }),
+  createStore: () => sqliteStore({ filename: backend.filename, driver: 'better-sqlite3', commandTimeout: '2s' }),
   guarantees: {
     ownership: true,
     fencing: 'global',

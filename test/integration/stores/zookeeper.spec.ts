@@ -4,22 +4,20 @@ import { storeConformance } from '../../../lib/testing/index.js';
 import { ZookeeperBackend } from '../../support/servers/zookeeper-backend.js';
 import { REFUSED } from '../../support/servers/refused.js';
 import { TICK_TIME } from '../../support/servers/zookeeper-server.js';
-import { conformanceGroups } from '../../support/variants.js';
 
 const backend = await ZookeeperBackend.start();
 afterAll(() => backend.stop());
 
-const SESSION = 4 * TICK_TIME;
+const SESSION = 12 * TICK_TIME;
 
 storeConformance('zookeeper', {
-  ...conformanceGroups(),
   createStore: () =>
     zookeeperStore({
       connectionString: backend.url,
       root: '/conformance/locks',
       sessionTimeout: SESSION,
       tickTime: TICK_TIME,
-      commandTimeout: '1s',
+      commandTimeout: '2s',
     }),
   clientSettings: 'not applicable: node-zookeeper-client has no option that changes the form of an answer',
   guarantees: {

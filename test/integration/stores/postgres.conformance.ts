@@ -1,11 +1,10 @@
-import { afterAll, describe } from '@jest/globals';
+import { afterAll } from '@jest/globals';
 import type { StoreGuarantees } from '../../../lib/core/contract/index.js';
 import { postgresStore } from '../../../lib/stores/postgres/index.js';
 import { storeConformance } from '../../../lib/testing/index.js';
 import { pgSettings } from '../../support/servers/pg-settings.js';
 import { PostgresBackend } from '../../support/servers/postgres-backend.js';
 import { REFUSED } from '../../support/servers/refused.js';
-import { conformanceGroups, conformanceVariants } from '../../support/variants.js';
 
 interface Variant {
   readonly fifo: boolean;
@@ -23,7 +22,7 @@ const variants: Record<'table' | 'row' | 'advisory', Variant> = {
     tables: [`TABLE ${TABLE}`, `TABLE ${TABLE}_waiter`, `SEQUENCE ${TABLE}_fence`],
   },
   // Each of its locks takes a session.
-  row: { fifo: false, expiry: 'connection', tables: [], maxConnections: 120 },
+  row: { fifo: false, expiry: 'connection', tables: [], maxConnections: 30 },
   advisory: { fifo: true, expiry: 'connection', tables: [] },
 };
 
@@ -33,22 +32,20 @@ const MODES = {
   advisory: ['exclusive', 'shared'],
 } as const;
 
-// Before the server is started: a wrong name must leave nothing running.
-const chosen = conformanceVariants('postgres', variants);
-const backend = await PostgresBackend.start();
-afterAll(() => backend.stop());
-
-describe.each(chosen)('%s', (name, { fifo, expiry, tables, maxConnections }) => {
-  const mode = name as keyof typeof variants;
+/** Starts a server and defines the conformance tests of one mode. Each mode has its own spec, so that they run in parallel. */
+export async function postgresConformance(mode: keyof typeof variants): Promise<void> {
+  const backend = await PostgresBackend.start();
+  afterAll(() => backend.stop());
+  const { fifo, expiry, tables, maxConnections } = variants[mode];
   const options = {
     mode,
     table: `conformance_${mode}`,
-    connectTimeout: '2s',
-    keepAlive: '3s',
+    commandTimeout: '2s',
+    connectTimeout: '3s',
+    keepAlive: '9s',
   } as const;
 
-  storeConformance('postgres', {
-    ...conformanceGroups(),
+  storeConformance(`postgres ${mode}`, {
     createStore: () =>
       postgresStore({
         ...options,
@@ -69,4 +66,4 @@ describe.each(chosen)('%s', (name, { fifo, expiry, tables, maxConnections }) => 
     createRefused: () => postgresStore({ connection: `postgres://${REFUSED.host}:${REFUSED.port}/app`, mode }),
     hooks: backend.hooks(tables),
   });
-});
+}

@@ -1,11 +1,10 @@
-import { afterAll, describe } from '@jest/globals';
+import { afterAll } from '@jest/globals';
 import { mysqlStore, type MysqlMode } from '../../../lib/stores/mysql/index.js';
 import type { StoreGuarantees } from '../../../lib/core/contract/index.js';
 import { storeConformance } from '../../../lib/testing/index.js';
 import { mysqlSettings } from '../../support/servers/mysql-settings.js';
 import { MysqlBackend } from '../../support/servers/mysql-backend.js';
 import { REFUSED } from '../../support/servers/refused.js';
-import { conformanceGroups, conformanceVariants } from '../../support/variants.js';
 
 const session: StoreGuarantees = {
   ownership: true,
@@ -23,35 +22,33 @@ const variants: Record<MysqlMode, StoreGuarantees> = {
   named: session,
 };
 
-// Before the server is started: a wrong name must leave nothing running.
-const chosen = conformanceVariants('mysql', variants);
-const backend = await MysqlBackend.start();
-afterAll(() => backend.stop());
-
-describe.each(chosen)('%s', (mode, guarantees) => {
+/** Starts a server and defines the conformance tests of one mode. Each mode has its own spec, so that they run in parallel. */
+export async function mysqlConformance(mode: keyof typeof variants): Promise<void> {
+  const backend = await MysqlBackend.start();
+  afterAll(() => backend.stop());
+  const guarantees = variants[mode];
   const table = `conformance_${mode}`;
 
   const options = {
-    mode: mode as MysqlMode,
+    mode,
     table,
-    connectTimeout: '2s',
-    ...(mode === 'table' ? {} : { keepAlive: '3s' }),
+    commandTimeout: '2s',
+    connectTimeout: '3s',
+    ...(mode === 'table' ? {} : { keepAlive: '9s' }),
   } as const;
 
-  storeConformance('mysql', {
-    ...conformanceGroups(),
+  storeConformance(`mysql ${mode}`, {
     createStore: () =>
       mysqlStore({
         ...options,
         connection: backend.url,
         // The suite holds dozens of keys at once.
-        maxConnections: 60,
+        maxConnections: 30,
       }),
     clientSettings: mysqlSettings(backend.url, (pool) => mysqlStore({ ...options, pool })),
     guarantees,
     modes: mode === 'table' ? ['exclusive', 'shared', 'permits'] : ['exclusive'],
-    createRefused: () =>
-      mysqlStore({ connection: `mysql://${REFUSED.host}:${REFUSED.port}/app`, mode: mode as MysqlMode }),
+    createRefused: () => mysqlStore({ connection: `mysql://${REFUSED.host}:${REFUSED.port}/app`, mode }),
     hooks: backend.hooks(table),
   });
-});
+}

@@ -11,7 +11,6 @@ import {
 import type { Address } from '../../support/servers/redis/redis-cluster.js';
 import { REFUSED } from '../../support/servers/refused.js';
 import { ALL_MAPPED } from '../../support/servers/redis/redis-settings.js';
-import { conformanceGroups, conformanceVariants } from '../../support/variants.js';
 
 interface Variant {
   readonly family: ClusterFamily;
@@ -26,12 +25,10 @@ const variants: Record<string, Variant> = {
   redis: { family: 'redis6', options: ALL_MAPPED },
 };
 
-// Before the servers are started: a wrong name must leave nothing running.
-const chosen = conformanceVariants('redis-cluster', variants);
 const backend = await RedisClusterBackend.start();
 afterAll(() => backend.stop());
 
-describe.each(chosen)('%s', (name, { family, keyPrefix, options }) => {
+describe.each(Object.entries(variants))('%s', (name, { family, keyPrefix, options }) => {
   const clients: TestClusterClient[] = [];
   // Each of them would connect again at each fault.
   afterEach(() => clients.splice(0).forEach((client) => client.close()));
@@ -47,13 +44,13 @@ describe.each(chosen)('%s', (name, { family, keyPrefix, options }) => {
     return redisStore({
       client: connected.client,
       prefix: `conformance-${name}`,
-      commandTimeout: '1s',
-      claimTtl: '500ms',
+      commandTimeout: '2s',
+      claimTtl: '3s',
     });
   }
 
   storeConformance('redis', {
-    ...conformanceGroups(),
+    groups: name === 'ioredis' ? 'all' : 'store',
     clientSettings: 'not applicable: a reply is read as that of a single server, with which this is tried',
     createStore: () => createStore(),
     createRefused: () => createStore([REFUSED]),

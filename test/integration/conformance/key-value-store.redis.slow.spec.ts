@@ -5,7 +5,6 @@ import { storeConformance } from '../../../lib/testing/index.js';
 import { KeyValueStore, type KeyValue } from '../../support/fakes/key-value.store.js';
 import { RedisBackend } from '../../support/servers/redis/redis-backend.js';
 import { REFUSED } from '../../support/servers/refused.js';
-import { conformanceGroups } from '../../support/variants.js';
 
 const backend = await RedisBackend.start();
 afterAll(() => backend.stop());
@@ -18,8 +17,8 @@ class PlainRedis implements KeyValue {
   constructor(url: string) {
     this.#client = new Redis(url, {
       lazyConnect: true,
-      commandTimeout: 500,
-      connectTimeout: 500,
+      commandTimeout: 2_000,
+      connectTimeout: 2_000,
       keyPrefix: 'key-value:',
       retryStrategy: () => 50,
     });
@@ -63,12 +62,11 @@ storeConformance('a store for a key-value database', {
   clientSettings: 'not applicable: the client is its own',
   createRefused: () => create(`redis://127.0.0.1:${REFUSED.port}`),
   hooks: backend.hooks(),
-  ...conformanceGroups(),
 });
 
 test('the contract shows this very store', () => {
   const source = readFileSync('test/support/fakes/key-value.store.ts', 'utf8').replace(
-    '../../lib/index.js',
+    '../../../lib/index.js',
     'nestjs-distributed-lock',
   );
   expect(readFileSync('docs/contract.md', 'utf8')).toContain(`\`\`\`ts\n${source}\`\`\``);

@@ -10,7 +10,6 @@ import {
   RedisSentinelBackend,
   type SentinelSet,
 } from '../../support/servers/redis/redis-sentinel-backend.js';
-import { conformanceGroups, conformanceVariants } from '../../support/variants.js';
 
 interface Variant {
   readonly family: string;
@@ -25,12 +24,10 @@ const variants: Record<string, Variant> = {
   redis: { family: 'redis6', options: ALL_MAPPED },
 };
 
-// Before the servers are started: a wrong name must leave nothing running.
-const chosen = conformanceVariants('redis-sentinel', variants);
 const backend = await RedisSentinelBackend.start();
 afterAll(() => backend.stop());
 
-describe.each(chosen)('%s', (name, { family, keyPrefix, options }) => {
+describe.each(Object.entries(variants))('%s', (name, { family, keyPrefix, options }) => {
   const clients: TestClient[] = [];
   // Each of them would connect again at each fault.
   afterEach(() => clients.splice(0).forEach((client) => client.close()));
@@ -44,13 +41,13 @@ describe.each(chosen)('%s', (name, { family, keyPrefix, options }) => {
     return redisStore({
       client: connected.client,
       prefix: `conformance-${name}`,
-      commandTimeout: '1s',
-      claimTtl: '500ms',
+      commandTimeout: '2s',
+      claimTtl: '3s',
     });
   }
 
   storeConformance('redis', {
-    ...conformanceGroups(),
+    groups: name === 'ioredis' ? 'all' : 'store',
     clientSettings: 'not applicable: a reply is read as that of a single server, with which this is tried',
     createStore: () => createStore(),
     createRefused: () => createStore({ name: 'main', sentinels: [REFUSED] }),

@@ -1,0 +1,195 @@
+import assert from 'node:assert/strict';
+import * as clock from 'node:process';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { LockErrorCode, isLockError } from '../../core/errors/index.js';
+import { rejection, succeeds } from './assertions.js';
+import type { ConformanceSuite } from './conformance.suite.js';
+import { createHistoryChecker } from './history-checker.js';
+
+/** Behaviour that depends on both the engine and the store. The engine's own logic is tested in virtual time. */
+export function engine(suite: ConformanceSuite): void {
+  suite.processes('contention through the engine', ({ test }) => {
+    test('processes and callers take turns without overlap, with increasing tokens', async (context, key) => {
+      const processes = await context.processes(3);
+      const history = createHistoryChecker();
+      let holds = 0;
+      const work = processes.flatMap((process, number) =>
+        Array.from({ length: 5 }, async (_, caller) => {
+          for (let round = 0; round < 6; round += 1) {
+            const hold = await process.acquire(key);
+            // A store without tokens is checked for overlap only.
+            const token = suite.guarantees.fencing === 'none' ? BigInt((holds += 1)) : hold.fencingToken;
+            const event = { process: `${number}:${caller}`, key, token };
+            history.record({ ...event, type: 'acquired', at: clock.hrtime.bigint() });
+            await new Promise(setImmediate);
+            assert.ok(hold.held);
+            history.record({ ...event, type: 'released', at: clock.hrtime.bigint() });
+            assert.equal(await hold.release(), true);
+          }
+        }),
+      );
+      await context.completes(Promise.all(work), '90 holds');
+      const report = history.check();
+      assert.equal(report.holds.length, 90);
+      assert.deepEqual(report.overlaps, []);
+      assert.deepEqual(report.fenceViolations, []);
+    });
+
+    test('a wait that times out or is aborted leaves the queue, and the key stays contended', async (context, key, b) => {
+      const a = await context.process({ label: 'holder:1' });
+      const hold = await a.acquire(key);
+      const error = await rejection(b.acquire(key, { wait: context.ms(2_000) }), LockErrorCode.Contended);
+      assert.equal(error.holder ?? 'holder:1', 'holder:1');
+      await rejection(b.acquire(key, { wait: 0 }), LockErrorCode.Contended);
+
+      const controller = new AbortController();
+      const aborted = assert.rejects(b.acquire(key, { signal: controller.signal }), { name: 'AbortError' });
+      await context.waiters(a.store, key, 1);
+      controller.abort();
+      await aborted;
+      await rejection(b.acquire(key, { wait: 0 }), LockErrorCode.Contended);
+      await context.waiters(a.store, key, 0);
+      assert.equal(await hold.release(), true);
+      await context.completes(a.acquire(key), 'the key to be free');
+    });
+  });
+
+  suite.processes('holds through the engine', ({ test }) => {
+    test('a hold outlasts its ttl, and so does the wait behind it', async (context, key, a, b, c) => {
+      const ttl = context.shortTtl;
+      const first = await a.acquire(key, { ttl });
+      const waiting = b.acquire(key, { ttl, wait: Infinity });
+      await sleep(ttl * 1.2);
+      assert.ok(first.held);
+      assert.equal(await context.isTaken(c.store, key), true);
+      assert.equal(await first.release(), true);
+      const second = await context.completes(waiting, 'the second hold');
+      assert.ok(second.held);
+      assert.equal(await second.release(), true);
+      assert.deepEqual([...a.lost, ...b.lost], []);
+    });
+
+    test('a holder detects a forced release, and leaves its successor alone', async (context, key, a, b) => {
+      const hold = await a.acquire(key, { ttl: context.shortTtl });
+      assert.equal(await b.store.forceRelease(key), true);
+      const successor = await b.acquire(key);
+      await context.eventually(() => hold.signal.aborted, 'the signal');
+      assert.ok(isLockError(hold.signal.reason, LockErrorCode.Lost));
+      assert.equal(await hold.release(), false);
+      assert.equal(a.lost.length, 1);
+      assert.equal(await successor.release(), true);
+    });
+
+    test('a hold without renewal ends after its extension, and frees the key', async (context, key, a, b) => {
+      const ttl = context.ms(2_000);
+      const hold = await a.acquire(key, { ttl, renew: false });
+      const remaining = await hold.extend();
+      assert.ok(remaining > 0 && remaining <= ttl, `${remaining} ms remain`);
+      const successor = await context.completes(b.acquire(key), 'the successor');
+      assert.equal(hold.held, false);
+      assert.equal(await hold.release(), false);
+      assert.equal(await successor.release(), true);
+    });
+  });
+
+  suite.processes('several keys through the engine', ({ test }) => {
+    test('calls that together want more connections than there are all get on', async (context, key, process) => {
+      const { capacity } = process.store;
+      // Where keys need no connection of their own there is room for all.
+      const calls = capacity ?? 20;
+      let ran = 0;
+      const body = async (): Promise<void> => {
+        ran += 1;
+        await context.sleep(20);
+      };
+      const running = Array.from({ length: calls }, (_, index) =>
+        process.run([`${key}:a${index}`, `${key}:b${index}`], body),
+      );
+      await context.completes(Promise.all(running), 'all calls');
+      assert.equal(ran, calls);
+    });
+
+    test('are refused at once when they are more than the store can ever hold', async (context, key, process) => {
+      const { capacity } = process.store;
+      if (capacity === undefined) return;
+      const keys = Array.from({ length: capacity + 1 }, (_, index) => `${key}:${index}`);
+      const refused = assert.rejects(
+        process.run(keys, () => assert.fail('the body ran')),
+        { code: LockErrorCode.Unavailable, retryable: false, message: new RegExp(`${capacity} keys at once`) },
+      );
+      await context.completes(refused, 'the refusal');
+    });
+
+    test('that are asked for in opposite orders never block one another', async (context) => {
+      const processes = await context.processes(2);
+      const base = context.key();
+      const [a, b, c] = [`${base}:a`, `${base}:b`, `${base}:c`];
+      const orders = [
+        [a, b],
+        [b, a],
+        [c, a],
+        [b, c],
+      ];
+      const inside = new Set<string>();
+      let done = 0;
+      const body = async (keys: readonly string[]): Promise<void> => {
+        for (const key of keys) assert.ok(!inside.has(key), `${key} is held twice`);
+        for (const key of keys) inside.add(key);
+        await new Promise(setImmediate);
+        for (const key of keys) inside.delete(key);
+        done += 1;
+      };
+      const work = processes.flatMap((process) =>
+        orders.map(async (keys) => {
+          for (let round = 0; round < 3; round += 1) {
+            await process.run(keys, () => body(keys));
+          }
+        }),
+      );
+      await context.completes(Promise.all(work), '24 rounds');
+      assert.equal(done, 24);
+    });
+  });
+
+  suite.processes('closing through the engine', ({ test }) => {
+    test('an acquisition that is under way leaves nothing held', async (context, _key, other) => {
+      for (let round = 0; round < 4; round += 1) {
+        const process = await context.process();
+        const key = context.key();
+        // Too early for a lock at first, then just in time for one that is cut short.
+        const acquiring = process.acquire(key).catch((error: unknown) => {
+          assert.ok(isLockError(error, LockErrorCode.Shutdown));
+        });
+        if (round % 2 === 1) await new Promise(setImmediate);
+        await context.completes(process.engine.close(0), 'close()');
+        await acquiring;
+        await context.completes(other.acquire(key), 'the key to be free');
+      }
+    });
+
+    test('a hand-over to a process that is closing leaves nothing held', async (context, _key, other) => {
+      for (let round = 0; round < 4; round += 1) {
+        const process = await context.process();
+        const key = context.key();
+        const hold = await other.acquire(key);
+        const waiting = succeeds(process.acquire(key).then((granted) => granted.release()));
+        await context.waiters(other.store, key, 1);
+        const released = hold.release();
+        if (round % 2 === 1) await released;
+        await context.completes(process.engine.close(0), 'close()');
+        await Promise.all([waiting, released]);
+        await context.completes(other.acquire(key), 'the key to be free');
+      }
+    });
+
+    test('a body that outlasts the shutdown timeout loses its lock; the key is free', async (context, key, a, b) => {
+      const hold = await a.acquire(key);
+      const { signal } = hold;
+      await context.completes(a.engine.close(context.ms(100)), 'close()');
+      assert.ok(signal.aborted);
+      assert.equal(hold.held, false);
+      await context.completes(b.acquire(key), 'the key to be free');
+      assert.equal(await hold.release(), false);
+    });
+  });
+}

@@ -1,0 +1,53 @@
+import { afterEach } from '@jest/globals';
+import type { LockStore } from '../../../lib/core/contract/index.js';
+import { redisStore } from '../../../lib/stores/redis/index.js';
+import { storeConformance } from '../../../lib/testing/index.js';
+import type { RedisBackend } from '../../support/servers/redis/redis-backend.js';
+import { clientFamily, type TestClient } from '../../support/servers/redis/redis-clients.js';
+import { redisSettings } from '../../support/servers/redis/redis-settings.js';
+import { REFUSED } from '../../support/servers/refused.js';
+
+interface Variant {
+  readonly family: string;
+  readonly keyPrefix?: string;
+  readonly groups: 'all' | 'store';
+}
+
+/** Defines the conformance tests of one client library. */
+export function redisConformance(backend: RedisBackend, { family, keyPrefix, groups }: Variant): void {
+  const clients: TestClient[] = [];
+  // Each of them would connect again at each fault.
+  afterEach(() => clients.splice(0).forEach((client) => client.close()));
+
+  async function createStore(options: object = {}, url = backend.url): Promise<LockStore> {
+    const settings = { url, options, ...(keyPrefix === undefined ? {} : { keyPrefix }) };
+    const connected = await clientFamily(family).connect(settings);
+    clients.push(connected);
+    return redisStore({
+      client: connected.client,
+      prefix: `conformance-${family}`,
+      commandTimeout: '2s',
+      claimTtl: '3s',
+    });
+  }
+
+  storeConformance(`redis with ${family}`, {
+    groups,
+    createStore: () => createStore(),
+    clientSettings: Object.fromEntries(
+      Object.entries(redisSettings(family)).map(([setting, options]) => [setting, () => createStore(options)]),
+    ),
+    createRefused: () => createStore({}, `redis://127.0.0.1:${REFUSED.port}`),
+    modes: ['exclusive', 'shared', 'permits'],
+    guarantees: {
+      ownership: true,
+      fencing: 'global',
+      survivesFailover: false,
+      fifo: true,
+      reach: 'network',
+      expiry: 'lease',
+      wakeUp: 'push',
+    },
+    hooks: backend.hooks(),
+  });
+}

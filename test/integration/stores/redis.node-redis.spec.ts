@@ -1,0 +1,8 @@
+import { afterAll } from '@jest/globals';
+import { RedisBackend } from '../../support/servers/redis/redis-backend.js';
+import { redisConformance } from './redis.conformance.js';
+
+const backend = await RedisBackend.start();
+afterAll(() => backend.stop());
+
+redisConformance(backend, { family: 'redis6', groups: 'store' });

@@ -1,0 +1,10 @@
+import { afterAll } from '@jest/globals';
+import { RedisBackend } from '../../support/servers/redis/redis-backend.js';
+import { redisConformance } from './redis.conformance.js';
+
+const backend = await RedisBackend.start();
+afterAll(() => backend.stop());
+
+redisConformance(backend, { family: 'ioredis5', groups: 'store', keyPrefix: 'app:' });
+redisConformance(backend, { family: 'iovalkey', groups: 'store' });
+redisConformance(backend, { family: 'redis5', groups: 'store' });

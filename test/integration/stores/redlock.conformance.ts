@@ -1,0 +1,58 @@
+import { afterAll, afterEach } from '@jest/globals';
+import type { LockStore } from '../../../lib/core/contract/index.js';
+import { redlockStore } from '../../../lib/stores/redlock/index.js';
+import { storeConformance } from '../../../lib/testing/index.js';
+import { clientFamily, type TestClient } from '../../support/servers/redis/redis-clients.js';
+import { redisSettings } from '../../support/servers/redis/redis-settings.js';
+import { RedlockBackend } from '../../support/servers/redis/redlock-backend.js';
+import { REFUSED } from '../../support/servers/refused.js';
+
+interface Variant {
+  readonly nodes: number;
+  /** One family for each node in turn: they may be mixed. */
+  readonly families: readonly string[];
+  readonly prefix: string;
+  readonly groups: 'all' | 'store';
+}
+
+/** Starts the nodes and defines the conformance tests of their quorum. */
+export async function redlockConformance({ nodes, families, prefix, groups }: Variant): Promise<void> {
+  const backend = await RedlockBackend.start(nodes);
+  const clients: TestClient[] = [];
+  afterAll(() => backend.stop());
+  // Each of them would connect again at each fault.
+  afterEach(() => clients.splice(0).forEach((client) => client.close()));
+
+  async function createStore(shaped = false, urls = backend.urls): Promise<LockStore> {
+    const connected = await Promise.all(
+      urls.map((url, index) => {
+        const family = families[index % families.length]!;
+        const options = shaped ? Object.assign({}, ...Object.values(redisSettings(family))) : {};
+        return clientFamily(family).connect({ url, options });
+      }),
+    );
+    clients.push(...connected);
+    return redlockStore({ clients: connected.map(({ client }) => client), prefix, nodeTimeout: '2s' });
+  }
+
+  storeConformance('redlock', {
+    groups,
+    createStore: () => createStore(),
+    clientSettings: { 'all that change a reply': () => createStore(true) },
+    createRefused: () =>
+      createStore(
+        false,
+        backend.urls.map((_url, node) => `redis://127.0.0.1:${REFUSED.port + node}`),
+      ),
+    guarantees: {
+      ownership: true,
+      fencing: 'none',
+      survivesFailover: false,
+      fifo: false,
+      reach: 'network',
+      expiry: 'lease',
+      wakeUp: 'push',
+    },
+    hooks: backend.hooks(),
+  });
+}
