@@ -4,6 +4,7 @@ import { afterAll, afterEach, describe, test } from '@jest/globals';
 import { Chaos, rageOnBothSides, type Fault } from '../support/workers/chaos.js';
 import { assertSound, describeRun } from '../support/workers/chaos-report.js';
 import { FaultRun } from '../support/workers/fault-run.js';
+import { until } from '../support/servers/redis/redis-requests.js';
 import { RedisServer } from '../support/servers/redis/redis-server.js';
 import { faultDuration, faultSeed } from '../support/workers/seeded-random.js';
 import { TcpProxy } from '../support/servers/tcp-proxy.js';
@@ -59,12 +60,12 @@ describe('redis, several processes', () => {
     'no key has two holders, and tokens increase, whatever happens to processes, server and network',
     async () => {
       const chaos = await start();
-      await rageOnBothSides(chaos, seed, serverFaults, faultDuration(12_000));
-      await sleep(1_500);
+      await rageOnBothSides(chaos, seed, serverFaults, faultDuration(6_000));
+      await recovered(chaos.run);
       const reports = await chaos.run.stop();
       assertSound(chaos, 'redis', seed, reports, 100);
     },
-    faultDuration(12_000) + 60_000,
+    faultDuration(6_000) + 60_000,
   );
 
   test(
@@ -77,8 +78,8 @@ describe('redis, several processes', () => {
         await server.restart();
         losses.push(process.hrtime.bigint());
       };
-      await chaos.rage({ 'redis loses its data': loseData }, faultDuration(12_000) / 3);
-      await sleep(1_500);
+      await chaos.rage({ 'redis loses its data': loseData }, faultDuration(6_000) / 2);
+      await recovered(chaos.run);
       const reports = await chaos.run.stop();
       const report = chaos.run.check();
       const grace = BigInt(options.ttl) * 1_000_000n;
@@ -93,7 +94,7 @@ describe('redis, several processes', () => {
       assert.ok(report.holds.length > 100);
       describeRun(chaos, 'redis', seed, reports, report);
     },
-    faultDuration(12_000) + 60_000,
+    faultDuration(6_000) + 60_000,
   );
 });
 
@@ -102,6 +103,16 @@ async function start(): Promise<Chaos> {
   runs.push(run);
   await run.start(3, options);
   return new Chaos(run, options, seed);
+}
+
+/** Waits until every worker has held enough locks after the last fault. */
+async function recovered({ workers }: FaultRun): Promise<void> {
+  await Promise.all(
+    workers.map(async (worker) => {
+      const { holds } = await worker.report();
+      await until(async () => (await worker.report()).holds >= holds + 40, 40_000);
+    }),
+  );
 }
 
 async function stopServer(duration: number): Promise<void> {

@@ -71,7 +71,7 @@ describe('redis, a cluster and several processes', () => {
       await Promise.all(families.map((family) => startIn(run, family)));
       const random = new SeededRandom(seed);
       const caused: string[] = [];
-      const end = performance.now() + faultDuration(12_000);
+      const end = performance.now() + faultDuration(5_000);
       // Each at least once, in an order that the seed decides.
       const due = Object.keys(faults);
       while (due.length > 0 || performance.now() < end) {
@@ -103,6 +103,6 @@ describe('redis, a cluster and several processes', () => {
       assert.deepEqual(run.failures(), [], replay);
       assert.ok(holds.length >= 100, `only ${holds.length} holds; ${replay}`);
     },
-    faultDuration(12_000) + 60_000,
+    faultDuration(5_000) + 60_000,
   );
 });

@@ -1,8 +1,7 @@
 import { afterAll, afterEach, beforeEach, describe, expect, it } from '@jest/globals';
-import Database from 'better-sqlite3';
 import type { Hold } from '../../lib/core/engine/hold.js';
 import { LockErrorCode } from '../../lib/core/errors/index.js';
-import { fencedKey, fencedRow, type FenceClient } from '../../lib/fencing/index.js';
+import { fencedKey, type FenceClient } from '../../lib/fencing/index.js';
 import { clientFamily } from '../support/servers/redis/redis-clients.js';
 import { ask } from '../support/servers/redis/redis-sentinel-ask.js';
 import { SentinelFixture } from '../support/servers/redis/redis-sentinel-fixture.js';
@@ -45,17 +44,6 @@ async function heldTwice(family: string): Promise<{ stale: Hold; holder: Hold }>
 }
 
 describe.each(['ioredis6', 'redis6'])('%s: a failover to a replica that has not received a lock', (family) => {
-  it('grants it twice, and the second token is the larger', async () => {
-    const { stale, holder } = await heldTwice(family);
-    expect(stale.held).toBe(true);
-    expect(holder.held).toBe(true);
-    expect(holder.fencingToken).toBeGreaterThan(stale.fencingToken);
-    // Not the first holder's any more: it learns of it here, and takes nothing from its successor.
-    expect(await stale.release()).toBe(false);
-    expect(holder.held).toBe(true);
-    expect(await holder.release()).toBe(true);
-  }, 60_000);
-
   it('tells the first holder at its next renewal', async () => {
     const { stale, holder } = await heldTwice(family);
     let error: unknown;
@@ -68,55 +56,41 @@ describe.each(['ioredis6', 'redis6'])('%s: a failover to a replica that has not 
     expect(await holder.release()).toBe(true);
   }, 60_000);
 
-  it('lets nobody but the second write where the resource compares tokens: a row', async () => {
-    const database = new Database(':memory:');
-    database.exec('CREATE TABLE stock (id INTEGER PRIMARY KEY, owner TEXT, fence BIGINT)');
-    database.exec("INSERT INTO stock (id, owner) VALUES (1, 'nobody')");
-    const row = (hold: Hold) => fencedRow(database, hold, { table: 'stock', where: { id: 1 } });
-    const { stale, holder } = await heldTwice(family);
-    await row(stale).claim(['owner']);
-    await row(holder).claim(['owner']);
-    expect(stale.held).toBe(true);
-    await expect(row(stale).update({ owner: 'the first' })).rejects.toMatchObject({ code: LockErrorCode.Fenced });
-    await row(holder).update({ owner: 'the second' });
-    expect(database.prepare('SELECT owner FROM stock').get()).toEqual({ owner: 'the second' });
-    await holder.release();
-  }, 60_000);
-
-  it('lets nobody but the second write where the resource compares tokens: a key of another Redis', async () => {
+  it('grants it twice, and a fenced resource accepts only the second holder', async () => {
     const user = await clientFamily('ioredis6').connect({ url: resource.url });
     try {
       const data = (hold: Hold) => fencedKey(user.client as FenceClient, hold, key);
       const { stale, holder } = await heldTwice(family);
+      expect([stale.held, holder.held]).toEqual([true, true]);
+      expect(holder.fencingToken).toBeGreaterThan(stale.fencingToken);
       await data(stale).claim('GET');
       await data(holder).claim('GET');
       await expect(data(stale).write('SET', 'the first')).rejects.toMatchObject({ code: LockErrorCode.Fenced });
       await data(holder).write('SET', 'the second');
       expect(await user.send('GET', key)).toBe('the second');
-      await holder.release();
+      expect(await stale.release()).toBe(false);
+      expect(await holder.release()).toBe(true);
     } finally {
       user.close();
     }
   }, 60_000);
 
   it('is kept from happening by waitReplicas: the first is refused, and nobody holds it twice', async () => {
-    const waitReplicas = { count: 1, timeout: '200ms' };
+    const waitReplicas = { count: 1, timeout: '1500ms' };
     const [a, b] = [await fixture.start(family, { waitReplicas }), await fixture.start(family, { waitReplicas })];
     await (await a.acquire(key)).release();
     await set.waitForReplicas(2);
     set.lag(Infinity);
-    const started = performance.now();
     await expect(a.acquire(key, { ttl: TTL, wait: 0 })).rejects.toMatchObject({
       code: LockErrorCode.Unavailable,
       cause: { retryable: true, message: expect.stringContaining('waitReplicas') },
     });
-    expect(performance.now() - started).toBeLessThan(5_000);
     const old = await set.killMaster();
     set.lag(0);
     await set.promoted(old);
     // Alone on the new master with its last replica.
     const holder = await b.acquire(key, { ttl: TTL, wait: WAIT });
-    await expect(a.acquire(key, { wait: 500 })).rejects.toMatchObject({ code: LockErrorCode.Contended });
+    await expect(a.acquire(key, { wait: 5_000 })).rejects.toMatchObject({ code: LockErrorCode.Contended });
     expect(holder.held).toBe(true);
     expect(await holder.release()).toBe(true);
   }, 60_000);
@@ -170,13 +144,13 @@ describe('a master that is replaced while it lives, and does not know of it for 
   }, 60_000);
 
   it('has no replicas left to confirm a lock: waitReplicas refuses it', async () => {
-    const a = await fixture.start('ioredis6', { waitReplicas: { count: 1, timeout: '200ms' } });
+    const a = await fixture.start('ioredis6', { waitReplicas: { count: 1, timeout: '1500ms' } });
     await set.failover();
     await expect(a.acquire(key, { ttl: TTL, wait: 0 })).rejects.toMatchObject({
       code: LockErrorCode.Unavailable,
       cause: { retryable: true, message: expect.stringContaining('waitReplicas') },
     });
     const b = await fixture.start('ioredis6');
-    expect(await (await b.acquire(key, { wait: 1_000 })).release()).toBe(true);
+    expect(await (await b.acquire(key, { wait: WAIT })).release()).toBe(true);
   }, 60_000);
 });

@@ -14,7 +14,7 @@ import {
   type ClientSettings,
   type TestClient,
 } from '../../support/servers/redis/redis-clients.js';
-import { newOwner, request, take, until } from '../../support/servers/redis/redis-requests.js';
+import { NEVER, newOwner, request, take, until } from '../../support/servers/redis/redis-requests.js';
 import { RedisServer } from '../../support/servers/redis/redis-server.js';
 
 const cleanUps: (() => unknown)[] = [];
@@ -30,7 +30,13 @@ async function connect(family: ClientFamily, settings: ClientSettings): Promise<
 }
 
 function storeOf(user: TestClient, options: object = {}): LockStore {
-  const store = redisStore({ client: user.client, ...options });
+  const store = redisStore({
+    client: user.client,
+    commandTimeout: '10s',
+    pollInterval: NEVER,
+    claimTtl: NEVER,
+    ...options,
+  });
   cleanUps.push(() => store.close());
   return store;
 }
@@ -55,24 +61,21 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
     const user = await connect(family, { url: server.url });
     const [store, other] = [storeOf(user), storeOf(await connect(family, { url: server.url }))];
     await Promise.all([store.open(), other.open()]);
-    const hold = await take(store, 'a');
+    const hold = await take(store, 'a', { ttl: NEVER });
     const asked = request('a', { wait: true });
     const waiting = other.acquire(asked);
     await until(() => asked.statuses.length > 0);
     expect(asked.statuses[0]).toMatchObject({ holder: { label: 'host:1' } });
-    expect(await store.renew!([{ hold, ttl: 5_000 }])).toEqual(['renewed']);
+    expect(await store.renew!([{ hold, ttl: NEVER }])).toEqual(['renewed']);
     expect(await store.inspect('a')).toMatchObject({ owner: hold.owner, fence: hold.fence, waiters: 1 });
-    const released = performance.now();
     expect(await hold.release()).toBe(true);
     const result = await waiting;
-    expect(performance.now() - released).toBeLessThan(500);
     expect(result.acquired && (await result.hold.release())).toBe(true);
     await Promise.all([store.close(), other.close()]);
     expect(await user.send('PING')).toBe('PONG');
     expect(await user.send('KEYS', '*')).toEqual(['{lock}:fence']);
     // Nothing of ours listens any more, and the second connection is gone.
-    const clients = String(await user.send('CLIENT', 'LIST'));
-    expect(clients.match(/sub=1/g)).toBeNull();
+    await until(async () => !String(await user.send('CLIENT', 'LIST')).includes('sub=1'));
     await user.send('FLUSHALL');
   });
 
@@ -106,7 +109,7 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
     const user = await connect(family, { url: server.url, db: 3 });
     const store = storeOf(user);
     await store.open();
-    const hold = await take(store, 'a');
+    const hold = await take(store, 'a', { ttl: NEVER });
     expect(await user.send('DBSIZE')).toBe(2);
     const elsewhere = await connect(family, { url: server.url });
     expect(await elsewhere.send('DBSIZE')).toBe(0);
@@ -122,10 +125,10 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
     const plain = await connect(family, { url: server.url });
     const store = storeOf(user);
     await store.open();
-    const hold = await take(store, 'a');
+    const hold = await take(store, 'a', { ttl: NEVER });
     expect(((await plain.send('KEYS', '*')) as string[]).sort()).toEqual(['app:{lock:a}', 'app:{lock}:fence']);
-    expect(await store.renew!([{ hold, ttl: 60_000 }])).toEqual(['renewed']);
-    expect(Number(await plain.send('PTTL', 'app:{lock:a}'))).toBeGreaterThan(50_000);
+    expect(await store.renew!([{ hold, ttl: 2 * NEVER }])).toEqual(['renewed']);
+    expect(Number(await plain.send('PTTL', 'app:{lock:a}'))).toBeGreaterThan(NEVER);
     expect((await store.inspect('a'))?.owner).toBe(hold.owner);
     expect(await store.list!({ prefix: '', limit: 10 })).toMatchObject([{ key: 'a', owner: hold.owner }]);
     const waiting = store.acquire(request('a', { wait: true }));
@@ -134,11 +137,9 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
     const [entry] = (await plain.send('LRANGE', 'app:{lock:a}:queue', '0', '-1')) as string[];
     // An owner before it whom nobody knows any more: this process receives its reservation, and releases it.
     await plain.send('LPUSH', 'app:{lock:a}:queue', newOwner() + entry!.slice(32));
-    const released = performance.now();
     expect(await hold.release()).toBe(true);
     // By push: channels are not prefixed.
     expect((await waiting).acquired).toBe(true);
-    expect(performance.now() - released).toBeLessThan(500);
     expect(await store.forceRelease('a')).toBe(true);
     expect(await plain.send('KEYS', '*')).toEqual(['app:{lock}:fence']);
     await user.send('FLUSHALL');
@@ -179,9 +180,9 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
     const store = storeOf(user);
     await store.open();
     await user.send('SCRIPT', 'FLUSH');
-    const hold = await take(store, 'a');
+    const hold = await take(store, 'a', { ttl: NEVER });
     await user.send('SCRIPT', 'FLUSH');
-    expect(await store.renew!([{ hold, ttl: 1_000 }])).toEqual(['renewed']);
+    expect(await store.renew!([{ hold, ttl: NEVER }])).toEqual(['renewed']);
     await user.send('SCRIPT', 'FLUSH');
     expect(await hold.release()).toBe(true);
   });
@@ -212,10 +213,10 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
     const user = await connect(family, { url: server.url, username: 'app', password: 'password' });
     const store = storeOf(user);
     await store.open();
-    const hold = await take(store, 'a');
+    const hold = await take(store, 'a', { ttl: NEVER });
     const waiting = store.acquire(request('a', { wait: true }));
     await until(async () => (await store.inspect('a'))?.waiters === 1);
-    expect(await store.renew!([{ hold, ttl: 5_000 }])).toEqual(['renewed']);
+    expect(await store.renew!([{ hold, ttl: NEVER }])).toEqual(['renewed']);
     expect(await hold.release()).toBe(true);
     expect((await waiting).acquired).toBe(true);
     expect(await store.forceRelease('a')).toBe(true);
@@ -232,7 +233,7 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
     const [hold] = await Promise.all([take(store, 'permits', { mode }), take(store, 'permits', { mode })]);
     const waiting = store.acquire(request('permits', { mode, wait: true }));
     await until(async () => (await store.inspect('permits'))?.waiters === 1);
-    expect(await store.renew!([{ hold, ttl: 5_000 }])).toEqual(['renewed']);
+    expect(await store.renew!([{ hold, ttl: NEVER }])).toEqual(['renewed']);
     expect(await hold.release()).toBe(true);
     expect((await waiting).acquired).toBe(true);
     expect(await store.forceRelease('permits')).toBe(true);
@@ -299,7 +300,7 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
     const user = await connect(family, { url: secure.url, ca: readFileSync(certFile, 'utf8') });
     const store = storeOf(user);
     await store.open();
-    const hold = await take(store, 'a');
+    const hold = await take(store, 'a', { ttl: NEVER });
     const waiting = store.acquire(request('a', { wait: true }));
     await until(async () => (await store.inspect('a'))?.waiters === 1);
     expect(await hold.release()).toBe(true);

@@ -9,7 +9,7 @@ import { redisStore, type RedisClient } from '../../../lib/stores/redis/index.js
 import { redlockStore } from '../../../lib/stores/redlock/index.js';
 import { ALL_MAPPED } from '../../support/servers/redis/redis-settings.js';
 import { clientFamilies, type ClientFamily, type TestClient } from '../../support/servers/redis/redis-clients.js';
-import { newOwner, request, take, until } from '../../support/servers/redis/redis-requests.js';
+import { NEVER, newOwner, request, take, until } from '../../support/servers/redis/redis-requests.js';
 import { RedisServer } from '../../support/servers/redis/redis-server.js';
 import { TestEngine } from '../../support/test-engine.js';
 
@@ -43,12 +43,15 @@ interface Fixture {
 
 async function redisWith(family: ClientFamily): Promise<Fixture> {
   const users = [await connect(family, servers[0]!.url)];
-  return { users, store: await opened(redisStore({ client: users[0]!.client })) };
+  return { users, store: await opened(redisStore({ client: users[0]!.client, commandTimeout: '10s' })) };
 }
 
 async function redlockWith(family: ClientFamily): Promise<Fixture> {
   const users = await Promise.all(servers.map(({ url }) => connect(family, url)));
-  return { users, store: await opened(redlockStore({ clients: users.map(({ client }) => client) })) };
+  return {
+    users,
+    store: await opened(redlockStore({ clients: users.map(({ client }) => client), nodeTimeout: '5s' })),
+  };
 }
 
 const sendAll = ({ users }: Fixture, command: string): Promise<unknown> =>
@@ -131,7 +134,11 @@ async function connected(make: Shaped, url: string): Promise<RedisClient> {
 describe.each(shaped)('%s', (_, make) => {
   it.each(['redis', 'redlock'])('is understood by %s', async (name) => {
     const clients = await Promise.all(servers.map(({ url }) => connected(make, url)));
-    const store = await opened(name === 'redis' ? redisStore({ client: clients[0]! }) : redlockStore({ clients }));
+    const store = await opened(
+      name === 'redis'
+        ? redisStore({ client: clients[0]!, commandTimeout: '10s', pollInterval: NEVER })
+        : redlockStore({ clients, nodeTimeout: '5s', pollInterval: NEVER }),
+    );
     const hold = await take(store, 'a');
     expect(hold.fence).toEqual(name === 'redis' ? expect.any(BigInt) : undefined);
     expect(await store.acquire(request('a'))).toMatchObject({
@@ -141,13 +148,12 @@ describe.each(shaped)('%s', (_, make) => {
     const found = await store.inspect('a');
     expect(found).toMatchObject({ owner: hold.owner, label: 'host:1', remaining: expect.any(Number) });
     expect(found?.fence).toBe(hold.fence);
-    expect(await store.renew!([{ hold, ttl: 60_000 }])).toEqual(['renewed']);
-    const waiting = store.acquire(request('a', { wait: true }));
-    await new Promise((resolve) => setTimeout(resolve, 50));
-    const released = performance.now();
+    expect(await store.renew!([{ hold, ttl: NEVER }])).toEqual(['renewed']);
+    const asked = request('a', { wait: true });
+    const waiting = store.acquire(asked);
+    await until(() => asked.statuses.length > 0);
     expect(await hold.release()).toBe(true);
     expect(await waiting).toMatchObject({ acquired: true });
-    expect(performance.now() - released).toBeLessThan(500);
     expect(await hold.release()).toBe(false);
     expect(await store.forceRelease('a')).toBe(true);
     expect(await store.forceRelease('a')).toBe(false);

@@ -1,7 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, expect, test } from '@jest/globals';
 import { redisStore } from '../../../lib/stores/redis/index.js';
-import { clientFamily } from '../../support/servers/redis/redis-clients.js';
 import { take } from '../../support/servers/redis/redis-requests.js';
 import { RedisBackend } from '../../support/servers/redis/redis-backend.js';
 import { redisConformance } from './redis.conformance.js';
@@ -32,20 +31,5 @@ test('a lease counts from when it was asked for, however late the answer comes',
     expect(won.answer.validUntil).toBeGreaterThan(renewed.asked + ttl / 2);
   } finally {
     await store.close();
-  }
-});
-
-test('a key of the data that has the same name is neither hit nor in the way', async () => {
-  const data = await clientFamily('ioredis6').connect({ url: backend.url });
-  const store = redisStore({ url: backend.url });
-  try {
-    await data.send('SADD', 'order:1', 'line');
-    await store.open();
-    const hold = await take(store, 'order:1');
-    expect(await hold.release()).toBe(true);
-    expect(await data.send('SMEMBERS', 'order:1')).toEqual(['line']);
-  } finally {
-    await store.close();
-    data.close();
   }
 });

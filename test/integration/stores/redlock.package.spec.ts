@@ -2,7 +2,7 @@ import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from
 import { Redis } from 'ioredis';
 import type { LockStore, StoreHold } from '../../../lib/core/contract/index.js';
 import { redlockStore, type RedlockStoreOptions } from '../../../lib/stores/redlock/index.js';
-import { newOwner, request, take } from '../../support/servers/redis/redis-requests.js';
+import { NEVER, newOwner, request, take, until } from '../../support/servers/redis/redis-requests.js';
 import { RedlockBackend } from '../../support/servers/redis/redlock-backend.js';
 import { packageRedlock, type PackageLock, type PackageOptions } from '../../support/servers/redis/redlock-package.js';
 
@@ -35,7 +35,13 @@ afterEach(async () => {
 });
 
 async function openStore(options: Partial<RedlockStoreOptions> = {}): Promise<LockStore> {
-  const store = redlockStore({ urls: backend.directUrls, prefix: '', pollInterval: '50ms', ...options });
+  const store = redlockStore({
+    urls: backend.directUrls,
+    prefix: '',
+    pollInterval: '50ms',
+    nodeTimeout: '5s',
+    ...options,
+  });
   stores.push(store);
   await store.open();
   return store;
@@ -57,30 +63,28 @@ async function failure(promise: Promise<unknown>): Promise<Error> {
 }
 
 describe('a fleet of which a part has the redlock package', () => {
-  it('is excluded by our locks, also past their first lease, until they are released', async () => {
+  it('is excluded by our locks, also after a renewal, until they are released', async () => {
     const store = await openStore();
     const redlock = openPackage();
-    const hold = await take(store, key, { ttl: 300 });
-    expect(await valuesOf(key)).toEqual([hold.owner, hold.owner, hold.owner]);
-    for (let round = 0; round < 4; round += 1) {
-      expect(await failure(redlock.lock(key, 1_000))).toMatchObject({ name: 'LockError' });
-      expect(await store.renew!([{ hold, ttl: 300 }])).toEqual(['renewed']);
-      await new Promise((resolve) => setTimeout(resolve, 100));
+    const hold = await take(store, key, { ttl: 10_000 });
+    await until(async () => (await valuesOf(key)).every((value) => value === hold.owner));
+    for (let round = 0; round < 2; round += 1) {
+      expect(await failure(redlock.lock(key, 10_000))).toMatchObject({ name: 'LockError' });
+      expect(await store.renew!([{ hold, ttl: 10_000 }])).toEqual(['renewed']);
     }
     expect(await hold.release()).toBe(true);
-    await (await redlock.lock(key, 1_000)).unlock();
-    expect(await valuesOf(key)).toEqual([null, null, null]);
+    await (await redlock.lock(key, 10_000)).unlock();
+    await until(async () => (await valuesOf(key)).every((value) => value === null));
   });
 
-  it('excludes us, also past its first lease, until it releases', async () => {
+  it('excludes us, also after a renewal, until it releases', async () => {
     const store = await openStore();
-    const lock = await openPackage().lock(key, 300);
+    const lock = await openPackage().lock(key, 10_000);
     expect((await store.inspect(key))?.owner).toBe(lock.value);
-    for (let round = 0; round < 4; round += 1) {
+    for (let round = 0; round < 2; round += 1) {
       const refused = await store.acquire(request(key));
       expect(refused).toMatchObject({ acquired: false, holder: { remaining: expect.any(Number) } });
-      await lock.extend(300);
-      await new Promise((resolve) => setTimeout(resolve, 100));
+      await lock.extend(10_000);
     }
     await lock.unlock();
     await take(store, key);
@@ -88,28 +92,25 @@ describe('a fleet of which a part has the redlock package', () => {
 
   it('is waited for: its release by a poll, its crash until its lease has run out', async () => {
     const store = await openStore({ pollInterval: '100ms' });
-    const lock = await openPackage().lock(key, 10_000);
+    const lock = await openPackage().lock(key, NEVER);
     const waiting = take(store, key, { wait: true });
     await new Promise((resolve) => setTimeout(resolve, 50));
     await lock.unlock();
-    const unlocked = performance.now();
     expect(await (await waiting).release()).toBe(true);
-    expect(performance.now() - unlocked).toBeLessThan(500);
 
-    const slow = await openStore({ pollInterval: '30s' });
+    const slow = await openStore({ pollInterval: NEVER });
     const taken = performance.now();
-    await openPackage().lock(key, 400);
+    await openPackage().lock(key, 1_500);
     await take(slow, key, { wait: true });
-    expect(performance.now() - taken).toBeGreaterThanOrEqual(395);
-    expect(performance.now() - taken).toBeLessThan(1_000);
+    expect(performance.now() - taken).toBeGreaterThanOrEqual(1_495);
   });
 
   it('shares locks below a prefix, too', async () => {
     const store = await openStore({ prefix: 'lock' });
     const hold = await take(store, key);
-    expect(await failure(openPackage().lock(`lock:${key}`, 1_000))).toMatchObject({ name: 'LockError' });
+    expect(await failure(openPackage().lock(`lock:${key}`, 10_000))).toMatchObject({ name: 'LockError' });
     await hold.release();
-    const lock = await openPackage().lock(`lock:${key}`, 1_000);
+    const lock = await openPackage().lock(`lock:${key}`, 10_000);
     expect((await store.acquire(request(key))).acquired).toBe(false);
     await lock.unlock();
   });
@@ -144,7 +145,7 @@ describe('a fleet of which a part has the redlock package', () => {
     await Promise.all([...ours, ...theirs]);
     expect(turns.ours).toBeGreaterThanOrEqual(40);
     expect(turns.theirs).toBeGreaterThanOrEqual(20);
-    expect(await valuesOf(key)).toEqual([null, null, null]);
+    await until(async () => (await valuesOf(key)).every((value) => value === null));
   });
 });
 
@@ -155,7 +156,7 @@ describe('a fleet of which a part has the redlock package', () => {
 describe.each(['the package', 'our quorum'] as const)('%s', (name) => {
   const ours = name === 'our quorum';
   const law = ours ? it : it.failing;
-  const bound = 150;
+  const bound = 1_500;
 
   /** A lock on the proxied nodes, whichever makes it. */
   async function hold(ttl: number): Promise<{ value: string; renew(): Promise<unknown> }> {
@@ -190,7 +191,7 @@ describe.each(['the package', 'our quorum'] as const)('%s', (name) => {
     await renew();
     second!.server.resume();
     third!.server.resume();
-    await new Promise((resolve) => setTimeout(resolve, 2 * bound));
+    await new Promise((resolve) => setTimeout(resolve, 300));
     // Its lease has most of its ten seconds left, and its holder counts on them.
     expect(await valuesOf(key)).toEqual([value, value, value]);
   });

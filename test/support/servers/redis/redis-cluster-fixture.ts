@@ -11,7 +11,7 @@ let count = 0;
 /** A waiting acquisition. */
 export interface Waiter {
   readonly owner: string;
-  readonly settled: { hold?: StoreHold; at?: number; error?: unknown };
+  readonly settled: { hold?: StoreHold; error?: unknown };
   readonly done: Promise<void>;
   abort(): void;
 }
@@ -44,7 +44,7 @@ export class RedisClusterFixture {
       nodes: [...nodes.slice(first), ...nodes.slice(0, first)],
     });
     this.#cleanUps.push(close);
-    return redisStore({ client, prefix: this.prefix, ...options });
+    return redisStore({ client, prefix: this.prefix, commandTimeout: '5s', claimTtl: '5s', ...options });
   }
 
   async open(options?: Partial<RedisStoreOptions>): Promise<LockStore> {
@@ -68,7 +68,6 @@ export class RedisClusterFixture {
     const settled: Waiter['settled'] = {};
     const done = store.acquire(asked).then(
       (result) => {
-        settled.at = performance.now();
         if (result.acquired) settled.hold = result.hold;
       },
       (error: unknown) => {

@@ -1,6 +1,9 @@
 import { randomBytes } from 'node:crypto';
 import type { AcquireRequest, LockStore, QueueStatus, StoreHold } from '../../../../lib/core/contract/index.js';
 
+/** In ms: longer than any test. With this ttl, poll interval and claim ttl, only a message can wake a waiter. */
+export const NEVER = 600_000;
+
 export function newOwner(): string {
   return randomBytes(16).toString('hex');
 }
@@ -34,7 +37,7 @@ export async function take(store: LockStore, key: string, changes: Partial<Acqui
 }
 
 /** Waits until `condition` holds. */
-export async function until(condition: () => boolean | Promise<boolean>, timeout = 5_000): Promise<void> {
+export async function until(condition: () => boolean | Promise<boolean>, timeout = 20_000): Promise<void> {
   const deadline = performance.now() + timeout;
   while (!(await condition())) {
     if (performance.now() > deadline) throw new Error(`not within ${timeout} ms: ${condition.toString()}`);

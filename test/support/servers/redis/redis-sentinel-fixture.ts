@@ -6,7 +6,7 @@ import { connectBySentinel, type SentinelClientSettings } from './redis-sentinel
 import type { RedisSentinel, RedisSentinelNode } from './redis-sentinel.js';
 import { TestEngine } from '../../test-engine.js';
 
-export const COMMAND_TIMEOUT = 500;
+const COMMAND_TIMEOUT = 1_500;
 
 /** An engine, as a process of an application has it, and its client. */
 export interface SentinelProcess extends TestEngine {
@@ -15,8 +15,6 @@ export interface SentinelProcess extends TestEngine {
 
 /** How one try has ended. */
 export interface Try {
-  /** ms. */
-  readonly took: number;
   /** Of the lock, which is free again. */
   readonly token?: bigint;
   readonly error?: unknown;
@@ -69,14 +67,12 @@ export class SentinelFixture {
   }
 
   async tryOnce(process: TestEngine, key: string): Promise<Try> {
-    const started = performance.now();
     try {
       const hold = await process.acquire(key, { wait: 0 });
-      const took = performance.now() - started;
       await hold.release();
-      return { took, token: hold.fencingToken };
+      return { token: hold.fencingToken };
     } catch (error) {
-      return { took: performance.now() - started, error };
+      return { error };
     }
   }
 

@@ -5,6 +5,9 @@ import { RedlockBackend, type RedlockTestNode } from './redlock-backend.js';
 import { until } from './redis-requests.js';
 import { TestEngine } from '../../test-engine.js';
 
+/** In ms: survives a stall of one second. */
+export const NODE_TIMEOUT = 1_500;
+
 /** What a spec over independent servers works with, and what it has to clean up. */
 export class RedlockFixture {
   readonly #cleanUps: (() => unknown)[] = [];
@@ -22,7 +25,7 @@ export class RedlockFixture {
   }
 
   store(options: RedlockStoreOptions): LockStore {
-    const store = redlockStore(options);
+    const store = redlockStore({ nodeTimeout: NODE_TIMEOUT, ...options });
     this.onEnd(() => store.close());
     return store;
   }
@@ -34,7 +37,7 @@ export class RedlockFixture {
   }
 
   async engine(options: RedlockStoreOptions): Promise<TestEngine> {
-    const engine = new TestEngine(redlockStore(options));
+    const engine = new TestEngine(redlockStore({ nodeTimeout: NODE_TIMEOUT, ...options }));
     this.onEnd(() => engine.close());
     await engine.engine.open();
     return engine;
@@ -71,19 +74,16 @@ export const nodeFaults: Readonly<Record<string, NodeFault>> = {
   'black-holed': { begin: ({ proxy }) => proxy.blackHole(), end: ({ proxy }) => proxy.heal() },
 };
 
-export interface Timed<T> {
-  readonly took: number;
+export interface Outcome<T> {
   readonly value?: T;
   readonly error?: Error & { readonly code?: string; readonly retryable?: boolean };
 }
 
-export async function timed<T>(promise: Promise<T>): Promise<Timed<T>> {
-  const start = performance.now();
-  const settled = await promise.then(
+export function outcomeOf<T>(promise: Promise<T>): Promise<Outcome<T>> {
+  return promise.then(
     (value) => ({ value }),
     (error: unknown) => ({ error: error as Error }),
   );
-  return { took: performance.now() - start, ...settled };
 }
 
 /** Waits until no node has a vote for the name. */

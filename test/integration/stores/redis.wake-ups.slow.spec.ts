@@ -8,13 +8,9 @@ import {
   type ClientFamily,
   type TestClient,
 } from '../../support/servers/redis/redis-clients.js';
-import { request, take, until } from '../../support/servers/redis/redis-requests.js';
+import { NEVER, request, take, until } from '../../support/servers/redis/redis-requests.js';
 import { RedisServer } from '../../support/servers/redis/redis-server.js';
 import { TcpProxy } from '../../support/servers/tcp-proxy.js';
-
-// A poll comes after 3.75 s at the soonest: whoever gets the key sooner was woken.
-const POLL = 5_000;
-const WOKEN = 1_500;
 
 const servers: RedisServer[] = [];
 const cleanUps: (() => unknown)[] = [];
@@ -54,33 +50,36 @@ async function processOf(store: LockStore): Promise<Process> {
   return { store, warnings };
 }
 
-type Make = (family: ClientFamily, urls?: readonly string[]) => Promise<Process>;
+type Make = (family: ClientFamily, urls?: readonly string[], pollInterval?: number) => Promise<Process>;
 
 const stores: Record<string, Make> = {
-  redis: async (family, [url] = servers.map(({ url }) => url)) =>
-    processOf(redisStore({ client: (await connect(family, url!)).client, pollInterval: POLL, commandTimeout: 500 })),
-  redlock: async (family, urls = servers.map(({ url }) => url)) => {
+  redis: async (family, [url] = servers.map(({ url }) => url), pollInterval = NEVER) =>
+    processOf(redisStore({ client: (await connect(family, url!)).client, pollInterval, commandTimeout: 2_000 })),
+  redlock: async (family, urls = servers.map(({ url }) => url), pollInterval = NEVER) => {
     const users = await Promise.all(urls.map((url) => connect(family, url)));
-    return processOf(redlockStore({ clients: users.map(({ client }) => client), pollInterval: POLL }));
+    return processOf(redlockStore({ clients: users.map(({ client }) => client), pollInterval, nodeTimeout: 2_000 }));
   },
 };
 
 let keys = 0;
 
-/** ms from the release by one process until another one that waits has the key. */
-async function handOver(from: Process, to: Process): Promise<number> {
+/** Passes a key from one process to another. Without polls, this ends only if the waiter is woken. */
+async function handOver(from: Process, to: Process): Promise<void> {
   const key = `key:${(keys += 1)}`;
-  const hold = await take(from.store, key);
+  const hold = await take(from.store, key, { ttl: NEVER });
   const asked = request(key, { wait: true });
   const waiting = to.store.acquire(asked);
   await until(() => asked.statuses.length > 0);
-  await new Promise((resolve) => setTimeout(resolve, 50));
-  const start = performance.now();
+  // A process also checks the key when it subscribes, which must not pass for a wake-up.
+  await until(async () => {
+    const channels = (await admins[0]!.send('PUBSUB', 'CHANNELS')) as string[];
+    return (
+      channels.some((name) => name.endsWith(key)) || channels.filter((name) => name.includes(':wake:')).length === 2
+    );
+  });
   await hold.release();
   const result = await waiting;
-  const took = performance.now() - start;
   if (result.acquired) await result.hold.release();
-  return took;
 }
 
 const cases = Object.entries(stores).flatMap(([name, make]) =>
@@ -91,15 +90,14 @@ describe.each(cases)('%s', (_, make, family) => {
   async function pair(): Promise<[Process, Process]> {
     await tell('ACL', 'SETUSER', 'app', 'reset', ...RULES);
     const processes = await Promise.all([make(family), make(family)]);
-    expect(await handOver(...processes)).toBeLessThan(WOKEN);
+    await handOver(...processes);
     return processes;
   }
 
   it('wakes again after the connections for messages were killed', async () => {
     const [one, other] = await pair();
     await tell('CLIENT', 'KILL', 'TYPE', 'pubsub');
-    await new Promise((resolve) => setTimeout(resolve, 1_000));
-    expect(await handOver(one, other)).toBeLessThan(WOKEN);
+    await handOver(one, other);
     expect([...one.warnings, ...other.warnings]).toEqual([]);
   });
 
@@ -113,8 +111,7 @@ describe.each(cases)('%s', (_, make, family) => {
     );
     await tell('ACL', 'SETUSER', 'app', '+subscribe');
     await until(() => other.warnings.some((warning) => warning.includes('wake-ups arrive again')));
-    await new Promise((resolve) => setTimeout(resolve, 2_500));
-    expect(await handOver(one, other)).toBeLessThan(WOKEN);
+    await handOver(one, other);
   });
 
   it('wakes again after its password was refused for a while', async () => {
@@ -125,8 +122,7 @@ describe.each(cases)('%s', (_, make, family) => {
     expect(other.warnings[0]).toContain('WRONGPASS');
     expect(other.warnings.join()).not.toMatch(/secret|another/);
     await tell('ACL', 'SETUSER', 'app', '>secret');
-    await new Promise((resolve) => setTimeout(resolve, 2_500));
-    expect(await handOver(one, other)).toBeLessThan(WOKEN);
+    await handOver(one, other);
   });
 
   const silent = async (): Promise<void> => {
@@ -137,16 +133,16 @@ describe.each(cases)('%s', (_, make, family) => {
     const other = await make(
       family,
       proxies.map(({ port }) => `redis://127.0.0.1:${port}`),
+      500,
     );
     proxies.forEach((proxy) => proxy.mute((reply) => reply.includes('$7\r\nmessage\r\n')));
-    // It looks while somebody waits, once in a poll's time.
-    await new Promise((resolve) => setTimeout(resolve, POLL));
-    await handOver(one, other);
-    await until(() => other.warnings.some((warning) => warning.includes('arrive again')));
+    // The connection is probed only while a caller waits.
+    await until(async () => {
+      await handOver(one, other);
+      return other.warnings.some((warning) => warning.includes('arrive again'));
+    });
     expect(other.warnings[0]).toMatch(/has not arrived within/);
-    expect(await handOver(one, other)).toBeLessThan(WOKEN);
   };
   // What arrives is the same for all of a kind.
-  if (family.name.endsWith('6'))
-    it('notices that messages do not arrive, and makes the connection again', silent, 20_000);
+  if (family.name.endsWith('6')) it('notices that messages do not arrive, and makes the connection again', silent);
 });

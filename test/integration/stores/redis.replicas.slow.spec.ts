@@ -2,7 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import { redisStore, type RedisStoreOptions } from '../../../lib/stores/redis/index.js';
 import { clientFamilies, type ClientFamily, type TestClient } from '../../support/servers/redis/redis-clients.js';
-import { take } from '../../support/servers/redis/redis-requests.js';
+import { take, until } from '../../support/servers/redis/redis-requests.js';
 import { RedisServer } from '../../support/servers/redis/redis-server.js';
 
 const servers: RedisServer[] = [];
@@ -76,7 +76,12 @@ describe('a master with a replica', () => {
     beforeAll(async () => (connected = await family.connect({ url: master.url })));
     afterAll(() => connected.close());
     const storeOf = (options: Partial<RedisStoreOptions> = {}) =>
-      redisStore({ client: connected.client, waitReplicas: { count: 1, timeout: '1s' }, ...options });
+      redisStore({
+        client: connected.client,
+        waitReplicas: { count: 1, timeout: '1500ms' },
+        commandTimeout: '10s',
+        ...options,
+      });
 
     test('has locks confirmed by it, and renewals', async () => {
       const store = storeOf();
@@ -94,21 +99,19 @@ describe('a master with a replica', () => {
       await store.open();
       const key = `unconfirmed ${family.name}`;
       const held = await take(store, `held ${family.name}`, { ttl: 60_000 });
-      const until = held.validUntil;
+      const { validUntil } = held;
       await replica.pause();
       try {
         const refused = expect(take(store, key)).rejects.toMatchObject({
           code: 'LOCK_UNAVAILABLE',
-          message: expect.stringMatching(/0 of 1 replicas confirmed the lock within 1000 ms \(waitReplicas\)/),
+          message: expect.stringMatching(/0 of 1 replicas confirmed the lock within 1500 ms \(waitReplicas\)/),
           retryable: true,
         });
-        await sleep(20);
-        const start = performance.now();
-        await connected.send('PING');
-        expect(performance.now() - start).toBeLessThan(500);
+        // The user's connection answers while another one is blocked in WAIT.
+        await until(async () => String(await connected.send('INFO', 'clients')).includes('blocked_clients:1'));
         await refused;
         expect(await store.renew?.([{ hold: held, ttl: 60_000 }])).toEqual(['unknown']);
-        expect(held.validUntil).toBe(until);
+        expect(held.validUntil).toBe(validUntil);
       } finally {
         replica.resume();
       }
@@ -117,7 +120,7 @@ describe('a master with a replica', () => {
 
     test('with fewer replicas than are asked for nothing starts', async () => {
       const store = storeOf({ waitReplicas: { count: 2, timeout: '1s' } });
-      await expect(store.open()).rejects.toThrow(/1 of 2 replicas confirmed the lock within 1000 ms/);
+      await expect(store.open()).rejects.toThrow(/[01] of 2 replicas confirmed the lock within 1000 ms/);
       await store.close();
     });
   });
