@@ -32,7 +32,8 @@ export function engineOutages(suite: ConformanceSuite): void {
           assert.deepEqual(releaser.lost, [], 'a release without an answer is not a loss');
           return end;
         };
-        const calls = Promise.all([duringOutage(), isUnavailable(waiter, key, context.ms(3_000))]);
+        // The wait outlasts the timeout of a request that was partly answered before the outage began.
+        const calls = Promise.all([duringOutage(), isUnavailable(waiter, key, context.ms(5_000))]);
         const [end] = await context.completes(calls, 'all calls to fail');
         if (suite.guarantees.expiry !== 'connection') {
           await context.eventually(() => expiring.signal.aborted, 'the lease to expire');
