@@ -25,7 +25,7 @@ import { silent } from '../../support/fakes/silent-logger.js';
 
 /** Examples that another test runs, or that need what no test has. A page stands for all of its examples. */
 const NOT_HERE: Readonly<Record<string, string>> = {
-  'docs/contract.md': 'test/integration/conformance/key-value-store.spec.ts',
+  'docs/contract.md': 'test/integration/conformance/key-value-store.redis.slow.spec.ts',
   'docs/migrating.md': 'test/integration/docs/migrating.spec.ts',
   'docs/safety.md': 'test/integration/docs/sql.spec.ts',
   'docs/scheduling.md': 'test/integration/docs/sql.spec.ts',
