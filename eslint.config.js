@@ -10,6 +10,7 @@ export default defineConfig(
     'coverage/',
     '**/node_modules/',
     'sample-app/dist/',
+    'tools/demo/dist/',
     'tools/site/.vitepress/{cache,dist}/',
   ]),
   js.configs.recommended,
@@ -61,7 +62,7 @@ export default defineConfig(
   },
   {
     // Tests hand over what the types forbid, look at bodies of unknown shape, and assert more than they must.
-    files: ['test/**/*.ts', 'sample-app/**/*.ts'],
+    files: ['test/**/*.ts', 'sample-app/**/*.ts', 'tools/demo/**/*.ts'],
     rules: {
       '@typescript-eslint/explicit-module-boundary-types': 'off',
       '@typescript-eslint/no-base-to-string': 'off',
@@ -89,7 +90,7 @@ export default defineConfig(
     languageOptions: { globals: nodeGlobals },
   },
   {
-    files: ['**/page/*.js', 'sample-app/src/page/files/*.js'],
+    files: ['**/page/*.js', 'tools/demo/public/*.js'],
     languageOptions: {
       globals: { document: 'readonly', location: 'readonly', window: 'readonly', EventSource: 'readonly' },
     },

@@ -1,16 +1,13 @@
-import type { NestExpressApplication } from '@nestjs/platform-express';
-import type { Response } from 'express';
+import { Logger } from '@nestjs/common';
+import { ConfigService } from '@nestjs/config';
 import { NestFactory } from '@nestjs/core';
-import 'reflect-metadata';
 import { AppModule } from './app.module.js';
-import { Settings } from './common/settings.js';
+import type { Environment } from './environment.js';
 
-const app = await NestFactory.create<NestExpressApplication>(AppModule, { logger: ['error', 'warn'] });
-// On SIGTERM running requests finish under their locks, and the locks are released.
+const app = await NestFactory.create(AppModule);
+// On SIGTERM, calls in flight finish and release their locks.
 app.enableShutdownHooks();
-const { instance, port } = app.get(Settings);
-app.use((_request: unknown, response: Response, next: () => void) => {
-  response.setHeader('X-Instance', instance);
-  next();
-});
-await app.listen(port, '127.0.0.1');
+
+const config = app.get<ConfigService<Environment, true>>(ConfigService);
+await app.listen(config.get('PORT', { infer: true }), config.get('HOST', { infer: true }));
+Logger.log(`Listening on ${await app.getUrl()}`, 'Bootstrap');

@@ -2,12 +2,11 @@ import { spawn } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { cleanUp, onEnd } from './cleanup.mjs';
 import { ensureBenchmarkPackages, ensureBuild, ensureDependencies, ensureServer } from './ensure.mjs';
-import { ensureSampleApp } from './sample-app.mjs';
 import { programsOf } from './stores.mjs';
 
 const self = fileURLToPath(import.meta.url);
 
-const steps = { 'sample-app': ensureSampleApp, 'benchmark-packages': ensureBenchmarkPackages };
+const steps = { 'benchmark-packages': ensureBenchmarkPackages };
 for (const program of programsOf()) steps[program] = () => ensureServer(program);
 
 /** Like {@link tryPrepare}, but ends the script when that fails. */

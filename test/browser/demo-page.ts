@@ -1,4 +1,4 @@
-import Database from 'better-sqlite3';
+import { DatabaseSync } from '@photostructure/sqlite';
 import { spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
@@ -19,7 +19,7 @@ export class DemoPage {
   static async start(port = '0'): Promise<DemoPage> {
     // Its database is there.
     const folder = mkdtempSync(join(tmpdir(), 'demo-page-'));
-    const script = spawn(process.execPath, ['scripts/demo.mjs', '--open', '--quick'], {
+    const script = spawn(process.execPath, ['tools/demo/cli/demo.mjs', '--open', '--quick'], {
       env: { ...process.env, NODE_OPTIONS: '', BROWSER: 'none', PORT: port, TMPDIR: folder },
       stdio: ['ignore', 'pipe', 'inherit'],
     });
@@ -51,7 +51,7 @@ export class DemoPage {
   /** The rows that a query gives. */
   query<Row>(sql: string, ...values: readonly unknown[]): Row[] {
     const [demo] = readdirSync(this.folder).filter((name) => name.startsWith('lock-demo-'));
-    const database = new Database(join(this.folder, demo!, 'shop.sqlite'), { readonly: true });
+    const database = new DatabaseSync(join(this.folder, demo!, 'shop.sqlite'), { readOnly: true });
     try {
       return database.prepare(sql).all(...values) as Row[];
     } finally {

@@ -32,6 +32,14 @@ const runButtons = (of: Page): Locator => of.locator('#rows .run');
 const free = (of: Page): Promise<void> => of.locator('#all:enabled').waitFor();
 const problem = (): Locator => page.getByRole('alert');
 
+/** Starts the renewed settlement, which lasts longer than a ttl on any machine. */
+async function startSlowRun(): Promise<void> {
+  await openScenario(page, 'Points');
+  await runButtons(page).nth(4).click();
+  await page.locator('tr.running').waitFor();
+  await page.getByText('waits for the partner').waitFor();
+}
+
 it('"Run all" stays with its scenario when another one is opened, and goes on after a reload', async () => {
   // Its runs take longer than the reload, however slow the machine is.
   await page.locator('#all').click();
@@ -50,7 +58,8 @@ it('"Run all" stays with its scenario when another one is opened, and goes on af
 
 it('a second press starts nothing, in no tab, and the run stays under control', async () => {
   const other = await open('points');
-  await runButtons(page).nth(2).dblclick();
+  await openScenario(page, 'Cluster cron');
+  await page.locator('#all').dblclick();
   for (const tab of [page, other]) {
     await tab.locator('#stop:enabled').waitFor();
     expect(await tab.locator('#rows .run:enabled, #all:enabled').count()).toBe(0);
@@ -65,7 +74,7 @@ it('a second press starts nothing, in no tab, and the run stays under control', 
 });
 
 it('says that a paused instance is waited for, and lets it go on with the next run', async () => {
-  await runButtons(page).nth(2).click();
+  await startSlowRun();
   await page
     .getByRole('button', { name: /^Pause/ })
     .first()
@@ -73,15 +82,14 @@ it('says that a paused instance is waited for, and lets it go on with the next r
   await page.getByText(/^Waiting for instance-\d+ \(paused\)$/).waitFor();
   await page.locator('#stop').click();
   await free(page);
-  await runButtons(page).nth(5).click();
+  await runButtons(page).nth(2).click();
   await page.locator('#instances .paused').waitFor({ state: 'detached' });
   await free(page);
 });
 
 it('says where one looks that no instance was left, and finds the inspector of the new ones', async () => {
   const before = await demo.inspector();
-  await runButtons(page).nth(2).click();
-  await page.getByText('buyers for').waitFor();
+  await startSlowRun();
   const kill = page.getByRole('button', { name: /^Kill/ });
   for (const others of [2, 1, 0]) {
     await kill.first().click();
@@ -90,14 +98,14 @@ it('says where one looks that no instance was left, and finds the inspector of t
   await page.getByText('No instance was left to answer').waitFor();
   await page.locator('#source').scrollIntoViewIfNeeded();
   expect((await problem().boundingBox())!.y).toBeGreaterThanOrEqual(0);
-  await runButtons(page).nth(5).click();
+  await runButtons(page).nth(2).click();
   await free(page);
   expect(await demo.inspector()).not.toBe(before);
   expect((await fetch(await demo.inspector())).status).toBe(200);
 });
 
 it('has a column for buyers whose wait ran out, if there are any', async () => {
-  const column = page.getByRole('columnheader', { name: 'waited too long' });
+  const column = page.getByRole('columnheader', { name: 'timed out' });
   expect(await column.count()).toBe(0);
   const figures = { stock: 30, sold: 20, gaveUp: 17 };
   const results = [{ scenario: 'flash-sale', protection: 'lock', figures, faults: 0, problems: [] }];
@@ -109,14 +117,13 @@ it('has a column for buyers whose wait ran out, if there are any', async () => {
 });
 
 it('a tab that was open goes on when the demo is started again', async () => {
-  await runButtons(page).nth(2).click();
-  await page.locator('tr.running').waitFor();
+  await startSlowRun();
   await demo.stop();
   await page.getByText('The demo does not answer').waitFor();
   expect(await page.locator('#rows').isVisible()).toBe(true);
   demo = await DemoPage.start(new URL(demo.url).port);
   await problem().waitFor({ state: 'hidden' });
   await free(page);
-  await runButtons(page).nth(5).click();
+  await runButtons(page).nth(2).click();
   await page.locator('#rows .good').waitFor();
 });

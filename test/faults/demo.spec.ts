@@ -1,10 +1,11 @@
-import { expect, it } from '@jest/globals';
+import { expect, it, jest } from '@jest/globals';
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
-import { say } from '../support/workers/say.js';
-import { chosenVariants } from '../support/variants.js';
+import { hasServer } from '../support/servers/available.js';
 
-/** What each way to do the task of a scenario must come to. */
+jest.setTimeout(240_000);
+
+/** The expected verdict of each strategy. */
 const EXPECTED = {
   'flash-sale': {
     unprotected: 'fault',
@@ -40,18 +41,27 @@ const EXPECTED = {
   },
 };
 
-const { 'settle-fenced': _, ...withoutTokens } = EXPECTED.points;
-
-/** By the store that has the locks. */
-const STORES = {
-  sqlite: EXPECTED,
-  redis: EXPECTED,
-  redlock: { ...EXPECTED, points: withoutTokens },
-  postgres: EXPECTED,
-  mysql: EXPECTED,
-  etcd: EXPECTED,
-  zookeeper: EXPECTED,
-};
+/** The stores have their own suites. These runs check only that the demo starts and configures each of them. */
+const SMOKE_RUNS = [
+  ['redis', ['flash-sale/lock']],
+  ['redlock', ['flash-sale/lock']],
+  ['mysql', ['flash-sale/lock']],
+  ['etcd', ['flash-sale/lock']],
+  // The session timeout, not the ttl, releases the lock of a paused holder.
+  ['zookeeper', ['points/settle-fenced']],
+  // PostgreSQL also holds the data, so these runs cover the SQL of each module.
+  [
+    'postgres',
+    [
+      'flash-sale/buckets',
+      'flash-sale/update',
+      'payment-callback/without-lock',
+      'cluster-cron/one-instance',
+      'points/transfer-together',
+      'points/settle-fenced',
+    ],
+  ],
+] as const;
 
 interface Run {
   readonly scenario: string;
@@ -60,32 +70,44 @@ interface Run {
   readonly problems: readonly string[];
 }
 
-it.each(chosenVariants(STORES))(
-  'the demo over %s: without protection the fault is seen, with it never',
-  async (store, expected) => {
-    const figures = await demo('--quick', '--store', store);
-    say(JSON.stringify(figures));
-    const runs: readonly Run[] = figures.runs;
-    const found: Record<string, Record<string, string>> = {};
-    for (const { scenario, protection, faults } of runs) {
-      (found[scenario] ??= {})[protection] = faults > 0 ? 'fault' : 'right';
-    }
-    expect(found).toEqual(expected);
-    expect(runs.flatMap(({ problems }) => problems)).toEqual([]);
-    expect(figures.ok).toBe(true);
-  },
-  240_000,
-);
+it('on SQLite, every fault occurs without protection and none with it', async () => {
+  const verdicts: Record<string, Record<string, string>> = {};
+  for (const { scenario, protection, faults } of await runs()) {
+    (verdicts[scenario] ??= {})[protection] = faults > 0 ? 'fault' : 'right';
+  }
+  expect(verdicts).toEqual(EXPECTED);
+});
 
-/** @returns the figures, also when the demo ends with status 1 since they are not as they should be */
+for (const [store, strategies] of SMOKE_RUNS.filter(([name]) => hasServer(name))) {
+  it(`runs with its locks in ${store}`, async () => {
+    expect(await runs('--store', store, ...strategies)).toMatchObject(
+      strategies.map(() => ({ faults: 0, problems: [] })),
+    );
+  });
+}
+
+it('writes the table to a pipe, but no progress', async () => {
+  const { stdout, stderr } = await demo('flash-sale/update');
+  expect(stdout).toMatch(/^one UPDATE, no lock +30 +30 +60 .* 0 ✓$/m);
+  expect(stdout + stderr).not.toContain('buyers for');
+});
+
+it('lists the strategies when one is misspelled', async () => {
+  await expect(demo('flash-sale/lok')).rejects.toThrow(/no strategy "flash-sale\/lok".*flash-sale\/lock,/);
+});
+
+async function runs(...args: readonly string[]): Promise<readonly Run[]> {
+  const { stdout } = await demo('--json', ...args);
+  return (JSON.parse(stdout) as { runs: Run[] }).runs;
+}
+
+/** Runs the demo. Rejects with its output unless it exits with status 0. */
 async function demo(...args: readonly string[]) {
   const env = { ...process.env, NODE_OPTIONS: '' };
   try {
-    const { stdout } = await promisify(execFile)(process.execPath, ['scripts/demo.mjs', '--json', ...args], { env });
-    return JSON.parse(stdout);
-  } catch (error) {
-    const { stdout } = error as { stdout?: string };
-    if (!stdout) throw error;
-    return JSON.parse(stdout);
+    return await promisify(execFile)(process.execPath, ['tools/demo/cli/demo.mjs', '--quick', ...args], { env });
+  } catch (cause) {
+    const { message, stdout } = cause as Error & { stdout: string };
+    throw new Error(message + stdout, { cause });
   }
 }

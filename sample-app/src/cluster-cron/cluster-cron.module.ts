@@ -1,11 +1,13 @@
 import { Module } from '@nestjs/common';
-import { ScheduleModule } from '@nestjs/schedule';
+import { DatabaseModule } from '../database/database.module.js';
+import { JobRunController } from './job-run.controller.js';
 import { JobRunRepository } from './job-run.repository.js';
 import { ReportService } from './report.service.js';
 
-/** Jobs in an application that runs several times. They run when the environment says JOBS=on. */
+/** Runs scheduled jobs in an application with several instances. */
 @Module({
-  imports: [ScheduleModule.forRoot({ cronJobs: process.env.JOBS === 'on' })],
+  imports: [DatabaseModule],
+  controllers: [JobRunController],
   providers: [ReportService, JobRunRepository],
 })
 export class ClusterCronModule {}

@@ -1,19 +1,14 @@
-import { Body, Controller, Param, ParseUUIDPipe, Post } from '@nestjs/common';
+import { Body, Controller, Get, Param, ParseUUIDPipe, Post } from '@nestjs/common';
 import { FlashSaleService } from './flash-sale.service.js';
 
-/** The buyer makes the purchase id, and sends it again with every repeated request. */
+/** The client generates the purchase id and sends the same id when it retries. */
 @Controller('flash-sale/:item')
 export class FlashSaleController {
   constructor(private readonly sale: FlashSaleService) {}
 
-  @Post('unprotected')
-  unprotected(@Param('item') item: string, @Body('id', ParseUUIDPipe) id: string): Promise<void> {
-    return this.sale.buyUnprotected(item, id);
-  }
-
-  @Post('local-mutex')
-  localMutex(@Param('item') item: string, @Body('id', ParseUUIDPipe) id: string): Promise<void> {
-    return this.sale.buyWithLocalMutex(item, id);
+  @Get()
+  async stock(@Param('item') item: string): Promise<{ stock: number }> {
+    return { stock: await this.sale.remaining(item) };
   }
 
   @Post('lock')

@@ -1,21 +1,20 @@
 import { HttpException, HttpStatus, Injectable } from '@nestjs/common';
 import { setTimeout } from 'node:timers/promises';
 
-/** How long a payment takes, in ms. */
-export const PAYMENT_TIME = 10;
+const LATENCY_MS = 10;
 
-/** The provider has said no: nothing was paid. */
+/** The provider declined the payment and charged nothing. */
 export class PaymentRefusedException extends HttpException {
   constructor() {
     super('The payment was refused', HttpStatus.PAYMENT_REQUIRED);
   }
 }
 
-/** Stands for a payment provider: a call of some ms, in which other requests run. */
+/** Simulates a payment provider. */
 @Injectable()
 export class PaymentService {
-  /** A real provider takes the purchase's id as well, and charges a repeated purchase once. @throws PaymentRefusedException */
+  /** Charges a purchase. A real provider uses the id as its idempotency key, and may decline. */
   async charge(_purchaseId: string): Promise<void> {
-    await setTimeout(PAYMENT_TIME);
+    await setTimeout(LATENCY_MS);
   }
 }

@@ -1,18 +1,21 @@
 import { ConflictException, Injectable } from '@nestjs/common';
 import { sql, type Transaction } from 'kysely';
-import { Database } from '../common/database.js';
-import { Settings } from '../common/settings.js';
+import { Database } from '../database/database.js';
 
 @Injectable()
 export class StockRepository {
-  constructor(
-    private readonly db: Database,
-    private readonly settings: Settings,
-  ) {}
+  constructor(private readonly db: Database) {}
 
   async read(item: string): Promise<number> {
     const { rows } = await sql<{ stock: number }>`SELECT stock FROM item WHERE id = ${item}`.execute(this.db);
     return rows[0]?.stock ?? 0;
+  }
+
+  /** Returns the stock of an item, including its buckets. */
+  async total(item: string): Promise<number> {
+    const { rows } = await sql<{ stock: number }>`SELECT stock FROM item
+      WHERE id = ${item} OR id LIKE ${`${item}/%`}`.execute(this.db);
+    return rows.reduce((sum, { stock }) => sum + stock, 0);
   }
 
   async isSold(purchaseId: string): Promise<boolean> {
@@ -20,7 +23,7 @@ export class StockRepository {
     return rows.length > 0;
   }
 
-  /** Writes what the caller has worked out. That is only right while nobody else does the same. */
+  /** Records a purchase and overwrites the stock. The caller must hold the item's lock. */
   async write(item: string, left: number, purchaseId: string): Promise<void> {
     await this.db.transaction().execute(async (tx) => {
       if (!(await this.addPurchase(tx, item, purchaseId))) return;
@@ -28,7 +31,7 @@ export class StockRepository {
     });
   }
 
-  /** Takes a piece if there is one: the database looks and writes in one statement. @throws ConflictException */
+  /** Records a purchase and decrements the stock atomically. @throws ConflictException if the item is sold out */
   async take(item: string, purchaseId: string): Promise<void> {
     await this.db.transaction().execute(async (tx) => {
       if (!(await this.addPurchase(tx, item, purchaseId))) return;
@@ -48,7 +51,7 @@ export class StockRepository {
     });
   }
 
-  /** The buckets of an item that have pieces left, each buyer's in another order. */
+  /** Returns the non-empty buckets of an item, rotated by purchase id to spread the buyers. */
   async filledBuckets(item: string, purchaseId: string): Promise<readonly string[]> {
     const { rows } = await sql<{ id: string }>`SELECT id FROM item WHERE id LIKE ${`${item}/%`} AND stock > 0`.execute(
       this.db,
@@ -59,8 +62,8 @@ export class StockRepository {
 
   /** @returns `false` when there is a purchase with this id already */
   private async addPurchase(tx: Transaction<unknown>, item: string, purchaseId: string): Promise<boolean> {
-    const { numAffectedRows } = await sql`INSERT INTO purchase (id, item, instance)
-      VALUES (${purchaseId}, ${item}, ${this.settings.instance}) ON CONFLICT DO NOTHING`.execute(tx);
+    const { numAffectedRows } = await sql`INSERT INTO purchase (id, item)
+      VALUES (${purchaseId}, ${item}) ON CONFLICT DO NOTHING`.execute(tx);
     return numAffectedRows === 1n;
   }
 }

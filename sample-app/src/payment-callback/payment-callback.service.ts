@@ -1,13 +1,10 @@
 import { Injectable } from '@nestjs/common';
 import { DistributedLock } from 'nestjs-distributed-lock';
 import { AddressService } from './address.service.js';
-import type { Notice, Outcome } from './notice.js';
+import type { NoticeDto, Outcome } from './notice.dto.js';
 import { ShipmentRepository } from './shipment.repository.js';
 
-/**
- * Three layers keep an order from being shipped twice: a lock, a record of each notice, and a unique constraint of the database.
- * {@link onPaid} has them all; the other methods lack some.
- */
+/** Three layers prevent a second shipment: a lock, an idempotency record and a unique constraint. */
 @Injectable()
 export class PaymentCallbackService {
   constructor(
@@ -15,30 +12,11 @@ export class PaymentCallbackService {
     private readonly addresses: AddressService,
   ) {}
 
-  /** 1. The lock: notices of one order come one after the other, so that the second finds the order shipped. */
+  /** Layer 1, the lock: serializes the notices of an order, so that later ones find it shipped. */
   @DistributedLock('order:<notice.orderId>')
-  async onPaid(notice: Notice): Promise<Outcome> {
-    return this.lookAskShip(notice, () => this.shipments.addOnce(notice));
-  }
-
-  /** Notices of one order meet. The record of each notice and the constraint have to sort it out. */
-  async onPaidWithoutLock(notice: Notice): Promise<Outcome> {
-    return this.lookAskShip(notice, () => this.shipments.addOnce(notice));
-  }
-
-  @DistributedLock('order:<notice.orderId>')
-  async onPaidWithoutRecord(notice: Notice): Promise<Outcome> {
-    return this.lookAskShip(notice, () => this.shipments.add(notice));
-  }
-
-  /** Only the constraint is left. Without that as well, the order is shipped several times. */
-  async onPaidUnprotected(notice: Notice): Promise<Outcome> {
-    return this.lookAskShip(notice, () => this.shipments.add(notice));
-  }
-
-  private async lookAskShip({ orderId }: Notice, ship: () => Promise<Outcome>): Promise<Outcome> {
-    if (await this.shipments.exists(orderId)) return 'found shipped';
-    await this.addresses.check(orderId);
-    return ship();
+  async onPaid(notice: NoticeDto): Promise<Outcome> {
+    if (await this.shipments.exists(notice.orderId)) return 'already shipped';
+    await this.addresses.check(notice.orderId);
+    return this.shipments.addOnce(notice);
   }
 }

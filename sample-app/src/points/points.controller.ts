@@ -1,41 +1,29 @@
-import { Body, Controller, Param, Post } from '@nestjs/common';
+import { Body, Controller, Get, Param, Post } from '@nestjs/common';
+import { AccountRepository } from './account.repository.js';
 import { SettlementService } from './settlement.service.js';
-import { TransferService, type Transfer } from './transfer.service.js';
+import { TransferDto } from './transfer.dto.js';
+import { TransferService } from './transfer.service.js';
 
 @Controller('points')
 export class PointsController {
   constructor(
+    private readonly accounts: AccountRepository,
     private readonly transfers: TransferService,
     private readonly settlements: SettlementService,
   ) {}
 
-  @Post('transfer/unprotected')
-  transferUnprotected(@Body() transfer: Transfer): Promise<void> {
-    return this.transfers.transferUnprotected(transfer);
+  @Get('accounts/:account')
+  async balance(@Param('account') account: string): Promise<{ points: number }> {
+    return { points: await this.accounts.points(account) };
   }
 
-  @Post('transfer/one-by-one')
-  transferOneByOne(@Body() transfer: Transfer): Promise<void> {
-    return this.transfers.transferWithOneLockAfterTheOther(transfer);
-  }
-
-  @Post('transfer/together')
-  transferTogether(@Body() transfer: Transfer): Promise<void> {
+  @Post('transfers')
+  transfer(@Body() transfer: TransferDto): Promise<void> {
     return this.transfers.transfer(transfer);
   }
 
-  @Post('settle/fixed-ttl/:account')
-  settleWithFixedTtl(@Param('account') account: string): Promise<void> {
-    return this.settlements.settleWithFixedTtl(account);
-  }
-
-  @Post('settle/renewed/:account')
+  @Post('settlements/:account')
   settle(@Param('account') account: string): Promise<void> {
     return this.settlements.settle(account);
-  }
-
-  @Post('settle/fenced/:account')
-  settleFenced(@Param('account') account: string): Promise<void> {
-    return this.settlements.settleFenced(account);
   }
 }

@@ -1,14 +1,8 @@
-import { ConflictException, Injectable } from '@nestjs/common';
+import { BadRequestException, ConflictException, Injectable } from '@nestjs/common';
 import { lockKey, LockService } from 'nestjs-distributed-lock';
 import { setTimeout } from 'node:timers/promises';
 import { AccountRepository } from './account.repository.js';
-
-export interface Transfer {
-  readonly id: string;
-  readonly from: string;
-  readonly to: string;
-  readonly points: number;
-}
+import type { TransferDto } from './transfer.dto.js';
 
 @Injectable()
 export class TransferService {
@@ -17,37 +11,23 @@ export class TransferService {
     private readonly locks: LockService,
   ) {}
 
-  /** Loses points: of two transfers at once, the second overwrites what the first has written. */
-  async transferUnprotected(transfer: Transfer): Promise<void> {
-    await this.lookCheckWrite(transfer);
-  }
-
-  /** Deadlocks: a transfer from Ann to Bob has Ann's lock and waits for Bob's, one from Bob to Ann has Bob's and waits for Ann's. */
-  async transferWithOneLockAfterTheOther(transfer: Transfer): Promise<void> {
-    // Without this, a deadlock would last for 20 s here.
-    const wait = '500ms';
-    await this.locks.withLock(lockKey`account:${transfer.from}`, { wait }, async () => {
-      await this.askFraudCheck();
-      await this.locks.withLock(lockKey`account:${transfer.to}`, { wait }, () => this.lookCheckWrite(transfer));
+  /** Acquires both locks in one call, which sorts the keys, so that opposite transfers cannot deadlock. */
+  async transfer(transfer: TransferDto): Promise<void> {
+    const { id, from, to, points } = transfer;
+    if (from === to) throw new BadRequestException('from and to must be different accounts');
+    await this.locks.withLock([lockKey`account:${from}`, lockKey`account:${to}`], async (lock) => {
+      if (await this.accounts.hasTransfer(id)) return;
+      const source = await this.accounts.points(from);
+      const target = await this.accounts.points(to);
+      if (source < points) throw new ConflictException(`${from} has fewer than ${points} points`);
+      await this.checkForFraud();
+      lock.throwIfLost();
+      await this.accounts.write({ [from]: source - points, [to]: target + points }, transfer);
     });
   }
 
-  /** Right: both locks are asked for together, and taken in one order, whichever way the points go. */
-  async transfer(transfer: Transfer): Promise<void> {
-    const accounts = [lockKey`account:${transfer.from}`, lockKey`account:${transfer.to}`];
-    await this.locks.withLock(accounts, () => this.lookCheckWrite(transfer));
-  }
-
-  private async lookCheckWrite({ id, from, to, points }: Transfer): Promise<void> {
-    const [giver, taker] = [await this.accounts.points(from), await this.accounts.points(to)];
-    if (giver < points) throw new ConflictException(`${from} has no ${points} points`);
-    await this.askFraudCheck();
-    this.locks.current()?.throwIfLost();
-    await this.accounts.write({ [from]: giver - points, [to]: taker + points }, { id, from, to, points });
-  }
-
-  /** Stands for a call to another service. */
-  private async askFraudCheck(): Promise<void> {
+  /** Simulates a call to a remote service. */
+  private async checkForFraud(): Promise<void> {
     await setTimeout(5);
   }
 }

@@ -1,0 +1,31 @@
+// Each mistake must show its damage, and the right way none.
+import { expect, jest, test } from '@jest/globals';
+import { execFile } from 'node:child_process';
+import { promisify } from 'node:util';
+
+jest.setTimeout(120_000);
+
+const EXPECTED = {
+  'set-then-expire': [{ lockedForEver: true }, { lockedForEver: false }],
+  'bare-delete': [{ inside: ['next', 'third'] }, { inside: ['next'] }],
+  'short-ttl': [{ insideAtOnce: 2 }, { insideAtOnce: 1 }],
+  failover: [
+    { heldTwice: true, newerWriteLost: true },
+    { heldTwice: true, newerWriteLost: false },
+  ],
+} as const;
+
+async function run(name: string): Promise<unknown[]> {
+  const env = { ...process.env, NODE_OPTIONS: '' };
+  const { stdout } = await promisify(execFile)(process.execPath, ['tools/demo/pitfalls/index.mjs', name], { env });
+  return [...stdout.matchAll(/(?:wrong|right) +(.*)/g)].map(([, json]) => JSON.parse(json!) as unknown);
+}
+
+test.each(Object.entries(EXPECTED))('%s', async (name, expected) => {
+  expect(await run(name)).toEqual(expected);
+});
+
+test('needless-lock: both sell exactly the stock', async () => {
+  const [locked, atomic] = (await run('needless-lock')) as { sold: number }[];
+  expect([locked!.sold, atomic!.sold]).toEqual([1_000, 1_000]);
+});

@@ -1,0 +1,29 @@
+import { expect, it } from '@jest/globals';
+import type { DemoEvent, ScenarioName } from '../../../tools/demo/src/harness/demo.contract.js';
+import { shownLog } from '../../../tools/demo/src/page/shown-log.js';
+
+const started = (scenario: ScenarioName): DemoEvent => ({ type: 'started', scenario, protection: 'any' });
+const shown = (text: string, scenario: ScenarioName): string | undefined =>
+  shownLog({ type: 'log', instance: 'instance-1', text }, started(scenario))?.text;
+const lost = (key: string): string => `The lock on "${key}" is not held any more: its lease ran out`;
+const logged = (text: string): string => `[Nest] 6698  - 12/22/2026, 7:51:15 PM   ERROR [LockModule] ${text}`;
+
+it('a message is shown without what Nest puts before it', () => {
+  expect(shown(logged(lost('stock:item-1')), 'flash-sale')).toBe(lost('stock:item-1'));
+});
+
+it('locks of the jobs are shown in the scenario of the jobs alone', () => {
+  for (const key of ['import', 'report:owner']) {
+    expect(shown(logged(lost(key)), 'flash-sale')).toBeUndefined();
+    expect(shown(logged(lost(key)), 'cluster-cron')).toBe(lost(key));
+  }
+});
+
+it('the stack of an error is not shown', () => {
+  for (const line of [
+    'LockLostError: The lock on "stock:item-1" is not held any more',
+    '    at async buyLocked (x.js:1:1)',
+  ]) {
+    expect(shown(line, 'flash-sale')).toBeUndefined();
+  }
+});

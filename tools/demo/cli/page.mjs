@@ -1,0 +1,41 @@
+import { spawn } from 'node:child_process';
+import { onEnd } from '../../../scripts/support/cleanup.mjs';
+import { SERVERS } from '../../../scripts/support/servers.mjs';
+import { binary } from '../../../test/support/servers/binaries.mjs';
+
+const PORT = 3210;
+const OPENERS = { darwin: ['open'], win32: ['cmd', '/c', 'start', ''] };
+
+/** Serves the page of the demo, and opens it in a browser, until the script is interrupted. */
+export async function showPage({ store, url, quick }) {
+  const { servePage } = await import('../dist/tools/demo/src/page/serve-page.js');
+  const started = {};
+  const startOnce = (name, { start, variable }) =>
+    (started[name] ??= (async () => {
+      const given = name === store ? (url ?? process.env[variable]) : process.env[variable];
+      return given ?? start();
+    })().catch((error) => {
+      delete started[name];
+      throw error;
+    }));
+  const servers = Object.entries(SERVERS).map(([name, server]) => [name, () => startOnce(name, server)]);
+  const stores = { sqlite: async () => undefined, ...Object.fromEntries(servers) };
+  const port = Number(process.env.PORT ?? PORT);
+  const page = await servePage({ stores, store, quick, port, needRedis: () => binary('redis-server') });
+  onEnd(() => page.close());
+  if (page.url !== `http://127.0.0.1:${port}`) console.log(`Port ${port} is taken, so the demo has another one.`);
+  console.log(`The demo is at ${page.url} (Ctrl+C ends it).`);
+  openBrowser(page.url);
+  // An interruption ends the script.
+  await new Promise(() => undefined);
+}
+
+/** `BROWSER=none` keeps it closed. */
+function openBrowser(url) {
+  if (process.env.BROWSER === 'none') return;
+  const [command, ...args] = OPENERS[process.platform] ?? ['xdg-open'];
+  const opener = spawn(command, [...args, url], { stdio: 'ignore', detached: true });
+  // Without one, the address is in the terminal.
+  opener.on('error', () => undefined);
+  opener.unref();
+}

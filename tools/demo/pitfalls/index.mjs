@@ -1,0 +1,30 @@
+// node tools/demo/pitfalls/index.mjs [NAME]: five mistakes with locks, each beside the right way, on a real Redis.
+import { spawnSync } from 'node:child_process';
+import { fileURLToPath } from 'node:url';
+import { NAMES } from './names.mjs';
+
+const [, , chosen] = process.argv;
+if (chosen !== undefined && !NAMES.includes(chosen)) {
+  end(`There is no pitfall "${chosen}". There are: ${NAMES.join(', ')}.`);
+}
+const bootstrap = fileURLToPath(new URL('../../../scripts/bootstrap.mjs', import.meta.url));
+if (spawnSync(process.execPath, [bootstrap, '--build', 'tools/demo'], { stdio: 'inherit' }).status !== 0)
+  process.exit(1);
+
+// Imported dynamically, because they need the packages and the build.
+const { startRedis } = await import('./support.mjs');
+for (const name of chosen === undefined ? NAMES : [chosen]) {
+  const { default: tryBoth } = await import(`./${name}.mjs`);
+  const redis = await startRedis();
+  try {
+    const { wrong, right } = await tryBoth(redis);
+    console.log(`\n${name}\n  wrong  ${JSON.stringify(wrong)}\n  right  ${JSON.stringify(right)}`);
+  } finally {
+    await redis.stop();
+  }
+}
+
+function end(problem) {
+  console.error(problem);
+  process.exit(2);
+}

@@ -1,0 +1,97 @@
+import { showCode } from './code.js';
+import { byId, make, showAll, write } from './dom.js';
+import { number } from './words.js';
+
+/** The ways to do the task of a scenario, each with its figures and its code. */
+export class Ways {
+  #scenario;
+  #chosen;
+
+  /** @param run called with the name of a protection */
+  constructor(run) {
+    this.run = run;
+  }
+
+  /**
+   * @param running what runs now, maybe of another scenario
+   * @param busy whether nothing else can be run
+   */
+  show(scenario, results, running, busy) {
+    if (this.#scenario?.name !== scenario.name) this.#begin(scenario);
+    const { protections, figures } = scenario;
+    const isEmpty = ({ name, rare }) =>
+      rare && !results.some((result) => result.scenario === scenario.name && name in result.figures);
+    figures.forEach((figure, index) => (byId('columns').cells[index + 1].hidden = isEmpty(figure)));
+    showAll(byId('rows'), protections, {
+      idOf: ({ name }) => `${scenario.name} ${name}`,
+      create: ({ name, title, unavailable }) => this.#row(name, title, unavailable),
+      update: (row, { name, unavailable }) => {
+        const isThis = (run) => run?.scenario === scenario.name && run.protection === name;
+        const runs = isThis(running);
+        const result = runs ? undefined : results.find(isThis);
+        row.classList.toggle('running', runs);
+        figures.forEach((figure, index) => {
+          const cell = row.cells[index + 1];
+          write(cell, textOf(result?.figures[figure.name], figure));
+          cell.hidden = isEmpty(figure);
+        });
+        showVerdict(row.cells[figures.length + 1], result);
+        const button = row.querySelector('.run');
+        button.disabled = busy || unavailable !== undefined;
+        write(button, runs ? 'Running …' : 'Run');
+      },
+    });
+  }
+
+  /** Shows the code behind a way. */
+  async choose(name) {
+    const { name: scenario, protections } = this.#scenario;
+    this.#chosen = `${scenario} ${name}`;
+    for (const row of byId('rows').children) {
+      if (row.dataset.id === this.#chosen) row.querySelector('.way').setAttribute('aria-current', 'true');
+      else row.querySelector('.way').removeAttribute('aria-current');
+    }
+    write(byId('source-title'), `The code: ${protections.find((each) => each.name === name).title}`);
+    const chosen = this.#chosen;
+    const code = await (await fetch(`code/${scenario}/${name}`)).text();
+    if (chosen === this.#chosen) showCode(byId('code'), code);
+  }
+
+  #begin(scenario) {
+    this.#scenario = scenario;
+    write(byId('title'), scenario.title);
+    write(byId('why'), scenario.why);
+    write(byId('lesson'), scenario.lesson);
+    write(byId('settings'), scenario.settings);
+    const titles = ['Strategy', ...scenario.figures.map(({ title }) => title), scenario.fault];
+    byId('columns').replaceChildren(
+      ...titles.map((title) => make('th', { scope: 'col' }, title)),
+      // Above the buttons, which say themselves what they do.
+      make('td'),
+    );
+    byId('rows').replaceChildren();
+    queueMicrotask(() => this.choose(scenario.protections[0].name));
+  }
+
+  #row(name, title, unavailable) {
+    const way = make('button', { type: 'button', class: 'way' }, unavailable ? `${title} (${unavailable})` : title);
+    const run = make('button', { type: 'button', class: 'run', 'aria-label': `Run: ${title}` });
+    way.addEventListener('click', () => this.choose(name));
+    run.addEventListener('click', () => this.run(name));
+    const { figures, fault } = this.#scenario;
+    const labels = [...figures.map(({ title }) => title), fault];
+    const cells = labels.map((label) => make('td', { 'data-label': label }));
+    return make('tr', {}, make('td', {}, way), ...cells, make('td', {}, run));
+  }
+}
+
+function textOf(value, { unit }) {
+  if (value === undefined) return '';
+  return unit === undefined ? number(value) : `${number(value)}${unit.startsWith('/') ? '' : ' '}${unit}`;
+}
+
+function showVerdict(cell, result) {
+  cell.className = result === undefined ? '' : result.faults > 0 ? 'bad' : 'good';
+  write(cell, result === undefined ? '' : `${number(result.faults)} ${result.faults > 0 ? '✗' : '✓'}`);
+  cell.title = result?.problems.join('; ') ?? '';
+}

@@ -1,0 +1,108 @@
+import cluster, { type Worker } from 'node:cluster';
+import { once } from 'node:events';
+import { createInterface } from 'node:readline';
+import { fileURLToPath } from 'node:url';
+import type { DemoEvent, Instance, InstanceState } from './demo.contract.js';
+
+const START_LIMIT = 30_000;
+const STOP_LIMIT = 10_000;
+
+/** Instances of the application, all behind one port: `node:cluster` gives each connection to an instance that is free. */
+export class Cluster {
+  readonly #workers = new Map<string, { readonly worker: Worker; state: InstanceState }>();
+  #started = 0;
+  #port: number | undefined;
+
+  /** @param report gets each change of an instance's state, and what it logs */
+  constructor(
+    private readonly env: Readonly<Record<string, string>>,
+    private readonly report: (event: DemoEvent) => void,
+  ) {
+    cluster.setupPrimary({
+      exec: fileURLToPath(new URL('../instance/main.js', import.meta.url)),
+      args: [],
+      execArgv: [],
+      silent: true,
+    });
+  }
+
+  get url(): string {
+    return `http://127.0.0.1:${this.#port}`;
+  }
+
+  /** Those that run or are paused. */
+  get instances(): readonly Instance[] {
+    return [...this.#workers].map(([name, { worker, state }]) => ({ name, state, pid: worker.process.pid! }));
+  }
+
+  async start(): Promise<Instance> {
+    const name = `instance-${(this.#started += 1)}`;
+    const worker = cluster.fork({ ...this.env, INSTANCE: name, PORT: '0' });
+    this.#workers.set(name, { worker, state: 'starting' });
+    this.#became(name, 'starting');
+    worker.once('exit', () => this.#ended(name));
+    for (const output of [worker.process.stdout!, worker.process.stderr!]) {
+      createInterface({ input: output }).on('line', (text) => this.report({ type: 'log', instance: name, text }));
+    }
+    const listening = once(worker, 'listening', { signal: AbortSignal.timeout(START_LIMIT) });
+    const exited = once(worker, 'exit').then(() => Promise.reject(new Error(`${name} ended at its start`)));
+    const [{ port }] = (await Promise.race([listening, exited])) as [{ port: number }];
+    this.#port = port;
+    return this.#became(name, 'running');
+  }
+
+  async kill(name: string): Promise<void> {
+    await this.#end(name, 'killed', 'SIGKILL');
+  }
+
+  /** Lets it end what it does. */
+  async stop(name: string): Promise<void> {
+    this.resume(name);
+    const limit = setTimeout(() => void this.kill(name), STOP_LIMIT);
+    await this.#end(name, 'stopping', 'SIGTERM');
+    clearTimeout(limit);
+  }
+
+  pause(name: string): void {
+    this.#worker(name).process.kill('SIGSTOP');
+    this.#became(name, 'paused');
+  }
+
+  resume(name: string): void {
+    this.#worker(name).process.kill('SIGCONT');
+    if (this.#workers.get(name)?.state === 'paused') this.#became(name, 'running');
+  }
+
+  async stopAll(): Promise<void> {
+    await Promise.all([...this.#workers.keys()].map((name) => this.stop(name)));
+  }
+
+  async #end(name: string, state: InstanceState, signal: NodeJS.Signals): Promise<void> {
+    const worker = this.#worker(name);
+    this.#became(name, state);
+    const exited = once(worker, 'exit');
+    worker.process.kill(signal);
+    await exited;
+  }
+
+  #ended(name: string): void {
+    const { state } = this.#workers.get(name)!;
+    // Nobody asked for the end of a running one: it has crashed.
+    if (state !== 'killed') this.#became(name, state === 'stopping' ? 'stopped' : 'killed');
+    this.#workers.delete(name);
+  }
+
+  #worker(name: string): Worker {
+    const found = this.#workers.get(name);
+    if (found) return found.worker;
+    throw new Error(`There is no instance "${name}". There are: ${[...this.#workers.keys()].join(', ')}.`);
+  }
+
+  #became(name: string, state: InstanceState): Instance {
+    const entry = this.#workers.get(name)!;
+    entry.state = state;
+    const instance = { name, state, pid: entry.worker.process.pid! };
+    this.report({ type: 'instance', ...instance });
+    return instance;
+  }
+}

@@ -1,0 +1,65 @@
+import { NestFactory } from '@nestjs/core';
+import { LockModule, LockService } from 'nestjs-distributed-lock';
+import { mkdtemp, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import 'reflect-metadata';
+import { Database, SCHEMA } from '../../../../sample-app/src/database/database.js';
+import { lockOptions } from '../instance/lock.options.js';
+import { Cluster } from './cluster.js';
+import type { Demo, DemoEvent, DemoSettings } from './demo.contract.js';
+import { Partner } from './partner.js';
+import { PlayedDemo, type Parts } from './played-demo.js';
+
+/**
+ * Opens the database, the locks and the partner. Instances start with the first run.
+ *
+ * One at a time in a process: all instances that `node:cluster` starts there are behind one port.
+ */
+export async function openDemo(settings: DemoSettings = {}): Promise<Demo> {
+  const undo: (() => unknown)[] = [];
+  const end = async (): Promise<void> => {
+    while (undo.length > 0) await undo.pop()!();
+  };
+  try {
+    return new PlayedDemo(await openParts(settings, (work) => undo.push(work)), end);
+  } catch (error) {
+    await end();
+    throw error;
+  }
+}
+
+/** @param onEnd gets what is to be undone at the end; what came last goes first */
+async function openParts(
+  { store = 'sqlite', url, quick = false }: DemoSettings,
+  onEnd: (work: () => unknown) => void,
+): Promise<Parts> {
+  const folder = await mkdtemp(join(tmpdir(), 'lock-demo-'));
+  onEnd(() => rm(folder, { recursive: true, force: true }));
+  const database = store === 'postgres' ? url! : join(folder, 'shop.sqlite');
+  const locks = url ?? join(folder, 'locks.sqlite');
+
+  const db = new Database(database);
+  onEnd(() => db.destroy());
+  await db.onModuleInit();
+  if (db.dialect === 'postgres') onEnd(() => db.run(`DROP SCHEMA ${SCHEMA} CASCADE`));
+
+  const observer = await NestFactory.createApplicationContext(LockModule.forRoot(lockOptions(locks, 'demo')), {
+    logger: false,
+    abortOnError: false,
+  });
+  onEnd(() => observer.close());
+
+  const partner = new Partner();
+  const partnerUrl = await partner.listen();
+  onEnd(() => partner.close());
+
+  const listeners = new Set<(event: DemoEvent) => void>();
+  const report = (event: DemoEvent): void => {
+    for (const listener of listeners) listener(event);
+  };
+  const env = { DATABASE: database, LOCKS: locks, PARTNER_URL: partnerUrl, NO_COLOR: '1' };
+  const cluster = new Cluster(env, report);
+  onEnd(() => cluster.stopAll());
+  return { db, locks: observer.get(LockService), partner, cluster, quick, listeners, report };
+}

@@ -1,0 +1,161 @@
+import type { LockService } from 'nestjs-distributed-lock';
+import { post } from './client.js';
+import type { Cluster } from './cluster.js';
+import type { Demo, DemoEvent, Instance, Protection, RunResult, Scenario, ScenarioName } from './demo.contract.js';
+import type { Partner } from './partner.js';
+import type { Outcome, Play, Run } from './play.js';
+import { Reporter } from './reporter.js';
+import { clusterCron } from '../scenarios/cluster-cron.js';
+import { flashSale } from '../scenarios/flash-sale.js';
+import { paymentCallback } from '../scenarios/payment-callback.js';
+import { points } from '../scenarios/points.js';
+
+const INSTANCES = 3;
+/** How long a run may take, in ms. */
+const LIMIT = 60_000;
+
+/** What the demo is made of. */
+export interface Parts extends Pick<Run, 'db' | 'quick'> {
+  readonly locks: LockService;
+  readonly partner: Partner;
+  readonly cluster: Cluster;
+  readonly listeners: Set<(event: DemoEvent) => void>;
+  readonly report: (event: DemoEvent) => void;
+}
+
+/** Runs the scenarios, one at a time. */
+export class PlayedDemo implements Demo {
+  readonly #plays: readonly Play[];
+  readonly #closed = new AbortController();
+  #running: Promise<RunResult> | undefined;
+
+  constructor(
+    private readonly parts: Parts,
+    private readonly end: () => Promise<void>,
+  ) {
+    const { fencing } = parts.locks.guarantees();
+    this.#plays = [flashSale, paymentCallback, clusterCron, points].map((play) => ({
+      ...play,
+      protections: play.protections.map(({ needsFencing, ...protection }) =>
+        needsFencing && fencing === 'none'
+          ? { ...protection, unavailable: 'this store has no fencing tokens' }
+          : protection,
+      ),
+    }));
+  }
+
+  get scenarios(): readonly Scenario[] {
+    return this.#plays;
+  }
+
+  get instances(): readonly Instance[] {
+    return this.parts.cluster.instances;
+  }
+
+  get url(): string {
+    return this.parts.cluster.url;
+  }
+
+  listen(listener: (event: DemoEvent) => void): () => void {
+    this.parts.listeners.add(listener);
+    return () => this.parts.listeners.delete(listener);
+  }
+
+  async run(scenario: ScenarioName, name: string, signal?: AbortSignal): Promise<RunResult> {
+    const play = this.#plays.find((each) => each.name === scenario);
+    const protection = play?.protections.find((each) => each.name === name);
+    if (!play || !protection) throw new Error(`There is no scenario "${scenario}" with a protection "${name}".`);
+    if (protection.unavailable !== undefined) throw new Error(`${scenario}, ${name}: ${protection.unavailable}.`);
+    if (this.#running) throw new Error('A run is under way. Wait for it, or end it by its signal.');
+    try {
+      return await (this.#running = this.#run(play, protection, signal));
+    } finally {
+      this.#running = undefined;
+    }
+  }
+
+  async #run(play: Play, { name, faultExpected }: Protection, signal?: AbortSignal): Promise<RunResult> {
+    this.parts.report({ type: 'started', scenario: play.name, protection: name });
+    await this.#fillCluster();
+    const start = performance.now();
+    const { figures, faults, problems = [] } = await this.#play(play, name, signal);
+    const ok = problems.length === 0 && faults > 0 === faultExpected;
+    const seconds = Number(((performance.now() - start) / 1_000).toFixed(2));
+    const result = { scenario: play.name, protection: name, figures, faults, problems, ok, seconds };
+    this.parts.report({ type: 'finished', result });
+    return result;
+  }
+
+  async #play(play: Play, protection: string, given?: AbortSignal): Promise<Outcome> {
+    const { report, cluster, locks } = this.parts;
+    const end = new AbortController();
+    const tooLong = new Error(`${play.name}, ${protection}: the run did not end within ${LIMIT / 1_000} s`);
+    const limit = setTimeout(() => end.abort(tooLong), LIMIT);
+    const signal = AbortSignal.any([end.signal, this.#closed.signal, ...(given ? [given] : [])]);
+    const reporter = new Reporter(locks, report);
+    // Its requests and its jobs would wait for nobody.
+    const ignore = this.listen(({ type }) => {
+      const gone = cluster.instances.every(({ state }) => state === 'killed' || state === 'stopped');
+      if (type === 'instance' && gone)
+        end.abort(new Error('No instance was left to answer. The next run starts new ones.'));
+    });
+    const run: Run = {
+      ...this.parts,
+      signal,
+      step: (text) => report({ type: 'step', text }),
+      watch: (watched) => reporter.watch(watched),
+      post: (path, body, patience) => {
+        const answer = reporter.count(post(`${cluster.url}/${path}`, body, { patience, signal }));
+        // A run that ends early waits for none of them.
+        answer.catch(() => undefined);
+        return answer;
+      },
+    };
+    try {
+      return await play.play(run, protection);
+    } catch (error) {
+      signal.throwIfAborted();
+      throw error;
+    } finally {
+      clearTimeout(limit);
+      ignore();
+      // What still runs after an error ends too.
+      end.abort();
+      await reporter.end();
+      this.parts.partner.reset();
+    }
+  }
+
+  /** Starts what is missing. */
+  async #fillCluster(): Promise<void> {
+    const { cluster } = this.parts;
+    for (const { name, state } of cluster.instances) if (state === 'paused') cluster.resume(name);
+    await Promise.all(Array.from({ length: INSTANCES - cluster.instances.length }, () => this.start()));
+  }
+
+  kill(instance: string): Promise<void> {
+    return this.parts.cluster.kill(instance);
+  }
+
+  stop(instance: string): Promise<void> {
+    return this.parts.cluster.stop(instance);
+  }
+
+  pause(instance: string): void {
+    this.parts.cluster.pause(instance);
+  }
+
+  resume(instance: string): void {
+    this.parts.cluster.resume(instance);
+  }
+
+  start(): Promise<Instance> {
+    return this.parts.cluster.start();
+  }
+
+  async close(): Promise<void> {
+    this.#closed.abort(new Error('The demo was closed'));
+    await this.#running?.catch(() => undefined);
+    await this.end();
+  }
+}

@@ -1,0 +1,34 @@
+// One process of the demo's cluster: the sample application, its flawed counterparts, and the hooks of the harness.
+import { ConsoleLogger } from '@nestjs/common';
+import { Test } from '@nestjs/testing';
+import type { NextFunction, Request, Response } from 'express';
+import { AppModule } from '../../../../sample-app/src/app.module.js';
+import { LockConfigService } from '../../../../sample-app/src/locks/lock-config.service.js';
+import { PartnerService } from '../../../../sample-app/src/points/partner.service.js';
+import { FlawedModule } from './flawed.module.js';
+import { lockOptions } from './lock.options.js';
+
+const { INSTANCE, LOCKS, PARTNER_URL } = process.env as Record<'INSTANCE' | 'LOCKS' | 'PARTNER_URL', string>;
+
+/** Lets the scenario decide when the partner responds. */
+const partner: PartnerService = {
+  async prepareVoucher() {
+    await fetch(PARTNER_URL, { method: 'POST', headers: { 'user-agent': INSTANCE } });
+  },
+};
+
+const moduleRef = await Test.createTestingModule({ imports: [AppModule, FlawedModule] })
+  .setLogger(new ConsoleLogger({ logLevels: ['error', 'warn'] }))
+  .overrideProvider(LockConfigService)
+  .useValue({ createLockOptions: () => lockOptions(LOCKS, INSTANCE) })
+  .overrideProvider(PartnerService)
+  .useValue(partner)
+  .compile();
+
+const app = moduleRef.createNestApplication();
+app.enableShutdownHooks();
+app.use((_request: Request, response: Response, next: NextFunction) => {
+  response.setHeader('X-Instance', INSTANCE);
+  next();
+});
+await app.listen(0, '127.0.0.1');

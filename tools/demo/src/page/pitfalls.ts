@@ -1,0 +1,46 @@
+import { execFile } from 'node:child_process';
+import { readFile } from 'node:fs/promises';
+import { fileURLToPath, pathToFileURL } from 'node:url';
+import { promisify } from 'node:util';
+
+/** A mistake as docs/pitfalls.md has it. */
+export interface Pitfall {
+  readonly name: string;
+  readonly title: string;
+  readonly damage: string;
+  readonly cure: string;
+  readonly code: string;
+}
+
+export interface PitfallResult {
+  readonly wrong: Readonly<Record<string, unknown>>;
+  readonly right: Readonly<Record<string, unknown>>;
+}
+
+const folder = pathToFileURL('tools/demo/pitfalls/');
+
+/** @throws Error when the table of docs/pitfalls.md lacks one of them */
+export async function readPitfalls(): Promise<readonly Pitfall[]> {
+  const { NAMES } = (await import(new URL('names.mjs', folder).href)) as { readonly NAMES: readonly string[] };
+  const page = await readFile('docs/pitfalls.md', 'utf8');
+  return Promise.all(
+    NAMES.map(async (name) => {
+      const row = new RegExp(`^\\| (.+) \\(\`${name}\`\\) \\| (.+) \\| (.+) \\|$`, 'm').exec(page);
+      if (row === null) throw new Error(`docs/pitfalls.md has no row "| title (\`${name}\`) | damage | cure |".`);
+      const [title, damage, cure] = row.slice(1).map(plain) as [string, string, string];
+      const code = (await readFile(new URL(`${name}.mjs`, folder), 'utf8')).replace(/^import .*\n/gm, '').trim();
+      return { name, title, damage, cure, code };
+    }),
+  );
+}
+
+/** Makes the mistake, and does it right, in a process of its own with a Redis of its own. */
+export async function tryPitfall(name: string): Promise<PitfallResult> {
+  const script = fileURLToPath(new URL('index.mjs', folder));
+  const { stdout } = await promisify(execFile)(process.execPath, [script, name]);
+  const [wrong, right] = [...stdout.matchAll(/^ +(?:wrong|right) +(.*)$/gm)].map(([, json]) => JSON.parse(json!));
+  return { wrong, right };
+}
+
+/** Markdown without its marks. */
+const plain = (text: string): string => text.replace(/\[([^\]]+)\]\([^)]+\)/g, '$1').replaceAll('`', '');

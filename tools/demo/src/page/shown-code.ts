@@ -1,0 +1,71 @@
+import { readFile } from 'node:fs/promises';
+import type { ScenarioName } from '../harness/demo.contract.js';
+
+const SALE = 'sample-app/src/flash-sale/flash-sale.service.ts';
+const STOCK = 'sample-app/src/flash-sale/stock.repository.ts';
+const CALLBACK = 'sample-app/src/payment-callback/payment-callback.service.ts';
+const SHIPMENTS = 'sample-app/src/payment-callback/shipment.repository.ts';
+const JOBS = 'sample-app/src/cluster-cron/report.service.ts';
+const TRANSFER = 'sample-app/src/points/transfer.service.ts';
+const SETTLEMENT = 'sample-app/src/points/settlement.service.ts';
+const ACCOUNTS = 'sample-app/src/points/account.repository.ts';
+const FLAWED_SALE = 'tools/demo/src/instance/flawed-sale.controller.ts';
+const FLAWED_CALLBACK = 'tools/demo/src/instance/flawed-callback.controller.ts';
+const FLAWED_JOBS = 'tools/demo/src/instance/flawed-report.service.ts';
+const FLAWED_POINTS = 'tools/demo/src/instance/flawed-points.controller.ts';
+
+/** The methods behind each protection. */
+export const METHODS: Readonly<Record<ScenarioName, Readonly<Record<string, readonly string[]>>>> = {
+  'flash-sale': {
+    unprotected: [`${FLAWED_SALE}#buyUnprotected`],
+    'local-mutex': [`${FLAWED_SALE}#buyWithLocalMutex`, `${FLAWED_SALE}#buyUnprotected`],
+    lock: [`${SALE}#buyLocked`],
+    'lock-holder-killed': [`${SALE}#buyLocked`],
+    buckets: [`${SALE}#buyFromBucket`, `${SALE}#tryBucket`, `${SALE}#buyLocked`],
+    update: [`${SALE}#buyByUpdate`, `${STOCK}#take`, `${STOCK}#putBack`],
+  },
+  'payment-callback': {
+    unprotected: [`${FLAWED_CALLBACK}#onPaidUnprotected`],
+    'without-lock': [`${FLAWED_CALLBACK}#onPaidWithoutLock`, `${SHIPMENTS}#addOnce`],
+    'without-record': [`${FLAWED_CALLBACK}#onPaidWithoutRecord`, `${FLAWED_CALLBACK}#onPaidUnprotected`],
+    'without-constraint': [`${CALLBACK}#onPaid`, `${SHIPMENTS}#addOnce`],
+    'all-layers': [`${CALLBACK}#onPaid`, `${SHIPMENTS}#addOnce`],
+  },
+  'cluster-cron': {
+    plain: [`${FLAWED_JOBS}#sendEverywhere`],
+    'one-instance': [`${JOBS}#sendReport`],
+    'without-overlapping': [`${JOBS}#importOrders`],
+    'owner-killed': [`${JOBS}#sendReport`],
+    'owner-paused': [`${JOBS}#sendReport`],
+    'owner-stopped': [`${JOBS}#sendReport`],
+  },
+  points: {
+    'transfer-unprotected': [`${FLAWED_POINTS}#transferUnprotected`],
+    'transfer-one-by-one': [`${FLAWED_POINTS}#transferOneByOne`],
+    'transfer-together': [`${TRANSFER}#transfer`],
+    'settle-fixed-ttl': [`${FLAWED_POINTS}#settleWithFixedTtl`, `${FLAWED_POINTS}#settleUnfenced`],
+    'settle-renewed': [`${FLAWED_POINTS}#settleWithRenewal`, `${FLAWED_POINTS}#settleUnfenced`],
+    'settle-paused': [`${FLAWED_POINTS}#settleWithRenewal`, `${FLAWED_POINTS}#settleUnfenced`],
+    'settle-fenced': [`${SETTLEMENT}#settle`, `${ACCOUNTS}#claimPoints`, `${ACCOUNTS}#exchange`],
+  },
+};
+
+/** The source of the methods behind a protection, as it is now. */
+export async function codeOf(scenario: ScenarioName, protection: string): Promise<string> {
+  const methods = (METHODS[scenario][protection] ?? []).map(async (place) => {
+    const [file, name] = place.split('#') as [string, string];
+    return methodIn(await readFile(file, 'utf8'), name);
+  });
+  return (await Promise.all(methods)).join('\n\n');
+}
+
+/** A method with its comment and its decorators. Prettier sees to it that members of a class begin and end two spaces from the left. */
+function methodIn(source: string, name: string): string {
+  const members = source.split(/\n\n(?= {2}\S)/);
+  const found = members.find((member) => new RegExp(`^ {2}(private )?(async )?${name}\\(`, 'm').test(member));
+  if (found === undefined) throw new Error(`There is no method ${name}() to be shown.`);
+  return found
+    .replace(/\n}\n[^]*$/, '')
+    .replace(/^ {2}/gm, '')
+    .trimEnd();
+}
