@@ -1,9 +1,9 @@
 // Installs missing packages, so that every npm script works in a fresh clone. Writes to stderr only.
 //
-// Usage: node scripts/bootstrap.mjs [--build] [--sqlite] [<workspace folder> ...]
-//   <workspace folder>  install only the root and these workspaces (default: all)
-//   --build             build dist if it is older than the sources
-//   --sqlite            download or compile the native addon of better-sqlite3
+// Usage: node scripts/bootstrap.mjs [--demo] [--build] [--sqlite]
+//   --demo    in a fresh clone, omit devDependencies. The dependencies of tools/demo suffice to build and run the demo
+//   --build   build dist if it is older than the sources
+//   --sqlite  download or compile the native addon of better-sqlite3
 import { spawnSync } from 'node:child_process';
 import { existsSync, lstatSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
@@ -23,7 +23,7 @@ function fail(message) {
 }
 
 /** Returns whether all direct dependencies are installed, and no installed package differs from the lock file. */
-function isInstalled(workspaces) {
+function isInstalled(folders) {
   if (!existsSync('node_modules/.package-lock.json')) return false;
   const locked = readJson('package-lock.json').packages;
   const installed = readJson('node_modules/.package-lock.json').packages;
@@ -32,10 +32,10 @@ function isInstalled(workspaces) {
       (name) => installed[`node_modules/${name}`] ?? installed[`${folder}/node_modules/${name}`],
     );
   const isCurrent = (path) => !locked[path] || locked[path].version === installed[path].version;
-  return ['', ...workspaces].every(isComplete) && Object.keys(installed).every(isCurrent);
+  return folders.every(isComplete) && Object.keys(installed).every(isCurrent);
 }
 
-function install(workspaces) {
+function install({ demo }) {
   if (lstatSync('node_modules', { throwIfNoEntry: false })?.isSymbolicLink()) {
     console.error('node_modules is out of date, but is a symbolic link. Run npm install in the checkout that owns it.');
     return;
@@ -44,10 +44,10 @@ function install(workspaces) {
   const command = [
     // Unlike `npm ci`, this keeps what is already installed. Only better-sqlite3 needs its install script.
     'npm install --no-save --ignore-scripts --prefer-offline --no-audit --no-fund --loglevel=error',
-    // Overrides what `npm pack --dry-run` and NODE_ENV=production pass down.
-    '--no-dry-run --include=dev',
-    '--include-workspace-root',
-    ...workspaces.map((folder) => `--workspace=./${folder}`),
+    // Overrides what `npm pack --dry-run` passes down.
+    '--no-dry-run',
+    // Omitting devDependencies would remove those that are already installed.
+    demo && !existsSync('node_modules/jest') ? '--omit=dev' : '--include=dev',
   ];
   if (!run(command.join(' '))) fail('npm install failed.');
 }
@@ -71,16 +71,10 @@ function buildBetterSqlite3() {
   console.error('Continuing without better-sqlite3. To see why it failed, run: npm rebuild better-sqlite3');
 }
 
-const { values, positionals } = parseArgs({
-  options: { build: { type: 'boolean' }, sqlite: { type: 'boolean' } },
-  allowPositionals: true,
-});
-const { workspaces } = readJson('package.json');
-const unknown = positionals.find((folder) => !workspaces.includes(folder));
-if (unknown) fail(`"${unknown}" is not a workspace. Use one of: ${workspaces.join(', ')}.`);
-const wanted = positionals.length > 0 ? positionals : workspaces;
+const flag = { type: 'boolean' };
+const { values } = parseArgs({ options: { demo: flag, build: flag, sqlite: flag } });
 
-if (!isInstalled(wanted)) install(wanted);
+if (!isInstalled(values.demo ? ['tools/demo'] : ['', ...readJson('package.json').workspaces])) install(values);
 if (values.sqlite && !hasServer('better-sqlite3')) buildBetterSqlite3();
 if (values.build && !isBuilt()) {
   console.error('Building the library …');
