@@ -58,7 +58,7 @@ const progress = new Progress(process.stderr);
 /** Installs and compiles what is missing. The output goes to stderr, because stdout is for the results. */
 function build() {
   for (const args of [
-    ['scripts/bootstrap.mjs', '--build', 'tools/demo'],
+    ['scripts/bootstrap.mjs', '--demo', '--build'],
     ['node_modules/typescript7/bin/tsc', '-p', 'tools/demo'],
   ]) {
     const { status } = spawnSync(process.execPath, args, { stdio: ['ignore', 2, 2] });
