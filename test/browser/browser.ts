@@ -3,6 +3,7 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { chromium, type Browser, type BrowserContextOptions, type Page } from 'playwright-core';
 import UPNG from 'upng-js';
+import { binary, findChromium } from '../support/servers/binaries.mjs';
 
 /** Chromium as the tests use it: each page says what was wrong with it. */
 export class TestBrowser {
@@ -12,7 +13,7 @@ export class TestBrowser {
 
   static async start(): Promise<TestBrowser> {
     const browser = await chromium.launch({
-      executablePath: process.env['CHROMIUM'] ?? '/usr/bin/chromium',
+      executablePath: findChromium() ?? binary('chromium'),
       // It cannot make its sandbox in a container, nor as root.
       args: ['--no-sandbox', '--disable-dev-shm-usage'],
     });
@@ -64,7 +65,7 @@ export async function barriersOf(page: Page): Promise<string[]> {
 }
 
 /**
- * Writes pictures for the documentation, as one file that shows them in turn. Only with `npm run test:browser -- --pictures`.
+ * Writes pictures for the documentation, as one file that shows them in turn. Only with `WRITE_PICTURES=1`.
  *
  * @param delay how long each is shown, in ms
  */

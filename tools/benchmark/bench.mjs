@@ -6,11 +6,11 @@ import { availableParallelism, cpus, loadavg, release, tmpdir, totalmem, type } 
 import { join } from 'node:path';
 import { benchmarks, serversOf } from './suites/index.mjs';
 import { printChanges } from './support/compare.mjs';
-import { cleanUp, onEnd } from '../../scripts/support/cleanup.mjs';
-import { readOptions } from '../../scripts/support/options.mjs';
+import { cleanUp, onEnd } from '../shared/cleanup.mjs';
+import { readOptions } from '../shared/options.mjs';
 import { place, placement } from './support/placement.mjs';
-import { root } from '../../scripts/support/run.mjs';
-import { SERVERS } from '../../scripts/support/servers.mjs';
+import { root } from '../shared/root.mjs';
+import { SERVERS } from '../shared/servers.mjs';
 
 const usage = `Usage: npm run bench [-- options]
 

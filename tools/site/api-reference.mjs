@@ -1,7 +1,7 @@
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Application, Converter } from 'typedoc';
-import { root } from '../../scripts/support/run.mjs';
+import { root } from '../shared/root.mjs';
 
 const { name: packageName, exports: subpaths } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
 

@@ -5,9 +5,9 @@ import * as vitepress from 'vitepress';
 import { writeApiReference } from './api-reference.mjs';
 import { guaranteesTable, withGuarantees } from './guarantees-table.mjs';
 import { metricsTable, withMetrics } from './metrics-table.mjs';
-import { readOptions } from '../../scripts/support/options.mjs';
-import { root } from '../../scripts/support/run.mjs';
-import { documentedStores } from '../../scripts/support/stores.mjs';
+import { readOptions } from '../shared/options.mjs';
+import { root } from '../shared/root.mjs';
+import { documentedStores } from './documented-stores.mjs';
 
 const usage = `npm run docs [-- --serve | --no-site]
 

@@ -1,6 +1,6 @@
 import { renderMermaidSVG } from 'beautiful-mermaid';
 import { dirname, join, relative } from 'node:path';
-import { root } from '../../scripts/support/run.mjs';
+import { root } from '../shared/root.mjs';
 import { addressOf } from './pages.mjs';
 
 const COLOURS = {

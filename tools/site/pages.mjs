@@ -1,6 +1,6 @@
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { root } from '../../scripts/support/run.mjs';
+import { root } from '../shared/root.mjs';
 
 const HOMES = {
   'README.md': 'index.md',

@@ -67,11 +67,12 @@ export class PostgresServer extends TestServer {
       ...this.settings,
     };
     const options = Object.entries(settings).flatMap(([name, value]) => ['-c', `${name}=${value}`]);
-    this.process = new ServerProcess(
-      'postgres',
-      ['-D', this.folder, '-p', String(this.port), ...options],
-      { ...serverUser(), cwd: this.folder, detached: true, pidsOf: withChildren },
-    );
+    this.process = new ServerProcess('postgres', ['-D', this.folder, '-p', String(this.port), ...options], {
+      ...serverUser(),
+      cwd: this.folder,
+      detached: true,
+      pidsOf: withChildren,
+    });
     await this.process.until((output) => /ready to accept connections/.test(output));
   }
 }

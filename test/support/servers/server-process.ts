@@ -27,7 +27,10 @@ export class ServerProcess {
     args: readonly string[],
     { pidsOf = (first) => [first], ...options }: ServerProcessOptions = {},
   ) {
-    const started = spawn(isAbsolute(name) ? name : binary(name), args, { ...options, stdio: ['ignore', 'pipe', 'pipe'] });
+    const started = spawn(isAbsolute(name) ? name : binary(name), args, {
+      ...options,
+      stdio: ['ignore', 'pipe', 'pipe'],
+    });
     this.#process = started;
     this.#pidsOf = pidsOf;
     runningServers.add(this);

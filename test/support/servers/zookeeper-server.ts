@@ -63,7 +63,15 @@ export class ZookeeperServer extends TestServer {
     // Little memory, and quick to start. What is written need not be on the disk: the machine outlives the test.
     const machine = ['-Xmx128m', '-Xshare:auto', '-XX:+UseSerialGC', '-XX:TieredStopAtLevel=1', '-XX:-UsePerfData'];
     const quick = ['-Dzookeeper.forceSync=no', '-Dznode.container.checkIntervalMs=60000'];
-    const args = [...machine, ...quick, ...properties, '-cp', installation.classPath, this.#main, join(this.folder, 'zoo.cfg')];
+    const args = [
+      ...machine,
+      ...quick,
+      ...properties,
+      '-cp',
+      installation.classPath,
+      this.#main,
+      join(this.folder, 'zoo.cfg'),
+    ];
     this.process = new ServerProcess(installation.java, args);
   }
 

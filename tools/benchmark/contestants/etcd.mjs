@@ -4,6 +4,7 @@ import { once } from 'node:events';
 import { Etcd3 } from 'etcd3';
 import { etcdStore } from 'nestjs-distributed-lock/etcd';
 import { oursOn } from '../support/locks-app.mjs';
+import { binary } from '../../../test/support/servers/binaries.mjs';
 
 /** The least that a lock in etcd can do, under a lease that is there already: a transaction that puts a key, and its deletion. It cannot wait. */
 export async function bareEtcd({ etcdUrl }) {
@@ -52,7 +53,7 @@ export async function etcdctlLock({ etcdUrl }) {
     async withLock(key, body) {
       // Warming up means nothing to a program that is started again each time.
       if (key.startsWith('warm:')) return body();
-      const running = spawn('etcdctl', ['--endpoints', etcdUrl, 'lock', `etcdctl/${key}`], {
+      const running = spawn(binary('etcdctl'), ['--endpoints', etcdUrl, 'lock', `etcdctl/${key}`], {
         env: { ...process.env, ETCDCTL_API: '3' },
         stdio: ['ignore', 'pipe', 'ignore'],
       });

@@ -2,7 +2,7 @@ import { memoryStore } from 'nestjs-distributed-lock/memory';
 import { randomBytes } from 'node:crypto';
 import { EXCLUSIVE } from '../../../dist/esm/core/contract/index.js';
 import { keyResolver } from '../../../dist/esm/core/keys/key-resolver.js';
-import { table } from '../../../scripts/support/table.mjs';
+import { table } from '../../shared/table.mjs';
 import { us } from '../support/format.mjs';
 import { locksApp } from '../support/locks-app.mjs';
 import { Orders } from '../support/orders.mjs';

@@ -1,6 +1,6 @@
 import { Etcd3 } from 'etcd3';
 import { etcdStore } from 'nestjs-distributed-lock/etcd';
-import { table } from '../../../scripts/support/table.mjs';
+import { table } from '../../shared/table.mjs';
 import { locksApp } from '../support/locks-app.mjs';
 import { inRounds, medians, ratiosTo } from '../support/rounds.mjs';
 

@@ -1,4 +1,4 @@
-import { table } from '../../../scripts/support/table.mjs';
+import { table } from '../../shared/table.mjs';
 import { ms } from '../support/format.mjs';
 import { hotKey, overlapsOf } from '../support/hot-key.mjs';
 import { statementsOfWaiter } from '../support/statements-of-waiter.mjs';

@@ -2,7 +2,7 @@ import { redisStore } from 'nestjs-distributed-lock/redis';
 import { memoryStore } from 'nestjs-distributed-lock/memory';
 import { monitorEventLoopDelay } from 'node:perf_hooks';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { table } from '../../../scripts/support/table.mjs';
+import { table } from '../../shared/table.mjs';
 import { locksApp } from '../support/locks-app.mjs';
 
 export const title = 'Many locks held at once, and renewed';

@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
 import { median } from '../support/statistics.mjs';
 import { place } from '../support/placement.mjs';
-import { table } from '../../../scripts/support/table.mjs';
+import { table } from '../../shared/table.mjs';
 import { figure } from '../support/figure.mjs';
 import { ms, times } from '../support/format.mjs';
 import { contextSwitchedOff } from '../support/rounds.mjs';

@@ -5,7 +5,7 @@ import { NestFactory } from '@nestjs/core';
 import { IdempotencyModule, IdempotencyService } from 'nestjs-distributed-lock/idempotency';
 import { postgresRecords, postgresStore } from 'nestjs-distributed-lock/postgres';
 import { redisRecords, redisStore } from 'nestjs-distributed-lock/redis';
-import { table } from '../../../scripts/support/table.mjs';
+import { table } from '../../shared/table.mjs';
 import { times, us } from '../support/format.mjs';
 import { locksApp } from '../support/locks-app.mjs';
 import { inRounds, medians, ratiosTo } from '../support/rounds.mjs';

@@ -2,7 +2,7 @@ import { Redis } from 'ioredis';
 import { memoryStore } from 'nestjs-distributed-lock/memory';
 import { redisStore } from 'nestjs-distributed-lock/redis';
 import { setTimeout } from 'node:timers/promises';
-import { table } from '../../../scripts/support/table.mjs';
+import { table } from '../../shared/table.mjs';
 import { mb } from '../support/format.mjs';
 import { locksApp } from '../support/locks-app.mjs';
 

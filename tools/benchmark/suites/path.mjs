@@ -1,7 +1,7 @@
 import { memoryStore } from 'nestjs-distributed-lock/memory';
 import { postgresStore } from 'nestjs-distributed-lock/postgres';
 import { redisStore } from 'nestjs-distributed-lock/redis';
-import { table } from '../../../scripts/support/table.mjs';
+import { table } from '../../shared/table.mjs';
 import { bareRedis } from '../contestants/bare-redis.mjs';
 import { barePostgresRows } from '../contestants/postgres.mjs';
 import { locksApp } from '../support/locks-app.mjs';

@@ -5,7 +5,7 @@ import { LockModule, LockService } from 'nestjs-distributed-lock';
 import { redisStore } from 'nestjs-distributed-lock/redis';
 import 'reflect-metadata';
 import { quantile, sum } from '../support/statistics.mjs';
-import { table } from '../../../scripts/support/table.mjs';
+import { table } from '../../shared/table.mjs';
 import { ms } from '../support/format.mjs';
 import { startRedisSentinel } from '../support/redis-sentinel.mjs';
 

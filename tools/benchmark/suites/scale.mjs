@@ -1,5 +1,5 @@
 import { redisStore } from 'nestjs-distributed-lock/redis';
-import { table } from '../../../scripts/support/table.mjs';
+import { table } from '../../shared/table.mjs';
 import { bareRedis } from '../contestants/bare-redis.mjs';
 import { figure } from '../support/figure.mjs';
 import { times, us } from '../support/format.mjs';

@@ -1,7 +1,7 @@
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
-import { table } from '../../../scripts/support/table.mjs';
+import { table } from '../../shared/table.mjs';
 import { contestants } from '../contestants/index.mjs';
 import { figure } from '../support/figure.mjs';
 import { ms } from '../support/format.mjs';

@@ -1,4 +1,4 @@
-import { table } from '../../../scripts/support/table.mjs';
+import { table } from '../../shared/table.mjs';
 
 /** Smaller differences mean nothing to anybody. */
 const LEAST = 0.05;

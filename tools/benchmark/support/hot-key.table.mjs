@@ -1,4 +1,4 @@
-import { table } from '../../../scripts/support/table.mjs';
+import { table } from '../../shared/table.mjs';
 import { index, ms, us } from './format.mjs';
 
 const columns = {

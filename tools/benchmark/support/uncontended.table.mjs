@@ -1,4 +1,4 @@
-import { table } from '../../../scripts/support/table.mjs';
+import { table } from '../../shared/table.mjs';
 import { times, us } from './format.mjs';
 
 /** What one caller alone waits for. */

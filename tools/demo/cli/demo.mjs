@@ -1,11 +1,11 @@
 // The command line of the demo. Plain JavaScript, because it runs before anything is installed or compiled.
 import { spawnSync } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
-import { cleanUp, isInterrupted, onEnd } from '../../../scripts/support/cleanup.mjs';
+import { cleanUp, isInterrupted, onEnd } from '../../shared/cleanup.mjs';
 import { showPage } from './page.mjs';
 import { printResults, Progress } from './print.mjs';
-import { readOptions } from '../../../scripts/support/options.mjs';
-import { SERVERS } from '../../../scripts/support/servers.mjs';
+import { readOptions } from '../../shared/options.mjs';
+import { SERVERS } from '../../shared/servers.mjs';
 
 const SCENARIOS = ['flash-sale', 'payment-callback', 'cluster-cron', 'points'];
 const STORES = ['sqlite', ...Object.keys(SERVERS)];

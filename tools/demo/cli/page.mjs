@@ -1,6 +1,6 @@
 import { spawn } from 'node:child_process';
-import { onEnd } from '../../../scripts/support/cleanup.mjs';
-import { SERVERS } from '../../../scripts/support/servers.mjs';
+import { onEnd } from '../../shared/cleanup.mjs';
+import { SERVERS } from '../../shared/servers.mjs';
 import { binary } from '../../../test/support/servers/binaries.mjs';
 
 const PORT = 3210;

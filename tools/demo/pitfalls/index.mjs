@@ -8,8 +8,7 @@ if (chosen !== undefined && !NAMES.includes(chosen)) {
   end(`There is no pitfall "${chosen}". There are: ${NAMES.join(', ')}.`);
 }
 const bootstrap = fileURLToPath(new URL('../../../scripts/bootstrap.mjs', import.meta.url));
-if (spawnSync(process.execPath, [bootstrap, '--demo', '--build'], { stdio: 'inherit' }).status !== 0)
-  process.exit(1);
+if (spawnSync(process.execPath, [bootstrap, '--demo', '--build'], { stdio: 'inherit' }).status !== 0) process.exit(1);
 
 // Imported dynamically, because they need the packages and the build.
 const { startRedis } = await import('./support.mjs');

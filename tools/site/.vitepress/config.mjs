@@ -2,7 +2,7 @@ import { copyFileSync, mkdirSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { defineConfig } from 'vitepress';
 import { slug } from '../slug.mjs';
-import { root } from '../../../scripts/support/run.mjs';
+import { root } from '../../shared/root.mjs';
 import { extendMarkdown } from '../markdown.mjs';
 import { chineseSidebar, rewrites, sidebar } from '../pages.mjs';
 

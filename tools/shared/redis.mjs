@@ -3,6 +3,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { binary } from '../../test/support/servers/binaries.mjs';
 import { onEnd } from './cleanup.mjs';
 
 /**
@@ -15,7 +16,7 @@ export async function startRedis() {
   onEnd(() => rmSync(folder, { recursive: true, force: true }));
   const port = await freePort();
   const args = ['--port', port, '--bind', '127.0.0.1', '--dir', folder, '--save', '', '--appendonly', 'no'];
-  const server = spawn('redis-server', args.map(String), { stdio: ['ignore', 'pipe', 'inherit'] });
+  const server = spawn(binary('redis-server'), args.map(String), { stdio: ['ignore', 'pipe', 'inherit'] });
   const ended = new Promise((resolve) => server.once('close', resolve));
   onEnd(async () => {
     server.kill();

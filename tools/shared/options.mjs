@@ -24,8 +24,7 @@ export function readOptions(usage, options, check = () => undefined, words = und
     // Node's own message goes on about how to pass a positional argument.
     problem = error.message.split('. To specify')[0];
   }
-  // The file `test-all.mjs` is `npm run test:all`. Behind the whole usage, nobody would see what is wrong.
-  const script = basename(process.argv[1], '.mjs').replace('-', ':');
+  const script = basename(process.argv[1], '.mjs');
   console.error(`${problem}\nnpm run ${script} -- --help says what there is.`);
   process.exit(2);
 }

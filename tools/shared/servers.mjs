@@ -1,7 +1,24 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { onEnd } from './cleanup.mjs';
-import { root } from './run.mjs';
+import { startRedis, startRedisNodes } from './redis.mjs';
+import { root } from './root.mjs';
+
+const entry = (name, protocol, start = (options) => startPrivateServer(name, options)) => ({
+  protocol,
+  start,
+  variable: `TEST_${name.toUpperCase()}_URL`,
+});
+
+/** For each store with a server: its URL scheme, how to start a private server, and the variable for an external one. */
+export const SERVERS = {
+  redis: entry('redis', /^rediss?:/, startRedis),
+  redlock: entry('redlock', /^redlock:/, () => startRedisNodes(3)),
+  postgres: entry('postgres', /^postgres(ql)?:/),
+  mysql: entry('mysql', /^mysql:/),
+  etcd: entry('etcd', /^https?:/),
+  zookeeper: entry('zookeeper', /^zookeeper:/),
+};
 
 /**
  * Starts a private server, the way the tests do, until the script ends.
@@ -9,7 +26,7 @@ import { root } from './run.mjs';
  * @param durable whether a commit is flushed to the disk (postgres and mysql)
  * @returns its URL
  */
-export async function startPrivateServer(name, { durable = false } = {}) {
+async function startPrivateServer(name, { durable = false } = {}) {
   const server = spawn(
     process.execPath,
     ['--import', 'tsx', 'test/support/servers/serve.ts', name, ...(durable ? ['durable'] : [])],
