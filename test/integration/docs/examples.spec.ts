@@ -22,11 +22,12 @@ import {
 import { sharedPostgres } from '../../support/servers/postgres-server.js';
 import { sharedRedis } from '../../support/servers/redis/redis-server.js';
 import { silent } from '../../support/fakes/silent-logger.js';
+import { hasServer } from '../../support/servers/available.js';
 
 /** Examples that another test runs, or that need what no test has. A page stands for all of its examples. */
 const NOT_HERE: Readonly<Record<string, string>> = {
   'docs/contract.md': 'test/integration/conformance/key-value-store.redis.slow.spec.ts',
-  'docs/migrating.md': 'test/integration/docs/migrating.spec.ts',
+  'docs/migrating.md': 'test/integration/docs/redis.migrating.slow.spec.ts',
   'docs/safety.md': 'test/integration/docs/sql.spec.ts',
   'docs/scheduling.md': 'test/integration/docs/sql.spec.ts',
   'docs/testing.md': 'test/e2e/testing.spec.ts',
@@ -40,19 +41,30 @@ const here = examples('ts').filter(
   ({ file, code }) =>
     !Object.keys(NOT_HERE).some((name) => (name.startsWith('docs/') ? file.startsWith(name) : code.includes(name))),
 );
+const withServers = here.filter(
+  ({ code }) =>
+    (hasServer('redis') || !/redis|redlock/i.test(code)) &&
+    (hasServer('postgres') || !/postgres|dataSource/i.test(code)),
+);
 
 const PRELUDE = readFileSync('test/support/example-prelude.ts', 'utf8');
 const cleanUps: (() => unknown)[] = [];
 /** What an example has made by `LockModule.forRoot()`, and put into no module. */
 let modules: DynamicModule[] = [];
 let dataSource: DataSource;
-let redisUrl: string;
+let redisUrl = 'redis://localhost:6379';
 let postgresUrl: string;
 
 beforeAll(async () => {
-  const [postgres, redis] = await Promise.all([sharedPostgres(), sharedRedis()]);
-  cleanUps.push(() => Promise.all([postgres.stop(), redis.stop()]));
+  if (!hasServer('redis')) return;
+  const redis = await sharedRedis();
+  cleanUps.push(() => redis.stop());
   redisUrl = redis.url;
+});
+beforeAll(async () => {
+  if (!hasServer('postgres')) return;
+  const postgres = await sharedPostgres();
+  cleanUps.push(() => postgres.stop());
   postgresUrl = postgres.url;
   const setUp = await new DataSource({ type: 'postgres', url: postgres.url }).initialize();
   await setUp.query('DROP SCHEMA IF EXISTS examples CASCADE; CREATE SCHEMA examples');
@@ -191,7 +203,7 @@ async function start(made: Record<string, new () => object>): Promise<void> {
   await module.close();
 }
 
-it.each(here.map((example) => ({ example, place: `${example.file}:${example.line}` })))(
+it.each(withServers.map((example) => ({ example, place: `${example.file}:${example.line}` })))(
   '$place',
   async ({ example }) => {
     const code = example.code.replaceAll('redis://localhost:6379', redisUrl);

@@ -21,6 +21,8 @@ import { sharedMysql } from '../../support/servers/mysql-server.js';
 import { sharedPostgres } from '../../support/servers/postgres-server.js';
 import { RedisServer } from '../../support/servers/redis/redis-server.js';
 import { TestServices } from '../../support/test-services.js';
+import { hasServer } from '../../support/servers/available.js';
+import { TIMEOUTS } from '../stores/sql.fixture.js';
 
 type Dialect = 'postgres' | 'mysql' | 'sqlite';
 type Run = (sql: string, values?: readonly unknown[]) => Promise<{ readonly rowCount: number | null }>;
@@ -41,44 +43,59 @@ let dataSource: DataSource;
 /** Stores on the tables that the documentation has, by their modes. */
 const stores = {} as Record<Dialect, Readonly<Record<string, () => LockStore>>>;
 
+const setUp: Record<Dialect, () => Promise<void> | void> = {
+  async postgres() {
+    const { url, stop } = await sharedPostgres();
+    const client = new pg.Client(url);
+    cleanUps.push(stop, () => client.end());
+    await client.connect();
+    await client.query('DROP SCHEMA IF EXISTS docs CASCADE; CREATE SCHEMA docs; SET search_path = docs');
+    databases.postgres = (sql, values = []) => client.query(sql, [...values]);
+    const extra = { options: '-c search_path=docs' };
+    dataSource = await new DataSource({ type: 'postgres', url, extra }).initialize();
+    cleanUps.push(() => dataSource.destroy());
+    const options = { ...TIMEOUTS, connection: url, schema: 'docs', createTable: false };
+    stores.postgres = {
+      table: () => postgresStore(options),
+      row: () => postgresStore({ ...options, mode: 'row' }),
+      advisory: () => postgresStore({ ...options, mode: 'advisory' }),
+    };
+  },
+
+  async mysql() {
+    const { url, stop } = await sharedMysql();
+    cleanUps.push(stop);
+    const connection = await mysql.createConnection(url);
+    cleanUps.push(() => connection.end());
+    for (const sql of ['DROP DATABASE IF EXISTS docs', 'CREATE DATABASE docs', 'USE docs']) await connection.query(sql);
+    databases.mysql = async (sql, values = []) => {
+      const [result] = await connection.query<mysql.ResultSetHeader>(sql, [...values]);
+      return { rowCount: result.affectedRows };
+    };
+    const options = { ...TIMEOUTS, connection: { uri: url, database: 'docs' }, createTable: false };
+    stores.mysql = {
+      table: () => mysqlStore(options),
+      row: () => mysqlStore({ ...options, mode: 'row' }),
+      named: () => mysqlStore({ ...options, mode: 'named' }),
+    };
+  },
+
+  sqlite() {
+    const folder = mkdtempSync(join(tmpdir(), 'lock-docs-'));
+    const filename = join(folder, 'locks.db');
+    const file = new Database(filename);
+    cleanUps.push(
+      () => rmSync(folder, { recursive: true }),
+      () => file.close(),
+    );
+    databases.sqlite = (sql, values = []) => Promise.resolve({ rowCount: file.prepare(sql).run(...values).changes });
+    stores.sqlite = { table: () => sqliteStore({ filename, createTable: false }) };
+  },
+};
+const dialects = (['postgres', 'mysql', 'sqlite'] as const).filter((dialect) => hasServer(dialect));
+
 beforeAll(async () => {
-  const [postgres, mariadb] = await Promise.all([sharedPostgres(), sharedMysql()]);
-  cleanUps.push(() => Promise.all([postgres.stop(), mariadb.stop()]));
-  const client = new pg.Client(postgres.url);
-  await client.connect();
-  const connection = await mysql.createConnection(mariadb.url);
-  const folder = mkdtempSync(join(tmpdir(), 'lock-docs-'));
-  const filename = join(folder, 'locks.db');
-  const file = new Database(filename);
-  cleanUps.push(
-    () => rmSync(folder, { recursive: true }),
-    () => file.close(),
-    () => Promise.all([client.end(), connection.end()]),
-  );
-  await client.query('DROP SCHEMA IF EXISTS docs CASCADE; CREATE SCHEMA docs; SET search_path = docs');
-  for (const sql of ['DROP DATABASE IF EXISTS docs', 'CREATE DATABASE docs', 'USE docs']) await connection.query(sql);
-  databases.postgres = (sql, values = []) => client.query(sql, [...values]);
-  const extra = { options: '-c search_path=docs' };
-  dataSource = await new DataSource({ type: 'postgres', url: postgres.url, extra }).initialize();
-  cleanUps.push(() => dataSource.destroy());
-  databases.mysql = async (sql, values = []) => {
-    const [result] = await connection.query<mysql.ResultSetHeader>(sql, [...values]);
-    return { rowCount: result.affectedRows };
-  };
-  databases.sqlite = (sql, values = []) => Promise.resolve({ rowCount: file.prepare(sql).run(...values).changes });
-  const inSchema = { connection: postgres.url, schema: 'docs', createTable: false };
-  const inDatabase = { connection: { uri: mariadb.url, database: 'docs' }, createTable: false };
-  stores.postgres = {
-    table: () => postgresStore(inSchema),
-    row: () => postgresStore({ ...inSchema, mode: 'row' }),
-    advisory: () => postgresStore({ ...inSchema, mode: 'advisory' }),
-  };
-  stores.mysql = {
-    table: () => mysqlStore(inDatabase),
-    row: () => mysqlStore({ ...inDatabase, mode: 'row' }),
-    named: () => mysqlStore({ ...inDatabase, mode: 'named' }),
-  };
-  stores.sqlite = { table: () => sqliteStore({ filename, createTable: false }) };
+  for (const dialect of dialects) await setUp[dialect]();
   for (const run of Object.values(databases)) for (const table of TABLES) await run(table);
 }, 90_000);
 afterAll(async () => {
@@ -93,138 +110,147 @@ it('says of each block of SQL whose it is', () => {
   expect(sqlBlocks.length).toBeGreaterThan(10);
 });
 
-describe.each(['postgres', 'mysql', 'sqlite'] as const)('what the documentation runs on %s', (dialect) => {
-  const blocks = sqlBlocks.filter(({ info }) => info === dialect);
-  const found = blocks.flatMap(({ code, file, line }) =>
-    statements(code).map((sql) => ({ sql, place: `${file}:${line}` })),
-  );
-  const inText = pages().flatMap(({ file, text }) => {
-    // PostgreSQL's, unless it is the page of another server.
-    if (dialect !== (/stores\/(mysql|sqlite)/.exec(file)?.[1] ?? 'postgres')) return [];
-    const spans = [...text.replaceAll(/^ *```[^]*?^ *```$/gm, '').matchAll(/`([^`\n]+)`/g)].map(([, code]) => code!);
-    return spans.filter((code) => SQL.test(code)).map((sql) => ({ sql, place: `${file}, in its text` }));
-  });
-  // Tables first: a page shows what is done with them before it shows how they are made.
-  const first = ({ sql }: { sql: string }): number =>
-    sql.startsWith('CREATE TABLE') ? 0 : sql.startsWith('CREATE') ? 1 : 2;
-  const all = [...found, ...inText].sort((a, b) => first(a) - first(b));
-
-  it.each(all.map(({ sql, place }) => ({ sql, what: `${place}: ${sql.split('\n')[0]}` })))('$what', async ({ sql }) => {
-    const places = dialect === 'postgres' ? new Set(sql.match(/\$\d/g)).size : sql.split('?').length - 1;
-    await databases[dialect](
-      sql,
-      Array.from({ length: places }, () => '1'),
+for (const dialect of dialects) {
+  describe(`what the documentation runs on ${dialect}`, () => {
+    const blocks = sqlBlocks.filter(({ info }) => info === dialect);
+    const found = blocks.flatMap(({ code, file, line }) =>
+      statements(code).map((sql) => ({ sql, place: `${file}:${line}` })),
     );
-  });
-
-  const modes = { postgres: ['table', 'row', 'advisory'], mysql: ['table', 'row', 'named'], sqlite: ['table'] };
-  it.each(modes[dialect])('is all that mode %s needs', async (mode) => {
-    const store = stores[dialect][mode]!();
-    await store.open();
-    await store.close();
-  });
-});
-
-it('the fencing statements of docs/safety.md accept a write only from the last holder to claim', async () => {
-  const block = sqlBlocks.find(({ file }) => file === 'docs/safety.md')!;
-  const [claim, write] = statements(block.code) as [string, string];
-  await databases.postgres('TRUNCATE account; INSERT INTO account (id, balance) VALUES (1, 100)');
-  expect(await databases.postgres(claim, [1, 41])).toMatchObject({ rows: [{ balance: 100 }] });
-  expect(await databases.postgres(write, [1, 42, 110])).toMatchObject({ rowCount: 0 });
-  expect(await databases.postgres(claim, [1, 42])).toMatchObject({ rows: [{ balance: 100 }] });
-  expect(await databases.postgres(claim, [1, 41])).toMatchObject({ rowCount: 0 });
-  expect(await databases.postgres(write, [1, 41, 110])).toMatchObject({ rowCount: 0 });
-  expect(await databases.postgres(write, [1, 42, 110])).toMatchObject({ rowCount: 1 });
-});
-
-// examples.spec.ts runs all other examples.
-describe('an example that writes under a lock', () => {
-  const example = (file: string, containing: string): Example =>
-    examples('ts').find((block) => block.file === file && block.code.includes(containing))!;
-  const locks = testLocks();
-  const services = new TestServices();
-  const db = { query: (sql: string, values: readonly unknown[]) => databases.postgres(sql, values) };
-  const rows = async (sql: string): Promise<unknown> => ((await databases.postgres(sql)) as pg.QueryResult).rows;
-  const lock = { key: 'account:1', fencingToken: 5n };
-  const run = (block: Example, scope: object, self?: object): Promise<unknown> =>
-    (runnable(block, { ...common, ...fencing, lock, ...scope }) as () => Promise<unknown>).call(self);
-
-  beforeEach(async () => {
-    locks.reset();
-    await databases.postgres('TRUNCATE account, job; INSERT INTO account (id, balance) VALUES (1, 100)');
-  });
-  afterAll(() => services.close());
-
-  describe.each(['README.md', 'README.zh-CN.md'])('%s', (file) => {
-    const readme = (computeBalance: (balance: number) => unknown): Promise<unknown> =>
-      run(example(file, 'fencedRow'), {}, { locks: services.start(locks), dataSource, computeBalance });
-
-    it('writes', async () => {
-      await readme((balance) => balance + 10);
-      expect(await rows('SELECT balance, fence FROM account')).toEqual([
-        { balance: 110, fence: String(locks.taken[0]!.fencingToken) },
-      ]);
+    const inText = pages().flatMap(({ file, text }) => {
+      // PostgreSQL's, unless it is the page of another server.
+      if (dialect !== (/stores\/(mysql|sqlite)/.exec(file)?.[1] ?? 'postgres')) return [];
+      const spans = [...text.replaceAll(/^ *```[^]*?^ *```$/gm, '').matchAll(/`([^`\n]+)`/g)].map(([, code]) => code!);
+      return spans.filter((code) => SQL.test(code)).map((sql) => ({ sql, place: `${file}, in its text` }));
     });
+    // Tables first: a page shows what is done with them before it shows how they are made.
+    const first = ({ sql }: { sql: string }): number =>
+      sql.startsWith('CREATE TABLE') ? 0 : sql.startsWith('CREATE') ? 1 : 2;
+    const all = [...found, ...inText].sort((a, b) => first(a) - first(b));
 
-    it('fails when a later holder has read the row but not yet written', async () => {
-      const later = fencing.fencedRow(dataSource, 2n ** 62n, { table: 'account', where: { id: 1 } });
-      await expect(readme(() => later.claim(['balance']).then(() => 7))).rejects.toMatchObject({
-        code: LockErrorCode.Fenced,
+    it.each(all.map(({ sql, place }) => ({ sql, what: `${place}: ${sql.split('\n')[0]}` })))(
+      '$what',
+      async ({ sql }) => {
+        const places = dialect === 'postgres' ? new Set(sql.match(/\$\d/g)).size : sql.split('?').length - 1;
+        await databases[dialect](
+          sql,
+          Array.from({ length: places }, () => '1'),
+        );
+      },
+    );
+
+    const modes = { postgres: ['table', 'row', 'advisory'], mysql: ['table', 'row', 'named'], sqlite: ['table'] };
+    it.each(modes[dialect])('is all that mode %s needs', async (mode) => {
+      const store = stores[dialect][mode]!();
+      await store.open();
+      await store.close();
+    });
+  });
+}
+
+if (hasServer('postgres')) {
+  it('the fencing statements of docs/safety.md accept a write only from the last holder to claim', async () => {
+    const block = sqlBlocks.find(({ file }) => file === 'docs/safety.md')!;
+    const [claim, write] = statements(block.code) as [string, string];
+    await databases.postgres('TRUNCATE account; INSERT INTO account (id, balance) VALUES (1, 100)');
+    expect(await databases.postgres(claim, [1, 41])).toMatchObject({ rows: [{ balance: 100 }] });
+    expect(await databases.postgres(write, [1, 42, 110])).toMatchObject({ rowCount: 0 });
+    expect(await databases.postgres(claim, [1, 42])).toMatchObject({ rows: [{ balance: 100 }] });
+    expect(await databases.postgres(claim, [1, 41])).toMatchObject({ rowCount: 0 });
+    expect(await databases.postgres(write, [1, 41, 110])).toMatchObject({ rowCount: 0 });
+    expect(await databases.postgres(write, [1, 42, 110])).toMatchObject({ rowCount: 1 });
+  });
+
+  // examples.spec.ts runs all other examples.
+  describe('an example that writes under a lock', () => {
+    const example = (file: string, containing: string): Example =>
+      examples('ts').find((block) => block.file === file && block.code.includes(containing))!;
+    const locks = testLocks();
+    const services = new TestServices();
+    const db = { query: (sql: string, values: readonly unknown[]) => databases.postgres(sql, values) };
+    const rows = async (sql: string): Promise<unknown> => ((await databases.postgres(sql)) as pg.QueryResult).rows;
+    const lock = { key: 'account:1', fencingToken: 5n };
+    const run = (block: Example, scope: object, self?: object): Promise<unknown> =>
+      (runnable(block, { ...common, ...fencing, lock, ...scope }) as () => Promise<unknown>).call(self);
+
+    beforeEach(async () => {
+      locks.reset();
+      await databases.postgres('TRUNCATE account, job; INSERT INTO account (id, balance) VALUES (1, 100)');
+    });
+    afterAll(() => services.close());
+
+    describe.each(['README.md', 'README.zh-CN.md'])('%s', (file) => {
+      const readme = (computeBalance: (balance: number) => unknown): Promise<unknown> =>
+        run(example(file, 'fencedRow'), {}, { locks: services.start(locks), dataSource, computeBalance });
+
+      it('writes', async () => {
+        await readme((balance) => balance + 10);
+        expect(await rows('SELECT balance, fence FROM account')).toEqual([
+          { balance: 110, fence: String(locks.taken[0]!.fencingToken) },
+        ]);
       });
-      expect(await rows('SELECT balance FROM account')).toEqual([{ balance: 100 }]);
+
+      it('fails when a later holder has read the row but not yet written', async () => {
+        const later = fencing.fencedRow(dataSource, 2n ** 62n, { table: 'account', where: { id: 1 } });
+        await expect(readme(() => later.claim(['balance']).then(() => 7))).rejects.toMatchObject({
+          code: LockErrorCode.Fenced,
+        });
+        expect(await rows('SELECT balance FROM account')).toEqual([{ balance: 100 }]);
+      });
+    });
+
+    it('docs/safety.md: writes the row', async () => {
+      await run(example('docs/safety.md', '(db, lock'), { db: dataSource, id: 1 });
+      expect(await rows('SELECT balance, fence FROM account')).toEqual([{ balance: 110, fence: '5' }]);
+    });
+
+    if (hasServer('redis')) {
+      it('docs/safety.md: writes the Redis key', async () => {
+        const server = await RedisServer.start();
+        const redis = new Redis(server.url);
+        cleanUps.push(
+          () => server.stop(),
+          () => redis.quit(),
+        );
+        await redis.set('stock:42', 8);
+        await run(example('docs/safety.md', 'fencedKey'), { redis });
+        expect(await redis.mget('stock:42', '{stock:42}:claim')).toEqual(['7', '5']);
+      });
+    }
+
+    it('docs/safety.md: writes through another service, which refuses a stale caller', async () => {
+      const classes = await run(example('docs/safety.md', '@Controller'), { DataSource });
+      const module = await Test.createTestingModule({
+        controllers: Object.values(classes as Record<string, common.Type>),
+        providers: [{ provide: DataSource, useValue: dataSource }],
+      }).compile();
+      const app = module.createNestApplication({ logger: false });
+      cleanUps.push(() => app.close());
+      await app.listen(0, '127.0.0.1');
+      const url = `${await app.getUrl()}/accounts/1`;
+      const caller = example('docs/safety.md', 'fencingHeaders');
+      await run(caller, { url });
+      await expect(run(caller, { url, lock: { ...lock, fencingToken: 4n } })).rejects.toThrow('status 409');
+      expect(await rows('SELECT balance, fence FROM account')).toEqual([{ balance: 110, fence: '5' }]);
+    });
+
+    it('docs/scheduling.md: runs each tick once, also the first', async () => {
+      const none = () => () => undefined;
+      const Job = runnable(example('docs/scheduling.md', 'INSERT INTO job'), {
+        // The real clock may reach the next tick between two calls.
+        Date: { now: () => 60_000 },
+        Cron: none,
+        DistributedLock: none,
+      }) as new () => {
+        report(): Promise<void>;
+      };
+      const ticks: number[] = [];
+      const job = Object.assign(new Job(), { db, work: (tick: number) => ticks.push(tick) });
+      await job.report();
+      await job.report();
+      expect(ticks).toHaveLength(1);
+      await databases.postgres('UPDATE job SET tick = tick - 1');
+      await job.report();
+      expect(ticks).toHaveLength(2);
     });
   });
-
-  it('docs/safety.md: writes the row', async () => {
-    await run(example('docs/safety.md', '(db, lock'), { db: dataSource, id: 1 });
-    expect(await rows('SELECT balance, fence FROM account')).toEqual([{ balance: 110, fence: '5' }]);
-  });
-
-  it('docs/safety.md: writes the Redis key', async () => {
-    const server = await RedisServer.start();
-    const redis = new Redis(server.url);
-    cleanUps.push(
-      () => server.stop(),
-      () => redis.quit(),
-    );
-    await redis.set('stock:42', 8);
-    await run(example('docs/safety.md', 'fencedKey'), { redis });
-    expect(await redis.mget('stock:42', '{stock:42}:claim')).toEqual(['7', '5']);
-  });
-
-  it('docs/safety.md: writes through another service, which refuses a stale caller', async () => {
-    const classes = await run(example('docs/safety.md', '@Controller'), { DataSource });
-    const module = await Test.createTestingModule({
-      controllers: Object.values(classes as Record<string, common.Type>),
-      providers: [{ provide: DataSource, useValue: dataSource }],
-    }).compile();
-    const app = module.createNestApplication({ logger: false });
-    cleanUps.push(() => app.close());
-    await app.listen(0, '127.0.0.1');
-    const url = `${await app.getUrl()}/accounts/1`;
-    const caller = example('docs/safety.md', 'fencingHeaders');
-    await run(caller, { url });
-    await expect(run(caller, { url, lock: { ...lock, fencingToken: 4n } })).rejects.toThrow('status 409');
-    expect(await rows('SELECT balance, fence FROM account')).toEqual([{ balance: 110, fence: '5' }]);
-  });
-
-  it('docs/scheduling.md: runs each tick once, also the first', async () => {
-    const none = () => () => undefined;
-    const Job = runnable(example('docs/scheduling.md', 'INSERT INTO job'), {
-      // The real clock may reach the next tick between two calls.
-      Date: { now: () => 60_000 },
-      Cron: none,
-      DistributedLock: none,
-    }) as new () => {
-      report(): Promise<void>;
-    };
-    const ticks: number[] = [];
-    const job = Object.assign(new Job(), { db, work: (tick: number) => ticks.push(tick) });
-    await job.report();
-    await job.report();
-    expect(ticks).toHaveLength(1);
-    await databases.postgres('UPDATE job SET tick = tick - 1');
-    await job.report();
-    expect(ticks).toHaveLength(2);
-  });
-});
+}

@@ -11,7 +11,6 @@ import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
-import { setTimeout } from 'node:timers/promises';
 import pg from 'pg';
 import { DataSource, type DataSourceOptions } from 'typeorm';
 import { isLockError, LockErrorCode, LockFencedError } from '../../../lib/core/errors/index.js';
@@ -30,6 +29,8 @@ import { MysqlServer, SERVER_NAME } from '../../support/servers/mysql-server.js'
 import { PostgresServer } from '../../support/servers/postgres-server.js';
 import { clientFamilies } from '../../support/servers/redis/redis-clients.js';
 import { RedisServer } from '../../support/servers/redis/redis-server.js';
+import { hasServer } from '../../support/servers/available.js';
+import { until } from '../../support/servers/redis/redis-requests.js';
 
 // Equal as doubles, so any comparison with 53 bits lets the stale holder through.
 const OLD = 2n ** 62n + 1n;
@@ -108,15 +109,21 @@ let mysqlUrl: string;
 let redisUrl: string;
 let file: string;
 beforeAll(async () => {
-  postgresUrl = closing(await PostgresServer.start(), 'stop').url;
-  mysqlUrl = closing(await MysqlServer.start(), 'stop').url;
-  redisUrl = closing(await RedisServer.start(), 'stop').url;
+  if (hasServer('postgres')) {
+    postgresUrl = closing(await PostgresServer.start(), 'stop').url;
+    await (await pgClient()).query(SCHEMA);
+  }
+  if (hasServer('mysql')) {
+    mysqlUrl = closing(await MysqlServer.start(), 'stop').url;
+    await (await mysqlConnection()).query(SCHEMA);
+  }
+  if (hasServer('redis')) redisUrl = closing(await RedisServer.start(), 'stop').url;
   const folder = mkdtempSync(join(tmpdir(), 'lock-fencing-'));
   cleanUps.push(() => rmSync(folder, { recursive: true }));
   file = join(folder, 'bank.db');
-  sqliteFile().exec(`PRAGMA journal_mode = WAL; ${SCHEMA}`);
-  await (await pgClient()).query(SCHEMA);
-  await (await mysqlConnection()).query(SCHEMA);
+  const database = new DatabaseSync(file);
+  database.exec(`PRAGMA journal_mode = WAL; ${SCHEMA}`);
+  database.close();
 }, 120_000);
 
 async function pgClient(): Promise<pg.Client> {
@@ -131,21 +138,33 @@ const pgPool = () => new pg.Pool({ connectionString: postgresUrl });
 const typeorm = async (options: DataSourceOptions) => closing(await new DataSource(options).initialize(), 'destroy');
 const kysely = (dialect: Dialect) => closing(new Kysely({ dialect, plugins: [new CamelCasePlugin()] }), 'destroy');
 
-describe.each<[string, () => FenceDatabase | Promise<FenceDatabase>]>([
+type Client = [name: string, connect: () => FenceDatabase | Promise<FenceDatabase>];
+
+const postgresClients: Client[] = [
   ['PostgreSQL, pg client', pgClient],
   ['PostgreSQL, pg pool', () => closing(pgPool(), 'end')],
   ['PostgreSQL, TypeORM', () => typeorm({ type: 'postgres', url: postgresUrl })],
   ['PostgreSQL, Kysely', () => kysely(new PostgresDialect({ pool: pgPool() }))],
+];
+const mysqlClients: Client[] = [
   [`${SERVER_NAME}, mysql2 without FOUND_ROWS`, () => mysqlConnection({ flags: ['-FOUND_ROWS'] })],
   [`${SERVER_NAME}, mysql2 with array rows`, () => mysqlConnection({ rowsAsArray: true })],
   [`${SERVER_NAME}, mysql2 pool`, () => closing(mysql.createPool(mysqlUrl), 'end')],
   [`${SERVER_NAME}, mysql2 callback pool`, () => closing(mysql.createPool(mysqlUrl), 'end').pool],
   [`${SERVER_NAME}, TypeORM`, () => typeorm({ type: 'mysql', url: mysqlUrl })],
   [`${SERVER_NAME}, Kysely`, () => kysely(new MysqlDialect({ pool: mysql.createPool(mysqlUrl).pool as never }))],
+];
+const betterSqlite3Clients: Client[] = [
   ['SQLite, better-sqlite3', sqliteFile],
-  ['SQLite, the node:sqlite API', () => closing(new DatabaseSync(file), 'close')],
   ['SQLite, TypeORM', () => typeorm({ type: 'better-sqlite3', database: file })],
   ['SQLite, Kysely', () => kysely(new SqliteDialect({ database: new Database(file) }))],
+];
+
+describe.each<Client>([
+  ...(hasServer('postgres') ? postgresClients : []),
+  ...(hasServer('mysql') ? mysqlClients : []),
+  ...(hasServer('better-sqlite3') ? betterSqlite3Clients : []),
+  ['SQLite, the node:sqlite API', () => closing(new DatabaseSync(file), 'close')],
 ])('fencedRow() on %s', (_, connect) => {
   let db: FenceDatabase;
   let other: FenceDatabase;
@@ -222,93 +241,100 @@ describe.each<[string, () => FenceDatabase | Promise<FenceDatabase>]>([
 
 type Connection = { query(sql: string): Promise<unknown> };
 
-describe.each([
+const servers = [
   {
+    available: hasServer('postgres'),
     name: 'PostgreSQL',
     connect: (): Promise<Connection> => pgClient(),
     session: 'SESSION CHARACTERISTICS AS',
     waiting: 'SELECT 1 FROM pg_locks WHERE NOT granted',
   },
   {
+    available: hasServer('mysql'),
     name: SERVER_NAME,
     connect: (): Promise<Connection> => mysqlConnection(),
     session: 'SESSION',
     waiting: "SHOW GLOBAL STATUS WHERE Variable_name = 'Innodb_row_lock_current_waits' AND Value > 0",
   },
-])('fencedRow() in transactions of $name', ({ connect, session, waiting }) => {
-  describe.each(['READ UNCOMMITTED', 'READ COMMITTED', 'REPEATABLE READ', 'SERIALIZABLE'])('at %s', (level) => {
-    let a: Connection;
-    let b: Connection;
-    let observer: FenceAdapter;
-    let bank: Bank;
-    beforeAll(async () => {
-      [a, b, observer] = [await connect(), await connect(), adapterFor(await connect())];
-      for (const db of [a, b]) await db.query(`SET ${session} TRANSACTION ISOLATION LEVEL ${level}`);
-      bank = sqlBank(observer);
-    });
-    beforeEach(() => bank.reset());
+];
 
-    /** Takes the snapshot without locking the account's row. */
-    async function begin(db: Connection): Promise<void> {
-      await db.query('BEGIN');
-      await db.query('SELECT * FROM account WHERE id = 2');
-    }
+for (const { name, connect, session, waiting } of servers.filter(({ available }) => available)) {
+  describe.each(['READ UNCOMMITTED', 'READ COMMITTED', 'REPEATABLE READ', 'SERIALIZABLE'])(
+    `fencedRow() in transactions of ${name} at %s`,
+    (level) => {
+      let a: Connection;
+      let b: Connection;
+      let observer: FenceAdapter;
+      let bank: Bank;
+      beforeAll(async () => {
+        [a, b, observer] = [await connect(), await connect(), adapterFor(await connect())];
+        for (const db of [a, b]) await db.query(`SET ${session} TRANSACTION ISOLATION LEVEL ${level}`);
+        bank = sqlBank(observer);
+      });
+      beforeEach(() => bank.reset());
 
-    /** Commits `work`, or rolls it back if it was fenced or could not be serialized. Returns whether it committed. */
-    async function commit(db: Connection, work: Promise<unknown>): Promise<boolean> {
-      try {
-        await work;
-        await db.query('COMMIT');
-        return true;
-      } catch (error) {
-        await db.query('ROLLBACK');
-        expect([LockErrorCode.Fenced, '40001', 'ER_CHECKREAD']).toContain((error as { code: string }).code);
-        return false;
+      /** Takes the snapshot without locking the account's row. */
+      async function begin(db: Connection): Promise<void> {
+        await db.query('BEGIN');
+        await db.query('SELECT * FROM account WHERE id = 2');
       }
-    }
 
-    async function untilBlocked(): Promise<void> {
-      while ((await observer.select(waiting, [])).length === 0) await setTimeout(5);
-    }
+      /** Commits `work`, or rolls it back if it was fenced or could not be serialized. Returns whether it committed. */
+      async function commit(db: Connection, work: Promise<unknown>): Promise<boolean> {
+        try {
+          await work;
+          await db.query('COMMIT');
+          return true;
+        } catch (error) {
+          await db.query('ROLLBACK');
+          expect([LockErrorCode.Fenced, '40001', 'ER_CHECKREAD']).toContain((error as { code: string }).code);
+          return false;
+        }
+      }
 
-    it('refuses a stale update whose snapshot still shows its own claim', async () => {
-      await account(a, OLD).claim([]);
-      await begin(a);
-      await account(b, NEW).claim([]);
-      expect(await commit(a, account(a, OLD).update({ balance: 101 }))).toBe(false);
-      expect(await bank.balance()).toBe(100);
-    });
+      async function untilBlocked(): Promise<void> {
+        await until(async () => (await observer.select(waiting, [])).length > 0);
+      }
 
-    it('does not claim a balance from an outdated snapshot', async () => {
-      await begin(b);
-      await depositInRow(a, OLD, 1);
-      const committed = await commit(b, depositInRow(b, NEW, 10));
-      expect(await bank.balance()).toBe(committed ? 111 : 101);
-    });
+      it('refuses a stale update whose snapshot still shows its own claim', async () => {
+        await account(a, OLD).claim([]);
+        await begin(a);
+        await account(b, NEW).claim([]);
+        expect(await commit(a, account(a, OLD).update({ balance: 101 }))).toBe(false);
+        expect(await bank.balance()).toBe(100);
+      });
 
-    it('refuses a stale update that waited for an uncommitted claim', async () => {
-      await account(a, OLD).claim([]);
-      await Promise.all([begin(a), begin(b)]);
-      await account(b, NEW).claim([]);
-      const committed = await Promise.all([
-        commit(a, account(a, OLD).update({ balance: 101 })),
-        commit(b, untilBlocked()),
-      ]);
-      expect(committed).toEqual([false, true]);
-      expect(await bank.balance()).toBe(100);
-    });
+      it('does not claim a balance from an outdated snapshot', async () => {
+        await begin(b);
+        await depositInRow(a, OLD, 1);
+        const committed = await commit(b, depositInRow(b, NEW, 10));
+        expect(await bank.balance()).toBe(committed ? 111 : 101);
+      });
 
-    it('keeps an uncommitted update for which a claim had to wait', async () => {
-      await Promise.all([begin(a), begin(b)]);
-      await depositInRow(a, OLD, 1);
-      const [committed] = await Promise.all([commit(b, depositInRow(b, NEW, 10)), commit(a, untilBlocked())]);
-      expect(await bank.balance()).toBe(committed ? 111 : 101);
-    });
-  });
-});
+      it('refuses a stale update that waited for an uncommitted claim', async () => {
+        await account(a, OLD).claim([]);
+        await Promise.all([begin(a), begin(b)]);
+        await account(b, NEW).claim([]);
+        const committed = await Promise.all([
+          commit(a, account(a, OLD).update({ balance: 101 })),
+          commit(b, untilBlocked()),
+        ]);
+        expect(committed).toEqual([false, true]);
+        expect(await bank.balance()).toBe(100);
+      });
 
-describe('fencedRow()', () => {
-  it('takes part in the transaction of a TypeORM EntityManager or QueryRunner', async () => {
+      it('keeps an uncommitted update for which a claim had to wait', async () => {
+        await Promise.all([begin(a), begin(b)]);
+        await depositInRow(a, OLD, 1);
+        const [committed] = await Promise.all([commit(b, depositInRow(b, NEW, 10)), commit(a, untilBlocked())]);
+        expect(await bank.balance()).toBe(committed ? 111 : 101);
+      });
+    },
+  );
+}
+
+if (hasServer('postgres')) {
+  it('fencedRow() takes part in the transaction of a TypeORM EntityManager or QueryRunner', async () => {
     const source = await typeorm({ type: 'postgres', url: postgresUrl });
     const bank = sqlBank(adapterFor(source));
     await bank.reset();
@@ -321,7 +347,7 @@ describe('fencedRow()', () => {
     expect(await bank.balance()).toBe(100);
   });
 
-  it('quotes a schema, reserved words and a custom fence column', async () => {
+  it('fencedRow() quotes a schema, reserved words and a custom fence column', async () => {
     const db = await pgClient();
     await db.query('CREATE TABLE "order" ("user" int, data jsonb, "lockToken" bigint); INSERT INTO "order" VALUES (1)');
     const order = fencedRow(db, OLD, { table: 'public.order', where: { user: 1 }, fenceColumn: 'lockToken' });
@@ -329,82 +355,86 @@ describe('fencedRow()', () => {
     await order.update({ data: { paid: true } });
     expect((await db.query('TABLE "order"')).rows).toEqual([{ user: 1, data: { paid: true }, lockToken: String(OLD) }]);
   });
+}
 
-  it(`detects a fence column that ${SERVER_NAME} silently truncates`, async () => {
+if (hasServer('mysql')) {
+  it(`fencedRow() detects a fence column that ${SERVER_NAME} silently truncates`, async () => {
     const db = await mysqlConnection({ multipleStatements: true });
     await db.query("SET sql_mode = ''; CREATE TABLE narrow (id INT, fence INT); INSERT INTO narrow VALUES (1, 0)");
     await expect(fencedRow(db, OLD, { table: 'narrow', where: { id: 1 } }).claim([])).rejects.toThrow(
       /must be a BIGINT/,
     );
   });
-});
+}
 
-describe('fencedKey()', () => {
-  let redis: Redis;
-  const bank: Bank = {
-    reset: () => redis.multi().flushall().set('balance', 100).exec(),
-    balance: async () => Number(await redis.get('balance')),
-  };
-  beforeAll(() => void (redis = closing(new Redis(redisUrl), 'quit')));
-  beforeEach(() => bank.reset());
-
-  describe.each(clientFamilies.map((family) => [family.name, family] as const))('on %s', (_, family) => {
-    let client: FenceClient;
-    beforeAll(async () => {
-      client = closing(await family.connect({ url: redisUrl }), 'close').client as FenceClient;
-    });
-
-    it('loses no update in any interleaving of two holders', async () => {
-      const deposit: Deposit = async (token, amount, step) => {
-        const key = fencedKey(client, token, 'balance');
-        const balance = Number(await step(() => key.claim('GET')));
-        await step(() => key.write('SET', balance + amount));
-      };
-      expect(await lostUpdates(bank, deposit)).toEqual([]);
-    });
-
-    it('claims a missing key, and orders tokens of different lengths', async () => {
-      expect(await fencedKey(client, 9n, 'new').claim('GET')).toBeNull();
-      await fencedKey(client, 10n, 'new').claim('GET');
-      await expect(fencedKey(client, 9n, 'new').claim('GET')).rejects.toMatchObject(refusal(/later holder/));
-      await expect(fencedKey(client, 11n, 'new').write('SET', 1)).rejects.toMatchObject(refusal(/not claimed/));
-      expect(await fencedKey(client, 10n, 'new').write('SET', 1)).toBe('OK');
-    });
-  });
-
-  it('control: checking the token only at the write loses updates', async () => {
-    const script = `if (redis.call('GET', KEYS[2]) or '') > ARGV[2] then return false end
-      return redis.call('MSET', KEYS[1], ARGV[1], KEYS[2], ARGV[2])`;
-    const deposit: Deposit = async (token, amount, step) => {
-      const balance = await step(() => bank.balance());
-      const written = await step(() => redis.eval(script, 2, 'balance', 'fence', balance + amount, String(token)));
-      if (!written) throw new LockFencedError('refused', token);
+if (hasServer('redis')) {
+  describe('fencedKey()', () => {
+    let redis: Redis;
+    const bank: Bank = {
+      reset: () => redis.multi().flushall().set('balance', 100).exec(),
+      balance: async () => Number(await redis.get('balance')),
     };
-    expect(await lostUpdates(bank, deposit)).toEqual(LOST_WITHOUT_CLAIM);
-  });
+    beforeAll(() => void (redis = closing(new Redis(redisUrl), 'quit')));
+    beforeEach(() => bank.reset());
 
-  it('claims nothing when the read fails, and refuses a write after the claim has expired', async () => {
-    await expect(fencedKey(redis, NEW, 'balance').claim('HGETALL')).rejects.toThrow(/WRONGTYPE/);
-    const key = fencedKey(redis, OLD, 'balance', { keepFor: '1h' });
-    await key.claim('GET');
-    expect(Math.ceil((await redis.ttl('{balance}:claim')) / 60)).toBe(60);
-    await redis.pexpire('{balance}:claim', 0);
-    await expect(key.write('SET', 1)).rejects.toMatchObject(refusal(/not claimed/));
-  });
+    describe.each(clientFamilies.map((family) => [family.name, family] as const))('on %s', (_, family) => {
+      let client: FenceClient;
+      beforeAll(async () => {
+        client = closing(await family.connect({ url: redisUrl }), 'close').client as FenceClient;
+      });
 
-  it("applies the client's keyPrefix", async () => {
-    const key = fencedKey(closing(new Redis(redisUrl, { keyPrefix: 'app:' }), 'quit'), OLD, '{a}:b');
-    await key.claim('GET');
-    await key.write('SET', 1);
-    expect(await redis.mget('app:{a}:b', 'app:{a}:b.claim')).toEqual(['1', String(OLD)]);
+      it('loses no update in any interleaving of two holders', async () => {
+        const deposit: Deposit = async (token, amount, step) => {
+          const key = fencedKey(client, token, 'balance');
+          const balance = Number(await step(() => key.claim('GET')));
+          await step(() => key.write('SET', balance + amount));
+        };
+        expect(await lostUpdates(bank, deposit)).toEqual([]);
+      });
+
+      it('claims a missing key, and orders tokens of different lengths', async () => {
+        expect(await fencedKey(client, 9n, 'new').claim('GET')).toBeNull();
+        await fencedKey(client, 10n, 'new').claim('GET');
+        await expect(fencedKey(client, 9n, 'new').claim('GET')).rejects.toMatchObject(refusal(/later holder/));
+        await expect(fencedKey(client, 11n, 'new').write('SET', 1)).rejects.toMatchObject(refusal(/not claimed/));
+        expect(await fencedKey(client, 10n, 'new').write('SET', 1)).toBe('OK');
+      });
+    });
+
+    it('control: checking the token only at the write loses updates', async () => {
+      const script = `if (redis.call('GET', KEYS[2]) or '') > ARGV[2] then return false end
+      return redis.call('MSET', KEYS[1], ARGV[1], KEYS[2], ARGV[2])`;
+      const deposit: Deposit = async (token, amount, step) => {
+        const balance = await step(() => bank.balance());
+        const written = await step(() => redis.eval(script, 2, 'balance', 'fence', balance + amount, String(token)));
+        if (!written) throw new LockFencedError('refused', token);
+      };
+      expect(await lostUpdates(bank, deposit)).toEqual(LOST_WITHOUT_CLAIM);
+    });
+
+    it('claims nothing when the read fails, and refuses a write after the claim has expired', async () => {
+      await expect(fencedKey(redis, NEW, 'balance').claim('HGETALL')).rejects.toThrow(/WRONGTYPE/);
+      const key = fencedKey(redis, OLD, 'balance', { keepFor: '1h' });
+      await key.claim('GET');
+      expect(Math.ceil((await redis.ttl('{balance}:claim')) / 60)).toBe(60);
+      await redis.pexpire('{balance}:claim', 0);
+      await expect(key.write('SET', 1)).rejects.toMatchObject(refusal(/not claimed/));
+    });
+
+    it("applies the client's keyPrefix", async () => {
+      const key = fencedKey(closing(new Redis(redisUrl, { keyPrefix: 'app:' }), 'quit'), OLD, '{a}:b');
+      await key.claim('GET');
+      await key.write('SET', 1);
+      expect(await redis.mget('app:{a}:b', 'app:{a}:b.claim')).toEqual(['1', String(OLD)]);
+    });
   });
-});
+}
 
 describe('fencing across HTTP', () => {
   let bank: Bank;
   let url: string;
   beforeAll(async () => {
-    const db = await pgClient();
+    const db = closing(new DatabaseSync(file), 'close');
     bank = sqlBank(adapterFor(db));
     const handle = async (request: IncomingMessage): Promise<unknown> => {
       const row = fencedRow(db, fencingFrom(request.headers), { table: 'account', where: { id: 1 } });

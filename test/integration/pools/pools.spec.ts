@@ -7,7 +7,6 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import pg from 'pg';
 import { DataSource, type DataSourceOptions } from 'typeorm';
-import type { LockStore } from '../../../lib/core/contract/index.js';
 import { LockErrorCode } from '../../../lib/index.js';
 import { mysqlStore } from '../../../lib/stores/mysql/index.js';
 import { postgresStore } from '../../../lib/stores/postgres/index.js';
@@ -17,6 +16,8 @@ import { sharedMysql } from '../../support/servers/mysql-server.js';
 import { sharedPostgres } from '../../support/servers/postgres-server.js';
 import { excludes, openStores } from './excludes.js';
 import type { OpenOther, OpenOwner } from './owner.js';
+import { hasServer } from '../../support/servers/available.js';
+import { TIMEOUTS } from '../stores/sql.fixture.js';
 
 const { ends, endAll, opened } = openStores();
 
@@ -37,8 +38,9 @@ const knexOn =
 const servers = [
   {
     name: 'postgresStore',
+    available: hasServer('postgres'),
     start: sharedPostgres,
-    store: postgresStore as (options: object) => LockStore,
+    store: (options: object) => postgresStore({ ...TIMEOUTS, ...options }),
     modes: ['table', 'row', 'advisory'],
     owners: {
       ...postgresOwners,
@@ -63,8 +65,9 @@ const servers = [
   },
   {
     name: 'mysqlStore',
+    available: hasServer('mysql'),
     start: sharedMysql,
-    store: mysqlStore as (options: object) => LockStore,
+    store: (options: object) => mysqlStore({ ...TIMEOUTS, ...options }),
     modes: ['table', 'row', 'named'],
     owners: { ...mysqlOwners, 'a DataSource of TypeORM': dataSource((url) => ({ type: 'mariadb', url })) },
     others: {
@@ -81,7 +84,7 @@ const servers = [
   },
 ];
 
-for (const { name, start, store, modes, owners, others } of servers) {
+for (const { name, start, store, modes, owners, others } of servers.filter(({ available }) => available)) {
   describe(name, () => {
     let server: Awaited<ReturnType<typeof start>>;
     beforeAll(async () => void (server = await start()), 90_000);
@@ -112,55 +115,61 @@ for (const { name, start, store, modes, owners, others } of servers) {
   });
 }
 
-describe('sqliteStore', () => {
-  const folder = mkdtempSync(join(tmpdir(), 'lock-pools-'));
-  const filename = join(folder, 'app.db');
-  afterEach(endAll);
-  afterAll(() => rmSync(folder, { recursive: true }));
+if (hasServer('better-sqlite3')) {
+  describe('sqliteStore', () => {
+    const folder = mkdtempSync(join(tmpdir(), 'lock-pools-'));
+    const filename = join(folder, 'app.db');
+    afterEach(endAll);
+    afterAll(() => rmSync(folder, { recursive: true }));
 
-  const owners: Readonly<Record<string, OpenOwner<'database'>>> = {
-    ...sqliteOwners,
-    'a DataSource of TypeORM': async (database) => {
-      const source = await new DataSource({ type: 'better-sqlite3', database }).initialize();
-      return { database: source, works: () => source.query('SELECT 1'), close: () => source.destroy() };
-    },
-    'a database of better-sqlite3': async (file) => {
-      const database = new Database(file).defaultSafeIntegers();
-      return {
-        database: database as never,
-        works: async () => database.exec('SELECT 1'),
-        close: async () => database.close(),
-      };
-    },
-  };
-  it.each(Object.entries(owners))('takes the file of %s', async (_, open) => {
-    const owner = await open(filename);
-    ends.push(() => owner.close());
-    const mine = await opened(sqliteStore({ database: owner.database }));
-    await excludes(mine, await opened(sqliteStore({ filename })));
-    await mine.close();
-    await owner.works();
-  });
+    const owners: Readonly<Record<string, OpenOwner<'database'>>> = {
+      ...sqliteOwners,
+      'a DataSource of TypeORM': async (database) => {
+        const source = await new DataSource({ type: 'better-sqlite3', database }).initialize();
+        return { database: source, works: () => source.query('SELECT 1'), close: () => source.destroy() };
+      },
+      'a database of better-sqlite3': async (file) => {
+        const database = new Database(file).defaultSafeIntegers();
+        return {
+          database: database as never,
+          works: async () => database.exec('SELECT 1'),
+          close: async () => database.close(),
+        };
+      },
+    };
+    it.each(Object.entries(owners))('takes the file of %s', async (_, open) => {
+      const owner = await open(filename);
+      ends.push(() => owner.close());
+      const mine = await opened(sqliteStore({ database: owner.database }));
+      await excludes(mine, await opened(sqliteStore({ filename })));
+      await mine.close();
+      await owner.works();
+    });
 
-  it.each([
-    ['a file besides', () => ({ database: new Database(filename), filename }), /both database and filename are given/],
-    [
-      'a driver besides',
-      () => ({ database: new Database(filename), driver: Database }),
-      /driver is for filename\. A database has its own/,
-    ],
-    ['a database in memory', () => ({ database: new Database(':memory:') }), /database is in memory.*memoryStore/],
-    ['a database that is closed', () => ({ database: new Database(filename).close() }), /cannot say which file/],
-    [
-      'a pool',
-      () => ({ database: new pg.Pool() }),
-      /database is not one of better-sqlite3 or node:sqlite.*Pass filename/,
-    ],
-    ['a Knex instance', () => ({ database: knex({ client: 'pg' }) }), /a Knex instance.*Pass filename/],
-  ])('refuses %s', (_, options, says) => {
-    expect(() => sqliteStore(options() as never)).toThrow(says);
+    it.each([
+      [
+        'a file besides',
+        () => ({ database: new Database(filename), filename }),
+        /both database and filename are given/,
+      ],
+      [
+        'a driver besides',
+        () => ({ database: new Database(filename), driver: Database }),
+        /driver is for filename\. A database has its own/,
+      ],
+      ['a database in memory', () => ({ database: new Database(':memory:') }), /database is in memory.*memoryStore/],
+      ['a database that is closed', () => ({ database: new Database(filename).close() }), /cannot say which file/],
+      [
+        'a pool',
+        () => ({ database: new pg.Pool() }),
+        /database is not one of better-sqlite3 or node:sqlite.*Pass filename/,
+      ],
+      ['a Knex instance', () => ({ database: knex({ client: 'pg' }) }), /a Knex instance.*Pass filename/],
+    ])('refuses %s', (_, options, says) => {
+      expect(() => sqliteStore(options() as never)).toThrow(says);
+    });
   });
-});
+}
 
 it('says that a DataSource is not initialized', () => {
   const says = /is a DataSource of TypeORM that is not initialized\. Await its initialize\(\) first; in Nest/;

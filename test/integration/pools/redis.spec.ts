@@ -20,8 +20,8 @@ it('a client of ioredis that BullMQ has as well', async () => {
     () => queue.close(),
   );
   await queue.add('first', {});
-  const store = await opened(redisStore({ client }));
-  await excludes(store, await opened(redisStore({ url: redis.url })));
+  const store = await opened(redisStore({ client, commandTimeout: '5s' }));
+  await excludes(store, await opened(redisStore({ url: redis.url, commandTimeout: '5s' })));
   await store.close();
   await queue.add('second', {});
   expect(await queue.count()).toBe(2);
@@ -30,8 +30,8 @@ it('a client of ioredis that BullMQ has as well', async () => {
 it("the client of Keyv, which is cache-manager's", async () => {
   const { client, keyv, close } = await keyvClient(redis.url);
   ends.push(close);
-  const store = await opened(redisStore({ client }));
-  await excludes(store, await opened(redisStore({ url: redis.url })));
+  const store = await opened(redisStore({ client, commandTimeout: '5s' }));
+  await excludes(store, await opened(redisStore({ url: redis.url, commandTimeout: '5s' })));
   await store.close();
   await keyv.set('key', 'value');
   expect(await keyv.get('key')).toBe('value');

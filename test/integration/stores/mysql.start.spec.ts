@@ -7,6 +7,7 @@ import { mysqlSchema, mysqlStore, type MysqlMode, type MysqlStoreOptions } from 
 import { EngineProcess } from '../../../lib/testing/conformance/engine-process.js';
 import { MysqlBackend } from '../../support/servers/mysql-backend.js';
 import { request, take, until } from '../../support/servers/redis/redis-requests.js';
+import { TIMEOUTS } from './sql.fixture.js';
 
 const MODES: readonly MysqlMode[] = ['table', 'row', 'named'];
 const TABLES = { table: ['', '_waiter', '_fence'], row: ['_hold', '_row'], named: ['_named'] } as const;
@@ -36,7 +37,7 @@ afterEach(async () => {
 
 async function open(options: Partial<MysqlStoreOptions>): Promise<LockStore> {
   const source = options.pool ? {} : { connection: backend.url };
-  const store = mysqlStore({ ...source, ...options });
+  const store = mysqlStore({ ...TIMEOUTS, ...source, ...options });
   ends.push(() => store.close());
   await store.open();
   return store;
@@ -280,7 +281,11 @@ describe.each(MODES)('a pool of somebody who is careless, in mode %s', (mode) =>
     expect((await store.acquire(request('chained'))).acquired).toBe(false);
     expect(await hold.release()).toBe(true);
     await store.close();
-    await until(async () => (await numberOf('SELECT COUNT(*) FROM information_schema.innodb_trx')) === 0);
+    await until(async () => {
+      // The server refreshes this table only after 100 ms without a read.
+      await sleep(110);
+      return (await numberOf('SELECT COUNT(*) FROM information_schema.innodb_trx')) === 0;
+    });
     await onEach(pool, 4, 'SET TRANSACTION ISOLATION LEVEL READ COMMITTED');
   });
 
@@ -288,15 +293,20 @@ describe.each(MODES)('a pool of somebody who is careless, in mode %s', (mode) =>
     await take(await open({ mode }), 'small');
     const waiting = new EngineProcess(await open({ mode, pool: newPool({ connectionLimit: 3 }) }), 1);
     ends.push(() => waiting.engine.close(0));
-    await expect(waiting.acquire('small', { wait: 500 })).rejects.toMatchObject({ code: 'LOCK_CONTENDED' });
+    await expect(waiting.acquire('small', { wait: 1_500 })).rejects.toMatchObject({ code: 'LOCK_CONTENDED' });
   });
 });
 
 it('keeps the session on which it has swept', async () => {
-  const own = `SELECT GROUP_CONCAT(ID) FROM information_schema.PROCESSLIST WHERE ID <> CONNECTION_ID()`;
-  const text = async () => String(Object.values(((await admin.query(own))[0] as object[])[0]!)[0]);
-  await open({ mode: 'row' });
-  const before = await text();
-  await sleep(200);
-  expect(await text()).toBe(before);
+  const table = 'swept';
+  await (await take(await open({ mode: 'row', table }), 'old')).release();
+  await admin.query(`UPDATE ${table}_row SET created_at = NOW() - INTERVAL 1 DAY`);
+  const pool = newPool();
+  const inUse = new Set<unknown>();
+  pool.pool.on('acquire', (connection) => inUse.add(connection));
+  pool.pool.on('release', (connection) => inUse.delete(connection));
+  await open({ mode: 'row', table, pool });
+  await until(async () => (await numberOf(`SELECT COUNT(*) FROM ${table}_row`)) === 0);
+  // A connection that is destroyed is never released.
+  await until(() => inUse.size === 0);
 });

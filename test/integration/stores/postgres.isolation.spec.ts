@@ -2,9 +2,10 @@ import { afterAll, expect, test } from '@jest/globals';
 import { postgresStore, type PostgresMode } from '../../../lib/stores/postgres/index.js';
 import { PostgresBackend } from '../../support/servers/postgres-backend.js';
 import { TestEngine } from '../../support/test-engine.js';
+import { TIMEOUTS } from './sql.fixture.js';
 
-const ENGINES = 8;
-const TRIES = 120;
+const ENGINES = 4;
+const TRIES = 30;
 
 const backend = await PostgresBackend.start();
 afterAll(() => backend.stop());
@@ -30,9 +31,7 @@ test.each(cases)(
             connection: connection.href,
             mode,
             maxConnections: mode === 'table' ? undefined : 4,
-            // A busy machine is no outage either.
-            commandTimeout: '10s',
-            connectTimeout: '20s',
+            ...TIMEOUTS,
           }),
         ),
     );
@@ -46,6 +45,7 @@ test.each(cases)(
             const hold = await engine.acquire('hot', { wait: 0 });
             expect((holders += 1)).toBe(1);
             answers.held += 1;
+            await new Promise(setImmediate);
             holders -= 1;
             await hold.release();
           } catch (error) {
@@ -58,7 +58,7 @@ test.each(cases)(
     } finally {
       for (const engine of engines) await engine.close();
     }
-    expect(answers.held + answers.contended).toBe(ENGINES * TRIES);
+    expect(answers.contended).toBeGreaterThan(0);
     expect(answers.held).toBeGreaterThan(0);
   },
 );

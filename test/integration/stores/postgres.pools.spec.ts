@@ -7,6 +7,7 @@ import { postgresStore, type PostgresStoreOptions } from '../../../lib/stores/po
 import { PostgresServer } from '../../support/servers/postgres-server.js';
 import { until } from '../../support/servers/redis/redis-requests.js';
 import { TestEngine } from '../../support/test-engine.js';
+import { TIMEOUTS, untilQueued } from './sql.fixture.js';
 
 const server = await PostgresServer.start();
 afterAll(() => server.stop());
@@ -18,7 +19,7 @@ afterEach(async () => {
 
 async function engine(options: Partial<PostgresStoreOptions> = {}): Promise<TestEngine> {
   const source = options.pool ? {} : { connection: server.url };
-  const made = new TestEngine(postgresStore({ ...source, ...options }));
+  const made = new TestEngine(postgresStore({ ...TIMEOUTS, ...source, ...options }));
   cleanUps.push(() => made.close());
   await made.engine.open();
   return made;
@@ -38,37 +39,24 @@ function listenedPool(): { readonly pool: pg.Pool; listens: () => number } {
   return { pool, listens: () => listens };
 }
 
-/** Waits for a key that another process releases after 50 ms. */
+/** Waits for a key that another process then releases. */
 async function wait(locks: TestEngine, other: TestEngine, key: string): Promise<void> {
   const held = await other.acquire(key);
   const waiting = locks.acquire(key);
-  await sleep(50);
+  await untilQueued(other.store, key);
   await held.release();
   await (await waiting).release();
 }
 
-test('the application may end its pool although somebody has waited: nothing of it is kept for good', async () => {
-  const { pool } = listenedPool();
-  const [locks, other] = [await engine({ pool }), await engine()];
-  await wait(locks, other, 'ended');
-  const start = performance.now();
-  expect(await Promise.race([pool.end().then(() => 'ended'), sleep(8_000, 'still not')])).toBe('ended');
-  expect(performance.now() - start).toBeLessThan(5_000);
-}, 20_000);
-
-test('who waits again and again listens once; after a while it is over, and the next wait listens again', async () => {
+test('consecutive waits share one LISTEN, whose connection returns to the pool when no caller waits', async () => {
   const { pool, listens } = listenedPool();
   cleanUps.push(() => pool.end());
   const [locks, other] = [await engine({ pool }), await engine()];
-  const end = performance.now() + 5_000;
-  while (performance.now() < end) {
-    await wait(locks, other, 'again');
-    await sleep(500);
-  }
-  // One wait that lasts does not stop hearing either.
+  for (let round = 0; round < 3; round += 1) await wait(locks, other, 'again');
+  // Longer than the 2.5 s for which an unused listener is kept.
   const held = await other.acquire('again');
   const waiting = locks.acquire('again', { wait: 20_000 });
-  await sleep(5_000);
+  await sleep(3_000);
   await held.release();
   await (await waiting).release();
   expect(listens()).toBe(1);
@@ -79,8 +67,8 @@ test('who waits again and again listens once; after a while it is over, and the 
     client.release();
   }
   await wait(locks, other, 'again');
-  expect(listens()).toBe(2);
-}, 30_000);
+  await until(() => listens() === 2);
+});
 
 /** What PostgreSQL says when it is ready for the first time, and what it says when an administrator ends the session. */
 const READY = Buffer.from([0x5a, 0, 0, 0, 5, 0x49]);

@@ -7,10 +7,10 @@ import { restoreSettings, setLimits } from '../../../lib/stores/postgres/session
 import { PostgresBackend } from '../../support/servers/postgres-backend.js';
 import { until } from '../../support/servers/redis/redis-requests.js';
 import { TestEngine } from '../../support/test-engine.js';
-import { chosenVariants } from '../../support/variants.js';
 import { Fleet } from './postgres.fleet.js';
+import { TIMEOUTS } from './sql.fixture.js';
 
-const MODES = { table: 'table', row: 'row', advisory: 'advisory' } as const;
+const MODES = ['table', 'row', 'advisory'] as const;
 const SIZE = 3;
 
 const backend = await PostgresBackend.start();
@@ -24,7 +24,9 @@ afterEach(async () => {
 const url = backend.directUrl;
 
 async function engine(mode: PostgresMode, shared?: PgPool): Promise<TestEngine> {
-  const made = new TestEngine(postgresStore({ mode, ...(shared ? { pool: shared } : { connection: url }) }));
+  const made = new TestEngine(
+    postgresStore({ ...TIMEOUTS, mode, ...(shared ? { pool: shared } : { connection: url }) }),
+  );
   cleanUps.push(() => made.close());
   await made.engine.open();
   return made;
@@ -86,7 +88,7 @@ async function forgetCommits(shared: pg.Pool, count: number): Promise<pg.PoolCli
   return taken;
 }
 
-describe.each(chosenVariants(MODES))('%s', (_, mode) => {
+describe.each(MODES)('%s', (mode) => {
   describe.each(clients)('on clients of %s', (_of, make) => {
     test('a lock is never taken within a transaction that the application left open', async () => {
       const { given, inner } = make();
@@ -151,26 +153,27 @@ describe.each(chosenVariants(MODES))('%s', (_, mode) => {
   });
 });
 
-for (const [, mode] of chosenVariants(MODES).filter(([name]) => name !== 'table')) {
-  test(`${mode}: a process that is stopped keeps its lock for a bounded time, and learns of it when it goes on`, async () => {
-    const fleet = new Fleet();
-    cleanUps.push(() => fleet.end());
+test('a stopped process loses its session locks, and learns of it when it resumes', async () => {
+  const fleet = new Fleet();
+  cleanUps.push(() => fleet.end());
+  const silence = 2_000;
+  const check = async (mode: PostgresMode): Promise<void> => {
     const locks = await engine(mode);
-    const member = await fleet.start({ url, mode, keepAlive: 300, silence: 2_000 });
+    const member = await fleet.start({ url, mode, keepAlive: 300, silence });
     const key = newKey();
     const token = BigInt(await member.hold(key, 60_000));
-    // Its signs of life keep the session.
-    await sleep(3_000);
+    // Keep-alive queries carry the session past the server's limit.
+    await sleep(silence + 200);
     expect(await member.holds()).toBe(true);
-    member.process.kill('SIGSTOP');
-    cleanUps.push(() => member.process.kill('SIGCONT'));
+    member.pause();
     const next = await locks.acquire(key, { wait: 30_000 });
     expect(next.fencingToken).toBeGreaterThan(token);
-    member.process.kill('SIGCONT');
+    member.resume();
     await until(async () => !(await member.holds()));
     expect(await next.release()).toBe(true);
-  }, 60_000);
-}
+  };
+  await Promise.all([check('row'), check('advisory')]);
+}, 60_000);
 
 test('a session has limits for its silence only, and what it had before when it goes back', async () => {
   const client = new pg.Client({ connectionString: url, statement_timeout: 4_321 });

@@ -5,9 +5,9 @@ import { LockErrorCode } from '../../../lib/core/errors/index.js';
 import { postgresSchema, postgresStore, type PostgresStoreOptions } from '../../../lib/stores/postgres/index.js';
 import { PostgresBackend } from '../../support/servers/postgres-backend.js';
 import { TestEngine } from '../../support/test-engine.js';
-import { chosenVariants } from '../../support/variants.js';
+import { TIMEOUTS } from './sql.fixture.js';
 
-const MODES = { table: 'table', row: 'row', advisory: 'advisory' } as const;
+const MODES = ['table', 'row', 'advisory'] as const;
 /** Which of the tables each mode has, and what belongs to all. */
 const MAIN = { table: '', row: '_row', advisory: '_fence' } as const;
 
@@ -21,7 +21,7 @@ afterEach(async () => {
 
 async function engine(options: Partial<PostgresStoreOptions>): Promise<TestEngine> {
   const source = options.pool ? {} : { connection: backend.directUrl };
-  const made = new TestEngine(postgresStore({ ...source, ...options }));
+  const made = new TestEngine(postgresStore({ ...TIMEOUTS, ...source, ...options }));
   cleanUps.push(() => made.close());
   await made.engine.open();
   return made;
@@ -60,7 +60,7 @@ const schemasWith = async (relation: string): Promise<string[]> => {
   return rows.map((row) => String(row['name']));
 };
 
-describe.each(chosenVariants(MODES))('%s', (_, mode) => {
+describe.each(MODES)('%s', (mode) => {
   test('what the application has SET on the sessions of its pool leads nowhere else', async () => {
     const [tenant, table] = [await newSchema(), newName('lock')];
     const shared = new pg.Pool({ connectionString: backend.directUrl, max: 2 });

@@ -1,56 +1,86 @@
 import { randomBytes } from 'node:crypto';
-import { afterAll, expect, test } from '@jest/globals';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { afterAll, afterEach, expect, test } from '@jest/globals';
 import pg from 'pg';
-import { postgresStore } from '../../../lib/stores/postgres/index.js';
-import { handOver } from '../../support/hand-over.js';
+import type { LockStore } from '../../../lib/core/contract/index.js';
+import { postgresStore, type PostgresStoreOptions } from '../../../lib/stores/postgres/index.js';
 import { PostgresBackend } from '../../support/servers/postgres-backend.js';
-import { request, take, until } from '../../support/servers/redis/redis-requests.js';
+import { take, until } from '../../support/servers/redis/redis-requests.js';
+import { HOUR, TIMEOUTS, untilQueued } from './sql.fixture.js';
 
-const POLL = 20_000;
 const backend = await PostgresBackend.start();
 afterAll(() => backend.stop());
 
-test('a role that may log in no more: nobody listens, which is reported with its end, and waiters are served all the same', async () => {
+const cleanUps: (() => unknown)[] = [];
+afterEach(async () => {
+  for (const cleanUp of cleanUps.splice(0).reverse()) await cleanUp();
+});
+
+async function open(options: PostgresStoreOptions): Promise<LockStore> {
+  const store = postgresStore({ ...TIMEOUTS, pollInterval: HOUR, ...options });
+  cleanUps.push(() => store.close());
+  await store.open();
+  return store;
+}
+
+/** Releases a key after its waiter has stopped polling, so that only a notification can end the wait. */
+async function expectWakeUp(holder: LockStore, waiter: LockStore): Promise<void> {
+  const hold = await take(holder, 'key', { ttl: HOUR });
+  let polls = 0;
+  const waiting = take(waiter, 'key', { wait: true, onStatus: () => (polls += 1) });
+  await until(async () => {
+    const before = polls;
+    // Without a listener, a waiter polls every 20 ms.
+    await sleep(200);
+    return polls > 1 && polls === before;
+  });
+  await hold.release();
+  expect(await (await waiting).release()).toBe(true);
+}
+
+test('a release wakes a waiter of another store', async () => {
+  const connection = backend.directUrl;
+  await expectWakeUp(await open({ connection }), await open({ connection }));
+});
+
+test('a listener that cannot log in is reported, as is its recovery, and waiters are served meanwhile', async () => {
   const name = `role_${randomBytes(4).toString('hex')}`;
   await backend.query(`CREATE ROLE ${name} LOGIN PASSWORD 'none'`);
+  cleanUps.push(() => backend.query(`DROP OWNED BY ${name} CASCADE; DROP ROLE ${name}`));
   await backend.query(`CREATE SCHEMA ${name} AUTHORIZATION ${name}`);
   const url = new URL(backend.directUrl);
   [url.username, url.password] = [name, 'none'];
-  const pool = new pg.Pool({ connectionString: url.href, max: 6, idleTimeoutMillis: 0 });
+  const max = 6;
+  const pool = new pg.Pool({ connectionString: url.href, max, idleTimeoutMillis: 0 });
   pool.on('error', () => undefined);
-  const store = postgresStore({ mode: 'table', schema: name, pool, pollInterval: POLL });
-  const heard: string[] = [];
-  store.onWarning = (warning) => heard.push(warning);
-  await store.open();
-  // Connections that are there go on working.
-  const warm = await Promise.all(Array.from({ length: 4 }, () => pool.connect()));
-  for (const client of warm) client.release();
+  cleanUps.push(() => pool.end());
+  const store = await open({ schema: name, pool });
+  const warnings: string[] = [];
+  store.onWarning = (warning) => warnings.push(warning);
+  await expectWakeUp(store, store);
 
-  const listening = `FROM pg_stat_activity WHERE usename = '${name}' AND query IN ('LISTEN "distributed_lock"', 'SELECT 1')`;
-  const hold = await take(store, 'another key');
-  const controller = new AbortController();
-  const other = store.acquire(request('another key', { wait: true, signal: controller.signal }));
-  other.catch(() => undefined);
-  await until(async () => (await backend.query(`SELECT 1 ${listening}`)).length > 0);
-  expect(await handOver(store, store, 'a key')).toBeLessThan(POLL / 10);
-
-  await backend.query(`ALTER ROLE ${name} NOLOGIN`);
-  await backend.query(`SELECT pg_terminate_backend(pid) ${listening}`);
-  // Full, so that the pool has to log in again.
-  const taken = await Promise.all(Array.from({ length: 3 }, () => pool.connect()));
-  await until(() => heard.length === 1, 10_000);
-  expect(heard[0]).toMatch(/is not permitted to log in.*nobody listens for wake-ups/);
-  for (const client of taken) client.release();
-  expect(await handOver(store, store, 'a key')).toBeLessThan(POLL / 10);
-  await backend.query(`ALTER ROLE ${name} LOGIN`);
-  await until(() => heard.length === 2, 20_000);
-  expect(heard[1]).toMatch(/wake-ups arrive again/);
-  expect(await handOver(store, store, 'a key')).toBeLessThan(POLL / 10);
-
-  controller.abort(new Error('gone'));
+  // With all other connections in use, the listener has to log in again.
+  const taken = await Promise.all(Array.from({ length: max - 1 }, () => pool.connect()));
+  try {
+    for (const client of taken) await client.query(`SET application_name = 'taken'`);
+    await backend.query(`ALTER ROLE ${name} NOLOGIN`);
+    await backend.query(
+      `SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = $1 AND application_name <> 'taken'`,
+      [name],
+    );
+    await until(() => warnings.length === 1);
+  } finally {
+    for (const client of taken) client.release();
+  }
+  expect(warnings[0]).toMatch(/is not permitted to log in.*nobody listens for wake-ups/);
+  const hold = await take(store, 'key', { ttl: HOUR });
+  const waiting = take(store, 'key', { wait: true });
+  await untilQueued(store, 'key');
   await hold.release();
-  await store.close();
-  await pool.end();
-  await backend.query(`DROP OWNED BY ${name} CASCADE`);
-  await backend.query(`DROP ROLE ${name}`);
+  expect(await (await waiting).release()).toBe(true);
+
+  await backend.query(`ALTER ROLE ${name} LOGIN`);
+  await until(() => warnings.length === 2, 20_000);
+  expect(warnings[1]).toMatch(/wake-ups arrive again/);
+  await expectWakeUp(store, store);
 }, 60_000);

@@ -6,9 +6,11 @@ import type { Hold } from '../../../lib/core/engine/hold.js';
 import { readPostgresOptions } from '../../../lib/stores/postgres/postgres.options.js';
 import { storeOf } from '../../../lib/stores/postgres/postgres.store.js';
 import type { Start, Turn } from './postgres.fleet.js';
+import { answerCalls } from '../../support/workers/answer-calls.js';
+import { TIMEOUTS } from './sql.fixture.js';
 
 const { url, mode, keepAlive, silence } = JSON.parse(process.argv[2] ?? '{}') as Start;
-const settings = readPostgresOptions({ connection: url, mode, keepAlive });
+const settings = readPostgresOptions({ ...TIMEOUTS, connection: url, mode, keepAlive });
 const store = storeOf({ ...settings, silence: silence ?? settings.silence });
 const engine = new LockEngine({
   stores: new Map([['default', store]]),
@@ -35,30 +37,16 @@ const commands = {
 
   async crowd(key: string, callers: number, duration: number): Promise<Turn[]> {
     const call = async (): Promise<Turn> => {
-      const asked = now();
       const hold = await engine.acquire(backend, { ...rest, key, ttl: 10_000 });
       const acquired = now();
       await sleep(duration);
       const released = now();
       if (!(await hold.release())) throw new Error('lost its lock');
-      return { process: process.pid, token: String(hold.fencingToken), asked, acquired, released };
+      return { token: String(hold.fencingToken), acquired, released };
     };
     return Promise.all(Array.from({ length: callers }, call));
   },
 };
 
-interface Call {
-  readonly id: number;
-  readonly command: keyof typeof commands;
-  readonly args: readonly unknown[];
-}
-
-process.on('message', ({ id, command, args }: Call) => {
-  const work = commands[command] as (...values: readonly unknown[]) => Promise<unknown>;
-  work(...args).then(
-    (value) => process.send?.({ id, value }),
-    (error: unknown) => process.send?.({ id, error: String(error) }),
-  );
-});
 await engine.open();
-process.send?.({ ready: true });
+answerCalls(commands);

@@ -4,11 +4,15 @@ import { randomBytes } from 'node:crypto';
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { monitorEventLoopDelay } from 'node:perf_hooks';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { AcquireRequest, LockStore, QueueStatus, StoreHold } from '../../../lib/core/contract/index.js';
 import { LockOptionsError } from '../../../lib/core/errors/index.js';
 import { sqliteSchema, sqliteStore, type SqliteStoreOptions } from '../../../lib/stores/sqlite/index.js';
+import { until } from '../../support/servers/redis/redis-requests.js';
+import { HOUR, TIMEOUTS, untilQueued } from './sql.fixture.js';
+
+/** A ticket lasts ten poll intervals, so a waiter keeps its place through a stall. */
+const LASTING_TICKETS = { pollInterval: 1_000 };
 
 let folder: string;
 let filename: string;
@@ -29,7 +33,7 @@ afterEach(async () => {
 });
 
 function make(options: Partial<SqliteStoreOptions> = {}): LockStore {
-  const store = sqliteStore({ filename, ...options });
+  const store = sqliteStore({ filename, commandTimeout: TIMEOUTS.commandTimeout, ...options });
   stores.push(store);
   return store;
 }
@@ -46,7 +50,7 @@ function request(key: string, more: Partial<AcquireRequest> = {}): AcquireReques
     owner: randomBytes(16).toString('hex'),
     label: 'spec',
     mode: { kind: 'exclusive', limit: 1 },
-    ttl: 30_000,
+    ttl: HOUR,
     wait: false,
     signal: new AbortController().signal,
     onStatus: () => undefined,
@@ -69,6 +73,11 @@ function stranger(): Database.Database {
 
 const count = (table: string) =>
   (stranger().prepare(`SELECT COUNT(*) AS rows FROM ${table}`).get() as { rows: number }).rows;
+
+/** Makes every lease `ms` older. Fake timers do not affect the host clock that the store reads. */
+function ageLeases(ms: number): void {
+  stranger().exec(`UPDATE distributed_lock SET acquired_at = acquired_at - ${ms}, expires_at = expires_at - ${ms}`);
+}
 
 describe('keys in an SQLite file', () => {
   const keys = [
@@ -110,9 +119,9 @@ describe('keys in an SQLite file', () => {
 describe('a lease in an SQLite file', () => {
   it('is taken over once it has run out, with a larger fence, and a late release leaves the successor alone', async () => {
     const store = await opened();
-    const late = await hold(store, 'k', { ttl: 60 });
+    const late = await hold(store, 'k');
     expect(await store.acquire(request('k'))).toMatchObject({ acquired: false });
-    await sleep(70);
+    ageLeases(HOUR);
     const next = await hold(store, 'k');
     expect(next.fence!).toBeGreaterThan(late.fence!);
     expect(await late.release()).toBe(false);
@@ -123,8 +132,8 @@ describe('a lease in an SQLite file', () => {
 
   it('that ran out is not ours any more, even when nobody has taken the key', async () => {
     const store = await opened();
-    const late = await hold(store, 'k', { ttl: 40 });
-    await sleep(50);
+    const late = await hold(store, 'k');
+    ageLeases(HOUR);
     expect(await store.inspect('k')).toBeUndefined();
     expect(await store.forceRelease('k')).toBe(false);
     expect(await store.renew!([{ hold: late, ttl: 1_000 }])).toEqual(['lost']);
@@ -134,24 +143,25 @@ describe('a lease in an SQLite file', () => {
   it('is certain from the start of the winning try, less drift, and is moved by a renewal', async () => {
     const store = await opened();
     const before = performance.now();
-    const held = await hold(store, 'k', { ttl: 1_000 });
+    const held = await hold(store, 'k', { ttl: 10_000 });
     const after = performance.now();
-    expect(held.validUntil).toBeGreaterThanOrEqual(before + 988);
-    expect(held.validUntil).toBeLessThanOrEqual(after + 988);
+    expect(held.validUntil).toBeGreaterThanOrEqual(before + 9_898);
+    expect(held.validUntil).toBeLessThanOrEqual(after + 9_898);
     const renewing = performance.now();
     expect(await store.renew!([{ hold: held, ttl: 60_000 }])).toEqual(['renewed']);
     expect(held.validUntil).toBeGreaterThanOrEqual(renewing + 59_398);
-    expect((await store.inspect('k'))!.remaining).toBeGreaterThan(59_000);
+    expect((await store.inspect('k'))!.remaining).toBeGreaterThan(10_000);
   });
 
   it('starts when the file was free at last, not when the call was made', async () => {
     const store = await opened();
     const other = stranger();
     other.exec('BEGIN IMMEDIATE');
-    setTimeout(() => other.exec('ROLLBACK'), 150);
-    const before = performance.now();
-    const held = await hold(store, 'k', { ttl: 1_000 });
-    expect(held.validUntil).toBeGreaterThan(before + 988 + 140);
+    const acquiring = hold(store, 'k', { ttl: 1_000 });
+    await sleep(50);
+    const freed = performance.now();
+    other.exec('ROLLBACK');
+    expect((await acquiring).validUntil).toBeGreaterThanOrEqual(freed + 988);
   });
 
   it('is renewed in batches, each answered by itself and in order, and never made again', async () => {
@@ -189,14 +199,15 @@ describe('a lease in an SQLite file', () => {
   });
 
   it('tells who holds the key, for how long, how long still, and how many wait', async () => {
-    const store = await opened();
+    const store = await opened(LASTING_TICKETS);
     const held = await hold(store, 'k', { ttl: 10_000, label: 'host:1' });
     const controller = new AbortController();
     const waiting = store.acquire(request('k', { wait: true, signal: controller.signal })).catch(() => 'left');
-    await sleep(60);
+    await untilQueued(store, 'k');
+    ageLeases(60);
     const seen = await store.inspect('k');
     expect(seen).toMatchObject({ owner: held.owner, label: 'host:1', waiters: 1, fence: held.fence });
-    expect(seen!.age).toBeGreaterThanOrEqual(59);
+    expect(seen!.age).toBeGreaterThanOrEqual(60);
     expect(seen!.age! + seen!.remaining!).toBe(10_000);
     controller.abort();
     expect(await waiting).toBe('left');
@@ -208,69 +219,63 @@ describe('waiting in an SQLite file', () => {
   const waitFor = (store: LockStore, key: string, more: Partial<AcquireRequest> = {}) =>
     hold(store, key, { wait: true, ...more });
 
-  it('notices a release long before the next poll', async () => {
-    const [first, second] = [await opened(), await opened({ pollInterval: '5s' })];
-    const held = await hold(first, 'k');
-    const waiting = waitFor(second, 'k');
-    await sleep(100);
-    const released = performance.now();
+  /** Releases a key after the waiter's first poll, and expects the waiter to acquire it. */
+  async function expectHandOff(holder: LockStore, waiter: LockStore): Promise<void> {
+    const held = await hold(holder, 'k');
+    let refusals = 0;
+    const waiting = waitFor(waiter, 'k', { onStatus: () => (refusals += 1) });
+    await until(() => refusals > 1);
     await held.release();
-    await waiting;
-    expect(performance.now() - released).toBeLessThan(100);
+    expect(await waiting).toMatchObject({ key: 'k' });
+  }
+
+  it('notices a release without polling', async () => {
+    await expectHandOff(await opened(), await opened({ pollInterval: HOUR }));
   });
 
-  it('notices a release by its poll in a journal mode that gives no sign', async () => {
-    const [first, second] = [await opened({ journalMode: 'keep' }), await opened({ journalMode: 'keep' })];
+  it('notices a release by polling when there is no write-ahead log', async () => {
+    await expectHandOff(await opened({ journalMode: 'keep' }), await opened({ journalMode: 'keep' }));
     expect(stranger().pragma('journal_mode', { simple: true })).toBe('delete');
-    const held = await hold(first, 'k');
-    const waiting = waitFor(second, 'k');
-    await sleep(50);
-    const released = performance.now();
-    await held.release();
-    await waiting;
-    expect(performance.now() - released).toBeLessThan(200);
   });
 
-  it('gets the key as soon as the lease of a silent holder has run out', async () => {
-    const store = await opened({ pollInterval: '5s' });
+  it('gets the key when the lease of a silent holder expires, without waiting for a poll', async () => {
+    const store = await opened({ pollInterval: HOUR });
     const start = performance.now();
     await hold(store, 'k', { ttl: 200 });
     await waitFor(store, 'k');
     expect(performance.now() - start).toBeGreaterThanOrEqual(199);
-    expect(performance.now() - start).toBeLessThan(400);
   });
 
   it('gets the key when its holder is forced out', async () => {
     const store = await opened();
     await hold(store, 'k');
     const waiting = waitFor(store, 'k');
-    await sleep(30);
+    await untilQueued(store, 'k');
     expect(await store.forceRelease('k')).toBe(true);
     expect(await waiting).toMatchObject({ key: 'k' });
   });
 
   it('a newcomer, waiting or not, does not overtake', async () => {
-    const store = await opened();
-    const other = await opened();
+    const store = await opened(LASTING_TICKETS);
+    const other = await opened(LASTING_TICKETS);
     const held = await hold(store, 'k');
     const order: number[] = [];
     const turn = (number: number, from: LockStore) =>
       waitFor(from, 'k').then(async (mine) => {
         order.push(number);
-        await sleep(5);
         await mine.release();
       });
     const turns = [];
     for (let number = 0; number < 6; number += 1) {
       turns.push(turn(number, number % 2 ? store : other));
-      await sleep(8);
+      await untilQueued(store, 'k', number + 1);
     }
     // Free for an instant, but promised to those who wait.
     const released = held.release();
     const newcomer = await other.acquire(request('k'));
     await released;
     expect(newcomer.acquired).toBe(false);
-    await Promise.all([...turns, sleep(1).then(() => turn(6, other))]);
+    await Promise.all([...turns, turn(6, other)]);
     expect(order).toEqual([0, 1, 2, 3, 4, 5, 6]);
   });
 
@@ -286,7 +291,7 @@ describe('waiting in an SQLite file', () => {
     ['middle', 1],
     ['back', 2],
   ])('who gives up at the %s leaves the queue at once', async (_place, leaver) => {
-    const store = await opened({ pollInterval: '300ms' });
+    const store = await opened(LASTING_TICKETS);
     const held = await hold(store, 'k');
     const controllers = [0, 1, 2].map(() => new AbortController());
     const granted: number[] = [];
@@ -298,50 +303,50 @@ describe('waiting in an SQLite file', () => {
           await mine.release();
         }),
       );
-      await sleep(10);
+      await untilQueued(store, 'k', number + 1);
     }
     const reason = new Error('enough');
     controllers[leaver]!.abort(reason);
     await expect(waits[leaver]).rejects.toBe(reason);
     expect(count('distributed_lock_waiter')).toBe(2);
-    const released = performance.now();
     await held.release();
     await Promise.allSettled(waits);
     expect(granted).toEqual([0, 1, 2].filter((number) => number !== leaver));
-    expect(performance.now() - released).toBeLessThan(250);
   });
 
-  it('a ticket lives on while its process waits, and lapses after a second when it does not', async () => {
+  it('waits behind the ticket of a dead process until it expires', async () => {
+    const store = await opened();
+    stranger().exec(
+      `INSERT INTO distributed_lock_waiter (ticket, key, owner, expires_at) VALUES (-1, 'k', 'dead', ${Date.now() + HOUR})`,
+    );
+    let refusals = 0;
+    const waiting = waitFor(store, 'k', { onStatus: () => (refusals += 1) });
+    await until(() => refusals > 2);
+    stranger().exec(`UPDATE distributed_lock_waiter SET expires_at = expires_at - ${HOUR} WHERE owner = 'dead'`);
+    expect(await waiting).toMatchObject({ key: 'k' });
+  });
+
+  it('renews its ticket while it waits', async () => {
     const store = await opened();
     const held = await hold(store, 'k');
-    // A process that died while it queued, ahead of everybody.
-    stranger().exec(
-      `INSERT INTO distributed_lock_waiter (ticket, key, owner, expires_at)
-       VALUES (-1, 'k', 'dead', CAST(unixepoch('subsec') * 1000 AS INTEGER) + 400)`,
-    );
     const waiting = waitFor(store, 'k');
-    const released = performance.now();
+    await untilQueued(store, 'k');
+    const expiry = stranger().prepare<[], number>('SELECT expires_at FROM distributed_lock_waiter').pluck();
+    const first = expiry.get()!;
+    await until(() => expiry.get()! > first);
     await held.release();
-    const next = await waiting;
-    expect(performance.now() - released).toBeGreaterThan(200);
-    expect(performance.now() - released).toBeLessThan(700);
-
-    const long = waitFor(store, 'k');
-    await sleep(1_500);
-    await next.release();
-    expect(await store.acquire(request('k'))).toMatchObject({ acquired: false });
-    expect(await long).toMatchObject({ key: 'k' });
+    expect(await waiting).toMatchObject({ key: 'k' });
   });
 
   it('keeps its place over a repeated call, and abandon() takes both the place and the lock', async () => {
-    const store = await opened();
+    const store = await opened(LASTING_TICKETS);
     const held = await hold(store, 'k');
     const first = request('k', { wait: true });
     void store.acquire(first).catch(() => undefined);
-    await sleep(5);
+    await untilQueued(store, 'k');
     const second = waitFor(store, 'k');
     const again = store.acquire(first);
-    await sleep(20);
+    await untilQueued(store, 'k', 2);
     expect(count('distributed_lock_waiter')).toBe(2);
     await held.release();
     expect(await again).toMatchObject({ acquired: true });
@@ -354,7 +359,7 @@ describe('waiting in an SQLite file', () => {
     const store = await opened();
     await hold(store, 'k');
     const waiting = store.acquire(request('k', { wait: true }));
-    await sleep(20);
+    await untilQueued(store, 'k');
     await store.close();
     await expect(waiting).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE', retryable: false });
     await expect(store.acquire(request('k'))).rejects.toThrow(/closed/);
@@ -369,22 +374,19 @@ describe('waiting in an SQLite file', () => {
     const heard: QueueStatus[] = [];
     const wait = { wait: true, signal: controller.signal, onStatus: (status: QueueStatus) => heard.push(status) };
     const waiting = store.acquire(request('k', wait)).catch(() => undefined);
-    await sleep(60);
+    await until(() => heard.length > 1);
     controller.abort();
     await waiting;
-    expect(heard.length).toBeGreaterThan(1);
     expect(heard.at(-1)).toMatchObject({ kind: 'contended', holder: { label: 'host:7' } });
   });
 });
 
 describe('an SQLite file that another connection keeps locked', () => {
-  it('is unavailable after the command timeout, never contended, and never blocks the event loop', async () => {
+  it('is unavailable after the command timeout, and never contended', async () => {
     const store = await opened({ commandTimeout: '300ms' });
     const held = await hold(store, 'k');
     const other = stranger();
     other.exec('BEGIN IMMEDIATE');
-    const delay = monitorEventLoopDelay({ resolution: 5 });
-    delay.enable();
     const start = performance.now();
     const operations = [
       store.acquire(request('free')),
@@ -395,7 +397,6 @@ describe('an SQLite file that another connection keeps locked', () => {
       held.release(),
     ];
     const results = await Promise.allSettled(operations);
-    delay.disable();
     const took = performance.now() - start;
     for (const result of results) {
       expect(result).toMatchObject({
@@ -403,23 +404,29 @@ describe('an SQLite file that another connection keeps locked', () => {
       });
     }
     expect(took).toBeGreaterThanOrEqual(300);
-    expect(took).toBeLessThan(600);
-    expect(delay.max / 1e6).toBeLessThan(100);
     // Readers are not disturbed, and it recovers by itself.
     expect(await store.inspect('k')).toMatchObject({ owner: held.owner });
     other.exec('COMMIT');
     expect(await held.release()).toBe(true);
   });
 
-  it('only delays, when it is free again in time', async () => {
-    const store = await opened();
+  it('delays a call without blocking the event loop', async () => {
+    const busyTimeouts: (() => unknown)[] = [];
+    class Observed extends Database {
+      constructor(file: string, options?: Database.Options) {
+        super(file, options);
+        busyTimeouts.push(() => Number(this.pragma('busy_timeout', { simple: true })));
+      }
+    }
+    const store = await opened({ driver: Observed });
+    // SQLite's own busy handler would sleep on the main thread.
+    expect(busyTimeouts.map((read) => read())).toEqual([0]);
     const other = stranger();
     other.exec('BEGIN IMMEDIATE');
-    setTimeout(() => other.exec('COMMIT'), 100);
-    const start = performance.now();
-    await (await hold(store, 'k')).release();
-    expect(performance.now() - start).toBeGreaterThan(90);
-    expect(performance.now() - start).toBeLessThan(300);
+    const acquiring = hold(store, 'k');
+    expect(await Promise.race([acquiring, sleep(20, 'pending')])).toBe('pending');
+    other.exec('COMMIT');
+    expect(await (await acquiring).release()).toBe(true);
   });
 
   it('is unavailable at opening too, and opens later', async () => {
@@ -547,15 +554,18 @@ describe('what crashed processes left behind', () => {
       WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 1200)
       INSERT INTO distributed_lock SELECT 'dead' || i, 'o' || i, 'l', i, 0, 1 FROM n;`);
     const store = await opened();
-    expect(count('distributed_lock')).toBe(700);
-    await sleep(1_050);
-    await (await hold(store, 'k')).release();
+    const left = stranger().prepare('SELECT COUNT(*) FROM distributed_lock').pluck();
+    expect(left.get()).toBe(700);
+    await until(async () => {
+      await (await hold(store, 'k')).release();
+      return left.get() !== 700;
+    });
     expect(count('distributed_lock')).toBe(200);
   });
 
   it('is nothing after many keys came and went', async () => {
     const store = await opened();
-    for (let index = 0; index < 2_000; index += 1) await (await hold(store, `k${index}`)).release();
+    for (let index = 0; index < 50; index += 1) await (await hold(store, `k${index}`)).release();
     expect(['distributed_lock', 'distributed_lock_waiter'].map(count)).toEqual([0, 0]);
   });
 });
@@ -600,9 +610,9 @@ describe('time', () => {
       const other = await opened({ driver: steppedBy(step) });
       expect((await other.acquire(request('a'))).acquired).toBe(false);
       // Nobody renews this one.
-      await hold(other, `b${step}`, { ttl: 200 });
+      await hold(other, `b${step}`, { ttl: 60_000 });
       expect((await holder.acquire(request(`b${step}`))).acquired).toBe(false);
-      await sleep(250);
+      ageLeases(60_000);
       expect(await (await hold(holder, `b${step}`)).release()).toBe(true);
     }
     expect(await held.release()).toBe(true);

@@ -1,7 +1,8 @@
 import { fork, type ChildProcess } from 'node:child_process';
-import { once } from 'node:events';
 import type { SqliteStoreOptions } from '../../../lib/stores/sqlite/index.js';
 import { compiled } from '../../support/compiled.js';
+import { WorkerProcess } from '../../support/workers/worker-process.js';
+import { TIMEOUTS } from './sql.fixture.js';
 
 export interface RaceOptions {
   readonly key: string;
@@ -18,7 +19,6 @@ export interface RaceOptions {
 /** Times in ms on the host's monotonic clock. */
 export interface Turn {
   readonly fence: number;
-  readonly asked: number;
   readonly acquired: number;
   readonly released: number;
 }
@@ -26,73 +26,47 @@ export interface Turn {
 export interface Granted {
   readonly acquired: boolean;
   readonly fence: number;
-  /** ms that the lease was certain for when it was granted */
-  readonly left: number;
+  /** End of the lease, on the same clock as `at`. */
+  readonly validUntil: number;
   /** ms on the host's monotonic clock */
   readonly at: number;
   readonly holder?: string;
 }
 
-interface Answer {
-  readonly id: number;
-  readonly value?: unknown;
-  readonly error?: string;
-}
-
 /** A process with a store of its own. */
-export class Member {
-  #calls = 0;
-  readonly #waiting = new Map<number, (answer: Answer) => void>();
+export class Member extends WorkerProcess {
+  readonly started = this.ready();
 
-  constructor(readonly process: ChildProcess) {
-    process.on('message', (answer: Answer) => this.#waiting.get(answer.id)?.(answer));
+  static of(child: ChildProcess): Member {
+    return new Member(child);
   }
 
   open(): Promise<string> {
-    return this.#call('open');
+    return this.call('open');
   }
 
   acquire(key: string, options: { ttl?: number; wait?: boolean } = {}): Promise<Granted> {
-    return this.#call('acquire', key, options);
+    return this.call('acquire', key, options);
   }
 
   stopWaiting(key: string): Promise<void> {
-    return this.#call('stopWaiting', key);
+    return this.call('stopWaiting', key);
   }
 
   release(key: string): Promise<boolean> {
-    return this.#call('release', key);
+    return this.call('release', key);
   }
 
   renew(key: string, ttl: number): Promise<string> {
-    return this.#call('renew', key, ttl);
+    return this.call('renew', key, ttl);
   }
 
   inspect(key: string): Promise<{ label: string; waiters: number; fence: number } | undefined> {
-    return this.#call('inspect', key);
+    return this.call('inspect', key);
   }
 
   race(options: RaceOptions): Promise<Turn[]> {
-    return this.#call('race', options);
-  }
-
-  async kill(): Promise<void> {
-    if (this.process.exitCode !== null || this.process.signalCode !== null) return;
-    const exit = once(this.process, 'exit');
-    this.process.kill('SIGKILL');
-    await exit;
-  }
-
-  #call<T>(command: string, ...args: readonly unknown[]): Promise<T> {
-    const id = (this.#calls += 1);
-    return new Promise((resolve, reject) => {
-      this.#waiting.set(id, ({ value, error }) => {
-        this.#waiting.delete(id);
-        if (error === undefined) resolve(value as T);
-        else reject(new Error(error));
-      });
-      this.process.send({ id, command, args });
-    });
+    return this.call('race', options);
   }
 }
 
@@ -108,16 +82,20 @@ export class Fleet {
   readonly #members: Member[] = [];
 
   async start(options: SqliteStoreOptions, { execPath = process.execPath, uid }: Start = {}): Promise<Member> {
-    const child = fork(compiled('test/integration/stores/sqlite.worker.ts'), [JSON.stringify(options)], {
-      execPath,
-      ...(uid === undefined ? {} : { uid }),
-      execArgv: ['--disable-warning=ExperimentalWarning'],
-      env: { ...process.env, NODE_OPTIONS: '' },
-      stdio: ['ignore', 'inherit', 'inherit', 'ipc'],
-    });
-    const member = new Member(child);
+    const child = fork(
+      compiled('test/integration/stores/sqlite.worker.ts'),
+      [JSON.stringify({ commandTimeout: TIMEOUTS.commandTimeout, ...options })],
+      {
+        execPath,
+        ...(uid === undefined ? {} : { uid }),
+        execArgv: ['--disable-warning=ExperimentalWarning'],
+        env: { ...process.env, NODE_OPTIONS: '' },
+        stdio: ['ignore', 'inherit', 'inherit', 'ipc'],
+      },
+    );
+    const member = Member.of(child);
     this.#members.push(member);
-    await once(child, 'message');
+    await member.started;
     await member.open();
     return member;
   }

@@ -5,6 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { AcquireRequest, StoreHold } from '../../../lib/core/contract/index.js';
 import { sqliteStore, type SqliteStoreOptions } from '../../../lib/stores/sqlite/index.js';
 import type { RaceOptions, Turn } from './sqlite.fleet.js';
+import { answerCalls } from '../../support/workers/answer-calls.js';
 
 const store = sqliteStore(JSON.parse(process.argv[2] ?? '{}') as SqliteStoreOptions);
 const holds = new Map<string, StoreHold>();
@@ -34,7 +35,7 @@ const commands = {
     return {
       acquired: true,
       fence: Number(result.hold.fence),
-      left: result.hold.validUntil - performance.now(),
+      validUntil: now() + result.hold.validUntil - performance.now(),
       at: now(),
     };
   },
@@ -56,7 +57,6 @@ const commands = {
   async race({ key, counter, times, hold, pause, ttl = 30_000 }: RaceOptions): Promise<Turn[]> {
     const turns: Turn[] = [];
     for (let turn = 0; turn < times; turn += 1) {
-      const asked = now();
       const result = await store.acquire(request(key, ttl, true, new AbortController().signal));
       if (!result.acquired) throw new Error('refused although it waits');
       const acquired = now();
@@ -66,24 +66,11 @@ const commands = {
       writeFileSync(counter, String(count + 1));
       const released = now();
       if (!(await result.hold.release())) throw new Error('lost its lock');
-      turns.push({ fence: Number(result.hold.fence), asked, acquired, released });
+      turns.push({ fence: Number(result.hold.fence), acquired, released });
       if (pause > 0) await sleep(pause);
     }
     return turns;
   },
 };
 
-interface Call {
-  readonly id: number;
-  readonly command: keyof typeof commands;
-  readonly args: readonly unknown[];
-}
-
-process.on('message', ({ id, command, args }: Call) => {
-  const work = commands[command] as (...values: readonly unknown[]) => Promise<unknown>;
-  work(...args).then(
-    (value) => process.send?.({ id, value }),
-    (error: unknown) => process.send?.({ id, error: String(error) }),
-  );
-});
-process.send?.({ ready: true });
+answerCalls(commands);

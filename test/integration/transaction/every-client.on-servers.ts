@@ -13,7 +13,8 @@ export function everyClientOnPostgres(clients: Clients): void {
   describe('lockInTransaction on PostgreSQL', () => {
     let server: Awaited<ReturnType<typeof sharedPostgres>>;
     beforeAll(async () => {
-      server = await sharedPostgres();
+      // Every client runs into a deadlock, which takes a second to detect by default.
+      server = await sharedPostgres({ deadlock_timeout: '50ms' });
       const pool = poolOf(server.url);
       for (const text of [...transactionSchema('postgres'), ...onceSchema('postgres')]) await pool.query(text);
       await pool.query('CREATE TABLE IF NOT EXISTS counter (id text PRIMARY KEY, value int NOT NULL)');

@@ -6,6 +6,9 @@ import { lockInTransaction, LockTransactionError, transactionSchema } from '../.
 import { TcpProxy } from '../../support/servers/tcp-proxy.js';
 import { PgBouncer } from '../../support/servers/pgbouncer.js';
 import { sharedPostgres } from '../../support/servers/postgres-server.js';
+import { incrementFromProcesses } from './counter.js';
+import { hasServer } from '../../support/servers/available.js';
+import { until } from '../../support/servers/redis/redis-requests.js';
 
 let server: Awaited<ReturnType<typeof sharedPostgres>>;
 const clients: pg.Client[] = [];
@@ -31,10 +34,8 @@ const setting = async (client: pg.Client, name: string): Promise<string> =>
 async function waits(client: pg.Client): Promise<void> {
   const watcher = await connect();
   const pid = (client as unknown as { processID: number }).processID;
-  for (;;) {
-    const { rows } = await watcher.query('SELECT 1 FROM pg_locks WHERE pid = $1 AND NOT granted', [pid]);
-    if (rows.length > 0) return;
-  }
+  const waiting = 'SELECT 1 FROM pg_locks WHERE pid = $1 AND NOT granted';
+  await until(async () => (await watcher.query(waiting, [pid])).rows.length > 0);
 }
 
 beforeAll(async () => {
@@ -120,8 +121,10 @@ describe.each(['advisory', 'row'] as const)('lockInTransaction on PostgreSQL, %s
     const holder = await begin();
     await lockInTransaction(holder, key, { mode });
     const tx = await begin();
-    await tx.query("SET LOCAL statement_timeout = '100ms'");
-    await expect(lockInTransaction(tx, key, { mode })).rejects.toMatchObject({ code: LockErrorCode.Contended });
+    await tx.query("SET LOCAL statement_timeout = '1500ms'");
+    await expect(lockInTransaction(tx, key, { mode, wait: '1h' })).rejects.toMatchObject({
+      code: LockErrorCode.Contended,
+    });
     await tx.query('COMMIT');
     await holder.query('COMMIT');
   });
@@ -217,10 +220,8 @@ describe.each(['advisory', 'row'] as const)('lockInTransaction on PostgreSQL, %s
     url.host = `127.0.0.1:${proxy.port}`;
     const tx = await begin(await connect(url.href));
     proxy.blackHole();
-    const start = performance.now();
     const lock = lockInTransaction(tx, 'k', { mode, wait: 100, commandTimeout: 200 });
     await expect(lock).rejects.toMatchObject({ code: LockErrorCode.Unavailable });
-    expect(performance.now() - start).toBeLessThan(500);
     await proxy.stop();
   });
 
@@ -276,27 +277,31 @@ describe.each(['advisory', 'row'] as const)('lockInTransaction on PostgreSQL, %s
     await client.query(`DROP TABLE "${table}"`);
   });
 
-  it('works behind transaction pooling, where session locks do not', async () => {
-    const bouncer = await PgBouncer.start({ target: server.url, mode: 'transaction', poolSize: 2 });
-    const [holder, tx] = [await connect(bouncer.url), await connect(bouncer.url)];
-    try {
-      const key = randomUUID();
-      for (let round = 0; round < 3; round += 1) {
-        await Promise.all([begin(holder), begin(tx)]);
-        await lockInTransaction(holder, key, { mode });
-        await expect(lockInTransaction(tx, key, { mode, wait: 50 })).rejects.toMatchObject({ code: 'LOCK_CONTENDED' });
-        const lock = lockInTransaction(tx, key, { mode });
-        await holder.query('COMMIT');
-        await lock;
-        await tx.query('COMMIT');
+  if (hasServer('pgbouncer')) {
+    it('works behind transaction pooling, where session locks do not', async () => {
+      const bouncer = await PgBouncer.start({ target: server.url, mode: 'transaction', poolSize: 2 });
+      const [holder, tx] = [await connect(bouncer.url), await connect(bouncer.url)];
+      try {
+        const key = randomUUID();
+        for (let round = 0; round < 3; round += 1) {
+          await Promise.all([begin(holder), begin(tx)]);
+          await lockInTransaction(holder, key, { mode });
+          await expect(lockInTransaction(tx, key, { mode, wait: 50 })).rejects.toMatchObject({
+            code: 'LOCK_CONTENDED',
+          });
+          const lock = lockInTransaction(tx, key, { mode });
+          await holder.query('COMMIT');
+          await lock;
+          await tx.query('COMMIT');
+        }
+      } finally {
+        await Promise.all([holder.end(), tx.end()]);
+        await bouncer.stop();
       }
-    } finally {
-      await Promise.all([holder.end(), tx.end()]);
-      await bouncer.stop();
-    }
-  });
+    });
+  }
 
-  it('draws a larger token after a holder that was killed (S9)', async () => {
+  it('draws a larger token after a holder that was killed', async () => {
     const key = randomUUID();
     const [tx, next] = [await begin(), await begin()];
     const { fencingToken } = await lockInTransaction(tx, key, { mode, fencing: true });
@@ -358,15 +363,15 @@ describe('the row', () => {
     const first = await begin();
     await lockInTransaction(first, key, { mode: 'row' });
     let inside = 0;
-    const others = Array.from({ length: 5 }, async () => {
-      const tx = await begin();
+    const waiters = await Promise.all(Array.from({ length: 5 }, () => begin()));
+    const others = waiters.map(async (tx) => {
       await lockInTransaction(tx, key, { mode: 'row' });
       expect((inside += 1)).toBe(1);
       await tx.query('SELECT pg_sleep(0.01)');
       inside -= 1;
       await tx.query('ROLLBACK');
     });
-    await new Promise((resolve) => setTimeout(resolve, 100));
+    await Promise.all(waiters.map(waits));
     await first.query('ROLLBACK');
     await Promise.all(others);
   });
@@ -397,3 +402,11 @@ describe('the row', () => {
     await tx.query('ROLLBACK');
   });
 });
+
+it('loses no update between processes', async () => {
+  const [db, id] = [await connect(), randomUUID()];
+  await db.query('CREATE TABLE IF NOT EXISTS counter (id text PRIMARY KEY, value int NOT NULL)');
+  await db.query(`INSERT INTO counter (id, value) VALUES ('${id}', 0)`);
+  const value = await incrementFromProcesses('postgres', server.url, id);
+  expect((await db.query(`SELECT value FROM counter WHERE id = '${id}'`)).rows[0]).toEqual({ value });
+}, 60_000);

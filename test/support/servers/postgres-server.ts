@@ -96,10 +96,12 @@ function parentOf(pid: string): number | undefined {
   }
 }
 
-/** The server that TEST_POSTGRES_URL names, or else one of one's own. `stop` ends only the latter. */
-export async function sharedPostgres(): Promise<{ readonly url: string; stop(): Promise<void> }> {
+/** The server that TEST_POSTGRES_URL names, or else one of one's own. `settings` and `stop` apply only to the latter. */
+export async function sharedPostgres(
+  settings: Readonly<Record<string, string>> = {},
+): Promise<{ readonly url: string; stop(): Promise<void> }> {
   const url = process.env['TEST_POSTGRES_URL'];
   if (url) return { url, stop: async () => undefined };
-  const server = await PostgresServer.start();
+  const server = await PostgresServer.start(settings);
   return { url: server.url, stop: () => server.stop() };
 }

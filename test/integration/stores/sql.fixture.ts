@@ -1,0 +1,13 @@
+import type { LockStore } from '../../../lib/core/contract/index.js';
+import { until } from '../../support/servers/redis/redis-requests.js';
+
+/** Store timeouts that a stalled machine does not reach. */
+export const TIMEOUTS = { commandTimeout: 5_000, connectTimeout: 10_000 } as const;
+
+/** A ttl or interval that no test outlasts, which rules out expiry or polling as the cause of a result. */
+export const HOUR = 3_600_000;
+
+/** Resolves when the store reports `count` waiters for a held key. */
+export function untilQueued(store: LockStore, key: string, count = 1): Promise<void> {
+  return until(async () => (await store.inspect(key))?.waiters === count);
+}
