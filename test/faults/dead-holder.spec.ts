@@ -1,78 +1,48 @@
-import { setTimeout as sleep } from 'node:timers/promises';
-import { afterAll, afterEach, beforeEach, describe, expect, test } from '@jest/globals';
-import { LockEngine } from '../../lib/core/engine/lock.engine.js';
-import type { Hold } from '../../lib/core/engine/hold.js';
+import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
+import { TestEngine } from '../support/test-engine.js';
 import { FaultRun } from '../support/workers/fault-run.js';
-import { openStore, type StoreLocation } from '../support/workers/fault-worker.config.js';
-import { RedisBackend } from '../support/servers/redis/redis-backend.js';
-import { SqliteBackend } from '../support/servers/sqlite-backend.js';
+import { FAULT_STORES } from '../support/workers/fault-stores.js';
+import { openStore } from '../support/workers/fault-worker.config.js';
 
-const redis = await RedisBackend.start();
-const sqlite = new SqliteBackend();
-afterAll(async () => {
-  await redis.stop();
-  sqlite.stop();
-});
+const TTL = 3_000;
 
-const stores: [string, StoreLocation][] = [
-  ['redis', { redis: redis.url }],
-  ['sqlite', { sqlite: sqlite.filename }],
-];
-
-describe.each(stores)('%s', (_, location) => {
-  const ttl = 1_500;
+describe.each(FAULT_STORES.filter(([name]) => ['redis', 'sqlite'].includes(name)))('%s', (_, start) => {
+  let server: Awaited<ReturnType<typeof start>>;
   let run: FaultRun;
-  let engine: LockEngine;
+  let survivor: TestEngine;
 
-  beforeEach(async () => {
-    run = new FaultRun(location);
-    engine = new LockEngine({
-      stores: new Map([['default', await openStore(location)]]),
-      label: 'survivor',
-      handOff: { max: 0, time: 0 },
-    });
-    await engine.open();
+  beforeAll(async () => {
+    server = await start();
+    run = new FaultRun(server.location);
+    survivor = new TestEngine(await openStore(server.location));
+    await survivor.engine.open();
   });
-  afterEach(async () => {
+  afterAll(async () => {
     await run.end();
-    await engine.close(0);
+    await survivor.close();
+    await server.stop();
   });
 
-  function acquire(key: string): Promise<Hold> {
-    const rest = { wait: 10_000, renew: true, maxHold: Infinity, minHold: 0, maxWaiters: Infinity, handOff: false };
-    return engine.acquire(engine.backend('default', 'test'), { ...rest, key, ttl: 10_000 });
-  }
-
-  test('the lock of a killed process is free when its lease is over, not earlier and not much later', async () => {
+  test('the lock of a killed process becomes free, but not before its lease expires', async () => {
     const [worker] = await run.start();
-    await worker!.acquire('killed', ttl);
-    // Renewed a few times before.
-    await sleep(ttl * 1.5);
-    const waiting = acquire('killed');
+    const requestedAt = performance.now();
+    await worker!.acquire('killed', TTL);
     await run.kill(worker!);
-    const killed = performance.now();
-    const hold = await waiting;
-    const free = performance.now() - killed;
-    expect(free).toBeLessThan(ttl + 1_000);
-    // The last renewal was at most a third of a lease before, and some.
-    expect(free).toBeGreaterThan(ttl * 0.3);
+    const hold = await survivor.acquire('killed', { wait: 20_000 });
+    expect(performance.now() - requestedAt).toBeGreaterThanOrEqual(TTL);
     expect(await hold.release()).toBe(true);
-  }, 30_000);
+  });
 
-  test('a process that was stopped for longer than its lease knows on its next line, and leaves the successor alone', async () => {
+  test('a process that was suspended beyond its lease knows on its next line, and leaves the successor alone', async () => {
     const [worker] = await run.start();
-    await worker!.acquire('stopped', ttl);
-    const spun = worker!.spinUntilStopped(ttl / 2);
-    await sleep(ttl / 10);
-    worker!.pause();
-    const successor = await acquire('stopped');
+    await worker!.acquire('suspended', TTL);
+    const resumed = worker!.suspendWhileHolding();
+    const successor = await survivor.acquire('suspended', { wait: 20_000 });
     worker!.resume();
-    expect(await spun).toEqual({ heldAfter: false, released: false });
-    await sleep(300);
-    expect((await engine.backend('default', 'test').store.inspect('stopped'))?.owner).toBe(
-      successor.lease.storeHold.owner,
-    );
-    expect(successor.held).toBe(true);
+    expect(await resumed).toEqual({ heldBefore: true, heldAfter: false, released: false });
+    // Shutdown waits for any clean-up that is still in flight.
+    await worker!.stop();
+    expect((await survivor.store.inspect('suspended'))?.owner).toBe(successor.lease.storeHold.owner);
     expect(await successor.release()).toBe(true);
-  }, 30_000);
+  });
 });

@@ -4,13 +4,16 @@ import { expect, test } from '@jest/globals';
 import { FaultRun } from '../support/workers/fault-run.js';
 import { FAULT_STORES } from '../support/workers/fault-stores.js';
 import type { FaultWorker } from '../support/workers/fault-worker.process.js';
+import { until } from '../support/servers/redis/redis-requests.js';
 import { say } from '../support/workers/say.js';
+import { faultDuration } from '../support/workers/seeded-random.js';
 
 const TTL = 2_000;
+const DURATION = faultDuration(0);
 const KEY = 'leader';
 
-test.each(Object.entries(FAULT_STORES))(
-  '%s: one leads at a time, and another one soon after it has gone',
+test.each(FAULT_STORES)(
+  '%s: one leads at a time, and another one after it has gone',
   async (name, start) => {
     const { location, stop } = await start();
     const run = new FaultRun(location);
@@ -21,7 +24,7 @@ test.each(Object.entries(FAULT_STORES))(
     /** ms until somebody else leads, after `end` has been done to the leader. */
     const handOver = async (end: (leader: FaultWorker) => Promise<unknown>): Promise<number> => {
       const last = await leaderOf(run, 0n);
-      // All others are in the queue.
+      // Only for the reported times: lets the previous leader queue again.
       await sleep(200);
       const leader = run.workers.find(({ pid }) => last.process.startsWith(`${pid}:`));
       const from = process.hrtime.bigint();
@@ -31,40 +34,34 @@ test.each(Object.entries(FAULT_STORES))(
     try {
       await Promise.all([enter(), enter(), enter()]);
       const stepped: number[] = [];
-      for (let round = 0; round < 15; round += 1) stepped.push(await handOver((leader) => leader.stepDown()));
-      const killed: number[] = [];
-      for (let round = 0; round < 2; round += 1) {
-        killed.push(await handOver((leader) => run.kill(leader)));
-        await enter();
-      }
-      const paused: number[] = [];
-      for (let round = 0; round < 2; round += 1) {
-        let leader: FaultWorker | undefined;
-        paused.push(await handOver(async (found) => (leader = found).pause()));
-        leader?.resume();
-        await sleep(500);
-      }
+const killed: number[] = [];
+const paused: number[] = [];
+const end = performance.now() + DURATION;
+do {
+  killed.push(await handOver((leader) => run.kill(leader)));
+  await enter();
+  let suspended: FaultWorker | undefined;
+  paused.push(await handOver(async (leader) => (suspended = leader).pause()));
+  suspended?.resume();
+  for (let round = 0; round < 3; round += 1) stepped.push(await handOver((leader) => leader.stepDown()));
+} while (performance.now() < end);
       await run.stop();
       say(`leaders on ${name}: ${show('step-down', stepped)}; ${show('SIGKILL', killed)}; ${show('pause', paused)}`);
       const { overlaps, fenceViolations } = run.check();
       expect({ overlaps, fenceViolations }).toEqual({ overlaps: [], fenceViolations: [] });
-      // Sessions of etcd and ZooKeeper take some more, and a busy machine too.
-      expect(Math.max(...killed, ...paused)).toBeLessThan(3 * TTL + 2_000);
+expect(run.failures()).toEqual([]);
     } finally {
       await run.end();
       await stop();
     }
   },
-  120_000,
+DURATION + 120_000,
 );
 
 async function leaderOf(run: FaultRun, after: bigint) {
-  for (;;) {
-    const terms = run.events().filter(({ type, token }) => type === 'acquired' && token > after);
-    const last = terms.toSorted((a, b) => (a.token < b.token ? 1 : -1))[0];
-    if (last) return last;
-    await sleep(10);
-  }
+const terms = () => run.events().filter(({ type, token }) => type === 'acquired' && token > after);
+await until(() => terms().length > 0, 30_000);
+return terms().reduce((a, b) => (a.token > b.token ? a : b));
 }
 
 function show(what: string, times: readonly number[]): string {

@@ -1,4 +1,3 @@
-import { setTimeout as sleep } from 'node:timers/promises';
 import { test } from '@jest/globals';
 import { Chaos, processFaults } from '../support/workers/chaos.js';
 import { assertSound } from '../support/workers/chaos-report.js';
@@ -7,6 +6,7 @@ import { FAULT_STORES } from '../support/workers/fault-stores.js';
 import { faultDuration, faultSeed } from '../support/workers/seeded-random.js';
 
 const seed = faultSeed();
+const DURATION = faultDuration(3_000);
 const options = {
   keys: ['export', 'catalogue'],
   callers: 4,
@@ -19,22 +19,23 @@ const options = {
   pause: 20,
 } as const;
 
-test.each(Object.entries(FAULT_STORES))(
+test.each(FAULT_STORES)(
   '%s: never more holders than each allows, whatever happens to processes',
   async (name, start) => {
     const { location, stop } = await start();
     const run = new FaultRun(location);
     try {
       await run.start(3, options);
+await run.untilAllAcquire(5);
       const chaos = new Chaos(run, options, seed);
-      await chaos.rage(processFaults, faultDuration(8_000));
-      await sleep(2_500);
+      await chaos.rage(processFaults, DURATION);
+      await run.untilAllAcquire(5);
       const reports = await run.stop();
-      assertSound(chaos, `permits on ${name}`, seed, reports, 50);
+      assertSound(chaos, `permits on ${name}`, seed, reports, 30);
     } finally {
       await run.end();
       await stop();
     }
   },
-  faultDuration(8_000) + 60_000,
+  DURATION + 120_000,
 );

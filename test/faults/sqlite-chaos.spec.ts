@@ -9,6 +9,7 @@ import { SqliteBackend } from '../support/servers/sqlite-backend.js';
 const backend = new SqliteBackend();
 const seed = faultSeed();
 const runs: FaultRun[] = [];
+const DURATION = faultDuration(5_000);
 const options = {
   keys: ['stock:1', 'stock:2', 'stock:3'],
   callers: 4,
@@ -33,13 +34,14 @@ test(
     const run = new FaultRun({ sqlite: backend.filename });
     runs.push(run);
     await run.start(3, options);
+await run.untilAllAcquire(20);
     const chaos = new Chaos(run, options, seed);
-    await rageOnBothSides(chaos, seed, fileFaults, faultDuration(12_000));
-    await sleep(1_500);
+    await rageOnBothSides(chaos, seed, fileFaults, DURATION);
+    await run.untilAllAcquire(20);
     const reports = await run.stop();
     assertSound(chaos, 'sqlite', seed, reports, 100);
   },
-  faultDuration(12_000) + 60_000,
+  DURATION + 120_000,
 );
 
 async function block(duration: number): Promise<void> {

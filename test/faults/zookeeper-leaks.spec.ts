@@ -3,8 +3,10 @@ import { zookeeperStore } from '../../lib/stores/zookeeper/index.js';
 import { take, until } from '../support/servers/redis/redis-requests.js';
 import { connectedClient, ZookeeperBackend } from '../support/servers/zookeeper-backend.js';
 import { TICK_TIME } from '../support/servers/zookeeper-server.js';
+import { faultDuration } from '../support/workers/seeded-random.js';
 
-const KEYS = 50_000;
+const MIN_KEYS = 6_000;
+const DURATION = faultDuration(0);
 const ROOT = '/leaks';
 
 interface Watching {
@@ -15,7 +17,7 @@ interface Watching {
   };
 }
 
-test('nothing is left behind of 50,000 keys: the tree shrinks back, and no watch, entry or listener stays', async () => {
+test('nothing is left behind of thousands of keys: the tree shrinks back, and no watch, entry or listener stays', async () => {
   const backend = await ZookeeperBackend.start({
     // Empty containers go at once, however many there are.
     properties: ['-Dznode.container.checkIntervalMs=500', '-Dznode.container.maxPerMinute=10000000'],
@@ -32,11 +34,12 @@ test('nothing is left behind of 50,000 keys: the tree shrinks back, and no watch
     await store.open();
     let next = 0;
     let most = 0;
+const end = performance.now() + DURATION;
     const work = async (): Promise<void> => {
-      while (next < KEYS) {
+      while (next < MIN_KEYS || performance.now() < end) {
         const hold = await take(store, `dynamic:${(next += 1)}`);
         await hold.release();
-        if (next % 5_000 < 5) most = Math.max(most, await nodes());
+        if (next % 1_000 < 5) most = Math.max(most, await nodes());
       }
     };
     await Promise.all(Array.from({ length: 50 }, work));
@@ -54,4 +57,4 @@ test('nothing is left behind of 50,000 keys: the tree shrinks back, and no watch
     operator.close();
     await backend.stop();
   }
-}, 240_000);
+}, DURATION + 120_000);

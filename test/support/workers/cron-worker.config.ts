@@ -10,10 +10,7 @@ export const JOB = {
   /** More than the clocks and timers of the processes differ, and less than half of the period. */
   minHold: 400,
   /** What the ticks after a holder's death cost, at the most. */
-  ttl: 1_500,
-  /** How long the body takes, and in every fifth tick, for the test to strike in the middle of it. */
-  short: 20,
-  long: 300,
+  ttl: 3_000,
 } as const;
 
 /** One line of the list that all processes append to, in Redis. */
@@ -31,6 +28,8 @@ export interface CronLine {
   readonly token: string;
   /** When its body began, in ms on the monotonic clock of the host. */
   readonly at: number;
+  /** When the scheduler called the job, on the same clock. */
+  readonly calledAt: number;
 }
 
 export interface CronReport {
@@ -40,9 +39,9 @@ export interface CronReport {
   readonly unavailable: number;
   /** What it logged as a warning or an error. */
   readonly logs: readonly string[];
-  /** How late its latest timer was, in ms. */
-  readonly latest: number;
 }
 
+/** A list of signals. The next run pops one and sends it to its own process. */
+export const SIGNALS = 'signals';
 export const LINES = 'lines';
 export const LAST_TICK = 'last-tick';

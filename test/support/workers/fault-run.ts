@@ -2,6 +2,7 @@ import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { checkHistory, type HistoryEvent, type HistoryReport } from '../../../lib/testing/index.js';
+import { until } from '../servers/redis/redis-requests.js';
 import type { HammerOptions, StoreLocation, WorkerReport } from './fault-worker.config.js';
 import { FaultWorker } from './fault-worker.process.js';
 
@@ -34,6 +35,16 @@ export class FaultRun {
     const at = await worker.kill();
     this.#deaths.set(worker.pid, diedAt ?? at);
     this.workers.splice(this.workers.indexOf(worker), 1);
+  }
+
+  /** Waits until every worker has acquired `count` more locks. */
+  async untilAllAcquire(count = 1): Promise<void> {
+    await Promise.all(
+      this.workers.map(async (worker) => {
+        const target = (await worker.report()).holds + count;
+        await until(async () => (await worker.report()).holds >= target, 60_000);
+      }),
+    );
   }
 
   /** Lets all finish what they do. */

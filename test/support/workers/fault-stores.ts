@@ -1,3 +1,4 @@
+import { hasServer } from '../servers/available.js';
 import { EtcdBackend } from '../servers/etcd-backend.js';
 import type { StoreLocation } from './fault-worker.config.js';
 import { MysqlBackend } from '../servers/mysql-backend.js';
@@ -11,8 +12,7 @@ interface Started {
   stop(): unknown;
 }
 
-/** A server of its own for each store whose locks live in leases or sessions, by the store's name. */
-export const FAULT_STORES: Readonly<Record<string, () => Promise<Started>>> = {
+const STORES = {
   redis: async () => {
     const backend = await RedisBackend.start();
     return { location: { redis: backend.url }, stop: () => backend.stop() };
@@ -37,4 +37,9 @@ export const FAULT_STORES: Readonly<Record<string, () => Promise<Started>>> = {
     const backend = await ZookeeperBackend.start();
     return { location: { zookeeper: backend.url }, stop: () => backend.stop() };
   },
-};
+} satisfies Record<string, () => Promise<Started>>;
+
+/** The available stores whose locks expire with a lease or a session, each with a function that starts its server. */
+export const FAULT_STORES = (Object.keys(STORES) as (keyof typeof STORES)[])
+  .filter((name) => hasServer(name))
+  .map((name): [name: string, start: () => Promise<Started>] => [name, STORES[name]]);

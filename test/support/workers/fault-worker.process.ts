@@ -33,7 +33,7 @@ export class FaultWorker extends WorkerProcess {
     return this.call('acquire', key, ttl);
   }
 
-  spinUntilStopped(gap: number): Promise<{ heldAfter: boolean; released: boolean }> {
-    return this.call('spinUntilStopped', gap);
+  suspendWhileHolding(): Promise<{ heldBefore: boolean; heldAfter: boolean; released: boolean }> {
+    return this.call('suspendWhileHolding');
   }
 }

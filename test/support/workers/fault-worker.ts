@@ -162,20 +162,12 @@ const commands = {
     single = await engine.acquire(backend, { ...NEVER, key, ttl, wait: 10_000 });
   },
 
-  /** Runs without a turn of the event loop until the process has been stopped and continued: what the next line sees. */
-  async spinUntilStopped(gap: number) {
-    let last = performance.now();
-    const start = last;
-    for (;;) {
-      const heldBefore = single!.held;
-      const now = performance.now();
-      if (now - last > gap) {
-        const heldAfter = single!.held;
-        return { heldAfter, released: await single!.release() };
-      }
-      if (!heldBefore) throw new Error(`the lock was lost after ${now - start} ms, before anybody stopped the process`);
-      last = now;
-    }
+  /** Suspends this process, and reports what it sees after SIGCONT, before any timer has run. */
+  async suspendWhileHolding() {
+    const heldBefore = single!.held;
+    process.kill(process.pid, 'SIGSTOP');
+    const heldAfter = single!.held;
+    return { heldBefore, heldAfter, released: await single!.release() };
   },
 };
 

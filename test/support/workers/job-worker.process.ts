@@ -15,7 +15,7 @@ export interface JobRun {
 
 export const JOB_RUNS = 'job-runs';
 /** ms */
-export const JOB_TTL = 1_500;
+export const JOB_TTL = 3_000;
 
 /** A process with the job, seen from the test that started it. */
 export class JobWorker extends WorkerProcess {

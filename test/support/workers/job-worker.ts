@@ -21,7 +21,8 @@ class Reports {
   @OnOneInstance({ key: 'report', ttl: JOB_TTL })
   @WithoutOverlapping()
   async report(): Promise<void> {
-    const run: JobRun = { tick: Math.round(Date.now() / 1_000), pid: process.pid, at: Date.now() };
+    // A timer may fire slightly early, or very late.
+    const run: JobRun = { tick: Math.floor((Date.now() + 20) / 1_000), pid: process.pid, at: Date.now() };
     await sleep(20);
     // What was paused in the middle of a run has lost the job.
     if (this.locks.current()?.held) await redis.rpush(JOB_RUNS, JSON.stringify(run));

@@ -7,11 +7,13 @@ import { onceSchema } from '../../lib/transaction/index.js';
 import { DeliveryWorker, type Answer } from '../support/workers/delivery-worker.process.js';
 import { PostgresServer } from '../support/servers/postgres-server.js';
 import { RedisServer } from '../support/servers/redis/redis-server.js';
+import { until } from '../support/servers/redis/redis-requests.js';
 import { say } from '../support/workers/say.js';
-import { faultSeed, SeededRandom } from '../support/workers/seeded-random.js';
+import { faultDuration, faultSeed, SeededRandom } from '../support/workers/seeded-random.js';
 
 const CALLBACKS = 10;
 const DELIVERIES = 50;
+const DURATION = faultDuration(5_000);
 
 test('each callback has its effect once, and each delivery the same answer', async () => {
   const seed = faultSeed();
@@ -26,17 +28,18 @@ test('each callback has its effect once, and each delivery the same answer', asy
   const workers: DeliveryWorker[] = [];
   const start = async () => void workers.push(await DeliveryWorker.start({ postgres: postgres.url, redis: redis.url }));
   const answers: Answer[] = [];
-  let left = CALLBACKS * DELIVERIES * 2;
+  let delivering = true;
 
   /** Until it is answered: the service repeats what was not. */
   const deliver = async (callback: string, by: Answer['by']): Promise<void> => {
-    await sleep(random.between(0, 6_000));
+    await sleep(random.between(0, DURATION));
+    const deadline = performance.now() + 60_000;
     for (;;) {
       try {
         answers.push({ callback, by, answer: await random.pick(workers).deliver(callback, by) });
-        left -= 1;
         return;
-      } catch {
+      } catch (error) {
+if (performance.now() > deadline) throw error;
         await sleep(100);
       }
     }
@@ -44,7 +47,7 @@ test('each callback has its effect once, and each delivery the same answer', asy
   let kills = 0;
   let restarts = 0;
   const strike = async (): Promise<void> => {
-    while (left > 0) {
+    while (delivering) {
       await sleep(random.between(300, 900));
       const worker = random.pick(workers);
       const fault = random.next();
@@ -71,7 +74,9 @@ test('each callback has its effect once, and each delivery the same answer', asy
     const deliveries = Array.from({ length: CALLBACKS * DELIVERIES }, (_, index) => String(index % CALLBACKS)).flatMap(
       (callback) => [deliver(callback, 'transaction'), deliver(callback, 'decorator')],
     );
-    await Promise.all([...deliveries, strike()]);
+    // The last fault must end before the clean-up, also when a delivery fails.
+await Promise.all([Promise.allSettled(deliveries).then(() => (delivering = false)), strike()]);
+await Promise.all(deliveries);
 
     const client = new Redis(redis.url);
     const inFlight = async () => {
@@ -80,8 +85,7 @@ test('each callback has its effect once, and each delivery the same answer', asy
       return (await Promise.all(records.map((record) => client.hexists(record, 'owner')))).includes(1);
     };
     // A process that was killed has left a lease, which ends by itself.
-    while (await inFlight()) await sleep(100);
-    client.disconnect();
+await until(async () => !(await inFlight()), 30_000).finally(() => client.disconnect());
 
     const { rows } = await database.query<{ callback: string; count: string }>(
       'SELECT callback, count(*) FROM effect GROUP BY callback ORDER BY callback',
@@ -111,4 +115,4 @@ test('each callback has its effect once, and each delivery the same answer', asy
     await database.end();
     await Promise.all([postgres.stop(), redis.stop()]);
   }
-}, 120_000);
+}, DURATION + 120_000);
