@@ -57,7 +57,10 @@ test(
     const end = performance.now() + DURATION;
     do {
       const killed = await interruptRun('SIGKILL');
-      workers.splice(workers.findIndex(({ pid }) => pid === killed.pid), 1);
+      workers.splice(
+        workers.findIndex(({ pid }) => pid === killed.pid),
+        1,
+      );
       await start(random.pick(SKEWS));
 
       const suspended = await interruptRun('SIGSTOP');

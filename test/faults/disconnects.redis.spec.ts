@@ -34,58 +34,62 @@ afterAll(async () => {
   await server.stop();
 });
 
-test('disconnects leave nothing behind', async () => {
-  const ports = workers.map(({ port }) => port);
-  const round = (count: number) => storm.send(stormRequests(random, count, ports, ids), AT_ONCE);
-  const outcomes = [await round(WARM_UP)];
-  const before = await calm();
-  const heaps = [before.map(({ heap }) => heap)];
-const end = performance.now() + DURATION;
-  for (let index = 0; index < MIN_ROUNDS || performance.now() < end; index += 1) {
-    outcomes.push(await round(ROUND));
-    heaps.push((await calm()).map(({ heap }) => heap));
-  }
-  const kept = await calm();
-  storm.end();
-  const after = await calm();
-  describeStorm(outcomes, heaps, after);
+test(
+  'disconnects leave nothing behind',
+  async () => {
+    const ports = workers.map(({ port }) => port);
+    const round = (count: number) => storm.send(stormRequests(random, count, ports, ids), AT_ONCE);
+    const outcomes = [await round(WARM_UP)];
+    const before = await calm();
+    const heaps = [before.map(({ heap }) => heap)];
+    const end = performance.now() + DURATION;
+    for (let index = 0; index < MIN_ROUNDS || performance.now() < end; index += 1) {
+      outcomes.push(await round(ROUND));
+      heaps.push((await calm()).map(({ heap }) => heap));
+    }
+    const kept = await calm();
+    storm.end();
+    const after = await calm();
+    describeStorm(outcomes, heaps, after);
 
-  // The storm was one: clients left in both places.
-  const { '200': served = 0, '423': contended = 0, left = 0, ...others } = sum(outcomes);
-  // The short wait may expire before the store replies, which gives a 503.
-expect(Object.keys(others).filter((status) => status !== '503')).toEqual([]);
-  expect(Math.min(served, contended, left)).toBeGreaterThan(0);
-  for (const { gone } of after) {
-    expect(Math.min(gone.waiting, gone.inBody)).toBeGreaterThan(0);
-    // Who has left gives up the place in the queue, unless the lock was on its way at that very moment.
-    expect(gone.before).toBeLessThan(gone.waiting / 20);
-  }
+    // The storm was one: clients left in both places.
+    const { '200': served = 0, '423': contended = 0, left = 0, ...others } = sum(outcomes);
+    // The short wait may expire before the store replies, which gives a 503.
+    expect(Object.keys(others).filter((status) => status !== '503')).toEqual([]);
+    expect(Math.min(served, contended, left)).toBeGreaterThan(0);
+    for (const { gone } of after) {
+      expect(Math.min(gone.waiting, gone.inBody)).toBeGreaterThan(0);
+      // Who has left gives up the place in the queue, unless the lock was on its way at that very moment.
+      expect(gone.before).toBeLessThan(gone.waiting / 20);
+    }
 
-  for (const report of after) {
-    expect(report.engine).toEqual({ queues: 0, holds: 0, pending: 0 });
-    expect(report.taken).toEqual([]);
-    expect(report.bodies.ended).toBe(report.bodies.begun);
-    expect(report.warnings).toEqual([]);
-    // A handful, that the runtime itself has not let go of yet.
-    expect(report.answersAlive).toBeLessThan(ROUND / 20);
-  }
-  expect((await redis.keys('*')).filter((key) => !key.endsWith(':fence'))).toEqual([]);
-  // Connections that have served hundreds of requests each. Node's own handful of listeners, and no more.
-  for (const { listeners } of kept) expect(listeners).toBeLessThanOrEqual(10);
-  const more = after.flatMap(({ resources }, index) =>
-    Object.entries(resources)
-      .map(([name, amount]) => ({ name, amount, before: before[index]?.resources[name] ?? 0 }))
-      .filter(({ amount, before }) => amount > before),
-  );
-  expect(more).toEqual([]);
-  for (const index of workers.keys()) {
-    const heap = heaps.map((round) => round[index] as number);
-    const grown = median(heap.slice(-3)) - median(heap.slice(-6, -3));
-    expect(grown / ((3 * ROUND) / workers.length)).toBeLessThan(GROWTH);
-  }
-  expect(workers.flatMap(({ failure }) => failure ?? [])).toEqual([]);
-  await Promise.all(workers.map((worker) => worker.stop()));
-}, DURATION + 180_000);
+    for (const report of after) {
+      expect(report.engine).toEqual({ queues: 0, holds: 0, pending: 0 });
+      expect(report.taken).toEqual([]);
+      expect(report.bodies.ended).toBe(report.bodies.begun);
+      expect(report.warnings).toEqual([]);
+      // A handful, that the runtime itself has not let go of yet.
+      expect(report.answersAlive).toBeLessThan(ROUND / 20);
+    }
+    expect((await redis.keys('*')).filter((key) => !key.endsWith(':fence'))).toEqual([]);
+    // Connections that have served hundreds of requests each. Node's own handful of listeners, and no more.
+    for (const { listeners } of kept) expect(listeners).toBeLessThanOrEqual(10);
+    const more = after.flatMap(({ resources }, index) =>
+      Object.entries(resources)
+        .map(([name, amount]) => ({ name, amount, before: before[index]?.resources[name] ?? 0 }))
+        .filter(({ amount, before }) => amount > before),
+    );
+    expect(more).toEqual([]);
+    for (const index of workers.keys()) {
+      const heap = heaps.map((round) => round[index] as number);
+      const grown = median(heap.slice(-3)) - median(heap.slice(-6, -3));
+      expect(grown / ((3 * ROUND) / workers.length)).toBeLessThan(GROWTH);
+    }
+    expect(workers.flatMap(({ failure }) => failure ?? [])).toEqual([]);
+    await Promise.all(workers.map((worker) => worker.stop()));
+  },
+  DURATION + 180_000,
+);
 
 /** What is left once every instance has done what it was asked for; fails when one does not come to an end. */
 async function calm(): Promise<StormReport[]> {
@@ -93,7 +97,9 @@ async function calm(): Promise<StormReport[]> {
   for (;;) {
     await sleep(100);
     const reports = await Promise.all(workers.map((worker) => worker.report()));
-    const busy = reports.filter(({ engine, taken }) => engine.queues + engine.holds + engine.pending > 0 || taken.length > 0);
+    const busy = reports.filter(
+      ({ engine, taken }) => engine.queues + engine.holds + engine.pending > 0 || taken.length > 0,
+    );
     if (busy.length === 0) return reports;
     if (performance.now() > deadline) {
       throw new Error(`FAULT_SEED=${seed}: left when all was done: ${JSON.stringify(busy)}`);

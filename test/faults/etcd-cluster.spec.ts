@@ -78,17 +78,21 @@ const faults: Record<string, Fault> = {
 };
 
 describe('etcd, three members', () => {
-  test('four processes with ten waiters each go on over whatever happens to the leader, the majority and the network', async () => {
-    const chaos = await start();
-const end = performance.now() + DURATION;
-do {
-for (const [name, cause] of Object.entries(faults)) await suffer(chaos, name, cause);
-} while (performance.now() < end);
-    const reports = await chaos.run.stop();
-    assertSound(chaos, 'etcd', seed, reports, 200);
-}, DURATION + 180_000);
+  test(
+    'four processes with ten waiters each go on over whatever happens to the leader, the majority and the network',
+    async () => {
+      const chaos = await start();
+      const end = performance.now() + DURATION;
+      do {
+        for (const [name, cause] of Object.entries(faults)) await suffer(chaos, name, cause);
+      } while (performance.now() < end);
+      const reports = await chaos.run.stop();
+      assertSound(chaos, 'etcd', seed, reports, 200);
+    },
+    DURATION + 180_000,
+  );
 
-test('tokens increase and all processes recover when a replaced leader resumes', async () => {
+  test('tokens increase and all processes recover when a replaced leader resumes', async () => {
     const chaos = await start();
     await suffer(chaos, 'the leader is stopped for longer than a session, and goes on', async () => {
       const leader = await cluster.leader();
@@ -99,46 +103,46 @@ test('tokens increase and all processes recover when a replaced leader resumes',
     const reports = await chaos.run.stop();
     const report = chaos.run.check();
     describeRun(chaos, 'etcd', seed, reports, report);
-// Before 3.5.13 such a leader revokes live sessions. Holds may then overlap until the holder is notified, and only fencing protects.
+    // Before 3.5.13 such a leader revokes live sessions. Holds may then overlap until the holder is notified, and only fencing protects.
     assert.deepEqual(report.fenceViolations, []);
     assert.deepEqual(chaos.run.failures(), []);
   }, 60_000);
 
-test('the lock of a killed process becomes free, but not before its session expires', async () => {
+  test('the lock of a killed process becomes free, but not before its session expires', async () => {
     const run = new FaultRun({ etcd: cluster.urls });
     runs.push(run);
     const [worker] = await run.start();
-const requestedAt = performance.now();
-await worker!.acquire('killed', SESSION);
-await run.kill(worker!);
-const hold = await engineOf(cluster.urls).acquire('killed', { wait: 20_000 });
-expect(performance.now() - requestedAt).toBeGreaterThanOrEqual(SESSION);
+    const requestedAt = performance.now();
+    await worker!.acquire('killed', SESSION);
+    await run.kill(worker!);
+    const hold = await engineOf(cluster.urls).acquire('killed', { wait: 20_000 });
+    expect(performance.now() - requestedAt).toBeGreaterThanOrEqual(SESSION);
     expect(await hold.release()).toBe(true);
   }, 30_000);
 
   test('a holder that is cut off from all members is notified before the next can be granted', async () => {
-const [cutOff, next] = [engineOf(proxied), engineOf(cluster.urls)];
-const key = 'cut off';
-const hold = await cutOff.acquire(key, { ttl: SESSION });
-const { signal } = hold;
-const waiting = next.acquire(key, { wait: 30_000 });
-await until(async () => (await cutOff.store.inspect(key))?.waiters === 1);
-for (const proxy of proxies) proxy.blackHole();
-const successor = await waiting;
-expect(signal.aborted).toBe(true);
-expect(successor.fencingToken).toBeGreaterThan(hold.fencingToken);
-for (const proxy of proxies) proxy.heal();
-const again = cutOff.acquire(key, { ttl: SESSION, wait: 30_000 });
-expect(await successor.release()).toBe(true);
-expect(await (await again).release()).toBe(true);
+    const [cutOff, next] = [engineOf(proxied), engineOf(cluster.urls)];
+    const key = 'cut off';
+    const hold = await cutOff.acquire(key, { ttl: SESSION });
+    const { signal } = hold;
+    const waiting = next.acquire(key, { wait: 30_000 });
+    await until(async () => (await cutOff.store.inspect(key))?.waiters === 1);
+    for (const proxy of proxies) proxy.blackHole();
+    const successor = await waiting;
+    expect(signal.aborted).toBe(true);
+    expect(successor.fencingToken).toBeGreaterThan(hold.fencingToken);
+    for (const proxy of proxies) proxy.heal();
+    const again = cutOff.acquire(key, { ttl: SESSION, wait: 30_000 });
+    expect(await successor.release()).toBe(true);
+    expect(await (await again).release()).toBe(true);
   }, 60_000);
 });
 
 async function start(): Promise<Chaos> {
   const run = new FaultRun({ etcd: proxied });
   runs.push(run);
-await run.start(4, options);
-await run.untilAllAcquire(10);
+  await run.start(4, options);
+  await run.untilAllAcquire(10);
   return new Chaos(run, options, seed);
 }
 
@@ -147,7 +151,7 @@ async function suffer(chaos: Chaos, name: string, cause: Fault): Promise<void> {
   await cause(chaos);
   chaos.caused.push(name);
   const over = performance.now();
-await chaos.run.untilAllAcquire(10);
+  await chaos.run.untilAllAcquire(10);
   say(`etcd: ${name}; all work again ${Math.round(performance.now() - over)} ms after its end`);
 }
 

@@ -22,8 +22,11 @@ test('forty callers in four processes take turns on one hot key, without overlap
   await run.stop();
   expect(run.check()).toMatchObject({ overlaps: [], fenceViolations: [] });
 
-  const callers = run.events().filter(({ type, at }) => type === 'acquired' && at > from && at < to)
-    .sort((a, b) => Number(a.at - b.at)).map((event) => event.process);
+  const callers = run
+    .events()
+    .filter(({ type, at }) => type === 'acquired' && at > from && at < to)
+    .sort((a, b) => Number(a.at - b.at))
+    .map((event) => event.process);
   expect(new Set(callers).size).toBe(PROCESSES * CALLERS);
   // A turn is a series of holds in one process. Its length depends on the CPU, but the order of turns depends on the queue.
   const turns = callers.map((caller) => caller.split(':')[0]).filter((pid, index, all) => pid !== all[index - 1]);

@@ -15,104 +15,109 @@ const CALLBACKS = 10;
 const DELIVERIES = 50;
 const DURATION = faultDuration(5_000);
 
-test('each callback has its effect once, and each delivery the same answer', async () => {
-  const seed = faultSeed();
-  const random = new SeededRandom(seed);
-  // Nothing that either server has confirmed may be lost by its restart.
-  const [postgres, redis] = await Promise.all([
-    PostgresServer.start({ synchronous_commit: 'on' }),
-    RedisServer.start({ persist: true }),
-  ]);
-  const database = new pg.Pool({ connectionString: postgres.url });
-  database.on('error', () => undefined);
-  const workers: DeliveryWorker[] = [];
-  const start = async () => void workers.push(await DeliveryWorker.start({ postgres: postgres.url, redis: redis.url }));
-  const answers: Answer[] = [];
-  let delivering = true;
+test(
+  'each callback has its effect once, and each delivery the same answer',
+  async () => {
+    const seed = faultSeed();
+    const random = new SeededRandom(seed);
+    // Nothing that either server has confirmed may be lost by its restart.
+    const [postgres, redis] = await Promise.all([
+      PostgresServer.start({ synchronous_commit: 'on' }),
+      RedisServer.start({ persist: true }),
+    ]);
+    const database = new pg.Pool({ connectionString: postgres.url });
+    database.on('error', () => undefined);
+    const workers: DeliveryWorker[] = [];
+    const start = async () =>
+      void workers.push(await DeliveryWorker.start({ postgres: postgres.url, redis: redis.url }));
+    const answers: Answer[] = [];
+    let delivering = true;
 
-  /** Until it is answered: the service repeats what was not. */
-  const deliver = async (callback: string, by: Answer['by']): Promise<void> => {
-    await sleep(random.between(0, DURATION));
-    const deadline = performance.now() + 60_000;
-    for (;;) {
-      try {
-        answers.push({ callback, by, answer: await random.pick(workers).deliver(callback, by) });
-        return;
-      } catch (error) {
-if (performance.now() > deadline) throw error;
-        await sleep(100);
+    /** Until it is answered: the service repeats what was not. */
+    const deliver = async (callback: string, by: Answer['by']): Promise<void> => {
+      await sleep(random.between(0, DURATION));
+      const deadline = performance.now() + 60_000;
+      for (;;) {
+        try {
+          answers.push({ callback, by, answer: await random.pick(workers).deliver(callback, by) });
+          return;
+        } catch (error) {
+          if (performance.now() > deadline) throw error;
+          await sleep(100);
+        }
       }
-    }
-  };
-  let kills = 0;
-  let restarts = 0;
-  const strike = async (): Promise<void> => {
-    while (delivering) {
-      await sleep(random.between(300, 900));
-      const worker = random.pick(workers);
-      const fault = random.next();
-      if (fault < 0.35) {
-        await random.pick([postgres, redis]).restart();
-        restarts += 1;
-      } else if (fault < 0.7) {
-        workers.splice(workers.indexOf(worker), 1);
-        await worker.kill();
-        kills += 1;
-        await start();
-      } else {
-        worker.pause();
-        await sleep(random.between(200, 1_500));
-        worker.resume();
-      }
-    }
-  };
-
-  try {
-    for (const text of onceSchema('postgres')) await database.query(text);
-    await database.query('CREATE TABLE effect (callback text NOT NULL, answer text NOT NULL)');
-    await Promise.all([start(), start(), start()]);
-    const deliveries = Array.from({ length: CALLBACKS * DELIVERIES }, (_, index) => String(index % CALLBACKS)).flatMap(
-      (callback) => [deliver(callback, 'transaction'), deliver(callback, 'decorator')],
-    );
-    // The last fault must end before the clean-up, also when a delivery fails.
-await Promise.all([Promise.allSettled(deliveries).then(() => (delivering = false)), strike()]);
-await Promise.all(deliveries);
-
-    const client = new Redis(redis.url);
-    const inFlight = async () => {
-      const records = await client.keys('idempotency:record:*');
-      expect(records).toHaveLength(CALLBACKS);
-      return (await Promise.all(records.map((record) => client.hexists(record, 'owner')))).includes(1);
     };
-    // A process that was killed has left a lease, which ends by itself.
-await until(async () => !(await inFlight()), 30_000).finally(() => client.disconnect());
-
-    const { rows } = await database.query<{ callback: string; count: string }>(
-      'SELECT callback, count(*) FROM effect GROUP BY callback ORDER BY callback',
-    );
-    const effects = (by: string) =>
-      rows.filter(({ callback }) => callback.startsWith(by)).map(({ count }) => Number(count));
-    const repeated = effects('decorator').reduce((sum, count) => sum + count - 1, 0);
-    say(
-      `idempotency, FAULT_SEED=${seed}: ${answers.length} deliveries of ${CALLBACKS} callbacks, ${kills} processes killed, ${restarts} restarts of a server; ` +
-        `by decorator ${repeated} bodies ran again`,
-    );
-    expect({ seed, effects: effects('transaction') }).toEqual({ seed, effects: Array(CALLBACKS).fill(1) });
-    // Between the effect and its record there is a gap, which a kill or a pause may hit.
-    expect(effects('decorator')).toHaveLength(CALLBACKS);
-    for (const by of ['transaction', 'decorator'] as const) {
-      for (let callback = 0; callback < CALLBACKS; callback += 1) {
-        const given = answers.filter((answer) => answer.by === by && answer.callback === String(callback));
-        expect({ seed, by, answers: new Set(given.map(({ answer }) => answer)).size }).toEqual({
-          seed,
-          by,
-          answers: 1,
-        });
+    let kills = 0;
+    let restarts = 0;
+    const strike = async (): Promise<void> => {
+      while (delivering) {
+        await sleep(random.between(300, 900));
+        const worker = random.pick(workers);
+        const fault = random.next();
+        if (fault < 0.35) {
+          await random.pick([postgres, redis]).restart();
+          restarts += 1;
+        } else if (fault < 0.7) {
+          workers.splice(workers.indexOf(worker), 1);
+          await worker.kill();
+          kills += 1;
+          await start();
+        } else {
+          worker.pause();
+          await sleep(random.between(200, 1_500));
+          worker.resume();
+        }
       }
+    };
+
+    try {
+      for (const text of onceSchema('postgres')) await database.query(text);
+      await database.query('CREATE TABLE effect (callback text NOT NULL, answer text NOT NULL)');
+      await Promise.all([start(), start(), start()]);
+      const deliveries = Array.from({ length: CALLBACKS * DELIVERIES }, (_, index) =>
+        String(index % CALLBACKS),
+      ).flatMap((callback) => [deliver(callback, 'transaction'), deliver(callback, 'decorator')]);
+      // The last fault must end before the clean-up, also when a delivery fails.
+      await Promise.all([Promise.allSettled(deliveries).then(() => (delivering = false)), strike()]);
+      await Promise.all(deliveries);
+
+      const client = new Redis(redis.url);
+      const inFlight = async () => {
+        const records = await client.keys('idempotency:record:*');
+        expect(records).toHaveLength(CALLBACKS);
+        return (await Promise.all(records.map((record) => client.hexists(record, 'owner')))).includes(1);
+      };
+      // A process that was killed has left a lease, which ends by itself.
+      await until(async () => !(await inFlight()), 30_000).finally(() => client.disconnect());
+
+      const { rows } = await database.query<{ callback: string; count: string }>(
+        'SELECT callback, count(*) FROM effect GROUP BY callback ORDER BY callback',
+      );
+      const effects = (by: string) =>
+        rows.filter(({ callback }) => callback.startsWith(by)).map(({ count }) => Number(count));
+      const repeated = effects('decorator').reduce((sum, count) => sum + count - 1, 0);
+      say(
+        `idempotency, FAULT_SEED=${seed}: ${answers.length} deliveries of ${CALLBACKS} callbacks, ${kills} processes killed, ${restarts} restarts of a server; ` +
+          `by decorator ${repeated} bodies ran again`,
+      );
+      expect({ seed, effects: effects('transaction') }).toEqual({ seed, effects: Array(CALLBACKS).fill(1) });
+      // Between the effect and its record there is a gap, which a kill or a pause may hit.
+      expect(effects('decorator')).toHaveLength(CALLBACKS);
+      for (const by of ['transaction', 'decorator'] as const) {
+        for (let callback = 0; callback < CALLBACKS; callback += 1) {
+          const given = answers.filter((answer) => answer.by === by && answer.callback === String(callback));
+          expect({ seed, by, answers: new Set(given.map(({ answer }) => answer)).size }).toEqual({
+            seed,
+            by,
+            answers: 1,
+          });
+        }
+      }
+    } finally {
+      await Promise.all(workers.map((worker) => worker.kill()));
+      await database.end();
+      await Promise.all([postgres.stop(), redis.stop()]);
     }
-  } finally {
-    await Promise.all(workers.map((worker) => worker.kill()));
-    await database.end();
-    await Promise.all([postgres.stop(), redis.stop()]);
-  }
-}, DURATION + 120_000);
+  },
+  DURATION + 120_000,
+);

@@ -53,7 +53,10 @@ test(
     } while (performance.now() < end);
 
     const all = await runs();
-    const takeovers = all.slice(1).map((to, index) => ({ from: all[index]!, to })).filter(({ from, to }) => from.pid !== to.pid);
+    const takeovers = all
+      .slice(1)
+      .map((to, index) => ({ from: all[index]!, to }))
+      .filter(({ from, to }) => from.pid !== to.pid);
     say(`job: ${all.length} runs, takeovers after ${takeovers.map(({ from, to }) => to.at - from.at).join(', ')} ms`);
     expect(workers.flatMap(({ failure }) => failure ?? [])).toEqual([]);
     expect(takeovers).toHaveLength(faults);

@@ -34,34 +34,34 @@ test.each(FAULT_STORES)(
     try {
       await Promise.all([enter(), enter(), enter()]);
       const stepped: number[] = [];
-const killed: number[] = [];
-const paused: number[] = [];
-const end = performance.now() + DURATION;
-do {
-  killed.push(await handOver((leader) => run.kill(leader)));
-  await enter();
-  let suspended: FaultWorker | undefined;
-  paused.push(await handOver(async (leader) => (suspended = leader).pause()));
-  suspended?.resume();
-  for (let round = 0; round < 3; round += 1) stepped.push(await handOver((leader) => leader.stepDown()));
-} while (performance.now() < end);
+      const killed: number[] = [];
+      const paused: number[] = [];
+      const end = performance.now() + DURATION;
+      do {
+        killed.push(await handOver((leader) => run.kill(leader)));
+        await enter();
+        let suspended: FaultWorker | undefined;
+        paused.push(await handOver(async (leader) => (suspended = leader).pause()));
+        suspended?.resume();
+        for (let round = 0; round < 3; round += 1) stepped.push(await handOver((leader) => leader.stepDown()));
+      } while (performance.now() < end);
       await run.stop();
       say(`leaders on ${name}: ${show('step-down', stepped)}; ${show('SIGKILL', killed)}; ${show('pause', paused)}`);
       const { overlaps, fenceViolations } = run.check();
       expect({ overlaps, fenceViolations }).toEqual({ overlaps: [], fenceViolations: [] });
-expect(run.failures()).toEqual([]);
+      expect(run.failures()).toEqual([]);
     } finally {
       await run.end();
       await stop();
     }
   },
-DURATION + 120_000,
+  DURATION + 120_000,
 );
 
 async function leaderOf(run: FaultRun, after: bigint) {
-const terms = () => run.events().filter(({ type, token }) => type === 'acquired' && token > after);
-await until(() => terms().length > 0, 30_000);
-return terms().reduce((a, b) => (a.token > b.token ? a : b));
+  const terms = () => run.events().filter(({ type, token }) => type === 'acquired' && token > after);
+  await until(() => terms().length > 0, 30_000);
+  return terms().reduce((a, b) => (a.token > b.token ? a : b));
 }
 
 function show(what: string, times: readonly number[]): string {

@@ -26,7 +26,7 @@ test.each(FAULT_STORES)(
     const run = new FaultRun(location);
     try {
       await run.start(3, options);
-await run.untilAllAcquire(5);
+      await run.untilAllAcquire(5);
       const chaos = new Chaos(run, options, seed);
       await chaos.rage(processFaults, DURATION);
       await run.untilAllAcquire(5);

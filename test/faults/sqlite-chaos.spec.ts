@@ -34,7 +34,7 @@ test(
     const run = new FaultRun({ sqlite: backend.filename });
     runs.push(run);
     await run.start(3, options);
-await run.untilAllAcquire(20);
+    await run.untilAllAcquire(20);
     const chaos = new Chaos(run, options, seed);
     await rageOnBothSides(chaos, seed, fileFaults, DURATION);
     await run.untilAllAcquire(20);

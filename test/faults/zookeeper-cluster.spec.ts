@@ -48,14 +48,14 @@ describe('zookeeper, three servers', () => {
       cleanUps.push(() => run.end());
       await run.start(4, options);
       const chaos = new Chaos(run, options, seed);
-const faults = faultsOf(cluster);
-for (const [name, cause] of Object.entries(faults)) {
-await run.untilAllAcquire(10);
-chaos.caused.push(name);
-await cause(chaos);
-}
-await chaos.rage(faults, DURATION);
-await run.untilAllAcquire(20);
+      const faults = faultsOf(cluster);
+      for (const [name, cause] of Object.entries(faults)) {
+        await run.untilAllAcquire(10);
+        chaos.caused.push(name);
+        await cause(chaos);
+      }
+      await chaos.rage(faults, DURATION);
+      await run.untilAllAcquire(20);
       for (const key of options.keys) {
         const owners = (await queueAt(cluster, key)).map((name) => name.slice(0, 32));
         assert.equal(new Set(owners).size, owners.length, `somebody stands in the queue twice: ${owners.join(', ')}`);
@@ -88,7 +88,7 @@ await run.untilAllAcquire(20);
     const hold = await holder.acquire('cut');
     const told = once(hold.signal, 'abort').then(() => performance.now());
     const next = others.acquire('cut', { wait: 20_000 }).then((lock) => ({ lock, at: performance.now() }));
-await until(async () => (await holder.store.inspect('cut'))?.waiters === 1);
+    await until(async () => (await holder.store.inspect('cut'))?.waiters === 1);
     for (const proxy of cluster.proxies) proxy.blackHole();
     const toldAt = await told;
     // It is the server that is wrong, not gone.

@@ -8,24 +8,39 @@ import { postgresRecords } from '../../../lib/stores/postgres/index.js';
 import { redisRecords } from '../../../lib/stores/redis/index.js';
 import { sqliteRecords } from '../../../lib/stores/sqlite/index.js';
 import { recordConformance } from '../../../lib/testing/index.js';
+import { hasServer } from '../../support/servers/available.js';
 import { sharedMysql } from '../../support/servers/mysql-server.js';
 import { sharedPostgres } from '../../support/servers/postgres-server.js';
 import { sharedRedis } from '../../support/servers/redis/redis-server.js';
 
-const [redis, postgres, mariadb] = await Promise.all([sharedRedis(), sharedPostgres(), sharedMysql()]);
-const folder = mkdtempSync(join(tmpdir(), 'records-'));
 const memory = memoryRecords();
-afterAll(async () => {
-  await Promise.all([redis.stop(), postgres.stop(), mariadb.stop()]);
-  rmSync(folder, { recursive: true });
-});
 
 // Another process has no share in it: its records stay when one of its users closes them.
 recordConformance('memory', () => Object.assign(Object.create(memory) as typeof memory, shared()));
-recordConformance('redis', () => redisRecords({ url: redis.url }));
-recordConformance('postgres', () => postgresRecords({ connection: postgres.url }));
-recordConformance('mysql', () => mysqlRecords({ connection: mariadb.url }));
-recordConformance('sqlite', () => sqliteRecords({ filename: join(folder, 'records.db') }));
+
+if (hasServer('redis')) {
+  const server = await sharedRedis();
+  afterAll(() => server.stop());
+  recordConformance('redis', () => redisRecords({ url: server.url }));
+}
+
+if (hasServer('postgres')) {
+  const server = await sharedPostgres();
+  afterAll(() => server.stop());
+  recordConformance('postgres', () => postgresRecords({ connection: server.url }));
+}
+
+if (hasServer('mysql')) {
+  const server = await sharedMysql();
+  afterAll(() => server.stop());
+  recordConformance('mysql', () => mysqlRecords({ connection: server.url }));
+}
+
+if (hasServer('sqlite')) {
+  const folder = mkdtempSync(join(tmpdir(), 'records-'));
+  afterAll(() => rmSync(folder, { recursive: true }));
+  recordConformance('sqlite', () => sqliteRecords({ filename: join(folder, 'records.db') }));
+}
 
 function shared() {
   const { acquire, complete, release, extend, watch } = memory;

@@ -6,7 +6,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { LockStore } from '../../../lib/index.js';
-import { lockStoreOf, type NestjsLockStore } from '../../../lib/integrations/nestjs-locks/index.js';
+import {
+  lockStoreOf,
+  type NestjsLockResult,
+  type NestjsLockStore,
+} from '../../../lib/integrations/nestjs-locks/index.js';
 import { etcdStore } from '../../../lib/stores/etcd/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { mysqlStore } from '../../../lib/stores/mysql/index.js';
@@ -15,6 +19,8 @@ import { redisStore } from '../../../lib/stores/redis/index.js';
 import { redlockStore } from '../../../lib/stores/redlock/index.js';
 import { zookeeperStore } from '../../../lib/stores/zookeeper/index.js';
 import { sqliteStore } from '../../../lib/stores/sqlite/index.js';
+import { hasServer } from '../../support/servers/available.js';
+import { until } from '../../support/servers/redis/redis-requests.js';
 import { EtcdServer } from '../../support/servers/etcd-server.js';
 import { sharedMysql } from '../../support/servers/mysql-server.js';
 import { memoryProcess } from '../../support/workers/memory-process.js';
@@ -22,6 +28,9 @@ import { sharedPostgres } from '../../support/servers/postgres-server.js';
 import { sharedRedis } from '../../support/servers/redis/redis-server.js';
 
 const MONTH = 30 * 24 * 3_600_000;
+const TTL = 2_000;
+
+const tokenOf = (result: NestjsLockResult): number => (result.acquired ? result.fencingToken : NaN);
 
 interface Backend {
   create(): LockStore;
@@ -58,19 +67,24 @@ const backends: Record<string, () => Promise<Backend>> = {
   },
 };
 
-describe.each(Object.entries(backends))('%s as a store of @nestjs/locks', (_, start) => {
+const available = Object.entries(backends).filter(([name]) => hasServer(name));
+
+describe.each(available)('%s as a store of @nestjs/locks', (_, start) => {
   let backend: Backend;
   let stores: readonly [NestjsLockStore, NestjsLockStore];
   const key = () => `key ${randomUUID()}`;
 
+  /** Returns the tokens that 32 concurrent callers were granted. */
+  async function race(name: string): Promise<number[]> {
+    const calls = Array.from({ length: 32 }, (_, index) => stores[index % 2]!.acquire(name, `${index}`, 10_000));
+    return (await Promise.all(calls)).filter(({ acquired }) => acquired).map(tokenOf);
+  }
+
   beforeAll(async () => {
     backend = await start();
-    // The first store loads the client and creates the tables. On a busy machine that takes longer than a single try waits.
-    const first = lockStoreOf(backend.create());
-    await first.open();
-    await first.close();
     stores = [lockStoreOf(backend.create()), lockStoreOf(backend.create())];
-  });
+    for (const store of stores) await store.open();
+  }, 60_000);
   afterAll(async () => {
     await Promise.all(stores.map((store) => store.close()));
     await backend.stop?.();
@@ -99,43 +113,38 @@ describe.each(Object.entries(backends))('%s as a store of @nestjs/locks', (_, st
     expect(await b.acquire(name, 'two', 10_000)).toMatchObject({ acquired: true });
   });
 
-  it('gives larger tokens across releases and expiries', async () => {
+  it('gives larger tokens across releases', async () => {
     const name = key();
     let last = 0;
-    for (let round = 0; round < 6; round += 1) {
-      const store = stores[round % 2]!;
-      const result = await store.acquire(name, `owner ${round}`, round % 3 === 0 ? 400 : 10_000);
-      const token = result.acquired ? result.fencingToken : NaN;
+    for (const store of [...stores, ...stores]) {
+      const token = tokenOf(await store.acquire(name, 'one', 10_000));
       expect(token).toBeGreaterThan(last);
       last = token;
-      if (round % 3 === 0) await sleep(600);
-      else expect(await store.release(name, `owner ${round}`)).toBe(true);
+      expect(await store.release(name, 'one')).toBe(true);
     }
   });
 
-  it('an expired lock is free, and does not come back by a renewal; a renewed one lasts', async () => {
+  it('grants a free key to exactly one of 32 callers', async () => {
+    expect(await race(key())).toHaveLength(1);
+  });
+
+  it('keeps a renewed lock, and grants an expired one to exactly one caller, with a larger token', async () => {
     const [a, b] = stores;
-    const [short, kept] = [key(), key()];
-    await a.acquire(short, 'one', 1_000);
-    await a.acquire(kept, 'one', 1_000);
-    await sleep(600);
-    expect(await a.renew(kept, 'one', 1_000)).toBe(true);
-    await sleep(600);
-    expect([await a.renew(short, 'one', 1_000), await a.release(short, 'one')]).toEqual([false, false]);
-    expect(await b.acquire(short, 'two', 2_000)).toMatchObject({ acquired: true });
-    expect(await b.acquire(kept, 'two', 2_000)).toEqual({ acquired: false });
-  });
-
-  it('of 32 callers exactly one wins, a free key and an expired one', async () => {
-    for (const expired of [false, true]) {
-      const name = key();
-      if (expired) {
-        await stores[0].acquire(name, 'gone', 500);
-        await sleep(700);
-      }
-      const race = Array.from({ length: 32 }, (_, index) => stores[index % 2]!.acquire(name, `${index}`, 10_000));
-      expect((await Promise.all(race)).filter(({ acquired }) => acquired)).toHaveLength(1);
-    }
+    const [expiring, renewed] = [key(), key()];
+    await a.acquire(renewed, 'one', 1.5 * TTL);
+    const token = tokenOf(await a.acquire(expiring, 'one', 1.5 * TTL));
+    let winners: number[] = [];
+    await until(async () => {
+      // Both leases age, and one is renewed. The shorter ttl fits into an etcd session even after a late keep-alive.
+      await sleep(TTL / 6);
+      expect(await a.renew(renewed, 'one', TTL)).toBe(true);
+      winners = await race(expiring);
+      return winners.length > 0;
+    }, 20_000);
+    expect(winners).toHaveLength(1);
+    expect(winners[0]).toBeGreaterThan(token);
+    expect([await a.renew(expiring, 'one', TTL), await a.release(expiring, 'one')]).toEqual([false, false]);
+    expect(await b.acquire(renewed, 'two', TTL)).toEqual({ acquired: false });
   });
 
   it('keeps keys apart exactly, and takes long ones and a month', async () => {

@@ -7,7 +7,15 @@ import { Redis } from 'ioredis';
 import { DistributedLock, LockModule, LockService } from '../../../lib/index.js';
 import { redisStore } from '../../../lib/stores/redis/index.js';
 import { answerCalls } from './answer-calls.js';
-import { JOB, LAST_TICK, LINES, SIGNALS, type CronLine, type CronReport, type CronWorkerConfig } from './cron-worker.config.js';
+import {
+  JOB,
+  LAST_TICK,
+  LINES,
+  SIGNALS,
+  type CronLine,
+  type CronReport,
+  type CronWorkerConfig,
+} from './cron-worker.config.js';
 
 const config = JSON.parse(process.argv[2]!) as CronWorkerConfig;
 // The scheduler goes by the wall clock, and those of a fleet differ.
@@ -36,8 +44,8 @@ class Reports {
 
   @Cron(CronExpression.EVERY_SECOND, { name: 'report' })
   onTick(): void {
- calls.push(this.report(hostTime()));
- }
+    calls.push(this.report(hostTime()));
+  }
 
   @DistributedLock('report', { wait: 0, onContended: 'skip', minHold: JOB.minHold, ttl: JOB.ttl })
   async report(calledAt: number): Promise<void> {
@@ -45,7 +53,14 @@ class Reports {
     const tick = Math.round(Date.now() / JOB.period);
     const lock = this.locks.current()!;
     const line = (type: CronLine['type']) =>
-      JSON.stringify({ type, tick, pid: process.pid, token: String(lock.fencingToken), at, calledAt } satisfies CronLine);
+      JSON.stringify({
+        type,
+        tick,
+        pid: process.pid,
+        token: String(lock.fencingToken),
+        at,
+        calledAt,
+      } satisfies CronLine);
 
     // Two steps, read and write, that only the lock keeps together.
     if (Number(await redis.get(LAST_TICK)) >= tick) {

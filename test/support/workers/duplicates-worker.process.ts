@@ -4,13 +4,6 @@ export interface DuplicatesWorkerConfig {
   readonly redis: string;
 }
 
-/** What a worker's calls with one key came to. Times are those of the host's clock, in ms. */
-export interface Duplicates {
-  /** When the bodies that ran here have ended. */
-  readonly ended: readonly number[];
-  readonly lastAnswerAt: number;
-}
-
 /** A process that calls many times with the same key, seen from the test that started it. */
 export class DuplicatesWorker extends WorkerProcess {
   static async start(config: DuplicatesWorkerConfig): Promise<DuplicatesWorker> {
@@ -19,8 +12,8 @@ export class DuplicatesWorker extends WorkerProcess {
     return worker;
   }
 
-  /** @param duration ms that a body takes */
-  callAtOnce(key: string, calls: number, duration: number): Promise<Duplicates> {
+  /** Returns the result of each call. A run takes `duration` ms, and has a unique result. */
+  callAtOnce(key: string, calls: number, duration: number): Promise<string[]> {
     return this.call('callAtOnce', key, calls, duration);
   }
 }

@@ -12,7 +12,7 @@ interface Started {
   stop(): unknown;
 }
 
-const STORES = {
+const STORES: Record<string, () => Promise<Started>> = {
   redis: async () => {
     const backend = await RedisBackend.start();
     return { location: { redis: backend.url }, stop: () => backend.stop() };
@@ -37,9 +37,7 @@ const STORES = {
     const backend = await ZookeeperBackend.start();
     return { location: { zookeeper: backend.url }, stop: () => backend.stop() };
   },
-} satisfies Record<string, () => Promise<Started>>;
+};
 
 /** The available stores whose locks expire with a lease or a session, each with a function that starts its server. */
-export const FAULT_STORES = (Object.keys(STORES) as (keyof typeof STORES)[])
-  .filter((name) => hasServer(name))
-  .map((name): [name: string, start: () => Promise<Started>] => [name, STORES[name]]);
+export const FAULT_STORES = Object.entries(STORES).filter(([name]) => hasServer(name));

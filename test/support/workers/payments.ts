@@ -37,7 +37,7 @@ export async function startPayments(postgres: string, reach: (moment: Moment) =>
 
   @Injectable()
   class Service {
-    @Idempotent('payment:<key>', { lockTtl: 500 })
+    @Idempotent('payment:<key>', { lockTtl: 2_000 })
     byDecorator(key: string): Promise<string> {
       return effect(pool, key);
     }

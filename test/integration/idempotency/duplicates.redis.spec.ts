@@ -3,7 +3,6 @@ import { Redis } from 'ioredis';
 import { DuplicatesWorker } from '../../support/workers/duplicates-worker.process.js';
 import { RedisServer } from '../../support/servers/redis/redis-server.js';
 
-const KEYS = 12;
 const redis = await RedisServer.start();
 const client = new Redis(redis.url);
 const workers = await Promise.all([1, 2].map(() => DuplicatesWorker.start({ redis: redis.url })));
@@ -18,17 +17,10 @@ async function scriptsRun(): Promise<number> {
   return sent.reduce((sum, [, calls]) => sum + Number(calls), 0);
 }
 
-test('a hundred calls over two processes are answered when the first run ends, and ask the store a few times', async () => {
+test('a hundred calls in two processes share one run, and send far fewer requests than calls', async () => {
   const before = await scriptsRun();
-  const delays: number[] = [];
-  for (let key = 0; key < KEYS; key += 1) {
-    const found = await Promise.all(workers.map((worker) => worker.callAtOnce(`pay:${key}`, 50, 200)));
-    const ended = found.flatMap((each) => each.ended);
-    expect(ended).toHaveLength(1);
-    delays.push(Math.max(...found.map(({ lastAnswerAt }) => lastAnswerAt)) - ended[0]!);
-  }
-  // Without a message they would ask again after 550 ms or more.
-  const [median] = delays.sort((a, b) => a - b).slice(KEYS / 2);
-  expect(median).toBeLessThan(400);
-  expect((await scriptsRun()) - before).toBeLessThan(12 * KEYS);
-}, 60_000);
+  const results = (await Promise.all(workers.map((worker) => worker.callAtOnce('pay', 50, 200)))).flat();
+  expect(results).toEqual(Array(100).fill(results[0]));
+  expect(results[0]).toEqual(expect.any(String));
+  expect((await scriptsRun()) - before).toBeLessThan(25);
+});

@@ -5,6 +5,7 @@ import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { modeOf, type LockStore } from '../../lib/core/contract/index.js';
 import { ownerToken } from '../../lib/core/engine/owner-token.js';
 import { sqliteStore } from '../../lib/stores/sqlite/index.js';
+import { compiled } from '../support/compiled.js';
 import { SqliteBackend } from '../support/servers/sqlite-backend.js';
 
 const backend = new SqliteBackend();
@@ -19,7 +20,7 @@ afterAll(async () => {
 
 /** Runs the command as an operator does. @param input what is typed. A function is called once a question is there */
 async function run(args: readonly string[], input: string | (() => Promise<string>) = '') {
-  const command = ['--disable-warning=ExperimentalWarning', '--import', 'tsx', 'lib/cli/main.ts', ...args];
+  const command = ['--disable-warning=ExperimentalWarning', compiled('lib/cli/main.ts'), ...args];
   const child = spawn(process.execPath, command, { env: { ...process.env, NODE_OPTIONS: '' } });
   if (typeof input === 'string') child.stdin.end(input);
   else child.stdout.once('data', () => void input().then((typed) => child.stdin.end(typed)));
@@ -29,7 +30,7 @@ async function run(args: readonly string[], input: string | (() => Promise<strin
 
 async function take(key: string, label: string, limit = 1) {
   const controller = new AbortController();
-  const request = { key, owner: ownerToken(), label, mode: modeOf(limit), ttl: 60_000, wait: false };
+  const request = { key, owner: ownerToken(), label, mode: modeOf(limit), ttl: 600_000, wait: false };
   const result = await store.acquire({ ...request, signal: controller.signal, onStatus: () => undefined });
   expect(result.acquired).toBe(true);
 }

@@ -7,13 +7,11 @@ import { afterEach, expect, it } from '@jest/globals';
 import { Etcd3 } from 'etcd3';
 import { etcdStore, type EtcdLockStore, type EtcdStoreOptions } from '../../../lib/stores/etcd/index.js';
 import { EtcdServer } from '../../support/servers/etcd-server.js';
-import { handOver } from '../../support/hand-over.js';
 import { request, take, until } from '../../support/servers/redis/redis-requests.js';
 import { freePort } from '../../support/servers/redis/redis-server.js';
 import { ServerProcess } from '../../support/servers/server-process.js';
 
 const USER = { username: 'app', password: 'hunter2' };
-const POLL = 20_000;
 const key = 'a key';
 const ends: (() => unknown)[] = [];
 
@@ -23,7 +21,7 @@ afterEach(async () => {
 
 /** Stores stand for processes. */
 async function open(options: EtcdStoreOptions): Promise<EtcdLockStore & { readonly heard: string[] }> {
-  const store = etcdStore({ pollInterval: POLL, commandTimeout: '2s', ...options });
+  const store = etcdStore({ pollInterval: '1h', commandTimeout: '10s', ...options });
   const heard: string[] = [];
   store.onWarning = (warning) => heard.push(warning);
   ends.push(() => store.close());
@@ -39,7 +37,7 @@ async function startWithLogins(): Promise<{ server: EtcdServer; root: Etcd3 }> {
   execFileSync('openssl', ['genrsa', '-out', priv, '2048'], { stdio: 'ignore' });
   execFileSync('openssl', ['rsa', '-in', priv, '-pubout', '-out', pub], { stdio: 'ignore' });
   const token = `jwt,pub-key=${pub},priv-key=${priv},sign-method=RS256,ttl=3s`;
-  const server = await EtcdServer.start({ args: ['--auth-token', token] });
+  const server = await EtcdServer.start({ args: ['--auth-token', token, '--bcrypt-cost', '4'] });
   ends.push(() => server.stop());
   const open = new Etcd3({ hosts: server.url });
   ends.push(() => open.close());
@@ -58,6 +56,17 @@ async function startWithLogins(): Promise<{ server: EtcdServer; root: Etcd3 }> {
   return { server, root };
 }
 
+/** Resolves only if a watch wakes the waiter, because the stores practically never poll. */
+async function handOver(from: EtcdLockStore, to: EtcdLockStore): Promise<void> {
+  const hold = await take(from, key, { ttl: 30_000 });
+  const waiting = take(to, key, { wait: true, ttl: 30_000 });
+  await until(async () => (await from.inspect(key))?.waiters === 1);
+  // A waiter reads again when its watch starts. The release must come later to depend on the watch.
+  await sleep(200);
+  expect(await hold.release()).toBe(true);
+  expect(await (await waiting).release()).toBe(true);
+}
+
 it('wakes waiters after the login with which its watch stream was opened has expired', async () => {
   const { server } = await startWithLogins();
   const [a, b] = [await open({ hosts: server.url, auth: USER }), await open({ hosts: server.url, auth: USER })];
@@ -66,9 +75,10 @@ it('wakes waiters after the login with which its watch stream was opened has exp
   const controller = new AbortController();
   b.acquire(request('another key', { wait: true, ttl: 60_000, signal: controller.signal })).catch(() => undefined);
   await until(async () => (await a.inspect('another key'))?.waiters === 1);
-  expect(await handOver(a, b, key)).toBeLessThan(POLL / 10);
-  await sleep(5_000);
-  expect(await handOver(a, b, key)).toBeLessThan(POLL / 10);
+  await handOver(a, b);
+  // Lets the login expire.
+  await sleep(4_500);
+  await handOver(a, b);
   expect([...a.heard, ...b.heard]).toEqual([]);
   controller.abort(new Error('gone'));
   await hold.release();
@@ -86,7 +96,8 @@ it('keeps locks through a gRPC proxy', async () => {
   const lost: unknown[] = [];
   const hold = await take(store, key, { ttl: 3_000 });
   hold.onLost = (cause) => lost.push(cause);
-  await sleep(8_000);
+  const target = hold.validUntil + 5_000;
+  await until(() => hold.validUntil > target || lost.length > 0, 30_000);
   expect(lost).toEqual([]);
   expect(hold.validUntil).toBeGreaterThan(performance.now());
   expect(await hold.release()).toBe(true);

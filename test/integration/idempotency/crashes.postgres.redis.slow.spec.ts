@@ -8,6 +8,7 @@ import { onceSchema } from '../../../lib/transaction/index.js';
 import { CrashWorker, type Moment } from '../../support/workers/crash-worker.process.js';
 import { startPayments } from '../../support/workers/payments.js';
 import { PostgresServer } from '../../support/servers/postgres-server.js';
+import { until } from '../../support/servers/redis/redis-requests.js';
 import { RedisServer } from '../../support/servers/redis/redis-server.js';
 import { silent } from '../../support/fakes/silent-logger.js';
 
@@ -45,7 +46,7 @@ it.each<[Moment, 'transaction' | 'decorator', { effects: number; runsAgain: bool
 
 test('nothing runs while the store of records is away; a result is returned though it cannot be stored', async () => {
   const redis = await RedisServer.start();
-  const records = redisRecords({ url: redis.url, commandTimeout: 300 });
+  const records = redisRecords({ url: redis.url, commandTimeout: 2_000 });
   const module = Test.createTestingModule({ imports: [IdempotencyModule.forRoot({ records })] });
   const app = await (await module.setLogger(silent).compile()).init();
   const idempotency = app.get(IdempotencyService);
@@ -59,8 +60,9 @@ test('nothing runs while the store of records is away; a result is returned thou
     await expect(idempotency.run('k', body)).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE' });
     expect(runs).toBe(1);
     await redis.restart();
-    const answer = async (): Promise<number> => idempotency.run('k', body).catch(answer);
-    expect(await answer()).toBe(2);
+    // The client reconnects in the background.
+    await until(() => idempotency.run('probe', async () => true).catch(() => false));
+    expect(await idempotency.run('k', body)).toBe(2);
   } finally {
     await app.close();
     await redis.stop();

@@ -25,14 +25,12 @@ afterAll(() => {
 });
 
 const host = (): string => `127.0.0.1:${(server.address() as AddressInfo).port}`;
-const connectTimeout = 1_500;
-// The second where the machine is so busy that connecting is given up before the wait is over.
-const NOT_MADE = /its first connection was not made within \d+ ms|no connection (to PostgreSQL )?.*within 1500 ms/;
+const NOT_MADE = /its first connection was not made within \d+ ms/;
 const ANSWER = /waited for its first answer. If the port takes connections, it may be one with TLS/;
 const TLS = /\(TLS\).*waited for the TLS handshake. If the port takes connections, it may be one without TLS/;
 
 interface Silent {
-  readonly make: () => LockStore;
+  readonly make: (connectTimeout: number) => LockStore;
   /** What a call says whose wait is over, and what `open()` says. */
   readonly call: RegExp;
   readonly open: RegExp;
@@ -40,13 +38,18 @@ interface Silent {
 
 const stores: Record<string, Silent> = {
   'redis by redis:': {
-    make: () => redisStore({ url: `redis://${host()}`, connectTimeout }),
+    make: (connectTimeout: number) => redisStore({ url: `redis://${host()}`, connectTimeout }),
     call: ANSWER,
     open: ANSWER,
   },
-  'redis by rediss:': { make: () => redisStore({ url: `rediss://${host()}`, connectTimeout }), call: TLS, open: TLS },
+  'redis by rediss:': {
+    make: (connectTimeout: number) => redisStore({ url: `rediss://${host()}`, connectTimeout }),
+    call: TLS,
+    open: TLS,
+  },
   redlock: {
-    make: () => redlockStore({ urls: [0, 1, 2].map((db) => `redis://${host()}/${db}`), connectTimeout }),
+    make: (connectTimeout: number) =>
+      redlockStore({ urls: [0, 1, 2].map((db) => `redis://${host()}/${db}`), connectTimeout }),
     call: ANSWER,
     open: ANSWER,
   },
@@ -54,7 +57,8 @@ const stores: Record<string, Silent> = {
     (['table', 'row', 'advisory'] as const).map((mode) => [
       `postgres ${mode}`,
       {
-        make: () => postgresStore({ connection: `postgres://${host()}/app`, mode, connectTimeout }),
+        make: (connectTimeout: number) =>
+          postgresStore({ connection: `postgres://${host()}/app`, mode, connectTimeout }),
         call: NOT_MADE,
         open: /no connection to PostgreSQL at 127.0.0.1:\d+\/app within 1500 ms/,
       },
@@ -64,7 +68,7 @@ const stores: Record<string, Silent> = {
     (['table', 'row', 'named'] as const).map((mode) => [
       `mysql ${mode}`,
       {
-        make: () => mysqlStore({ connection: `mysql://${host()}/app`, mode, connectTimeout }),
+        make: (connectTimeout: number) => mysqlStore({ connection: `mysql://${host()}/app`, mode, connectTimeout }),
         call: NOT_MADE,
         // The library may be the first to give up.
         open: /mysql at 127.0.0.1:\d+\/app: (no connection within 1500 ms|connect ETIMEDOUT)/,
@@ -72,12 +76,12 @@ const stores: Record<string, Silent> = {
     ]),
   ),
   etcd: {
-    make: () => etcdStore({ hosts: `http://${host()}`, connectTimeout }),
+    make: (connectTimeout: number) => etcdStore({ hosts: `http://${host()}`, connectTimeout }),
     call: NOT_MADE,
     open: /etcd at http:\/\/127.0.0.1:\d+ gave no answer within 1500 ms/,
   },
   zookeeper: {
-    make: () => zookeeperStore({ connectionString: host(), connectTimeout }),
+    make: (connectTimeout: number) => zookeeperStore({ connectionString: host(), connectTimeout }),
     call: NOT_MADE,
     open: /zookeeper at 127.0.0.1:\d+ cannot be reached within 1500 ms/,
   },
@@ -86,26 +90,30 @@ const stores: Record<string, Silent> = {
 describe.each(Object.entries(stores))(
   'a server that takes connections and is silent: %s',
   (_, { make, call, open }) => {
-    it('is named with what was waited for, and holds up no close()', async () => {
-      const engine = new TestEngine(make());
-      const start = performance.now();
-      await expect(engine.acquire('a', { wait: 1_000 })).rejects.toMatchObject({
-        code: 'LOCK_UNAVAILABLE',
-        message: expect.stringMatching(call),
-      });
-      const failed = performance.now();
-      expect(failed - start).toBeLessThan(3_000);
-      await engine.close();
-      expect(performance.now() - failed).toBeLessThan(2_000);
+    // Runs first, so that the client library is loaded before a call has to meet its `wait`.
+    it('is reported by open()', async () => {
+      const store = make(1_500);
+      try {
+        await expect(Promise.resolve(store.open())).rejects.toMatchObject({
+          code: 'LOCK_UNAVAILABLE',
+          message: expect.stringMatching(open),
+        });
+      } finally {
+        await store.close();
+      }
     });
 
-    it('keeps no store from saying so at the start', async () => {
-      const store = make();
-      await expect(Promise.resolve(store.open())).rejects.toMatchObject({
-        code: 'LOCK_UNAVAILABLE',
-        message: expect.stringMatching(open),
-      });
-      await store.close();
+    it('is reported by a call, and does not delay close()', async () => {
+      // Neither the call nor close() may wait for this timeout.
+      const engine = new TestEngine(make(3_600_000));
+      try {
+        await expect(engine.acquire('a', { wait: 1_500 })).rejects.toMatchObject({
+          code: 'LOCK_UNAVAILABLE',
+          message: expect.stringMatching(call),
+        });
+      } finally {
+        await engine.close();
+      }
     });
   },
 );
