@@ -59,7 +59,9 @@ class Client extends EventEmitter {
   }
 }
 
-const poolOf = (max: number): pg.Pool => new pg.Pool({ max, Client: Client as unknown as new () => pg.Client });
+// Idle timers would keep the process alive after the last test.
+const poolOf = (max: number): pg.Pool =>
+  new pg.Pool({ max, idleTimeoutMillis: 0, Client: Client as unknown as new () => pg.Client });
 
 function sessionsOf(pool: unknown): PgSessions {
   return new PgSessions({ pool: pool as PgPool }, 'db:5432');
