@@ -53,6 +53,11 @@ function npm(args: readonly string[], cwd?: string): Promise<string> {
   return cli ? run(process.execPath, [cli, ...args], cwd) : run('npm', args, cwd);
 }
 
+interface InstallOptions {
+  /** Whether conflicting peer ranges fail the installation. Slow, because npm then resolves every optional peer. */
+  readonly resolvePeers?: boolean;
+}
+
 /** A temporary folder with a tarball of the current `dist`, and the projects that install it. */
 class Sandbox {
   tarball = '';
@@ -79,19 +84,22 @@ class Sandbox {
     return join(this.root, ...segments);
   }
 
-  async install(folder: string, packages: readonly string[]): Promise<void> {
+  async install(
+    folder: string,
+    packages: readonly string[],
+    { resolvePeers = false }: InstallOptions = {},
+  ): Promise<void> {
     mkdirSync(this.path(folder), { recursive: true });
     writeFileSync(this.path(folder, 'package.json'), '{ "private": true }\n');
     const flags = ['--no-audit', '--no-fund', '--no-bin-links', '--ignore-scripts', '--prefer-offline'];
-    // Overrides the repository's .npmrc, which `npm run` exports: a wrong peer range must fail the installation.
-    await npm(['install', '--no-legacy-peer-deps', ...flags, ...packages], this.path(folder));
+    await npm(['install', `--legacy-peer-deps=${!resolvePeers}`, ...flags, ...packages], this.path(folder));
   }
 
   /** Creates `nest-<major>` with the tarball, its required peers, `packages`, and the files in consumers/. */
-  async createProject(nest: NestMajor, packages: readonly string[]): Promise<void> {
+  async createProject(nest: NestMajor, packages: readonly string[], options?: InstallOptions): Promise<void> {
     const { core } = NEST_VERSIONS[nest];
     const peers = [`@nestjs/common@${core}`, `@nestjs/core@${core}`, pinned('reflect-metadata'), pinned('rxjs')];
-    await this.install(`nest-${nest}`, [this.tarball, ...peers, ...packages]);
+    await this.install(`nest-${nest}`, [this.tarball, ...peers, ...packages], options);
     cpSync('test/package/consumers', this.path(`nest-${nest}`), { recursive: true });
   }
 }

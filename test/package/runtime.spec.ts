@@ -39,7 +39,8 @@ beforeAll(async () => {
   await sandbox.install('.', [pinned('jest'), 'vitest@3.2.7', ...binaries]);
   for (const nest of NEST_MAJORS) {
     const { core, testing } = NEST_VERSIONS[nest];
-    await sandbox.createProject(nest, [`@nestjs/platform-express@${core}`, `@nestjs/testing@${testing}`]);
+    const packages = [`@nestjs/platform-express@${core}`, `@nestjs/testing@${testing}`];
+    await sandbox.createProject(nest, packages, { resolvePeers: true });
   }
 });
 
