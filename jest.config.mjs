@@ -68,10 +68,17 @@ export default {
 
     project('slow', ['{unit,simulation,e2e,integration}/**/*.slow']),
     // Repeats on MySQL what the other projects run on MariaDB, if both are installed.
-    project('mysql8', ['integration/**/{mysql,mysql.*,*.mysql,*.mysql.*}'], {
-      ignore: hasServer('mariadb') && hasServer('mysql8') ? [] : ['.'],
-      globals: { PREFER_MYSQL: true },
-    }),
+    project(
+      'mysql8',
+      [
+        'integration/**/{mysql,mysql.*,*.mysql,*.mysql.*}',
+        'integration/{docs/sql,fencing/fencing,idempotency/records,pools/pools}',
+      ],
+      {
+        ignore: hasServer('mariadb') && hasServer('mysql8') ? [] : ['.'],
+        globals: { PREFER_MYSQL: true },
+      },
+    ),
     project('faults', ['faults/**/*']),
     project('browser', ['browser/**/*']),
     project('package', ['package/*']),
