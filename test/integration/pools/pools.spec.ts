@@ -11,7 +11,7 @@ import { LockErrorCode } from '../../../lib/index.js';
 import { mysqlStore } from '../../../lib/stores/mysql/index.js';
 import { postgresStore } from '../../../lib/stores/postgres/index.js';
 import { sqliteStore } from '../../../lib/stores/sqlite/index.js';
-import { mysqlOthers, mysqlOwners, postgresOthers, postgresOwners, sqliteOwners } from '../../packages/owners.mjs';
+import { mysqlOthers, mysqlOwners, postgresOthers, postgresOwners, sqliteOwners } from '../../support/orms/owners.mjs';
 import { sharedMysql } from '../../support/servers/mysql-server.js';
 import { sharedPostgres } from '../../support/servers/postgres-server.js';
 import { excludes, openStores } from './excludes.js';

@@ -1,4 +1,4 @@
-import { mysqlOrms } from '../../packages/clients.mjs';
+import { mysqlOrms } from '../../support/orms/clients.mjs';
 import { onMysql } from '../../support/servers/mysql-server.js';
 import { everyClientOnMysql } from './every-client.on-servers.js';
 

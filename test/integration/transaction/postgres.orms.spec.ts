@@ -1,4 +1,4 @@
-import { postgresOrms } from '../../packages/clients.mjs';
+import { postgresOrms } from '../../support/orms/clients.mjs';
 import { everyClientOnPostgres } from './every-client.on-servers.js';
 
 everyClientOnPostgres(postgresOrms);

@@ -1,4 +1,3 @@
-// JavaScript, with types beside it: whoever checks the types of the tests need not have these packages.
 import { MikroORM as MikroOnMariadb } from '@mikro-orm/mariadb';
 import { MikroORM as MikroOnMysql } from '@mikro-orm/mysql';
 import { MikroORM as MikroOnPostgres } from '@mikro-orm/postgresql';

@@ -1,5 +1,5 @@
-import type { RedisClient } from '../../lib/stores/redis/index.js';
-import type { OpenOwner, OpenOther } from '../integration/pools/owner.js';
+import type { RedisClient } from '../../../lib/stores/redis/index.js';
+import type { OpenOwner, OpenOther } from '../../integration/pools/owner.js';
 
 export const postgresOwners: Readonly<Record<string, OpenOwner<'pool'>>>;
 export const mysqlOwners: Readonly<Record<string, OpenOwner<'pool'>>>;
