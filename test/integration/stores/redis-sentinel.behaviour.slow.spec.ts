@@ -98,9 +98,12 @@ describe.each(families)('%s: a master that is killed', (family) => {
       const waiting = b.acquire(key, { wait: 60_000 });
       await until(async () => (await fixture.queued(key)) === 1);
       await set.waitForReplicas(2);
-      const old = await set.killMaster();
+      // The sentinels are alerted only after the call, so that the failover cannot overtake it.
+      const old = await set.master();
+      await old.server.kill();
       // Nobody can tell what became of it: the engine goes on until it is free.
       expect(await hold.release()).toBe(false);
+      await set.alert();
       await set.promoted(old);
       const next = await waiting;
       expect(next.held).toBe(true);
@@ -116,9 +119,13 @@ describe.each(families)('%s: a master that is killed', (family) => {
       await (await process.acquire(key)).release();
       await set.waitForReplicas(2);
       let last = (await fixture.tryOnce(process, key)).token!;
-      let failures = 0;
+      // The sentinels are alerted only after the call, so that the failover cannot overtake it.
+      const old = await set.master();
+      await old.server.kill();
+      expect((await fixture.tryOnce(process, key)).error).toMatchObject({ code: 'LOCK_UNAVAILABLE' });
+      await set.alert();
       let successor: RedisSentinelNode | undefined;
-      const replaced = set.promoted(await set.killMaster()).then((node) => (successor = node));
+      const replaced = set.promoted(old).then((node) => (successor = node));
       const deadline = performance.now() + FAILOVER;
       for (let each = 0; ; each += 1) {
         expect(performance.now()).toBeLessThan(deadline);
@@ -128,13 +135,11 @@ describe.each(families)('%s: a master that is killed', (family) => {
           last = token;
           if (successor) break;
         } else {
-          failures += 1;
           expect(error).toMatchObject({ code: 'LOCK_UNAVAILABLE', retryable: true, cause: { retryable: true } });
         }
         await sleep(20);
       }
       await replaced;
-      expect(failures).toBeGreaterThan(0);
       const hold = await process.acquire(key);
       expect(await fixture.valueOn(successor!, key)).toContain(':');
       await hold.release();
@@ -174,7 +179,6 @@ describe.each(families)('%s: a master that is replaced while it lives', (family)
       await (await process.acquire(key)).release();
       const old = await set.master();
       const other = set.nodes.find((node) => node !== old)!;
-      await set.alert();
       // As by an administrator's hand: no connection is closed.
       await ask(old.server.port, 'REPLICAOF', '127.0.0.1', String(other.proxy.port));
       const { error } = await fixture.tryOnce(process, key);
@@ -185,6 +189,7 @@ describe.each(families)('%s: a master that is replaced while it lives', (family)
         cause: { retryable: true, message: expect.stringMatching(/READONLY|did not answer/) },
       });
       await expect(process.acquire(key, { wait: 300 })).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE' });
+      await set.alert();
       await set.promoted(old);
       await until(async () => (await fixture.tryOnce(process, key)).token !== undefined, FAILOVER);
     },
