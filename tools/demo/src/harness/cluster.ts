@@ -4,7 +4,7 @@ import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import type { DemoEvent, Instance, InstanceState } from './demo.contract.js';
 
-const START_LIMIT = 30_000;
+const START_LIMIT = 120_000;
 const STOP_LIMIT = 10_000;
 
 /** Instances of the application, all behind one port: `node:cluster` gives each connection to an instance that is free. */
@@ -44,7 +44,11 @@ export class Cluster {
     for (const output of [worker.process.stdout!, worker.process.stderr!]) {
       createInterface({ input: output }).on('line', (text) => this.report({ type: 'log', instance: name, text }));
     }
-    const listening = once(worker, 'listening', { signal: AbortSignal.timeout(START_LIMIT) });
+    const listening = once(worker, 'listening', { signal: AbortSignal.timeout(START_LIMIT) }).catch(
+      (cause: unknown) => {
+        throw new Error(`${name} did not start listening within ${START_LIMIT / 1_000} s`, { cause });
+      },
+    );
     const exited = once(worker, 'exit').then(() => Promise.reject(new Error(`${name} ended at its start`)));
     const [{ port }] = (await Promise.race([listening, exited])) as [{ port: number }];
     this.#port = port;

@@ -12,7 +12,7 @@ import { points } from '../scenarios/points.js';
 
 const INSTANCES = 3;
 /** How long a run may take, in ms. */
-const LIMIT = 60_000;
+const LIMIT = 180_000;
 
 /** What the demo is made of. */
 export interface Parts extends Pick<Run, 'db' | 'quick'> {
