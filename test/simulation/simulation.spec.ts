@@ -25,6 +25,10 @@ describe('the simulation', () => {
     expect(simulate('--seeds', '800')).toMatchObject({ status: 0, stdout: '800 of 800 seeds passed.\n' });
   });
 
+  it('does not revive a lease whose renewal is confirmed just as it expires', () => {
+    expect(simulate('--seed', '85493')).toMatchObject({ status: 0 });
+  });
+
   it('replays a seed exactly, whichever seeds ran before it', () => {
     const original = histories('--seed', '1', '--seeds', '60');
     const replayed = histories('--seed', '21', '--seeds', '40');

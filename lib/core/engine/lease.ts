@@ -224,7 +224,7 @@ export class Lease implements Due {
     );
     this.#renewal = reply.then((renewal) => {
       this.#renewal = undefined;
-      if (!this.#ended) this.#applyRenewal(renewal, ttl, sentAt);
+      if (this.check()) this.#applyRenewal(renewal, ttl, sentAt);
       return renewal;
     });
     this.schedule();
