@@ -108,6 +108,16 @@ export function leases(suite: ConformanceSuite): void {
       }
     });
 
+    test('never keeps a key whose release it races with', async (context, key, store) => {
+      for (let round = 0; round < 50; round += 1) {
+        const hold = await context.take(store, key);
+        const renewedFirst = round % 2 === 0 ? renew(store, hold, context.longTtl) : undefined;
+        const [released] = await Promise.all([hold.release(), renewedFirst ?? renew(store, hold, context.longTtl)]);
+        assert.equal(released, true);
+        assert.equal(await store.inspect(key), undefined);
+      }
+    });
+
     test('answers a large batch in its order', async (context, _key, store) => {
       const holds: StoreHold[] = [];
       const take = () => context.take(store, context.key());
