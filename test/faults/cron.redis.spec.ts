@@ -8,7 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { JOB, LINES, SIGNALS, type CronLine, type CronReport } from '../support/workers/cron-worker.config.js';
 import { CronWorker } from '../support/workers/cron-worker.process.js';
 import { RedisServer } from '../support/servers/redis/redis-server.js';
-import { until } from '../support/servers/redis/redis-requests.js';
+import { until } from '../support/time.js';
 import { say } from '../support/workers/say.js';
 import { faultDuration, faultSeed, SeededRandom } from '../support/workers/seeded-random.js';
 

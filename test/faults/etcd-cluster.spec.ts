@@ -7,7 +7,7 @@ import { Chaos, type Fault } from '../support/workers/chaos.js';
 import { assertSound, describeRun } from '../support/workers/chaos-report.js';
 import { EtcdCluster } from '../support/servers/etcd-cluster.js';
 import { FaultRun } from '../support/workers/fault-run.js';
-import { until } from '../support/servers/redis/redis-requests.js';
+import { until } from '../support/time.js';
 import { say } from '../support/workers/say.js';
 import { faultDuration, faultSeed } from '../support/workers/seeded-random.js';
 import { TcpProxy } from '../support/servers/tcp-proxy.js';

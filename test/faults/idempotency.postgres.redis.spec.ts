@@ -7,7 +7,7 @@ import { onceSchema } from '../../lib/transaction/index.js';
 import { DeliveryWorker, type Answer } from '../support/workers/delivery-worker.process.js';
 import { PostgresServer } from '../support/servers/postgres-server.js';
 import { RedisServer } from '../support/servers/redis/redis-server.js';
-import { until } from '../support/servers/redis/redis-requests.js';
+import { until } from '../support/time.js';
 import { say } from '../support/workers/say.js';
 import { faultDuration, faultSeed, SeededRandom } from '../support/workers/seeded-random.js';
 

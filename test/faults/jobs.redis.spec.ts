@@ -4,7 +4,7 @@ import { Redis } from 'ioredis';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { JOB_RUNS, JobWorker, type JobRun } from '../support/workers/job-worker.process.js';
 import { RedisServer } from '../support/servers/redis/redis-server.js';
-import { until } from '../support/servers/redis/redis-requests.js';
+import { until } from '../support/time.js';
 import { say } from '../support/workers/say.js';
 import { faultDuration } from '../support/workers/seeded-random.js';
 

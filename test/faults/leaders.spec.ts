@@ -4,7 +4,7 @@ import { expect, test } from '@jest/globals';
 import { FaultRun } from '../support/workers/fault-run.js';
 import { FAULT_STORES } from '../support/workers/fault-stores.js';
 import type { FaultWorker } from '../support/workers/fault-worker.process.js';
-import { until } from '../support/servers/redis/redis-requests.js';
+import { until } from '../support/time.js';
 import { say } from '../support/workers/say.js';
 import { faultDuration } from '../support/workers/seeded-random.js';
 

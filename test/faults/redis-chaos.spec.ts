@@ -4,7 +4,7 @@ import { afterAll, afterEach, describe, test } from '@jest/globals';
 import { Chaos, rageOnBothSides, type Fault } from '../support/workers/chaos.js';
 import { assertSound, describeRun } from '../support/workers/chaos-report.js';
 import { FaultRun } from '../support/workers/fault-run.js';
-import { until } from '../support/servers/redis/redis-requests.js';
+import { until } from '../support/time.js';
 import { RedisServer } from '../support/servers/redis/redis-server.js';
 import { faultDuration, faultSeed } from '../support/workers/seeded-random.js';
 import { TcpProxy } from '../support/servers/tcp-proxy.js';

@@ -5,7 +5,7 @@ import { afterAll, afterEach, describe, test } from '@jest/globals';
 import { FaultRun } from '../support/workers/fault-run.js';
 import type { ClusterFamily } from '../support/servers/redis/redis-cluster-clients.js';
 import { RedisCluster } from '../support/servers/redis/redis-cluster.js';
-import { until } from '../support/servers/redis/redis-requests.js';
+import { until } from '../support/time.js';
 import { say } from '../support/workers/say.js';
 import { faultDuration, faultSeed, SeededRandom } from '../support/workers/seeded-random.js';
 

@@ -8,7 +8,7 @@ import { assertSound } from '../support/workers/chaos-report.js';
 import { Chaos, type Fault } from '../support/workers/chaos.js';
 import { FaultRun } from '../support/workers/fault-run.js';
 import { faultDuration, faultSeed } from '../support/workers/seeded-random.js';
-import { until } from '../support/servers/redis/redis-requests.js';
+import { until } from '../support/time.js';
 import { TestEngine } from '../support/test-engine.js';
 import { connectedClient } from '../support/servers/zookeeper-backend.js';
 import { ZookeeperCluster } from '../support/servers/zookeeper-cluster.js';

@@ -30,7 +30,7 @@ import { PostgresServer } from '../../support/servers/postgres-server.js';
 import { clientFamilies } from '../../support/servers/redis/redis-clients.js';
 import { RedisServer } from '../../support/servers/redis/redis-server.js';
 import { hasServer } from '../../support/servers/available.js';
-import { until } from '../../support/servers/redis/redis-requests.js';
+import { until } from '../../support/time.js';
 
 // Equal as doubles, so any comparison with 53 bits lets the stale holder through.
 const OLD = 2n ** 62n + 1n;

@@ -8,7 +8,7 @@ import { onceSchema } from '../../../lib/transaction/index.js';
 import { CrashWorker, type Moment } from '../../support/workers/crash-worker.process.js';
 import { startPayments } from '../../support/workers/payments.js';
 import { PostgresServer } from '../../support/servers/postgres-server.js';
-import { until } from '../../support/servers/redis/redis-requests.js';
+import { until } from '../../support/time.js';
 import { RedisServer } from '../../support/servers/redis/redis-server.js';
 import { silent } from '../../support/fakes/silent-logger.js';
 

@@ -20,7 +20,7 @@ import { redlockStore } from '../../../lib/stores/redlock/index.js';
 import { zookeeperStore } from '../../../lib/stores/zookeeper/index.js';
 import { sqliteStore } from '../../../lib/stores/sqlite/index.js';
 import { hasServer } from '../../support/servers/available.js';
-import { until } from '../../support/servers/redis/redis-requests.js';
+import { until } from '../../support/time.js';
 import { EtcdServer } from '../../support/servers/etcd-server.js';
 import { sharedMysql } from '../../support/servers/mysql-server.js';
 import { memoryProcess } from '../../support/workers/memory-process.js';

@@ -17,7 +17,8 @@ import { QueueStore } from '../../../lib/stores/shared/queue/queue.store.js';
 import { CountedEtcd } from '../../support/fakes/counted-etcd.js';
 import { EtcdBackend } from '../../support/servers/etcd-backend.js';
 import { EtcdServer } from '../../support/servers/etcd-server.js';
-import { newOwner, request, take, until } from '../../support/servers/redis/redis-requests.js';
+import { newOwner, request, take } from '../../support/servers/redis/redis-requests.js';
+import { until } from '../../support/time.js';
 import { TcpProxy } from '../../support/servers/tcp-proxy.js';
 import { TestEngine } from '../../support/test-engine.js';
 
@@ -489,10 +490,8 @@ describe('waiting', () => {
     const holder = await open();
     let hold = await take(holder, key);
     const join = async () => {
-      const counted = new CountedEtcd(ownClient());
-      const store = await open({ client: counted });
-      // No sign of life comes between.
-      return { counted, store, ...(await queue(store, { ttl: 600_000 })) };
+      const store = await open();
+      return { store, ...(await queue(store, { ttl: 600_000 })) };
     };
     const waiters: Awaited<ReturnType<typeof join>>[] = [];
     for (let place = 0; place < 6; place += 1) waiters.push(await join());
@@ -505,9 +504,9 @@ describe('waiting', () => {
       expect(await hold.release()).toBe(true);
       hold = await granted(waiting);
     }
-    // A waiter reads at most twice for each entry that it watches: when the watch starts, and when the entry is removed.
-    for (const [place, { counted }] of waiters.entries())
-      expect(counted.reads).toBeLessThanOrEqual(place === 2 ? 4 : 2);
+    // Each wake-up without a grant reports a status. A waiter has at most two per watched entry: before and after the watch starts.
+    for (const [place, { asked }] of waiters.entries())
+      expect(asked.statuses.length).toBeLessThanOrEqual(place === 2 ? 4 : 2);
     expect(await hold.release()).toBe(true);
   });
 

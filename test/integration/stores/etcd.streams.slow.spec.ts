@@ -7,7 +7,8 @@ import { afterEach, expect, it } from '@jest/globals';
 import { Etcd3 } from 'etcd3';
 import { etcdStore, type EtcdLockStore, type EtcdStoreOptions } from '../../../lib/stores/etcd/index.js';
 import { EtcdServer } from '../../support/servers/etcd-server.js';
-import { request, take, until } from '../../support/servers/redis/redis-requests.js';
+import { request, take } from '../../support/servers/redis/redis-requests.js';
+import { until } from '../../support/time.js';
 import { freePort } from '../../support/servers/redis/redis-server.js';
 import { ServerProcess } from '../../support/servers/server-process.js';
 

@@ -13,7 +13,8 @@ import { EngineProcess } from '../../../lib/testing/conformance/engine-process.j
 import { compiled } from '../../support/compiled.js';
 import { MysqlBackend } from '../../support/servers/mysql-backend.js';
 import { MysqlServer, onMysql } from '../../support/servers/mysql-server.js';
-import { newOwner, request, take, until } from '../../support/servers/redis/redis-requests.js';
+import { newOwner, request, take } from '../../support/servers/redis/redis-requests.js';
+import { until } from '../../support/time.js';
 import { untilBlocked } from '../../support/servers/mysql-waits.js';
 import { HOUR, TIMEOUTS, untilQueued } from './sql.fixture.js';
 

@@ -6,7 +6,8 @@ import type { LockStore } from '../../../lib/core/contract/index.js';
 import { mysqlSchema, mysqlStore, type MysqlMode, type MysqlStoreOptions } from '../../../lib/stores/mysql/index.js';
 import { EngineProcess } from '../../../lib/testing/conformance/engine-process.js';
 import { MysqlBackend } from '../../support/servers/mysql-backend.js';
-import { request, take, until } from '../../support/servers/redis/redis-requests.js';
+import { request, take } from '../../support/servers/redis/redis-requests.js';
+import { until } from '../../support/time.js';
 import { TIMEOUTS } from './sql.fixture.js';
 
 const MODES: readonly MysqlMode[] = ['table', 'row', 'named'];

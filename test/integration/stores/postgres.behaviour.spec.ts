@@ -10,7 +10,8 @@ import { setLimits, terminateSession } from '../../../lib/stores/postgres/sessio
 import { PostgresBackend } from '../../support/servers/postgres-backend.js';
 import { PgBouncer, type PgBouncerOptions } from '../../support/servers/pgbouncer.js';
 import { PostgresServer } from '../../support/servers/postgres-server.js';
-import { take, until } from '../../support/servers/redis/redis-requests.js';
+import { take } from '../../support/servers/redis/redis-requests.js';
+import { until } from '../../support/time.js';
 import { TestEngine } from '../../support/test-engine.js';
 import { Fleet } from './postgres.fleet.js';
 import { hasServer } from '../../support/servers/available.js';

@@ -5,7 +5,7 @@ import { afterAll, afterEach, expect, test } from '@jest/globals';
 import pg from 'pg';
 import { postgresStore, type PostgresStoreOptions } from '../../../lib/stores/postgres/index.js';
 import { PostgresServer } from '../../support/servers/postgres-server.js';
-import { until } from '../../support/servers/redis/redis-requests.js';
+import { until } from '../../support/time.js';
 import { TestEngine } from '../../support/test-engine.js';
 import { TIMEOUTS, untilQueued } from './sql.fixture.js';
 

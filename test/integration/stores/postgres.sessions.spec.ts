@@ -5,7 +5,7 @@ import { LockErrorCode } from '../../../lib/core/errors/index.js';
 import { postgresStore, type PgClient, type PgPool, type PostgresMode } from '../../../lib/stores/postgres/index.js';
 import { restoreSettings, setLimits } from '../../../lib/stores/postgres/session-settings.js';
 import { PostgresBackend } from '../../support/servers/postgres-backend.js';
-import { until } from '../../support/servers/redis/redis-requests.js';
+import { until } from '../../support/time.js';
 import { TestEngine } from '../../support/test-engine.js';
 import { Fleet } from './postgres.fleet.js';
 import { TIMEOUTS } from './sql.fixture.js';

@@ -5,7 +5,8 @@ import pg from 'pg';
 import type { LockStore } from '../../../lib/core/contract/index.js';
 import { postgresStore, type PostgresStoreOptions } from '../../../lib/stores/postgres/index.js';
 import { PostgresBackend } from '../../support/servers/postgres-backend.js';
-import { take, until } from '../../support/servers/redis/redis-requests.js';
+import { take } from '../../support/servers/redis/redis-requests.js';
+import { until } from '../../support/time.js';
 import { HOUR, TIMEOUTS, untilQueued } from './sql.fixture.js';
 
 const backend = await PostgresBackend.start();

@@ -6,7 +6,8 @@ import type { StoreHold } from '../../../lib/core/contract/index.js';
 import { RedisClusterFixture } from '../../support/servers/redis/redis-cluster-fixture.js';
 import type { ClusterFamily } from '../../support/servers/redis/redis-cluster-clients.js';
 import { RedisCluster } from '../../support/servers/redis/redis-cluster.js';
-import { NEVER, take, until } from '../../support/servers/redis/redis-requests.js';
+import { NEVER, take } from '../../support/servers/redis/redis-requests.js';
+import { until } from '../../support/time.js';
 
 const cluster = await RedisCluster.start();
 afterAll(() => cluster.stop());

@@ -5,7 +5,8 @@ import { RedisClusterFixture } from '../../support/servers/redis/redis-cluster-f
 import type { ClusterFamily } from '../../support/servers/redis/redis-cluster-clients.js';
 import type { RedisClusterNode } from '../../support/servers/redis/redis-cluster-node.js';
 import { RedisCluster } from '../../support/servers/redis/redis-cluster.js';
-import { NEVER, newOwner, take, until } from '../../support/servers/redis/redis-requests.js';
+import { NEVER, newOwner, take } from '../../support/servers/redis/redis-requests.js';
+import { until } from '../../support/time.js';
 
 const cluster = await RedisCluster.start();
 afterAll(() => cluster.stop());

@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, afterEach, beforeEach, describe, expect, it } from '@jest/globals';
-import { NEVER, until } from '../../support/servers/redis/redis-requests.js';
+import { NEVER } from '../../support/servers/redis/redis-requests.js';
+import { until } from '../../support/time.js';
 import { ask } from '../../support/servers/redis/redis-sentinel-ask.js';
 import { SentinelFixture } from '../../support/servers/redis/redis-sentinel-fixture.js';
 import { RedisSentinel, type RedisSentinelNode } from '../../support/servers/redis/redis-sentinel.js';

@@ -14,7 +14,8 @@ import {
   type ClientSettings,
   type TestClient,
 } from '../../support/servers/redis/redis-clients.js';
-import { NEVER, newOwner, request, take, until } from '../../support/servers/redis/redis-requests.js';
+import { NEVER, newOwner, request, take } from '../../support/servers/redis/redis-requests.js';
+import { until } from '../../support/time.js';
 import { RedisServer } from '../../support/servers/redis/redis-server.js';
 
 const cleanUps: (() => unknown)[] = [];

@@ -9,7 +9,8 @@ import { redisStore, type RedisClient } from '../../../lib/stores/redis/index.js
 import { redlockStore } from '../../../lib/stores/redlock/index.js';
 import { ALL_MAPPED } from '../../support/servers/redis/redis-settings.js';
 import { clientFamilies, type ClientFamily, type TestClient } from '../../support/servers/redis/redis-clients.js';
-import { NEVER, newOwner, request, take, until } from '../../support/servers/redis/redis-requests.js';
+import { NEVER, newOwner, request, take } from '../../support/servers/redis/redis-requests.js';
+import { until } from '../../support/time.js';
 import { RedisServer } from '../../support/servers/redis/redis-server.js';
 import { TestEngine } from '../../support/test-engine.js';
 

@@ -8,7 +8,8 @@ import {
   type ClientFamily,
   type TestClient,
 } from '../../support/servers/redis/redis-clients.js';
-import { NEVER, request, take, until } from '../../support/servers/redis/redis-requests.js';
+import { NEVER, request, take } from '../../support/servers/redis/redis-requests.js';
+import { until } from '../../support/time.js';
 import { RedisServer } from '../../support/servers/redis/redis-server.js';
 import { TcpProxy } from '../../support/servers/tcp-proxy.js';
 

@@ -3,7 +3,8 @@ import { afterEach, describe, expect, it } from '@jest/globals';
 import type { AcquireResult, LockStore } from '../../../lib/core/contract/index.js';
 import { withdrawScript, voteScript } from '../../../lib/stores/redlock/redlock.scripts.js';
 import { clientFamilies } from '../../support/servers/redis/redis-clients.js';
-import { NEVER, newOwner, request, take, until } from '../../support/servers/redis/redis-requests.js';
+import { NEVER, newOwner, request, take } from '../../support/servers/redis/redis-requests.js';
+import { until } from '../../support/time.js';
 import type { RedlockBackend, RedlockTestNode } from '../../support/servers/redis/redlock-backend.js';
 import {
   allFree,

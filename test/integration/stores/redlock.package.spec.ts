@@ -2,7 +2,8 @@ import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from
 import { Redis } from 'ioredis';
 import type { LockStore, StoreHold } from '../../../lib/core/contract/index.js';
 import { redlockStore, type RedlockStoreOptions } from '../../../lib/stores/redlock/index.js';
-import { NEVER, newOwner, request, take, until } from '../../support/servers/redis/redis-requests.js';
+import { NEVER, newOwner, request, take } from '../../support/servers/redis/redis-requests.js';
+import { until } from '../../support/time.js';
 import { RedlockBackend } from '../../support/servers/redis/redlock-backend.js';
 import { packageRedlock, type PackageLock, type PackageOptions } from '../../support/servers/redis/redlock-package.js';
 

@@ -1,5 +1,5 @@
 import type { LockStore } from '../../../lib/core/contract/index.js';
-import { until } from '../../support/servers/redis/redis-requests.js';
+import { until } from '../../support/time.js';
 
 /** Store timeouts that a stalled machine does not reach. */
 export const TIMEOUTS = { commandTimeout: 5_000, connectTimeout: 10_000 } as const;

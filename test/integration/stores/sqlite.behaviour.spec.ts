@@ -8,7 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { AcquireRequest, LockStore, QueueStatus, StoreHold } from '../../../lib/core/contract/index.js';
 import { LockOptionsError } from '../../../lib/core/errors/index.js';
 import { sqliteSchema, sqliteStore, type SqliteStoreOptions } from '../../../lib/stores/sqlite/index.js';
-import { until } from '../../support/servers/redis/redis-requests.js';
+import { until } from '../../support/time.js';
 import { HOUR, TIMEOUTS, untilQueued } from './sql.fixture.js';
 
 /** A ticket lasts ten poll intervals, so a waiter keeps its place through a stall. */

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { nodeRuntime } from '../../support/node-runtime.js';
 import { Fleet, type Member, type Turn } from './sqlite.fleet.js';
-import { until } from '../../support/servers/redis/redis-requests.js';
+import { until } from '../../support/time.js';
 import { HOUR } from './sql.fixture.js';
 
 /** A ticket lasts ten poll intervals, so a waiter keeps its place through a stall. */

@@ -12,7 +12,8 @@ import {
 } from '../../../lib/stores/zookeeper/index.js';
 import { keyNode } from '../../../lib/stores/zookeeper/zookeeper.names.js';
 import { kill, ownClient, patch } from '../../../lib/stores/zookeeper/zookeeper.own-client.js';
-import { newOwner, request, take, until } from '../../support/servers/redis/redis-requests.js';
+import { newOwner, request, take } from '../../support/servers/redis/redis-requests.js';
+import { until } from '../../support/time.js';
 import { TcpProxy } from '../../support/servers/tcp-proxy.js';
 import { TestEngine } from '../../support/test-engine.js';
 import { connectedClient, ZookeeperBackend } from '../../support/servers/zookeeper-backend.js';

@@ -11,7 +11,7 @@ import {
 } from '../../../lib/transaction/index.js';
 import { openSession } from '../../../lib/transaction/transaction-session.js';
 import type { MakeClient, TestClient } from './test-client.js';
-import { until } from '../../support/servers/redis/redis-requests.js';
+import { until } from '../../support/time.js';
 
 /** What has to hold for every library that is recognised, in every mode. The tables must exist. */
 export function everyClient(

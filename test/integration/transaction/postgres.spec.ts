@@ -8,7 +8,7 @@ import { PgBouncer } from '../../support/servers/pgbouncer.js';
 import { sharedPostgres } from '../../support/servers/postgres-server.js';
 import { incrementFromProcesses } from './counter.js';
 import { hasServer } from '../../support/servers/available.js';
-import { until } from '../../support/servers/redis/redis-requests.js';
+import { until } from '../../support/time.js';
 
 let server: Awaited<ReturnType<typeof sharedPostgres>>;
 const clients: pg.Client[] = [];

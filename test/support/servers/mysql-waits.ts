@@ -1,5 +1,5 @@
 import type { Connection, RowDataPacket } from 'mysql2/promise';
-import { until } from './redis/redis-requests.js';
+import { until } from '../time.js';
 
 /** Resolves when `count` sessions of the server are waiting for a row lock or a named lock. */
 export function untilBlocked(observer: Connection, count = 1): Promise<void> {

@@ -2,7 +2,7 @@ import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { checkHistory, type HistoryEvent, type HistoryReport } from '../../../lib/testing/index.js';
-import { until } from '../servers/redis/redis-requests.js';
+import { until } from '../time.js';
 import type { HammerOptions, StoreLocation, WorkerReport } from './fault-worker.config.js';
 import { FaultWorker } from './fault-worker.process.js';
 

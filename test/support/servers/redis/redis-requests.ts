@@ -35,12 +35,3 @@ export async function take(store: LockStore, key: string, changes: Partial<Acqui
   if (!result.acquired) throw new Error(`"${key}" is held by ${result.holder?.label ?? 'somebody'}`);
   return result.hold;
 }
-
-/** Waits until `condition` holds. */
-export async function until(condition: () => boolean | Promise<boolean>, timeout = 20_000): Promise<void> {
-  const deadline = performance.now() + timeout;
-  while (!(await condition())) {
-    if (performance.now() > deadline) throw new Error(`not within ${timeout} ms: ${condition.toString()}`);
-    await new Promise((resolve) => setTimeout(resolve, 5));
-  }
-}

@@ -2,7 +2,7 @@ import { Redis } from 'ioredis';
 import type { LockStore } from '../../../../lib/core/contract/index.js';
 import { redlockStore, type RedlockStoreOptions } from '../../../../lib/stores/redlock/index.js';
 import { RedlockBackend, type RedlockTestNode } from './redlock-backend.js';
-import { until } from './redis-requests.js';
+import { until } from '../../time.js';
 import { TestEngine } from '../../test-engine.js';
 
 /** In ms: survives a stall of one second. */
