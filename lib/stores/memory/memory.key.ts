@@ -57,6 +57,16 @@ export class MemoryKey {
     return held ?? holder;
   }
 
+  /** Sets the expiry of the owner's lease. Returns `false` if it has none. */
+  renew(owner: string, expiresAt: number): boolean {
+    const holder = this.holdOf(owner);
+    if (holder === undefined) return false;
+    holder.expiresAt = expiresAt;
+    // The queue's timer may now be too late.
+    this.#grantNext();
+    return true;
+  }
+
   enqueue({ owner, mode, signal }: AcquireRequest, grant: () => void, refuse: (reason: unknown) => void): void {
     const abort = () => {
       this.leave(owner);

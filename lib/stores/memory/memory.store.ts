@@ -95,9 +95,7 @@ export class MemoryStore implements LockStore {
   async renew(requests: readonly RenewRequest[]): Promise<RenewOutcome[]> {
     const now = this.#clock.now();
     return requests.map(({ hold, ttl }) => {
-      const held = this.#keys.get(hold.key)?.holdOf(hold.owner);
-      if (held === undefined) return 'lost';
-      held.expiresAt = now + ttl;
+      if (!this.#keys.get(hold.key)?.renew(hold.owner, now + ttl)) return 'lost';
       extend(hold, now, ttl);
       return 'renewed';
     });
