@@ -84,8 +84,8 @@ export default {
     project('package', ['package/*']),
   ],
   testTimeout: 60_000,
-  // One more than the cores, because many specs wait for a server or a lease.
-  maxWorkers: Math.min(availableParallelism() + 1, 8),
+  // Two per core, because the store specs spend about half of their time waiting for a server or a lease.
+  maxWorkers: Math.min(2 * availableParallelism(), 8),
   // Jest never unloads the ES modules of a spec.
   workerIdleMemoryLimit: '800MB',
   collectCoverageFrom: ['lib/**/*.ts'],

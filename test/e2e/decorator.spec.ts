@@ -19,7 +19,8 @@ import { Observable, firstValueFrom, interval, lastValueFrom, map, of, range, ta
 import { DistributedLock, LockKey, LockModule, LockService, type LockModuleOptions } from '../../lib/index.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
-import { elapse, useVirtualTime } from '../support/time.js';
+import { elapse } from '../support/time.js';
+import { useVirtualTime } from '../support/virtual-time.js';
 
 useVirtualTime();
 

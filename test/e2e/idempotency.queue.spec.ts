@@ -4,7 +4,8 @@ import { IdempotencyModule, IdempotencyService, type IdempotencyModuleOptions } 
 import { etcdStore } from '../../lib/stores/etcd/index.js';
 import { memoryRecords, memoryStore } from '../../lib/stores/memory/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
-import { elapse, useVirtualTime } from '../support/time.js';
+import { elapse } from '../support/time.js';
+import { useVirtualTime } from '../support/virtual-time.js';
 
 useVirtualTime();
 

@@ -30,7 +30,8 @@ import {
 import { DistributedLock, LockModule } from '../../lib/index.js';
 import { memoryRecords, memoryStore } from '../../lib/stores/memory/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
-import { elapse, useVirtualTime } from '../support/time.js';
+import { elapse } from '../support/time.js';
+import { useVirtualTime } from '../support/virtual-time.js';
 
 const closing: (() => Promise<void>)[] = [];
 afterEach(async () => {

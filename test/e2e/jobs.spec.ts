@@ -14,7 +14,8 @@ import {
 import { memoryStore } from '../../lib/stores/memory/index.js';
 import { testLocks } from '../../lib/testing/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
-import { elapse, useVirtualTime } from '../support/time.js';
+import { elapse } from '../support/time.js';
+import { useVirtualTime } from '../support/virtual-time.js';
 
 useVirtualTime();
 

@@ -12,7 +12,8 @@ import {
 } from '../../lib/index.js';
 import { fakeLockService, testLocks } from '../../lib/testing/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
-import { elapse, Gate, until, useVirtualTime } from '../support/time.js';
+import { elapse, Gate, until } from '../support/time.js';
+import { useVirtualTime } from '../support/virtual-time.js';
 
 useVirtualTime();
 

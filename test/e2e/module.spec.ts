@@ -16,7 +16,7 @@ import { redisStore } from '../../lib/stores/redis/index.js';
 import { sqliteStore } from '../../lib/stores/sqlite/index.js';
 import { manualClock, testLocks } from '../../lib/testing/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
-import { useVirtualTime } from '../support/time.js';
+import { useVirtualTime } from '../support/virtual-time.js';
 
 const compile = (...imports: (ReturnType<typeof LockModule.forRoot> | (new () => unknown))[]) =>
   Test.createTestingModule({ imports }).setLogger(silent).compile();

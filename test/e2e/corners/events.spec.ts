@@ -18,7 +18,8 @@ import { EventEmitter2, EventEmitterModule, OnEvent } from '@nestjs/event-emitte
 import { Test, type TestingModule } from '@nestjs/testing';
 import { DistributedLock, LockService } from '../../../lib/index.js';
 import { ErrorLog, Gauge, keysOf, lockModule } from './support.js';
-import { until, useVirtualTime } from '../../support/time.js';
+import { until } from '../../support/time.js';
+import { useVirtualTime } from '../../support/virtual-time.js';
 
 useVirtualTime();
 

@@ -5,7 +5,8 @@ import { Test, type TestingModule } from '@nestjs/testing';
 import { DistributedLock, LockService, type LockStore } from '../../../lib/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { Gauge, lockModule } from './support.js';
-import { elapse, until, useVirtualTime } from '../../support/time.js';
+import { elapse, until } from '../../support/time.js';
+import { useVirtualTime } from '../../support/virtual-time.js';
 
 useVirtualTime();
 

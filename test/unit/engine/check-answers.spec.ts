@@ -3,7 +3,8 @@ import type { AcquireResult, LockStore, RenewOutcome, StoreHold } from '../../..
 import type { LockEvents } from '../../../lib/core/engine/lock.events.js';
 import { MemoryStore } from '../../../lib/stores/memory/memory.store.js';
 import { TestEngine } from '../../support/test-engine.js';
-import { elapse, useVirtualTime } from '../../support/time.js';
+import { elapse } from '../../support/time.js';
+import { useVirtualTime } from '../../support/virtual-time.js';
 
 useVirtualTime();
 

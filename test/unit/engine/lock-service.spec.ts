@@ -9,7 +9,8 @@ import { LockRuntime } from '../../../lib/core/lock.runtime.js';
 import { LockService, type Lock, type LockError } from '../../../lib/index.js';
 import { DEFAULT_LOCK_OPTIONS } from '../../../lib/core/options/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
-import { afterBlocking, elapse, until, useVirtualTime } from '../../support/time.js';
+import { elapse, until } from '../../support/time.js';
+import { afterBlocking, useVirtualTime } from '../../support/virtual-time.js';
 
 useVirtualTime();
 

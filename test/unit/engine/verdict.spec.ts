@@ -2,7 +2,8 @@ import { afterEach, expect, it } from '@jest/globals';
 import type { LockStore } from '../../../lib/core/contract/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { TestEngine } from '../../support/test-engine.js';
-import { elapse, useVirtualTime } from '../../support/time.js';
+import { elapse } from '../../support/time.js';
+import { useVirtualTime } from '../../support/virtual-time.js';
 
 useVirtualTime();
 

@@ -13,7 +13,8 @@ import { EtcdWatches } from '../../../lib/stores/etcd/etcd.watches.js';
 import type { EtcdClient } from '../../../lib/stores/etcd/etcd.client.js';
 import { makerOf } from '../../../lib/stores/shared/queue/entry.value.js';
 import { FakeEtcd } from '../../support/fakes/fake-etcd.js';
-import { afterBlocking, elapse, inRealTime, until, useVirtualTime } from '../../support/time.js';
+import { elapse, until } from '../../support/time.js';
+import { afterBlocking, inRealTime, useVirtualTime } from '../../support/virtual-time.js';
 
 useVirtualTime();
 

@@ -9,7 +9,8 @@ import type { Subscriptions } from '../../../lib/stores/redis-client/redis.subsc
 import type { ConnectionListener, RedisDriver, RedisNode } from '../../../lib/stores/redis-client/redis.driver.js';
 import { script } from '../../../lib/stores/redis-client/redis.script.js';
 import { newOwner, request } from '../../support/servers/redis/redis-requests.js';
-import { elapse, inRealTime, until, useVirtualTime } from '../../support/time.js';
+import { elapse, until } from '../../support/time.js';
+import { inRealTime, useVirtualTime } from '../../support/virtual-time.js';
 
 useVirtualTime();
 

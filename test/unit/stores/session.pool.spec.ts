@@ -1,7 +1,8 @@
 import { expect, it } from '@jest/globals';
 import type { SessionDialect } from '../../../lib/stores/sql/session/session.dialect.js';
 import { SessionPool } from '../../../lib/stores/sql/session/session.pool.js';
-import { elapse, useVirtualTime } from '../../support/time.js';
+import { elapse } from '../../support/time.js';
+import { useVirtualTime } from '../../support/virtual-time.js';
 
 useVirtualTime();
 

@@ -4,7 +4,7 @@ import { loadDriver } from '../../../lib/stores/sqlite/sqlite.driver.js';
 import { pollDelay } from '../../../lib/stores/sql/table/table.waiters.js';
 import { retryWhileBusy } from '../../../lib/stores/sqlite/sqlite.connection.js';
 import { isBusy, resultCode, toLockError } from '../../../lib/stores/sqlite/sqlite.errors.js';
-import { useVirtualTime } from '../../support/time.js';
+import { useVirtualTime } from '../../support/virtual-time.js';
 
 useVirtualTime();
 

@@ -3,7 +3,7 @@ import type { AcquireRequest, StoreHold } from '../../../lib/core/contract/index
 import { waitLoop, type Attempt } from '../../../lib/stores/shared/wait-loop.js';
 import { jitter } from '../../../lib/utils/jitter.js';
 import { WakeSignal } from '../../../lib/utils/wake-signal.js';
-import { useVirtualTime } from '../../support/time.js';
+import { useVirtualTime } from '../../support/virtual-time.js';
 
 useVirtualTime();
 
