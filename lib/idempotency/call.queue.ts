@@ -1,5 +1,5 @@
 import type { Clock, RecordState, RecordStore, RecordWatch, Timer } from '../core/contract/index.js';
-import { IdempotencyConflictError, IdempotencyMismatchError } from '../core/errors/index.js';
+import { IdempotencyConflictError, IdempotencyMismatchError, LockShutdownError } from '../core/errors/index.js';
 import { jitter } from '../utils/jitter.js';
 import { WakeSignal } from '../utils/wake-signal.js';
 
@@ -17,33 +17,34 @@ export interface Call {
 }
 
 export type Turn =
-  /** The call is to run its body, and then to say that it is over: the next one asks. */
+  /** The call holds the lease, and calls `end` to admit the next one. */
   { readonly state: 'acquired'; readonly end: () => void } | Extract<RecordState, { readonly state: 'completed' }>;
 
 interface Waiter {
   readonly call: Call;
   readonly since: number;
-  /** Until the end of its wait, once it is known that it has to wait. */
+  /** The timeout, set once the call is known to wait. */
   timer?: Timer | undefined;
   readonly abort: () => void;
   resolve(turn: Turn): void;
   reject(reason: unknown): void;
 }
 
-const FIRST_PAUSE = 20;
-const LONGEST_PAUSE = 250;
-/** ms between two questions of somebody who is notified when the run ends: a message may be lost, and a dead process sends none. */
-const PAUSE_WITH_PUSH = 1_000;
+const FIRST_POLL_MS = 20;
+const MAX_POLL_MS = 250;
+/** The poll interval with notifications: one can be lost, and a crashed process sends none. */
+const FALLBACK_POLL_MS = 1_000;
 
 /**
- * The calls of one process with one key, in the order in which they came. Only the first asks the store; a result is for all of them. The one
- * that gets the key runs its body while the others wait, and if that gives no result, the next one asks.
+ * The calls of one process for one key, in arrival order. Only the first polls the store, and a completed record serves all
+ * of them. If a run leaves no record, the next call takes its turn.
  */
 export class CallQueue {
   readonly #waiters = new Set<Waiter>();
+  #serving: Promise<void> | undefined;
   /** The fingerprint of the run under way; `undefined`: the store is being asked. */
   #running: string | undefined;
-  /** Between two questions: until notified, or until nobody waits any more. */
+  /** The sleep between polls. */
   readonly #wakeSignal: WakeSignal;
 
   /** @param onEmpty called when nobody is left: later calls need a new queue */
@@ -56,40 +57,39 @@ export class CallQueue {
     this.#wakeSignal = new WakeSignal({ clock, keepAlive: true });
   }
 
-  /** @param first whether it goes before all others */
-  join(call: Call, first: boolean): Promise<Turn> {
+  /** Resolves when the call may run its body, or the key has a completed record. */
+  join(call: Call): Promise<Turn> {
     return new Promise((resolve, reject) => {
       const abort = (): void => this.#reject(waiter, call.signal?.reason);
       const waiter: Waiter = { call, since: this.clock.now(), abort, resolve, reject };
       call.signal?.addEventListener('abort', abort);
-      const others = first ? [...this.#waiters] : [];
-      for (const other of others) this.#waiters.delete(other);
-      for (const each of [waiter, ...others]) this.#waiters.add(each);
+      this.#waiters.add(waiter);
       this.#check(waiter);
+      this.#serving ??= this.#serve();
     });
   }
 
-  /** Gives all their turns. Never rejects. */
-  async serve(): Promise<void> {
+  /** Serves waiters until none is left. Never rejects. */
+  async #serve(): Promise<void> {
     let watch: RecordWatch | undefined;
-    let pause = FIRST_PAUSE;
+    let pause = FIRST_POLL_MS;
     try {
       for (let [next] = this.#waiters; next !== undefined; [next] = this.#waiters) {
         this.#wakeSignal.reset();
         this.#running = undefined;
         const isPushed = watch?.live ?? false;
-        const found = await this.#ask(next.call);
+        const found = await this.#acquire(next.call);
         if (found.state === 'acquired') {
           await this.#run(next);
-          pause = FIRST_PAUSE;
+          pause = FIRST_POLL_MS;
           continue;
         }
-        if (found.state === 'completed') this.#answer(found);
+        if (found.state === 'completed') this.#replay(found);
         this.#setRunning(found.fingerprint);
         if (this.#waiters.size === 0) break;
         watch ??= this.records.watch?.(this.key, () => this.#wakeSignal.notify());
-        await this.#wakeSignal.sleep(jitter(isPushed ? PAUSE_WITH_PUSH : pause));
-        pause = Math.min(2 * pause, LONGEST_PAUSE);
+        await this.#wakeSignal.sleep(jitter(isPushed ? FALLBACK_POLL_MS : pause));
+        pause = Math.min(2 * pause, MAX_POLL_MS);
       }
       this.onEmpty();
     } catch (error) {
@@ -100,12 +100,12 @@ export class CallQueue {
     }
   }
 
-  /** Ends the waits with `reason`: the application shuts down. */
-  refuse(reason: unknown): void {
-    for (const waiter of this.#waiters) if (!waiter.call.nested) this.#reject(waiter, reason);
+  /** Rejects all waiters except those that a running body depends on. */
+  shutDown(): void {
+    for (const waiter of this.#waiters) if (!waiter.call.nested) this.#reject(waiter, new LockShutdownError(this.key));
   }
 
-  async #ask({ owner, fingerprint, lockTtl }: Call): Promise<RecordState> {
+  async #acquire({ owner, fingerprint, lockTtl }: Call): Promise<RecordState> {
     try {
       return await this.records.acquire(this.key, owner, fingerprint, lockTtl);
     } catch (error) {
@@ -115,7 +115,7 @@ export class CallQueue {
     }
   }
 
-  /** Until the waiter's run is over. */
+  /** Resolves when the waiter's run has ended. */
   async #run(waiter: Waiter): Promise<void> {
     if (!this.#waiters.has(waiter)) {
       // It has been aborted meanwhile.
@@ -128,8 +128,8 @@ export class CallQueue {
     await ended;
   }
 
-  /** Gives the result to all who have asked for the same. */
-  #answer(found: Exclude<Turn, { readonly state: 'acquired' }>): void {
+  /** Resolves the waiters whose fingerprint matches the record. */
+  #replay(found: Exclude<Turn, { readonly state: 'acquired' }>): void {
     for (const waiter of this.#waiters) {
       if (waiter.call.fingerprint !== found.fingerprint) continue;
       this.#remove(waiter);

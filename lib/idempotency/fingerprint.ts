@@ -1,10 +1,11 @@
 import { createHash } from 'node:crypto';
 import { types } from 'node:util';
+import { hasMethod, optionError } from '../core/options/index.js';
 
-/** SHA-256 of a value as JSON with its names in order: two payloads that say the same have one fingerprint. */
-export function fingerprintOf(value: unknown): string {
+/** Returns the SHA-256 of a value, regardless of property order. @throws LockOptionsError for streams and cycles */
+export function fingerprintOf(value: unknown, place: string): string {
   // An array, since JSON has no text for `undefined` alone.
-  return digestOf(JSON.stringify([ordered(value)]));
+  return digestOf(JSON.stringify([canonical(value, place, [])]));
 }
 
 const digestOf = (data: string | Uint8Array): string => createHash('sha256').update(data).digest('hex');
@@ -15,9 +16,17 @@ const bytesOf = (value: ArrayBufferLike | ArrayBufferView): Uint8Array =>
 const hasNoOrder = (value: object): boolean =>
   types.isMap(value) || types.isSet(value) || value instanceof URLSearchParams;
 
-function ordered(value: unknown): unknown {
+function canonical(value: unknown, place: string, parents: readonly object[]): unknown {
   if (typeof value === 'bigint') return { bigint: String(value) };
   if (typeof value !== 'object' || value === null) return value;
+  if (parents.includes(value) || hasMethod(value, Symbol.asyncIterator) || hasMethod(value, 'arrayBuffer')) {
+    throw optionError(
+      place,
+      'the payload contains a stream or a circular reference, so calls cannot be compared. Set fingerprint to plain data that identifies the content',
+    );
+  }
+  const path = [...parents, value];
+  const ordered = (item: unknown): unknown => canonical(item, place, path);
   if (Array.isArray(value)) return value.map(ordered);
   if (types.isAnyArrayBuffer(value) || ArrayBuffer.isView(value)) return { bytes: digestOf(bytesOf(value)) };
   if (typeof (value as { toJSON?: unknown }).toJSON === 'function') return value;

@@ -1,51 +1,131 @@
-import { BadRequestException } from '@nestjs/common';
+import { BadRequestException, type ExecutionContext } from '@nestjs/common';
+import { createHash } from 'node:crypto';
+import { createReadStream } from 'node:fs';
 import { LockKeyError } from '../core/errors/index.js';
-import { show } from '../core/options/index.js';
-import type { HttpRequest } from './idempotent.decorator.js';
+import { isObject, optionError, readOptions, rules, show, type RulesFor } from '../core/options/index.js';
 
 export interface HeaderKeyOptions {
-  /** Whether a request without the header is refused with status 400. Default: it runs as if there were no decorator. */
-  readonly required?: boolean;
   /**
-   * Whose key it is, such as the id of the user: two clients may choose the same key. Without it, all clients of the route share their keys.
-   *
-   * @param request that of Express or Fastify. Without an answer the request fails with `LockKeyError`
+   * The owner of a key: a function of the Express or Fastify request that returns, for example, the user's id. If it returns
+   * none, the request fails with `LockKeyError`. With `'global'`, every client that sends a key receives that key's response.
    */
-  readonly scope?: (request: never) => string | number | undefined | Promise<string | number | undefined>;
+  readonly scope: 'global' | ((request: never) => string | number | undefined | Promise<string | number | undefined>);
+  /** Whether a request without the header is refused with status 400. Otherwise it runs without a record. @default false */
+  readonly required?: boolean;
+}
+
+/** An idempotency key that the client sends. Created by {@link header}. */
+export interface HeaderKey extends HeaderKeyOptions {
+  readonly header: string;
+}
+
+interface HttpRequest {
+  readonly headers: Readonly<Record<string, string | string[] | undefined>>;
+  readonly method: string;
+  readonly url: string;
+  readonly originalUrl?: string;
+  readonly body?: unknown;
+  /** The parameters of `@Controller({ host })`. */
+  readonly hosts?: unknown;
+  // Express and multer
+  readonly route?: { readonly path: unknown };
+  readonly readableEnded?: boolean;
+  readonly file?: unknown;
+  readonly files?: unknown;
+  // Fastify
+  readonly routeOptions?: { readonly url?: string };
 }
 
 const PRINTABLE = /^[\x20-\x7e]{1,255}$/;
 
-/** An idempotency key that the client sends. */
-export class HeaderKey {
-  readonly required: boolean;
+const RULES = {
+  scope: rules.check<HeaderKeyOptions['scope']>(
+    "a function that identifies the client, such as (request) => request.user.id, or 'global' if all clients may share responses",
+    (value) => value === 'global' || typeof value === 'function',
+  ),
+  required: rules.withDefault(false, rules.bool),
+} satisfies RulesFor<HeaderKeyOptions>;
 
-  constructor(
-    readonly name: string,
-    private readonly options: HeaderKeyOptions,
-  ) {
-    this.required = options.required ?? false;
-  }
-
-  /** @param route two routes do not share keys */
-  async read(request: HttpRequest, route: string): Promise<string | undefined> {
-    const value = request.headers[this.name.toLowerCase()];
-    if (value === undefined || value === '') return undefined;
-    if (typeof value !== 'string' || !PRINTABLE.test(value)) {
-      throw new BadRequestException(`The header ${this.name} must be one text of 1 to 255 printable characters`);
-    }
-    if (this.options.scope === undefined) return JSON.stringify([route, null, value]);
-    const scope: unknown = await this.options.scope(request as never);
-    if ((typeof scope !== 'string' && typeof scope !== 'number') || scope === '') {
-      throw new LockKeyError(
-        `header('${this.name}'): scope answered ${show(scope)}, but must answer a text or a number. Otherwise clients would share their results.`,
-      );
-    }
-    return JSON.stringify([route, scope, value]);
-  }
+/**
+ * Makes `@Idempotent()` on a route handler read its key from a request header, usually `Idempotency-Key`.
+ *
+ * @throws LockOptionsError if `scope` is missing
+ */
+export function header(name: string, options: HeaderKeyOptions): HeaderKey;
+export function header(name: string, options: Partial<HeaderKeyOptions> = {}): HeaderKey {
+  const place = `header(${show(name)})`;
+  rules.text("a header name, such as 'Idempotency-Key'", /^[\w-]+$/)(name, 'the name', place);
+  return {
+    header: name,
+    ...readOptions({ place, example: '{ scope: (request) => request.user.id }' }, RULES, options),
+  };
 }
 
-/** For `@Idempotent()`: the key comes from a header of the request, as draft-ietf-httpapi-idempotency-key-header says. */
-export function header(name = 'Idempotency-Key', options: HeaderKeyOptions = {}): HeaderKey {
-  return new HeaderKey(name, options);
+/** Returns the record's key, made of the route, the scope and the header; `undefined` if an optional header is missing. */
+export async function readHeaderKey(
+  { header: name, scope, required }: HeaderKey,
+  context: ExecutionContext,
+): Promise<string | undefined> {
+  const request = context.getArgByIndex<HttpRequest>(0);
+  const value = request.headers[name.toLowerCase()];
+  if (value === undefined || value === '') {
+    if (required) throw new BadRequestException(`The header ${name} is required`);
+    return undefined;
+  }
+  if (typeof value !== 'string' || !PRINTABLE.test(value)) {
+    throw new BadRequestException(`The header ${name} must be one string of 1 to 255 printable characters`);
+  }
+  const route = routeOf(request, context);
+  if (scope === 'global') return JSON.stringify([route, null, value]);
+  const owner: unknown = await scope(request as never);
+  if (owner === '' || (typeof owner !== 'string' && !Number.isFinite(owner))) {
+    throw new LockKeyError(
+      `header('${name}'): scope returned ${show(owner)}, but must return a string or a number that identifies the client.`,
+    );
+  }
+  return JSON.stringify([route, String(owner), value]);
+}
+
+/** Routes with the same method and path can still differ in their version or host. */
+function routeOf({ method, route, routeOptions }: HttpRequest, context: ExecutionContext): string {
+  const metadata = (name: string): unknown =>
+    Reflect.getMetadata(name, context.getHandler()) ?? Reflect.getMetadata(name, context.getClass());
+  return [method, routeOptions?.url ?? route?.path, metadata('__version__'), metadata('host')]
+    .flat()
+    .filter(Boolean)
+    .map(String)
+    .join(' ');
+}
+
+/** Returns what identifies the resource of a request. */
+export function targetOf(context: ExecutionContext): unknown {
+  const { originalUrl, url, hosts } = context.getArgByIndex<HttpRequest>(0);
+  return [originalUrl ?? url, hosts];
+}
+
+/** Returns the body and the uploads of a request. @throws LockOptionsError if their content is not available */
+export async function payloadOf(context: ExecutionContext, place: string): Promise<unknown> {
+  const { headers, body, file, files, readableEnded } = context.getArgByIndex<HttpRequest>(0);
+  const unavailable = (what: string) =>
+    optionError(
+      place,
+      `${what}, so a repeated request cannot be compared with the first. Set fingerprint to a function that identifies the content`,
+    );
+  const uploads = [file, ...(isObject(files) ? Object.values(files).flat() : [])].filter(isObject);
+  const hasContent = Number(headers['content-length']) > 0 || headers['transfer-encoding'] !== undefined;
+  // Express 4 sets an empty object for a body that it has not parsed.
+  const isUnparsed =
+    body === undefined || (readableEnded === false && isObject(body) && Object.keys(body).length === 0);
+  if (hasContent && isUnparsed && uploads.length === 0)
+    throw unavailable(`the body of type ${show(headers['content-type'])} has not been parsed`);
+
+  const contents = uploads.map(async ({ fieldname, originalname, buffer, path }) => {
+    if (buffer !== undefined) return [fieldname, originalname, buffer];
+    if (typeof path !== 'string' || path.includes('://'))
+      throw unavailable('an upload is neither in memory nor on disk');
+    const hash = createHash('sha256');
+    for await (const chunk of createReadStream(path)) hash.update(chunk as Buffer);
+    return [fieldname, originalname, hash.digest('hex')];
+  });
+  return [body, await Promise.all(contents)];
 }

@@ -8,9 +8,10 @@ import {
   type OnModuleInit,
 } from '@nestjs/common';
 import { DiscoveryModule, DiscoveryService, MetadataScanner } from '@nestjs/core';
-import { readModuleOptions, type IdempotencyModuleOptions, type IdempotencySettings } from './idempotency.options.js';
-import { IDEMPOTENCY_SETTINGS, IdempotencyService } from './idempotency.service.js';
-import { checkTemplates } from './idempotency.templates.js';
+import { checkIdempotentMethods } from './idempotency.checks.js';
+import { readModuleOptions, type IdempotencyModuleOptions } from './idempotency.options.js';
+import { IdempotencyRuntime } from './idempotency.runtime.js';
+import { IdempotencyService } from './idempotency.service.js';
 
 const definition = new ConfigurableModuleBuilder<IdempotencyModuleOptions>({ moduleName: 'Idempotency' })
   .setClassMethodName('forRoot')
@@ -25,10 +26,14 @@ const definition = new ConfigurableModuleBuilder<IdempotencyModuleOptions>({ mod
 @Module({
   imports: [DiscoveryModule],
   providers: [
-    { provide: IDEMPOTENCY_SETTINGS, inject: [definition.MODULE_OPTIONS_TOKEN], useFactory: readModuleOptions },
+    {
+      provide: IdempotencyRuntime,
+      inject: [definition.MODULE_OPTIONS_TOKEN],
+      useFactory: (options: IdempotencyModuleOptions) => new IdempotencyRuntime(readModuleOptions(options)),
+    },
     IdempotencyService,
   ],
-  exports: [IdempotencyService],
+  exports: [IdempotencyRuntime, IdempotencyService],
 })
 export class IdempotencyModule
   extends definition.ConfigurableModuleClass
@@ -36,29 +41,28 @@ export class IdempotencyModule
 {
   /** @internal */
   constructor(
-    @Inject(IDEMPOTENCY_SETTINGS) private readonly settings: IdempotencySettings,
-    @Inject(IdempotencyService) private readonly service: IdempotencyService,
+    @Inject(IdempotencyRuntime) private readonly runtime: IdempotencyRuntime,
     @Inject(DiscoveryService) private readonly discovery: DiscoveryService,
     @Inject(MetadataScanner) private readonly scanner: MetadataScanner,
   ) {
     super();
   }
 
-  /** @throws LockOptionsError when two methods share their key; what a store of records throws that cannot be opened */
+  /** Opens the record stores. @throws LockOptionsError for an unsupported use of `@Idempotent()` */
   async onModuleInit(): Promise<void> {
-    checkTemplates(this.discovery, this.scanner);
+    checkIdempotentMethods(this.discovery, this.scanner, this.runtime);
     const logger = new Logger('IdempotencyModule');
-    const stores = [...this.settings.records.values()];
+    const stores = [...this.runtime.settings.records.values()];
     for (const records of stores) records.onWarning = (warning) => logger.warn(warning);
     await Promise.all(stores.map((records) => records.open()));
   }
 
   // While the application still serves the requests whose bodies run.
   beforeApplicationShutdown(): Promise<void> {
-    return this.service.drain(this.settings.shutdownTimeout);
+    return this.runtime.drain();
   }
 
   async onApplicationShutdown(): Promise<void> {
-    await Promise.all([...this.settings.records.values()].map((records) => records.close()));
+    await this.runtime.close();
   }
 }

@@ -12,16 +12,19 @@ import {
   type RulesFor,
   type Values,
 } from '../core/options/index.js';
+import { checkCodec, type ResultCodec } from '../core/result-codec.js';
 
-/** What a call has come to. */
+/** The outcome of a body, as `storeIf` receives it. */
 export interface IdempotencyOutcome {
   /** What the body has returned. */
   readonly result?: unknown;
   /** What it has thrown. */
   readonly error?: unknown;
+  /** The status of a route handler's response, unless none was sent for this outcome. */
+  readonly status?: number | undefined;
 }
 
-export interface IdempotencyOptions {
+export interface IdempotencyOptions<T = unknown> extends ResultCodec<T> {
   /** How long a result is kept, and given to calls with the same key. @default '24h' */
   readonly retain?: Duration;
   /** How long a key stays taken when the process that runs the body has died. It is renewed while the body runs. @default '20s' */
@@ -37,8 +40,8 @@ export interface IdempotencyOptions {
   /** Ends the wait when it aborts, with its own reason. */
   readonly signal?: AbortSignal;
   /**
-   * Whether an outcome is final. If not, the next call runs the body again. Default: results are, and errors with a status from 400 to 499 but for
-   * 401, 408, 423, 425 and 429, which pass.
+   * Whether to record the outcome of a body that has started. If not, the next call runs the body again. Default: results, and
+   * refusals with a 4xx status other than 401, 408, 423, 425, 429 and 499.
    */
   readonly storeIf?: (outcome: IdempotencyOutcome) => boolean;
 }
@@ -50,12 +53,15 @@ export interface IdempotencyEncryption {
   readonly current: string;
 }
 
-export interface IdempotencyModuleOptions extends Omit<IdempotencyOptions, 'fingerprint' | 'signal'> {
+export interface IdempotencyModuleOptions extends Omit<
+  IdempotencyOptions,
+  'fingerprint' | 'signal' | keyof ResultCodec
+> {
   /** Where records are kept: `redisRecords({ url })`, `postgresRecords({ pool })`, …; or several by their names, with one that is called `default`. */
   readonly records: RecordStore | Readonly<Record<string, RecordStore>>;
-  /** The largest result that is stored, in bytes. A larger one is returned, and repeated calls fail with status 500. @default 1_000_000 */
+  /** The largest result that is stored, in bytes. A larger one is returned, and repeated calls fail with status 410. @default 1_000_000 */
   readonly maxSize?: number;
-  /** Response headers that a repeated call gets as well, besides `Location`, `ETag` and `Link`. */
+  /** Response headers to replay besides the standard ones, such as `Content-Type` and `Location`. `Set-Cookie` is refused. */
   readonly replayHeaders?: readonly string[];
   /** How long `app.close()` lets running bodies finish, and their results be stored. @default '10s' */
   readonly shutdownTimeout?: Duration;
@@ -75,7 +81,9 @@ const CALL_RULES = {
   storeIf: rules.optional(
     rules.func<(outcome: IdempotencyOutcome) => boolean>('a function that answers true or false'),
   ),
-} satisfies RulesFor<Omit<IdempotencyOptions, 'fingerprint' | 'signal'>>;
+} satisfies RulesFor<Omit<IdempotencyOptions, 'fingerprint' | 'signal' | keyof ResultCodec>>;
+
+const NEVER_REPLAYED = ['set-cookie', 'connection', 'content-encoding', 'content-length', 'transfer-encoding'];
 
 const isHeaderList = (value: unknown): value is string[] =>
   Array.isArray(value) && value.every((name) => typeof name === 'string' && /^[\w-]+$/.test(name));
@@ -106,8 +114,14 @@ const RULES = {
   maxSize: rules.withDefault(1_000_000, rules.count(1)),
   replayHeaders: (value: unknown, name: string, place: string): string[] => {
     if (value === undefined) return [];
-    if (isHeaderList(value)) return value;
-    throw optionError(place, `${name} must be a list of names of headers`);
+    if (!isHeaderList(value)) throw optionError(place, `${name} is ${show(value)}, but must be a list of header names`);
+    const headers = value.map((header) => header.toLowerCase());
+    const unsafe = headers.find((header) => NEVER_REPLAYED.includes(header));
+    if (unsafe === undefined) return headers;
+    throw optionError(
+      place,
+      `${name} contains ${show(unsafe)}, which belongs to one response and is never replayed. Remove it`,
+    );
   },
   shutdownTimeout: rules.durationOr('10s', 0),
   clock: rules.withDefault(systemClock, rules.clock),
@@ -131,11 +145,16 @@ const SIGNAL = rules.optional(rules.check<AbortSignal>('an AbortSignal', (value)
 /** The options of a call, over those of the module. */
 export function readCallOptions(defaults: CallSettings, given: IdempotencyOptions, place: string): CallSettings {
   const example = "{ retain: '24h' }";
-  const { fingerprint, signal, ...options } = requireOptions(given, place, example) as IdempotencyOptions;
+  const { fingerprint, signal, serialize, deserialize, ...options } = requireOptions(
+    given,
+    place,
+    example,
+  ) as IdempotencyOptions;
   if (typeof fingerprint === 'function' || fingerprint instanceof Promise) {
     const what = typeof fingerprint === 'function' ? 'function' : 'promise';
     throw optionError(place, `fingerprint is a ${what}, but must be the value to compare`);
   }
+  checkCodec({ serialize, deserialize }, place);
   SIGNAL(signal, 'signal', place);
   if (Object.keys(options).length === 0) return defaults;
   const read = readOptions({ place, example }, CALL_RULES, options);

@@ -1,31 +1,59 @@
-import { BadRequestException, UseInterceptors, type ExecutionContext } from '@nestjs/common';
+import { UseInterceptors, type ExecutionContext } from '@nestjs/common';
 import { isObservable, lastValueFrom } from 'rxjs';
 import { keyResolver } from '../core/keys/index.js';
-import { optionError, requireOptions, show } from '../core/options/index.js';
+import { isObject, optionError, requireOptions, rules, show } from '../core/options/index.js';
+import { BodyProbe } from '../nest/decorators/body-probe.js';
 import { decoratedMethod, refuseBareUse } from '../nest/decorators/check-use.js';
 import { injectService, keepIdentity } from '../nest/decorators/distributed-lock.decorator.js';
 import { namedParameters } from '../nest/decorators/lock-key.decorator.js';
 import type { Method } from '../nest/decorators/locked-method.js';
 import { LockInterceptor } from '../nest/interceptors/lock.interceptor.js';
 import { LockScope } from '../nest/interceptors/lock.scope.js';
-import { HeaderKey } from './header.key.js';
-import { httpTransport } from './http.transport.js';
+import { payloadOf, readHeaderKey, targetOf, type HeaderKey } from './header.key.js';
+import { isInsideHandler, runRequest } from './http.request.js';
 import { checkCallOptions, type IdempotencyOptions } from './idempotency.options.js';
-import { IdempotencyService } from './idempotency.service.js';
-import { markTemplate } from './idempotency.templates.js';
+import { IdempotencyRuntime } from './idempotency.runtime.js';
+import { execute } from './outcome.js';
 
 export interface IdempotentOptions extends Omit<IdempotencyOptions, 'fingerprint' | 'signal'> {
-  /** What a repeated call must have in common with the first one. Default for a header's key: the method, the URL and the body of the request. */
+  /**
+   * A function of the method's arguments that returns what a repeated call must have in common with the first. For a
+   * `header()` key it replaces the default, the request's body and uploads; the URL is always compared.
+   */
   readonly fingerprint?: (...args: never[]) => unknown;
 }
 
-const SERVICE = Symbol.for('IdempotencyService of nestjs-distributed-lock: import IdempotencyModule.forRoot()');
+/** One use of `@Idempotent()`. */
+export interface IdempotentMethod {
+  readonly key: unknown;
+  readonly options: IdempotentOptions;
+  readonly place: string;
+}
+
+/** Returns the key and the fingerprint of a call, or `undefined` if it runs without a record. */
+type Identify = (
+  self: unknown,
+  args: never[],
+  request: ExecutionContext | undefined,
+) => Promise<{ readonly key: string; readonly fingerprint: unknown } | undefined>;
+
+const METADATA = Symbol.for('nestjs-distributed-lock:idempotent');
+/** The property under which Nest injects the runtime. Nest prints its description if the provider is missing. */
+export const IDEMPOTENCY_RUNTIME = Symbol.for('nestjs-distributed-lock: import IdempotencyModule.forRoot()');
+
+export const idempotentMethodOf = (method: object): IdempotentMethod | undefined =>
+  Reflect.getMetadata(METADATA, method) as IdempotentMethod | undefined;
+
+export const isHeaderKey = (key: unknown): key is HeaderKey => isObject(key) && 'header' in key;
 
 /**
- * Runs the method once for each key: further calls get the result of the first one. Calls that come while that runs wait for it.
+ * Runs the method once per key. Concurrent calls wait for the first one. A route handler replays the response that was sent.
+ * Any other method replays its result, which must be plain data unless `serialize` and `deserialize` are set.
+ *
+ * Place it above `@DistributedLock()` and `@Transactional()`. Calls fail with the errors of `IdempotencyService.run()`.
  *
  * @param key a template (`'pay:<callback.id>'`) or a function, as for `@DistributedLock`, or {@link header} for a key that the client sends
- * @throws LockKeyError, LockOptionsError when the class is defined, for whatever can be known then
+ * @throws LockKeyError, LockOptionsError when the class is defined or the application starts, for an unsupported use
  */
 export function Idempotent(
   key: string | HeaderKey | ((...args: never[]) => string),
@@ -35,68 +63,93 @@ export function Idempotent(
   return (target, name, descriptor) => {
     const use = `@Idempotent(${typeof key === 'string' ? show(key) : '…'})`;
     const method = decoratedMethod(use, target, name, descriptor);
-    const type = target.constructor.name;
-    const place = `${use} on ${type}.${String(name)}`;
+    const place = `${use} on ${target.constructor.name}.${String(name)}`;
+    const idempotent = { key, options, place };
+    checkUse(idempotent, method);
     refuseStreams(target, name, method, place);
-    const keysOf =
-      key instanceof HeaderKey ? undefined : keyResolver(key, { method, named: namedParameters(target, name), place });
-    if (typeof key === 'string' && !/<.+>/.test(key) && method.length > 0) {
-      throw optionError(
-        place,
-        'the key has no <…>, so all calls would get the result of the first, whatever their arguments. Name what tells them apart; ' +
-          'or write a function, if that is what you want',
-      );
-    }
-    const { fingerprint, ...rest } = requireOptions(options, place, "{ retain: '24h' }") as IdempotentOptions;
-    checkCallOptions(rest, place);
-    const wrapped: Method = async function (...args) {
-      const service = (this as { [SERVICE]?: IdempotencyService })[SERVICE];
-      if (service === undefined)
-        throw optionError(place, 'Nest has not created this object. Get it by injection instead of by `new`');
-      const context = LockScope.current()?.context;
-      const body = async (): Promise<unknown> => {
-        const result: unknown = await method.apply(this, args);
-        // Nest would subscribe to it after the run.
-        return isObservable(result) ? lastValueFrom(result, { defaultValue: undefined }) : result;
-      };
-      let found: string | undefined;
-      let payload: unknown = await fingerprint?.apply(this, args);
-      if (key instanceof HeaderKey) {
-        const request = requestOf(context, place);
-        // Controllers that inherit the method do not share keys.
-        found = await key.read(request, `${(this as object).constructor.name}.${String(name)}`);
-        if (found === undefined) {
-          if (key.required) throw new BadRequestException(`The header ${key.name} is required`);
-          return body();
-        }
-        payload ??= [request.method, request.originalUrl ?? request.url, request.body ?? null, ...filesOf(request)];
-      } else {
-        [found] = keysOf?.({ self: this, args, request: () => LockScope.current()?.request() }) ?? [];
-      }
-      const given = payload === undefined ? rest : { ...rest, fingerprint: payload };
-      // A service has no part in the response of the request that it is called in.
-      const transport = isHandler(context, this as object, name)
-        ? httpTransport(context, service.replayHeaders)
-        : undefined;
-      return service.runFor(found ?? '', given, body, { place, transport });
-    };
-    (descriptor as PropertyDescriptor).value = keepIdentity(wrapped, method);
-    if (typeof key === 'string') markTemplate(wrapped, key);
-    injectService(target, IdempotencyService, SERVICE);
-    LockScope.askFor();
+
+    const identify = isHeaderKey(key)
+      ? byHeader(key, idempotent)
+      : byArguments(keyResolver(key, { method, named: namedParameters(target, name), place }), idempotent);
+    const wrapped = keepIdentity(wrap(method, idempotent, identify), method);
+    Reflect.defineMetadata(METADATA, idempotent, wrapped);
+    (descriptor as PropertyDescriptor).value = wrapped;
+    injectService(target, IdempotencyRuntime, IDEMPOTENCY_RUNTIME);
+    if (typeof key === 'string' && key.includes('<ctx.')) LockScope.askFor();
     UseInterceptors(LockInterceptor)(target, name, descriptor);
   };
 }
 
-/** Whether the request is for this method. Tracing packages replace it with a function of the same name. */
-function isHandler(context: ExecutionContext | undefined, self: object, name: string | symbol): boolean {
-  const handler = context?.getHandler();
-  if (handler === undefined || handler === (self as Readonly<Record<string | symbol, unknown>>)[name])
-    return handler !== undefined;
-  return handler.name === String(name) && context?.getClass() === self.constructor;
+function wrap(method: Method, idempotent: IdempotentMethod, identify: Identify): Method {
+  const { options, place } = idempotent;
+  const probe = BodyProbe.of(method);
+  return async function (...args) {
+    const runtime = (this as { [IDEMPOTENCY_RUNTIME]?: IdempotencyRuntime } | undefined)?.[IDEMPOTENCY_RUNTIME];
+    if (runtime === undefined)
+      throw optionError(place, 'Nest has not created this object. Get it by injection instead of by `new`');
+    const scope = LockScope.current();
+    const request = isRequestFor(idempotent, scope?.context) ? scope?.context : undefined;
+    const identity = await identify(this, args, request);
+    if (identity === undefined) return method.apply(this, args);
+
+    const body = async (): Promise<unknown> => {
+      const result: unknown = await method.apply(this, args);
+      // An Observable has its effect on subscription, which must happen under the lease.
+      return isObservable(result) ? lastValueFrom(result, { defaultValue: undefined }) : result;
+    };
+    const { key, fingerprint } = identity;
+    const call = { key, options: { ...options, fingerprint }, place, execute: () => execute(body, probe) };
+    return scope && request ? runRequest(runtime, call, scope, request.getArgByIndex(1)) : runtime.run(call);
+  };
 }
 
-/** A stream can be read once, and not be stored. */
+/** Whether Nest calls the method as the handler of an HTTP request. */
+function isRequestFor(idempotent: IdempotentMethod, context: ExecutionContext | undefined): boolean {
+  return (
+    context?.getType() === 'http' &&
+    idempotentMethodOf(context.getHandler()) === idempotent &&
+    !isInsideHandler(context.getArgByIndex(1))
+  );
+}
+
+function byArguments(keysOf: ReturnType<typeof keyResolver>, { options, place }: IdempotentMethod): Identify {
+  return async (self, args) => {
+    const [key, ...others] = keysOf({ self, args, request: () => LockScope.current()?.request() });
+    if (key === undefined || others.length > 0)
+      throw optionError(place, 'the call has several keys. Combine them into one string');
+    return { key, fingerprint: await options.fingerprint?.apply(self, args) };
+  };
+}
+
+function byHeader(headerKey: HeaderKey, { options: { fingerprint }, place }: IdempotentMethod): Identify {
+  return async (self, args, request) => {
+    if (request === undefined) {
+      throw optionError(
+        place,
+        'a header() key identifies a request to this route, but other code called the method. Move the shared logic to a service',
+      );
+    }
+    const key = await readHeaderKey(headerKey, request);
+    if (key === undefined) return undefined;
+    const payload = await (fingerprint ? fingerprint.apply(self, args) : payloadOf(request, place));
+    return { key, fingerprint: [targetOf(request), payload] };
+  };
+}
+
+function checkUse({ key, options, place }: IdempotentMethod, method: Method): void {
+  const { fingerprint, ...rest } = requireOptions(options, place, "{ retain: '24h' }") as IdempotentOptions;
+  rules.optional(rules.func("a function of the method's arguments"))(fingerprint, 'fingerprint', place);
+  checkCallOptions(rest, place);
+  if (idempotentMethodOf(method))
+    throw optionError(place, 'the method has this decorator twice. Move one to a service method');
+  if (typeof key === 'string' && !/<.+>/.test(key) && method.length > 0) {
+    throw optionError(
+      place,
+      'the key has no <…>, so all calls would get the first result. Name the argument that identifies a call, or use a key function',
+    );
+  }
+}
+
 function refuseStreams(target: object, name: string | symbol, method: Method, place: string): void {
   const declared = Reflect.getMetadata('design:returntype', target, name) as
     { readonly name?: string; readonly prototype?: { subscribe?: unknown; pipe?: unknown } } | undefined;
@@ -107,32 +160,4 @@ function refuseStreams(target: object, name: string | symbol, method: Method, pl
     place,
     'the method returns a stream, which cannot be stored for a repeated call. Return a promise of data',
   );
-}
-
-/** What is read of a request of Express or Fastify. */
-export interface HttpRequest {
-  readonly headers: Readonly<Record<string, string | string[] | undefined>>;
-  readonly method: string;
-  readonly url: string;
-  readonly originalUrl?: string;
-  readonly body?: unknown;
-  /** Of multer, in one of several forms. */
-  readonly file?: unknown;
-  readonly files?: unknown;
-}
-
-/** What was uploaded. Where it was stored differs from request to request. */
-function filesOf({ file, files }: HttpRequest): unknown[] {
-  return [file, ...Object.values(Object(files) as Readonly<Record<string, unknown>>).flat()].flatMap(
-    (each: unknown) => {
-      if (typeof each !== 'object' || each === null) return [];
-      const { fieldname, originalname, size, buffer } = each as Readonly<Record<string, unknown>>;
-      return [[fieldname, originalname, size, buffer]];
-    },
-  );
-}
-
-function requestOf(context: ExecutionContext | undefined, place: string): HttpRequest {
-  if (context?.getType() === 'http') return context.switchToHttp().getRequest<HttpRequest>();
-  throw optionError(place, 'a key from a header needs an HTTP request. Put the decorator on a method of a controller');
 }

@@ -1,6 +1,12 @@
 export type { RecordState, RecordStore, RecordWatch } from '../core/contract/index.js';
-export { IdempotencyConflictError, IdempotencyMismatchError } from '../core/errors/index.js';
+export {
+  IdempotencyConflictError,
+  IdempotencyMismatchError,
+  IdempotencyNotReplayableError,
+} from '../core/errors/index.js';
+export type { ResultCodec } from '../core/result-codec.js';
 export { header, type HeaderKey, type HeaderKeyOptions } from './header.key.js';
+export { IdempotentReplay } from './http.request.js';
 export { IdempotencyModule } from './idempotency.module.js';
 export type {
   IdempotencyEncryption,
@@ -9,4 +15,4 @@ export type {
   IdempotencyOutcome,
 } from './idempotency.options.js';
 export { IdempotencyService } from './idempotency.service.js';
-export { Idempotent, type HttpRequest, type IdempotentOptions } from './idempotent.decorator.js';
+export { Idempotent, type IdempotentOptions } from './idempotent.decorator.js';

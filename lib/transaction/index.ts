@@ -10,6 +10,8 @@ export type {
   TransactionDialect,
   TransactionSource,
 } from './transaction-source.js';
-export { onceInTransaction, type OnceOptions, type OnceResult } from './once-in-transaction.js';
+export { onceInTransaction, type OnceOptions } from './once-in-transaction.js';
+export type { OnceResult } from './once.record.js';
+export type { ResultCodec } from '../core/result-codec.js';
 export { onceSchema } from './once.schema.js';
 export type { SqliteTransaction } from './once-in-sqlite.js';

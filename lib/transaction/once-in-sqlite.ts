@@ -1,7 +1,6 @@
 import { LockContendedError } from '../core/errors/index.js';
 import { hasMethod, isObject, optionError } from '../core/options/index.js';
-import type { OnceResult } from './once-in-transaction.js';
-import { resultOf, storedResult } from './once.result.js';
+import { PLACE, type OnceRecord } from './once.record.js';
 
 /** A connection of better-sqlite3 or `node:sqlite` within a transaction that `BEGIN IMMEDIATE` has opened. */
 export interface SqliteTransaction {
@@ -17,14 +16,16 @@ export function isSqlite(tx: unknown): tx is SqliteTransaction {
   return isObject(tx) && hasMethod(tx, 'prepare') && hasMethod(tx, 'exec') && !hasMethod(tx, 'query');
 }
 
-/** A write locks the file until the end of the transaction: nobody else can do the same meanwhile. */
-export async function onceInSqlite<T>(
+const connectionIds = new WeakMap<SqliteTransaction, number>();
+let nextConnectionId = 0;
+
+/** Reserves the row of a key. The write locks the file until the transaction ends. */
+export function sqliteRecord(
   tx: SqliteTransaction,
-  { key, table, lifetime, place }: { key: string; table: string; lifetime: number; place: string },
-  body: () => T | Promise<T>,
-): Promise<OnceResult<T>> {
+  { key, table, lifetime }: { key: string; table: string; lifetime: number },
+): OnceRecord {
   if ((tx.inTransaction ?? tx.isTransaction) === false) {
-    throw optionError(place, 'tx is a connection of SQLite with no transaction open. Run BEGIN IMMEDIATE first');
+    throw optionError(PLACE, 'tx is a connection of SQLite with no transaction open. Run BEGIN IMMEDIATE first');
   }
   const run = (sql: string, ...values: unknown[]): unknown => tx.prepare(sql).run(...(values as never[]));
   const start = performance.now();
@@ -35,11 +36,15 @@ export async function onceInSqlite<T>(
     throw new LockContendedError({ key, waited: performance.now() - start });
   }
   const sql = `SELECT result FROM ${table} WHERE key = ? AND result <> '' AND expires_at > ?`;
-  const row = tx.prepare(sql).get(...([key, Date.now()] as never[]));
-  const stored = Array.isArray(row) ? (row[0] as string) : (row as { result: string } | undefined)?.result;
-  if (stored !== undefined) return { first: false, result: resultOf(stored) as T };
-  const result = await body();
-  const value = storedResult(result, place);
-  run(`UPDATE ${table} SET result = ?, expires_at = ? WHERE key = ?`, value, Date.now() + lifetime, key);
-  return { first: true, result };
+  const id = connectionIds.get(tx) ?? nextConnectionId++;
+  connectionIds.set(tx, id);
+  return {
+    scope: `sqlite:${id}:${table}`,
+    read() {
+      const row = tx.prepare(sql).get(...([key, Date.now()] as never[]));
+      return Array.isArray(row) ? (row[0] as string) : (row as { result: string } | undefined)?.result;
+    },
+    write: (stored) =>
+      run(`UPDATE ${table} SET result = ?, expires_at = ? WHERE key = ?`, stored, Date.now() + lifetime, key),
+  };
 }

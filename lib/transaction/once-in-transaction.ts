@@ -7,11 +7,12 @@ import {
   show,
   type Duration,
 } from '../core/options/index.js';
+import { checkCodec, type ResultCodec } from '../core/result-codec.js';
 import { keyHash, readableKey } from '../stores/sql/key-hash.js';
 import { readText } from '../stores/sql/read-value.js';
 import { lockInTransaction } from './lock-in-transaction.js';
-import { isSqlite, onceInSqlite, type SqliteTransaction } from './once-in-sqlite.js';
-import { resultOf, storedResult } from './once.result.js';
+import { isSqlite, sqliteRecord, type SqliteTransaction } from './once-in-sqlite.js';
+import { PLACE, runOnce, type OnceRecord, type OnceResult } from './once.record.js';
 import { DEFAULT_ONCE_TABLE, onceTable } from './once.schema.js';
 import { openSession } from './transaction-session.js';
 import type { TransactionSource } from './transaction-source.js';
@@ -19,23 +20,16 @@ import { LockTransactionError, serverError } from './transaction.errors.js';
 import type { TransactionLockOptions } from './transaction.options.js';
 
 /** The options of `onceInTransaction()`. */
-export interface OnceOptions extends Pick<TransactionLockOptions, 'wait' | 'commandTimeout'> {
+export interface OnceOptions<T = unknown>
+  extends ResultCodec<T>, Pick<TransactionLockOptions, 'wait' | 'commandTimeout'> {
   /** How long the record counts. Later, the body runs again. @default '30d' */
   readonly retain?: Duration;
   /** The table of the records, which must exist: see `onceSchema()`. @default 'distributed_lock_once' */
   readonly table?: string;
 }
 
-export interface OnceResult<T> {
-  /** Whether this call has run the body. */
-  readonly first: boolean;
-  /** What the body returned, now or at the first call. */
-  readonly result: T;
-}
-
-const PLACE = 'onceInTransaction()';
 const EXAMPLE = "{ retain: '90d' }";
-const OPTION_NAMES: readonly string[] = ['retain', 'table', 'wait', 'commandTimeout'];
+const OPTION_NAMES: readonly string[] = ['retain', 'table', 'wait', 'commandTimeout', 'serialize', 'deserialize'];
 const SERIALIZATION_FAILURE = '40001';
 // Of PostgreSQL and of MySQL.
 const MISSING_TABLE = ['42P01', 1146];
@@ -49,7 +43,8 @@ const MISSING_TABLE = ['42P01', 1146];
  * happen, and the transaction be rolled back after it.
  *
  * @param tx as for `lockInTransaction()`, or a connection of better-sqlite3 or `node:sqlite` after its `BEGIN IMMEDIATE`
- * @param body gets nothing: use the transaction that you have. What it returns is stored: data, no functions
+ * @param body returns plain data, unless `serialize` and `deserialize` are set
+ * @throws LockOptionsError when the result is not plain data: roll back
  * @throws LockContendedError when the first transaction did not end within `wait`; the transaction goes on as if the call had not been made
  * @throws LockTransactionError when another transaction has committed the same key meanwhile (`REPEATABLE READ`, `SERIALIZABLE`): run it again
  * @throws what the body throws: roll back, and a later call runs it again
@@ -58,15 +53,17 @@ export async function onceInTransaction<T>(
   tx: TransactionSource | SqliteTransaction,
   key: string,
   body: () => T | Promise<T>,
-  options: OnceOptions = {},
+  options: OnceOptions<T> = {},
 ): Promise<OnceResult<T>> {
   checkKey(key, PLACE);
   if (typeof body !== 'function') throw optionError(PLACE, `the body is ${show(body)}, but must be a function`);
   refuseUnknown(requireOptions(options, PLACE, EXAMPLE), { place: PLACE, example: EXAMPLE }, OPTION_NAMES);
-  const { retain = '30d', table = DEFAULT_ONCE_TABLE, ...lock } = options;
+  const { retain = '30d', table = DEFAULT_ONCE_TABLE, serialize, deserialize, ...lock } = options;
+  const codec = { serialize, deserialize };
+  checkCodec(codec, PLACE);
   const lifetime = Math.ceil(parseDuration(retain, { min: 1 }, 'retain', PLACE));
   if (isSqlite(tx)) {
-    return onceInSqlite(tx, { key, table: onceTable('sqlite', table, PLACE), lifetime, place: PLACE }, body);
+    return runOnce(sqliteRecord(tx, { key, table: onceTable('sqlite', table, PLACE), lifetime }), key, body, codec);
   }
   const session = openSession(tx);
   const { dialect } = session;
@@ -74,14 +71,17 @@ export async function onceInTransaction<T>(
   await lockInTransaction(tx, `once:${key}`, lock);
   const texts = dialect === 'postgres' ? POSTGRES : MYSQL;
   const id = keyHash(key).toString('hex');
-  await reserve(() => session.query(texts.reserve(name, id, hex(readableKey(key)))), key);
-  const [row] = await session.query(texts.read(name, id));
-  if (row !== undefined) {
-    return { first: false, result: resultOf(readText(row['result'], 'result')) as T };
-  }
-  const result = await body();
-  await session.query(texts.write(name, id, storedResult(result, PLACE), lifetime));
-  return { first: true, result };
+  const [identity] = await session.query(texts.identify);
+  const record: OnceRecord = {
+    scope: `${dialect}:${readText(identity?.['id'], 'id')}:${name}`,
+    async read() {
+      await reserve(() => session.query(texts.reserve(name, id, hex(readableKey(key)))), key);
+      const [row] = await session.query(texts.read(name, id));
+      return row && readText(row['result'], 'result');
+    },
+    write: (stored) => session.query(texts.write(name, id, stored, lifetime)),
+  };
+  return runOnce(record, key, body, codec);
 }
 
 /**
@@ -114,6 +114,8 @@ const hex = (text: string): string => Buffer.from(text, 'utf8').toString('hex');
 
 /** A row without a result is one of a body that did not end: it counts as missing. */
 interface Texts {
+  /** Identifies the transaction on the server, because several adapter objects can wrap the same one. */
+  readonly identify: string;
   reserve(table: string, id: string, key: string): string;
   read(table: string, id: string): string;
   write(table: string, id: string, result: string, ms: number): string;
@@ -122,6 +124,7 @@ interface Texts {
 // All values are hexadecimal or base64: nothing in them can be taken for SQL.
 // An update that changes nothing locks the row all the same: nobody can delete it, as one that has expired, before it is written.
 const POSTGRES: Texts = {
+  identify: `SELECT concat_ws(':', pg_backend_pid(), txid_current(), extract(epoch FROM now())) AS id`,
   reserve: (table, id, key) =>
     `INSERT INTO ${table} (id, key, result, expires_at)
      VALUES (decode('${id}', 'hex'), convert_from(decode('${key}', 'hex'), 'UTF8'), '', clock_timestamp())
@@ -133,6 +136,7 @@ const POSTGRES: Texts = {
      WHERE id = decode('${id}', 'hex')`,
 };
 const MYSQL: Texts = {
+  identify: `SELECT CONCAT_WS(':', HEX(@@hostname), @@port, CONNECTION_ID()) AS id`,
   reserve: (table, id, key) =>
     `INSERT INTO ${table} (id, record_key, result, expires_at)
      VALUES (X'${id}', CONVERT(X'${key}' USING utf8mb4), '', UTC_TIMESTAMP(6)) ON DUPLICATE KEY UPDATE record_key = record_key`,

@@ -86,8 +86,8 @@ it('finds a result without a notification, and a key whose process has died', as
   await records.acquire('dead', 'another process', '', 300);
   const calls = Promise.all(['done', 'dead'].map((key) => idempotency.run(key, () => 'taken over')));
   await elapse(100);
-  await records.complete('done', 'another process', { kind: 'too-large', value: '' }, 60_000);
-  expect(await caught(calls)).toMatchObject({ status: 500 });
+  await records.complete('done', 'another process', 'unreadable', 60_000);
+  expect(await caught(calls)).toMatchObject({ code: 'IDEMPOTENCY_NOT_REPLAYABLE' });
   expect(await idempotency.run('dead', () => 'late')).toBe('taken over');
 });
 

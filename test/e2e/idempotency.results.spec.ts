@@ -15,7 +15,7 @@ import {
 import { FileInterceptor } from '@nestjs/platform-express';
 import { Test } from '@nestjs/testing';
 import { afterEach, describe, expect, it } from '@jest/globals';
-import { Exclude } from 'class-transformer';
+import { Readable } from 'node:stream';
 import {
   header,
   IdempotencyModule,
@@ -53,72 +53,30 @@ const service = async (options: Partial<IdempotencyModuleOptions> = {}) =>
   (await start({}, options)).get(IdempotencyService);
 
 describe('a stored result', () => {
-  it('hides what its objects hide, also where one is there twice', async () => {
-    const idempotency = await service();
-    const user = { name: 'ann', password: 'secret', toJSON: () => ({ name: 'ann' }) };
-    await idempotency.run('k', () => [{ user }, { user }]);
-    expect(await idempotency.run<unknown>('k', () => 'again')).toEqual([
-      { user: { name: 'ann' } },
-      { user: { name: 'ann' } },
-    ]);
-  });
+  class User {
+    constructor(readonly name: string) {}
+  }
 
-  it('has its maps and sets as they were, beside instances and with instances in them', async () => {
-    class User {
-      name = 'ann';
-      @Exclude() password = 'secret';
-    }
-    const idempotency = await service();
-    const made = () => ({ user: new User(), users: new Map([['ann', new User()]]), ids: new Set([1]) });
-    await idempotency.run('k', made);
-    const ann = { name: 'ann' };
-    expect(await idempotency.run<unknown>('k', () => 'again')).toEqual({
-      user: ann,
-      users: new Map([['ann', ann]]),
-      ids: new Set([1]),
+  it.each([
+    ['result is an instance of User', new User('ann')],
+    ['result.users.0.1 is an instance of User', { users: new Map([['ann', new User('ann')]]) }],
+    ['result.toJSON is a function', { hash: 'secret', toJSON: () => ({}) }],
+    ['result is an instance of Readable', Readable.from([])],
+    ['maxSize is 1000', 'x'.repeat(2_000)],
+  ])('is returned once and refused to repeats when %s', async (reason, result) => {
+    const idempotency = await service({ maxSize: 1_000 });
+    expect(await idempotency.run('k', () => result)).toBe(result);
+    await expect(idempotency.run('k', () => 'again')).rejects.toMatchObject({
+      code: 'IDEMPOTENCY_NOT_REPLAYABLE',
+      message: expect.stringContaining(reason),
     });
   });
 
-  it('hides what its instances hide also where it refers to itself', async () => {
-    class User {
-      name = 'ann';
-      @Exclude() password = 'secret';
-    }
+  it('keeps its class with serialize and deserialize', async () => {
     const idempotency = await service();
-    const team: { user: User; self?: unknown } = { user: new User() };
-    team.self = team;
-    await idempotency.run('k', () => team);
-    const stored = await idempotency.run<unknown>('k', () => 'again');
-    expect(stored).toHaveProperty('self.user', { name: 'ann' });
-  });
-
-  it('hides what its instances hide also in a map of another instance', async () => {
-    class User {
-      name = 'ann';
-      @Exclude() password = 'secret';
-    }
-    class Team {
-      constructor(readonly members: Map<string, unknown>) {}
-    }
-    const idempotency = await service();
-    await idempotency.run('k', () => new Team(new Map([['inner', new Team(new Map([['ann', new User()]]))]])));
-    expect(await idempotency.run<unknown>('k', () => 'again')).toEqual({
-      members: { inner: { members: { ann: { name: 'ann' } } } },
-    });
-  });
-
-  it('may be made by a toJSON() that returns its object', async () => {
-    class User {
-      name = 'ann';
-      password? = 'secret';
-      toJSON() {
-        delete this.password;
-        return this;
-      }
-    }
-    const idempotency = await service();
-    await idempotency.run('k', () => new User());
-    expect(await idempotency.run<unknown>('k', () => 'again')).toEqual({ name: 'ann' });
+    const codec = { serialize: (user: User) => user.name, deserialize: (name: string) => new User(name) };
+    await idempotency.run('k', codec, () => new User('ann'));
+    expect(await idempotency.run('k', codec, () => new User('bob'))).toStrictEqual(new User('ann'));
   });
 
   it('is none when the body failed without a reason', async () => {
@@ -129,11 +87,14 @@ describe('a stored result', () => {
     expect(await idempotency.run('k', () => 'done')).toBe('done');
   });
 
-  it("may be an error, which has Nest's own class again", async () => {
+  it('may be a built-in exception, but not a subclass, which cannot be rebuilt', async () => {
     class Sold extends ConflictException {}
     const idempotency = await service();
-    const sell = () => Promise.reject(new Sold('it is sold'));
+    const sell = () => Promise.reject(new Sold('custom'));
     await expect(idempotency.run('k', sell)).rejects.toBeInstanceOf(Sold);
+    await expect(
+      idempotency.run('k', () => Promise.reject(new ConflictException('it is sold'))),
+    ).rejects.not.toBeInstanceOf(Sold);
     const again = idempotency.run('k', () => 'again');
     await expect(again).rejects.toBeInstanceOf(ConflictException);
     await expect(again).rejects.toMatchObject({ message: 'it is sold', status: 409, name: 'ConflictException' });
@@ -255,7 +216,7 @@ describe('in a request', () => {
 
   abstract class Documents {
     @Post()
-    @Idempotent(header(), { fingerprint: () => 'same' })
+    @Idempotent(header('Idempotency-Key', { scope: 'global' }), { fingerprint: () => 'same' })
     async create() {
       return { by: this.constructor.name };
     }
@@ -269,7 +230,7 @@ describe('in a request', () => {
   class Files {
     @Post()
     @UseInterceptors(FileInterceptor('file'))
-    @Idempotent(header())
+    @Idempotent(header('Idempotency-Key', { scope: 'global' }))
     async upload(@UploadedFile() file: { size: number }, @Body() _body: unknown) {
       return { size: file.size };
     }

@@ -13,19 +13,19 @@ let gate: Gate;
 @Controller()
 class Payments {
   @Post('pay')
-  @Idempotent(header('Idempotency-Key'))
+  @Idempotent(header('Idempotency-Key', { scope: 'global' }))
   async pay() {
     return { paid: (runs += 1) };
   }
 
   @Post('refund')
-  @Idempotent(header('Idempotency-Key'))
+  @Idempotent(header('Idempotency-Key', { scope: 'global' }))
   async refund() {
     return { refunded: (runs += 1) };
   }
 
   @Post('slow')
-  @Idempotent(header('Idempotency-Key'), { inFlight: 'reject' })
+  @Idempotent(header('Idempotency-Key', { scope: 'global' }), { inFlight: 'reject' })
   async slow() {
     const run = (runs += 1);
     await gate.pass();
@@ -33,7 +33,7 @@ class Payments {
   }
 
   @Post('broken')
-  @Idempotent(header('Idempotency-Key'))
+  @Idempotent(header('Idempotency-Key', { scope: 'global' }))
   async broken() {
     runs += 1;
     await nextTurn();

@@ -14,8 +14,6 @@ import { Test } from '@nestjs/testing';
 import type { NestExpressApplication } from '@nestjs/platform-express';
 import { FastifyAdapter } from '@nestjs/platform-fastify';
 import { afterEach, describe, expect, it, jest } from '@jest/globals';
-import { Exclude } from 'class-transformer';
-import { Readable } from 'node:stream';
 import { defer } from 'rxjs';
 import { Observable, of } from 'rxjs';
 import {
@@ -159,35 +157,17 @@ describe('IdempotencyService', () => {
     await expect(idempotency.run('k', { store: 'none' }, () => 'd')).rejects.toThrow(/There are: default, other/);
   });
 
-  it('returns what it cannot store, and does not repeat what was too large', async () => {
-    const idempotency = await service({ maxSize: 1_000 });
-    const stream = Readable.from(['a']);
-    expect(await idempotency.run('stream', () => stream)).toBe(stream);
-    expect(await idempotency.run('stream', () => 'again')).toBe('again');
-    const large = 'x'.repeat(10_000);
-    expect(await idempotency.run('large', () => large)).toBe(large);
-    await expect(idempotency.run('large', () => 'again')).rejects.toMatchObject({ status: 500 });
+  it('retries a failed write of the record as the same owner', async () => {
+    const records = memoryRecords();
+    const complete = jest.spyOn(records, 'complete').mockRejectedValueOnce(new Error('connection lost'));
+    const [one, other] = [await service({ records }), await service({ records })];
+    const calls = [one.run('k', () => 'first'), other.run('k', { wait: '1s' }, () => 'again')];
+    expect(await Promise.all(calls)).toEqual(['first', 'first']);
+    expect(complete.mock.calls[1]).toEqual(complete.mock.calls[0]);
   });
 
-  it('stores what a client would get: no functions, what toJSON() gives, and no connections', async () => {
-    const idempotency = await service();
-    const refund = jest.fn();
-    class Payment {
-      id = 7;
-      refund = refund;
-      later = Promise.resolve(1);
-    }
-    const result = {
-      payment: new Payment(),
-      url: new URL('http://shop/1'),
-      price: { toJSON: () => '10.50' },
-      request: Readable.from([]),
-      at: new Date(5),
-    };
-    expect(await idempotency.run('k', () => result)).toBe(result);
-    const stored = { payment: { id: 7 }, url: 'http://shop/1', price: '10.50', at: new Date(5) };
-    expect(await idempotency.run<unknown>('k', () => 'again')).toEqual(stored);
-    expect(refund).not.toHaveBeenCalled();
+  it('refuses to replay cookies', async () => {
+    await expect(service({ replayHeaders: ['Set-Cookie'] })).rejects.toThrow('never replayed');
   });
 
   it('lets the default decide when storeIf fails, and runs again after what passes', async () => {
@@ -275,19 +255,6 @@ describe('@Idempotent', () => {
     }).toThrow(/on Files.read: the method returns a stream/);
   });
 
-  it('leaves out on a replay what @Exclude() hides', async () => {
-    class User {
-      name = 'ann';
-      @Exclude() password = 'secret';
-    }
-    const app = await (await start({}, {})).init();
-    const idempotency = app.get(IdempotencyService);
-    expect(await idempotency.run('user', () => ({ user: new User() }))).toEqual({
-      user: { name: 'ann', password: 'secret' },
-    });
-    expect(await idempotency.run('user', () => ({ user: new User() }))).toEqual({ user: { name: 'ann' } });
-  });
-
   it('refuses a key that would give all calls one result', async () => {
     expect(() => {
       class Fixed {
@@ -348,32 +315,6 @@ describe('@Idempotent', () => {
       return { id: this.runs, user };
     }
   }
-
-  @Controller('raw')
-  class Raw {
-    runs = 0;
-
-    @Post()
-    @Idempotent(header())
-    async end(@Res() response: { end?(text: string): void; send(text: string): void }): Promise<void> {
-      this.runs += 1;
-      response.send(String(this.runs));
-    }
-  }
-
-  it.each(['Express', 'Fastify'])(
-    'answers each request whose method sends the response by itself, on %s',
-    async (platform) => {
-      const testing = await start({}, { controllers: [Raw] });
-      const app =
-        platform === 'Fastify' ? testing.createNestApplication(new FastifyAdapter()) : testing.createNestApplication();
-      await app.listen(0, '127.0.0.1');
-      closing.unshift(() => app.close());
-      const url = `${await app.getUrl()}/raw`;
-      const post = async () => (await fetch(url, { method: 'POST', headers: { 'Idempotency-Key': 'k' } })).text();
-      expect([await post(), await post()]).toEqual(['1', '2']);
-    },
-  );
 
   it.each(['Express', 'Fastify'])(
     'tells an empty body from a large one, and two large ones apart, on %s',

@@ -1,6 +1,7 @@
 import { Injectable } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
-import { expect, it } from '@jest/globals';
+import { expect, it, jest } from '@jest/globals';
+import { Redis } from 'ioredis';
 import { provideIdempotencyStore, type RecordStore } from '../../lib/integrations/nestjs-idempotency/index.js';
 import { redisRecords } from '../../lib/stores/redis/index.js';
 import { RedisServer } from '../support/servers/redis/redis-server.js';
@@ -19,11 +20,18 @@ class IdempotencyStorage {
 it('gives @nestjs/idempotency records that are open while the application lives', async () => {
   const redis = await RedisServer.start();
   try {
+    const admin = new Redis(redis.url);
+    await admin.config('SET', 'maxmemory', '100mb');
+    await admin.config('SET', 'maxmemory-policy', 'allkeys-lru');
+    await admin.quit();
+    const warn = jest.spyOn(silent, 'warn');
     const store = provideIdempotencyStore(IdempotencyStorage, redisRecords({ url: redis.url }));
     const module = Test.createTestingModule({ providers: [IdempotencyStorage, store] });
     const app = await (await module.setLogger(silent).compile()).init();
+    expect(String(warn.mock.calls)).toContain('allkeys-lru');
     const source = app.get(IdempotencyStorage).source!;
     expect(await source.acquire('k', 'one', 'f', 60_000)).toEqual({ state: 'acquired' });
+    expect(await source.acquire('k', 'one', 'g', 60_000)).toEqual({ state: 'in-flight', fingerprint: 'f' });
     expect(await source.complete('k', 'one', { paid: true }, 60_000)).toBe(true);
     const completed = { state: 'completed', fingerprint: 'f', response: { paid: true } };
     expect(await source.acquire('k', 'two', 'f', 60_000)).toEqual(completed);

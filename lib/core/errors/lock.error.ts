@@ -11,6 +11,7 @@ export const LockErrorCode = {
   FencingHeader: 'LOCK_FENCING_HEADER',
   IdempotencyConflict: 'IDEMPOTENCY_CONFLICT',
   IdempotencyMismatch: 'IDEMPOTENCY_MISMATCH',
+  IdempotencyNotReplayable: 'IDEMPOTENCY_NOT_REPLAYABLE',
 } as const;
 
 export type LockErrorCode = (typeof LockErrorCode)[keyof typeof LockErrorCode];

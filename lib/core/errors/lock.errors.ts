@@ -162,6 +162,7 @@ export interface LockErrorsByCode {
   readonly LOCK_FENCING_HEADER: FencingHeaderError;
   readonly [LockErrorCode.IdempotencyConflict]: IdempotencyConflictError;
   readonly [LockErrorCode.IdempotencyMismatch]: IdempotencyMismatchError;
+  readonly [LockErrorCode.IdempotencyNotReplayable]: IdempotencyNotReplayableError;
 }
 
 /** Whether `error` is one of ours, from whichever copy of the package, optionally with one certain code. */
@@ -192,5 +193,18 @@ export class IdempotencyMismatchError extends LockError {
 
   constructor(key: string) {
     super(`the idempotency key "${key}" was used before for a call with another payload`, key);
+  }
+}
+
+/** A call with this key has completed, but its outcome cannot be replayed. The body does not run again, so do not retry. */
+export class IdempotencyNotReplayableError extends LockError {
+  readonly code = LockErrorCode.IdempotencyNotReplayable;
+  readonly statusCode = 410;
+
+  constructor(key: string, reason: string) {
+    super(
+      `the call with the idempotency key "${key}" has completed, but its outcome cannot be replayed: ${reason}`,
+      key,
+    );
   }
 }

@@ -1,5 +1,6 @@
-import type { FactoryProvider, OnApplicationShutdown, Type } from '@nestjs/common';
+import { Logger, type FactoryProvider, type OnApplicationShutdown, type Type } from '@nestjs/common';
 import type { RecordStore } from '../../core/contract/index.js';
+import { ownerToken } from '../../core/engine/owner-token.js';
 
 export type { RecordState, RecordStore, RecordWatch } from '../../core/contract/index.js';
 
@@ -26,10 +27,45 @@ export function provideIdempotencyStore(
     provide: Symbol('nestjs-distributed-lock:nestjs-idempotency'),
     inject: [storage],
     useFactory: async (registry: RecordSourceRegistry) => {
-      registry.registerSource(records);
+      const logger = new Logger('IdempotencyStore');
+      records.onWarning = (warning) => logger.warn(warning);
+      registry.registerSource(nonReentrant(records));
       await records.open();
       // The store itself is not the provider: its #private members would throw behind an instrument's Proxy.
       return { onApplicationShutdown: () => records.close() };
     },
+  };
+}
+
+/** A `RecordStore` grants a lease to its owner again. `@nestjs/idempotency` expects `in-flight` instead. */
+function nonReentrant(records: RecordStore): RecordStore {
+  const requested = new Set<string>();
+  const idOf = (key: string, owner: string): string => JSON.stringify([key, owner]);
+  return {
+    name: records.name,
+    open: () => records.open(),
+    close: () => records.close(),
+    async acquire(key, owner, fingerprint, lockTtl) {
+      const id = idOf(key, owner);
+      if (requested.has(id)) {
+        // Only the store knows whether the lease has expired. Another owner sees its actual state.
+        const observer = ownerToken();
+        const found = await records.acquire(key, observer, fingerprint, lockTtl);
+        if (found.state !== 'acquired') return found;
+        await records.release(key, observer);
+      }
+      requested.add(id);
+      let found;
+      try {
+        found = await records.acquire(key, owner, fingerprint, lockTtl);
+        return found;
+      } finally {
+        if (found?.state !== 'acquired') requested.delete(id);
+      }
+    },
+    extend: (key, owner, lockTtl) => records.extend(key, owner, lockTtl),
+    complete: (key, owner, response, ttl) =>
+      records.complete(key, owner, response, ttl).finally(() => requested.delete(idOf(key, owner))),
+    release: (key, owner) => records.release(key, owner).finally(() => requested.delete(idOf(key, owner))),
   };
 }

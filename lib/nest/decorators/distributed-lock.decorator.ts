@@ -7,6 +7,7 @@ import { LockRuntime } from '../../core/lock.runtime.js';
 import { checkTemplates, show, unitSlips } from '../../core/options/index.js';
 import { LockInterceptor } from '../interceptors/lock.interceptor.js';
 import { LockScope } from '../interceptors/lock.scope.js';
+import { BodyProbe } from './body-probe.js';
 import { checkDecoratorOptions, decoratedMethod, refuseBareUse } from './check-use.js';
 import type { DistributedLockOptions, ReturnShape } from './distributed-lock.options.js';
 import { namedParameters } from './lock-key.decorator.js';
@@ -87,7 +88,7 @@ function lockedBy(key: KeySource, options: object) {
     const locked = LOCKED[shape]({
       id,
       place,
-      method,
+      method: BodyProbe.attach(method),
       condition,
       abortOnDisconnect,
       onContended: typeof onContended === 'function' ? onContended : undefined,
@@ -123,9 +124,18 @@ function returnShape(target: object, name: string | symbol, method: Method, plac
   return typeof declared?.prototype?.subscribe === 'function' ? 'observable' : 'promise';
 }
 
+const wrappedMethods = new WeakMap<object, Method>();
+
+/** Returns a method and the functions below it, outermost first, as far as this package's decorators wrapped them. */
+export function layersOf(method: object): object[] {
+  const inner = wrappedMethods.get(method);
+  return inner ? [method, ...layersOf(inner)] : [method];
+}
+
 /** Name, length and metadata stay those of the method, whichever side of this decorator the others are on. */
 export function keepIdentity(locked: Method, method: Method): Method {
   keepParameters(locked, method);
+  wrappedMethods.set(locked, method);
   for (const property of ['name', 'length'] as const) {
     Object.defineProperty(locked, property, { value: method[property], configurable: true });
   }

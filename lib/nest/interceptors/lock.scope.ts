@@ -127,6 +127,11 @@ export class LockScope implements Cancellation, Due {
     }
   }
 
+  /** Whether the interceptors have stopped waiting for the handler. */
+  get ended(): boolean {
+    return this.#ended;
+  }
+
   get aborted(): boolean {
     return this.#ended || this.#reason !== undefined;
   }

@@ -101,6 +101,10 @@ function isMistake({ statusCode }: LockError): boolean {
 const FOR_CLIENTS: ReadonlyMap<string, string> = new Map([
   [LockErrorCode.IdempotencyConflict, 'A request with this idempotency key is still being processed'],
   [LockErrorCode.IdempotencyMismatch, 'This idempotency key was used before, with another request'],
+  [
+    LockErrorCode.IdempotencyNotReplayable,
+    'The request with this idempotency key was processed, but its response is not available',
+  ],
 ]);
 
 /** What clients may see: never a key, a holder or a cause. */

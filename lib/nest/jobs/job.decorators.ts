@@ -1,5 +1,6 @@
 import { Job, readJobOptions, type JobKind, type JobOptions } from '../../core/job.js';
 import { optionError } from '../../core/options/index.js';
+import { BodyProbe } from '../decorators/body-probe.js';
 import { decoratedMethod, refuseBareUse } from '../decorators/check-use.js';
 import { injectService, keepIdentity } from '../decorators/distributed-lock.decorator.js';
 import { runtimeOf, type Method } from '../decorators/locked-method.js';
@@ -48,8 +49,9 @@ function jobDecorator(kind: JobKind, use: string, given: unknown): MethodDecorat
     job[kind] = options;
     // The other decorator has wrapped the method already.
     if (Job.of(method) !== undefined) return;
+    const body = BodyProbe.attach(method);
     const wrapped: Method = async function (...args) {
-      return runtimeOf(this, place).jobs.run(job, () => method.apply(this, args));
+      return runtimeOf(this, place).jobs.run(job, () => body.apply(this, args));
     };
     (descriptor as PropertyDescriptor).value = keepIdentity(wrapped, method);
     job.markOn(wrapped);

@@ -47,7 +47,7 @@ it.each<[Moment, 'transaction' | 'decorator', { effects: number; runsAgain: bool
 test('nothing runs while the store of records is away; a result is returned though it cannot be stored', async () => {
   const redis = await RedisServer.start();
   const records = redisRecords({ url: redis.url, commandTimeout: 2_000 });
-  const module = Test.createTestingModule({ imports: [IdempotencyModule.forRoot({ records })] });
+  const module = Test.createTestingModule({ imports: [IdempotencyModule.forRoot({ records, lockTtl: 1_000 })] });
   const app = await (await module.setLogger(silent).compile()).init();
   const idempotency = app.get(IdempotencyService);
   let runs = 0;

@@ -57,6 +57,18 @@ export function everyClient(
       expect(Number(row!['value'])).toBe(1);
     });
 
+    it('runs one body for concurrent calls in one transaction', async () => {
+      const key = randomUUID();
+      let runs = 0;
+      const results = await client.transaction((tx) =>
+        Promise.all([1, 2].map(() => onceInTransaction(tx, key, () => (runs += 1)))),
+      );
+      expect(results).toEqual([
+        { first: true, result: 1 },
+        { first: false, result: 1 },
+      ]);
+    });
+
     it('has a record also where old ones are deleted while the body runs', async () => {
       const id = randomUUID();
       const once = (retain: number, during = async () => {}) =>

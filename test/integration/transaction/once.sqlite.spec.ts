@@ -1,4 +1,4 @@
-import { afterAll, expect, it } from '@jest/globals';
+import { afterAll, afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import Database from 'better-sqlite3';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -43,4 +43,39 @@ it('runs a body once for each key in a transaction of SQLite, and again after a 
   await expect(onceInTransaction(first, 'k', () => 1)).rejects.toThrow(
     /no transaction open. Run BEGIN IMMEDIATE first/,
   );
+});
+
+describe('within one transaction', () => {
+  beforeEach(() => void first.exec('BEGIN IMMEDIATE'));
+  afterEach(() => void first.exec('ROLLBACK'));
+
+  class User {
+    constructor(readonly hash: string) {}
+  }
+
+  it('runs one body for concurrent calls', async () => {
+    const calls = ['a', 'b'].map((result) => onceInTransaction(first, 'k', async () => result));
+    expect(await Promise.all(calls)).toEqual([
+      { first: true, result: 'a' },
+      { first: false, result: 'a' },
+    ]);
+  });
+
+  it('refuses a nested call with the same key', async () => {
+    await expect(onceInTransaction(first, 'k', () => onceInTransaction(first, 'k', () => 1))).rejects.toThrow(
+      'uses the same key again',
+    );
+  });
+
+  it('refuses an entity, and does not run again unless the caller rolls back', async () => {
+    const call = () => onceInTransaction(first, 'k', () => new User('secret'));
+    await expect(call()).rejects.toThrow('result is an instance of User');
+    await expect(call()).rejects.toMatchObject({ code: 'IDEMPOTENCY_NOT_REPLAYABLE' });
+  });
+
+  it('rebuilds an entity with serialize and deserialize', async () => {
+    const codec = { serialize: (user: User) => user.hash, deserialize: (hash: string) => new User(hash) };
+    await onceInTransaction(first, 'k', () => new User('a'), codec);
+    expect((await onceInTransaction(first, 'k', () => new User('b'), codec)).result).toStrictEqual(new User('a'));
+  });
 });

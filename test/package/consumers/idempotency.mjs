@@ -15,7 +15,7 @@ class Payments {
   }
 }
 const pay = Object.getOwnPropertyDescriptor(Payments.prototype, 'pay');
-for (const decorator of [Idempotent(header('Idempotency-Key', { required: true })), Post()]) {
+for (const decorator of [Idempotent(header('Idempotency-Key', { scope: 'global', required: true })), Post()]) {
   decorator(Payments.prototype, 'pay', pay);
 }
 Object.defineProperty(Payments.prototype, 'pay', pay);

@@ -2,12 +2,13 @@ import { createCipheriv, createDecipheriv, randomBytes } from 'node:crypto';
 import { deserialize, serialize } from 'node:v8';
 import { optionError } from '../core/options/index.js';
 import type { IdempotencyEncryption } from './idempotency.options.js';
+import { notReplayable, type StoredOutcome } from './outcome.js';
 
 const ALGORITHM = 'aes-256-gcm';
 const PLAIN = 'plain';
 
-/** Values as texts, and back: dates, bigints, buffers, maps and sets stay what they are. */
-export class StoredValues {
+/** Converts outcomes to the strings that records hold, and back. Encrypts them if the module has keys. */
+export class RecordCodec {
   readonly #keys: ReadonlyMap<string, Buffer>;
 
   /** @throws LockOptionsError when a key is not of 32 bytes, or the current one is missing */
@@ -24,9 +25,10 @@ export class StoredValues {
     }
   }
 
-  /** @param key of the record: what was stored for one key cannot be read as that of another @throws when the value cannot be stored */
-  encode(value: unknown, key: string): string {
-    const bytes = serialize(value);
+  /** Binds encrypted content to the record's `key`. @throws if the outcome cannot be cloned, or exceeds `maxSize` bytes */
+  encode(outcome: StoredOutcome, key: string, maxSize = Infinity): string {
+    const bytes = serialize(outcome);
+    if (bytes.length > maxSize) throw new Error(`it has ${bytes.length} bytes, but maxSize is ${maxSize}`);
     if (!this.encryption) return `${PLAIN}.${bytes.toString('base64')}`;
     const { current } = this.encryption;
     const iv = randomBytes(12);
@@ -35,8 +37,16 @@ export class StoredValues {
     return [current, ...[iv, sealed, cipher.getAuthTag()].map((part) => part.toString('base64'))].join('.');
   }
 
-  /** @throws when it was encrypted by a key that is gone, or was changed */
-  decode(text: string, key: string): unknown {
+  /** An unreadable record, such as one whose encryption key was removed, still shows that the body has run. */
+  decode(text: string, key: string): StoredOutcome {
+    try {
+      return this.#read(text, key) as StoredOutcome;
+    } catch (error) {
+      return notReplayable(`its record cannot be read: ${(error as Error).message}`);
+    }
+  }
+
+  #read(text: string, key: string): unknown {
     if (/^plain\.[^.]*$/.test(text)) return deserialize(Buffer.from(text.slice(PLAIN.length + 1), 'base64')) as unknown;
     // The id of a key may have dots too.
     const [, id = '', ...parts] = /^(.*)\.(.*)\.(.*)\.(.*)$/s.exec(text) ?? [];

@@ -1,0 +1,173 @@
+import { Logger } from '@nestjs/common';
+import { systemClock, type RecordStore } from '../core/contract/index.js';
+import { ownerToken } from '../core/engine/owner-token.js';
+import { LockShutdownError } from '../core/errors/index.js';
+import { optionError, show } from '../core/options/index.js';
+import { AsyncContext } from '../utils/async-context.js';
+import { WakeSignal } from '../utils/wake-signal.js';
+import { CallQueue } from './call.queue.js';
+import { fingerprintOf } from './fingerprint.js';
+import {
+  readCallOptions,
+  type IdempotencyOptions,
+  type IdempotencyOutcome,
+  type IdempotencySettings,
+} from './idempotency.options.js';
+import {
+  isBuiltInException,
+  isFinalRefusal,
+  notReplayable,
+  replay,
+  toStored,
+  unwrap,
+  type Execution,
+  type StoredOutcome,
+} from './outcome.js';
+import { RecordCodec } from './record.codec.js';
+import { RecordLease } from './record.lease.js';
+
+export interface IdempotentCall {
+  readonly key: string;
+  readonly options: IdempotencyOptions;
+  /** For messages: `run()`, or the decorator and its method. */
+  readonly place: string;
+  readonly execute: () => Promise<Execution>;
+}
+
+/** The right to run the body for a key. It ends with `record()` or `release()`. No method rejects. */
+export interface Claim {
+  readonly kind: 'claim';
+  execute(): Promise<Execution>;
+  /** Applies `storeIf`. */
+  shouldRecord(outcome: IdempotencyOutcome, byDefault: boolean): boolean;
+  /** Resolves to the outcome of another call if that took over the key and was recorded first. */
+  record(outcome: StoredOutcome): Promise<StoredOutcome | undefined>;
+  release(): Promise<void>;
+}
+
+/** The internal provider behind `@Idempotent()` and `IdempotencyService`. */
+export class IdempotencyRuntime {
+  private readonly logger = new Logger('IdempotencyModule');
+  private readonly codec: RecordCodec;
+  /** By store and key, while a call runs or waits. */
+  private readonly queues = new Map<string, CallQueue>();
+  private readonly leases = new Set<RecordLease>();
+  private readonly insideBody = new AsyncContext<true>();
+  /** Uses the system clock, because an injected clock does not advance while its application closes. */
+  private readonly drained = new WakeSignal({ clock: systemClock, keepAlive: true });
+  private draining = false;
+
+  constructor(readonly settings: IdempotencySettings) {
+    this.codec = new RecordCodec(settings.encryption);
+  }
+
+  /** Runs or replays a call whose outcome is a value. `runRequest()` is the counterpart for HTTP. */
+  async run(call: IdempotentCall): Promise<unknown> {
+    const { key, options, place } = call;
+    const claim = await this.claim(call);
+    if (claim.kind !== 'claim') return replay(key, claim, options);
+
+    const execution = await claim.execute();
+    const { state, outcome } = execution;
+    const isRefusal =
+      'error' in outcome && isBuiltInException(outcome.error) && isFinalRefusal(outcome.error.getStatus());
+    if (state === 'skipped' || !claim.shouldRecord(outcome, state === 'completed' || isRefusal)) {
+      await claim.release();
+      return unwrap(execution);
+    }
+    const winner = await claim.record(await toStored(execution, options, place));
+    return winner?.kind === 'result' ? replay(key, winner, options) : unwrap(execution);
+  }
+
+  /** Waits until the key has a completed record, or this call may run its body. */
+  async claim({ key, options, place, execute }: IdempotentCall): Promise<Claim | StoredOutcome> {
+    const { store, lockTtl, inFlight, wait, retain, storeIf } = readCallOptions(this.settings, options, place);
+    const records = this.recordsOf(store, place);
+    const call = {
+      owner: ownerToken(),
+      fingerprint: options.fingerprint === undefined ? '' : fingerprintOf(options.fingerprint, place),
+      lockTtl,
+      wait: inFlight === 'reject' ? 0 : wait,
+      signal: options.signal,
+      nested: this.insideBody.get() === true,
+    };
+    call.signal?.throwIfAborted();
+    if (this.draining && !call.nested) throw new LockShutdownError(key);
+
+    const turn = await this.queueFor(store, records, key).join(call);
+    if (turn.state === 'completed') return this.codec.decode(turn.response as string, key);
+
+    const lease = new RecordLease(this.settings.clock, records, key, call, () => {
+      this.leases.delete(lease);
+      turn.end();
+    });
+    this.leases.add(lease);
+    return {
+      kind: 'claim',
+      execute: () => this.insideBody.run(true, execute),
+      shouldRecord: (outcome, byDefault) => {
+        try {
+          return storeIf ? storeIf(outcome) : byDefault;
+        } catch (error) {
+          this.logger.error(`${place}: storeIf failed, so the default applies: ${String(error)}`);
+          return byDefault;
+        }
+      },
+      record: async (outcome) => {
+        const content = this.encode(outcome, key, place);
+        const recorded = await lease.complete(content, retain);
+        if (lease.lost)
+          this.logger.warn(`${place}: the lease expired, so another call with the same key may have run too.`);
+        if (recorded === undefined)
+          this.logger.error(`${place}: the record could not be stored, so a repeated call may run again.`);
+        return recorded === undefined || recorded === content ? undefined : this.codec.decode(recorded, key);
+      },
+      release: () => lease.release(),
+    };
+  }
+
+  /** @throws LockOptionsError if the module has no such store */
+  recordsOf(name: string, place: string): RecordStore {
+    const records = this.settings.records.get(name);
+    if (records !== undefined) return records;
+    const names = [...this.settings.records.keys()].join(', ');
+    throw optionError(place, `there is no record store ${show(name)}. There are: ${names}`);
+  }
+
+  /** Refuses waiting and new calls, and gives running ones `shutdownTimeout` to finish. */
+  async drain(): Promise<void> {
+    const { shutdownTimeout } = this.settings;
+    this.draining = true;
+    for (const queue of this.queues.values()) queue.shutDown();
+    if (this.queues.size > 0 && shutdownTimeout > 0) await this.drained.sleep(shutdownTimeout);
+  }
+
+  async close(): Promise<void> {
+    for (const lease of this.leases) lease.end();
+    await Promise.all([...this.settings.records.values()].map((records) => records.close()));
+  }
+
+  private queueFor(store: string, records: RecordStore, key: string): CallQueue {
+    const id = JSON.stringify([store, key]);
+    const onEmpty = (): void => {
+      this.queues.delete(id);
+      if (this.draining && this.queues.size === 0) this.drained.notify();
+    };
+    const queue = this.queues.get(id) ?? new CallQueue(this.settings.clock, records, key, onEmpty);
+    this.queues.set(id, queue);
+    return queue;
+  }
+
+  /** Falls back to a record without an outcome, because the body must not run again. */
+  private encode(outcome: StoredOutcome, key: string, place: string): string {
+    if (outcome.kind === 'not-replayable') {
+      this.logger.warn(`${place}: repeated calls will fail, because the outcome cannot be replayed: ${outcome.reason}`);
+      return this.codec.encode(outcome, key);
+    }
+    try {
+      return this.codec.encode(outcome, key, this.settings.maxSize);
+    } catch (error) {
+      return this.encode(notReplayable((error as Error).message), key, place);
+    }
+  }
+}

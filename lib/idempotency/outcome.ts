@@ -1,0 +1,115 @@
+import * as common from '@nestjs/common';
+import { HttpException } from '@nestjs/common';
+import { IdempotencyNotReplayableError, isLockError, LockErrorCode } from '../core/errors/index.js';
+import { findNonData, fromData, toData, type ResultCodec } from '../core/result-codec.js';
+import type { BodyProbe } from '../nest/decorators/body-probe.js';
+
+/** What happened to the body of a call. */
+export interface Execution {
+  /** `skipped`: a lock or a job decorator ended the call before the body started. */
+  readonly state: 'skipped' | 'failed' | 'completed';
+  /** What the caller receives. A skipped call can return a fallback, and a completed one can throw `LockLostError`. */
+  readonly outcome: { readonly result: unknown } | { readonly error: unknown };
+}
+
+export interface StoredResponse {
+  readonly kind: 'response';
+  readonly status: number;
+  readonly headers: Readonly<Record<string, number | string | string[] | undefined>>;
+  readonly body: string | Buffer | undefined;
+}
+
+export interface NotReplayable {
+  readonly kind: 'not-replayable';
+  readonly reason: string;
+}
+
+/** The content of a completed record. */
+export type StoredOutcome =
+  | { readonly kind: 'result'; readonly data: unknown }
+  | {
+      readonly kind: 'exception';
+      readonly type: string;
+      readonly status: number;
+      readonly response: string | object;
+      readonly message: string;
+    }
+  | StoredResponse
+  | NotReplayable;
+
+const NEST_EXPORTS = common as unknown as Readonly<Record<string, typeof HttpException | undefined>>;
+
+/** Unauthorized, Request Timeout, Locked, Too Early, Too Many Requests, Client Closed Request. */
+const TRANSIENT_CLIENT_ERRORS = [401, 408, 423, 425, 429, 499];
+
+export const invitesRetry = (status: number): boolean => status >= 500 || TRANSIENT_CLIENT_ERRORS.includes(status);
+
+export const isFinalRefusal = (status: number): boolean => status >= 400 && !invitesRetry(status);
+
+export const notReplayable = (reason: string): NotReplayable => ({ kind: 'not-replayable', reason });
+
+/** Whether any process can rebuild the error with its class. That excludes subclasses of Nest's exceptions. */
+export function isBuiltInException(error: unknown): error is HttpException {
+  return (
+    error instanceof HttpException &&
+    NEST_EXPORTS[error.constructor.name] === error.constructor &&
+    findNonData(error.getResponse(), 'response') === undefined
+  );
+}
+
+/** Runs a body. Never rejects. */
+export async function execute(body: () => unknown, probe?: BodyProbe): Promise<Execution> {
+  const progress = { started: probe === undefined, completed: false };
+  try {
+    const result = await (probe ? probe.observe(progress, body) : body());
+    return { state: progress.started ? 'completed' : 'skipped', outcome: { result } };
+  } catch (error) {
+    if (!progress.started) return { state: 'skipped', outcome: { error } };
+    // A lost lock leaves the effect in place. Another late error, such as a failed commit, does not.
+    const completed = progress.completed && isLockError(error, LockErrorCode.Lost);
+    return { state: completed ? 'completed' : 'failed', outcome: { error } };
+  }
+}
+
+/** Returns the result of an execution, or throws its error. */
+export function unwrap({ outcome }: Execution): unknown {
+  if ('error' in outcome) throw outcome.error;
+  return outcome.result;
+}
+
+/** Converts the outcome of a call outside HTTP for its record. Never rejects. */
+export async function toStored({ outcome }: Execution, codec: ResultCodec, place: string): Promise<StoredOutcome> {
+  if ('error' in outcome) {
+    const { error } = outcome;
+    if (!isBuiltInException(error)) return notReplayable("its error is not one of Nest's built-in HTTP exceptions");
+    return {
+      kind: 'exception',
+      type: error.constructor.name,
+      status: error.getStatus(),
+      response: error.getResponse(),
+      message: error.message,
+    };
+  }
+  try {
+    return { kind: 'result', data: await toData(outcome.result, codec, place) };
+  } catch (error) {
+    return notReplayable(String(error));
+  }
+}
+
+/** Returns the stored result, or throws the stored exception. */
+export function replay(key: string, stored: StoredOutcome, codec: ResultCodec): unknown {
+  switch (stored.kind) {
+    case 'result':
+      return fromData(stored.data, codec);
+    case 'exception': {
+      const { type, response, status, message } = stored;
+      const error = Reflect.construct(HttpException, [response, status], NEST_EXPORTS[type] ?? HttpException);
+      throw Object.assign(error, { message });
+    }
+    case 'response':
+      throw new IdempotencyNotReplayableError(key, 'it is an HTTP response, and this call is not a request');
+    case 'not-replayable':
+      throw new IdempotencyNotReplayableError(key, stored.reason);
+  }
+}

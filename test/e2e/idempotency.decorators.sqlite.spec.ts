@@ -1,0 +1,107 @@
+import { afterEach, expect, it } from '@jest/globals';
+import { ClsPluginTransactional, Transactional } from '@nestjs-cls/transactional';
+import { Injectable, Post, Sse } from '@nestjs/common';
+import { Test, type TestingModule } from '@nestjs/testing';
+import Database from 'better-sqlite3';
+import { ClsModule } from 'nestjs-cls';
+import { header, IdempotencyModule, Idempotent } from '../../lib/idempotency/index.js';
+import { DistributedLock, LockModule, LockService } from '../../lib/index.js';
+import { memoryRecords, memoryStore } from '../../lib/stores/memory/index.js';
+import { silent } from '../support/fakes/silent-logger.js';
+
+const database = new Database(':memory:');
+database.exec(`CREATE TABLE customer (id TEXT PRIMARY KEY);
+  CREATE TABLE payment (customer TEXT REFERENCES customer DEFERRABLE INITIALLY DEFERRED)`);
+
+const adapter = {
+  optionsFactory: () => ({
+    getFallbackInstance: () => database,
+    async wrapWithTransaction(_options: unknown, body: () => Promise<unknown>, setTx: (tx: unknown) => void) {
+      setTx(database.exec('BEGIN'));
+      try {
+        const result = await body();
+        database.exec('COMMIT');
+        return result;
+      } catch (error) {
+        database.exec('ROLLBACK');
+        throw error;
+      }
+    },
+  }),
+};
+
+let app: TestingModule | undefined;
+afterEach(async () => {
+  await app?.close();
+  app = undefined;
+});
+
+/** Starts an application with one service method. Decorators are listed from top to bottom. */
+async function start(decorators: unknown[], body: (id: string) => unknown = () => 'paid') {
+  @Injectable()
+  class Payments {
+    async pay(id: string) {
+      return body(id);
+    }
+  }
+  const descriptor = Object.getOwnPropertyDescriptor(Payments.prototype, 'pay');
+  Object.defineProperty(
+    Payments.prototype,
+    'pay',
+    Reflect.decorate(decorators as MethodDecorator[], Payments.prototype, 'pay', descriptor),
+  );
+  const imports = [
+    IdempotencyModule.forRoot({ records: memoryRecords() }),
+    LockModule.forRoot({ store: memoryStore() }),
+    ClsModule.forRoot({ plugins: [new ClsPluginTransactional({ adapter })] }),
+  ];
+  app = await (
+    await Test.createTestingModule({ imports, providers: [Payments] })
+      .setLogger(silent)
+      .compile()
+  ).init();
+  return app.get(Payments);
+}
+
+const byHeader = () => Idempotent(header('Idempotency-Key', { scope: 'global' }));
+
+it('runs again after a failed commit, in the order @Idempotent, @DistributedLock, @Transactional', async () => {
+  const payments = await start(
+    [Idempotent('pay:<0>'), DistributedLock('customer:<0>'), Transactional()],
+    (id) => database.prepare('INSERT INTO payment VALUES (?)').run(id).changes,
+  );
+  await expect(payments.pay('ann')).rejects.toMatchObject({ code: 'SQLITE_CONSTRAINT_FOREIGNKEY' });
+  database.exec("INSERT INTO customer VALUES ('ann')");
+  expect([await payments.pay('ann'), await payments.pay('ann')]).toEqual([1, 1]);
+  expect(database.prepare('SELECT * FROM payment').all()).toHaveLength(1);
+});
+
+it('does not run again after a body that completed without its lock', async () => {
+  const payments = await start([Idempotent('pay:<id>'), DistributedLock('stock', { onLost: 'throw' })], () =>
+    app!.get(LockService).forceRelease('stock'),
+  );
+  await expect(payments.pay('1')).rejects.toMatchObject({ code: 'LOCK_LOST' });
+  await expect(payments.pay('1')).rejects.toMatchObject({ code: 'IDEMPOTENCY_NOT_REPLAYABLE' });
+});
+
+it.each<[string, () => unknown[], string]>([
+  ['@Transactional above it', () => [Transactional(), Idempotent('pay:<0>')], 'Use the order'],
+  [
+    '@Transactional between a lock and it',
+    () => [DistributedLock('k'), Transactional(), Idempotent('pay:<0>')],
+    'Use the order',
+  ],
+  ['a header key on a service', () => [byHeader()], 'not a route handler'],
+  ['a header key without a scope', () => [Idempotent(header('Key', {} as never))], 'scope is undefined'],
+  ['server-sent events', () => [Sse(), byHeader()], 'cannot be replayed'],
+  ['an unknown store', () => [Idempotent('pay:<0>', { store: 'other' })], "no record store 'other'"],
+  ['serialize alone', () => [Idempotent('pay:<0>', { serialize: String })], 'deserialize is undefined'],
+  ['two uses on one method', () => [Idempotent('a:<0>'), Idempotent('b:<0>')], 'twice'],
+])('refuses %s at start-up', async (_, decorators, message) => {
+  await expect(async () => start(decorators())).rejects.toThrow(message);
+});
+
+it('refuses a direct call of a handler with a header key', async () => {
+  const payments = await start([Post(), byHeader()]);
+  await expect(payments.pay('1')).rejects.toThrow('other code called the method');
+});
