@@ -1,7 +1,7 @@
-// Usage: npm run test:sim -- [--seed N] [--seeds N] [--history]
+// Usage: npm run test:sim -- [--workload NAME] [--seed N] [--seeds N] [--history]
 import 'reflect-metadata';
 import { parseArgs } from 'node:util';
-import { shrink, simulate, type Result } from './simulation.js';
+import { shrink, simulate, WORKLOADS, type Result } from './simulation.js';
 
 const DEFAULT_SEEDS = 1_000;
 const REPORTED_EVENTS = 60;
@@ -22,8 +22,17 @@ function format({ environment, history, violation }: Result, maxEvents = Infinit
 }
 
 const { values } = parseArgs({
-  options: { seed: { type: 'string' }, seeds: { type: 'string' }, history: { type: 'boolean', default: false } },
+  options: {
+    workload: { type: 'string', default: 'locks' },
+    seed: { type: 'string' },
+    seeds: { type: 'string' },
+    history: { type: 'boolean', default: false },
+  },
 });
+const workloads = WORKLOADS[values.workload];
+if (workloads === undefined) {
+  throw new Error(`--workload is "${values.workload}", but must be one of: ${Object.keys(WORKLOADS).join(', ')}.`);
+}
 const first = positiveInteger('seed', values.seed ?? '1');
 const count = positiveInteger('seeds', values.seeds ?? String(values.seed === undefined ? DEFAULT_SEEDS : 1));
 
@@ -32,15 +41,17 @@ if (count > 1) Error.stackTraceLimit = 0;
 
 const failedSeeds = new Map<string, number[]>();
 for (let seed = first; seed < first + count; seed += 1) {
-  const result = await simulate(seed);
+  const result = await simulate(workloads, seed);
   if (values.history) console.log(`Seed ${seed}\n${format(result)}\n`);
   if (result.violation === undefined) continue;
 
   const { invariant } = result.violation;
   if (!failedSeeds.has(invariant)) {
     failedSeeds.set(invariant, []);
-    console.log(`Seed ${seed} violates "${invariant}". Replay: npm run test:sim -- --seed ${seed} --history`);
-    console.log(`Reduced scenario: ${format(await shrink(seed, result), REPORTED_EVENTS)}\n`);
+    console.log(
+      `Seed ${seed} violates "${invariant}". Replay: npm run test:sim -- --workload ${values.workload} --seed ${seed} --history`,
+    );
+    console.log(`Reduced scenario: ${format(await shrink(workloads, seed, result), REPORTED_EVENTS)}\n`);
   }
   failedSeeds.get(invariant)?.push(seed);
 }

@@ -29,6 +29,13 @@ describe('the simulation', () => {
     expect(simulate('--seed', '85493')).toMatchObject({ status: 0 });
   });
 
+  it('finds no violation in the fixed seeds of the idempotency workload', () => {
+    expect(simulate('--workload', 'idempotency', '--seeds', '300')).toMatchObject({
+      status: 0,
+      stdout: '300 of 300 seeds passed.\n',
+    });
+  });
+
   it('replays a seed exactly, whichever seeds ran before it', () => {
     const original = histories('--seed', '1', '--seeds', '60');
     const replayed = histories('--seed', '21', '--seeds', '40');

@@ -3,11 +3,15 @@ import fc from 'fast-check';
 import { environments, type Environment } from './environment.js';
 import { Timeline } from './model/timeline.js';
 import { World } from './model/world.js';
+import { idempotencyWorkloads } from './workloads/idempotency/index.js';
 import { lockWorkloads } from './workloads/locks/index.js';
 import { findViolation, type Violation, type Workload } from './workloads/workload.js';
 
-/** Each seed runs one of these. */
-const WORKLOADS: readonly fc.Arbitrary<Workload>[] = [lockWorkloads];
+/** Each workload has its own seeds, so adding one does not change the scenarios of another. */
+export const WORKLOADS: Readonly<Record<string, fc.Arbitrary<Workload>>> = {
+  locks: lockWorkloads,
+  idempotency: idempotencyWorkloads,
+};
 
 /** Longer than any delayed message plus the lease that it can win. */
 const SETTLING_TIME_MS = 20_000;
@@ -26,17 +30,19 @@ export interface Result {
   readonly violation: Violation | undefined;
 }
 
-const scenarios = fc.record<Scenario>({ environment: environments, workload: fc.oneof(...WORKLOADS) });
+// oneof() draws a random number. Removing it would change the scenario of every seed.
+const scenarios = (workloads: fc.Arbitrary<Workload>) =>
+  fc.record<Scenario>({ environment: environments, workload: fc.oneof(workloads) });
 
 const oneScenario = (seed: number) => ({ seed, numRuns: 1, unbiased: true });
 
 /** Runs the scenario of a seed. Runs must not overlap, because each replaces the global timers. */
-export function simulate(seed: number): Promise<Result> {
-  return run(fc.sample(scenarios, oneScenario(seed))[0] as Scenario);
+export function simulate(workloads: fc.Arbitrary<Workload>, seed: number): Promise<Result> {
+  return run(fc.sample(scenarios(workloads), oneScenario(seed))[0] as Scenario);
 }
 
 /** Reduces the scenario of a failed seed to a small one that violates the same invariant. */
-export async function shrink(seed: number, failure: Result): Promise<Result> {
+export async function shrink(workloads: fc.Arbitrary<Workload>, seed: number, failure: Result): Promise<Result> {
   const deadline = Date.now() + MAX_SHRINKING_TIME_MS;
   let smallest = failure;
   const passes = async (scenario: Scenario): Promise<boolean> => {
@@ -47,7 +53,7 @@ export async function shrink(seed: number, failure: Result): Promise<Result> {
     smallest = result;
     return false;
   };
-  await fc.check(fc.asyncProperty(scenarios, passes), oneScenario(seed));
+  await fc.check(fc.asyncProperty(scenarios(workloads), passes), oneScenario(seed));
   return smallest;
 }
 

@@ -1,5 +1,9 @@
 import { LockEngine } from '../../../lib/core/engine/lock.engine.js';
 import { LockRuntime } from '../../../lib/core/lock.runtime.js';
+import { readModuleOptions, type IdempotencyModuleOptions } from '../../../lib/idempotency/idempotency.options.js';
+import { IdempotencyRuntime } from '../../../lib/idempotency/idempotency.runtime.js';
+import { IDEMPOTENCY_RUNTIME } from '../../../lib/idempotency/idempotent.decorator.js';
+import { LOCK_RUNTIME } from '../../../lib/nest/decorators/locked-method.js';
 import { LockService } from '../../../lib/lock.service.js';
 import { DEFAULT_LOCK_OPTIONS } from '../../../lib/core/options/index.js';
 import type { Environment } from '../environment.js';
@@ -12,6 +16,8 @@ export class Process {
   readonly locks: LockService;
   readonly store: StoreClient;
   readonly #engine: LockEngine;
+  readonly #runtime: LockRuntime;
+  #idempotency: IdempotencyRuntime | undefined;
   #closed: Promise<void> | undefined;
   shutdownAt = Infinity;
 
@@ -23,7 +29,17 @@ export class Process {
     this.store = new StoreClient(host, server, environment);
     const stores = new Map([['default', this.store]]);
     this.#engine = new LockEngine({ stores, label: host.name, handOff: environment.handOff, clock: host });
-    this.locks = new LockService(new LockRuntime(this.#engine, { ...DEFAULT_LOCK_OPTIONS, store: 'default' }));
+    this.#runtime = new LockRuntime(this.#engine, { ...DEFAULT_LOCK_OPTIONS, store: 'default' });
+    this.locks = new LockService(this.#runtime);
+  }
+
+  enableIdempotency(options: IdempotencyModuleOptions): void {
+    this.#idempotency = new IdempotencyRuntime(readModuleOptions({ ...options, clock: this.host }));
+  }
+
+  /** Gives an object with decorated methods what Nest would inject. */
+  inject<T extends object>(service: T): T {
+    return Object.assign(service, { [LOCK_RUNTIME]: this.#runtime, [IDEMPOTENCY_RUNTIME]: this.#idempotency });
   }
 
   get queueCount(): number {

@@ -1,0 +1,99 @@
+import { ConflictException, HttpException, Logger } from '@nestjs/common';
+import { AsyncLocalStorage } from 'node:async_hooks';
+import { Idempotent } from '../../../../lib/idempotency/index.js';
+import { DistributedLock, isLockError } from '../../../../lib/index.js';
+import { memoryRecords } from '../../../../lib/stores/memory/index.js';
+import { recordClient } from '../../model/record.client.js';
+import { findViolation, type Workload } from '../workload.js';
+import { INVARIANTS, type Call, type History } from './invariants.js';
+import { KEYS, MAX_SIZE, plans, type PlannedCall } from './plan.js';
+
+/** After all faults have ended and all abandoned leases have expired. */
+const LAST_CALL_AT_MS = 45_000;
+
+const OUTCOMES: Record<Call['outcome'], (name: string) => unknown> = {
+  data: (name) => name,
+  instance: () => new URLSearchParams(),
+  oversized: () => 'x'.repeat(MAX_SIZE),
+  refusal: (name) => Promise.reject(new ConflictException(name)),
+  throttled: (name) => Promise.reject(new HttpException(name, 429)),
+  error: (name) => Promise.reject(new Error(name)),
+};
+
+const currentCall = new AsyncLocalStorage<Call>();
+
+/** Calls of `@Idempotent()` methods, with and without a lock below, followed by one late repeat for each key. */
+export const idempotencyWorkloads = plans.map(({ lockTtl, calls: planned }): Workload => (world) => {
+  Logger.overrideLogger(false);
+  const repeats = KEYS.map((key, process): PlannedCall => ({
+    key,
+    process,
+    at: LAST_CALL_AT_MS,
+    duration: 0,
+    wait: 0,
+    lock: 'none',
+    outcome: 'data',
+  }));
+  const calls = [...planned, ...repeats].map((call, index): Call => ({
+    ...call,
+    name: `call ${index}`,
+    started: false,
+  }));
+  const history: History = { world, lockTtl, calls, runs: [], recorded: [] };
+  connect(history);
+  for (const call of calls) world.spawn(call.name, () => currentCall.run(call, () => perform(history, call)));
+  return { afterStep: () => undefined, atEnd: () => findViolation(INVARIANTS, history) };
+});
+
+/** Connects all processes to one record store, and notes which calls complete a record in it. */
+function connect({ world, lockTtl, recorded }: History): void {
+  const server = memoryRecords({ clock: world.process(0).host });
+  const callsByOwner = new Map<string, Call>();
+  const complete = server.complete.bind(server);
+  server.complete = async (key, owner, ...rest) => {
+    const completed = await complete(key, owner, ...rest);
+    if (completed) recorded.push(callsByOwner.get(owner)!);
+    return completed;
+  };
+  for (const process of world.processes) {
+    const client = recordClient(process.host, server, world.environment.timeout);
+    const records: typeof client = {
+      ...client,
+      complete(key, owner, ...rest) {
+        callsByOwner.set(owner, currentCall.getStore()!);
+        return client.complete(key, owner, ...rest);
+      },
+    };
+    process.enableIdempotency({ records, lockTtl, maxSize: MAX_SIZE });
+  }
+}
+
+async function perform({ world, runs }: History, call: Call): Promise<void> {
+  const { name, key, lock, wait, outcome } = call;
+  const process = world.process(call.process);
+  const { host } = process;
+  class Service {
+    async run(): Promise<unknown> {
+      host.log(`${name} starts its body`);
+      call.started = true;
+      runs.push(call);
+      await host.sleep(call.duration);
+      return OUTCOMES[outcome](name);
+    }
+  }
+  const decorators = [Idempotent(() => key, { wait })];
+  if (lock !== 'none') {
+    const onContended = lock === 'conflict' ? () => Promise.reject(new ConflictException()) : lock;
+    decorators.push(DistributedLock(() => 'shared', { ttl: 3_000, wait: 100, onContended }) as MethodDecorator);
+  }
+  const descriptor = Object.getOwnPropertyDescriptor(Service.prototype, 'run');
+  Object.defineProperty(Service.prototype, 'run', Reflect.decorate(decorators, Service.prototype, 'run', descriptor));
+
+  await host.sleep(call.at);
+  host.log(`${name} ${JSON.stringify({ key, lock, wait, outcome })}`);
+  call.received = await process
+    .inject(new Service())
+    .run()
+    .catch((error: unknown) => (isLockError(error) ? error.code : (error as Error).message));
+  host.log(`${name} receives ${String(call.received).slice(0, 40)}`);
+}

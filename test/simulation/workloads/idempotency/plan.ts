@@ -1,0 +1,36 @@
+import fc from 'fast-check';
+import { processIndexes } from '../../environment.js';
+
+export const KEYS = ['a', 'b', 'c'] as const;
+export const MAX_SIZE = 500;
+
+export interface PlannedCall {
+  readonly process: number;
+  readonly key: string;
+  readonly at: number;
+  readonly duration: number;
+  readonly wait: number;
+  /** What a lock below `@Idempotent()`, shared by all keys, does when it is contended. */
+  readonly lock: 'none' | 'throw' | 'skip' | 'conflict';
+  readonly outcome: 'data' | 'instance' | 'oversized' | 'refusal' | 'throttled' | 'error';
+}
+
+export interface Plan {
+  readonly lockTtl: number;
+  readonly calls: readonly PlannedCall[];
+}
+
+const calls = fc.record<PlannedCall>({
+  process: processIndexes,
+  key: fc.constantFrom(...KEYS),
+  at: fc.nat(2_500),
+  duration: fc.constantFrom(0, 50, 400, 2_500),
+  wait: fc.constantFrom(0, 300, 5_000),
+  lock: fc.constantFrom('none', 'throw', 'skip', 'conflict'),
+  outcome: fc.constantFrom('data', 'data', 'instance', 'oversized', 'refusal', 'throttled', 'error'),
+});
+
+export const plans = fc.record<Plan>({
+  lockTtl: fc.constantFrom(1_000, 15_000),
+  calls: fc.array(calls, { minLength: 2, maxLength: 12 }),
+});
