@@ -40,7 +40,9 @@ export function findNonData(value: unknown, path: string, seen = new Set<object>
   const prototype = Object.getPrototypeOf(value) as { readonly constructor?: { readonly name: string } } | null;
   const type = prototype?.constructor?.name ?? 'Object';
   const isLiteral = prototype === null || Object.getPrototypeOf(prototype) === null;
-  if (!isLiteral && !BUILT_IN.test(type)) return `${path} is an instance of ${type}`;
+  // Fake timers replace Date with a subclass.
+  const isBuiltIn = BUILT_IN.test(type) || prototype === Date.prototype;
+  if (!isLiteral && !isBuiltIn) return `${path} is an instance of ${type}`;
   if (ArrayBuffer.isView(value)) return undefined;
   if (isLiteral && 'toJSON' in value && typeof value.toJSON === 'function') return `${path}.toJSON is a function`;
   for (const [name, item] of Object.entries(types.isMap(value) || types.isSet(value) ? [...value] : value)) {

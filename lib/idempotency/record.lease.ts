@@ -4,6 +4,7 @@ import type { Call } from './call.queue.js';
 
 const FIRST_RETRY_DELAY_MS = 20;
 const MAX_RETRY_DELAY_MS = 500;
+const TAKEN_OVER = Symbol('taken over');
 
 /** The in-flight record of one call. It is renewed until it is completed or released. */
 export class RecordLease {
@@ -23,18 +24,21 @@ export class RecordLease {
   }
 
   /**
-   * Replaces the lease with a completed record, retrying as the same owner for `lockTtl`. Never rejects.
+   * Replaces the lease with a completed record, retrying as the same owner for `lockTtl`. If another call has taken
+   * over, waits for it like a repeated call. Never rejects.
    *
    * @returns the content of the record, which is another call's if that took over; `undefined` if there is none
    */
   async complete(content: string, retain: number): Promise<string | undefined> {
-    const deadline = this.clock.now() + this.call.lockTtl;
+    const { lockTtl, wait } = this.call;
+    const start = this.clock.now();
     for (let delay = FIRST_RETRY_DELAY_MS; ; delay = Math.min(2 * delay, MAX_RETRY_DELAY_MS)) {
-      const isLastAttempt = this.#ended || this.clock.now() >= deadline;
+      const elapsed = this.clock.now() - start;
       const recorded = await this.#tryComplete(content, retain).catch(() => undefined);
-      if (recorded !== undefined || isLastAttempt) {
+      const timeout = recorded === TAKEN_OVER ? Math.max(lockTtl, wait) : lockTtl;
+      if (typeof recorded === 'string' || this.#ended || elapsed >= timeout) {
         this.end();
-        return recorded;
+        return recorded === TAKEN_OVER ? undefined : recorded;
       }
       await new Promise<void>((resolve) => this.clock.after(jitter(delay), resolve, true));
     }
@@ -53,7 +57,7 @@ export class RecordLease {
     this.onEnd();
   }
 
-  async #tryComplete(content: string, retain: number): Promise<string | undefined> {
+  async #tryComplete(content: string, retain: number): Promise<string | typeof TAKEN_OVER | undefined> {
     const { records, key } = this;
     const { owner, fingerprint, lockTtl } = this.call;
     if (await records.complete(key, owner, content, retain)) return content;
@@ -61,7 +65,8 @@ export class RecordLease {
     const found = await records.acquire(key, owner, fingerprint, lockTtl);
     this.lost ||= found.state !== 'completed' || found.response !== content;
     if (found.state === 'acquired') return (await records.complete(key, owner, content, retain)) ? content : undefined;
-    return found.state === 'completed' && found.fingerprint === fingerprint ? (found.response as string) : undefined;
+    if (found.state === 'in-flight') return TAKEN_OVER;
+    return found.fingerprint === fingerprint ? (found.response as string) : undefined;
   }
 
   #renewAfter(delay: number): void {

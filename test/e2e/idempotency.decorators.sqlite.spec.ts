@@ -1,13 +1,19 @@
-import { afterEach, expect, it } from '@jest/globals';
-import { ClsPluginTransactional, Transactional } from '@nestjs-cls/transactional';
+import { afterEach, expect, it, jest } from '@jest/globals';
 import { Injectable, Post, Sse } from '@nestjs/common';
 import { Test, type TestingModule } from '@nestjs/testing';
 import Database from 'better-sqlite3';
-import { ClsModule } from 'nestjs-cls';
 import { header, IdempotencyModule, Idempotent } from '../../lib/idempotency/index.js';
 import { DistributedLock, LockModule, LockService } from '../../lib/index.js';
 import { memoryRecords, memoryStore } from '../../lib/stores/memory/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
+
+// nestjs-cls is CommonJS, and Jest cannot require() Nest's ES modules before Node 24. It receives the real ones.
+for (const name of ['common', 'core', 'core/errors/exceptions/unknown-dependencies.exception']) {
+  const actual: unknown = await import(`@nestjs/${name}`);
+  jest.doMock(`@nestjs/${name}`, () => actual);
+}
+const { ClsModule } = await import('nestjs-cls');
+const { ClsPluginTransactional, Transactional } = await import('@nestjs-cls/transactional');
 
 const database = new Database(':memory:');
 database.exec(`CREATE TABLE customer (id TEXT PRIMARY KEY);

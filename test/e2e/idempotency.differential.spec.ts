@@ -145,7 +145,7 @@ const HANDLERS: Record<string, { body: Body; decorators?: MethodDecorator[]; man
   'send()': { body: (reply) => reply.status(200).send({ paid: true }), manual: true },
   'a late send()': { body: (reply) => void setImmediate(() => reply.send('late')), manual: true },
   'writeHead()': {
-    body: (reply) => void rawOf(reply).writeHead(200, { 'Content-Type': 'text/csv' }).end('ff00', 'hex'),
+    body: (reply) => void rawOf(reply).writeHead(200, { 'Content-Type': 'image/png' }).end('ff00', 'hex'),
     manual: true,
   },
   'a built-in exception': { body: () => fail(new ConflictException('sold')) },

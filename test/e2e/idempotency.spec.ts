@@ -166,6 +166,15 @@ describe('IdempotencyService', () => {
     expect(complete.mock.calls[1]).toEqual(complete.mock.calls[0]);
   });
 
+  it('gives a call that lost its lease the result of the call that took over', async () => {
+    const records = memoryRecords();
+    jest.spyOn(records, 'extend').mockRejectedValue(new Error('connection lost'));
+    const [one, other] = [await service({ records, lockTtl: 100 }), await service({ records })];
+    const first = one.run('k', () => elapse(300, 'first'));
+    await elapse(200);
+    expect(await Promise.all([first, other.run('k', () => elapse(3_000, 'second'))])).toEqual(['second', 'second']);
+  });
+
   it('refuses to replay cookies', async () => {
     await expect(service({ replayHeaders: ['Set-Cookie'] })).rejects.toThrow('never replayed');
   });
