@@ -3,10 +3,12 @@ import { optionError, rules } from './options/index.js';
 
 /** Converts a result that is not plain data, such as an entity. Set both functions or neither. */
 export interface ResultCodec<T = unknown> {
+  /* eslint-disable @typescript-eslint/no-invalid-void-type -- as methods, they accept narrower parameter types */
   /** Returns the plain data to store: primitives, object literals, arrays, dates, buffers, maps and sets. */
   serialize?(this: void, result: T): unknown;
   /** Rebuilds the result for a repeated call from what `serialize` returned. */
   deserialize?(this: void, data: unknown): T | Promise<T>;
+  /* eslint-enable @typescript-eslint/no-invalid-void-type */
 }
 
 const BUILT_IN = /^(Array|Date|RegExp|Map|Set|Buffer|ArrayBuffer|(Big)?(Int|Uint|Float)\d+(Clamped)?Array)$/;

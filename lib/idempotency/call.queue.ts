@@ -41,7 +41,7 @@ const FALLBACK_POLL_MS = 1_000;
  */
 export class CallQueue {
   readonly #waiters = new Set<Waiter>();
-  #serving: Promise<void> | undefined;
+  #serving = false;
   /** The fingerprint of the run under way; `undefined`: the store is being asked. */
   #running: string | undefined;
   /** The sleep between polls. */
@@ -65,12 +65,13 @@ export class CallQueue {
       call.signal?.addEventListener('abort', abort);
       this.#waiters.add(waiter);
       this.#check(waiter);
-      this.#serving ??= this.#serve();
+      if (!this.#serving) void this.#serve();
     });
   }
 
   /** Serves waiters until none is left. Never rejects. */
   async #serve(): Promise<void> {
+    this.#serving = true;
     let watch: RecordWatch | undefined;
     let pause = FIRST_POLL_MS;
     try {

@@ -39,7 +39,8 @@ export function sqliteRecord(
   const id = connectionIds.get(tx) ?? nextConnectionId++;
   connectionIds.set(tx, id);
   return {
-    scope: `sqlite:${id}:${table}`,
+    transaction: `sqlite:${id}`,
+    table,
     read() {
       const row = tx.prepare(sql).get(...([key, Date.now()] as never[]));
       return Array.isArray(row) ? (row[0] as string) : (row as { result: string } | undefined)?.result;

@@ -1,3 +1,4 @@
+import { isLockError } from '../core/errors/index.js';
 import { checkKey } from '../core/keys/index.js';
 import {
   optionError,
@@ -14,10 +15,11 @@ import { lockInTransaction } from './lock-in-transaction.js';
 import { isSqlite, sqliteRecord, type SqliteTransaction } from './once-in-sqlite.js';
 import { PLACE, runOnce, type OnceRecord, type OnceResult } from './once.record.js';
 import { DEFAULT_ONCE_TABLE, onceTable } from './once.schema.js';
+import { TransactionLock } from './transaction-lock.js';
 import { openSession } from './transaction-session.js';
 import type { TransactionSource } from './transaction-source.js';
 import { LockTransactionError, serverError } from './transaction.errors.js';
-import type { TransactionLockOptions } from './transaction.options.js';
+import { readTransactionOptions, type TransactionLockOptions } from './transaction.options.js';
 
 /** The options of `onceInTransaction()`. */
 export interface OnceOptions<T = unknown>
@@ -68,13 +70,20 @@ export async function onceInTransaction<T>(
   const session = openSession(tx);
   const { dialect } = session;
   const name = onceTable(dialect, table, PLACE);
-  await lockInTransaction(tx, `once:${key}`, lock);
+  const takeLock = () => lockInTransaction(tx, `once:${key}`, lock);
   const texts = dialect === 'postgres' ? POSTGRES : MYSQL;
   const id = keyHash(key).toString('hex');
-  const [identity] = await session.query(texts.identify);
+  const statements = new TransactionLock(session, key, readTransactionOptions(lock, dialect));
+  const identity = await statements.one(texts.identify).catch(async (error: unknown) => {
+    // lockInTransaction() explains what is wrong with a transaction, and a driver's error does not.
+    if (!isLockError(error)) await takeLock();
+    throw error;
+  });
   const record: OnceRecord = {
-    scope: `${dialect}:${readText(identity?.['id'], 'id')}:${name}`,
+    transaction: `${dialect}:${readText(identity['id'], 'id')}`,
+    table: name,
     async read() {
+      await takeLock();
       await reserve(() => session.query(texts.reserve(name, id, hex(readableKey(key)))), key);
       const [row] = await session.query(texts.read(name, id));
       return row && readText(row['result'], 'result');

@@ -18,41 +18,57 @@ export interface OnceResult<T> {
 
 /** The row of one key, as one transaction sees it. */
 export interface OnceRecord {
-  /** Identifies the transaction and the table. */
-  readonly scope: string;
+  /** Identifies the transaction. */
+  readonly transaction: string;
+  readonly table: string;
   /** Locks the row, and returns its stored result, if any. */
   read(): string | undefined | Promise<string | undefined>;
   write(stored: string): unknown;
 }
 
-/** Calls in flight. Database locks do not separate the calls of one transaction. */
-const inFlight = new Map<string, Promise<{ readonly stored: string }>>();
-const ancestors = new AsyncContext<readonly string[]>();
+/** The last unfinished call, by transaction and enclosing calls. */
+const lastCalls = new Map<string, Promise<unknown>>();
+const enclosingCalls = new AsyncContext<
+  readonly { readonly transaction: string; readonly row: string; running: boolean }[]
+>();
 
-/** Runs the body or replays its record. Concurrent calls in one transaction share one result, or one error. */
+/**
+ * Runs the body or replays its record. The calls of one transaction take turns: database locks do not separate them, and the
+ * savepoint of one could undo the writes of another. A failure also rejects the queued calls, which would run after the rollback.
+ */
 export async function runOnce<T>(
   record: OnceRecord,
   key: string,
   body: () => T | Promise<T>,
   codec: ResultCodec<T>,
 ): Promise<OnceResult<T>> {
-  const id = `${record.scope}:${key}`;
-  const chain = ancestors.get() ?? [];
-  const earlier = inFlight.get(id);
-  if (earlier !== undefined) {
-    if (chain.includes(id))
-      throw optionError(PLACE, `the body for "${key}" uses the same key again. Give the inner call its own key`);
-    return replay((await earlier).stored, key, codec);
+  const self = { transaction: record.transaction, row: `${record.table}:${key}`, running: true };
+  const enclosing = (enclosingCalls.get() ?? []).filter(({ running }) => running);
+  const rows = enclosing.filter(({ transaction }) => transaction === self.transaction).map(({ row }) => row);
+  if (rows.includes(self.row)) {
+    throw optionError(PLACE, `the body for "${key}" uses the same key again. Give the inner call its own key`);
   }
-  const running = ancestors.run([...chain, id], () => readOrRun(record, body, codec));
-  inFlight.set(id, running);
-  const { stored, fresh } = await running.finally(() => inFlight.delete(id));
-  return fresh ?? replay(stored, key, codec);
+  const queue = JSON.stringify([self.transaction, rows]);
+  const call = Promise.resolve(lastCalls.get(queue)).then(() =>
+    enclosingCalls.run([...enclosing, self], () => replayOrRun(record, key, body, codec)),
+  );
+  lastCalls.set(queue, call);
+  try {
+    return await call;
+  } finally {
+    self.running = false;
+    if (lastCalls.get(queue) === call) lastCalls.delete(queue);
+  }
 }
 
-async function readOrRun<T>(record: OnceRecord, body: () => T | Promise<T>, codec: ResultCodec<T>) {
+async function replayOrRun<T>(
+  record: OnceRecord,
+  key: string,
+  body: () => T | Promise<T>,
+  codec: ResultCodec<T>,
+): Promise<OnceResult<T>> {
   const found = await record.read();
-  if (found !== undefined) return { stored: found };
+  if (found !== undefined) return replay(found, key, codec);
   const result = await body();
   let stored = NOT_REPLAYABLE;
   try {
@@ -61,7 +77,7 @@ async function readOrRun<T>(record: OnceRecord, body: () => T | Promise<T>, code
     // Also after an error, because the caller may catch it and commit the effect.
     await record.write(stored);
   }
-  return { stored, fresh: { first: true, result } };
+  return { first: true, result };
 }
 
 async function replay<T>(stored: string, key: string, codec: ResultCodec<T>): Promise<OnceResult<T>> {

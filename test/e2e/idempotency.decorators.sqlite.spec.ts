@@ -8,7 +8,12 @@ import { memoryRecords, memoryStore } from '../../lib/stores/memory/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
 
 // nestjs-cls is CommonJS, and Jest cannot require() Nest's ES modules before Node 24. It receives the real ones.
-for (const name of ['common', 'core', 'core/errors/exceptions/unknown-dependencies.exception']) {
+for (const name of [
+  'common',
+  'core',
+  'core/injector/injector',
+  'core/errors/exceptions/unknown-dependencies.exception',
+]) {
   const actual: unknown = await import(`@nestjs/${name}`);
   jest.doMock(`@nestjs/${name}`, () => actual);
 }

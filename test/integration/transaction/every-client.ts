@@ -57,16 +57,15 @@ export function everyClient(
       expect(Number(row!['value'])).toBe(1);
     });
 
-    it('runs one body for concurrent calls in one transaction', async () => {
-      const key = randomUUID();
+    it('runs one body per key for concurrent calls in one transaction', async () => {
+      const [a, b] = [randomUUID(), randomUUID()];
       let runs = 0;
-      const results = await client.transaction((tx) =>
-        Promise.all([1, 2].map(() => onceInTransaction(tx, key, () => (runs += 1)))),
-      );
-      expect(results).toEqual([
-        { first: true, result: 1 },
-        { first: false, result: 1 },
-      ]);
+      const callAll = () =>
+        client.transaction((tx) =>
+          Promise.all([a, a, b].map(async (key) => (await onceInTransaction(tx, key, () => (runs += 1))).result)),
+        );
+      expect(await callAll()).toEqual([1, 1, 2]);
+      expect(await callAll()).toEqual([1, 1, 2]);
     });
 
     it('has a record also where old ones are deleted while the body runs', async () => {

@@ -61,6 +61,19 @@ describe('within one transaction', () => {
     ]);
   });
 
+  it('rejects the calls that are queued behind a failure', async () => {
+    const calls = [
+      onceInTransaction(first, 'a', () => Promise.reject(new Error('down'))),
+      onceInTransaction(first, 'b', () => 1),
+    ];
+    expect(await Promise.allSettled(calls)).toMatchObject([{ status: 'rejected' }, { status: 'rejected' }]);
+  });
+
+  it('runs a nested call with another key', async () => {
+    const { result } = await onceInTransaction(first, 'a', () => onceInTransaction(first, 'b', () => 1));
+    expect(result).toEqual({ first: true, result: 1 });
+  });
+
   it('refuses a nested call with the same key', async () => {
     await expect(onceInTransaction(first, 'k', () => onceInTransaction(first, 'k', () => 1))).rejects.toThrow(
       'uses the same key again',
