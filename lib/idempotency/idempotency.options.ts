@@ -12,7 +12,7 @@ import {
   type RulesFor,
   type Values,
 } from '../core/options/index.js';
-import { checkCodec, type ResultCodec } from '../core/result-codec.js';
+import { checkCodec, type ResultCodec } from '../core/options/result-codec.js';
 
 /** The outcome of a body, as `storeIf` receives it. */
 export interface IdempotencyOutcome {

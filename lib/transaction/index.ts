@@ -12,6 +12,6 @@ export type {
 } from './transaction-source.js';
 export { onceInTransaction, type OnceOptions } from './once-in-transaction.js';
 export type { OnceResult } from './once.record.js';
-export type { ResultCodec } from '../core/result-codec.js';
+export type { ResultCodec } from '../core/options/result-codec.js';
 export { onceSchema } from './once.schema.js';
 export type { SqliteTransaction } from './once-in-sqlite.js';

@@ -8,7 +8,7 @@ import {
   show,
   type Duration,
 } from '../core/options/index.js';
-import { checkCodec, type ResultCodec } from '../core/result-codec.js';
+import { checkCodec, type ResultCodec } from '../core/options/result-codec.js';
 import { keyHash, readableKey } from '../stores/sql/key-hash.js';
 import { readText } from '../stores/sql/read-value.js';
 import { lockInTransaction } from './lock-in-transaction.js';

@@ -1,7 +1,7 @@
 import { deserialize, serialize } from 'node:v8';
 import { IdempotencyNotReplayableError } from '../core/errors/index.js';
 import { optionError } from '../core/options/index.js';
-import { fromData, toData, type ResultCodec } from '../core/result-codec.js';
+import { fromData, toData, type ResultCodec } from '../core/options/result-codec.js';
 import { AsyncContext } from '../utils/async-context.js';
 
 export const PLACE = 'onceInTransaction()';

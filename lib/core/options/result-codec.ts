@@ -1,5 +1,5 @@
 import { types } from 'node:util';
-import { optionError, rules } from './options/index.js';
+import { func, optionError } from './rules.js';
 
 /** Converts a result that is not plain data, such as an entity. Set both functions or neither. */
 export interface ResultCodec<T = unknown> {
@@ -12,7 +12,7 @@ export interface ResultCodec<T = unknown> {
 }
 
 const BUILT_IN = /^(Array|Date|RegExp|Map|Set|Buffer|ArrayBuffer|(Big)?(Int|Uint|Float)\d+(Clamped)?Array)$/;
-const converter = rules.func('a function, because serialize and deserialize are set together');
+const converter = func('a function, because serialize and deserialize are set together');
 
 /** @throws LockOptionsError unless both functions are set, or neither */
 export function checkCodec({ serialize, deserialize }: ResultCodec, place: string): void {
