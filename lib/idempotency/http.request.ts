@@ -4,8 +4,9 @@ import type { LockScope } from '../nest/interceptors/lock.scope.js';
 import { AsyncContext } from '../utils/async-context.js';
 import { WakeSignal } from '../utils/wake-signal.js';
 import { observeResponse, replaceResponse, whenClosed, type HttpResponse } from './http.response.js';
-import type { Claim, IdempotencyRuntime, IdempotentCall } from './idempotency.runtime.js';
+import { fingerprintOfCall, type Claim, type IdempotencyRuntime, type IdempotentCall } from './idempotency.runtime.js';
 import {
+  execute,
   invitesRetry,
   isFinalRefusal,
   notReplayable,
@@ -37,9 +38,20 @@ interface Sent {
   readonly byHandler?: boolean;
 }
 
+/** One call of a handler. An interceptor that retries makes several for one request. */
+interface Attempt {
+  readonly execution: Execution;
+  /** Whether the interceptors received the outcome. Otherwise the response does not result from it. */
+  delivered?: boolean;
+  /** Ends the wait for the response. */
+  readonly giveUp?: () => Promise<void>;
+}
+
 const handling = new AsyncContext<HttpResponse>();
-/** Ends the wait of an execution for its response. */
-const awaitingResponse = new WeakMap<HttpResponse, () => Promise<void>>();
+const requests = new WeakMap<HttpResponse, { readonly fingerprint: string; readonly last: Promise<Attempt> }>();
+
+/** Whether the caller is any idempotent route handler, or code that it called. */
+export const isInsideAnyHandler = (): boolean => handling.get() !== undefined;
 
 /** Whether the caller is the idempotent handler of this response, or code that it called. */
 export const isInsideHandler = (response: HttpResponse): boolean => handling.get() === response;
@@ -51,15 +63,36 @@ export async function runRequest(
   scope: LockScope,
   response: HttpResponse,
 ): Promise<unknown> {
-  // An interceptor that retries the handler would otherwise wait for its own lease.
-  await awaitingResponse.get(response)?.();
+  const earlier = requests.get(response);
+  // An earlier attempt may have modified the request's body.
+  const fingerprint = earlier?.fingerprint ?? fingerprintOfCall(call);
+  // Attempts take turns, because a request would otherwise wait for its own lease.
+  const takeTurn = async (): Promise<Attempt> => {
+    const previous = await earlier?.last.catch(() => undefined);
+    if (previous?.execution.state === 'completed') return previous;
+    await previous?.giveUp?.();
+    return replayOrExecute(runtime, call, fingerprint, scope, response);
+  };
+  const last = takeTurn();
+  requests.set(response, { fingerprint, last });
+  const attempt = await last;
+  attempt.delivered ||= !scope.ended;
+  return unwrap(attempt.execution);
+}
 
-  const claim = await runtime.claim(call);
+async function replayOrExecute(
+  runtime: IdempotencyRuntime,
+  call: IdempotentCall,
+  fingerprint: string,
+  scope: LockScope,
+  response: HttpResponse,
+): Promise<Attempt> {
+  const claim = await runtime.claim(call, fingerprint);
   if (claim.kind === 'response') {
     replaceResponse(response, claim);
     throw new IdempotentReplay(claim.status);
   }
-  if (claim.kind !== 'claim') return replay(call.key, claim, call.options);
+  if (claim.kind !== 'claim') return { execution: await execute(() => replay(call.key, claim, call.options)) };
   if (scope.ended) {
     // An interceptor has responded during the wait, so a run now could not be replayed.
     await claim.release();
@@ -73,21 +106,26 @@ async function executeAndRecord(
   claim: Claim,
   scope: LockScope,
   response: HttpResponse,
-): Promise<unknown> {
+): Promise<Attempt> {
   const preempted: Sent = { content: notReplayable('another response was sent while the handler was running') };
   let sent: Sent | undefined;
   // While the handler runs, the response is not delayed: the handler may be waiting for it.
   let onSent = (content: Sent['content'], status: number): Promise<void> | undefined => {
-    sent = isInsideHandler(response) ? { content, status, byHandler: true } : preempted;
+    const byHandler = isInsideHandler(response);
+    // A callback of the handler may have lost the async context. A timeout ends the scope, or invites a retry.
+    sent = byHandler || (!scope.ended && !invitesRetry(status)) ? { content, status, byHandler } : preempted;
     return undefined;
   };
   observeResponse(response, settings.replayHeaders, (content, status) => onSent(content, status));
 
   const execution = await handling.run(response, () => claim.execute());
-  if (scope.ended || execution.state === 'skipped') sent ??= preempted;
+  if (execution.state === 'skipped') sent ??= preempted;
   if (sent !== undefined) {
-    await settle(claim, execution, sent);
-    return unwrap(execution);
+    // An error after the handler has sent its whole response does not change what the client was told.
+    const responded = sent.byHandler === true && sent.content.kind === 'response' && execution.state === 'failed';
+    const final: Execution = responded ? { ...execution, state: 'completed' } : execution;
+    await settle(claim, final, sent);
+    return { execution: final };
   }
 
   const handlerStatus = response.statusCode;
@@ -98,11 +136,15 @@ async function executeAndRecord(
     return (settled ??= settle(claim, execution, outcome));
   };
   const giveUp = () => settleOnce({ content: notReplayable('no response was sent') });
+  const attempt: Attempt = { execution, giveUp };
   onSent = (content, status) =>
-    settleOnce({ content, status, byHandler: status === handlerStatus || isInsideHandler(response) });
-  awaitingResponse.set(response, giveUp);
+    settleOnce(
+      scope.ended && !attempt.delivered
+        ? preempted
+        : { content, status, byHandler: status === handlerStatus || isInsideHandler(response) },
+    );
   whenClosed(response, () => void grace.sleep(DISCONNECT_GRACE_MS).then(giveUp));
-  return unwrap(execution);
+  return attempt;
 }
 
 /** Records the response, or frees the key. */

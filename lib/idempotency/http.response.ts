@@ -158,6 +158,8 @@ function contentOf(
   extraHeaders: readonly string[],
 ): StoredResponse | NotReplayable {
   if (body === STREAM) return notReplayable('the response is a stream');
+  if (body === undefined && Number(all['content-length']) > 0)
+    return notReplayable('the body was omitted for a HEAD request');
   if (status === NOT_MODIFIED || (all['content-encoding'] ?? 'identity') !== 'identity') {
     return notReplayable("the response depends on the first client's cache or Accept-Encoding");
   }
@@ -189,5 +191,7 @@ export function replaceResponse(response: HttpResponse, stored: StoredResponse):
     return send.call(response, stored.body);
   };
   Object.assign(raw, { writeHead: () => raw, write: () => true, end: sendStored });
-  if ('raw' in response) response.send = sendStored;
+  // Fastify passes an error to its error handler, which calls send() again.
+  if ('raw' in response)
+    response.send = (payload) => (payload instanceof Error ? send.call(response, payload) : sendStored());
 }

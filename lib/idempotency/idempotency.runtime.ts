@@ -34,6 +34,10 @@ export interface IdempotentCall {
   readonly execute: () => Promise<Execution>;
 }
 
+/** Returns the digest that repeats of a call must have. */
+export const fingerprintOfCall = ({ options, place }: IdempotentCall): string =>
+  options.fingerprint === undefined ? '' : fingerprintOf(options.fingerprint, place);
+
 /** The right to run the body for a key. It ends with `record()` or `release()`. No method rejects. */
 export interface Claim {
   readonly kind: 'claim';
@@ -80,12 +84,13 @@ export class IdempotencyRuntime {
   }
 
   /** Waits until the key has a completed record, or this call may run its body. */
-  async claim({ key, options, place, execute }: IdempotentCall): Promise<Claim | StoredOutcome> {
+  async claim(idempotentCall: IdempotentCall, fingerprint?: string): Promise<Claim | StoredOutcome> {
+    const { key, options, place, execute } = idempotentCall;
     const { store, lockTtl, inFlight, wait, retain, storeIf } = readCallOptions(this.settings, options, place);
     const records = this.recordsOf(store, place);
     const call = {
       owner: ownerToken(),
-      fingerprint: options.fingerprint === undefined ? '' : fingerprintOf(options.fingerprint, place),
+      fingerprint: fingerprint ?? fingerprintOfCall(idempotentCall),
       lockTtl,
       wait: inFlight === 'reject' ? 0 : wait,
       signal: options.signal,

@@ -10,7 +10,7 @@ import type { Method } from '../nest/decorators/locked-method.js';
 import { LockInterceptor } from '../nest/interceptors/lock.interceptor.js';
 import { LockScope } from '../nest/interceptors/lock.scope.js';
 import { payloadOf, readHeaderKey, targetOf, type HeaderKey } from './header.key.js';
-import { isInsideHandler, runRequest } from './http.request.js';
+import { isInsideAnyHandler, isInsideHandler, runRequest } from './http.request.js';
 import { checkCallOptions, type IdempotencyOptions } from './idempotency.options.js';
 import { IdempotencyRuntime } from './idempotency.runtime.js';
 import { execute } from './outcome.js';
@@ -88,6 +88,14 @@ function wrap(method: Method, idempotent: IdempotentMethod, identify: Identify):
     if (runtime === undefined)
       throw optionError(place, 'Nest has not created this object. Get it by injection instead of by `new`');
     const scope = LockScope.current();
+    // Nest calls a handler even if an interceptor responded while its pipes ran. That run could not be replayed.
+    if (
+      scope?.ended &&
+      scope.routeHandler &&
+      idempotentMethodOf(scope.routeHandler) === idempotent &&
+      !isInsideAnyHandler()
+    )
+      throw scope.reason;
     const request = isRequestFor(idempotent, scope?.context) ? scope?.context : undefined;
     const identity = await identify(this, args, request);
     if (identity === undefined) return method.apply(this, args);

@@ -3,13 +3,13 @@ import fastifyCompress from '@fastify/compress';
 import fastifyMultipart from '@fastify/multipart';
 import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import {
+  All,
   Catch,
   ClassSerializerInterceptor,
   ConflictException,
   Controller,
   HttpCode,
   HttpException,
-  Post,
   Redirect,
   Req,
   Res,
@@ -28,6 +28,7 @@ import { FastifyAdapter } from '@nestjs/platform-fastify';
 import { Test } from '@nestjs/testing';
 import { Exclude, Expose, Transform } from 'class-transformer';
 import compression from 'compression';
+import { AsyncResource } from 'node:async_hooks';
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -36,7 +37,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { fileURLToPath } from 'node:url';
-import { from, map, NEVER, of, race, retry, switchMap, timeout, type Observable } from 'rxjs';
+import { defer, from, map, NEVER, of, race, retry, switchMap, timeout, type Observable } from 'rxjs';
 import { header, IdempotencyModule, Idempotent, type IdempotentOptions } from '../../lib/idempotency/index.js';
 import { DistributedLock, LockModule, LockService, WithoutOverlapping } from '../../lib/index.js';
 import { memoryRecords, memoryStore } from '../../lib/stores/memory/index.js';
@@ -50,7 +51,7 @@ interface Reply {
   send(body: unknown): unknown;
   download?(path: string): void;
 }
-type Body = (reply: Reply) => unknown;
+type Body = (reply: Reply, request: { body: object }) => unknown;
 
 const rawOf = (reply: Reply) => reply.raw ?? (reply as unknown as ServerResponse);
 const fail = (error: Error): never => {
@@ -67,15 +68,16 @@ function route(decorators: MethodDecorator[], body: Body, { manual = false } = {
   const path = `/${routes.length}`;
   routes.push((className) => {
     class Routes {
-      async handle(@Req() _request: unknown, @Res({ passthrough: !manual }) reply: Reply): Promise<unknown> {
+      async handle(@Req() request: { body: object }, @Res({ passthrough: !manual }) reply: Reply): Promise<unknown> {
         effects += 1;
         lastResponse = rawOf(reply);
-        return body(reply);
+        return body(reply, request);
       }
     }
     Object.defineProperty(Routes, 'name', { value: className });
     const descriptor = Object.getOwnPropertyDescriptor(Routes.prototype, 'handle')!;
-    for (const decorate of [Post(':id'), ...decorators].reverse()) decorate(Routes.prototype, 'handle', descriptor);
+    for (const decorate of [All(':id'), ...decorators, HttpCode(201)].reverse())
+      decorate(Routes.prototype, 'handle', descriptor);
     Object.defineProperty(Routes.prototype, 'handle', descriptor);
     Controller(path)(Routes);
     return Routes;
@@ -131,6 +133,8 @@ class Filter {
   }
 }
 
+const outsideRequest = new AsyncResource('ConnectionPool');
+
 const HANDLERS: Record<string, { body: Body; decorators?: MethodDecorator[]; manual?: boolean }> = {
   'a compressible object': { body: () => ({ text: 'é'.repeat(3_000), at: new Date(5) }) },
   'a string': { body: () => 'paid' },
@@ -144,6 +148,10 @@ const HANDLERS: Record<string, { body: Body; decorators?: MethodDecorator[]; man
   },
   'send()': { body: (reply) => reply.status(200).send({ paid: true }), manual: true },
   'a late send()': { body: (reply) => void setImmediate(() => reply.send('late')), manual: true },
+  'send() without the async context': {
+    body: (reply) => void outsideRequest.runInAsyncScope(() => reply.send('paid')),
+    manual: true,
+  },
   'writeHead()': {
     body: (reply) => void rawOf(reply).writeHead(200, { 'Content-Type': 'image/png' }).end('ff00', 'hex'),
     manual: true,
@@ -227,7 +235,33 @@ const TIMEOUTS = {
   above: route([timesOutInBody, idempotent()], slow),
   below: route([idempotent(), timesOutInBody], slow),
 };
+const retriesInBody = intercepted((source) =>
+  defer(() => {
+    if (effects === 0) return race(source, from(gate.reached).pipe(switchMap(() => NEVER.pipe(timeout(1)))));
+    setImmediate(() => gate.open());
+    return source;
+  }).pipe(retry(1)),
+);
+const RETRIED_TIMEOUTS = {
+  above: route([retriesInBody, idempotent({ inFlight: 'reject' })], slow),
+  below: route([idempotent({ inFlight: 'reject' }), retriesInBody], slow),
+};
+const keyedByArgument = () => Idempotent((request: IncomingMessage) => String(request.headers['idempotency-key']));
 const PATHS = {
+  byArgument: route([keyedByArgument()], paid),
+  rethrown: route([idempotent(), UseFilters({ catch: fail })], paid),
+  failsAfterSend: route(
+    [idempotent()],
+    (reply) => {
+      reply.send(paid());
+      throw new Error('late');
+    },
+    { manual: true },
+  ),
+  modifiesBody: route([idempotent(), intercepted(retry(1))], (_, { body }) => {
+    Object.assign(body, { checked: true });
+    return effects === 1 ? fail(new Error('once')) : paid();
+  }),
   plain: route([idempotent()], paid),
   slow: route([idempotent(), locked()], slow),
   silent: route([idempotent()], slow, { manual: true }),
@@ -288,7 +322,7 @@ describe.each(['Express', 'Fastify'])('on %s', (platform) => {
         path = defaultPath,
         headers = {},
         ...init
-      }: Pick<RequestInit, 'body' | 'signal'> & { path?: string; headers?: object } = {},
+      }: Pick<RequestInit, 'body' | 'method' | 'signal'> & { path?: string; headers?: object } = {},
     ) => {
       const response = await fetch(`${await apps[instance]!.getUrl()}${path}`, {
         method: 'POST',
@@ -401,6 +435,34 @@ describe.each(['Express', 'Fastify'])('on %s', (platform) => {
   it('lets an interceptor retry a failed handler', async () => {
     const post = client(PATHS.retried);
     expect([await post(0), await post(1), effects]).toMatchObject([PAID, PAID, 2]);
+  });
+
+  it.each(Object.entries(RETRIED_TIMEOUTS))(
+    'gives a retry %s the decorator the result of the running body',
+    async (_, path) => {
+      const post = client(path);
+      expect([await post(0), await post(1), effects]).toMatchObject([PAID, PAID, 1]);
+    },
+  );
+
+  it('compares the payload as it was before a failed attempt modified it', async () => {
+    const post = client(PATHS.modifiesBody);
+    const init = { body: '{}', headers: { 'content-type': 'application/json' } };
+    expect([await post(0, init), await post(1, init), effects]).toMatchObject([PAID, PAID, 2]);
+  });
+
+  it.each([
+    ['a filter rethrows', PATHS.rethrown],
+    ['the handler throws after it has responded', PATHS.failsAfterSend],
+  ])('replays the response when %s', async (_, path) => {
+    const post = client(path);
+    expect([await post(0), await post(1), effects]).toMatchObject([PAID, PAID, 1]);
+  });
+
+  it('does not replay the empty body of a HEAD request', async () => {
+    const post = client(PATHS.byArgument);
+    await post(0, { method: 'HEAD' });
+    expect([await post(1), effects]).toMatchObject([platform === 'Express' ? GONE : PAID, 1]);
   });
 
   it('runs guards for a replay', async () => {

@@ -1,7 +1,8 @@
-import { Controller, Post } from '@nestjs/common';
+import { Controller, Post, Query, UseInterceptors, type NestInterceptor } from '@nestjs/common';
 import { FastifyAdapter } from '@nestjs/platform-fastify';
 import { Test } from '@nestjs/testing';
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
+import { timeout } from 'rxjs';
 import { header, IdempotencyModule, Idempotent } from '../../lib/idempotency/index.js';
 import { memoryRecords } from '../../lib/stores/memory/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
@@ -30,6 +31,13 @@ class Payments {
     const run = (runs += 1);
     await gate.pass();
     return { run };
+  }
+
+  @Post('validated')
+  @UseInterceptors({ intercept: (_, next) => next.handle().pipe(timeout(1)) } satisfies NestInterceptor)
+  @Idempotent(() => 'validated')
+  async validated(@Query({ transform: () => gate.pass() }) _query: unknown) {
+    runs += 1;
   }
 
   @Post('broken')
@@ -81,6 +89,12 @@ describe.each(['Express', 'Fastify'])('on %s', (platform) => {
   it('answers a repeated request with the status that Nest has set', async () => {
     expect(await post('pay')).toMatchObject({ status: 201, body: { paid: 1 } });
     expect(await post('pay')).toMatchObject({ status: 201, body: { paid: 1 } });
+  });
+
+  it('does not start a handler whose request timed out in a pipe', async () => {
+    expect((await post('validated')).status).toBe(500);
+    gate.open();
+    expect([(await post('pay')).body, runs]).toEqual([{ paid: 1 }, 1]);
   });
 
   it('keeps two routes apart that get the same key', async () => {

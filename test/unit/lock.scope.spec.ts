@@ -11,13 +11,15 @@ import { memoryStore } from '../../lib/stores/memory/index.js';
 
 function hasScope(interceptor: LockInterceptor): Promise<boolean> {
   const handle = () => defer(() => of(LockScope.current() !== undefined));
-  return lastValueFrom(interceptor.intercept({} as ExecutionContext, { handle })) as Promise<boolean>;
+  return lastValueFrom(
+    interceptor.intercept({ getType: () => 'rpc' } as ExecutionContext, { handle }),
+  ) as Promise<boolean>;
 }
 
 it('keeps nothing of its handler after the end, also where work that was left behind keeps the scope', async () => {
   setFlagsFromString('--expose-gc');
   const collect = runInNewContext('gc') as () => void;
-  const scope = new LockScope({} as ExecutionContext);
+  const scope = new LockScope({ getType: () => 'rpc' } as ExecutionContext);
   const ended = (): WeakRef<object> => {
     const result = {};
     scope.run(() => scope.deferRelease(() => Promise.resolve(result)));
@@ -42,7 +44,7 @@ it('makes no async context for a handler without a lock, unless something may as
 
 it('knows its request after the end, where something may ask for it', async () => {
   LockScope.askFor();
-  const context = {} as ExecutionContext;
+  const context = { getType: () => 'rpc' } as ExecutionContext;
   const scope = new LockScope(context);
   void scope.run(() => scope.end());
   expect(scope.context).toBe(context);

@@ -22,6 +22,8 @@ const waiting = new DueQueue<LockScope>(systemClock, (now) => {
 export class LockScope implements Cancellation, Due {
   static #isAskedFor = false;
 
+  /** The handler of an HTTP request. Unlike `context`, it remains after the end. */
+  readonly routeHandler: object | undefined;
   dueAt = 0;
   slot = 0;
   #claimed: symbol[] | undefined;
@@ -42,6 +44,7 @@ export class LockScope implements Cancellation, Due {
     readonly abortOnDisconnect = false,
   ) {
     this.#context = context;
+    this.routeHandler = context.getType() === 'http' ? context.getHandler() : undefined;
   }
 
   /** `undefined` after the end, unless a method may still ask for it. */

@@ -25,7 +25,7 @@ it('refuses a call whose client has gone before it waits', async () => {
   const admission = admissionFor(1);
   const leave = await admission.enter(['held'], Infinity, undefined);
   const response = { destroyed: true, once: () => undefined };
-  const context = { getType: () => 'http', getArgByIndex: () => response };
+  const context = { getType: () => 'http', getHandler: () => undefined, getArgByIndex: () => response };
   const scope = new LockScope(context as unknown as ExecutionContext);
   await expect(admission.enter(['a'], Infinity, scope)).rejects.toThrow('the client disconnected');
   leave();
