@@ -99,6 +99,7 @@ export class NodeRedisDriver implements RedisDriver, RedisNode {
 
   listener(receive: Receive): ListeningConnection {
     const options = (this.client.options ?? {}) as NodeRedisOptions;
+    const sockets = new AbortController();
     const own = this.client.duplicate({
       disableOfflineQueue: false,
       commandOptions: undefined,
@@ -106,13 +107,14 @@ export class NodeRedisDriver implements RedisDriver, RedisNode {
       emitInvalidate: undefined,
       socket: {
         ...options.socket,
+        signal: sockets.signal,
         keepAlive: true,
         keepAliveInitialDelay: 10_000,
         socketTimeout: undefined,
         reconnectStrategy: (attempt: number) => retryStrategy(attempt + 1),
       },
     });
-    return new NodeRedisListener(own as Listening, receive);
+    return new NodeRedisListener(own as Listening, receive, sockets);
   }
 
   quit(): Promise<unknown> {
@@ -133,6 +135,7 @@ class NodeRedisListener extends NodeRedisDriver implements ListeningConnection {
   constructor(
     private readonly listening: Listening,
     receive: Receive,
+    private readonly sockets: AbortController,
   ) {
     super(listening, true);
     this.#listener = (message, channel) => receive(channel, message);
@@ -144,5 +147,11 @@ class NodeRedisListener extends NodeRedisDriver implements ListeningConnection {
 
   unsubscribe(channel: string): Promise<unknown> {
     return this.listening.unsubscribe(channel);
+  }
+
+  override destroy(): void {
+    super.destroy();
+    // node-redis does not close a socket that is still connecting, and would subscribe on it again.
+    this.sockets.abort();
   }
 }
