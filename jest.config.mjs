@@ -88,6 +88,8 @@ export default {
   maxWorkers: Math.min(2 * availableParallelism(), 8),
   // Jest never unloads the ES modules of a spec.
   workerIdleMemoryLimit: '800MB',
+  // The default of 500 ms reports a leak whenever a large worker exits slowly on a busy machine.
+  workerGracefulExitTimeout: 5_000,
   collectCoverageFrom: ['lib/**/*.ts'],
   coverageReporters: ['text-summary', 'lcov'],
 };

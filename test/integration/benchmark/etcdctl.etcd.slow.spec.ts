@@ -26,8 +26,8 @@ test('a benchmark that fails leaves no process of etcdctl behind', async () => {
   const script = `
     import { etcdctlLock } from './tools/benchmark/contestants/etcd.mjs';
     const { withLock } = await etcdctlLock({ etcdUrl: '${server.url}' });
-    withLock('k', () => new Promise(() => undefined));
-    withLock('k', () => undefined).catch(() => undefined);
+    // Either call can win, so both keep the lock.
+    for (let call = 0; call < 2; call += 1) withLock('k', () => new Promise(() => undefined)).catch(() => undefined);
     process.stdin.resume().once('end', () => {
       throw new Error('the benchmark fails');
     });`;
@@ -44,4 +44,4 @@ test('a benchmark that fails leaves no process of etcdctl behind', async () => {
   expect(most).toBe(2);
   await closed;
   expect(clients()).toBe(0);
-}, 30_000);
+});
