@@ -11,6 +11,7 @@ import {
 } from '../core/contract/index.js';
 import { fencingToken } from '../core/engine/hand-off.js';
 import { LockOptionsError } from '../core/errors/index.js';
+import { printable } from '../utils/printable.js';
 import { storeOf } from './store-of.js';
 
 const USAGE = `Usage: nestjs-distributed-lock <command> --url URL [options]
@@ -18,15 +19,15 @@ const USAGE = `Usage: nestjs-distributed-lock <command> --url URL [options]
 Commands:
   list [PREFIX]   the keys that are held now, with their holders
   inspect KEY     who holds a key
-  release KEY     takes a key from its holder; asks first
+  release KEY     takes a key from all its holders; asks first
 
 Options:
   --url URL       the server: redis://…, postgres://…, mysql://…, sqlite:FILE, etcd://host:port, zookeeper://host:port
                   Default: the environment variable LOCK_URL
   --options JSON  what else the application gives to its store, such as '{"prefix":"shop"}' or '{"table":"locks"}'
-  --limit N       how many keys to list. Default 100
-  --json          prints JSON, for scripts
-  --yes           releases without a question
+  --limit N       list: the maximum number of keys. Default 100
+  --json          list, inspect: prints JSON, for scripts
+  --yes           release: does not ask for confirmation
   --help          shows this`;
 
 class UsageError extends Error {}
@@ -40,17 +41,32 @@ const OPTIONS = {
   help: { type: 'boolean', short: 'h', default: false },
 } as const;
 
+const OPTIONS_BY_COMMAND = {
+  list: ['url', 'options', 'limit', 'json'],
+  inspect: ['url', 'options', 'json'],
+  release: ['url', 'options', 'yes'],
+};
+
 /** @returns the exit status: 0 done, 1 the key is free or the store failed, 2 wrong usage */
 async function main(args: string[]): Promise<number> {
-  const { values, positionals } = parseArgs({ args, options: OPTIONS, allowPositionals: true });
-  const [command, key = ''] = positionals;
+  const { values, positionals, tokens } = parseArgs({ args, options: OPTIONS, allowPositionals: true, tokens: true });
+  const [command, key = '', extra] = positionals;
   if (values.help) return print(USAGE);
   if (command !== 'list' && command !== 'inspect' && command !== 'release') {
     throw new UsageError(command === undefined ? 'Give a command.' : `There is no command "${command}".`);
   }
   if (command !== 'list' && key === '') throw new UsageError(`Give the key: ${command} KEY.`);
+  if (extra !== undefined) {
+    throw new UsageError(
+      `${command} takes one argument, but "${extra}" follows "${key}". Run it once for each, or quote a key that has spaces.`,
+    );
+  }
+  checkOptions(
+    command,
+    tokens.flatMap((token) => (token.kind === 'option' ? [token.name] : [])),
+  );
   const limit = Number(values.limit);
-  if (!Number.isInteger(limit) || limit < 1)
+  if (!Number.isSafeInteger(limit) || limit < 1)
     throw new UsageError(`--limit is ${values.limit}, but must be a whole number from 1.`);
   const url = values.url ?? process.env['LOCK_URL'];
   if (url === undefined) throw new UsageError('Give --url, or set LOCK_URL.');
@@ -68,11 +84,27 @@ async function main(args: string[]): Promise<number> {
   }
 }
 
-async function list(store: LockStore, request: { prefix: string; limit: number }, asJson: boolean): Promise<number> {
+function checkOptions(command: keyof typeof OPTIONS_BY_COMMAND, names: readonly string[]): void {
+  for (const [index, name] of names.entries()) {
+    if (!OPTIONS_BY_COMMAND[command].includes(name))
+      throw new UsageError(`--${name} does not apply to ${command}. Remove it.`);
+    if (names.indexOf(name) < index) throw new UsageError(`--${name} is repeated. Give it once.`);
+  }
+}
+
+async function list(
+  store: LockStore,
+  { prefix, limit }: { prefix: string; limit: number },
+  asJson: boolean,
+): Promise<number> {
   if (store.list === undefined) throw new LockOptionsError(`The ${store.name} store cannot list its keys.`);
-  const keys = (await store.list(request)).sort((a, b) => (a.key < b.key ? -1 : 1));
+  // One extra key shows whether the list is complete.
+  const found = await store.list({ prefix, limit: limit + 1 });
+  const keys = found.sort((a, b) => (a.key < b.key ? -1 : 1)).slice(0, limit);
+  if (found.length > limit)
+    console.error(`More keys are held than the ${limit} listed. Raise --limit, or give a longer prefix.`);
   if (asJson) return print(json(keys.map(shown)));
-  if (keys.length === 0) return print(`No key is held.${hintFor(request.prefix)}`);
+  if (keys.length === 0) return print(`No key is held.${hintFor(prefix)}`);
   return print(tableOf(keys));
 }
 
@@ -92,10 +124,12 @@ function tableOf(keys: readonly ListedKey[]): string {
 
 async function release(store: LockStore, found: ListedKey, sure: boolean): Promise<number> {
   if (!sure) {
-    const holders = (found.holders ?? [found]).map(({ label, owner }) => label ?? owner).join(', ');
-    print(
-      `"${found.key}" is held by ${holders}. If that process still works, its work goes on without the lock, beside that of the next holder.`,
-    );
+    const holders = (found.holders ?? [found]).map(({ label, owner }) => label ?? owner);
+    const risk =
+      holders.length > 1
+        ? `All ${holders.length} holders lose the lock. Any that is still working runs alongside the next holders.`
+        : 'If that process still works, its work goes on without the lock, beside that of the next holder.';
+    print(printable(`"${found.key}" is held by ${holders.join(', ')}. ${risk}`));
     if ((await ask('Type the key to release it: ')) !== found.key) return print('Nothing was released.', 1);
     const now = await store.inspect(found.key);
     if (now !== undefined && ownersOf(now) !== ownersOf(found))
@@ -125,8 +159,8 @@ function linesOf(found: ListedKey): string[][] {
   const { kind } = modeOf(limit);
   const mode = kind === 'permits' ? `${limit} permits` : kind;
   return holders.map(({ label, owner, age, remaining, fence }) => [
-    key,
-    label ?? owner ?? '-',
+    printable(key),
+    printable(label ?? owner ?? '-'),
     seconds(age),
     seconds(remaining),
     fence === undefined ? '-' : String(fencingToken(fence, 0)),
@@ -152,14 +186,14 @@ function json(value: StoreHolder | readonly StoreHolder[]): string {
 }
 
 function print(text: string, status = 0): number {
-  console.log(text);
+  console.log(text.split('\n').map(printable).join('\n'));
   return status;
 }
 
 function optionsIn(text: string): object {
   try {
     const options: unknown = JSON.parse(text);
-    if (typeof options === 'object' && options !== null) return options;
+    if (typeof options === 'object' && options !== null && !Array.isArray(options)) return options;
   } catch {
     // Said below.
   }

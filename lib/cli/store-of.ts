@@ -34,7 +34,10 @@ const ALIASES: Readonly<Record<string, string>> = {
   etcds: 'etcd',
 };
 
-/** @throws LockOptionsError when there is no store for the URL's protocol */
+/** The store options that `--url` sets. */
+const ADDRESS_OPTIONS = ['url', 'connection', 'filename', 'hosts', 'connectionString'];
+
+/** @throws LockOptionsError when there is no store for the URL's protocol, or `options` would replace the URL */
 export async function storeOf(url: string, options: object): Promise<LockStore> {
   const protocol = /^([a-z]+):/i.exec(url)?.[1]?.toLowerCase() ?? '';
   const create = STORES[ALIASES[protocol] ?? protocol];
@@ -42,5 +45,10 @@ export async function storeOf(url: string, options: object): Promise<LockStore> 
   if (create === undefined) {
     throw new LockOptionsError(`--url must begin with one of: ${Object.keys(STORES).join(':, ')}:`);
   }
+  const address = ADDRESS_OPTIONS.find((name) => name in options);
+  if (address !== undefined)
+    throw new LockOptionsError(
+      `--options has "${address}", which would replace --url. Give the address in --url only.`,
+    );
   return create(url.replace(/^mariadb:/i, 'mysql:'), options);
 }

@@ -41,7 +41,7 @@ describe('the command line', () => {
     await take('order:2', 'shop-2:200', 3);
     await take('cron', 'shop-3:300');
 
-    const all = await run(['list', 'order:', '--url', url]);
+    const all = await run(['list', 'order:', '--limit', '2', '--url', url]);
     expect(all).toMatchObject({ status: 0, err: '' });
     expect(all.out.split('\n')).toEqual([
       expect.stringMatching(/^KEY +HOLDER +AGE +REMAINING +TOKEN +WAITERS +MODE$/),
@@ -49,8 +49,9 @@ describe('the command line', () => {
       expect.stringMatching(/^order:2 +shop-2:200 .* 3 permits$/),
       '',
     ]);
-    const { out } = await run(['list', '--limit', '1', '--json', '--url', url]);
+    const { out, err } = await run(['list', '--limit', '1', '--json', '--url', url]);
     expect(JSON.parse(out)).toHaveLength(1);
+    expect(err).toContain('More keys are held than the 1 listed.');
 
     expect((await run(['inspect', 'cron', '--url', url])).out).toContain('shop-3:300');
     expect(await run(['inspect', 'nobody', '--url', url])).toMatchObject({ status: 1, out: '"nobody" is free.\n' });
@@ -88,6 +89,12 @@ describe('the command line', () => {
     expect(out).toMatch(/pool:1 +shop-1:100.*\npool:1 +shop-2:200/);
     const { fence } = (await store.inspect('pool:2'))!;
     expect(out).toContain(` ${fence! << 10n} `);
+    expect((await run(['release', 'pool:1', '--url', url])).out).toContain('All 2 holders lose the lock.');
+  });
+
+  it('escapes control characters in keys and holders', async () => {
+    await take('raw:\u001b[2J\n', 'shop\n1');
+    expect((await run(['list', 'raw:', '--url', url])).out).toContain('raw:\\u001b[2J\\u000a  shop\\u000a1');
   });
 
   it.each([
@@ -99,6 +106,11 @@ describe('the command line', () => {
     [['list', '--url', url, '--limit', '0'], '--limit is 0, but must be a whole number from 1.'],
     [['list', '--url', url, '--options', '{'], '--options must be a JSON object such as \'{"prefix":"shop"}\'.'],
     [['list', '--url', 'mongodb://host'], '--url must begin with one of: redis:, '],
+    [['release', 'a', 'b', '--url', url], 'release takes one argument, but "b" follows "a".'],
+    [['release', 'a', '--json', '--url', url], '--json does not apply to release.'],
+    [['list', '--url', url, '--url', url], '--url is repeated.'],
+    [['list', '--url', url, '--options', '[]'], '--options must be a JSON object'],
+    [['list', '--url', url, '--options', '{"filename":"other.db"}'], '"filename", which would replace --url.'],
     [['list', '--ulr', url], '--ulr'],
   ])('explains a wrong call: %j', async (args, message) => {
     const { status, err } = await run(args);
