@@ -1,6 +1,8 @@
 import { UseInterceptors, type ExecutionContext } from '@nestjs/common';
 import { isObservable, lastValueFrom } from 'rxjs';
 import { keyResolver } from '../core/keys/index.js';
+import { parametersOf } from '../core/keys/parameters.js';
+import { parseTemplate } from '../core/keys/template.js';
 import { isObject, optionError, requireOptions, rules, show } from '../core/options/index.js';
 import { BodyProbe } from '../nest/decorators/body-probe.js';
 import { decoratedMethod, refuseBareUse } from '../nest/decorators/check-use.js';
@@ -67,10 +69,12 @@ export function Idempotent(
     const idempotent = { key, options, place };
     checkUse(idempotent, method);
     refuseStreams(target, name, method, place);
+    const named = namedParameters(target, name);
+    if (typeof key === 'string') refuseUnscopedHeader(key, method, named, place);
 
     const identify = isHeaderKey(key)
       ? byHeader(key, idempotent)
-      : byArguments(keyResolver(key, { method, named: namedParameters(target, name), place }), idempotent);
+      : byArguments(keyResolver(key, { method, named, place }), idempotent);
     const wrapped = keepIdentity(wrap(method, idempotent, identify), method);
     Reflect.defineMetadata(METADATA, idempotent, wrapped);
     (descriptor as PropertyDescriptor).value = wrapped;
@@ -150,12 +154,31 @@ function checkUse({ key, options, place }: IdempotentMethod, method: Method): vo
   checkCallOptions(rest, place);
   if (idempotentMethodOf(method))
     throw optionError(place, 'the method has this decorator twice. Move one to a service method');
-  if (typeof key === 'string' && !/<.+>/.test(key) && method.length > 0) {
+  if (typeof key === 'string' && !/<[^<>]+>/.test(key) && method.length > 0) {
     throw optionError(
       place,
       'the key has no <…>, so all calls would get the first result. Name the argument that identifies a call, or use a key function',
     );
   }
+}
+
+/** Clients choose their headers, so a key made only of headers lets one client receive the response of another. */
+function refuseUnscopedHeader(
+  template: string,
+  method: Method,
+  named: ReadonlyMap<string, number>,
+  place: string,
+): void {
+  const { placeholders } = parseTemplate(template, place);
+  const last = placeholders.at(-1);
+  if (last === undefined || !placeholders.every(({ text }) => /^ctx\.(raw\.)?headers\./.test(text))) return;
+  // A parameter named ctx takes precedence over the request.
+  if (named.has('ctx') || parametersOf(method, place).has('ctx')) return;
+  throw optionError(
+    place,
+    'the key consists only of request headers, so one client could receive the response of another. ' +
+      `Use header(${show(last.path.at(-1))}, { scope: (request) => request.user.id }), or add a scope such as <ctx.user.id> to the template`,
+  );
 }
 
 function refuseStreams(target: object, name: string | symbol, method: Method, place: string): void {

@@ -1,0 +1,38 @@
+import { describe, expect, it } from '@jest/globals';
+import { Idempotent } from '../../../lib/idempotency/index.js';
+
+describe('an @Idempotent template that reads a header', () => {
+  const define = (template: string) => () => {
+    class Payments {
+      @Idempotent(template)
+      async pay(): Promise<void> {}
+    }
+    return Payments;
+  };
+
+  it.each(['pay:<ctx.headers.x-key>', '<ctx.raw.headers.x-key>', '<ctx.headers.user>:<ctx.headers.x-key>'])(
+    'is refused without a scope: %s',
+    (template) => {
+      expect(define(template)).toThrow(/Payments.pay: .*Use header\('x-key', \{ scope/);
+    },
+  );
+
+  it.each(['<ctx.user.id>:<ctx.headers.x-key>', '<ctx.headers.x-key>:<0>'])(
+    'is accepted with a scope: %s',
+    (template) => {
+      expect(define(template)).not.toThrow();
+    },
+  );
+
+  it('is accepted if ctx is a parameter', () => {
+    expect(() => {
+      class Consumer {
+        @Idempotent('message:<ctx.headers.id>')
+        async handle(ctx: object): Promise<object> {
+          return ctx;
+        }
+      }
+      return Consumer;
+    }).not.toThrow();
+  });
+});
