@@ -1,18 +1,26 @@
 import { Inject, Injectable, type OnModuleInit } from '@nestjs/common';
 import { DiscoveryService, MetadataScanner } from '@nestjs/core';
+import type { LockEventAbout } from '../core/engine/lock.events.js';
 import type { Job } from '../core/job.js';
 import { LockService } from '../lock.service.js';
 import { locksOf } from '../nest/decorators/lock.metadata.js';
 import { decoratedClasses } from '../nest/discovery/decorated-classes.js';
 import type { Election } from '../nest/leaders/leader-election.decorator.js';
+import { literalsOf, Templates } from './templates.js';
+
+/** Each election costs a request to the store on every refresh. */
+const MAX_ELECTIONS = 100;
 
 /** What the application's code says of its locks: templates, jobs and elections. */
 @Injectable()
 export class DeclaredLocks implements OnModuleInit {
+  /** The names that may be shown while keys are hidden. */
   readonly templates = new Templates();
   /** By the key. */
   readonly jobs = new Map<string, Job>();
   readonly elections = new Map<string, Election>();
+  /** Whether elections started by `campaign()` were left out of {@link elections}. */
+  moreElections = false;
   /** Of the locks that jobs use. */
   readonly jobKeys = new Set<string>();
 
@@ -32,16 +40,28 @@ export class DeclaredLocks implements OnModuleInit {
       }
     }
     // Those that are not declared.
-    this.locks.on('leadershipAcquired', ({ key, store }) => this.addElection({ key, store }));
+    this.locks.on('leadershipAcquired', ({ key, store }) => this.addCampaign({ key, store }));
     for (const event of ['acquired', 'contended'] as const) {
-      this.locks.on(event, ({ template }) => {
+      this.locks.on(event, (about) => {
+        const template = this.publicTemplate(about);
         if (template !== undefined) this.templates.add(template);
       });
     }
   }
 
+  /** Returns the template of an event unless it may contain data: `campaign()`, for example, reports its key as the template. */
+  publicTemplate({ key, template }: LockEventAbout): string | undefined {
+    if (template === undefined || this.templates.has(template)) return template;
+    return literalsOf(template).length > 1 && !key.includes(template) ? template : undefined;
+  }
+
+  private addCampaign(election: Election): void {
+    if (this.elections.has(election.key)) return;
+    if (this.elections.size < MAX_ELECTIONS) this.elections.set(election.key, election);
+    else this.moreElections = true;
+  }
+
   private addElection(election: Election): void {
-    if (this.elections.has(election.key) || this.elections.size >= 100) return;
     this.elections.set(election.key, election);
     this.templates.add(election.key);
   }
@@ -54,31 +74,3 @@ export class DeclaredLocks implements OnModuleInit {
     }
   }
 }
-
-/** More are not remembered: who makes a template from data would fill the memory. */
-const MOST = 1_000;
-
-/** Finds out what keys were made from. The store does not know it, and other instances hold keys too. */
-class Templates {
-  readonly #patterns = new Map<string, RegExp>();
-  #sorted: readonly (readonly [template: string, pattern: RegExp])[] | undefined;
-
-  add(template: string): void {
-    if (this.#patterns.has(template) || this.#patterns.size >= MOST) return;
-    // A value has no colon in it: see valueEncoder().
-    const pattern = fixedParts(template).map(escape).join('[^:]+');
-    this.#patterns.set(template, new RegExp(`^${pattern}$`));
-    this.#sorted = undefined;
-  }
-
-  /** The template that has most of a key in it as fixed text. */
-  of(key: string): string | undefined {
-    const length = (template: string): number => fixedParts(template).join('').length;
-    this.#sorted ??= [...this.#patterns].sort(([a], [b]) => length(b) - length(a));
-    return this.#sorted.find(([, pattern]) => pattern.test(key))?.[0];
-  }
-}
-
-const fixedParts = (template: string): string[] => template.split(/<[^<>]+>/);
-
-const escape = (text: string): string => text.replace(/[\\^$.*+?()[\]{}|/-]/g, '\\$&');

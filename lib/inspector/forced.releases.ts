@@ -1,16 +1,20 @@
 import { Inject, Injectable, Logger } from '@nestjs/common';
 import { LockService } from '../lock.service.js';
-import { shownHolder } from './lock.row.js';
+import { printable } from '../utils/printable.js';
+import { findLock } from './find-lock.js';
+import { shownHolder, type ShownHolder } from './lock.row.js';
+
+export type NamedHolder = Pick<ShownHolder, 'holder' | 'token'>;
 
 /** What an operator wants to end: the hold that they looked at, with the key as they typed it. */
 export interface ReleaseRequest {
   readonly store: string;
   readonly key: string;
-  readonly holder: string | null;
-  readonly token: string | null;
+  /** Every holder of the key, because a forced release evicts them all. */
+  readonly holders: readonly NamedHolder[];
 }
 
-/** `free`: nobody holds that key. `changed`: somebody else does than the one who was shown. */
+/** `free`: nobody holds that key. `changed`: it has a holder that the request does not name. */
 export type ReleaseAnswer = 'released' | 'free' | 'changed';
 
 /** Releases locks by hand, and keeps account of it in the log. */
@@ -21,19 +25,28 @@ export class ForcedReleases {
   constructor(@Inject(LockService) private readonly locks: LockService) {}
 
   /** @param by who asks for it, for the log */
-  async release({ store, key, holder, token }: ReleaseRequest, by: string): Promise<ReleaseAnswer> {
-    const lock = await this.locks.inspect(key, { store });
+  async release({ store, key, holders }: ReleaseRequest, by: string): Promise<ReleaseAnswer> {
+    const lock = await findLock(this.locks, store, key);
     if (lock === undefined) return 'free';
-    const held = shownHolder(lock);
-    if (held.holder !== holder || held.token !== token) return 'changed';
-    // Before it happens: an answer that is lost must not keep it out of the log.
+    const held = lock.holders.map(shownHolder).map(describe);
+    // Holders in one process can have the same description, so each name counts once.
+    const named = holders.map(describe);
+    for (const holder of held) {
+      const index = named.indexOf(holder);
+      if (index < 0) return 'changed';
+      named.splice(index, 1);
+    }
+    // Logged first, because the release may succeed although its reply is lost.
     this.logger.warn(
-      `${by} releases ${JSON.stringify(key)} (store "${store}", holder ${holder ?? 'unknown'}, token ${token ?? 'none'}) ` +
-        `at ${new Date().toISOString()}.`,
+      printable(
+        `${by} releases ${JSON.stringify(key)} (store "${store}", ${held.join('; ')}) at ${new Date().toISOString()}.`,
+      ),
     );
     return (await this.locks.forceRelease(key, { store })) ? 'released' : 'free';
   }
 }
+
+const describe = ({ holder, token }: NamedHolder): string => `holder ${holder ?? 'unknown'}, token ${token ?? 'none'}`;
 
 /** Who sends a request, as far as it tells: the user that a guard has put there, and the address. */
 export function senderOf({ user, ip }: { readonly user?: unknown; readonly ip?: string | undefined }): string {

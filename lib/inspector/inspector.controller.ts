@@ -3,9 +3,10 @@ import { HttpAdapterHost } from '@nestjs/core';
 import type { IncomingHttpHeaders } from 'node:http';
 import type { StoreName } from '../core/engine/lock.telemetry.js';
 import { isObject } from '../core/options/index.js';
-import { ForcedReleases, senderOf, type ReleaseRequest } from './forced.releases.js';
+import { ForcedReleases, senderOf, type NamedHolder, type ReleaseRequest } from './forced.releases.js';
 import type { InspectorGuard } from './inspector.options.js';
 import { InspectorService, LOCK_ORDERS, type LockOrder, type StateRequest } from './inspector.service.js';
+import { jsonBody } from './json-body.js';
 import { PAGE_FILES } from './page.files.js';
 
 /** What requests of Express and Fastify have in common. */
@@ -50,9 +51,9 @@ export function inspectorController(path: string, guards: readonly InspectorGuar
 
     @Get()
     page(@Req() { url, originalUrl = url }: HttpRequest, @Res() response: unknown): void {
-      // Relative, since a proxy may have cut off the start of the path.
+      // Links are relative, because a proxy may strip the start of the path. They use the configured path, never the request's.
       const address = originalUrl.replace(/\?.*/s, '');
-      const folder = address.endsWith('/') ? '' : `${address.slice(address.lastIndexOf('/') + 1)}/`;
+      const folder = address.endsWith('/') ? '' : `${path.slice(path.lastIndexOf('/') + 1)}/`;
       this.send(response, 200, 'html', PAGE_FILES['inspector.html'].replaceAll('{folder}', folder));
     }
 
@@ -65,10 +66,11 @@ export function inspectorController(path: string, guards: readonly InspectorGuar
 
     /** By POST, so that what is searched for is in no access log. */
     @Post('state')
-    async state(@Req() { body }: HttpRequest, @Res() response: unknown): Promise<void> {
-      const request = readStateRequest(body, this.inspector.stores);
-      if (request === undefined) this.send(response, 400, 'json', { message: 'Bad Request' });
-      else this.send(response, 200, 'json', await this.inspector.state(request));
+    async state(@Req() request: HttpRequest, @Res() response: unknown): Promise<void> {
+      const wanted = readStateRequest(await jsonBody(request), this.inspector.stores);
+      if (wanted === undefined)
+        this.send(response, 400, 'json', { message: 'Send JSON with only these fields: store, prefix, order, page.' });
+      else this.send(response, 200, 'json', await this.inspector.state(wanted));
     }
 
     @Post('release')
@@ -78,15 +80,15 @@ export function inspectorController(path: string, guards: readonly InspectorGuar
     }
 
     private async tryRelease(request: HttpRequest): Promise<[status: number, body: object]> {
-      const { headers, body } = request;
-      if (!isSameOrigin(headers)) {
+      if (!isSameOrigin(request.headers)) {
         return [
           403,
           { message: 'Only a page of this origin can release locks. A proxy must pass on the Host header.' },
         ];
       }
-      const wanted = readReleaseRequest(body, this.inspector.stores);
-      if (wanted === undefined) return [400, { message: 'Bad Request' }];
+      const wanted = readReleaseRequest(await jsonBody(request), this.inspector.stores);
+      if (wanted === undefined)
+        return [400, { message: 'Send JSON of the form { store, key, holders: [{ holder, token }] }.' }];
       const answer = await this.releases.release(wanted, senderOf(request));
       this.inspector.refresh();
       return [{ released: 200, free: 404, changed: 409 }[answer], { answer }];
@@ -115,7 +117,8 @@ function isSameOrigin({ host, origin, 'sec-fetch-site': site }: IncomingHttpHead
 /** `undefined` for what the page does not send. */
 function readStateRequest(body: unknown, stores: readonly StoreName[]): StateRequest | undefined {
   if (!isObject(body)) return undefined;
-  const { store = stores[0]?.name, prefix = '', order = 'age', page = 0 } = body;
+  const { store = stores[0]?.name, prefix = '', order = 'age', page = 0, ...unknown } = body;
+  if (Object.keys(unknown).length > 0) return undefined;
   if (!isOneOf(namesOf(stores), store) || !isText(prefix)) return undefined;
   if (!isOneOf<LockOrder>(LOCK_ORDERS, order) || !Number.isSafeInteger(page) || Number(page) < 0) return undefined;
   return { store, prefix, order, page: Number(page) };
@@ -124,11 +127,14 @@ function readStateRequest(body: unknown, stores: readonly StoreName[]): StateReq
 /** `undefined` for what the page does not send. */
 function readReleaseRequest(body: unknown, stores: readonly StoreName[]): ReleaseRequest | undefined {
   if (!isObject(body)) return undefined;
-  const { store, key, holder = null, token = null } = body;
+  const { store, key, holders, ...unknown } = body;
+  if (Object.keys(unknown).length > 0) return undefined;
   if (!isOneOf(namesOf(stores), store) || !isText(key) || key === '') return undefined;
-  if ((holder !== null && !isText(holder)) || (token !== null && !isText(token))) return undefined;
-  return { store, key, holder, token };
+  return Array.isArray(holders) && holders.every(isHolder) ? { store, key, holders } : undefined;
 }
+
+const isHolder = (value: unknown): value is NamedHolder =>
+  isObject(value) && [value['holder'], value['token']].every((each) => each === null || isText(each));
 
 const namesOf = (stores: readonly StoreName[]): string[] => stores.map(({ name }) => name);
 

@@ -5,6 +5,7 @@ import { DeclaredLocks } from './declared.locks.js';
 import { ForcedReleases } from './forced.releases.js';
 import { inspectorController } from './inspector.controller.js';
 import {
+  INSPECTOR_SETTINGS,
   readGuards,
   readInspectorOptions,
   readPath,
@@ -12,7 +13,7 @@ import {
   type InspectorRoute,
   type LockInspectorOptions,
 } from './inspector.options.js';
-import { INSPECTOR_SETTINGS, InspectorService } from './inspector.service.js';
+import { InspectorService } from './inspector.service.js';
 import { RecentEvents } from './recent.events.js';
 
 const logger = new Logger('LockInspector');

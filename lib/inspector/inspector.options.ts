@@ -22,6 +22,8 @@ export interface InspectorRoute {
 const PLACE = 'LockInspectorModule';
 const RULES = { keys: rules.withDefault(false, rules.bool) } satisfies RulesFor<LockInspectorOptions>;
 
+export const INSPECTOR_SETTINGS = Symbol('nestjs-distributed-lock:inspector');
+
 export type InspectorSettings = Values<typeof RULES>;
 
 /** @throws LockOptionsError that names the option, its value and what is allowed */

@@ -5,12 +5,11 @@ import { isLockError, LockErrorCode } from '../core/errors/index.js';
 import type { LockInspection } from '../core/lock.inspection.js';
 import { LockService } from '../lock.service.js';
 import { DeclaredLocks } from './declared.locks.js';
-import type { InspectorSettings } from './inspector.options.js';
+import { findLock } from './find-lock.js';
+import { INSPECTOR_SETTINGS, type InspectorSettings } from './inspector.options.js';
 import { hashOf, shownHolder, lockRow, type ShownHolder, type LockRow, type ShownName } from './lock.row.js';
 import { MINUTES, RecentEvents, type RecentTemplate } from './recent.events.js';
 import { Snapshots } from './snapshots.js';
-
-export const INSPECTOR_SETTINGS = Symbol('nestjs-distributed-lock:inspector');
 
 /** As many as a store lists at once. */
 const MOST = 10_000;
@@ -32,7 +31,7 @@ export const LOCK_ORDERS = Object.keys(ORDERS) as readonly LockOrder[];
 /** What the page asks for. */
 export interface StateRequest {
   readonly store: string;
-  /** Only keys that begin with it. */
+  /** The start of a key. While keys are hidden: the start of a template, or a whole key. */
   readonly prefix: string;
   readonly order: LockOrder;
   /** From 0. */
@@ -50,6 +49,10 @@ export interface LocksPage {
   readonly more: boolean;
   /** The store cannot list its keys: `prefix` was taken for a whole one. */
   readonly unlisted: boolean;
+}
+
+interface SearchResult extends Pick<LocksPage, 'more' | 'unlisted'> {
+  readonly found: readonly LockInspection[];
 }
 
 /** Who leads an election, or runs a job. `null`: nobody. */
@@ -72,6 +75,8 @@ export interface InspectorState {
   readonly stores: readonly StoreName[];
   readonly locks: LocksPage | Unavailable;
   readonly leaders: readonly ShownRole[] | Unavailable;
+  /** Whether there are more elections than `leaders` lists. */
+  readonly moreLeaders: boolean;
   readonly jobs: readonly ShownRole[] | Unavailable;
   readonly minutes: number;
   readonly recent: readonly RecentTemplate[];
@@ -104,8 +109,9 @@ export class InspectorService {
     const { instance } = this.locks;
     const { stores } = this;
     const { keys } = this.settings;
-    const recent = this.events.recent().slice(0, PAGE);
-    return { instance, keys, stores, locks, leaders, jobs, minutes: MINUTES, recent };
+    const recent = this.events.recent();
+    const moreLeaders = this.declared.moreElections;
+    return { instance, keys, stores, locks, leaders, moreLeaders, jobs, minutes: MINUTES, recent };
   }
 
   /** The next state shows what has changed. */
@@ -115,7 +121,9 @@ export class InspectorService {
 
   private async page({ store, prefix, order, page }: StateRequest): Promise<LocksPage> {
     const name = JSON.stringify([store, prefix]);
-    const { found, unlisted } = await this.snapshots.get(name, () => this.find(store, prefix));
+    const { found, more, unlisted } = await this.snapshots.get(name, () =>
+      this.settings.keys ? this.findByPrefix(store, prefix) : this.findByTemplate(store, prefix),
+    );
     const pages = Math.max(1, Math.ceil(found.length / PAGE));
     const shown = Math.min(page, pages - 1);
     const rows = found.toSorted(ORDERS[order]).slice(shown * PAGE, (shown + 1) * PAGE);
@@ -125,19 +133,39 @@ export class InspectorService {
       pages,
       total: found.length,
       waiting: found.reduce((sum, lock) => sum + waiting(lock), 0),
-      more: found.length === MOST,
+      more,
       unlisted,
     };
   }
 
-  private async find(store: string, prefix: string): Promise<{ found: readonly LockInspection[]; unlisted: boolean }> {
+  private async findByPrefix(store: string, prefix: string): Promise<SearchResult> {
     try {
-      return { found: await this.locks.list({ store, prefix, limit: MOST }), unlisted: false };
+      const found = await this.locks.list({ store, prefix, limit: MOST });
+      return { found, more: found.length === MOST, unlisted: false };
     } catch (error) {
       if (!isLockError(error, LockErrorCode.Options)) throw error;
-      const lock = prefix === '' ? undefined : await this.locks.inspect(prefix, { store });
-      return { found: lock === undefined ? [] : [lock], unlisted: true };
+      return { ...(await this.findByKey(store, prefix)), unlisted: true };
     }
+  }
+
+  /** Sends only a template's fixed text to the store as a prefix. Any other prefix would reveal keys one character at a time. */
+  private async findByTemplate(store: string, search: string): Promise<SearchResult> {
+    const { templates } = this.declared;
+    if (search !== '' && !templates.hasPrefix(search)) return this.findByKey(store, search);
+    const [fixed = ''] = search.split('<');
+    const result = await this.findByPrefix(store, fixed);
+    // A store may list in key order, which would place a hidden key between known ones.
+    const found = result.found
+      .filter(({ key }) => search === '' || key === search || templates.of(key)?.startsWith(search))
+      .map((lock) => ({ lock, hash: hashOf(lock.key) }))
+      .sort((a, b) => (a.hash < b.hash ? -1 : 1))
+      .map(({ lock }) => lock);
+    return { ...result, found };
+  }
+
+  private async findByKey(store: string, key: string): Promise<SearchResult> {
+    const lock = await findLock(this.locks, store, key);
+    return { found: lock === undefined ? [] : [lock], more: false, unlisted: false };
   }
 
   private nameOf(key: string): ShownName {
@@ -148,7 +176,8 @@ export class InspectorService {
 
   private leaders(): Promise<ShownRole[]> {
     const leaders = [...this.declared.elections.values()].map(async ({ key, store }) => {
-      return { name: key, holder: await this.holder(key, store) };
+      const name = this.settings.keys || this.declared.templates.has(key) ? key : `hidden ${hashOf(key)}`;
+      return { name, holder: await this.holder(key, store) };
     });
     return Promise.all(leaders);
   }

@@ -2,6 +2,7 @@ import { Inject, Injectable, type OnModuleInit } from '@nestjs/common';
 import type { LockEventAbout } from '../core/engine/lock.events.js';
 import { LockService } from '../lock.service.js';
 import { DeclaredLocks } from './declared.locks.js';
+import { INSPECTOR_SETTINGS, type InspectorSettings } from './inspector.options.js';
 
 /** How far back the figures go. */
 export const MINUTES = 15;
@@ -20,7 +21,7 @@ interface Counts {
 /** What happened to the locks of one template. */
 export interface RecentTemplate extends Readonly<Counts> {
   readonly store: string;
-  /** `undefined`: of all locks without one. */
+  /** `undefined`: all locks whose template is missing, hidden or beyond the limit. */
   readonly template: string | undefined;
   /** Calls that gave up and locks that were lost, the present minute last. */
   readonly troubles: readonly number[];
@@ -36,6 +37,7 @@ export class RecentEvents implements OnModuleInit {
   constructor(
     @Inject(LockService) private readonly locks: LockService,
     @Inject(DeclaredLocks) private readonly declared: DeclaredLocks,
+    @Inject(INSPECTOR_SETTINGS) private readonly settings: InspectorSettings,
   ) {}
 
   onModuleInit(): void {
@@ -76,7 +78,9 @@ export class RecentEvents implements OnModuleInit {
     return [...found.values()].sort((a, b) => troublesOf(b) - troublesOf(a) || b.longestWait - a.longestWait);
   }
 
-  private countsOf({ store, template }: LockEventAbout): Counts {
+  private countsOf(event: LockEventAbout): Counts {
+    const { store } = event;
+    const template = this.settings.keys ? event.template : this.declared.publicTemplate(event);
     const rows = this.rowsNow();
     const shown = rows.size < MOST ? template : undefined;
     const name = JSON.stringify([store, shown]);

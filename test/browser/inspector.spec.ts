@@ -95,6 +95,18 @@ describe.each([
     await lock.release();
   });
 
+  it('names every holder before it releases permits', async () => {
+    await start();
+    for (const name of ['shop-2', 'shop-3']) await inspected.instance(name).acquire('report', { permits: 3 });
+    const page = await browser.open(inspected.url);
+    await rowOf(page, '2 of 3 permits').getByRole('button').click();
+    expect(await page.getByRole('dialog').innerText()).toMatch(/shop-2, shop-3.*All 2 holders lose the lock/s);
+    await page.keyboard.type('report');
+    await page.keyboard.press('Enter');
+    await page.getByText('report was released').waitFor();
+    expect(await locks.inspect('report')).toBeUndefined();
+  });
+
   it('pages and filters 10,000 locks', async () => {
     await start(true);
     await Promise.all(Array.from({ length: 10_000 }, (_, i) => locks.acquire(`order:${i}`, { ttl: '5min' })));

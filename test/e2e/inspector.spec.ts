@@ -11,7 +11,10 @@ import {
 import { ExpressAdapter } from '@nestjs/platform-express';
 import { FastifyAdapter } from '@nestjs/platform-fastify';
 import { Test } from '@nestjs/testing';
+import { once } from 'node:events';
+import { get, type IncomingMessage } from 'node:http';
 import type { AddressInfo } from 'node:net';
+import { text as readText } from 'node:stream/consumers';
 import { map, type Observable } from 'rxjs';
 import {
   DistributedLock,
@@ -24,8 +27,9 @@ import {
   type LockStore,
 } from '../../lib/index.js';
 import { LockInspectorModule } from '../../lib/inspector/index.js';
-import type { LocksPage } from '../../lib/inspector/inspector.service.js';
+import type { InspectorState, LocksPage } from '../../lib/inspector/inspector.service.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
+import { fakeLockService } from '../../lib/testing/index.js';
 
 /** A value that makes a key private. */
 const SECRET = 'jane.doe';
@@ -85,7 +89,7 @@ describe.each([
     await app.close();
   });
 
-  async function start(inspector: DynamicModule, prefix?: string): Promise<void> {
+  async function start(inspector: DynamicModule, prefix?: string, bodyParser = true): Promise<void> {
     const write = (line: unknown) => void log.push(String(line));
     const logger = { log: write, warn: write, error: write };
     const module = await Test.createTestingModule({
@@ -94,7 +98,7 @@ describe.each([
     })
       .setLogger(logger)
       .compile();
-    app = module.createNestApplication(adapter() as never, { logger });
+    app = module.createNestApplication(adapter() as never, { logger, bodyParser });
     app.useGlobalInterceptors(new Wrap());
     if (prefix !== undefined) app.setGlobalPrefix(prefix);
     await app.listen(0, '127.0.0.1');
@@ -113,7 +117,19 @@ describe.each([
       body: JSON.stringify(body),
     });
 
-  const state = async (body = {}) => (await (await post('state', body)).json()) as { locks: LocksPage };
+  const state = async (body = {}) =>
+    (await (await post('state', body)).json()) as InspectorState & { locks: LocksPage };
+
+  /** Resolves once this instance leads. It leads until shutdown. */
+  const lead = (key: string) =>
+    new Promise<void>((resolve, reject) => {
+      locks
+        .campaign(key, async ({ signal }) => {
+          resolve();
+          await once(signal, 'abort');
+        })
+        .catch(reject);
+    });
 
   it('serves a page that loads nothing from elsewhere, behind a global prefix too', async () => {
     await start(LockInspectorModule.forRoot(guarded), 'api');
@@ -184,7 +200,7 @@ describe.each([
     const last = (await state({ prefix: 'order:', page: 2, order: 'waiters' })).locks;
     expect([last.rows.length, last.page, last.pages, last.total]).toEqual([50, 2, 3, 250]);
     expect((await state({ prefix: 'order:', page: 9 })).locks.page).toBe(2);
-    for (const wrong of [{ order: 'name' }, { page: -1 }, { store: 'other' }, { prefix: 7 }]) {
+    for (const wrong of [{ order: 'name' }, { page: -1 }, { store: 'other' }, { prefix: 7 }, { limit: 5 }]) {
       expect((await post('state', wrong)).status).toBe(400);
     }
   });
@@ -196,8 +212,9 @@ describe.each([
     const { rows } = (await state()).locks;
     const { holder, token } = rows.find((row) => row.token === String(lock.fencingToken))!;
     const release = async (key: string, headers: Record<string, string> = { origin }) =>
-      (await post('release', { store: 'default', key, holder, token }, headers)).status;
+      (await post('release', { store: 'default', key, holders: [{ holder, token }] }, headers)).status;
     expect(await release('order:nobody')).toBe(404);
+    expect(await release('order:<id>')).toBe(404);
     expect(await release('order:other')).toBe(409);
     expect(await release('')).toBe(400);
     for (const headers of [{}, { origin: 'https://evil.example' }, { origin, 'sec-fetch-site': 'same-site' }]) {
@@ -214,11 +231,84 @@ describe.each([
     );
   });
 
+  it('finds a hidden key by its template or as a whole, but not by its start', async () => {
+    await start(LockInspectorModule.forRoot(guarded));
+    await using _order = await locks.acquire(KEY);
+    await using _other = await locks.acquire('ordinary');
+    for (const prefix of ['ord', 'order:', 'order:<i', 'order:<id>', KEY]) {
+      expect((await state({ prefix })).locks.rows).toMatchObject([{ name: 'order:<id>' }]);
+    }
+    const { locks: miss } = await state({ prefix: 'order:x' });
+    for (const prefix of ['order:j', 'order:j<id>', 'ordi']) expect((await state({ prefix })).locks).toEqual(miss);
+  });
+
+  it("does not reveal the store's order of hidden keys", async () => {
+    await start(LockInspectorModule.forRoot(guarded));
+    const listed = ['a', 'b', 'c'].map((id) => ({ key: `order:${id}`, owner: id, label: id }));
+    store.list = async () => listed;
+    const { rows } = (await state()).locks;
+    listed.reverse();
+    expect(rows).toHaveLength(3);
+    expect((await state({ prefix: 'order:' })).locks.rows).toEqual(rows);
+  });
+
+  it.each([false, true])('treats the key of a campaign like any other with keys: %s', async (keys) => {
+    await start(LockInspectorModule.forRoot({ ...guarded, keys }));
+    await lead(`tenant:${SECRET}`);
+    await lead(`tenant:<${SECRET}@example.com>`);
+    const shown = await state();
+    expect(shown.leaders).toHaveLength(3);
+    for (const part of [shown.locks, shown.leaders, shown.recent])
+      expect(JSON.stringify(part).includes(SECRET)).toBe(keys);
+    expect((await state({ prefix: 'tenant:j' })).locks.total).toBe(keys ? 1 : 0);
+  });
+
+  it('reports omitted elections, and omits no counted template', async () => {
+    await start(LockInspectorModule.forRoot({ ...guarded, keys: true }));
+    expect((await state()).moreLeaders).toBe(false);
+    await Promise.all(Array.from({ length: 110 }, (_, i) => lead(`tenant:${i}`)));
+    const { moreLeaders, recent } = await state();
+    expect(moreLeaders).toBe(true);
+    expect(recent.filter(({ template }) => template?.startsWith('tenant:'))).toHaveLength(110);
+  });
+
+  it('releases permits only if the request names every holder, and logs them on one line', async () => {
+    await start(LockInspectorModule.forRoot(guarded));
+    for (const instance of ['a', 'a', 'b\nforged'])
+      await fakeLockService({ store, instance }).acquire(KEY, { permits: 3 });
+    const all = (await state({ prefix: KEY })).locks.rows[0]!.holders;
+    const release = async (holders: unknown) =>
+      (await post('release', { store: 'default', key: KEY, holders }, { origin })).status;
+    expect(await release(all.slice(0, 1))).toBe(409);
+    expect(await release(all.slice(1))).toBe(409);
+    expect((await locks.inspect(KEY))?.holders).toHaveLength(3);
+    expect(await release(all)).toBe(200);
+    expect(log).toContainEqual(expect.stringMatching(/holder a, .*holder a, .*holder b\\u000aforged/));
+  });
+
+  it('copies nothing of the request path into the page', async () => {
+    await start(LockInspectorModule.forRoot(guarded));
+    // fetch() would drop the fragment.
+    const options = { path: '/admin/locks#"><b>$&', headers: operator };
+    const response = await new Promise<IncomingMessage>((resolve, reject) =>
+      get(origin, options, resolve).on('error', reject),
+    );
+    expect(await readText(response)).toBe(await (await page()).text());
+  });
+
+  it('works with bodyParser: false', async () => {
+    await start(LockInspectorModule.forRoot(guarded), undefined, false);
+    await locks.acquire(KEY);
+    const { holders } = (await state({ prefix: KEY })).locks.rows[0]!;
+    expect((await post('release', { store: 'default', key: KEY, holders }, { origin })).status).toBe(200);
+    expect((await post('state', {}, { 'content-type': 'text/plain' })).status).toBe(400);
+  });
+
   it('says that a store does not answer', async () => {
     await start(LockInspectorModule.forRoot(guarded));
     const down = async () => Promise.reject(Object.assign(new Error(SECRET), { code: 'ECONNREFUSED' }));
     store.list = down;
-    expect((await state({ prefix: 'x' })).locks).toEqual({ unavailable: 'ECONNREFUSED' });
+    expect((await state({ prefix: 'order:' })).locks).toEqual({ unavailable: 'ECONNREFUSED' });
   });
 });
 

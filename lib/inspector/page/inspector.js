@@ -63,10 +63,11 @@ function show(state, { prefix }) {
   const store = find.elements.store.value;
   if (state.locks.rows) {
     asked.page = state.locks.page;
-    showLocks(state.locks, prefix, (lock) => dialog.open({ ...lock, store }));
+    showLocks(state, prefix, (lock) => dialog.open({ ...lock, store }));
   }
   showRecent(state);
   showRoles('leaders', state.leaders);
+  byId('more-leaders').hidden = !state.moreLeaders;
   showRoles('jobs', state.jobs);
 }
 

@@ -14,7 +14,7 @@ const COLUMNS = [
 ];
 
 /** @param onRelease called with the lock whose button was pressed */
-export function showLocks(locks, search, onRelease) {
+export function showLocks({ locks, keys }, search, onRelease) {
   showAll(byId('rows'), locks.rows, {
     idOf: ({ id }) => id,
     create: () => {
@@ -37,15 +37,16 @@ export function showLocks(locks, search, onRelease) {
       waiting.classList.toggle('some', (lock.waiters ?? lock.localWaiters) > 0);
       write(mode, modeOf(lock));
       write(token, lock.token ?? '–');
-      action.firstChild.setAttribute('aria-label', `Release ${key.textContent}, held by ${lock.holder ?? 'unknown'}`);
+      action.firstChild.setAttribute('aria-label', `Release ${key.textContent}, held by ${holdersOf(lock)}`);
     },
   });
   showSum(locks);
   showPages(locks);
   const empty = byId('empty');
   empty.hidden = locks.total > 0;
-  write(empty, emptyText(locks, search));
-  write(byId('prefix-label'), locks.unlisted ? 'Whole key' : 'Key begins with');
+  write(empty, emptyText(locks, search, keys));
+  const keyLabel = locks.unlisted ? 'Whole key' : 'Key begins with';
+  write(byId('prefix-label'), keys ? keyLabel : 'Template or whole key');
 }
 
 function holdersOf({ holders }) {
@@ -78,8 +79,10 @@ function showPages({ rows, page, pages, total }) {
   next.disabled = page === pages - 1;
 }
 
-function emptyText({ unlisted }, search) {
-  if (unlisted && search === '') return 'This store cannot list its keys. Type a whole key to see who holds it.';
+function emptyText({ unlisted }, search, keys) {
+  if (unlisted && (search === '' || !keys))
+    return 'This store cannot list its keys. Type a whole key to see who holds it.';
   if (unlisted) return 'Nobody holds this key.';
+  if (!keys && search !== '') return 'No lock matches. Keys are hidden: type the start of a template, or a whole key.';
   return search === '' ? 'No lock is held.' : 'No lock is held whose key begins like this.';
 }

@@ -22,8 +22,9 @@ export class ReleaseDialog {
       event.preventDefault();
       if (this.#submit.disabled) return;
       this.#submit.disabled = true;
-      const { store, holder, token } = this.#lock;
-      const problem = await this.#release(send, { store, key: key.value, holder, token });
+      const { store } = this.#lock;
+      const holders = this.#lock.holders.map(({ holder, token }) => ({ holder, token }));
+      const problem = await this.#release(send, { store, key: key.value, holders });
       write(byId('release-problem'), problem ?? '');
       this.#check();
       if (problem !== undefined) return;
@@ -35,7 +36,7 @@ export class ReleaseDialog {
   /** @param lock as the page shows it, with the name of its store */
   open(lock) {
     this.#lock = lock;
-    const holder = lock.holder ?? 'an unknown holder';
+    const holder = lock.holders.map((each) => each.holder ?? 'an unknown holder').join(', ');
     const hidden = lock.shows !== 'key';
     write(
       byId('release-lock'),
@@ -43,7 +44,9 @@ export class ReleaseDialog {
     );
     write(
       byId('release-risk'),
-      `The next in the queue gets it at once. If ${holder} is still at work, two run at the same time until it learns of the loss at its next renewal.`,
+      lock.holders.length > 1
+        ? `All ${lock.holders.length} holders lose the lock. Any that is still working runs alongside the next holders until its next renewal.`
+        : `The next in the queue gets it at once. If ${holder} is still at work, two run at the same time until it learns of the loss at its next renewal.`,
     );
     write(
       byId('release-label'),

@@ -14,7 +14,7 @@ export function showRecent({ recent, minutes, instance, stores }) {
     update: (item, row) => {
       const [name, bars, troubles, waits] = item.children;
       const place = stores.length > 1 ? ` (${row.store})` : '';
-      write(name, (row.template ?? 'Locks without a template') + place);
+      write(name, (row.template ?? 'Other locks') + place);
       drawBars(bars, row.troubles);
       bars.classList.toggle(
         'calm',
