@@ -30,7 +30,7 @@ function problemOf(text: string, { protocols, problem }: ServerUrl): string | un
   }
   if (Number(/:(\d+)$/.exec(authority)?.[1] ?? 0) > LARGEST_PORT) return `has a port above ${LARGEST_PORT}`;
   // What comes before it ended too early.
-  const cut = /^[^?]*@|#.*@/s.test(rest);
+  const cut = /^[^?]*@|^[^#]*#.*@/s.test(rest);
   if (cut || !URL.canParse(text)) {
     return "cannot be read as a URL. In a user name and a password, write %40 for '@', %2F for '/', %3F for '?', %23 for '#' and %25 for '%'";
   }
