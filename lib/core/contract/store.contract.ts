@@ -187,6 +187,9 @@ export interface LockStore {
   /** How many keys one process can hold and wait for at once, where each takes a connection. Absent: no limit. */
   readonly capacity?: number | undefined;
 
+  /** How many keys one process can wait for at once, where each wait takes a connection. Default: {@link capacity}. */
+  readonly waitCapacity?: number | undefined;
+
   /** Server settings under which locks can be lost, as found by `open()`, and the fix. The module logs them when it starts. */
   readonly warnings?: readonly string[];
 
@@ -224,6 +227,10 @@ export interface LockStore {
   /** Takes the key from all its holders and grants it to the next in the queue. `false` when it was free. */
   forceRelease(key: string): Promise<boolean>;
 
-  /** Closes what the store has opened itself, not what it was handed. */
-  close(): Promise<void>;
+  /**
+   * Closes what the store has opened itself, not what it was handed. Leases stay until they expire.
+   *
+   * @param options `keepHolds` asks a store with sessions to let those that hold a key expire, instead of ending them. A store may ignore it
+   */
+  close(options?: { readonly keepHolds?: boolean }): Promise<void>;
 }

@@ -30,7 +30,7 @@ class LongerSessions implements LockStore {
   readonly abandon: LockStore['abandon'] = (key, owner) => this.store.abandon(key, owner);
   readonly inspect: LockStore['inspect'] = (key) => this.store.inspect(key);
   readonly forceRelease: LockStore['forceRelease'] = (key) => this.store.forceRelease(key);
-  readonly close: LockStore['close'] = () => this.store.close();
+  readonly close: LockStore['close'] = () => this.store.close({ keepHolds: true });
 
   constructor(private readonly store: LockStore) {
     ({ name: this.name, guarantees: this.guarantees, modes: this.modes } = store);
@@ -109,8 +109,9 @@ export class NestjsLockStore {
     return hold.release();
   }
 
-  /** Releases what is held, and closes the store. */
+  /** Closes the store. Leases that are still held expire by themselves: `@nestjs/locks` keeps them at shutdown to cover clock skew. */
   async close(): Promise<void> {
+    for (const { lease } of this.holds.values()) lease.lose('its store was closed');
     await this.engine.close(0);
   }
 

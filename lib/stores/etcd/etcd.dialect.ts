@@ -80,8 +80,8 @@ export class EtcdDialect implements QueueDialect<EtcdSession, EtcdClause> {
     }
   }
 
-  async close(reason: LockUnavailableError): Promise<void> {
-    await this.#sessions.close(reason);
+  async close(reason: LockUnavailableError, keepHolds = false): Promise<void> {
+    await this.#sessions.close(reason, keepHolds);
     this.#watches.close();
     this.#requests.closed = reason;
     this.#endpoints.close();

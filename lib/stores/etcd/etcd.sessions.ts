@@ -60,13 +60,14 @@ export class EtcdSessions {
     return undefined;
   }
 
-  /** Ends all sessions, here and in etcd. */
-  async close(reason: LockUnavailableError): Promise<void> {
+  /** Ends all sessions, here and in etcd. With `keepHolds`, those that hold a key are left to expire in etcd. */
+  async close(reason: LockUnavailableError, keepHolds = false): Promise<void> {
     this.#closed = true;
     await Promise.allSettled(this.#byTime.values());
     const live = [...this.#existing].filter(({ ended }) => !ended);
+    const released = keepHolds ? live.filter(({ holds }) => holds.size === 0) : live;
     for (const session of live) session.end(reason);
-    await Promise.allSettled(live.map((session) => this.#release(session)));
+    await Promise.allSettled(released.map((session) => this.#release(session)));
   }
 
   #open(seconds: number): Promise<EtcdSession> {

@@ -147,6 +147,16 @@ describe.each(available)('%s as a store of @nestjs/locks', (_, start) => {
     expect(await b.acquire(renewed, 'two', TTL)).toEqual({ acquired: false });
   });
 
+  it('lets a lease that is held at close expire by itself', async () => {
+    const closing = lockStoreOf(backend.create());
+    const [long, short] = [key(), key()];
+    await closing.acquire(long, 'one', 60_000);
+    await closing.acquire(short, 'one', TTL);
+    await closing.close();
+    expect(await stores[0].acquire(long, 'two', TTL)).toEqual({ acquired: false });
+    await until(async () => (await stores[0].acquire(short, 'two', TTL)).acquired);
+  });
+
   it('keeps keys apart exactly, and takes long ones and a month', async () => {
     const base = key();
     const names = ['k', 'K', 'k ', ' k', 'é', 'e\u0301', '__proto__', '🔑', '漢'.repeat(400)].map(

@@ -75,7 +75,7 @@ export interface QueueDialect<S extends LiveSession = LiveSession, C = unknown> 
   /** With which a transaction is carried out only while the entry exists. */
   clauseOf(key: string, entry: Entry): C;
 
-  /** Ends the sessions, which frees what they hold, and closes what was opened here. */
-  close(reason: LockUnavailableError): Promise<void>;
+  /** Ends the sessions, which frees what they hold, and closes what was opened here. @param keepHolds see `LockStore.close()` */
+  close(reason: LockUnavailableError, keepHolds?: boolean): Promise<void>;
   toLockError(error: unknown): LockError;
 }

@@ -43,6 +43,7 @@ export class QueueStore<S extends LiveSession, C = unknown> implements GuardingL
   readonly #sessions = new Set<S>();
   readonly #wakeSignals = new Set<WakeSignal>();
   readonly #opened: Opened<QueueDialect<S, C>>;
+  #keepHolds = false;
 
   constructor(
     private readonly dialect: QueueDialect<S, C>,
@@ -55,7 +56,7 @@ export class QueueStore<S extends LiveSession, C = unknown> implements GuardingL
     this.#opened = new Opened({
       name: dialect.name,
       make: (opening) => dialect.open(opening).then(() => dialect),
-      end: (_opened, closed) => dialect.close(closed),
+      end: (_opened, closed) => dialect.close(closed, this.#keepHolds),
     });
   }
 
@@ -94,7 +95,8 @@ export class QueueStore<S extends LiveSession, C = unknown> implements GuardingL
     return [first, ...rest];
   }
 
-  close(): Promise<void> {
+  close({ keepHolds = false } = {}): Promise<void> {
+    this.#keepHolds ||= keepHolds;
     for (const wakeSignal of this.#wakeSignals) wakeSignal.fail(closedError(this.name));
     return this.#opened.close();
   }
