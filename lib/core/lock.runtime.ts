@@ -84,6 +84,7 @@ export class LockRuntime {
   backendFor(options: ResolvedLockOptions, place: string): Backend {
     const backend = this.engine.backend(options.store ?? this.defaults.store, place);
     if (options.enabled) requireSupport(backend, options, place);
+    backend.checkMinHold(options, place);
     return backend;
   }
 }

@@ -12,6 +12,7 @@ export class Backend {
   isOpen = false;
   /** Why it could not be opened so far, as reported by the store. */
   trouble: unknown;
+  #hasWarnedOfMinHold = false;
   #opening: Promise<void> | undefined;
 
   constructor(
@@ -29,6 +30,18 @@ export class Backend {
   failure(cause: unknown): string {
     const reason = cause instanceof Error ? cause.message : String(cause);
     return `the store "${this.name}" (${this.store.name}) failed: ${reason}`;
+  }
+
+  /** Warns, once, if the store cannot keep a key for `minHold` after this process has ended. */
+  checkMinHold({ minHold, enabled }: ResolvedLockOptions, place: string): void {
+    if (minHold === 0 || !enabled || this.#hasWarnedOfMinHold) return;
+    const { expiry } = this.store.guarantees;
+    if (expiry === 'lease') return;
+    this.#hasWarnedOfMinHold = true;
+    const warning =
+      `${place} has a minHold of ${minHold} ms, but these ${this.store.name} locks end with their ${expiry}. If this process stops sooner, ` +
+      "the key is free early and the work can run again. Use a store with leases, such as redisStore() or an SQL store in mode 'table'.";
+    this.events.emit('storeWarning', { store: this.name, warning });
   }
 
   open(): Promise<void> {

@@ -27,6 +27,7 @@ export class LockExplorer implements OnModuleInit {
       await this.runtime.engine.close(0);
       throw error;
     }
+    this.runtime.backend(undefined, 'LockModule').checkMinHold(this.runtime.defaults, 'LockModule');
     this.lookForOthers();
   }
 
