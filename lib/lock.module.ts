@@ -18,6 +18,7 @@ import { LOCK_HANDLING } from './nest/interceptors/lock.handling.js';
 import { LockInterceptor, ModuleInterceptor } from './nest/interceptors/lock.interceptor.js';
 import { LockScope } from './nest/interceptors/lock.scope.js';
 import { LeaderElections } from './nest/leaders/leader.elections.js';
+import { LockShutdownModule } from './nest/leaders/shutdown-notice.js';
 import { publishLockEvents } from './nest/observability/lock.channels.js';
 import { logLockEvents } from './nest/observability/lock.logger.js';
 import { otherCopies } from './nest/other-copies.js';
@@ -67,7 +68,7 @@ export const LOCK_MODULE_OPTIONS: string | symbol = definition.MODULE_OPTIONS_TO
  * have had `shutdownTimeout` to finish.
  */
 @Module({
-  imports: [DiscoveryModule],
+  imports: [DiscoveryModule, LockShutdownModule],
   providers: [
     {
       provide: RESOLVED_OPTIONS,

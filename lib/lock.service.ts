@@ -1,5 +1,5 @@
 import { Injectable } from '@nestjs/common';
-import { campaign, type CampaignOptions } from './core/campaign.js';
+import { Campaign, type CampaignOptions } from './core/campaign.js';
 import type { StoreGuarantees } from './core/contract/index.js';
 import { checkListener, type LockEventListener, type LockEventName } from './core/engine/lock.events.js';
 import type { Lock, LockBody } from './core/engine/lock.js';
@@ -95,8 +95,8 @@ export class LockService {
   }
 
   /**
-   * Waits until this process leads, then runs `body` and answers what it returns. The leader steps down when `body` has ended; the next in
-   * the queue leads then. `lock.signal` aborts when the lock is lost, and when the application begins to shut down: `body` should end soon.
+   * Waits until this process leads, then runs `body` and returns its result. The term ends, and `lock.signal` aborts, when `body` ends or calls
+   * `lock.release()`, when the lock is lost, and when the application begins to shut down.
    *
    * For a provider that leads for as long as the application lives there is `@LeaderElection()`.
    *
@@ -108,7 +108,7 @@ export class LockService {
   campaign<T>(key: string, body: LockBody<T>): Promise<T>;
   async campaign<T>(key: string, options: CampaignOptions | LockBody<T>, body?: LockBody<T>): Promise<T> {
     const { given, run } = optionsAndBody<CampaignOptions, LockBody<T>>(options, body, 'campaign');
-    return campaign(this.runtime, key, given, run);
+    return new Campaign(this.runtime, key, given, 'campaign()').run((lock) => run(lock));
   }
 
   /** Who leads, in whichever process, or `undefined` when nobody does. @throws LockUnavailableError when the store did not answer */

@@ -1,42 +1,74 @@
+import { onAbort } from '../utils/cancellation.js';
+import { EXCLUSIVE } from './contract/index.js';
 import { tokenOf } from './engine/lock-handle.js';
 import type { LockEngine } from './engine/lock.engine.js';
-import type { LockBody } from './engine/lock.js';
+import type { Lock } from './engine/lock.js';
+import type { LockCall } from './engine/lock.request.js';
+import { LockLostError } from './errors/index.js';
 import { checkKey } from './keys/index.js';
 import type { LockRuntime } from './lock.runtime.js';
-import { ACQUIRE_OPTION_NAMES, UNTIL_RELEASED, type AcquireOptions } from './options/index.js';
+import { ACQUIRE_OPTION_NAMES, resolveOptions, UNTIL_RELEASED, type AcquireOptions } from './options/index.js';
 
 /** The options of a leader's lock: all but the mode, since only one can lead. */
 export type CampaignOptions = Omit<AcquireOptions, 'mode' | 'permits'>;
 
+/** The work of one term. `stepDown` aborts the lock's signal, but keeps the key until the work has ended. */
+type TermBody<T> = (lock: Lock, stepDown: () => void) => T | Promise<T>;
+
 const CAMPAIGN_OPTION_NAMES = ACQUIRE_OPTION_NAMES.filter((name) => name !== 'mode' && name !== 'permits');
 
-/** Waits until this process leads, and runs `body` for one term. */
-export async function campaign<T>(
-  runtime: LockRuntime,
-  key: string,
-  given: CampaignOptions | undefined,
-  body: LockBody<T>,
-): Promise<T> {
-  const place = 'campaign()';
-  const { engine } = runtime;
-  const options = { ...UNTIL_RELEASED, template: key, ...given, wait: given?.wait ?? Infinity };
-  runtime.resolve(options, place, CAMPAIGN_OPTION_NAMES);
-  return runtime.withLock(checkKey(key, place), options, leaderBody(engine, body), { bodySignal: engine.shuttingDown });
-}
+/** These replace the module's defaults, which are meant for short locks. */
+const CAMPAIGN_DEFAULTS = { ...UNTIL_RELEASED, mode: EXCLUSIVE, wait: Infinity, maxWaiters: Infinity };
 
-/** Wraps a leader's body to report the start and the end of its term. */
-export function leaderBody<T>(engine: LockEngine, body: LockBody<T>): LockBody<T> {
-  return async (lock) => {
-    // With `enabled: false` nothing else refuses it, and a candidate would campaign for ever.
-    engine.shuttingDown.throwIfAborted();
+/** The validated participation of this process in one election. */
+export class Campaign {
+  readonly call: LockCall;
+  readonly #engine: LockEngine;
+
+  /** @throws LockKeyError, LockOptionsError for invalid input, or a store that does not support the options */
+  constructor(runtime: LockRuntime, key: string, given: CampaignOptions | undefined, place: string) {
+    const defaults = { ...runtime.defaults, ...CAMPAIGN_DEFAULTS, template: key };
+    const options = resolveOptions(defaults, given, place, CAMPAIGN_OPTION_NAMES);
+    this.call = runtime.manualCall(checkKey(key, place), options, place);
+    this.#engine = runtime.engine;
+  }
+
+  /** Waits until this process leads, and runs `body` for one term. However the term ends, the lock's signal aborts. */
+  async run<T>(body: TermBody<T>): Promise<T> {
+    const engine = this.#engine;
+    const wait = new AbortController();
+    const term = new AbortController();
+    const stepDown = (): void => term.abort(new LockLostError(this.call.keys.join(), 'the leader stepped down'));
+    const subscriptions = [
+      forwardAbort(this.call.signal, wait),
+      forwardAbort(engine.shutdownAnnounced, wait),
+      forwardAbort(engine.shutdownAnnounced, term),
+    ];
+    const call = { ...this.call, signal: wait.signal, bodySignal: term.signal, beforeRelease: stepDown };
+    try {
+      return await engine.run(call, (lock) => {
+        // The shutdown may have begun after the grant, and with `enabled: false` there is no wait to abort.
+        term.signal.throwIfAborted();
+        this.#reportTerm(lock);
+        return body(lock, stepDown);
+      });
+    } finally {
+      for (const unsubscribe of subscriptions) unsubscribe?.();
+    }
+  }
+
+  #reportTerm(lock: Lock): void {
+    const { clock, events } = this.#engine;
     const { key, store } = lock;
     const about = { key, store, template: key, fencingToken: tokenOf(lock) };
-    const since = engine.clock.now();
-    engine.events.emit('leadershipAcquired', about);
-    try {
-      return await body(lock);
-    } finally {
-      engine.events.emit('leadershipLost', { ...about, led: engine.clock.now() - since, lost: !lock.held });
-    }
-  };
+    const since = clock.now();
+    onAbort(lock.signal, () => events.emit('leadershipLost', { ...about, led: clock.now() - since, lost: !lock.held }));
+    events.emit('leadershipAcquired', about);
+  }
+}
+
+/** Unlike `AbortSignal.any()`, this can be undone, so a long-lived source does not accumulate past terms. */
+function forwardAbort(source: LockCall['signal'], target: AbortController): (() => void) | undefined {
+  if (source?.aborted) target.abort(source.reason);
+  return source && onAbort(source, () => target.abort(source.reason));
 }

@@ -1,15 +1,18 @@
-import { afterEach, describe, expect, it } from '@jest/globals';
-import { Injectable, Scope, type Type } from '@nestjs/common';
+import { afterEach, describe, expect, it, jest } from '@jest/globals';
+import { Global, Inject, Injectable, Module, Scope, type Type } from '@nestjs/common';
 import { Test, type TestingModule } from '@nestjs/testing';
-import { once } from 'node:events';
+import { EventEmitter, once } from 'node:events';
 import {
   LeaderElection,
   LockModule,
   LockService,
   type Lock,
+  type LockModuleOptions,
   type OnLeadershipAcquired,
   type OnLeadershipLost,
 } from '../../lib/index.js';
+import { memoryStore } from '../../lib/stores/memory/index.js';
+import { postgresStore } from '../../lib/stores/postgres/index.js';
 import { fakeLockService, testLocks } from '../../lib/testing/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
 import { elapse, Gate, until } from '../support/time.js';
@@ -18,14 +21,17 @@ import { useVirtualTime } from '../support/virtual-time.js';
 useVirtualTime();
 
 const apps: TestingModule[] = [];
+const errors: string[] = [];
+const logger = { ...silent, error: (line: string) => void errors.push(line) };
 afterEach(async () => {
   await Promise.all(apps.splice(0).map((app) => app.close()));
+  errors.length = 0;
 });
 
-async function instance(locks: Pick<ReturnType<typeof testLocks>, 'options'>, name: string, ...providers: Type[]) {
+async function instance(locks: { options: LockModuleOptions }, name: string, ...providers: Type[]) {
   const options = { ...locks.options, instance: name, shutdownTimeout: 5_000 };
   const module = Test.createTestingModule({ imports: [LockModule.forRoot(options)], providers });
-  const app = await module.setLogger(silent).compile();
+  const app = await module.setLogger(logger).compile();
   apps.push(app);
   return app.init();
 }
@@ -146,7 +152,163 @@ describe('@LeaderElection', () => {
   });
 });
 
+/** A provider whose work ignores the signal, and only stops when `onLeadershipLost()` is called. */
+@Injectable()
+@LeaderElection('feed', { ttl: '300ms' })
+class Loop {
+  terms: Lock[] = [];
+  ended = 0;
+  work: Promise<void> | undefined;
+  private gate = new Gate();
+
+  onLeadershipAcquired(lock: Lock): Promise<void> {
+    this.terms.push(lock);
+    this.gate = new Gate();
+    return (this.work = this.gate.pass());
+  }
+
+  onLeadershipLost(): void {
+    this.ended += 1;
+    this.gate.open();
+  }
+}
+
+function leader(work: (lock: Lock) => unknown, key = 'feed', options = {}): Type {
+  @Injectable()
+  @LeaderElection(key, { ttl: '300ms', ...options })
+  class Leader {
+    onLeadershipAcquired = work;
+  }
+  return Leader;
+}
+
+describe('the end of a term', () => {
+  it.each(['loss', 'release'])('notifies a working leader of a %s at once, and it campaigns again', async (cause) => {
+    const locks = testLocks();
+    const a = (await instance(locks, 'a', Loop)).get(Loop);
+    await until(() => a.terms.length === 1);
+    const b = await instance(locks, 'b', Loop);
+
+    if (cause === 'loss') locks.lose('feed');
+    else void a.terms[0]!.release();
+
+    expect([a.terms[0]!.signal.aborted, a.ended]).toEqual([true, 1]);
+    await until(() => b.get(Loop).terms.length === 1);
+    await b.close();
+    await until(() => a.terms.length === 2);
+    expect(a.ended).toBe(1);
+  });
+
+  it('pauses after a release from inside the hook, and skips providers whose term has not begun', async () => {
+    const work = jest.fn((lock: Lock) => lock.release());
+    const app = await instance(testLocks(), 'a', leader(work), Loop);
+    await elapse(250);
+    expect(work).toHaveBeenCalledTimes(3);
+    expect(app.get(Loop)).toMatchObject({ terms: [], ended: 0 });
+    expect(errors).toEqual([]);
+  });
+
+  it('notifies all providers when one fails, and keeps the key until their work has ended', async () => {
+    const gate = new Gate();
+    const failing = leader(() => Promise.reject(new Error('no feed')));
+    const slow = leader(() => gate.pass());
+    const loop = (await instance(testLocks(), 'a', Loop, slow, failing)).get(Loop);
+    await elapse(1_000);
+    expect([loop.ended, loop.terms[0]!.held]).toEqual([1, true]);
+    expect(errors).toEqual([expect.stringContaining('so this instance steps down: no feed')]);
+    gate.open();
+    await until(() => !loop.terms[0]!.held);
+  });
+
+  it.each(['root', 'global'])('lets onModuleDestroy() in a %s module await leaders and take locks', async (where) => {
+    @Injectable()
+    class Worker extends Loop {
+      @Inject(LockService) readonly locks!: LockService;
+      campaigns: Promise<unknown>[] = [];
+      results: unknown[] = [];
+
+      async onModuleDestroy(): Promise<void> {
+        await this.work;
+        this.results = [...(await Promise.all(this.campaigns)), await this.locks.withLock('flush', () => 'flushed')];
+      }
+    }
+    @Global()
+    @Module({ providers: where === 'global' ? [Worker] : [] })
+    class Feature {}
+    const imports = [LockModule.forRoot(testLocks().options), Feature];
+    const module = Test.createTestingModule({ imports, providers: where === 'root' ? [Worker] : [] });
+    const app = await (await module.setLogger(logger).compile()).init();
+    const worker = app.get(Worker);
+    const lead = ({ signal }: Lock) => once(signal, 'abort').then(() => 'led');
+    worker.campaigns = [worker.locks.campaign('x', lead), worker.locks.campaign('x', lead).catch(String)];
+    await elapse(10);
+
+    await app.close();
+
+    expect(worker).toMatchObject({ ended: 1, results: ['led', expect.stringContaining('shutting down'), 'flushed'] });
+  });
+
+  it.each<[string, number, (lock: Lock) => unknown]>([
+    ['an AbortError', 0, ({ signal }) => once(new EventEmitter(), 'price', { signal })],
+    ["the signal's reason", 0, ({ signal }) => once(signal, 'abort').then(() => signal.throwIfAborted())],
+    ['another error', 1, ({ signal }) => once(signal, 'abort').then(() => Promise.reject(new Error('no flush')))],
+    ['an AbortError before the shutdown', 1, () => AbortSignal.abort().throwIfAborted()],
+  ])('logs %s %i times', async (_, count, work) => {
+    const app = await instance(testLocks(), 'a', leader(work));
+    await elapse(10);
+    await app.close();
+    expect(errors).toHaveLength(count);
+  });
+});
+
+describe('the start of an application with elections', () => {
+  const idle = () => undefined;
+
+  it.each([
+    [{ store: 'typo' }, {}, /"feed"\) on Leader: there is no store "typo"/],
+    [{}, { guarantee: 'correctness', lazyConnect: true } as const, /guarantee is 'correctness'/],
+  ])('fails for %j in a module with %j', async (election, module, message) => {
+    const options = { store: memoryStore(), ...module };
+    await expect(instance({ options }, 'a', leader(idle, 'feed', election))).rejects.toThrow(message);
+  });
+
+  it.each([{ ttl: 'soon' }, { ttl: 0 }, { store: 1 }, { wait: 0 }])('is not reached with %j', (options) => {
+    expect(() => leader(idle, 'feed', options)).toThrow('@LeaderElection("feed")');
+  });
+
+  it.each(['advisory', 'row'] as const)('fails and closes the store if no %s connection is left', async (mode) => {
+    const store = postgresStore({ connection: 'postgres://user@localhost/app', mode });
+    const close = jest.spyOn(store, 'close');
+    const leaders = Array.from({ length: 10 }, (_, index) => leader(idle, `feed:${index}`));
+    await expect(instance({ options: { store, lazyConnect: true } }, 'a', ...leaders)).rejects.toThrow(
+      'Set maxConnections to more than 10',
+    );
+    expect(close).toHaveBeenCalled();
+  });
+});
+
 describe('campaign()', () => {
+  it('steps down at a release, while the body still runs', async () => {
+    const locks = fakeLockService();
+    const losses: boolean[] = [];
+    locks.on('leadershipLost', ({ lost }) => void losses.push(lost));
+    await locks.campaign('x', async ({ signal }) => {
+      await locks.current()!.release();
+      expect([signal.aborted, losses]).toEqual([true, [false]]);
+    });
+    expect(losses).toEqual([false]);
+  });
+
+  it('aborts the signal when the body ends', async () => {
+    expect((await fakeLockService().campaign('x', ({ signal }) => signal)).aborted).toBe(true);
+  });
+
+  it("ignores the module's limits on waiting", async () => {
+    const locks = fakeLockService({ maxWaiters: 0, onContended: 'skip' });
+    const terms = [1, 2].map((term) => locks.campaign('x', () => elapse(10, term)));
+    expect(await Promise.all(terms)).toEqual([1, 2]);
+  });
+
   it('runs the body while it leads, and answers its result; a signal ends the wait', async () => {
     const locks = testLocks();
     const [a, b] = [await instance(locks, 'a'), await instance(locks, 'b')];

@@ -10,6 +10,7 @@ import type { HeldLock } from './lock.js';
 /** The holds of one call as one lock, which is lost as soon as any of them is. With `enabled: false` it has keys, but no holds. */
 export class HoldSet implements HeldLock {
   readonly holds: Hold[] = [];
+  beforeRelease: (() => void) | undefined;
   readonly #releaseCallbacks: (() => void)[] = [];
   readonly #extraSignals: AbortSignal[] = [];
   #signal: AbortSignal | undefined;
@@ -104,6 +105,7 @@ export class HoldSet implements HeldLock {
 
   /** Gives up this call's share of each hold. A key that a reentrant call also uses stays locked until that call ends. */
   release(): Promise<boolean> {
+    this.beforeRelease?.();
     // A `released` listener can call this again before the first call has returned.
     if (this.#isReleased) return this.#release ?? Promise.resolve(true);
     this.#isReleased = true;

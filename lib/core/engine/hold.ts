@@ -187,15 +187,21 @@ export class Hold implements LeaseListener {
     this.lease.abandon();
   }
 
+  /** Revokes the hold at shutdown. Its body has started, so the key stays taken for the rest of `minHold`. */
+  shutDown(): void {
+    const reason = 'the application shut down while it was held';
+    if (!this.#isActive || this.context.clock.now() >= this.#minHoldEnd) {
+      this.revoke(reason);
+      return;
+    }
+    // A late release by the body must not remove the retained lease.
+    this.#release = Promise.resolve(false);
+    this.#lose(new LockLostError(this.key, reason), () => void this.#queue.release(this).catch(() => undefined));
+  }
+
   onLost(reason: string, cause?: unknown): void {
     if (!this.#isActive) return;
-    const error = new LockLostError(this.key, reason, cause);
-    this.#lostError = error;
-    this.#end('lost');
-    this.#queue.onLeaseEnded(this.lease);
-    this.#reportLoss(error, { atRelease: false });
-    this.trace?.ended();
-    this.#caller.run(() => this.#controller.abort(error));
+    this.#lose(new LockLostError(this.key, reason, cause), () => this.#queue.onLeaseEnded(this.lease));
   }
 
   onRenewal({ outcome, cause }: Renewal): void {
@@ -255,6 +261,15 @@ export class Hold implements LeaseListener {
       this.trace?.ended();
     }
     return false;
+  }
+
+  #lose(error: LockLostError, returnLease: () => void): void {
+    this.#lostError = error;
+    this.#end('lost');
+    returnLease();
+    this.#reportLoss(error, { atRelease: false });
+    this.trace?.ended();
+    this.#caller.run(() => this.#controller.abort(error));
   }
 
   #end(state: 'released' | 'lost'): void {

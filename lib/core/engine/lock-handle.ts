@@ -11,13 +11,9 @@ export class LockHandle implements Lock {
   readonly store: string;
   readonly guarantees: StoreGuarantees;
   readonly #lock: HeldLock;
-  readonly #extraSignal: AbortSignal | undefined;
-  #signal: AbortSignal | undefined;
 
-  /** @param extraSignal also aborts {@link signal}, without ending the lock */
-  constructor(lock: HeldLock, extraSignal?: AbortSignal) {
+  constructor(lock: HeldLock) {
     this.#lock = lock;
-    this.#extraSignal = extraSignal;
     this.key = lock.key;
     this.keys = lock.keys;
     this.store = lock.store;
@@ -25,9 +21,7 @@ export class LockHandle implements Lock {
   }
 
   get signal(): AbortSignal {
-    if (this.#extraSignal === undefined) return this.#lock.signal;
-    this.#signal ??= AbortSignal.any([this.#lock.signal, this.#extraSignal]);
-    return this.#signal;
+    return this.#lock.signal;
   }
 
   get fencingToken(): bigint {

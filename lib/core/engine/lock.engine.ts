@@ -62,6 +62,7 @@ export class LockEngine implements LockTelemetrySource {
   readonly #backends = new Map<string, Backend>();
   readonly #queues = new Map<Backend, KeyMap<KeyQueue>>();
   readonly #admissions = new Map<Backend, Admission>();
+  readonly #announcement = new AbortController();
   readonly #shutdown = new AbortController();
   /** A dropped handle is reported, not released: the work under its lock may still be running. */
   readonly #handles = new FinalizationRegistry<Hold>((hold) => {
@@ -95,7 +96,12 @@ export class LockEngine implements LockTelemetrySource {
     return [...this.#backends.values()].map(({ name, store }) => ({ name, backend: store.name }));
   }
 
-  /** Aborts when the application begins to shut down. */
+  /** Aborts when the application begins to shut down. Locks can still be acquired until {@link shuttingDown} aborts. */
+  get shutdownAnnounced(): AbortSignal {
+    return this.#announcement.signal;
+  }
+
+  /** Aborts when the engine starts to refuse new calls. */
   get shuttingDown(): AbortSignal {
     return this.#shutdown.signal;
   }
@@ -151,6 +157,7 @@ export class LockEngine implements LockTelemetrySource {
     }
 
     if (call.bodySignal !== undefined) holds.abortWith(call.bodySignal);
+    holds.beforeRelease = call.beforeRelease;
     const scope = this.chain.open(holds);
     const release = (): Promise<boolean> => {
       scope.end();
@@ -242,15 +249,21 @@ export class LockEngine implements LockTelemetrySource {
     return this.#queuesOf(backend).get(key)?.waiters ?? 0;
   }
 
+  /** Tells leaders and candidates to stop. Idempotent. */
+  announceShutdown(): void {
+    this.#announcement.abort(new LockShutdownError());
+  }
+
   /** Refuses new calls, gives holders up to `timeout` ms to finish, and then revokes their locks. */
   async drain(timeout: number): Promise<void> {
     const { holds } = this.#context;
+    this.announceShutdown();
     this.#shutdown.abort(new LockShutdownError());
     for (const admission of this.#admissions.values()) admission.close();
     for (const queue of this.#allQueues()) queue.shutDown(({ isNested }) => !isNested);
     if (holds.count > 0 && timeout > 0) await waitAtMost(timeout, holds.idle());
     // An abort listener can release another lock, which a nested waiter then takes by hand-off.
-    while (holds.count > 0) for (const hold of this.holds) hold.revoke('the application shut down while it was held');
+    while (holds.count > 0) for (const hold of this.holds) hold.shutDown();
     for (const queue of this.#allQueues()) queue.shutDown(() => true);
   }
 

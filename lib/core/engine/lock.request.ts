@@ -41,6 +41,8 @@ export interface BodyCall<T> extends LockCall {
   readonly onContended?: ((error: LockContendedError) => T | Promise<T>) | undefined;
   /** Aborts `lock.signal` without ending the lock, for example when the client disconnects. */
   readonly bodySignal?: AbortSignal | undefined;
+  /** Called before the keys are released, by the body or after it. Must be idempotent. */
+  readonly beforeRelease?: (() => void) | undefined;
   /**
    * Takes over the release after the body has succeeded, to hold the keys for longer. With `onLost: 'throw'`, `release` rejects if the lock
    * was lost.

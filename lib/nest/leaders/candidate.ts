@@ -1,77 +1,81 @@
-import { campaign } from '../../core/campaign.js';
-import { LockHandle } from '../../core/engine/lock-handle.js';
+import { AsyncResource } from 'node:async_hooks';
+import type { Campaign } from '../../core/campaign.js';
+import type { LockEngine } from '../../core/engine/lock.engine.js';
 import type { Lock } from '../../core/engine/lock.js';
-import { LockShutdownError } from '../../core/errors/index.js';
-import type { LockRuntime } from '../../core/lock.runtime.js';
+import { LockLostError, LockShutdownError } from '../../core/errors/index.js';
 import { onAbort } from '../../utils/cancellation.js';
-import type { Election, OnLeadershipAcquired, OnLeadershipLost } from './leader-election.decorator.js';
+import { sleep } from '../../utils/clock.js';
+import type { OnLeadershipAcquired, OnLeadershipLost } from './leader-election.decorator.js';
 
-/** A provider that takes part. */
+/** A provider that takes part in an election. */
 export type Participant = object & Partial<OnLeadershipAcquired & OnLeadershipLost>;
 
-/** One instance of the application in one election: it campaigns again after each term, until the application shuts down. */
+/** The pause between two campaigns, as a fraction of the ttl. It lets others lead, and keeps a persistent error from flooding the log. */
+const PAUSE = 1 / 3;
+
+/** One instance of the application in one election. */
 export class Candidate {
-  readonly participants: Participant[] = [];
-  /** The error of a participant, which names its class. */
-  #reported: unknown;
+  readonly participants = new Set<Participant>();
 
   constructor(
-    private readonly runtime: LockRuntime,
-    readonly election: Election,
+    private readonly engine: LockEngine,
+    readonly campaign: Campaign,
     private readonly onError: (what: string, error: unknown) => void,
   ) {}
 
-  /** @param pause waits before it campaigns again after a failure, so that others can lead */
-  async run(pause: () => Promise<void>): Promise<void> {
-    const { key, ...options } = this.election;
+  /** Campaigns again after each term, until the application shuts down. Never rejects. */
+  async run(): Promise<void> {
+    const { clock, shutdownAnnounced } = this.engine;
     for (;;) {
+      let wasDeposed = false;
       try {
-        await campaign(this.runtime, key, options, (lock) => this.#lead(lock));
+        wasDeposed = await this.campaign.run((lock, stepDown) => this.#lead(lock, stepDown));
       } catch (error) {
-        if (error instanceof LockShutdownError) return;
-        if (error !== this.#reported) this.onError('it is no longer the leader, or could not be elected', error);
-        await pause();
+        // The engine logs losses itself.
+        const isExpected = error instanceof LockShutdownError || error instanceof LockLostError;
+        if (!isExpected) this.onError('this instance could not be elected', error);
       }
+      if (shutdownAnnounced.aborted) return;
+      if (!wasDeposed) await sleep(clock, this.campaign.call.options.ttl * PAUSE, { keepAlive: false });
     }
   }
 
-  /** One term. It ends with the lock, or with an error of a participant. */
-  async #lead(lock: Lock): Promise<void> {
-    const stepDown = new AbortController();
-    const leading = new LockHandle(lock, stepDown.signal);
-    const ended = new Promise<void>((resolve) => {
-      if (leading.signal.aborted) resolve();
-      else onAbort(leading.signal, resolve);
-    });
-    const work = this.participants.map(async (participant) => {
-      try {
-        await participant.onLeadershipAcquired?.(leading);
-      } catch (error) {
-        this.onError(
-          `${participant.constructor.name}.onLeadershipAcquired() failed, so this instance steps down`,
-          error,
-        );
-        this.#reported = error;
-        throw error;
-      }
-    });
-    try {
-      await Promise.race([ended, Promise.all(work).then(() => ended)]);
-    } catch (error) {
-      stepDown.abort(error);
-      throw error;
-    } finally {
-      // All work stops soon, now that the signal has aborted. Nobody else is let in before.
-      await Promise.allSettled(work);
-      for (const participant of this.participants) await this.#notify(participant, leading);
-    }
+  /** Runs one term. Resolves to whether it ended with the loss of the lock. */
+  async #lead(lock: Lock, stepDown: () => void): Promise<boolean> {
+    let wasDeposed = false;
+    onAbort(lock.signal, () => (wasDeposed = !lock.held));
+    await Promise.all([...this.participants].map((participant) => this.#runHooks(participant, lock, stepDown)));
+    return wasDeposed;
   }
 
-  async #notify(participant: Participant, lock: Lock): Promise<void> {
-    try {
-      await participant.onLeadershipLost?.(lock);
-    } catch (error) {
-      this.onError(`${participant.constructor.name}.onLeadershipLost() failed`, error);
-    }
+  /** Resolves when the term has ended and both hooks have returned. */
+  async #runHooks(participant: Participant, lock: Lock, stepDown: () => void): Promise<void> {
+    // An earlier participant may already have stepped down.
+    if (lock.signal.aborted) return;
+    const call = async (hook: keyof Participant): Promise<void> => {
+      try {
+        await participant[hook]?.(lock);
+      } catch (error) {
+        if (isCancellation(error, lock)) return;
+        const consequence = lock.signal.aborted ? '' : ', so this instance steps down';
+        this.onError(`${participant.constructor.name}.${hook}() failed${consequence}`, error);
+        stepDown();
+      }
+    };
+    const notified = new Promise<void>((resolve) => {
+      // In the leader's call chain, the hook can still take locks during the shutdown.
+      const notify = AsyncResource.bind(() => resolve(call('onLeadershipLost')));
+      onAbort(lock.signal, notify);
+    });
+    await Promise.all([call('onLeadershipAcquired'), notified]);
   }
+}
+
+/** Returns whether an error only says that work stopped because the term has ended. */
+function isCancellation(error: unknown, { key, signal }: Lock): boolean {
+  if (!signal.aborted) return false;
+  if (error === signal.reason || (error instanceof LockLostError && error.key === key)) return true;
+  const { name, cause } = (error ?? {}) as Partial<Error>;
+  // axios calls it CanceledError.
+  return name === 'AbortError' || name === 'CanceledError' || cause === signal.reason;
 }

@@ -13,8 +13,8 @@ export interface LeaderElectionOptions {
 /** For a provider with {@link LeaderElection}. */
 export interface OnLeadershipAcquired {
   /**
-   * This instance leads now. It leads until `lock.signal` aborts: at a loss or when the application shuts down. An error from here makes it
-   * step down.
+   * Called when this instance becomes the leader. It leads until `lock.signal` aborts, even if this method has returned. To step down, call
+   * `lock.release()` or throw. An `AbortError` after the signal has aborted is not logged.
    *
    * @param lock its fencing token is larger than that of every leader before
    */
@@ -23,7 +23,10 @@ export interface OnLeadershipAcquired {
 
 /** For a provider with {@link LeaderElection}. */
 export interface OnLeadershipLost {
-  /** This instance is no longer the leader. The next leader is let in when this has ended, unless the lock is lost already. */
+  /**
+   * Called once per term, as soon as `lock.signal` aborts. `onLeadershipAcquired()` may still be running. The next leader waits for both methods,
+   * unless the lock was lost or released.
+   */
   onLeadershipLost(lock: Lock): unknown;
 }
 

@@ -1,10 +1,11 @@
 import { Inject, Injectable, Logger, type OnApplicationBootstrap, type OnModuleInit } from '@nestjs/common';
 import { DiscoveryService } from '@nestjs/core';
+import { Campaign } from '../../core/campaign.js';
 import { LockOptionsError } from '../../core/errors/index.js';
 import { LockRuntime } from '../../core/lock.runtime.js';
 import { Candidate, type Participant } from './candidate.js';
 import { electionOf, type Election } from './leader-election.decorator.js';
-import { sleep } from '../../utils/clock.js';
+import { ShutdownNotice } from './shutdown-notice.js';
 
 /** Finds the providers with `@LeaderElection()` and lets them campaign while the application runs. */
 @Injectable()
@@ -15,11 +16,29 @@ export class LeaderElections implements OnModuleInit, OnApplicationBootstrap {
   constructor(
     @Inject(DiscoveryService) private readonly discovery: DiscoveryService,
     @Inject(LockRuntime) private readonly runtime: LockRuntime,
-  ) {}
+    @Inject(ShutdownNotice) notice: ShutdownNotice,
+  ) {
+    notice.listeners.add(() => runtime.engine.announceShutdown());
+  }
 
-  /** @throws LockOptionsError when a provider cannot be a candidate, or two disagree about one election */
-  onModuleInit(): void {
-    for (const wrapper of this.discovery.getProviders()) {
+  /** @throws LockOptionsError if a provider cannot be a candidate, or the options of an election cannot be met */
+  async onModuleInit(): Promise<void> {
+    try {
+      this.discover();
+      this.checkConnections();
+    } catch (error) {
+      // Nest does not close an application that failed to start, and open connections would keep the process alive.
+      await this.runtime.engine.close(0);
+      throw error;
+    }
+  }
+
+  onApplicationBootstrap(): void {
+    for (const candidate of this.candidates.values()) void candidate.run();
+  }
+
+  private discover(): void {
+    for (const wrapper of [...this.discovery.getProviders(), ...this.discovery.getControllers()]) {
       const { metatype, instance } = wrapper as { metatype: unknown; instance: unknown };
       // With `useFactory` or `useValue` only the instance shows its class.
       const type = [metatype, (instance as object | null | undefined)?.constructor].find(
@@ -37,28 +56,26 @@ export class LeaderElections implements OnModuleInit, OnApplicationBootstrap {
     }
   }
 
-  onApplicationBootstrap(): void {
-    for (const candidate of this.candidates.values()) void candidate.run(() => this.pause(candidate));
-  }
-
   private enter(place: string, election: Election, participant: Participant): void {
     if (participant.onLeadershipAcquired === undefined && participant.onLeadershipLost === undefined) {
       throw new LockOptionsError(
         `${place}: the class has neither onLeadershipAcquired(lock) nor onLeadershipLost(lock), so nothing would happen. Add one.`,
       );
     }
-    const { key, ttl, store } = election;
-    const candidate = this.candidates.get(key) ?? this.newCandidate(election);
-    if (candidate.election.ttl !== ttl || candidate.election.store !== store) {
+    const { key, ...options } = election;
+    const campaign = new Campaign(this.runtime, key, options, place);
+    const candidate = this.candidates.get(key) ?? this.newCandidate(election, campaign);
+    const { call } = candidate.campaign;
+    if (call.options.ttl !== campaign.call.options.ttl || call.backend !== campaign.call.backend) {
       throw new LockOptionsError(
         `${place}: another provider takes part in this election with another ttl or store. Give both the same.`,
       );
     }
-    if (!candidate.participants.includes(participant)) candidate.participants.push(participant);
+    candidate.participants.add(participant);
   }
 
-  private newCandidate(election: Election): Candidate {
-    const candidate = new Candidate(this.runtime, election, (what, error) => {
+  private newCandidate(election: Election, campaign: Campaign): Candidate {
+    const candidate = new Candidate(this.runtime.engine, campaign, (what, error) => {
       const text = error instanceof Error ? error.message : String(error);
       this.logger.error(
         `Election "${election.key}": ${what}: ${text}`,
@@ -69,9 +86,18 @@ export class LeaderElections implements OnModuleInit, OnApplicationBootstrap {
     return candidate;
   }
 
-  /** Others get their chance first, and an error that stays does not fill the log. */
-  private async pause({ election }: Candidate): Promise<void> {
-    const { ttl } = this.runtime.resolve({ ttl: election.ttl }, '@LeaderElection()');
-    await sleep(this.runtime.engine.clock, ttl / 3, { keepAlive: false });
+  /** A candidate waits for as long as the application runs, so it never returns its connection. */
+  private checkConnections(): void {
+    if (!this.runtime.defaults.enabled) return;
+    const backends = [...this.candidates.values()].map(({ campaign }) => campaign.call.backend);
+    for (const { name, store } of new Set(backends)) {
+      const elections = backends.filter((backend) => backend.store === store).length;
+      const limit = store.waitCapacity ?? store.capacity ?? Infinity;
+      if (elections < limit) continue;
+      throw new LockOptionsError(
+        `@LeaderElection(): the store "${name}" (${store.name}) has maxConnections: ${limit}, and elections occupy ${elections} ` +
+          `(one each), which leaves none for other locks. Set maxConnections to more than ${elections}, or use mode 'table'.`,
+      );
+    }
   }
 }

@@ -16,12 +16,26 @@ exports.ordersUnder = (DistributedLock) => {
 
 exports.runApplication = async ({ Module, NestFactory, DistributedLock, LockModule, LockService, store }) => {
   const Orders = exports.ordersUnder(DistributedLock);
-  class App {}
+  let leader;
+  let wasAbortedAtDestroy;
+  class App {
+    onModuleDestroy() {
+      wasAbortedAtDestroy = leader.signal.aborted;
+    }
+  }
   Module({ imports: [LockModule.forRoot({ store })], providers: [Orders] })(App);
   const app = await NestFactory.createApplicationContext(App, { logger: false, abortOnError: false });
   assert.equal(await app.get(LockService).withLock('order:1', () => 'done'), 'done');
   assert.equal(await app.get(Orders).pay(7), 'paid 7');
+  leader = await new Promise((elected) => {
+    void app.get(LockService).campaign(`feed:${process.pid}`, (lock) => {
+      elected(lock);
+      return new Promise((resolve) => lock.signal.addEventListener('abort', resolve));
+    });
+  });
   await app.close();
+  // The order of destroy hooks differs between Nest versions.
+  assert.equal(wasAbortedAtDestroy, true);
   console.log('as expected');
 };
 

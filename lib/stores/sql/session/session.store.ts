@@ -26,6 +26,7 @@ export class SessionStore implements LockStore {
   readonly guarantees: StoreGuarantees;
   readonly modes: LockStore['modes'];
   readonly capacity: number | undefined;
+  readonly waitCapacity: number;
 
   readonly #sessions: SessionPool;
   readonly #locks: SessionLocks;
@@ -42,6 +43,7 @@ export class SessionStore implements LockStore {
     this.modes = dialect.modes;
     this.guarantees = { ...SERVER_GUARANTEES, fifo: dialect.fifo, expiry: 'connection', wakeUp: 'push' };
     if (!dialect.shares) this.capacity = settings.maxConnections;
+    this.waitCapacity = settings.maxConnections;
     this.#sessions = new SessionPool(dialect, pool, settings, (session) => this.#locks.ended(session));
     this.#locks = new SessionLocks(dialect, this.#sessions, settings);
     const sweep = dialect.sweep?.bind(dialect);
