@@ -25,6 +25,13 @@ describe('the simulation', () => {
     expect(simulate('--seeds', '800')).toMatchObject({ status: 0, stdout: '800 of 800 seeds passed.\n' });
   });
 
+  it('finds no violation in the fixed seeds of the leader workload', () => {
+    expect(simulate('--workload', 'leaders', '--seeds', '200')).toMatchObject({
+      status: 0,
+      stdout: '200 of 200 seeds passed.\n',
+    });
+  });
+
   it('does not revive a lease whose renewal is confirmed just as it expires', () => {
     expect(simulate('--seed', '85493')).toMatchObject({ status: 0 });
   });

@@ -4,12 +4,14 @@ import { environments, type Environment } from './environment.js';
 import { Timeline } from './model/timeline.js';
 import { World } from './model/world.js';
 import { idempotencyWorkloads } from './workloads/idempotency/index.js';
+import { leaderWorkloads } from './workloads/leaders/index.js';
 import { lockWorkloads } from './workloads/locks/index.js';
 import { findViolation, type Violation, type Workload } from './workloads/workload.js';
 
 /** Each workload has its own seeds, so adding one does not change the scenarios of another. */
 export const WORKLOADS: Readonly<Record<string, fc.Arbitrary<Workload>>> = {
   locks: lockWorkloads,
+  leaders: leaderWorkloads,
   idempotency: idempotencyWorkloads,
 };
 

@@ -1,9 +1,11 @@
+import { Campaign } from '../../../lib/core/campaign.js';
 import { LockEngine } from '../../../lib/core/engine/lock.engine.js';
 import { LockRuntime } from '../../../lib/core/lock.runtime.js';
 import { readModuleOptions, type IdempotencyModuleOptions } from '../../../lib/idempotency/idempotency.options.js';
 import { IdempotencyRuntime } from '../../../lib/idempotency/idempotency.runtime.js';
 import { IDEMPOTENCY_RUNTIME } from '../../../lib/idempotency/idempotent.decorator.js';
 import { LOCK_RUNTIME } from '../../../lib/nest/decorators/locked-method.js';
+import { Candidate, type Participant } from '../../../lib/nest/leaders/candidate.js';
 import { LockService } from '../../../lib/lock.service.js';
 import { DEFAULT_LOCK_OPTIONS } from '../../../lib/core/options/index.js';
 import type { Environment } from '../environment.js';
@@ -40,6 +42,18 @@ export class Process {
   /** Gives an object with decorated methods what Nest would inject. */
   inject<T extends object>(service: T): T {
     return Object.assign(service, { [LOCK_RUNTIME]: this.#runtime, [IDEMPOTENCY_RUNTIME]: this.#idempotency });
+  }
+
+  /** Does what `@LeaderElection()` does for a provider. Resolves after the shutdown has been announced. */
+  elect(key: string, ttl: number, participant: Participant, onError: (error: unknown) => void): Promise<void> {
+    const campaign = new Campaign(this.#runtime, key, { ttl }, '@LeaderElection()');
+    const candidate = new Candidate(this.#engine, campaign, (_, error) => onError(error));
+    candidate.participants.add(participant);
+    return candidate.run();
+  }
+
+  announceShutdown(): void {
+    this.#engine.announceShutdown();
   }
 
   get queueCount(): number {

@@ -1,0 +1,54 @@
+import type { Lock } from '../../../../lib/index.js';
+import type { Process } from '../../model/process.js';
+import type { Invariant } from '../workload.js';
+
+export interface Term {
+  readonly name: string;
+  readonly process: Process;
+  readonly lock: Lock;
+  /** The number of calls of `onLeadershipLost()`. */
+  notifications: number;
+  hasSteppedDown: boolean;
+}
+
+export interface History {
+  readonly terms: Term[];
+  /** Logged errors that the plan did not cause. */
+  readonly errors: unknown[];
+  /** Whether there were candidates, but no leader, after all faults had ended. */
+  endedLeaderless: boolean;
+}
+
+/** Does not read `lock.held`, which would detect a loss on behalf of the engine's timers. */
+export const isLeading = ({ notifications }: Term): boolean => notifications === 0;
+
+export const INVARIANTS: Record<string, Invariant<History>> = {
+  *'a leader is notified before its successor starts, unless it is paused'({ terms }) {
+    for (const { name, process } of terms.slice(0, -1).filter(isLeading)) {
+      const now = process.host.now();
+      if (!process.host.wasPaused(now, now)) yield `${name} still leads`;
+    }
+  },
+
+  *'the end of a term aborts the signal and calls the hook once'({ terms }) {
+    for (const { name, lock, process, notifications, hasSteppedDown } of terms) {
+      const { aborted } = lock.signal;
+      if (!aborted && (hasSteppedDown || process.shutdownAt !== Infinity)) yield `${name} was not aborted`;
+      if (notifications !== Number(aborted)) yield `${name} was notified ${notifications} times`;
+    }
+  },
+
+  *'each leader has a larger token'({ terms }) {
+    for (const [index, { name, lock }] of terms.slice(1).entries()) {
+      if (lock.fencingToken <= terms[index]!.lock.fencingToken) yield `${name} has ${lock.fencingToken}`;
+    }
+  },
+
+  *'a cancellation is not logged'({ errors }) {
+    yield* errors.map(String);
+  },
+
+  *'a leader is elected eventually'({ endedLeaderless }) {
+    if (endedLeaderless) yield 'no candidate leads';
+  },
+};
