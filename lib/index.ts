@@ -13,7 +13,8 @@ export { LockKey } from './nest/decorators/lock-key.decorator.js';
 export { LockInterceptor } from './nest/interceptors/lock.interceptor.js';
 export type { LockErrorAnswer, LockHandling } from './nest/interceptors/lock.handling.js';
 export { OnOneInstance, WithoutOverlapping } from './nest/jobs/job.decorators.js';
-export type { JobOptions } from './core/job.js';
+export type { JobOptions, OnOneInstanceOptions, RunJobOptions, WithoutOverlappingOptions } from './core/job.js';
+export type { CronJobLike } from './core/job.tick.js';
 export {
   LeaderElection,
   type LeaderElectionOptions,

@@ -89,7 +89,7 @@ export const LOCK_MODULE_OPTIONS: string | symbol = definition.MODULE_OPTIONS_TO
         publishLockEvents(engine.events);
         await telemetry?.attach(engine);
         if (!lazyConnect) await engine.open();
-        return new LockRuntime(engine, defaults, logger);
+        return new LockRuntime(engine, defaults);
       },
     },
     {
@@ -145,8 +145,6 @@ export class LockModule
 
   // While the application still serves the requests that hold locks.
   beforeApplicationShutdown(): Promise<void> {
-    // It ends with the runs under way, for which the engine waits as for all that holds a lock.
-    void this.runtime.jobs.stop();
     return this.runtime.engine.drain(this.options.shutdownTimeout);
   }
 

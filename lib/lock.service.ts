@@ -5,6 +5,7 @@ import { checkListener, type LockEventListener, type LockEventName } from './cor
 import type { Lock, LockBody } from './core/engine/lock.js';
 import type { StoreName } from './core/engine/lock.telemetry.js';
 import { LockContendedError } from './core/errors/index.js';
+import { readJobCall, type RunJobOptions } from './core/job.js';
 import { checkKey } from './core/keys/index.js';
 import { inspect, list, readListOptions, type ListOptions, type LockInspection } from './core/lock.inspection.js';
 import { LockRuntime } from './core/lock.runtime.js';
@@ -83,6 +84,19 @@ export class LockService {
       const { given, run } = optionsAndBody<LockOptions, LockBody<T>>(options, body, 'withLock');
       return this.runtime.withLock(keys, given, run);
     });
+  }
+
+  /**
+   * Runs one tick of a job on the first instance that claims it. This is `@OnOneInstance()` for jobs that are named at run time.
+   *
+   * @returns the result of `body`, or `undefined` if this instance skipped the tick
+   * @throws LockUnavailableError if the store fails until `maxDelay` after the scheduled time
+   * @throws LockKeyError, LockOptionsError for invalid input
+   */
+  async runJob<T>(key: string, options: RunJobOptions, body: () => T | Promise<T>): Promise<T | undefined> {
+    const { given, run } = optionsAndBody<RunJobOptions, typeof body>(options, body, 'runJob');
+    const { job, tick } = readJobCall(key, given);
+    return this.runtime.jobs.run(job, tick, run);
   }
 
   /**

@@ -1,144 +1,101 @@
-import type { HoldSet } from './engine/hold-set.js';
-import { LockContendedError } from './errors/index.js';
-import type { Job, JobOptions } from './job.js';
+import { AsyncContext } from '../utils/async-context.js';
+import type { Backend } from './engine/backend.js';
+import type { LockEventAbout, LockEvents } from './engine/lock.events.js';
+import { claimKey, type JobSettings } from './job.js';
+import type { Tick } from './job.tick.js';
 import type { LockRuntime } from './lock.runtime.js';
-import { UNTIL_RELEASED, type AcquireOptions } from './options/index.js';
-import { sleep } from '../utils/clock.js';
+import { optionError, UNTIL_RELEASED, type ContendedInfo, type LockOptions } from './options/index.js';
 
-/**
- * ms. An instance that shuts down keeps a job for this long after its last run has started: an instance whose clock is behind would
- * otherwise run the same tick again.
- */
-const GRACE = 1_000;
+type Skip = Pick<LockEvents['jobSkipped'], 'reason' | 'holder'>;
 
-export interface JobLogger {
-  log(message: string): void;
-  debug(message: string): void;
-}
-
-/** What this instance knows of one job's lease. */
-class Lease {
-  lock: HoldSet | undefined;
-  /** The request for it that is under way. */
-  asking: Promise<HoldSet | undefined> | undefined;
-  /** Who has the job, as it was logged last. */
-  owner: string | undefined;
-  lastRun = -Infinity;
-  readonly runs = new Set<Promise<unknown>>();
-}
-
-/** Runs the jobs of one application: see `@OnOneInstance()` and `@WithoutOverlapping()`. */
+/** Runs the jobs of one application: claims the tick, takes the lock against overlap, and reports the outcome. */
 export class JobRunner {
-  readonly #logger: JobLogger | undefined;
-  readonly #leases = new Map<string, Lease>();
-  #stopping = false;
-  readonly #runtime: LockRuntime;
+  /** The tick for which the scheduler has started the current async call chain. */
+  readonly trigger = new AsyncContext<Tick | undefined>();
+  readonly #warned = new Set<Backend>();
 
-  constructor(runtime: LockRuntime, logger?: JobLogger) {
-    this.#logger = logger;
-    this.#runtime = runtime;
+  /** @param wallClock returns ms since the epoch, as the scheduler sees them */
+  constructor(
+    private readonly runtime: LockRuntime,
+    readonly wallClock: () => number,
+  ) {}
+
+  /** Returns the job's store, and warns once if it cannot keep claims. @throws LockOptionsError if it is missing or unsuitable */
+  check(job: JobSettings): Backend {
+    const { runtime } = this;
+    const backend = runtime.backendFor(runtime.resolve(lockOptions(job), job.name), job.name);
+    if (job.onOneInstance === undefined || !runtime.defaults.enabled) return backend;
+    const { name, capacity, guarantees } = backend.store;
+    if (capacity !== undefined) {
+      throw optionError(
+        job.name,
+        `the store "${backend.name}" (${name}) needs a connection for each key, so the claims of past ticks would use up its ` +
+          `${capacity} connections. Add a store in mode 'table' to the module, and name it in the job's store option`,
+      );
+    }
+    if (guarantees.expiry !== 'lease' && !this.#warned.has(backend)) {
+      this.#warned.add(backend);
+      const warning =
+        `the claim of a job's tick ends with the ${guarantees.expiry} that made it. If an instance stops or disconnects just after a ` +
+        "tick, one whose clock is behind can run that tick again. To rule this out, give jobs a Redis store or an SQL store in mode 'table'.";
+      runtime.engine.events.emit('storeWarning', { store: backend.name, warning });
+    }
+    return backend;
   }
 
   /**
-   * Runs the body if it is this instance's turn.
+   * Runs the body unless the call is skipped. A call without a tick claims nothing, and takes the job's lock instead.
    *
-   * @returns what the body returns, or `undefined` when the call was skipped
-   * @throws LockUnavailableError when the store did not answer: the body has not run
+   * @returns the body's result, or `undefined` if the call was skipped
+   * @throws LockUnavailableError if the store fails: the body has not run
    */
-  async run<T>(job: Job, body: () => T | Promise<T>): Promise<T | undefined> {
-    if (this.#stopping) {
-      this.#skip(job, 'the application shuts down');
+  async run<T>(job: JobSettings, tick: Tick | undefined, body: () => T | Promise<T>): Promise<T | undefined> {
+    const { engine } = this.runtime;
+    const backend = this.check(job);
+    const about: LockEventAbout = { key: job.key, store: backend.name, template: job.template };
+    const skip = (why: Skip): undefined => {
+      engine.events.emit('jobSkipped', { ...about, scheduledAt: tick?.time, ...why });
       return undefined;
-    }
-    if (job.onOneInstance === undefined) return this.#run(job, undefined, body);
-    const id = JSON.stringify([job.optionsOf('onOneInstance').store, job.leaseKey]);
-    const lease = this.#leases.get(id) ?? new Lease();
-    this.#leases.set(id, lease);
-    const run = this.#run(job, lease, body);
-    lease.runs.add(run);
-    try {
-      return await run;
-    } finally {
-      lease.runs.delete(run);
-    }
-  }
-
-  /** Lets other instances have the jobs, each as soon as its runs have ended. */
-  async stop(): Promise<void> {
-    this.#stopping = true;
-    const { clock } = this.#runtime.engine;
-    const freed = [...this.#leases.values()].map(async (lease) => {
-      await Promise.allSettled(lease.runs);
-      if (!lease.lock?.held) return;
-      await sleep(clock, Math.max(0, lease.lastRun + GRACE - clock.now()));
-      await lease.lock.release();
-    });
-    await Promise.all(freed);
-  }
-
-  async #run<T>(job: Job, lease: Lease | undefined, body: () => T | Promise<T>): Promise<T | undefined> {
-    const owned = lease && (await this.#own(job, lease));
-    if (lease !== undefined && owned === undefined) {
-      this.#skip(job, `${lease.owner ?? 'another instance'} has it`);
-      return undefined;
-    }
+    };
     const start = (): T | Promise<T> => {
-      if (lease !== undefined) lease.lastRun = this.#runtime.engine.clock.now();
-      return body();
+      engine.events.emit('jobStarted', { ...about, scheduledAt: tick?.time });
+      // If the body calls another job, that is a direct call.
+      return this.trigger.run(undefined, body);
     };
-    if (job.withoutOverlapping === undefined) return this.#runUnder(owned as HoldSet, start);
-    const onContended = (): undefined => {
-      this.#skip(job, 'the run before is not over');
-      return undefined;
-    };
-    const options = { ...forJob(job.key, job.optionsOf('withoutOverlapping')), onContended };
-    return this.#runtime.withLock(job.key, options, start, { bodySignal: owned?.signal });
+    if (engine.refusesCalls) return skip({ reason: 'shutdown' });
+
+    // No other instance runs a tick that this one has claimed, so a shutdown must not come between the claim and the body.
+    return engine.runTask(async () => {
+      if (tick !== undefined) {
+        const refusal = await this.#claim(backend, job, tick);
+        if (refusal !== undefined) return skip(refusal);
+        if (job.withoutOverlapping === undefined) return start();
+      }
+      const onContended = ({ holder }: ContendedInfo): undefined => skip({ reason: 'overlap', holder });
+      return this.runtime.withLock(job.key, { ...lockOptions(job), onContended }, start);
+    });
   }
 
-  /** Runs the body with the job's lease as `locks.current()`. */
-  async #runUnder<T>(lease: HoldSet, body: () => T | Promise<T>): Promise<T> {
-    const scope = this.#runtime.engine.chain.open(lease);
-    try {
-      return await scope.run(body);
-    } finally {
-      scope.end();
-    }
-  }
+  /** Returns the reason to skip the tick, if there is one. */
+  async #claim(backend: Backend, job: JobSettings, tick: Tick): Promise<Skip | undefined> {
+    if (job.onOneInstance === undefined || !this.runtime.defaults.enabled) return undefined;
+    const { maxDelay, maxClockSkew } = job.onOneInstance;
+    const deadline = tick.time + tick.window + maxDelay;
+    const isOverdue = (): boolean => this.wallClock() >= deadline;
+    if (isOverdue()) return { reason: 'late' };
 
-  /** The lease on a job, if this instance has it or can take it now. */
-  #own(job: Job, lease: Lease): Promise<HoldSet | undefined> | HoldSet {
-    if (lease.lock?.held) return lease.lock;
-    lease.asking ??= this.#take(job, lease).finally(() => (lease.asking = undefined));
-    return lease.asking;
-  }
-
-  async #take(job: Job, lease: Lease): Promise<HoldSet | undefined> {
-    try {
-      const runtime = this.#runtime;
-      const place = `@OnOneInstance() on ${job.name}`;
-      const options = runtime.resolve(forJob(job.leaseKey, job.optionsOf('onOneInstance')), place);
-      lease.lock = await runtime.engine.acquireAll(runtime.manualCall(job.leaseKey, options, place));
-      this.#logOwner(job, lease, 'this instance');
-      return lease.lock;
-    } catch (error) {
-      if (!(error instanceof LockContendedError)) throw error;
-      this.#logOwner(job, lease, error.holder ?? 'another instance');
-      return undefined;
-    }
-  }
-
-  /** Once for each change. */
-  #logOwner(job: Job, lease: Lease, owner: string): void {
-    if (lease.owner !== owner) this.#logger?.log(`The job ${job.name} runs on ${owner} (key "${job.leaseKey}").`);
-    lease.owner = owner;
-  }
-
-  #skip(job: Job, reason: string): void {
-    this.#logger?.debug(`Skipped the job ${job.name}: ${reason}.`);
+    // The claim lasts until the deadline has passed on the slowest clock.
+    const ttl = Math.ceil(deadline - Math.min(tick.time, this.wallClock()) + maxClockSkew);
+    const key = claimKey(job.key, tick.id);
+    const claim = await this.runtime.engine.claims.claim(backend, { key, template: job.template, ttl, isOverdue });
+    if (!claim.won) return { reason: 'claimed', holder: claim.holder };
+    // After the deadline, the key may have been free because an earlier claim had expired.
+    return isOverdue() ? { reason: 'late' } : undefined;
   }
 }
 
-/** One try. */
-function forJob(key: string, options: Pick<JobOptions, 'ttl' | 'store'>): AcquireOptions {
-  return { ...UNTIL_RELEASED, ...options, template: key, wait: 0 };
+/** Overrides the module defaults that would let runs overlap, queue or end early. */
+function lockOptions({ store, template, withoutOverlapping }: JobSettings): LockOptions {
+  const { ttl, maxHold = Infinity } = withoutOverlapping ?? {};
+  return { ...UNTIL_RELEASED, store, template, ttl, maxHold, mode: 'exclusive', reentrant: false, wait: 0 };
 }

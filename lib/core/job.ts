@@ -1,82 +1,161 @@
 import 'reflect-metadata';
-import { checkText } from './keys/index.js';
+import { cronTick, tickAt, type CronJobLike, type Tick } from './job.tick.js';
+import { checkKey, checkText } from './keys/index.js';
 import { optionError, readOptions, rules, type Duration, type RulesFor } from './options/index.js';
 
-/** What `@OnOneInstance()` and `@WithoutOverlapping()` take. A method that has both shares them: set each on either. */
+/** The options of both job decorators. On a method that has both, set each on either. */
 export interface JobOptions {
   /**
-   * The job's key. Default: `Class.method`. Name it where a job must not run
-   * twice: a renamed class or a minifier changes the default, and instances of two versions then run the job once each.
+   * The job's key. Default: `Class.method`. Set it for a job that must not run twice: renaming or minifying the class changes the default,
+   * and both versions then run the job during a deploy.
    */
   readonly key?: string;
-  /** How long the job stays with an instance that has died: see `ttl` of the module, which is the default. */
-  readonly ttl?: Duration;
-  /** The name of the store, where the module has several. */
+  /** The name of the store, if the module has several. */
   readonly store?: string;
+}
+
+export interface OnOneInstanceOptions extends JobOptions {
+  /** The largest difference between the clocks of two instances for which a tick starts only once. Default: `'1m'`. */
+  readonly maxClockSkew?: Duration;
+  /** How long after its scheduled time a tick may still start, after a pause or a store outage. At least 1 s. Default: `'1m'`. */
+  readonly maxDelay?: Duration;
+}
+
+export interface WithoutOverlappingOptions extends JobOptions {
+  /** How long a run whose process has died blocks other runs. Default: the module's `ttl`. */
+  readonly ttl?: Duration;
+  /** How long a run may block other runs. After that its `lock.signal` aborts. Default: no limit. */
+  readonly maxHold?: Duration;
+}
+
+/** The options of `LockService.runJob()`. */
+export interface RunJobOptions extends Omit<OnOneInstanceOptions, 'key'>, Omit<WithoutOverlappingOptions, 'key'> {
+  /** The `CronJob` that has just fired, or the scheduled time. It must be the same on every instance, so never pass the current time. */
+  readonly tick: CronJobLike | Date;
+  /** Whether to skip the tick while an earlier run is in progress. Required for `ttl` and `maxHold`. Default: `false`. */
+  readonly withoutOverlapping?: boolean;
+  /** The name of the job in metrics, such as `'report:<tenant>'`. */
+  readonly template?: string;
+}
+
+/** The validated options of a job. Durations are in ms. */
+export interface JobSettings {
+  /** Where the job is defined, for error messages. */
+  readonly name: string;
+  readonly key: string;
+  readonly store: string | undefined;
+  readonly template: string | undefined;
+  readonly onOneInstance: { readonly maxClockSkew: number; readonly maxDelay: number } | undefined;
+  readonly withoutOverlapping: { readonly ttl: number | undefined; readonly maxHold: number | undefined } | undefined;
 }
 
 export type JobKind = 'onOneInstance' | 'withoutOverlapping';
 
 const JOB = Symbol.for('nestjs-distributed-lock:job');
 
-const RULES = {
-  key: rules.optional(checkJobKey),
+const JOB_RULES = { key: rules.optional(checkJobKey), store: rules.optional(rules.storeName) };
+const CLAIM_RULES = { maxClockSkew: rules.durationOr('1m', 0), maxDelay: rules.durationOr('1m', 1_000) };
+const LOCK_RULES = {
   ttl: rules.optional(rules.duration({ min: 10 })),
-  store: rules.optional(rules.storeName),
-} satisfies RulesFor<JobOptions>;
+  maxHold: rules.optional(rules.duration({ min: 1, infinite: true })),
+};
+const RUN_JOB_RULES = {
+  ...CLAIM_RULES,
+  ...LOCK_RULES,
+  tick: readTick,
+  store: JOB_RULES.store,
+  withoutOverlapping: rules.withDefault(false, rules.bool),
+  template: rules.optional(rules.text("a string such as 'report:<tenant>'", /./s)),
+} satisfies RulesFor<RunJobOptions>;
 
-/** @throws LockOptionsError, LockKeyError that name the option, its value and what is allowed */
-export function readJobOptions(given: unknown, place: string): JobOptions {
-  const options = typeof given === 'string' ? { key: given } : given;
-  return readOptions({ place, example: "{ key: 'nightly-export', ttl: '30s' }" }, RULES, options);
+/** Returns the key under which a tick of a job is claimed. */
+export function claimKey(jobKey: string, tickId: string): string {
+  return `${jobKey}:tick:${tickId}`;
 }
 
-/** One text for all calls: a job has no arguments that could tell one from another. */
+/** Validates the arguments of `LockService.runJob()`. @throws LockKeyError, LockOptionsError */
+export function readJobCall(givenKey: string, given: unknown): { job: JobSettings; tick: Tick } {
+  const place = 'runJob()';
+  const key = checkKey(givenKey, place);
+  const options = readOptions({ place, example: '{ tick: cronJob }' }, RUN_JOB_RULES, given);
+  const { tick, store, template, ttl, maxHold } = options;
+  if (!options.withoutOverlapping && (ttl ?? maxHold) !== undefined) {
+    throw optionError(
+      place,
+      'ttl and maxHold apply to the lock of a run. Set withoutOverlapping: true, or remove them',
+    );
+  }
+  const withoutOverlapping = options.withoutOverlapping ? options : undefined;
+  return { job: { name: place, key, store, template, onOneInstance: options, withoutOverlapping }, tick };
+}
+
+function readTick(value: unknown, name: string, place: string): Tick {
+  const given = rules.check<Date | CronJobLike>('a CronJob, or the scheduled time as a valid Date', (each) =>
+    rules.hasMethod(each, 'getTime') ? !Number.isNaN(Number(each)) : rules.hasMethod(each, 'lastDate'),
+  )(value, name, place);
+  if ('getTime' in given) return tickAt(given.getTime());
+  const firedAt = given.lastDate();
+  if (firedAt) return cronTick(given, firedAt);
+  throw optionError(
+    place,
+    `${name} is a CronJob that has not fired yet. Call runJob() from its callback, or pass a Date`,
+  );
+}
+
 function checkJobKey(value: unknown, name: string, place: string): string {
   const key = checkText(value, `${place}: ${name}`);
   if (!/<[^<>]+>/.test(key)) return key;
   throw optionError(
     place,
-    `the key is "${key}", but a job's key is no template. For a lock of each argument take @DistributedLock("${key}", { wait: 0, onContended: 'skip' })`,
+    `the key is "${key}", but a job's key is no template. Use LockService.runJob() for a job that is named at run time, ` +
+      `or @DistributedLock("${key}", { wait: 0, onContended: 'skip' }) for one lock per argument`,
   );
 }
 
 /** One decorated method. Both decorators of a method describe the same job, whatever is between them. */
-export class Job {
-  onOneInstance: JobOptions | undefined;
-  withoutOverlapping: JobOptions | undefined;
+export class Job implements JobSettings {
+  onOneInstance: JobSettings['onOneInstance'];
+  withoutOverlapping: JobSettings['withoutOverlapping'];
+  givenKey: string | undefined;
+  store: string | undefined;
 
   /** @param name `Class.method` */
   constructor(readonly name: string) {}
 
-  /** The job that a method is, if it is one. */
   static of(method: object): Job | undefined {
     return Reflect.getOwnMetadata(JOB, method) as Job | undefined;
+  }
+
+  get key(): string {
+    return this.givenKey ?? this.name;
+  }
+
+  get template(): string {
+    return this.key;
+  }
+
+  get claimTemplate(): string {
+    return claimKey(this.key, '<time>');
   }
 
   markOn(method: object): void {
     Reflect.defineMetadata(JOB, this, method);
   }
 
-  /** The key that was given, if one was. */
-  get givenKey(): string | undefined {
-    return this.onOneInstance?.key ?? this.withoutOverlapping?.key;
-  }
-
-  /** What a lock of the job is taken with. */
-  optionsOf(kind: JobKind): Pick<JobOptions, 'ttl' | 'store'> {
-    const [own, other] =
-      kind === 'onOneInstance' ? [this[kind], this.withoutOverlapping] : [this[kind], this.onOneInstance];
-    return { ttl: own?.ttl ?? other?.ttl, store: own?.store ?? other?.store };
-  }
-
-  /** Of the lock that a run holds. */
-  get key(): string {
-    return this.givenKey ?? this.name;
-  }
-
-  /** Of the lease that the instance keeps which runs the job. */
-  get leaseKey(): string {
-    return `${this.key}:owner`;
+  /** Adds the options of one decorator. @throws LockOptionsError, LockKeyError */
+  configure(kind: JobKind, given: unknown, place: string): void {
+    if (this[kind] !== undefined) throw optionError(place, 'the method has this decorator twice');
+    const shape = { place, example: "{ key: 'nightly-export' }" };
+    const options = typeof given === 'string' ? { key: given } : given;
+    const { key, store } =
+      kind === 'onOneInstance'
+        ? (this.onOneInstance = readOptions(shape, { ...JOB_RULES, ...CLAIM_RULES }, options))
+        : (this.withoutOverlapping = readOptions(shape, { ...JOB_RULES, ...LOCK_RULES }, options));
+    const agreed = (name: string, here: string | undefined, there: string | undefined): string | undefined => {
+      if (here === undefined || there === undefined || here === there) return here ?? there;
+      throw optionError(place, `its ${name} is "${here}", but the other decorator of the method says "${there}"`);
+    };
+    this.givenKey = agreed('key', key, this.givenKey);
+    this.store = agreed('store', store, this.store);
   }
 }

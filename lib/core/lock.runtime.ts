@@ -3,7 +3,7 @@ import type { LockEngine } from './engine/lock.engine.js';
 import type { LockBody } from './engine/lock.js';
 import type { BodyCall, LockCall } from './engine/lock.request.js';
 import type { LockContendedError } from './errors/index.js';
-import { JobRunner, type JobLogger } from './job.runner.js';
+import { JobRunner } from './job.runner.js';
 import { checkKeys } from './keys/index.js';
 import { checkTemplates, resolveOptions, type LockOptions, type ResolvedLockOptions } from './options/index.js';
 
@@ -26,9 +26,9 @@ export class LockRuntime {
   constructor(
     readonly engine: LockEngine,
     readonly defaults: LockDefaults,
-    logger?: JobLogger,
+    wallClock = () => Date.now(),
   ) {
-    this.jobs = new JobRunner(this, logger);
+    this.jobs = new JobRunner(this, wallClock);
   }
 
   /** Runs `body` under the keys. @throws LockKeyError, LockOptionsError synchronously, for invalid input */

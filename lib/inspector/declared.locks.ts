@@ -68,7 +68,7 @@ export class DeclaredLocks implements OnModuleInit {
 
   private addJob(job: Job): void {
     this.jobs.set(job.key, job);
-    for (const key of [job.key, job.leaseKey]) {
+    for (const key of [job.key, job.claimTemplate]) {
       this.jobKeys.add(key);
       this.templates.add(key);
     }

@@ -3,6 +3,7 @@ import type { StoreName } from '../core/engine/lock.telemetry.js';
 import { codeOf } from '../core/errors/error-code.js';
 import { isLockError, LockErrorCode } from '../core/errors/index.js';
 import type { LockInspection } from '../core/lock.inspection.js';
+import { claimKey, type Job } from '../core/job.js';
 import { LockService } from '../lock.service.js';
 import { DeclaredLocks } from './declared.locks.js';
 import { findLock } from './find-lock.js';
@@ -185,12 +186,20 @@ export class InspectorService {
   private jobs(): Promise<ShownRole[]> {
     const jobs = [...this.declared.jobs.values()].map(async (job) => {
       const [holder, running] = await Promise.all([
-        job.onOneInstance ? this.holder(job.leaseKey, job.optionsOf('onOneInstance').store) : null,
-        job.withoutOverlapping ? this.holder(job.key, job.optionsOf('withoutOverlapping').store) : undefined,
+        job.onOneInstance ? this.lastClaimant(job) : null,
+        job.withoutOverlapping ? this.holder(job.key, job.store) : undefined,
       ]);
       return { name: job.key, holder, ...(running !== undefined && { running }) };
     });
     return Promise.all(jobs);
+  }
+
+  /** Returns the instance with the newest claim that has not expired, if the store can list its keys. */
+  private async lastClaimant({ key, store, name }: Job): Promise<ShownHolder | null> {
+    if (this.locks.runtime.backend({ store }, name).store.list === undefined) return null;
+    const claims = await this.locks.list({ store, prefix: claimKey(key, ''), limit: 1_000 });
+    const newest = claims.sort((a, b) => a.key.localeCompare(b.key)).at(-1);
+    return newest === undefined ? null : shownHolder(newest);
   }
 
   private async holder(key: string, store?: string): Promise<ShownHolder | null> {

@@ -2,7 +2,7 @@ import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { Injectable, type ModuleMetadata } from '@nestjs/common';
 import { Test, type TestingModule } from '@nestjs/testing';
 import { IdempotencyModule, IdempotencyService } from '../../lib/idempotency/index.js';
-import { LeaderElection, LockModule, LockService, OnOneInstance } from '../../lib/index.js';
+import { LeaderElection, LockModule } from '../../lib/index.js';
 import { memoryRecords, memoryStore } from '../../lib/stores/memory/index.js';
 import { manualClock, type ManualClock } from '../../lib/testing/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
@@ -24,21 +24,6 @@ describe('an injected clock', () => {
       .compile();
     await app.init();
   }
-
-  it('times the grace period of a job at shutdown', async () => {
-    @Injectable()
-    class Reports {
-      @OnOneInstance('report')
-      async write(): Promise<void> {}
-    }
-    await start({ providers: [Reports] });
-    const releasedAt: number[] = [];
-    app.get(LockService).on('released', () => releasedAt.push(clock.now()));
-    await app.get(Reports).write();
-    await clock.advance(400);
-    await Promise.all([app.close(), clock.advance(600)]);
-    expect(releasedAt).toEqual([1_000]);
-  });
 
   it('times the next campaign of a leader that has failed', async () => {
     const electedAt: number[] = [];

@@ -163,7 +163,7 @@ describe.each([
 
   it('shows who holds what, who leads and who runs a job, without a key', async () => {
     await start(LockInspectorModule.forRoot(guarded));
-    await app.get(Shop).exportAll();
+    await locks.runJob('nightly-export', { tick: new Date() }, () => undefined);
     await using _other = await locks.acquire(`unknown-${SECRET}`);
     await using _order = await locks.acquire(KEY);
     await expect(app.get(Shop).pay(SECRET)).rejects.toThrow(/order/);

@@ -1,17 +1,20 @@
-import { afterEach, describe, expect, it, jest } from '@jest/globals';
-import { Inject, Injectable, type Type } from '@nestjs/common';
-import { Cron, Interval, ScheduleModule } from '@nestjs/schedule';
+import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
+import { applyDecorators, Inject, Injectable, type Type } from '@nestjs/common';
+import { Cron, Interval, ScheduleModule, SchedulerRegistry, Timeout } from '@nestjs/schedule';
 import { Test, type TestingModule } from '@nestjs/testing';
+import { IdempotencyModule, Idempotent } from '../../lib/idempotency/index.js';
 import {
   DistributedLock,
-  isLockError,
   LockModule,
   LockService,
   OnOneInstance,
   WithoutOverlapping,
-  type Lock,
+  type LockEventName,
+  type LockEvents,
+  type LockModuleOptions,
+  type LockStore,
 } from '../../lib/index.js';
-import { memoryStore } from '../../lib/stores/memory/index.js';
+import { memoryRecords, memoryStore } from '../../lib/stores/memory/index.js';
 import { testLocks } from '../../lib/testing/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
 import { elapse } from '../support/time.js';
@@ -19,238 +22,325 @@ import { useVirtualTime } from '../support/virtual-time.js';
 
 useVirtualTime();
 
+const MINUTE = 60_000;
+const EVERY_MINUTE = '0 * * * * *';
+const START = Date.UTC(2030, 0, 1);
+const FIRST_TICK = START + MINUTE;
+
 const apps: TestingModule[] = [];
+let locks: ReturnType<typeof testLocks>;
+/** The instance of each run. */
+let runs: string[];
+let warnings: string[];
+let work: (service: LockService) => Promise<unknown>;
+
+beforeEach(() => {
+  jest.setSystemTime(START + 1_000);
+  locks = testLocks();
+  runs = [];
+  warnings = [];
+  work = async () => undefined;
+});
 afterEach(async () => {
   await Promise.all(apps.splice(0).map((app) => app.close()));
 });
 
-/** One instance of an application. Those with the same locks contend as processes do. */
-async function instance(locks: ReturnType<typeof testLocks>, name: string, ...providers: Type[]) {
-  const options = { ...locks.options, instance: name, shutdownTimeout: 5_000 };
+/** Starts one instance of an application. The instances of a test share a store. */
+async function instance(name: string, providers: Type[], options: LockModuleOptions = {}) {
+  const lockModule = LockModule.forRoot({ ...locks.options, instance: name, shutdownTimeout: 5_000, ...options });
   const module = Test.createTestingModule({
-    imports: [ScheduleModule.forRoot(), LockModule.forRoot(options)],
+    imports: [ScheduleModule.forRoot(), lockModule, IdempotencyModule.forRoot({ records: memoryRecords() })],
     providers,
   });
-  const app = await module.setLogger(silent).compile();
-  apps.push(app);
-  return app.init();
+  const app = await module.setLogger({ ...silent, warn: (line: string) => warnings.push(line) }).compile();
+  apps.push(await app.init());
+  return app;
 }
 
-@Injectable()
-class Reports {
-  readonly runs: (Lock | undefined)[] = [];
-  work = async (): Promise<unknown> => undefined;
+/** Returns a provider whose method has the decorators, outermost first. */
+function jobWith(...decorators: MethodDecorator[]) {
+  @Injectable()
+  class Report {
+    @Inject(LockService) readonly service!: LockService;
 
-  @Inject(LockService) private readonly locks!: LockService;
-
-  @OnOneInstance()
-  async nightly(_day?: string): Promise<string> {
-    this.runs.push(this.locks.current());
-    await this.work();
-    return 'done';
+    @applyDecorators(...decorators.reverse())
+    async run(): Promise<string> {
+      runs.push(this.service.instance);
+      await work(this.service);
+      return 'done';
+    }
   }
-
-  @WithoutOverlapping('import')
-  async import(): Promise<string> {
-    this.runs.push(this.locks.current());
-    await this.work();
-    return 'done';
-  }
-
-  @OnOneInstance({ ttl: '1s' })
-  @WithoutOverlapping('both')
-  async both(): Promise<string> {
-    this.runs.push(this.locks.current());
-    await this.work();
-    return 'done';
-  }
+  return Report;
 }
 
-describe('@OnOneInstance', () => {
-  it('runs every call on the first instance that is called, and skips it on the others', async () => {
-    const locks = testLocks();
-    const [a, b] = [await instance(locks, 'a', Reports), await instance(locks, 'b', Reports)];
-    const [first, second] = [a.get(Reports), b.get(Reports)];
-    const answers = [await first.nightly(), await second.nightly(), await first.nightly(), await second.nightly()];
-    expect(answers).toEqual(['done', undefined, 'done', undefined]);
-    expect(first.runs).toHaveLength(2);
-    expect(first.runs[0]?.key).toBe('Reports.nightly:owner');
-    expect(first.runs[0]?.held).toBe(true);
-    expect((await a.get(LockService).inspect('Reports.nightly:owner'))?.holder).toBe('a');
+const cron = () => Cron(EVERY_MINUTE, { name: 'report' });
+const Report = jobWith(cron(), OnOneInstance('report'));
+const pair = async (job: Type = Report, options?: LockModuleOptions) =>
+  [await instance('a', [job], options), await instance('b', [job], options)] as const;
+const advanceTo = (time: number) => elapse(time - Date.now());
+
+function eventsOf<E extends LockEventName>(app: TestingModule, name: E): LockEvents[E][] {
+  const events: LockEvents[E][] = [];
+  app.get(LockService).on(name, (event) => events.push(event));
+  return events;
+}
+
+/** Returns the shared store with some members replaced. */
+function storeWith(overrides: Partial<LockStore>): LockStore {
+  return new Proxy(locks.options.store, {
+    get(store, name) {
+      const member: unknown = Reflect.get(name in overrides ? overrides : store, name);
+      return typeof member === 'function' ? member.bind(store) : member;
+    },
+  });
+}
+
+describe('@OnOneInstance with @Cron', () => {
+  it.each([
+    ['below @Cron', Report],
+    ['above @Cron', jobWith(OnOneInstance(), cron())],
+    ['below an asynchronous wrapper', jobWith(cron(), DistributedLock('outer') as MethodDecorator, OnOneInstance())],
+    ['with @WithoutOverlapping', jobWith(WithoutOverlapping(), Cron(EVERY_MINUTE), OnOneInstance())],
+  ])('starts each tick once, %s', async (_, job) => {
+    const started = (await pair(job)).map((app) => eventsOf(app, 'jobStarted'));
+    await elapse(3 * MINUTE);
+    expect(runs).toHaveLength(3);
+    expect(
+      started
+        .flat()
+        .map(({ scheduledAt }) => scheduledAt)
+        .sort(),
+    ).toEqual([1, 2, 3].map((n) => START + n * MINUTE));
+    expect(warnings).toEqual([]);
   });
 
-  it('hands the job over when its instance shuts down, after the run and a second of grace', async () => {
-    const locks = testLocks();
-    const [a, b] = [await instance(locks, 'a', Reports), await instance(locks, 'b', Reports)];
-    const [first, second] = [a.get(Reports), b.get(Reports)];
-    first.work = () => elapse(200);
-    const running = first.nightly();
-    await elapse(20);
-    const start = performance.now();
-    const closed = a.close();
-    await elapse(20);
-    expect(await first.nightly()).toBeUndefined();
-    expect(await running).toBe('done');
-    expect(await second.nightly()).toBeUndefined();
-    await closed;
-    expect(performance.now() - start).toBeGreaterThan(900);
-    expect(await second.nightly()).toBe('done');
-    expect(second.runs[0]!.fencingToken).toBeGreaterThan(first.runs[0]!.fencingToken);
+  it('runs a tick although the last runner died a second before it', async () => {
+    const connection: Partial<LockStore> = {};
+    await instance('a', [Report], { store: storeWith(connection) });
+    await instance('b', [Report]);
+    await advanceTo(FIRST_TICK + MINUTE - 1_000);
+    connection.acquire = () => new Promise(() => undefined);
+    await elapse(2_000);
+    expect(runs).toEqual(['a', 'b']);
   });
 
-  it('gives the job to another instance when the lease is lost, and tells the run', async () => {
-    const locks = testLocks();
-    const [a, b] = [await instance(locks, 'a', Reports), await instance(locks, 'b', Reports)];
-    const [first, second] = [a.get(Reports), b.get(Reports)];
-    await first.nightly();
-    locks.lose('Reports.nightly:owner');
-    expect(await second.nightly()).toBe('done');
-    expect(await first.nightly()).toBeUndefined();
-    expect(first.runs[0]?.signal.aborted).toBe(true);
+  it('runs a tick on an instance that is ahead, when the last runner stops before its own tick', async () => {
+    const a = await instance('a', [Report]);
+    await advanceTo(FIRST_TICK + 1_000);
+    // Only timers that are set from now on fire 500 ms sooner.
+    jest.setSystemTime(Date.now() + 500);
+    await instance('b', [Report]);
+    await advanceTo(FIRST_TICK + MINUTE + 250);
+    await a.close();
+    expect(runs).toEqual(['a', 'b']);
   });
 
-  it('has its lost lease as the current lock until the run has ended', async () => {
-    const locks = testLocks();
-    const app = await instance(locks, 'a', Reports);
-    let current: Lock | undefined;
-    app.get(Reports).work = async () => {
-      locks.lose('Reports.nightly:owner');
-      current = app.get(LockService).current();
-    };
-    await app.get(Reports).nightly();
-    expect(() => current!.throwIfLost()).toThrow(/not held any more/);
+  it.each([2_000, MINUTE - 1_000])(
+    'does not repeat a tick after a deploy to an instance that is %d ms behind',
+    async (skew) => {
+      const a = await instance('a', [Report], { ttl: 100, maxHold: 100 });
+      await advanceTo(FIRST_TICK + 10);
+      await a.close();
+      jest.setSystemTime(Date.now() - skew);
+      const skipped = eventsOf(await instance('b', [Report]), 'jobSkipped');
+      await advanceTo(FIRST_TICK + 10);
+      expect(runs).toEqual(['a']);
+      expect(skipped).toMatchObject([{ reason: 'claimed', holder: 'a', scheduledAt: FIRST_TICK }]);
+    },
+  );
+
+  it('runs a direct call without taking a tick from the others', async () => {
+    const Disabled = jobWith(Cron(EVERY_MINUTE, { disabled: true }), OnOneInstance('report'));
+    const a = await instance('a', [Disabled]);
+    const b = await instance('b', [Report]);
+    expect(await a.get(Disabled).run()).toBe('done');
+    await advanceTo(FIRST_TICK + 1);
+    expect(await b.get(Report).run()).toBe('done');
+    await b.get(SchedulerRegistry).getCronJob('report').fireOnTick();
+    await elapse(1);
+    expect(runs).toEqual(['a', 'b', 'b', 'b']);
   });
 
-  it('frees an idle job at once when its instance shuts down during a long run of another', async () => {
-    @Injectable()
-    class Jobs {
-      run: Promise<void> = Promise.resolve();
-      @OnOneInstance('idle')
-      async idle(): Promise<string> {
-        return 'done';
-      }
-      @OnOneInstance('long')
-      async long(): Promise<void> {
-        await this.run;
-      }
-    }
-    const locks = testLocks();
-    const [a, b] = [await instance(locks, 'a', Jobs), await instance(locks, 'b', Jobs)];
-    let end!: () => void;
-    a.get(Jobs).run = new Promise((resolve) => (end = resolve));
-    await a.get(Jobs).idle();
-    const long = a.get(Jobs).long();
-    const closed = a.close();
-    let answer: string | undefined;
-    while (answer === undefined) {
-      await elapse(20);
-      answer = await b.get(Jobs).idle();
-    }
-    expect(await b.get(LockService).inspect('long:owner')).toMatchObject({ holder: 'a' });
-    end();
-    await Promise.all([long, closed]);
+  it('continues on the others after deleteCronJob()', async () => {
+    const [a] = await pair();
+    await elapse(MINUTE);
+    a.get(SchedulerRegistry).deleteCronJob('report');
+    await elapse(MINUTE);
+    expect(runs).toEqual(['a', 'b']);
   });
 
-  it('fails, and does not run, when the store is unavailable', async () => {
-    const locks = testLocks();
-    const reports = (await instance(locks, 'a', Reports)).get(Reports);
-    locks.unavailable();
-    const error = await reports.nightly().catch((reason: unknown) => reason);
-    expect(isLockError(error, 'LOCK_UNAVAILABLE')).toBe(true);
-    expect(reports.runs).toEqual([]);
+  it.each([
+    ['0 3 * * *', { timeZone: 'Asia/Kathmandu' }, '2030-01-01T21:15Z'],
+    ['0 3 * * *', { utcOffset: -300 }, '2030-01-01T08:00Z'],
+    ['0 * * * *', { timeZone: 'Europe/Berlin' }, '2030-03-31T01:00Z'],
+    ['0 * * * *', { timeZone: 'Europe/Berlin' }, '2030-10-27T01:00Z'],
+    [new Date('2030-01-01T05:00Z'), {}, '2030-01-01T05:00Z'],
+  ])('knows the scheduled time of a late timer: %s %j at %s', async (schedule, zone, time) => {
+    const scheduledAt = Date.parse(time);
+    jest.setSystemTime(scheduledAt - MINUTE);
+    const started = eventsOf(await instance('a', [jobWith(Cron(schedule, zone), OnOneInstance())]), 'jobStarted');
+    jest.setSystemTime(Date.now() + 45_000);
+    await elapse(2 * MINUTE);
+    expect(started).toMatchObject([{ scheduledAt }]);
+  });
+
+  it('skips, with a warning, a tick whose claim may have expired', async () => {
+    await instance('a', [jobWith(cron(), OnOneInstance({ maxDelay: '5s' }))]);
+    jest.setSystemTime(Date.now() + 6_000);
+    await elapse(MINUTE);
+    expect(runs).toEqual([]);
+    expect(warnings).toEqual([expect.stringContaining('maxDelay')]);
+  });
+
+  it('runs a tick after a short outage', async () => {
+    await pair();
+    locks.unavailable({ retry: true });
+    await advanceTo(FIRST_TICK + 20_000);
+    expect(runs).toEqual([]);
     locks.available();
-    expect(await reports.nightly()).toBe('done');
+    await elapse(2_000);
+    expect(runs).toHaveLength(1);
   });
 
-  it('has a lease in each store', async () => {
-    const tasks = ['one', 'two'].map((store) => {
-      @Injectable()
-      class Task {
-        @OnOneInstance({ key: 'shared', store })
-        async run() {
-          return store;
-        }
-      }
-      return Task;
-    });
-    const stores = { default: memoryStore(), one: memoryStore(), two: memoryStore() };
-    const [a, b] = [0, 1].map(() => ({ options: { stores } }) as unknown as ReturnType<typeof testLocks>);
-    const [first, second] = [await instance(a!, 'a', ...tasks), await instance(b!, 'b', ...tasks)];
-    const run = (app: TestingModule, task: Type) => (app.get(task) as { run(): Promise<unknown> }).run();
-    expect([await run(first, tasks[0]!), await run(second, tasks[1]!)]).toEqual(['one', 'two']);
-    expect([await run(first, tasks[1]!), await run(second, tasks[0]!)]).toEqual([undefined, undefined]);
+  it('runs a tick whose claim was won with a lost reply, even during the shutdown', async () => {
+    const connection: Partial<LockStore> = {
+      async acquire(request) {
+        delete connection.acquire;
+        await locks.options.store.acquire(request);
+        throw new Error('timeout');
+      },
+    };
+    const a = await instance('a', [Report], { store: storeWith(connection) });
+    await instance('b', [Report]);
+    work = (service) => elapse(1_000).then(() => service.withLock('nested', () => runs.push('finished')));
+    await advanceTo(FIRST_TICK + 1);
+    await a.close();
+    expect(runs).toEqual(['a', 'finished']);
   });
 
-  it('lets the error of a run out, and keeps the job', async () => {
-    const locks = testLocks();
-    const [a, b] = [await instance(locks, 'a', Reports), await instance(locks, 'b', Reports)];
-    a.get(Reports).work = () => Promise.reject(new Error('no paper'));
-    await expect(a.get(Reports).nightly()).rejects.toThrow('no paper');
-    expect(await b.get(Reports).nightly()).toBeUndefined();
+  it('retries a claim that nobody has won', async () => {
+    const connection: Partial<LockStore> = {
+      async acquire() {
+        delete connection.acquire;
+        return { acquired: false };
+      },
+    };
+    await instance('a', [Report], { store: storeWith(connection) });
+    await elapse(MINUTE);
+    expect(runs).toEqual(['a']);
+  });
+
+  it('leaves no record of a skipped tick in an @Idempotent above it', async () => {
+    // Each instance has its own records.
+    await pair(jobWith(cron(), Idempotent('once'), OnOneInstance()));
+    await elapse(MINUTE);
+    expect(runs).toEqual(['a']);
+    await elapse(2 * MINUTE);
+    expect(runs).toEqual(['a', 'b']);
+  });
+
+  it('keeps only recent claims', async () => {
+    const app = await instance('a', [Report]);
+    await elapse(10 * MINUTE);
+    expect(await app.get(LockService).list()).toHaveLength(2);
+  });
+});
+
+describe('@OnOneInstance with other timers', () => {
+  it.each([
+    ['@Interval runs once per period', Interval(10 * MINUTE), 3],
+    ['@Timeout runs once for instances that start together', Timeout(1_000), 1],
+  ])('%s', async (_, schedule, expected) => {
+    const job = jobWith(schedule, OnOneInstance());
+    await instance('a', [job]);
+    await elapse(MINUTE);
+    await instance('b', [job]);
+    await elapse(35 * MINUTE);
+    expect(runs).toHaveLength(expected);
   });
 });
 
 describe('@WithoutOverlapping', () => {
-  it('skips a call during a run, on every instance, and runs the next', async () => {
-    const locks = testLocks();
-    const [a, b] = [await instance(locks, 'a', Reports), await instance(locks, 'b', Reports)];
-    const [first, second] = [a.get(Reports), b.get(Reports)];
-    first.work = () => elapse(50);
-    const running = first.import();
-    await elapse(10);
-    expect([await first.import(), await second.import()]).toEqual([undefined, undefined]);
-    expect(await running).toBe('done');
-    expect(await second.import()).toBe('done');
-    expect(second.runs[0]?.key).toBe('import');
+  it('reports the ticks that a hung run blocks, until maxHold ends it', async () => {
+    const [a] = await pair(jobWith(cron(), OnOneInstance('report'), WithoutOverlapping({ maxHold: '90s' })));
+    const skipped = eventsOf(a, 'jobSkipped');
+    const signals: AbortSignal[] = [];
+    work = (service) => new Promise(() => signals.push(service.current()!.signal));
+    await elapse(3 * MINUTE);
+    expect(signals.map(({ aborted }) => aborted)).toEqual([true, false]);
+    expect(skipped).toMatchObject([{ key: 'report', reason: 'overlap', scheduledAt: FIRST_TICK + MINUTE }]);
+    expect(warnings).toEqual([expect.stringMatching(/Skipped the job "report": a run is still in progress/)]);
   });
 
-  it('on one instance as well: both decorators share the key, and the run knows both losses', async () => {
-    const locks = testLocks();
-    const [a, b] = [await instance(locks, 'a', Reports), await instance(locks, 'b', Reports)];
-    const [first, second] = [a.get(Reports), b.get(Reports)];
-    first.work = () => elapse(60);
-    const running = first.both();
-    await elapse(10);
-    expect([await first.both(), await second.both()]).toEqual([undefined, undefined]);
-    const found = await a.get(LockService).list();
-    expect(found.map(({ key }) => key).sort()).toEqual(['both', 'both:owner']);
-    // Set on one of the two.
-    expect(Math.max(...found.map(({ remaining }) => remaining!))).toBeLessThanOrEqual(1_000);
-    const { signal } = first.runs[0]!;
-    locks.lose('both:owner');
+  it('skips calls during a run on every instance, whatever the module defaults are', async () => {
+    const job = jobWith(WithoutOverlapping());
+    const [a, b] = await pair(job, { maxHold: 100, wait: MINUTE });
+    work = () => elapse(2_000);
+    const running = a.get(job).run();
+    await elapse(1_000);
+    expect([await a.get(job).run(), await b.get(job).run()]).toEqual([undefined, undefined]);
     await running;
-    expect(signal.aborted).toBe(true);
+    expect(await b.get(job).run()).toBe('done');
   });
 });
 
-describe('scheduled jobs', () => {
-  @Injectable()
-  class Below {
-    runs = 0;
-    @Interval(50)
-    @OnOneInstance('tick')
-    async tick(): Promise<void> {
-      this.runs += 1;
+describe('LockService.runJob()', () => {
+  it('runs each key once per tick of a CronJob', async () => {
+    for (const app of await pair(jobWith(cron()))) {
+      const tick = app.get(SchedulerRegistry).getCronJob('report');
+      for (const key of ['tenant:1', 'tenant:2']) {
+        tick.addCallback(() => app.get(LockService).runJob(key, { tick }, () => void runs.push(key)));
+      }
     }
-  }
+    await elapse(2 * MINUTE);
+    expect(runs.filter((run) => run.startsWith('tenant'))).toEqual(['tenant:1', 'tenant:2', 'tenant:1', 'tenant:2']);
+  });
 
-  @Injectable()
-  class Above {
-    runs = 0;
-    @OnOneInstance('tick')
-    @Interval(50)
-    async tick(): Promise<void> {
-      this.runs += 1;
-    }
-  }
+  it('passes on the error of a run, and does not repeat its tick', async () => {
+    const service = (await instance('a', [])).get(LockService);
+    const run = () => service.runJob('job', { tick: new Date(START) }, () => Promise.reject(new Error('no paper')));
+    await expect(run()).rejects.toThrow('no paper');
+    expect(await run()).toBeUndefined();
+  });
 
-  it.each([Below, Above])('run on one instance, whichever side the decorator is on', async (Job) => {
-    const locks = testLocks();
-    const started = [await instance(locks, 'a', Job), await instance(locks, 'b', Job)];
-    await elapse(400);
-    const runs = started.map((app) => app.get<Below>(Job).runs).sort((one, other) => one - other);
-    expect(runs[0]).toBe(0);
-    expect(runs[1]).toBeGreaterThan(1);
+  it('fails if an outage outlasts maxDelay', async () => {
+    const service = (await instance('a', [])).get(LockService);
+    locks.unavailable({ retry: true });
+    await expect(service.runJob('job', { tick: new Date(START) }, () => 1)).rejects.toMatchObject({
+      code: 'LOCK_UNAVAILABLE',
+    });
+  });
+
+  it.each([
+    [{}, /tick is undefined/],
+    [{ tick: new Date(NaN) }, /valid Date/],
+    [{ tick: new Date(START), maxHold: '1m' }, /withoutOverlapping: true/],
+  ])('refuses %j', async (options, message) => {
+    const service = (await instance('a', [])).get(LockService);
+    await expect(service.runJob('job', options as never, () => 1)).rejects.toThrow(message);
+  });
+});
+
+describe('at start-up', () => {
+  it.each([OnOneInstance, WithoutOverlapping])('an unknown store is refused: %p', async (decorator) => {
+    await expect(instance('a', [jobWith(cron(), decorator({ store: 'typo' }))])).rejects.toThrow(
+      'Report.run: there is no store "typo"',
+    );
+  });
+
+  it('a store that needs a connection per claim is refused', async () => {
+    await expect(instance('a', [Report], { store: storeWith({ capacity: 10 }) })).rejects.toThrow(/mode 'table'/);
+  });
+
+  it('a session store says once what it promises', async () => {
+    locks = testLocks({ guarantees: { expiry: 'session' } });
+    await instance('a', [Report, jobWith(Cron(EVERY_MINUTE), OnOneInstance())]);
+    expect(warnings).toEqual([expect.stringContaining('ends with the session')]);
+  });
+
+  it('@OnOneInstance without a schedule is named in a warning', async () => {
+    await instance('a', [jobWith(OnOneInstance())]);
+    expect(warnings).toEqual([expect.stringContaining('no tick to claim')]);
   });
 
   it('a plain lock on a scheduled method is a trap that is named at start', async () => {
@@ -278,8 +368,7 @@ describe('scheduled jobs', () => {
 });
 
 describe('the keys of jobs', () => {
-  const start = (...providers: Type[]) =>
-    instance(testLocks(), 'a', ...providers).catch((error: unknown) => String(error));
+  const start = (...providers: Type[]) => instance('a', providers).catch((error: unknown) => String(error));
 
   it('two jobs share one only if both name it', async () => {
     abstract class Base {
@@ -310,21 +399,21 @@ describe('the keys of jobs', () => {
     }
     @Injectable()
     class Right {
-      @OnOneInstance({ key: 'shared' })
+      @WithoutOverlapping({ key: 'shared' })
       async run(): Promise<void> {}
     }
     @Injectable()
-    class Lease {
-      @WithoutOverlapping('shared:owner')
+    class Rival {
+      @OnOneInstance('shared')
       async run(): Promise<void> {}
     }
     expect(await start(Left, Right)).toHaveProperty('get');
-    expect(await start(Left, Lease)).toMatch(/both use the lock key "shared:owner"/);
+    expect(await start(Left, Rival)).toMatch(/both use the lock key "shared:tick:<time>"/);
   });
 
   it.each([
     [() => OnOneInstance(''), /the key is ''/],
-    [() => OnOneInstance({ ttl: 'soon' } as never), /ttl is 'soon'/],
+    [() => OnOneInstance({ maxClockSkew: 'soon' } as never), /maxClockSkew is 'soon'/],
     [() => OnOneInstance as never, /without parentheses. Write @OnOneInstance\(\)/],
     [() => DistributedLock as never, /without parentheses. Write @DistributedLock\('order:<orderId>'\)/],
     [() => WithoutOverlapping('sync:<tenant>'), /a job's key is no template.*@DistributedLock\("sync:<tenant>"/],

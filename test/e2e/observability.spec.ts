@@ -289,6 +289,10 @@ describe('openTelemetry()', () => {
   it('emits every metric that it describes, and no other', async () => {
     const clock = manualClock();
     await start(openTelemetry(), clock);
+    const tick = new Date();
+    for (let call = 0; call < 2; call += 1) await locks.runJob('job', { tick }, () => undefined);
+    const jobCalls = (await sdk.points()).filter(({ name }) => name === 'distributed_lock.job.calls');
+    expect(jobCalls.map(({ attributes }) => attributes['distributed_lock.outcome'])).toEqual(['started', 'claimed']);
     await locks.withLock(KEY, () => locks.forceRelease(KEY));
     const taken = await locks.acquire(KEY);
     expect(await locks.tryAcquire(KEY)).toBeNull();

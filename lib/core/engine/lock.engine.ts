@@ -1,3 +1,4 @@
+import { AsyncContext } from '../../utils/async-context.js';
 import { keepAliveUntil } from '../../utils/keep-alive.js';
 import { KeyMap } from '../../utils/key-map.js';
 import { WaitGroup } from '../../utils/wait-group.js';
@@ -22,6 +23,7 @@ import { Backend } from './backend.js';
 import { CallChain } from './call-chain.js';
 import { Caller } from './caller.js';
 import { checkReleased, inspected } from './check-answers.js';
+import { Claims } from './claims.js';
 import { Cleaner } from './cleaner.js';
 import type { EngineContext } from './engine.context.js';
 import type { HandOffLimits } from './hand-off.js';
@@ -57,12 +59,15 @@ export class LockEngine implements LockTelemetrySource {
   readonly label: string;
   readonly events = new LockEventHub();
   readonly chain = new CallChain();
+  readonly claims: Claims;
 
   readonly #context: EngineContext;
   readonly #backends = new Map<string, Backend>();
   readonly #queues = new Map<Backend, KeyMap<KeyQueue>>();
   readonly #admissions = new Map<Backend, Admission>();
   readonly #announcement = new AbortController();
+  readonly #tasks = new WaitGroup();
+  readonly #currentTask = new AsyncContext<{ running: boolean }>();
   readonly #shutdown = new AbortController();
   /** A dropped handle is reported, not released: the work under its lock may still be running. */
   readonly #handles = new FinalizationRegistry<Hold>((hold) => {
@@ -84,6 +89,7 @@ export class LockEngine implements LockTelemetrySource {
       pending: new WaitGroup(),
       tracer: undefined,
     };
+    this.claims = new Claims(this.#context);
     for (const [name, store] of stores) {
       const backend = new Backend(name, store, this.events);
       this.#backends.set(name, backend);
@@ -104,6 +110,11 @@ export class LockEngine implements LockTelemetrySource {
   /** Aborts when the engine starts to refuse new calls. */
   get shuttingDown(): AbortSignal {
     return this.#shutdown.signal;
+  }
+
+  /** Whether a call from the current async call chain is refused because of the shutdown. */
+  get refusesCalls(): boolean {
+    return this.shuttingDown.aborted && !this.#isNested();
   }
 
   /** The number of keys that this process holds or waits for. */
@@ -180,6 +191,18 @@ export class LockEngine implements LockTelemetrySource {
       call.deferRelease(() => release().then(() => enforceOnLost(call, holds, result)));
     }
     return result;
+  }
+
+  /** Runs work that holds no lock, but that the shutdown treats like a holder: it waits for it, and lets it take locks. */
+  async runTask<T>(work: () => Promise<T>): Promise<T> {
+    const task = { running: true };
+    this.#tasks.add();
+    try {
+      return await this.#currentTask.run(task, work);
+    } finally {
+      task.running = false;
+      this.#tasks.done();
+    }
   }
 
   /** Acquires the keys of a call for a caller that releases them manually. */
@@ -261,7 +284,8 @@ export class LockEngine implements LockTelemetrySource {
     this.#shutdown.abort(new LockShutdownError());
     for (const admission of this.#admissions.values()) admission.close();
     for (const queue of this.#allQueues()) queue.shutDown(({ isNested }) => !isNested);
-    if (holds.count > 0 && timeout > 0) await waitAtMost(timeout, holds.idle());
+    if (this.#isBusy() && timeout > 0) await waitAtMost(timeout, this.#idle());
+    this.claims.close();
     // An abort listener can release another lock, which a nested waiter then takes by hand-off.
     while (holds.count > 0) for (const hold of this.holds) hold.shutDown();
     for (const queue of this.#allQueues()) queue.shutDown(() => true);
@@ -308,16 +332,28 @@ export class LockEngine implements LockTelemetrySource {
     const { key } = request;
     this.#refuseDuringShutdown(key);
     const ancestor = this.chain.holdOf(backend, key);
-    const waiter = new Waiter(this.#context, { backend, caller, request, ancestor, isNested: this.chain.isLocked });
+    const waiter = new Waiter(this.#context, { backend, caller, request, ancestor, isNested: this.#isNested() });
     const queues = this.#queuesOf(backend);
     queues.get(key)?.checkExpiry();
     (queues.get(key) ?? this.#createQueue(backend, key)).enqueue(waiter);
     return waiter.promise;
   }
 
-  /** A body that already runs under a lock may take the further locks that it needs to finish. */
   #refuseDuringShutdown(key: string | undefined): void {
-    if (this.shuttingDown.aborted && !this.chain.isLocked) throw new LockShutdownError(key);
+    if (this.refusesCalls) throw new LockShutdownError(key);
+  }
+
+  /** A body that already runs under a lock or as a task may take the further locks that it needs to finish. */
+  #isNested(): boolean {
+    return this.chain.isLocked || (this.#tasks.count > 0 && this.#currentTask.get()?.running === true);
+  }
+
+  #isBusy(): boolean {
+    return this.#context.holds.count + this.#tasks.count > 0;
+  }
+
+  async #idle(): Promise<void> {
+    while (this.#isBusy()) await Promise.all([this.#context.holds.idle(), this.#tasks.idle()]);
   }
 
   #createQueue(backend: Backend, key: string): KeyQueue {

@@ -42,6 +42,15 @@ export interface LockEvents {
     readonly led: number;
     readonly lost: boolean;
   };
+  /** A job starts in this process. `scheduledAt`: the time of the claimed tick since the epoch, if there is one. */
+  jobStarted: LockEventAbout & { readonly scheduledAt: number | undefined };
+  /** This process skipped a call of a job. */
+  jobSkipped: LockEventAbout & {
+    readonly scheduledAt: number | undefined;
+    /** `claimed`: `holder` has the tick. `overlap`: `holder` is still running the job. `late`: `maxDelay` has passed. */
+    readonly reason: 'claimed' | 'overlap' | 'late' | 'shutdown';
+    readonly holder?: string | undefined;
+  };
   /** A store was opened. `backend`: what it is, such as `redis`. `description`: its mode and its server. */
   storeOpened: {
     readonly store: string;
@@ -74,6 +83,8 @@ export const LOCK_EVENT_NAMES: readonly LockEventName[] = [
   'releaseFailed',
   'leadershipAcquired',
   'leadershipLost',
+  'jobStarted',
+  'jobSkipped',
   'storeOpened',
   'storeWarning',
 ];

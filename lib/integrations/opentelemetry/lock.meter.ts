@@ -50,6 +50,9 @@ export function meterEvents(source: LockTelemetrySource, meter: Meter, describe:
     // One that the store found lost at its release has been measured as released.
     if (!event.atRelease) record(holds, event.held, attributes, 'lost');
   });
+  const jobCalls = counter('distributed_lock.job.calls');
+  source.on('jobStarted', (job) => jobCalls.add(1, { ...describe(job), [ATTRIBUTE.outcome]: 'started' }));
+  source.on('jobSkipped', (job) => jobCalls.add(1, { ...describe(job), [ATTRIBUTE.outcome]: job.reason }));
   for (const [event, name] of COUNTED) {
     const calls = counter(name);
     source.on(event, (lock) => calls.add(1, describe(lock)));

@@ -46,6 +46,10 @@ export const LOCK_METRICS = {
     '{release}',
     'Releases without an answer; each is tried again in the background',
   ),
+  'distributed_lock.job.calls': {
+    ...counter('{call}', 'Calls of jobs: started, or the reason why they were skipped'),
+    attributes: ['distributed_lock.outcome'],
+  },
   'distributed_lock.held': level('{lock}', 'Locks that this process holds now'),
   'distributed_lock.waiters': level('{call}', 'Calls of this process that wait for a lock now'),
 };

@@ -1,8 +1,10 @@
 import { Inject, Injectable, Logger, type OnModuleInit } from '@nestjs/common';
 import { DiscoveryService, MetadataScanner } from '@nestjs/core';
+import type { Job } from '../../core/job.js';
 import { LockRuntime } from '../../core/lock.runtime.js';
 import { locksOf } from '../decorators/lock.metadata.js';
 import { KeyClaims, scheduleTrap } from '../jobs/job.checks.js';
+import { isScheduled, observeCronJobs } from '../jobs/job.schedule.js';
 import { decoratedClasses, type DecoratedClass } from './decorated-classes.js';
 
 const logger = new Logger('LockModule');
@@ -11,6 +13,7 @@ const logger = new Logger('LockModule');
 @Injectable()
 export class LockExplorer implements OnModuleInit {
   private readonly claims = new KeyClaims();
+  private needsTicks = false;
 
   constructor(
     @Inject(DiscoveryService) private readonly discovery: DiscoveryService,
@@ -28,6 +31,7 @@ export class LockExplorer implements OnModuleInit {
       throw error;
     }
     this.runtime.backend(undefined, 'LockModule').checkMinHold(this.runtime.defaults, 'LockModule');
+    if (this.needsTicks) observeCronJobs(this.discovery, this.runtime.jobs);
     this.lookForOthers();
   }
 
@@ -43,10 +47,24 @@ export class LockExplorer implements OnModuleInit {
     );
   }
 
+  private checkJob(job: Job, method: object): void {
+    this.runtime.jobs.check(job);
+    if (job.onOneInstance === undefined) return;
+    this.needsTicks = true;
+    if (isScheduled(method)) return;
+    logger.warn(
+      `@OnOneInstance() on ${job.name} has no @Cron(), @Interval() or @Timeout(), so there is no tick to claim: every call runs, ` +
+        'unless it overlaps another. Move the decorator to the scheduled method, or use LockService.runJob().',
+    );
+  }
+
   private check({ type, election, methods }: DecoratedClass): void {
     if (election !== undefined) this.claims.claim(election.key, `@LeaderElection("${election.key}")`);
     for (const { name, method, job } of methods) {
-      if (job !== undefined) this.claims.claimJob(type, name, job);
+      if (job !== undefined) {
+        this.claims.claimJob(type, name, job);
+        this.checkJob(job, method);
+      }
       for (const lock of locksOf(method)) {
         const { options, place } = lock;
         const resolved = this.runtime.resolve(options, place);

@@ -1,20 +1,21 @@
-import 'reflect-metadata';
 import { LockOptionsError } from '../../core/errors/index.js';
 import type { Job } from '../../core/job.js';
 import type { ResolvedLockOptions } from '../../core/options/index.js';
 import type { LockMetadata } from '../decorators/lock.metadata.js';
-
-/** What `@Cron()`, `@Interval()` and `@Timeout()` of `@nestjs/schedule` leave on a method. */
-const SCHEDULED = 'SCHEDULER_TYPE';
+import { isScheduled } from './job.schedule.js';
 
 /** Which jobs and elections use which keys: two that share one by accident would keep each other from running. */
 export class KeyClaims {
   readonly #users = new Map<string, { readonly by: string; readonly type: unknown; readonly shares: boolean }>();
 
   /** @param type the class that has the job, which may have inherited it */
-  claimJob(type: { readonly name: string }, method: string, { key, leaseKey, givenKey }: Job): void {
+  claimJob(
+    type: { readonly name: string },
+    method: string,
+    { key, claimTemplate, givenKey, onOneInstance }: Job,
+  ): void {
     this.claim(key, `${type.name}.${method}`, { type, shares: givenKey !== undefined });
-    this.claim(leaseKey, `the lease of the job "${key}"`);
+    if (onOneInstance) this.claim(claimTemplate, `${type.name}.${method}`, { type });
   }
 
   /**
@@ -44,7 +45,7 @@ export function scheduleTrap(
   { place }: LockMetadata,
   { wait, minHold }: ResolvedLockOptions,
 ): string | undefined {
-  if (!Reflect.hasOwnMetadata(SCHEDULED, method) || minHold > 0) return undefined;
+  if (!isScheduled(method) || minHold > 0) return undefined;
   const why =
     wait > 0
       ? 'each instance waits for its turn, then runs the job again'

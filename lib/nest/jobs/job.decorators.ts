@@ -1,33 +1,36 @@
-import { Job, readJobOptions, type JobKind, type JobOptions } from '../../core/job.js';
-import { optionError } from '../../core/options/index.js';
+import { Job, type JobKind, type OnOneInstanceOptions, type WithoutOverlappingOptions } from '../../core/job.js';
 import { BodyProbe } from '../decorators/body-probe.js';
 import { decoratedMethod, refuseBareUse } from '../decorators/check-use.js';
 import { injectService, keepIdentity } from '../decorators/distributed-lock.decorator.js';
 import { runtimeOf, type Method } from '../decorators/locked-method.js';
+import { currentTick } from './job.schedule.js';
 
 /**
- * Runs a job on one instance of the application: the first whose tick comes takes the job and keeps it while it lives. On all others the
- * call is skipped and resolves to `undefined`. After a clean shutdown another instance takes over at its next tick, after a crash when `ttl` is
- * over. Inside, `locks.current()` is the job's lease, with its signal and its fencing token.
+ * Starts each tick of a scheduled method on one instance: the first that claims it in the store. On the others, the call resolves to
+ * `undefined`. If an instance dies after its claim, that run is lost.
  *
- * For `@Cron()`, `@Interval()` and `@Timeout()`, above or below them, and for any other method. It does not keep a run from overlapping the
- * one before: add {@link WithoutOverlapping}.
+ * - `@Cron()`: one run per scheduled time. A direct call claims no tick, and behaves as with {@link WithoutOverlapping}.
+ * - `@Interval()`: at most one run per period, counted from the epoch.
+ * - `@Timeout()`: at most one run within `maxDelay + maxClockSkew`.
  *
- * @param options a text alone is the key
- * @throws LockOptionsError, LockKeyError when the class is defined
+ * The order of the decorators does not matter. A tick holds no lock and can overlap the previous one, unless you add
+ * {@link WithoutOverlapping}.
+ *
+ * @param options the options, or only the key
+ * @throws LockOptionsError, LockKeyError when the class is defined or the application starts
  */
-export function OnOneInstance(options: JobOptions | string = {}): MethodDecorator {
+export function OnOneInstance(options: OnOneInstanceOptions | string = {}): MethodDecorator {
   return jobDecorator('onOneInstance', '@OnOneInstance()', options);
 }
 
 /**
- * Runs a job one at a time, on whichever instance: a call that comes during a run is skipped and resolves to `undefined`. What must not run
- * beside the job takes the same lock: `locks.withLock(key, …)`. Inside, `locks.current()` is the run's lock.
+ * Allows one run of a job at a time, across all instances. A call during a run resolves to `undefined`, emits `jobSkipped` and logs a
+ * warning. A run holds the lock of the job's key, which is `locks.current()` in the method.
  *
- * @param options a text alone is the key
- * @throws LockOptionsError, LockKeyError when the class is defined
+ * @param options the options, or only the key
+ * @throws LockOptionsError, LockKeyError when the class is defined or the application starts
  */
-export function WithoutOverlapping(options: JobOptions | string = {}): MethodDecorator {
+export function WithoutOverlapping(options: WithoutOverlappingOptions | string = {}): MethodDecorator {
   return jobDecorator('withoutOverlapping', '@WithoutOverlapping()', options);
 }
 
@@ -37,21 +40,16 @@ function jobDecorator(kind: JobKind, use: string, given: unknown): MethodDecorat
     const method = decoratedMethod(use, target, name, descriptor);
     const job = Job.of(method) ?? new Job(`${target.constructor.name}.${String(name)}`);
     const place = `${use} on ${job.name}`;
-    const options = readJobOptions(given, place);
-    if (job[kind] !== undefined) throw optionError(place, 'the method has this decorator twice');
-    const other = job.onOneInstance ?? job.withoutOverlapping;
-    for (const name of ['key', 'store'] as const) {
-      const [here, there] = [options[name], other?.[name]];
-      if (here !== undefined && there !== undefined && here !== there) {
-        throw optionError(place, `its ${name} is "${here}", but the other decorator of the method says "${there}"`);
-      }
-    }
-    job[kind] = options;
+    job.configure(kind, given, place);
     // The other decorator has wrapped the method already.
     if (Job.of(method) !== undefined) return;
     const body = BodyProbe.attach(method);
     const wrapped: Method = async function (...args) {
-      return runtimeOf(this, place).jobs.run(job, () => body.apply(this, args));
+      const { jobs } = runtimeOf(this, place);
+      // The schedule is on the outermost wrapper, which may be that of another decorator.
+      const outermost = Reflect.get(Object.getPrototypeOf(this) as object, name) as Method;
+      const tick = job.onOneInstance && currentTick(outermost, jobs);
+      return jobs.run(job, tick, () => body.apply(this, args));
     };
     (descriptor as PropertyDescriptor).value = keepIdentity(wrapped, method);
     job.markOn(wrapped);

@@ -70,6 +70,17 @@ export function logLockEvents(
   events.on('contended', ({ key, waited, holder }) => {
     logger.debug(`"${key}" was not locked within ${Math.round(waited)} ms: ${holder ?? 'another owner'} holds it`);
   });
+  events.on('jobSkipped', ({ key, template, reason, holder = 'another instance' }) => {
+    const explanation = {
+      claimed: `${holder} has claimed this tick`,
+      shutdown: 'the application is shutting down',
+      overlap: `a run is still in progress on ${holder}. If runs can hang, set maxHold`,
+      late: 'this instance reached the tick more than maxDelay after its scheduled time',
+    }[reason];
+    const line = `Skipped the job "${key}": ${explanation}.`;
+    if (reason === 'claimed' || reason === 'shutdown') logger.debug(line);
+    else warn(`${reason} of ${template ?? 'no template'}`, () => line);
+  });
   events.on('storeWarning', ({ store, warning }) => logger.warn(`The store "${store}": ${warning}`));
   events.onError = (error, event) => {
     const what = event === 'tracer' ? 'The telemetry of locks' : `A listener of the lock event "${event}"`;

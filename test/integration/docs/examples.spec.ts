@@ -33,6 +33,7 @@ const NOT_HERE: Readonly<Record<string, string>> = {
   'docs/testing.md': 'test/e2e/testing.spec.ts',
   'docs/transactions.md': 'test/integration/transaction',
   'docs/stores': 'test/integration/stores and test/integration/pools: they have clients of all kinds',
+  runJob: 'test/e2e/jobs.spec.ts',
   fencedRow: 'test/integration/docs/sql.spec.ts',
   '@nestjs/locks': 'test/integration/nestjs-locks: the package cannot be installed',
   '@nestjs/idempotency': 'the same',

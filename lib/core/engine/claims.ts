@@ -1,0 +1,96 @@
+import { sleep } from '../../utils/clock.js';
+import { jitter } from '../../utils/jitter.js';
+import { EXCLUSIVE, type AcquireRequest, type StoreHold, type Timer } from '../contract/index.js';
+import { LockShutdownError, LockUnavailableError } from '../errors/index.js';
+import type { Backend } from './backend.js';
+import { checkAcquired, inspected } from './check-answers.js';
+import type { EngineContext } from './engine.context.js';
+import { ownerToken } from './owner-token.js';
+
+const FIRST_RETRY_MS = 50;
+const MAX_RETRY_MS = 1_000;
+
+export interface ClaimRequest {
+  readonly key: string;
+  readonly template: string | undefined;
+  /** How long the store keeps the claim, in ms. */
+  readonly ttl: number;
+  /** Whether it is too late to retry. */
+  readonly isOverdue: () => boolean;
+}
+
+export type ClaimResult = { readonly won: true } | { readonly won: false; readonly holder: string | undefined };
+
+/**
+ * Decides which process was the first to request a key. Unlike a lock, a claim is neither renewed nor released at shutdown.
+ *
+ * The losers do not come back, so a request with an unknown outcome is repeated with the same owner token instead of being withdrawn.
+ */
+export class Claims {
+  readonly #expiries = new Set<Timer>();
+  #closed = false;
+
+  constructor(private readonly context: EngineContext) {}
+
+  /** @throws LockUnavailableError if the store fails until the claim is overdue; LockShutdownError if the engine closes first */
+  async claim(backend: Backend, { key, template, ttl, isOverdue }: ClaimRequest): Promise<ClaimResult> {
+    const { clock, label, cleaner, events } = this.context;
+    const startedAt = clock.now();
+    const owner = ownerToken();
+    const { signal } = new AbortController();
+    const request = { key, owner, label, ttl, signal, mode: EXCLUSIVE, wait: false, onStatus: () => undefined };
+
+    for (let failures = 0; !this.#closed; failures += 1) {
+      try {
+        return await this.#attempt(backend, request);
+      } catch (cause) {
+        if (cause instanceof LockShutdownError) throw cause;
+        const { retryable = true } = Object(cause) as { retryable?: boolean };
+        if (!retryable || isOverdue()) {
+          cleaner.abandon(backend, key, owner, ttl);
+          events.emit('unavailable', { key, template, store: backend.name, waited: clock.now() - startedAt, cause });
+          throw new LockUnavailableError(`Could not claim "${key}": ${backend.failure(cause)}`, {
+            key,
+            cause,
+            retryable,
+          });
+        }
+      }
+      await sleep(clock, jitter(Math.min(FIRST_RETRY_MS * 2 ** failures, MAX_RETRY_MS)));
+    }
+    throw new LockShutdownError(key);
+  }
+
+  /** Leaves the claims to expire in their stores. */
+  close(): void {
+    this.#closed = true;
+    for (const timer of this.#expiries) timer.cancel();
+    this.#expiries.clear();
+  }
+
+  async #attempt(backend: Backend, request: AcquireRequest): Promise<ClaimResult> {
+    const { store } = backend;
+    if (!backend.isOpen) await backend.open();
+    const result = checkAcquired(store, request, await store.acquire(request));
+    if (this.#closed) throw new LockShutdownError(request.key);
+    if (result.acquired) {
+      this.#expireAfter(request.ttl, backend, result.hold);
+      return { won: true };
+    }
+    // A refusal does not prove that there is a winner: the rival may have withdrawn, for example with too few votes of a quorum.
+    const winner = await inspected(store, request.key);
+    if (winner === undefined || winner.owner === request.owner) {
+      throw new Error('it refused a key that no other owner holds');
+    }
+    return { won: false, holder: winner.label };
+  }
+
+  /** A session would keep the key forever, and a lease store may keep state for it in this process. */
+  #expireAfter(ttl: number, backend: Backend, hold: StoreHold): void {
+    const timer = this.context.clock.after(ttl, () => {
+      this.#expiries.delete(timer);
+      hold.release().catch(() => this.context.cleaner.abandon(backend, hold.key, hold.owner, ttl));
+    });
+    this.#expiries.add(timer);
+  }
+}

@@ -1,0 +1,64 @@
+/** One scheduled run of a job. */
+export interface Tick {
+  /** The same on every instance. */
+  readonly id: string;
+  /** When the tick becomes due, in ms since the epoch. */
+  readonly time: number;
+  /** How long after `time` a timer that is on schedule can fire, in ms. */
+  readonly window: number;
+}
+
+/** A `CronJob` of the `cron` package, which `@nestjs/schedule` uses. */
+export interface CronJobLike {
+  readonly cronTime: object;
+  lastDate(): Date | null | undefined;
+}
+
+/** Luxon's `DateTime`. */
+interface ZonedTime {
+  toMillis(): number;
+  plus(ms: number): ZonedTime;
+}
+
+interface CronTime {
+  readonly source: string | ZonedTime;
+  sendAt(): ZonedTime;
+  getNextDateFrom(start: ZonedTime): ZonedTime;
+}
+
+const CRON_RESOLUTION_MS = 1_000;
+
+export function tickAt(time: number): Tick {
+  return { id: String(time), time, window: 0 };
+}
+
+/** Each instance's interval starts with its process, so they agree on periods that count from the epoch. */
+export function intervalTick(now: number, period: number): Tick {
+  return { ...tickAt(now - (now % period)), window: period };
+}
+
+/** A timeout has no time in common between instances, so all of them compete for one claim. */
+export function startupTick(now: number): Tick {
+  return { id: 'startup', time: now, window: 0 };
+}
+
+/**
+ * Returns the last scheduled time at or before `firedAt`. `cron` can fire late, but not early: it checks the wall clock and sets its timer
+ * again.
+ */
+export function cronTick(job: CronJobLike, firedAt: Date): Tick {
+  const schedule = job.cronTime as CronTime;
+  if (typeof schedule.source !== 'string') return tickAt(schedule.source.toMillis());
+  // Times derived from this one have the job's time zone or UTC offset.
+  const upcoming = schedule.sendAt();
+  const nextAfter = (time: number): number =>
+    schedule.getNextDateFrom(upcoming.plus(time - upcoming.toMillis())).toMillis();
+
+  // `cron` only searches forward.
+  const now = firedAt.getTime();
+  let lookBack = CRON_RESOLUTION_MS;
+  while (nextAfter(now - lookBack) > now) lookBack *= 2;
+  let last = nextAfter(now - lookBack);
+  for (let next = nextAfter(last); last < next && next <= now; next = nextAfter(last)) last = next;
+  return tickAt(last);
+}
