@@ -32,6 +32,13 @@ describe('the simulation', () => {
     });
   });
 
+  it('neither misses nor repeats any of 10,000 ticks of a job', () => {
+    expect(simulate('--workload', 'jobs', '--seeds', '400')).toMatchObject({
+      status: 0,
+      stdout: '400 of 400 seeds passed.\n',
+    });
+  });
+
   it('does not revive a lease whose renewal is confirmed just as it expires', () => {
     expect(simulate('--seed', '85493')).toMatchObject({ status: 0 });
   });

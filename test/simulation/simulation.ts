@@ -5,6 +5,7 @@ import { Timeline } from './model/timeline.js';
 import { World } from './model/world.js';
 import { idempotencyWorkloads } from './workloads/idempotency/index.js';
 import { leaderWorkloads } from './workloads/leaders/index.js';
+import { jobWorkloads } from './workloads/jobs/index.js';
 import { lockWorkloads } from './workloads/locks/index.js';
 import { findViolation, type Violation, type Workload } from './workloads/workload.js';
 
@@ -12,6 +13,7 @@ import { findViolation, type Violation, type Workload } from './workloads/worklo
 export const WORKLOADS: Readonly<Record<string, fc.Arbitrary<Workload>>> = {
   locks: lockWorkloads,
   leaders: leaderWorkloads,
+  jobs: jobWorkloads,
   idempotency: idempotencyWorkloads,
 };
 
@@ -59,7 +61,8 @@ export async function shrink(workloads: fc.Arbitrary<Workload>, seed: number, fa
   return smallest;
 }
 
-async function run({ environment, workload }: Scenario): Promise<Result> {
+async function run({ environment: drawn, workload }: Scenario): Promise<Result> {
+  const environment = workload.restrict?.(drawn) ?? drawn;
   const timeline = new Timeline(environment.noise);
   let violation: Violation | undefined;
   const onError = (error: unknown): void => {

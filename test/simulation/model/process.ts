@@ -22,6 +22,8 @@ export class Process {
   #idempotency: IdempotencyRuntime | undefined;
   #closed: Promise<void> | undefined;
   shutdownAt = Infinity;
+  /** The error of the wall clock, in ms. */
+  clockOffset = 0;
 
   constructor(
     readonly host: Host,
@@ -31,8 +33,14 @@ export class Process {
     this.store = new StoreClient(host, server, environment);
     const stores = new Map([['default', this.store]]);
     this.#engine = new LockEngine({ stores, label: host.name, handOff: environment.handOff, clock: host });
-    this.#runtime = new LockRuntime(this.#engine, { ...DEFAULT_LOCK_OPTIONS, store: 'default' });
+    this.#runtime = new LockRuntime(this.#engine, { ...DEFAULT_LOCK_OPTIONS, store: 'default' }, () =>
+      this.wallClock(),
+    );
     this.locks = new LockService(this.#runtime);
+  }
+
+  wallClock(): number {
+    return this.host.now() + this.clockOffset;
   }
 
   enableIdempotency(options: IdempotencyModuleOptions): void {

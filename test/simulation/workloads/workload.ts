@@ -1,3 +1,4 @@
+import type { Environment } from '../environment.js';
 import type { World } from '../model/world.js';
 
 /** Yields a description of each violation of one invariant. */
@@ -17,7 +18,11 @@ export interface Checker {
 }
 
 /** Starts the tasks of an application with `world.spawn()`. */
-export type Workload = (world: World) => Checker;
+export interface Workload {
+  (world: World): Checker;
+  /** Maps any environment to one that the workload supports. */
+  readonly restrict?: (environment: Environment) => Environment;
+}
 
 /** Checks invariants, given by name, and returns the first violation. */
 export function findViolation<Subject>(

@@ -1,27 +1,31 @@
+import type { StoreLocation } from './fault-worker.config.js';
 import { WorkerProcess } from './worker-process.js';
 
 export interface JobWorkerConfig {
-  readonly redis: string;
+  readonly location: StoreLocation;
+  /** The file to which all workers append one {@link JobCall} per line. */
+  readonly log: string;
+  /** The error of the worker's wall clock, in ms. */
+  readonly skew: number;
 }
 
-/** One run of the job, as all processes write it to the same list in Redis. */
-export interface JobRun {
-  /** The second for which it ran. */
-  readonly tick: number;
+export interface JobCall {
   readonly pid: number;
-  /** When it began, by the host's clock. */
-  readonly at: number;
+  readonly tick: number;
+  /** `ran`, or the reason for skipping. */
+  readonly outcome: string;
 }
 
-export const JOB_RUNS = 'job-runs';
-/** ms */
-export const JOB_TTL = 3_000;
-
-/** A process with the job, seen from the test that started it. */
+/** A process that schedules a job every second. */
 export class JobWorker extends WorkerProcess {
   static async start(config: JobWorkerConfig): Promise<JobWorker> {
     const worker = new JobWorker(this.spawn('job-worker.ts', config));
     await worker.ready();
     return worker;
+  }
+
+  async killBetweenRuns(): Promise<void> {
+    await this.call('stopSchedule');
+    await this.kill();
   }
 }

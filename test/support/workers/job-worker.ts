@@ -1,44 +1,54 @@
-// One of several processes with the same job, which one of them has.
+// One of several processes that schedule the same job.
 import 'reflect-metadata';
 import { Inject, Injectable, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
-import { Cron, CronExpression, ScheduleModule } from '@nestjs/schedule';
-import { Redis } from 'ioredis';
-import { setTimeout as sleep } from 'node:timers/promises';
-import { LockModule, LockService, OnOneInstance, WithoutOverlapping } from '../../../lib/index.js';
+import { Cron, CronExpression, ScheduleModule, SchedulerRegistry } from '@nestjs/schedule';
+import { appendFileSync } from 'node:fs';
+import { LockModule, LockService, OnOneInstance } from '../../../lib/index.js';
+import { postgresStore } from '../../../lib/stores/postgres/index.js';
 import { redisStore } from '../../../lib/stores/redis/index.js';
 import { answerCalls } from './answer-calls.js';
-import { JOB_RUNS, JOB_TTL, type JobRun, type JobWorkerConfig } from './job-worker.process.js';
+import type { JobWorkerConfig } from './job-worker.process.js';
 
-const config = JSON.parse(process.argv[2]!) as JobWorkerConfig;
-const redis = new Redis(config.redis);
+const { location, log, skew } = JSON.parse(process.argv[2]!) as JobWorkerConfig;
+const { redis, postgres } = location as { redis?: string; postgres?: string };
+const store = redis ? redisStore({ url: redis }) : postgresStore({ connection: postgres! });
+
+const trueNow = Date.now;
+Date.now = () => trueNow() + skew;
+globalThis.Date = new Proxy(Date, {
+  construct: (target, args) => Reflect.construct(target, args.length > 0 ? args : [Date.now()]) as Date,
+});
+
+function record(tick: number | undefined, outcome: string): void {
+  appendFileSync(log, `${JSON.stringify({ pid: process.pid, tick, outcome })}\n`);
+}
 
 @Injectable()
 class Reports {
-  @Inject(LockService) private readonly locks!: LockService;
+  private tick: number | undefined;
 
-  @Cron(CronExpression.EVERY_SECOND)
-  @OnOneInstance({ key: 'report', ttl: JOB_TTL })
-  @WithoutOverlapping()
+  constructor(@Inject(LockService) locks: LockService) {
+    locks.on('jobStarted', ({ scheduledAt }) => (this.tick = scheduledAt));
+    locks.on('jobSkipped', ({ scheduledAt, reason }) => record(scheduledAt, reason));
+  }
+
+  // With waitForCompletion, stopping the schedule waits for the call in flight.
+  @Cron(CronExpression.EVERY_SECOND, { name: 'report', waitForCompletion: true })
+  @OnOneInstance('report')
   async report(): Promise<void> {
-    // A timer may fire slightly early, or very late.
-    const run: JobRun = { tick: Math.floor((Date.now() + 20) / 1_000), pid: process.pid, at: Date.now() };
-    await sleep(20);
-    // What was paused in the middle of a run has lost the job.
-    if (this.locks.current()?.held) await redis.rpush(JOB_RUNS, JSON.stringify(run));
+    record(this.tick, 'ran');
   }
 }
 
 @Module({
-  imports: [ScheduleModule.forRoot(), LockModule.forRoot({ store: redisStore({ url: config.redis }) })],
+  imports: [ScheduleModule.forRoot(), LockModule.forRoot({ store, shutdownTimeout: '1m' })],
   providers: [Reports],
 })
 class AppModule {}
 
-const app = await NestFactory.createApplicationContext(AppModule, { logger: false });
+const app = await NestFactory.createApplicationContext(AppModule, { logger: ['error'] });
 answerCalls({
-  async stop() {
-    await app.close();
-    await redis.quit();
-  },
+  stopSchedule: async () => app.get(SchedulerRegistry).getCronJob('report').stop(),
+  stop: () => app.close(),
 });

@@ -1,0 +1,87 @@
+// Three processes with different clocks schedule a job every second. The one that is ahead, and so wins the claims, is suspended, killed
+// and shut down. A stalled scheduler omits ticks, so the test counts those that at least one process has fired.
+import { afterEach, describe, expect, test } from '@jest/globals';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { until } from '../support/time.js';
+import { FAULT_STORES } from '../support/workers/fault-stores.js';
+import { JobWorker, type JobCall } from '../support/workers/job-worker.process.js';
+import { say } from '../support/workers/say.js';
+import { faultDuration } from '../support/workers/seeded-random.js';
+
+const DURATION = faultDuration(0);
+const cleanUps: (() => unknown)[] = [];
+
+afterEach(async () => {
+  for (const cleanUp of cleanUps.splice(0).reverse()) await cleanUp();
+});
+
+describe.each(FAULT_STORES.filter(([name]) => ['redis', 'postgres'].includes(name)))(
+  'a job on %s',
+  (name, startServer) => {
+    test(
+      'starts each tick once through pauses, crashes and deploys',
+      async () => {
+        const server = await startServer();
+        const folder = mkdtempSync(join(tmpdir(), 'jobs-'));
+        cleanUps.push(
+          () => server.stop(),
+          () => rmSync(folder, { recursive: true }),
+        );
+        const log = join(folder, 'calls');
+        writeFileSync(log, '');
+
+        const calls = () =>
+          readFileSync(log, 'utf8')
+            .split('\n')
+            .slice(0, -1)
+            .map((line) => JSON.parse(line) as JobCall);
+        const runs = () => calls().filter(({ outcome }) => outcome === 'ran');
+        const nextRunOn = (...workers: JobWorker[]) => {
+          const seen = runs().length;
+          return until(
+            () =>
+              runs()
+                .slice(seen)
+                .some((run) => workers.some(({ pid }) => pid === run.pid)),
+            60_000,
+          );
+        };
+        const start = async (skew: number) => {
+          const worker = await JobWorker.start({ location: server.location, log, skew });
+          cleanUps.push(() => worker.kill());
+          return worker;
+        };
+
+        const end = performance.now() + DURATION;
+        const slow = await start(-1_000);
+        do {
+          const [fast, exact] = await Promise.all([start(1_000), start(0)]);
+          await nextRunOn(fast);
+          fast.pause();
+          await nextRunOn(exact, slow);
+          fast.resume();
+          await nextRunOn(fast);
+          await fast.killBetweenRuns();
+          await nextRunOn(exact);
+          await exact.stop();
+          await nextRunOn(slow);
+        } while (performance.now() < end);
+        await slow.stop();
+
+        const fired = calls().filter(({ outcome }) => outcome !== 'shutdown');
+        const ticks = [...new Set(fired.map(({ tick }) => tick))].sort();
+        say(`jobs on ${name}: ${ticks.length} ticks, ${runs().length} runs, ${fired.length} calls`);
+        expect(
+          runs()
+            .map(({ tick }) => tick)
+            .sort(),
+        ).toEqual(ticks);
+        expect(ticks.filter((tick) => tick % 1_000 !== 0)).toEqual([]);
+        expect(new Set(fired.map(({ outcome }) => outcome))).toEqual(new Set(['ran', 'claimed']));
+      },
+      DURATION + 180_000,
+    );
+  },
+);
