@@ -129,7 +129,7 @@ it('moves the locks to another store, and leads to the inspector of the applicat
   await page.getByText('Opening redis').waitFor({ state: 'detached' });
   expect(await run(page.locator('#rows tr').nth(2))).toMatchObject({ deadlocked: '0', 'points wrong': '0' });
   const inspector = await browser.open(await demo.inspector());
-  await inspector.locator('#rows tr', { hasText: 'report:owner' }).waitFor();
+  await inspector.locator('#rows tr', { hasText: 'report:tick:' }).first().waitFor();
   // Who opens the page later sees what has run, where they want to be.
   const other = await browser.open(`${demo.url}/#pitfalls`);
   await other.getByRole('button', { name: 'Try it: A bare DEL' }).waitFor();

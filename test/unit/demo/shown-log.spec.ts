@@ -13,7 +13,7 @@ it('a message is shown without what Nest puts before it', () => {
 });
 
 it('locks of the jobs are shown in the scenario of the jobs alone', () => {
-  for (const key of ['import', 'report:owner']) {
+  for (const key of ['import', 'report:tick:1000']) {
     expect(shown(logged(lost(key)), 'flash-sale')).toBeUndefined();
     expect(shown(logged(lost(key)), 'cluster-cron')).toBe(lost(key));
   }

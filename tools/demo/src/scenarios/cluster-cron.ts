@@ -14,22 +14,22 @@ export const clusterCron: Play = {
   title: 'Cluster cron: a job every second, in an application of three instances',
   why: '@Cron knows only its own process. With three instances, the report is sent three times per tick.',
   lesson:
-    '@Cron runs in every instance. @OnOneInstance assigns the job to one of them, with failover. @WithoutOverlapping skips the ticks during a slow run.',
+    '@Cron runs in every instance. @OnOneInstance starts each tick on exactly one of them. @WithoutOverlapping skips the ticks during a slow run.',
   protections: [
     { name: 'plain', title: '@Cron', faultExpected: true },
     { name: 'one-instance', title: '… @OnOneInstance', faultExpected: false },
     { name: 'without-overlapping', title: '… @WithoutOverlapping', faultExpected: false },
-    { name: 'owner-killed', title: 'owner of the job killed', faultExpected: false },
-    { name: 'owner-paused', title: 'owner of the job paused', faultExpected: false },
-    { name: 'owner-stopped', title: 'owner of the job stopped', faultExpected: false },
+    { name: 'owner-killed', title: 'last runner killed', faultExpected: false },
+    { name: 'owner-paused', title: 'last runner paused', faultExpected: false },
+    { name: 'owner-stopped', title: 'last runner stopped', faultExpected: false },
   ],
-  fault: 'extra runs',
+  fault: 'extra or missed runs',
   settings: settings(),
   figures: [
     { name: 'ticks', title: 'ticks' },
     { name: 'runs', title: 'runs' },
     { name: 'atOnce', title: 'at once' },
-    { name: 'handOver', title: 'hand-over', unit: 's' },
+    { name: 'missed', title: 'missed' },
   ],
 
   async play(run, protection) {
@@ -38,24 +38,18 @@ export const clusterCron: Play = {
     // What the page shows while the run goes on is what the table has at its end.
     const period: Period = { from: Date.now(), until: Infinity };
     run.watch({
-      locks: LOCKS[job] ?? [],
+      locks: job === 'import' ? [job] : [],
       data: async () => ({ runs: (await jobRuns(run, job, period)).length }),
     });
-    return takeAway ? handOver(run, job, period, takeAway) : regularTicks(run, job, period);
+    return takeAway ? disturbedTicks(run, job, period, takeAway) : regularTicks(run, job, period);
   },
 };
 
 /** The job behind each protection. All others observe the report. */
 const JOBS: Readonly<Record<string, string>> = { plain: 'plain', 'without-overlapping': 'import' };
 
-const LOCKS: Readonly<Record<string, readonly string[]>> = {
-  report: ['report:owner'],
-  import: ['import'],
-};
-
-/** Whether a text names a lock of the jobs. */
-export const isAboutJobs = (text: string): boolean =>
-  Object.values(LOCKS).some((keys) => keys.some((key) => text.includes(`"${key}"`)));
+/** Whether a log line names one of the jobs or their claims. */
+export const isAboutJobs = (text: string): boolean => /"(import|report(:tick:\d+)?)"/.test(text);
 
 type TakeAway = (cluster: Cluster, owner: string) => Promise<unknown>;
 
@@ -80,38 +74,35 @@ async function regularTicks(run: Run, job: string, period: Period): Promise<Outc
     Object.assign(period, last);
   } else {
     const { started } = await nextRun(run, job);
-    period.from = Math.round(started / TICK) * TICK - TICK / 2;
+    period.from = tickOf(started);
     period.until = period.from + TICKS * TICK;
     await setTimeout(period.until - Date.now(), undefined, { signal: run.signal });
     lastTicks.set(run.cluster, period);
   }
   const runs = await jobRuns(run, job, period);
-  const faults = job === 'import' ? mostAtOnce(runs) - 1 : repeatedTicks(runs);
-  return { figures: { ticks: TICKS, runs: runs.length, atOnce: mostAtOnce(runs) }, faults };
+  // The import skips ticks on purpose.
+  if (job !== 'import') return oneRunPerTick(runs, period);
+  const atOnce = mostAtOnce(runs);
+  return { figures: { ticks: TICKS, runs: runs.length, atOnce }, faults: atOnce - 1 };
 }
 
-/** Takes the instance away that has the job, and waits until another one runs it. */
-async function handOver(run: Run, job: string, period: Period, takeAway: TakeAway): Promise<Outcome> {
+/** Takes out the instance that ran the last tick, and observes the following ticks. */
+async function disturbedTicks(run: Run, job: string, period: Period, takeAway: TakeAway): Promise<Outcome> {
   const { instance: owner, started } = await nextRun(run, job);
-  period.from = started - TICK / 2;
-  const gone = Date.now();
-  run.step(`${owner} owns the job and is taken out`);
+  period.from = tickOf(started);
+  run.step(`${owner} ran the last tick and is taken out`);
   const going = takeAway(run.cluster, owner);
   const next = await nextRun(run, job, owner);
-  run.step(`${next.instance} owns the job now`);
+  run.step(`${next.instance} runs the next tick`);
   await going;
   if (run.cluster.instances.some(({ name }) => name === owner)) {
     run.step(`${owner} wakes up`);
     run.cluster.resume(owner);
     await setTimeout(TICK, undefined, { signal: run.signal });
   }
-  // Whoever runs the same tick too has begun by then.
-  await setTimeout(TICK / 2, undefined, { signal: run.signal });
-  period.until = Date.now();
-  const runs = await jobRuns(run, job, period);
-  const ticks = 1 + Math.floor((period.until - started) / TICK);
-  const figures = { ticks, runs: runs.length, handOver: Math.round((next.started - gone) / 100) / 10 };
-  return { figures, faults: repeatedTicks(runs) };
+  period.until = tickOf(Date.now()) + TICK;
+  await setTimeout(period.until - Date.now(), undefined, { signal: run.signal });
+  return oneRunPerTick(await jobRuns(run, job, period), period);
 }
 
 /** Waits for a run that begins from now on. @param but an instance whose runs do not count */
@@ -137,11 +128,19 @@ async function jobRuns({ db }: Run, job: string, { from, until }: Period): Promi
   return rows.filter(({ started }) => started < until);
 }
 
-/** How often an instance has run a tick that another one has run too. */
-function repeatedTicks(runs: readonly JobRun[]): number {
-  const tickOf = ({ started }: JobRun): number => Math.round(started / 1_000);
-  const byInstance = new Set(runs.map((run) => `${tickOf(run)} ${run.instance}`));
-  return byInstance.size - new Set(runs.map(tickOf)).size;
+function tickOf(time: number): number {
+  return time - (time % TICK);
+}
+
+/** Counts each tick without a run, and each further run of a tick, as a fault. */
+export function oneRunPerTick(runs: readonly JobRun[], { from, until }: Period): Outcome {
+  const ticks = (until - from) / TICK;
+  const served = new Set(runs.map(({ started }) => tickOf(started))).size;
+  const missed = ticks - served;
+  return {
+    figures: { ticks, runs: runs.length, atOnce: mostAtOnce(runs), missed },
+    faults: missed + runs.length - served,
+  };
 }
 
 /** How many runs went on at the same time, at the most. */
