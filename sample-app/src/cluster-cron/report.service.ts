@@ -9,7 +9,7 @@ import { JobRunRepository } from './job-run.repository.js';
 export class ReportService {
   constructor(private readonly runs: JobRunRepository) {}
 
-  /** Runs on the instance that owns the job. If that instance stops, another one takes over. */
+  /** Runs once per tick, on the first instance that claims it. */
   @Cron(CronExpression.EVERY_SECOND)
   @OnOneInstance('report')
   async sendReport(): Promise<void> {
