@@ -51,16 +51,12 @@ const JOBS: Readonly<Record<string, string>> = { plain: 'plain', 'without-overla
 /** Whether a log line names one of the jobs or their claims. */
 export const isAboutJobs = (text: string): boolean => /"(import|report(:tick:\d+)?)"/.test(text);
 
-type TakeAway = (cluster: Cluster, owner: string) => Promise<unknown>;
+type TakeAway = (cluster: Cluster, owner: string) => unknown;
 
 // A new instance starts for one that has ended, as an orchestrator would do it.
 const TAKE_AWAY: Readonly<Record<string, TakeAway>> = {
   'owner-killed': (cluster, owner) => cluster.kill(owner).then(() => cluster.start()),
-  'owner-paused': async (cluster, owner) => {
-    // It writes when a tick begins, and whoever is paused at a write keeps an SQLite file locked for all others.
-    await setTimeout(TICK / 5);
-    cluster.pause(owner);
-  },
+  'owner-paused': (cluster, owner) => cluster.pause(owner),
   'owner-stopped': (cluster, owner) => cluster.stop(owner).then(() => cluster.start()),
 };
 
@@ -91,6 +87,8 @@ async function disturbedTicks(run: Run, job: string, period: Period, takeAway: T
   const { instance: owner, started } = await nextRun(run, job);
   period.from = tickOf(started);
   run.step(`${owner} ran the last tick and is taken out`);
+  // The run has ended by then. A process that is paused during a write would keep an SQLite file locked.
+  await setTimeout(TICK / 5, undefined, { signal: run.signal });
   const going = takeAway(run.cluster, owner);
   const next = await nextRun(run, job, owner);
   run.step(`${next.instance} runs the next tick`);
