@@ -85,6 +85,7 @@ describe('what users get', () => {
       'list',
       'on',
       'options',
+      'runJob',
       'stores',
       'tryAcquire',
       'withLock',
