@@ -53,7 +53,7 @@ export class JobRunner {
     const { engine } = this.runtime;
     const backend = this.check(job);
     const about: LockEventAbout = { key: job.key, store: backend.name, template: job.template };
-    const skip = (why: Skip): undefined => {
+    const skip = (why: Skip): T | undefined => {
       engine.events.emit('jobSkipped', { ...about, scheduledAt: tick?.time, ...why });
       return undefined;
     };
@@ -71,7 +71,7 @@ export class JobRunner {
         if (refusal !== undefined) return skip(refusal);
         if (job.withoutOverlapping === undefined) return start();
       }
-      const onContended = ({ holder }: ContendedInfo): undefined => skip({ reason: 'overlap', holder });
+      const onContended = ({ holder }: ContendedInfo) => skip({ reason: 'overlap', holder });
       return this.runtime.withLock(job.key, { ...lockOptions(job), onContended }, start);
     });
   }

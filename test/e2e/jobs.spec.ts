@@ -300,7 +300,7 @@ describe('LockService.runJob()', () => {
     const service = (await instance('a', [])).get(LockService);
     const run = () => service.runJob('job', { tick: new Date(START) }, () => Promise.reject(new Error('no paper')));
     await expect(run()).rejects.toThrow('no paper');
-    expect(await run()).toBeUndefined();
+    await expect(run()).resolves.toBeUndefined();
   });
 
   it('fails if an outage outlasts maxDelay', async () => {
