@@ -10,7 +10,7 @@ export class ReportService {
   constructor(private readonly runs: JobRunRepository) {}
 
   /** Runs once per tick, on the first instance that claims it. */
-  @Cron(CronExpression.EVERY_SECOND)
+  @Cron(CronExpression.EVERY_SECOND, { name: 'report' })
   @OnOneInstance('report')
   async sendReport(): Promise<void> {
     await this.runs.record('report', () => setTimeout(20));

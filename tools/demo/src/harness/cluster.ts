@@ -6,9 +6,21 @@ import type { DemoEvent, Instance, InstanceState } from './demo.contract.js';
 
 const START_LIMIT = 120_000;
 const STOP_LIMIT = 10_000;
+const MAX_TICK_REPORTS = 10_000;
+
+/** The cron timer of a job has fired on an instance, or has led to a run. */
+export interface TickReport {
+  readonly type: 'timer' | 'run';
+  readonly job: string;
+  readonly instance: string;
+  /** When the timer fired, in ms since the epoch. */
+  readonly firedAt: number;
+}
 
 /** Instances of the application, all behind one port: `node:cluster` gives each connection to an instance that is free. */
 export class Cluster {
+  /** The most recent reports of all instances. */
+  readonly tickReports: TickReport[] = [];
   readonly #workers = new Map<string, { readonly worker: Worker; state: InstanceState }>();
   #started = 0;
   #port: number | undefined;
@@ -41,6 +53,9 @@ export class Cluster {
     this.#workers.set(name, { worker, state: 'starting' });
     this.#became(name, 'starting');
     worker.once('exit', () => this.#ended(name));
+    worker.on('message', (report: Omit<TickReport, 'instance'>) => {
+      if (this.tickReports.push({ ...report, instance: name }) > MAX_TICK_REPORTS) this.tickReports.shift();
+    });
     for (const output of [worker.process.stdout!, worker.process.stderr!]) {
       createInterface({ input: output }).on('line', (text) => this.report({ type: 'log', instance: name, text }));
     }

@@ -8,7 +8,7 @@ export class FlawedReportService {
   constructor(private readonly runs: JobRunRepository) {}
 
   /** Sends the report from every instance. */
-  @Cron(CronExpression.EVERY_SECOND)
+  @Cron(CronExpression.EVERY_SECOND, { name: 'plain' })
   async sendEverywhere(): Promise<void> {
     await this.runs.record('plain', () => setTimeout(20));
   }

@@ -1,12 +1,15 @@
 // One process of the demo's cluster: the sample application, its flawed counterparts, and the hooks of the harness.
 import { ConsoleLogger } from '@nestjs/common';
+import { SchedulerRegistry } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
 import type { NextFunction, Request, Response } from 'express';
 import { AppModule } from '../../../../sample-app/src/app.module.js';
+import { JobRunRepository } from '../../../../sample-app/src/cluster-cron/job-run.repository.js';
 import { LockConfigService } from '../../../../sample-app/src/locks/lock-config.service.js';
 import { PartnerService } from '../../../../sample-app/src/points/partner.service.js';
 import { FlawedModule } from './flawed.module.js';
 import { lockOptions } from './lock.options.js';
+import { reportTimers, TickReportingRepository } from './tick-reporting.repository.js';
 
 const { INSTANCE, LOCKS, PARTNER_URL } = process.env as Record<'INSTANCE' | 'LOCKS' | 'PARTNER_URL', string>;
 
@@ -23,6 +26,8 @@ const moduleRef = await Test.createTestingModule({ imports: [AppModule, FlawedMo
   .useValue({ createLockOptions: () => lockOptions(LOCKS, INSTANCE) })
   .overrideProvider(PartnerService)
   .useValue(partner)
+  .overrideProvider(JobRunRepository)
+  .useClass(TickReportingRepository)
   .compile();
 
 const app = moduleRef.createNestApplication();
@@ -31,4 +36,6 @@ app.use((_request: Request, response: Response, next: NextFunction) => {
   response.setHeader('X-Instance', INSTANCE);
   next();
 });
+await app.init();
+reportTimers(app.get(SchedulerRegistry));
 await app.listen(0, '127.0.0.1');

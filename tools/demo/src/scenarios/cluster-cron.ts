@@ -1,13 +1,15 @@
 import { sql } from 'kysely';
 import { setTimeout } from 'node:timers/promises';
 import type { JobRun } from '../../../../sample-app/src/cluster-cron/job-run.repository.js';
-import type { Cluster } from '../harness/cluster.js';
+import type { Cluster, TickReport } from '../harness/cluster.js';
 import { settings } from '../instance/lock.options.js';
 import type { Outcome, Play, Run } from '../harness/play.js';
 
 /** In ms. */
 const TICK = 1_000;
 const TICKS = 3;
+/** How long a run may be outstanding before its tick counts as missed, in ms. */
+const RUN_TIMEOUT = 15_000;
 
 export const clusterCron: Play = {
   name: 'cluster-cron',
@@ -39,7 +41,7 @@ export const clusterCron: Play = {
     const period: Period = { from: Date.now(), until: Infinity };
     run.watch({
       locks: job === 'import' ? [job] : [],
-      data: async () => ({ runs: (await jobRuns(run, job, period)).length }),
+      data: () => Promise.resolve({ runs: countTicks(reportsOf(run, job, period)).runs }),
     });
     return takeAway ? disturbedTicks(run, job, period, takeAway) : regularTicks(run, job, period);
   },
@@ -75,20 +77,18 @@ async function regularTicks(run: Run, job: string, period: Period): Promise<Outc
     await setTimeout(period.until - Date.now(), undefined, { signal: run.signal });
     lastTicks.set(run.cluster, period);
   }
-  const runs = await jobRuns(run, job, period);
   // The import skips ticks on purpose.
-  if (job !== 'import') return oneRunPerTick(runs, period);
-  const atOnce = mostAtOnce(runs);
-  return { figures: { ticks: TICKS, runs: runs.length, atOnce }, faults: atOnce - 1 };
+  if (job !== 'import') return oneRunPerTick(run, job, period);
+  const atOnce = mostAtOnce(await jobRuns(run, job, period));
+  const { runs } = countTicks(reportsOf(run, job, period));
+  return { figures: { ticks: TICKS, runs, atOnce }, faults: Math.max(0, atOnce - 1) };
 }
 
 /** Takes out the instance that ran the last tick, and observes the following ticks. */
 async function disturbedTicks(run: Run, job: string, period: Period, takeAway: TakeAway): Promise<Outcome> {
-  const { instance: owner, started } = await nextRun(run, job);
+  const { instance: owner, started } = await betweenRuns(run, job);
   period.from = tickOf(started);
   run.step(`${owner} ran the last tick and is taken out`);
-  // The run has ended by then. A process that is paused during a write would keep an SQLite file locked.
-  await setTimeout(TICK / 5, undefined, { signal: run.signal });
   const going = takeAway(run.cluster, owner);
   const next = await nextRun(run, job, owner);
   run.step(`${next.instance} runs the next tick`);
@@ -100,7 +100,22 @@ async function disturbedTicks(run: Run, job: string, period: Period, takeAway: T
   }
   period.until = tickOf(Date.now()) + TICK;
   await setTimeout(period.until - Date.now(), undefined, { signal: run.signal });
-  return oneRunPerTick(await jobRuns(run, job, period), period);
+  return oneRunPerTick(run, job, period, owner);
+}
+
+/**
+ * Waits until the run of the current tick has ended and the next tick is not imminent, and returns that run. A process that is killed after
+ * its claim loses the run, and one that is paused during a write keeps an SQLite file locked.
+ */
+async function betweenRuns(run: Run, job: string): Promise<JobRun> {
+  for (;;) {
+    const from = tickOf((await nextRun(run, job)).started);
+    await setTimeout(TICK / 5, undefined, { signal: run.signal });
+    const period = { from, until: Infinity };
+    const last = (await jobRuns(run, job, period)).at(-1);
+    const isServed = countTicks(reportsOf(run, job, period)).runs > 0;
+    if (last?.ended && isServed && Date.now() < from + 0.8 * TICK) return last;
+  }
 }
 
 /** Waits for a run that begins from now on. @param but an instance whose runs do not count */
@@ -130,14 +145,37 @@ function tickOf(time: number): number {
   return time - (time % TICK);
 }
 
+function reportsOf({ cluster }: Run, job: string, { from, until }: Period): TickReport[] {
+  return cluster.tickReports.filter((each) => each.job === job && each.firedAt >= from && each.firedAt < until);
+}
+
+/**
+ * Assigns each run to the tick of its timer. A second in which no timer fired, because the whole machine stalled, is not a tick.
+ *
+ * @param takenOut an instance that may have ended between its timer and its claim
+ */
+export function countTicks(
+  reports: readonly TickReport[],
+  takenOut?: string,
+): { ticks: number; runs: number; extra: number; missed: number[] } {
+  const runs = reports.filter(({ type }) => type === 'run').map(({ firedAt }) => tickOf(firedAt));
+  const served = new Set(runs);
+  const due = new Set(reports.filter(({ instance }) => instance !== takenOut).map(({ firedAt }) => tickOf(firedAt)));
+  const missed = [...due].filter((tick) => !served.has(tick));
+  return { ticks: served.size + missed.length, runs: runs.length, extra: runs.length - served.size, missed };
+}
+
 /** Counts each tick without a run, and each further run of a tick, as a fault. */
-export function oneRunPerTick(runs: readonly JobRun[], { from, until }: Period): Outcome {
-  const ticks = (until - from) / TICK;
-  const served = new Set(runs.map(({ started }) => tickOf(started))).size;
-  const missed = ticks - served;
+async function oneRunPerTick(run: Run, job: string, period: Period, takenOut?: string): Promise<Outcome> {
+  const count = (): ReturnType<typeof countTicks> => countTicks(reportsOf(run, job, period), takenOut);
+  const deadline = Date.now() + RUN_TIMEOUT;
+  while (count().missed.length > 0 && Date.now() < deadline) await setTimeout(20, undefined, { signal: run.signal });
+  const atOnce = mostAtOnce(await jobRuns(run, job, period));
+  const { ticks, runs, extra, missed } = count();
   return {
-    figures: { ticks, runs: runs.length, atOnce: mostAtOnce(runs), missed },
-    faults: missed + runs.length - served,
+    figures: { ticks, runs, atOnce, missed: missed.length },
+    faults: missed.length + extra,
+    problems: ticks === 0 ? ['no tick was observed'] : [],
   };
 }
 
