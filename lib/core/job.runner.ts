@@ -10,8 +10,8 @@ type Skip = Pick<LockEvents['jobSkipped'], 'reason' | 'holder'>;
 
 /** Runs the jobs of one application: claims the tick, takes the lock against overlap, and reports the outcome. */
 export class JobRunner {
-  /** The tick for which the scheduler has started the current async call chain. */
-  readonly trigger = new AsyncContext<Tick | undefined>();
+  /** Returns the tick for which the scheduler has started the current async call chain. */
+  readonly trigger = new AsyncContext<(() => Tick) | undefined>();
   readonly #warned = new Set<Backend>();
 
   /** @param wallClock returns ms since the epoch, as the scheduler sees them */
@@ -59,8 +59,8 @@ export class JobRunner {
     };
     const start = (): T | Promise<T> => {
       engine.events.emit('jobStarted', { ...about, scheduledAt: tick?.time });
-      // If the body calls another job, that is a direct call.
-      return this.trigger.run(undefined, body);
+      // Only this instance runs the body of a claimed tick, so the jobs that it calls need no claim.
+      return tick === undefined ? body() : this.trigger.run(undefined, body);
     };
     if (engine.refusesCalls) return skip({ reason: 'shutdown' });
 

@@ -32,6 +32,11 @@ export function tickAt(time: number): Tick {
   return { id: String(time), time, window: 0 };
 }
 
+/** Returns the tick of a cron job whose schedule is unknown, and which is less than a second late. */
+export function punctualTick(now: number): Tick {
+  return tickAt(now - (now % CRON_RESOLUTION_MS));
+}
+
 /** Each instance's interval starts with its process, so they agree on periods that count from the epoch. */
 export function intervalTick(now: number, period: number): Tick {
   return { ...tickAt(now - (now % period)), window: period };
@@ -46,7 +51,7 @@ export function startupTick(now: number): Tick {
  * Returns the last scheduled time at or before `firedAt`. `cron` can fire late, but not early: it checks the wall clock and sets its timer
  * again.
  */
-export function cronTick(job: CronJobLike, firedAt: Date): Tick {
+export function cronTick(job: Pick<CronJobLike, 'cronTime'>, firedAt: Date): Tick {
   const schedule = job.cronTime as CronTime;
   if (typeof schedule.source !== 'string') return tickAt(schedule.source.toMillis());
   // Times derived from this one have the job's time zone or UTC offset.

@@ -122,8 +122,14 @@ export class Job implements JobSettings {
   /** @param name `Class.method` */
   constructor(readonly name: string) {}
 
-  static of(method: object): Job | undefined {
-    return Reflect.getOwnMetadata(JOB, method) as Job | undefined;
+  /** Returns the job of a method, or of the method that it overrides and may call. */
+  static of(prototype: object, method: string | symbol): Job | undefined {
+    return Reflect.getMetadata(JOB, prototype, method) as Job | undefined;
+  }
+
+  /** Like {@link of}, but ignores base classes. */
+  static declaredBy(prototype: object, method: string | symbol): Job | undefined {
+    return Reflect.getOwnMetadata(JOB, prototype, method) as Job | undefined;
   }
 
   get key(): string {
@@ -138,8 +144,9 @@ export class Job implements JobSettings {
     return claimKey(this.key, '<time>');
   }
 
-  markOn(method: object): void {
-    Reflect.defineMetadata(JOB, this, method);
+  /** Marks the class, because another decorator may replace the function without copying its metadata. */
+  markOn(prototype: object, method: string | symbol): void {
+    Reflect.defineMetadata(JOB, this, prototype, method);
   }
 
   /** Adds the options of one decorator. @throws LockOptionsError, LockKeyError */

@@ -60,8 +60,11 @@ export function withTestLocks<T extends object>(instance: T, locks: LockService 
 
 function hasLockedMethod(instance: unknown): boolean {
   for (let object: unknown = instance; Object(object) === object; object = Object.getPrototypeOf(object)) {
-    for (const { value } of Object.values(Object.getOwnPropertyDescriptors(object as object))) {
-      if (typeof value === 'function' && (locksOf(value as object).length > 0 || Job.of(value as object) !== undefined))
+    for (const [name, { value }] of Object.entries(Object.getOwnPropertyDescriptors(object as object))) {
+      if (
+        typeof value === 'function' &&
+        (locksOf(value as object).length > 0 || Job.of(object as object, name) !== undefined)
+      )
         return true;
     }
   }

@@ -1,7 +1,9 @@
 import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
-import { applyDecorators, Inject, Injectable, type Type } from '@nestjs/common';
+import { applyDecorators, Inject, Injectable, type Provider, type Type } from '@nestjs/common';
+import { ModuleRef } from '@nestjs/core';
 import { Cron, Interval, ScheduleModule, SchedulerRegistry, Timeout } from '@nestjs/schedule';
 import { Test, type TestingModule } from '@nestjs/testing';
+import { CronJob, CronTime } from 'cron';
 import { IdempotencyModule, Idempotent } from '../../lib/idempotency/index.js';
 import {
   DistributedLock,
@@ -42,11 +44,12 @@ beforeEach(() => {
   work = async () => undefined;
 });
 afterEach(async () => {
+  jest.restoreAllMocks();
   await Promise.all(apps.splice(0).map((app) => app.close()));
 });
 
 /** Starts one instance of an application. The instances of a test share a store. */
-async function instance(name: string, providers: Type[], options: LockModuleOptions = {}) {
+async function instance(name: string, providers: Provider[], options: LockModuleOptions = {}) {
   const lockModule = LockModule.forRoot({ ...locks.options, instance: name, shutdownTimeout: 5_000, ...options });
   const module = Test.createTestingModule({
     imports: [ScheduleModule.forRoot(), lockModule, IdempotencyModule.forRoot({ records: memoryRecords() })],
@@ -75,7 +78,7 @@ function jobWith(...decorators: MethodDecorator[]) {
 
 const cron = () => Cron(EVERY_MINUTE, { name: 'report' });
 const Report = jobWith(cron(), OnOneInstance('report'));
-const pair = async (job: Type = Report, options?: LockModuleOptions) =>
+const pair = async (job: Provider = Report, options?: LockModuleOptions) =>
   [await instance('a', [job], options), await instance('b', [job], options)] as const;
 const advanceTo = (time: number) => elapse(time - Date.now());
 
@@ -95,9 +98,80 @@ function storeWith(overrides: Partial<LockStore>): LockStore {
   });
 }
 
+/** Wraps a method without copying its metadata. */
+const opaque: MethodDecorator = (_target, _name, descriptor: PropertyDescriptor) => {
+  const method = descriptor.value as () => unknown;
+  descriptor.value = function (this: unknown) {
+    return method.call(this);
+  };
+};
+
+class Overriding extends jobWith(OnOneInstance()) {
+  @cron()
+  override run(): Promise<string> {
+    return super.run();
+  }
+}
+
+const Dormant = jobWith(Cron(EVERY_MINUTE, { disabled: true }), OnOneInstance());
+
+class ScheduledEarly extends Dormant {
+  constructor(@Inject(SchedulerRegistry) registry: SchedulerRegistry) {
+    super();
+    registry.addCronJob('early', CronJob.from({ cronTime: EVERY_MINUTE, onTick: () => void this.run(), start: true }));
+  }
+}
+
+class Delegating extends jobWith(OnOneInstance()) {
+  @cron()
+  @WithoutOverlapping()
+  override run(): Promise<string> {
+    return super.run();
+  }
+}
+
+/** Lets a tick pass while `cron` computes its next timeout. */
+function stallCronUntil(tick: number): void {
+  jest.spyOn(console, 'warn').mockImplementation(() => undefined);
+  jest.spyOn(CronTime.prototype, 'getTimeout').mockImplementationOnce(() => {
+    jest.setSystemTime(tick + 5);
+    return -5;
+  });
+}
+
 describe('@OnOneInstance with @Cron', () => {
-  it.each([
+  it('claims a tick that fires while the scheduler starts', async () => {
+    await instance('a', [Report]);
+    await advanceTo(FIRST_TICK + 1);
+    stallCronUntil(FIRST_TICK);
+    await instance('b', [Report]);
+    await elapse(1_000);
+    expect(runs).toEqual(['a']);
+  });
+
+  it('runs once when a stalled timer fires twice', async () => {
+    await instance('a', [Report]);
+    stallCronUntil(FIRST_TICK + MINUTE);
+    await elapse(MINUTE);
+    expect(runs).toEqual(['a']);
+  });
+
+  it('claims the tick of a calling job that has not claimed it', async () => {
+    const started = eventsOf(await instance('a', [Delegating]), 'jobStarted');
+    await elapse(MINUTE);
+    expect(started.at(-1)).toMatchObject({ key: 'Report.run', scheduledAt: FIRST_TICK });
+  });
+
+  it.each<[string, Provider]>([
     ['below @Cron', Report],
+    ['below a wrapper that drops metadata', jobWith(cron(), opaque, OnOneInstance())],
+    ['with such a wrapper between the job decorators', jobWith(cron(), WithoutOverlapping(), opaque, OnOneInstance())],
+    ['called by an override', Overriding],
+    [
+      'from a factory',
+      { provide: 'job', inject: [ModuleRef, LockService], useFactory: (ref: ModuleRef) => ref.create(Report) },
+    ],
+    ['added to the registry before the module starts', ScheduledEarly],
     ['above @Cron', jobWith(OnOneInstance(), cron())],
     ['below an asynchronous wrapper', jobWith(cron(), DistributedLock('outer') as MethodDecorator, OnOneInstance())],
     ['with @WithoutOverlapping', jobWith(WithoutOverlapping(), Cron(EVERY_MINUTE), OnOneInstance())],
@@ -249,6 +323,7 @@ describe('@OnOneInstance with @Cron', () => {
 describe('@OnOneInstance with other timers', () => {
   it.each([
     ['@Interval runs once per period', Interval(10 * MINUTE), 3],
+    ['@Interval does so when it replaces @Cron', applyDecorators(cron(), Interval(10 * MINUTE)), 3],
     ['@Timeout runs once for instances that start together', Timeout(1_000), 1],
   ])('%s', async (_, schedule, expected) => {
     const job = jobWith(schedule, OnOneInstance());

@@ -15,12 +15,17 @@ export interface DecoratedClass {
 
 /** The classes of an application's providers and controllers, with what the decorators of this package say of them. */
 export function* decoratedClasses(discovery: DiscoveryService, scanner: MetadataScanner): Generator<DecoratedClass> {
-  for (const { metatype } of [...discovery.getProviders(), ...discovery.getControllers()]) {
+  const types = [...discovery.getProviders(), ...discovery.getControllers()].flatMap(({ metatype, instance }) => [
+    metatype,
+    // With `useFactory` or `useValue`, only the instance shows its class.
+    typeof instance === 'object' ? Reflect.getPrototypeOf(Object(instance) as object)?.constructor : undefined,
+  ]);
+  for (const metatype of new Set(types)) {
     if (typeof metatype !== 'function') continue;
-    const prototype = metatype.prototype as Record<string, unknown> | undefined;
-    const methods = (prototype ? scanner.getAllMethodNames(prototype) : []).flatMap((name) => {
-      const method = prototype?.[name];
-      return typeof method === 'function' ? [{ name, method, job: Job.of(method) }] : [];
+    const prototype = (metatype.prototype ?? {}) as Record<string, unknown>;
+    const methods = scanner.getAllMethodNames(prototype).flatMap((name) => {
+      const method = prototype[name];
+      return typeof method === 'function' ? [{ name, method, job: Job.of(prototype, name) }] : [];
     });
     yield { type: metatype, election: electionOf(metatype), methods };
   }

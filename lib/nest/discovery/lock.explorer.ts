@@ -49,9 +49,9 @@ export class LockExplorer implements OnModuleInit {
 
   private checkJob(job: Job, method: object): void {
     this.runtime.jobs.check(job);
-    if (job.onOneInstance === undefined) return;
+    // Even without @OnOneInstance: the method may override one that has it.
     this.needsTicks = true;
-    if (isScheduled(method)) return;
+    if (job.onOneInstance === undefined || isScheduled(method)) return;
     logger.warn(
       `@OnOneInstance() on ${job.name} has no @Cron(), @Interval() or @Timeout(), so there is no tick to claim: every call runs, ` +
         'unless it overlaps another. Move the decorator to the scheduled method, or use LockService.runJob().',

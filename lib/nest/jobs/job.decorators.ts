@@ -38,11 +38,12 @@ function jobDecorator(kind: JobKind, use: string, given: unknown): MethodDecorat
   refuseBareUse(use, given);
   return (target, name, descriptor) => {
     const method = decoratedMethod(use, target, name, descriptor);
-    const job = Job.of(method) ?? new Job(`${target.constructor.name}.${String(name)}`);
+    const declared = Job.declaredBy(target, name);
+    const job = declared ?? new Job(`${target.constructor.name}.${String(name)}`);
     const place = `${use} on ${job.name}`;
     job.configure(kind, given, place);
     // The other decorator has wrapped the method already.
-    if (Job.of(method) !== undefined) return;
+    if (declared !== undefined) return;
     const body = BodyProbe.attach(method);
     const wrapped: Method = async function (...args) {
       const { jobs } = runtimeOf(this, place);
@@ -52,7 +53,7 @@ function jobDecorator(kind: JobKind, use: string, given: unknown): MethodDecorat
       return jobs.run(job, tick, () => body.apply(this, args));
     };
     (descriptor as PropertyDescriptor).value = keepIdentity(wrapped, method);
-    job.markOn(wrapped);
+    job.markOn(target, name);
     injectService(target);
   };
 }
