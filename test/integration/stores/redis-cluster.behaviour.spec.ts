@@ -184,6 +184,11 @@ describe.each(families)('a cluster, by %s', (family) => {
     for (const { proxy } of cluster.members) proxy.heal();
     // A client that does not pause between its attempts makes thousands.
     expect(attempts).toBeLessThan(500);
+    // Subscribers reconnect separately from commands. Without polls, a wake-up that is sent earlier is lost for good.
+    await until(async () => {
+      const channels = cluster.members.map((node) => node.send('PUBSUB', 'CHANNELS', `${fixture.prefix}:wake:*`));
+      return new Set((await Promise.all(channels)).flat()).size === 2;
+    });
     await until(() => Promise.all([a, b].map((store) => store.inspect(fixture.key))).then(Boolean, () => false));
     const hold = await take(a, fixture.key, { ttl: NEVER });
     const waiter = await fixture.queue(b, fixture.key);
