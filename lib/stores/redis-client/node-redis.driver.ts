@@ -99,7 +99,6 @@ export class NodeRedisDriver implements RedisDriver, RedisNode {
 
   listener(receive: Receive): ListeningConnection {
     const options = (this.client.options ?? {}) as NodeRedisOptions;
-    const sockets = new AbortController();
     const own = this.client.duplicate({
       disableOfflineQueue: false,
       commandOptions: undefined,
@@ -107,14 +106,13 @@ export class NodeRedisDriver implements RedisDriver, RedisNode {
       emitInvalidate: undefined,
       socket: {
         ...options.socket,
-        signal: sockets.signal,
         keepAlive: true,
         keepAliveInitialDelay: 10_000,
         socketTimeout: undefined,
         reconnectStrategy: (attempt: number) => retryStrategy(attempt + 1),
       },
     });
-    return new NodeRedisListener(own as Listening, receive, sockets);
+    return new NodeRedisListener(own as Listening, receive);
   }
 
   quit(): Promise<unknown> {
@@ -131,14 +129,28 @@ export class NodeRedisDriver implements RedisDriver, RedisNode {
 class NodeRedisListener extends NodeRedisDriver implements ListeningConnection {
   // The same one each time: the library keeps a set of them for each channel.
   readonly #listener: MessageListener;
+  #isOpeningSocket = false;
+  #isDestroyed = false;
 
   constructor(
     private readonly listening: Listening,
     receive: Receive,
-    private readonly sockets: AbortController,
   ) {
     super(listening, true);
     this.#listener = (message, channel) => receive(channel, message);
+    const onSocketSettled = (): void => {
+      this.#isOpeningSocket = false;
+      // Not within the event, after which node-redis still uses the socket.
+      if (this.#isDestroyed) queueMicrotask(() => this.destroy());
+    };
+    listening.on('reconnecting', () => (this.#isOpeningSocket = true));
+    listening.on('connect', onSocketSettled);
+    listening.on('error', onSocketSettled);
+  }
+
+  override start(): void {
+    if (this.ended) this.#isOpeningSocket = true;
+    super.start();
   }
 
   subscribe(channel: string): Promise<unknown> {
@@ -150,8 +162,8 @@ class NodeRedisListener extends NodeRedisDriver implements ListeningConnection {
   }
 
   override destroy(): void {
-    super.destroy();
-    // node-redis does not close a socket that is still connecting, and would subscribe on it again.
-    this.sockets.abort();
+    this.#isDestroyed = true;
+    // node-redis cannot close a socket that is still connecting, and would subscribe on it again. Its connect timeout bounds the wait.
+    if (!this.#isOpeningSocket) super.destroy();
   }
 }
