@@ -24,8 +24,8 @@ export interface QuorumGrant {
 
 export type Outcome = QuorumGrant | { readonly won: false; readonly holder: HolderInfo; readonly split: boolean };
 
-// Of a split vote, by the owner that leads.
-const MOST_POLLS = 4;
+/** The leader of a split vote doubles its pause between rounds up to this, and up to half of `nodeTimeout`, while the others withdraw. */
+const MAX_SPLIT_PAUSE_MS = 256;
 
 const NO_VOTE: WithdrawReply = { had: false, listeners: 0 };
 
@@ -68,8 +68,9 @@ export class RedlockLocks {
       const validUntil = leaseDeadline(start, ttl);
       if (won && validUntil > systemClock.now()) return { won, round, validUntil, quorums };
       const { holder, split, leads } = contention(quorum, owner);
-      if (!won && quorum.answered && leads && quorums.length < MOST_POLLS) {
-        await pause(1 + Math.random() * 2);
+      const delay = 2 ** quorums.length;
+      if (!won && quorum.answered && leads && delay <= Math.min(MAX_SPLIT_PAUSE_MS, this.nodeTimeout / 2)) {
+        await pause(delay);
         continue;
       }
       await this.#withdraw(key, owner, round, () => true, quorums);
