@@ -15,7 +15,7 @@ const clients = (): number =>
     try {
       return (
         /^\d+$/.test(pid) &&
-        readFileSync(`/proc/${pid}/cmdline`, 'utf8').startsWith(`etcdctl\0--endpoints\0${server.url}`)
+        readFileSync(`/proc/${pid}/cmdline`, 'utf8').includes(`etcdctl\0--endpoints\0${server.url}`)
       );
     } catch {
       return false;
