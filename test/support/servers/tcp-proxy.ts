@@ -1,23 +1,46 @@
 import { once } from 'node:events';
 import { connect, createServer, type AddressInfo, type Server, type Socket } from 'node:net';
 
+/** One direction of a connection. Delivers data and the end of the stream in order. */
+class Pipe {
+  readonly #queue: { readonly dueAt: number; readonly deliver: () => void }[] = [];
+  #timer: NodeJS.Timeout | undefined;
+
+  send(delay: number, deliver: () => void): void {
+    this.#queue.push({ dueAt: performance.now() + delay, deliver });
+    if (this.#timer === undefined) this.#flush();
+  }
+
+  #flush(): void {
+    while (this.#queue[0] && this.#queue[0].dueAt <= performance.now()) this.#queue.shift()!.deliver();
+    const [next] = this.#queue;
+    this.#timer = next && setTimeout(() => this.#flush(), next.dueAt - performance.now());
+  }
+}
+
+interface Connection {
+  readonly client: Socket;
+  readonly upstream: Socket;
+  muted?: (reply: Buffer) => boolean;
+  isHalfOpen?: boolean;
+}
+
 /** A TCP proxy to one server, with faults on demand. */
 export class TcpProxy {
+  /** The delay that the proxy adds to a request and its reply together, in ms. */
+  roundTrip = 0;
+
   readonly #server: Server;
-  readonly #pairs = new Set<{
-    readonly client: Socket;
-    readonly upstream: Socket;
-    muted?: (reply: Buffer) => boolean;
-  }>();
-  #hearsClients = true;
-  #hearsServer = true;
+  readonly #connections = new Set<Connection>();
+  #isBlackHole = false;
+  #dropsReplies = false;
   #refuses = false;
   #accepted = 0;
   #replyFilter: ((reply: Buffer) => boolean) | undefined;
   #held: (() => void)[] = [];
 
   private constructor(
-    private readonly targetPort: number,
+    private targetPort: number,
     private readonly targetHost: string,
   ) {
     this.#server = createServer((client) => this.#accept(client));
@@ -34,21 +57,27 @@ export class TcpProxy {
     return (this.#server.address() as AddressInfo).port;
   }
 
+  /** The number of open connections. */
   get connections(): number {
-    return this.#pairs.size;
+    return this.#connections.size;
   }
 
-  /** How many connections there have been so far. */
+  /** The number of connections accepted so far. */
   get accepted(): number {
     return this.#accepted;
   }
 
-  /** Requests still reach the server; its answers are thrown away. */
-  dropReplies(): void {
-    this.#hearsServer = false;
+  /** Sends new connections to another server, as the address of a managed database does. Open connections stay where they are. */
+  pointAt(port: number): void {
+    this.targetPort = port;
   }
 
-  /** Throws away the next piece of an answer that `matches`, and only that. Resolves when it has come. */
+  /** Discards all replies until {@link heal}. Requests still reach the server. */
+  dropReplies(): void {
+    this.#dropsReplies = true;
+  }
+
+  /** Discards the next chunk of a reply that `matches`. Resolves when it has arrived. */
   dropNextReply(matches: (reply: Buffer) => boolean = () => true): Promise<void> {
     return new Promise((resolve) => {
       this.#replyFilter = (reply) => {
@@ -60,34 +89,40 @@ export class TcpProxy {
     });
   }
 
-  /** Throws away what `matches` of the answers on the connections of now, for as long as they last. */
+  /** Discards matching replies on the connections that are open now, for as long as they last. */
   mute(matches: (reply: Buffer) => boolean): void {
-    for (const pair of this.#pairs) pair.muted = matches;
+    for (const connection of this.#connections) connection.muted = matches;
   }
 
-  /** Nothing passes in either direction, and connections stay open, as in a partition. Kept until {@link heal}. */
+  /** Holds back all traffic until {@link heal}, and keeps connections open, as in a partition. */
   blackHole(): void {
-    this.#hearsClients = false;
-    this.#hearsServer = false;
-    this.#holding = true;
+    this.#isBlackHole = true;
   }
 
-  #holding = false;
+  /**
+   * Silences the open connections for good, as a NAT gateway does that has dropped their state. The server sees them close, and the clients
+   * see nothing. New connections work.
+   */
+  halfOpen(): void {
+    for (const connection of this.#connections) {
+      connection.isHalfOpen = true;
+      connection.upstream.destroy();
+    }
+  }
 
-  /** Closes every connection, and, until {@link heal}, refuses new ones. */
+  /** Closes every connection, and refuses new ones until {@link heal}. */
   cut({ refuse = true }: { readonly refuse?: boolean } = {}): void {
     this.#refuses = refuse;
-    for (const { client, upstream } of this.#pairs) {
+    for (const { client, upstream } of this.#connections) {
       client.destroy();
       upstream.destroy();
     }
   }
 
-  /** Passes everything again. What a black hole kept goes out now, late, as TCP would send it. */
+  /** Passes all traffic again. What a black hole has held back is delivered late, as TCP would do. */
   heal(): void {
-    this.#hearsClients = true;
-    this.#hearsServer = true;
-    this.#holding = false;
+    this.#isBlackHole = false;
+    this.#dropsReplies = false;
     this.#refuses = false;
     this.#replyFilter = undefined;
     for (const send of this.#held.splice(0)) send();
@@ -106,34 +141,30 @@ export class TcpProxy {
     }
     this.#accepted += 1;
     const upstream = connect(this.targetPort, this.targetHost);
-    const pair: { client: Socket; upstream: Socket; muted?: (reply: Buffer) => boolean } = { client, upstream };
-    this.#pairs.add(pair);
-    client.setNoDelay(true);
-    upstream.setNoDelay(true);
-    client.on('data', (request: Buffer) => this.#pass(this.#hearsClients, upstream, request));
-    upstream.on('data', (reply: Buffer) => {
-      if (pair.muted?.(reply)) return;
-      if (this.#replyFilter && !this.#replyFilter(reply)) return;
-      this.#pass(this.#hearsServer, client, reply);
+    const connection: Connection = { client, upstream };
+    this.#connections.add(connection);
+    this.#forward(connection, client, upstream, () => true);
+    this.#forward(connection, upstream, client, (reply) => {
+      if (connection.muted?.(reply) || this.#replyFilter?.(reply) === false) return false;
+      return this.#isBlackHole || !this.#dropsReplies;
     });
-    for (const [from, to] of [
-      [client, upstream],
-      [upstream, client],
-    ] as const) {
-      from.on('error', () => undefined);
-      from.on('close', () => {
-        this.#pairs.delete(pair);
-        to.destroy();
-      });
-    }
+    client.on('close', () => this.#connections.delete(connection));
   }
 
-  #pass(heard: boolean, to: Socket, data: Buffer): void {
-    if (heard) to.write(data);
-    else if (this.#holding) {
-      this.#held.push(() => {
-        if (!to.destroyed) to.write(data);
+  #forward(connection: Connection, from: Socket, to: Socket, passes: (data: Buffer) => boolean): void {
+    const pipe = new Pipe();
+    const send = (deliver: () => void): void =>
+      pipe.send(this.roundTrip / 2, () => {
+        if (!connection.isHalfOpen && !to.destroyed) deliver();
       });
-    }
+    from.setNoDelay(true);
+    from.on('data', (data: Buffer) => {
+      if (!passes(data)) return;
+      const write = (): void => send(() => to.write(data));
+      if (this.#isBlackHole) this.#held.push(write);
+      else write();
+    });
+    from.on('error', () => undefined);
+    from.on('close', () => send(() => to.destroy()));
   }
 }
