@@ -3,6 +3,7 @@ import { chownSync, existsSync, mkdtempSync, readdirSync, readFileSync } from 'n
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
+import pg from 'pg';
 import { binary } from './binaries.mjs';
 import { freePort } from './redis/redis-server.js';
 import { ServerProcess } from './server-process.js';
@@ -49,6 +50,28 @@ export class PostgresServer extends TestServer {
     return server;
   }
 
+  /** Starts a streaming replica of this server from a base backup. */
+  async startReplica(): Promise<PostgresServer> {
+    const folder = serverFolder('postgres-test-');
+    const options = ['-D', folder, '-d', this.url, '--write-recovery-conf', '--checkpoint=fast', '--no-sync'];
+    await run(binary('pg_basebackup'), options, { ...serverUser(), cwd: folder, timeout: 60_000 });
+    const replica = new PostgresServer(await freePort(), folder, this.settings);
+    await replica.run();
+    return replica;
+  }
+
+  /** Runs a statement on a new connection, and returns its rows. */
+  async query(text: string, values: unknown[] = []): Promise<Record<string, unknown>[]> {
+    const client = new pg.Client({ connectionString: this.url });
+    client.on('error', () => undefined);
+    await client.connect();
+    try {
+      return (await client.query<Record<string, unknown>>(text, values)).rows;
+    } finally {
+      await client.end();
+    }
+  }
+
   get url(): string {
     return `postgres://${USER}@127.0.0.1:${this.port}/postgres`;
   }
@@ -73,7 +96,7 @@ export class PostgresServer extends TestServer {
       detached: true,
       pidsOf: withChildren,
     });
-    await this.process.until((output) => /ready to accept connections/.test(output));
+    await this.process.until((output) => /ready to accept (read.only )?connections/.test(output));
   }
 }
 
