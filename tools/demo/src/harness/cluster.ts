@@ -3,9 +3,12 @@ import { once } from 'node:events';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import type { DemoEvent, Instance, InstanceState } from './demo.contract.js';
+import { withWriteLocks } from './sqlite-write-lock.js';
 
 const START_LIMIT = 120_000;
 const STOP_LIMIT = 10_000;
+/** The time that a signal is given to reach a process on another CPU. */
+const SIGNAL_DELIVERY_MS = 5;
 const MAX_TICK_REPORTS = 10_000;
 
 /** The cron timer of a job has fired on an instance, or has led to a run. */
@@ -25,9 +28,13 @@ export class Cluster {
   #started = 0;
   #port: number | undefined;
 
-  /** @param report gets each change of an instance's state, and what it logs */
+  /**
+   * @param sqliteFiles the SQLite databases that the instances share
+   * @param report receives each change of an instance's state, and its log lines
+   */
   constructor(
     private readonly env: Readonly<Record<string, string>>,
+    private readonly sqliteFiles: readonly string[],
     private readonly report: (event: DemoEvent) => void,
   ) {
     cluster.setupPrimary({
@@ -82,8 +89,12 @@ export class Cluster {
     clearTimeout(limit);
   }
 
+  /** Pauses an instance between its writes. During a write it would keep the SQLite file locked, and block all other instances. */
   pause(name: string): void {
-    this.#worker(name).process.kill('SIGSTOP');
+    withWriteLocks(this.sqliteFiles, () => {
+      this.#worker(name).process.kill('SIGSTOP');
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, SIGNAL_DELIVERY_MS);
+    });
     this.#became(name, 'paused');
   }
 

@@ -59,7 +59,8 @@ async function openParts(
     for (const listener of listeners) listener(event);
   };
   const env = { DATABASE: database, LOCKS: locks, PARTNER_URL: partnerUrl, NO_COLOR: '1' };
-  const cluster = new Cluster(env, report);
+  const sqliteFiles = [database, locks].filter((location) => location.startsWith(folder));
+  const cluster = new Cluster(env, sqliteFiles, report);
   onEnd(() => cluster.stopAll());
   return { db, locks: observer.get(LockService), partner, cluster, quick, listeners, report };
 }

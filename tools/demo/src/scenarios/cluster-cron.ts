@@ -105,7 +105,7 @@ async function disturbedTicks(run: Run, job: string, period: Period, takeAway: T
 
 /**
  * Waits until the run of the current tick has ended and the next tick is not imminent, and returns that run. A process that is killed after
- * its claim loses the run, and one that is paused during a write keeps an SQLite file locked.
+ * its claim loses the run.
  */
 async function betweenRuns(run: Run, job: string): Promise<JobRun> {
   for (;;) {
