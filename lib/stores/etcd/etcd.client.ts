@@ -79,6 +79,9 @@ export interface EtcdClient {
   readonly watchClient: {
     watch(options?: EtcdCallOptions): Promise<EtcdStream<EtcdWatchReply>>;
   };
+  readonly maintenance: {
+    status(options?: EtcdCallOptions): Promise<{ readonly version: string }>;
+  };
   close(): void;
 }
 

@@ -152,10 +152,28 @@ export async function probe(
   try {
     const name = names.session(lease);
     await requests.txn({ success: [put(name, '', lease), get(name)] }, left());
+    await checkVersion(requests, left());
   } finally {
     // Where this fails, it ends by itself.
     await requests.revokeLease(lease, left()).catch(() => undefined);
   }
+}
+
+/** etcd 3.2 ignores the range of a comparison, and would grant a held key again. etcd 3.3 cannot report the progress of a watch. */
+async function checkVersion(requests: EtcdRequests, timeout: number): Promise<void> {
+  let version: string;
+  try {
+    ({ version } = (await requests.ask((client, options) => client.maintenance.status(options), timeout)).reply);
+  } catch (error) {
+    // Only newer versions restrict the status to administrators.
+    if ((error as LockUnavailableError).retryable) throw error;
+    return;
+  }
+  if (!/^3\.[0-3]\./.test(version)) return;
+  throw new LockUnavailableError(
+    `etcd at ${requests.endpoints.address} has version ${version}, but locks need 3.4 or later. Upgrade etcd`,
+    { retryable: false },
+  );
 }
 
 function newLease(): string {

@@ -8,7 +8,7 @@ import type { ZookeeperSettings } from './zookeeper.options.js';
 import { creatingContainers, tellingStats, withoutRetries, type Created } from './zookeeper.protocol-extensions.js';
 
 /** Kinds of nodes. The server removes a container by itself once it has had children and has none any more. */
-export const MODE = { persistent: 0, ephemeral: 1, ephemeralSequential: 3, container: 4 } as const;
+export const MODE = { persistent: 0, ephemeralSequential: 3, container: 4 } as const;
 
 export interface NodeData {
   readonly data: Buffer | undefined;

@@ -2,6 +2,8 @@ import { isLockError, LockUnavailableError, type LockError } from '../../core/er
 
 export const ZK = {
   connectionLoss: -4,
+  unimplemented: -6,
+  badArguments: -8,
   noNode: -101,
   noAuth: -102,
   nodeExists: -110,
@@ -11,9 +13,10 @@ export const ZK = {
 } as const;
 
 // Trying again cannot help until somebody changes the configuration.
-const PERMANENT: readonly number[] = [ZK.noAuth, ZK.invalidAcl, ZK.authFailed, -6, -8];
+const PERMANENT: readonly number[] = [ZK.noAuth, ZK.invalidAcl, ZK.authFailed, ZK.unimplemented, ZK.badArguments];
 
 const HINTS: Readonly<Record<number, string>> = {
+  [ZK.unimplemented]: ' (locks need ZooKeeper 3.5 or later: upgrade the server)',
   [ZK.noAuth]: ' (its user may not do this below the root of the locks: see the options acl and auth)',
   [ZK.invalidAcl]: ' (an ACL for its creator needs a client that has been authenticated: see auth)',
 };

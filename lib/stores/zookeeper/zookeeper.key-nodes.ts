@@ -1,4 +1,5 @@
 import { randomBytes } from 'node:crypto';
+import { posix } from 'node:path';
 import { LockUnavailableError } from '../../core/errors/index.js';
 import { MODE, type Calls } from './zookeeper.calls.js';
 import type { ZookeeperConnection } from './zookeeper.connection.js';
@@ -27,12 +28,12 @@ export class KeyNodes {
     return (await calls.children(this.root)).map((name) => `${this.root}/${name}`);
   }
 
-  /** Makes the root, below the chroot, which is not ours to make, and tries whether nodes can be made and removed there. */
+  /** Creates the root below the chroot. Then creates and removes an entry, to check the permissions and the server's version. */
   async open(connection: ZookeeperConnection): Promise<void> {
     await this.#makeRoot(connection);
-    const probe = `${this.root}/probe-${randomBytes(8).toString('hex')}`;
-    await connection.calls.create(probe, MODE.ephemeral);
-    await connection.calls.remove(probe);
+    const probe = `${this.root}/probe-${randomBytes(8).toString('hex')}-`;
+    const { path } = await connection.calls.append(probe, Buffer.alloc(0));
+    await connection.calls.remove(`${this.root}/${posix.basename(path)}`);
   }
 
   /** Makes the node, unless it exists as far as is known. */

@@ -619,6 +619,16 @@ describe('open()', () => {
     }
   });
 
+  it.each(['3.2.21', '3.3.15'])('refuses etcd %s', async (version) => {
+    const client = new Etcd3({ hosts: backend.directUrl });
+    ends.push(() => client.close());
+    Object.defineProperty(client, 'maintenance', { value: { status: async () => ({ version }) } });
+    await expect(open({ client })).rejects.toMatchObject({
+      retryable: false,
+      message: expect.stringContaining(`has version ${version}, but locks need 3.4 or later`),
+    });
+  });
+
   it('says that of a server of another kind, and that one gives no answer', async () => {
     for (const [answer, said] of [
       ['HTTP/1.1 400 Bad Request\r\n\r\n', ' cannot be reached within 1500 ms'],

@@ -10,6 +10,7 @@ import {
   type ZookeeperLockStore,
   type ZookeeperStoreOptions,
 } from '../../../lib/stores/zookeeper/index.js';
+import type { ClientCalls } from '../../../lib/stores/zookeeper/zookeeper.client.js';
 import { keyNode } from '../../../lib/stores/zookeeper/zookeeper.names.js';
 import { kill, ownClient, patch } from '../../../lib/stores/zookeeper/zookeeper.own-client.js';
 import { newOwner, request, take } from '../../support/servers/redis/redis-requests.js';
@@ -724,3 +725,24 @@ function bound(started: TestEngine & { store: ZookeeperLockStore }) {
   const { store } = started;
   return { store, acquire: started.acquire.bind(started) };
 }
+
+test('a server that lacks the requests of ZooKeeper 3.5 is refused at start-up', async () => {
+  const [CREATE2, UNKNOWN] = [15, 99];
+  const old = await client();
+  const manager = (old as unknown as ClientCalls).connectionManager!;
+  const queue = manager.queue!.bind(manager);
+  // The real server then replies as version 3.4 does to CREATE2.
+  manager.queue = (sent, done) => {
+    const toBuffer = sent.toBuffer.bind(sent);
+    sent.toBuffer = () => {
+      const packet = toBuffer();
+      if (packet.readInt32BE(8) === CREATE2) packet.writeInt32BE(UNKNOWN, 8);
+      return packet;
+    };
+    queue(sent, done);
+  };
+  await expect(open({ client: old })).rejects.toMatchObject({
+    retryable: false,
+    message: expect.stringContaining('locks need ZooKeeper 3.5 or later'),
+  });
+});

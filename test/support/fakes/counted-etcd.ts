@@ -34,6 +34,10 @@ export class CountedEtcd implements EtcdClient {
     return this.client.leaseClient;
   }
 
+  get maintenance(): EtcdClient['maintenance'] {
+    return this.client.maintenance;
+  }
+
   readonly watchClient: EtcdClient['watchClient'] = {
     watch: async (options?: EtcdCallOptions) => {
       const stream = await this.client.watchClient.watch(options);

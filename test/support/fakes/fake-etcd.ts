@@ -53,6 +53,8 @@ export class FakeEtcd implements EtcdClient {
     watch: () => Promise.reject(new Error('14 UNAVAILABLE: there are no watches here')),
   };
 
+  readonly maintenance: EtcdClient['maintenance'] = { status: async () => ({ version: '3.5.13' }) };
+
   close(): void {
     // Nothing is open.
   }
