@@ -62,7 +62,9 @@ export class JobRunner {
       // Only this instance runs the body of a claimed tick, so the jobs that it calls need no claim.
       return tick === undefined ? body() : this.trigger.run(undefined, body);
     };
-    if (engine.refusesCalls) return skip({ reason: 'shutdown' });
+    // Once providers are being destroyed, a run is likely to fail, and its claim would keep healthy instances from the tick.
+    const closing = tick === undefined ? engine.shuttingDown : engine.shutdownAnnounced;
+    if (closing.aborted && !engine.isNested) return skip({ reason: 'shutdown' });
 
     // No other instance runs a tick that this one has claimed, so a shutdown must not come between the claim and the body.
     return engine.runTask(async () => {

@@ -8,6 +8,7 @@ import {
   type OnModuleInit,
 } from '@nestjs/common';
 import { DiscoveryModule, DiscoveryService, MetadataScanner } from '@nestjs/core';
+import { LockRuntime } from '../core/lock.runtime.js';
 import { checkIdempotentMethods } from './idempotency.checks.js';
 import { readModuleOptions, type IdempotencyModuleOptions } from './idempotency.options.js';
 import { IdempotencyRuntime } from './idempotency.runtime.js';
@@ -51,6 +52,9 @@ export class IdempotencyModule
   /** Opens the record stores. @throws LockOptionsError for an unsupported use of `@Idempotent()` */
   async onModuleInit(): Promise<void> {
     checkIdempotentMethods(this.discovery, this.scanner, this.runtime);
+    // Discovered instead of injected, because LockModule is optional and need not be global.
+    for (const { token, instance } of this.discovery.getProviders())
+      if (token === LockRuntime && instance instanceof LockRuntime) this.runtime.shareShutdownWith(instance.engine);
     const logger = new Logger('IdempotencyModule');
     const stores = [...this.runtime.settings.records.values()];
     for (const records of stores) records.onWarning = (warning) => logger.warn(warning);

@@ -1,5 +1,6 @@
 import { Logger } from '@nestjs/common';
 import { systemClock, type RecordStore } from '../core/contract/index.js';
+import type { LockEngine } from '../core/engine/lock.engine.js';
 import { ownerToken } from '../core/engine/owner-token.js';
 import { LockShutdownError } from '../core/errors/index.js';
 import { optionError, show } from '../core/options/index.js';
@@ -60,9 +61,18 @@ export class IdempotencyRuntime {
   /** Uses the system clock, because an injected clock does not advance while its application closes. */
   private readonly drained = new WakeSignal({ clock: systemClock, keepAlive: true });
   private draining = false;
+  private readonly engines: LockEngine[] = [];
 
   constructor(readonly settings: IdempotencySettings) {
     this.codec = new RecordCodec(settings.encryption);
+  }
+
+  /**
+   * Makes the shutdown treat idempotent bodies and the engine's holders alike, whichever module Nest closes first: each may
+   * call the other until it has finished.
+   */
+  shareShutdownWith(engine: LockEngine): void {
+    this.engines.push(engine);
   }
 
   /** Runs or replays a call whose outcome is a value. `runRequest()` is the counterpart for HTTP. */
@@ -94,10 +104,11 @@ export class IdempotencyRuntime {
       lockTtl,
       wait: inFlight === 'reject' ? 0 : wait,
       signal: options.signal,
-      nested: this.insideBody.get() === true,
+      nested: this.insideBody.get() === true || this.engines.some((engine) => engine.isNested),
     };
     call.signal?.throwIfAborted();
-    if (this.draining && !call.nested) throw new LockShutdownError(key);
+    const isClosing = this.draining || this.engines.some((engine) => engine.shuttingDown.aborted);
+    if (isClosing && !call.nested) throw new LockShutdownError(key);
 
     const turn = await this.queueFor(store, records, key).join(call);
     if (turn.state === 'completed') return this.codec.decode(turn.response as string, key);
@@ -109,7 +120,7 @@ export class IdempotencyRuntime {
     this.leases.add(lease);
     return {
       kind: 'claim',
-      execute: () => this.insideBody.run(true, execute),
+      execute: () => this.insideBody.run(true, () => runAsTask(this.engines, execute)),
       shouldRecord: (outcome, byDefault) => {
         try {
           return storeIf ? storeIf(outcome) : byDefault;
@@ -175,4 +186,8 @@ export class IdempotencyRuntime {
       return this.encode(notReplayable((error as Error).message), key, place);
     }
   }
+}
+
+function runAsTask<T>([engine, ...others]: readonly LockEngine[], work: () => Promise<T>): Promise<T> {
+  return engine === undefined ? work() : engine.runTask(() => runAsTask(others, work));
 }

@@ -112,9 +112,9 @@ export class LockEngine implements LockTelemetrySource {
     return this.#shutdown.signal;
   }
 
-  /** Whether a call from the current async call chain is refused because of the shutdown. */
-  get refusesCalls(): boolean {
-    return this.shuttingDown.aborted && !this.#isNested();
+  /** Whether the caller runs under a lock or as a task. During the shutdown, it may still make the calls that it needs to finish. */
+  get isNested(): boolean {
+    return this.chain.isLocked || (this.#tasks.count > 0 && this.#currentTask.get()?.running === true);
   }
 
   /** The number of keys that this process holds or waits for. */
@@ -332,7 +332,7 @@ export class LockEngine implements LockTelemetrySource {
     const { key } = request;
     this.#refuseDuringShutdown(key);
     const ancestor = this.chain.holdOf(backend, key);
-    const waiter = new Waiter(this.#context, { backend, caller, request, ancestor, isNested: this.#isNested() });
+    const waiter = new Waiter(this.#context, { backend, caller, request, ancestor, isNested: this.isNested });
     const queues = this.#queuesOf(backend);
     queues.get(key)?.checkExpiry();
     (queues.get(key) ?? this.#createQueue(backend, key)).enqueue(waiter);
@@ -340,12 +340,7 @@ export class LockEngine implements LockTelemetrySource {
   }
 
   #refuseDuringShutdown(key: string | undefined): void {
-    if (this.refusesCalls) throw new LockShutdownError(key);
-  }
-
-  /** A body that already runs under a lock or as a task may take the further locks that it needs to finish. */
-  #isNested(): boolean {
-    return this.chain.isLocked || (this.#tasks.count > 0 && this.#currentTask.get()?.running === true);
+    if (this.shuttingDown.aborted && !this.isNested) throw new LockShutdownError(key);
   }
 
   #isBusy(): boolean {

@@ -1,0 +1,52 @@
+import { describe, expect, it } from '@jest/globals';
+import { Test } from '@nestjs/testing';
+import { IdempotencyModule, IdempotencyService } from '../../lib/idempotency/index.js';
+import { LockModule, LockService, LockShutdownError } from '../../lib/index.js';
+import { memoryRecords, memoryStore } from '../../lib/stores/memory/index.js';
+import { silent } from '../support/fakes/silent-logger.js';
+import { elapse } from '../support/time.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
+
+// The order of the imports decides which module Nest shuts down first.
+describe.each(['before', 'after'])('a shutdown with LockModule imported %s IdempotencyModule', (order) => {
+  async function start() {
+    const imports = [
+      LockModule.forRoot({ store: memoryStore() }),
+      IdempotencyModule.forRoot({ records: memoryRecords() }),
+    ];
+    if (order === 'after') imports.reverse();
+    const app = await Test.createTestingModule({ imports }).setLogger(silent).compile();
+    await app.init();
+    return { app, locks: app.get(LockService), idempotency: app.get(IdempotencyService) };
+  }
+
+  const later = (work: () => Promise<string>) => () => elapse(1_000).then(work);
+
+  it('lets running jobs and lock holders make idempotent calls', async () => {
+    const { app, locks, idempotency } = await start();
+    const body = later(() => idempotency.run('invoice', () => 'sent'));
+    const results = Promise.all([locks.runJob('job', { tick: new Date() }, body), locks.withLock('key', body)]);
+    await elapse(100);
+    await Promise.all([app.close(), expect(results).resolves.toEqual(['sent', 'sent'])]);
+  });
+
+  it('lets a running idempotent body take locks', async () => {
+    const { app, locks, idempotency } = await start();
+    const body = later(() => locks.withLock('stock', () => 'booked'));
+    const result = idempotency.run('order', body);
+    await elapse(100);
+    await Promise.all([app.close(), expect(result).resolves.toBe('booked')]);
+  });
+
+  it('refuses new idempotent calls while it waits for a lock holder', async () => {
+    const { app, locks, idempotency } = await start();
+    const held = locks.withLock('key', () => elapse(1_000));
+    await elapse(100);
+    const closed = app.close();
+    await elapse(100);
+    await expect(idempotency.run('order', () => 'ran')).rejects.toThrow(LockShutdownError);
+    await Promise.all([held, closed]);
+  });
+});
