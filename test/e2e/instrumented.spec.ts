@@ -241,6 +241,25 @@ describe.each([
     expect(feeds.map(({ leads }) => leads)).toEqual([false, true]);
   });
 
+  it('@LeaderElection calls the hooks once for a provider that has several tokens', async () => {
+    let terms = 0;
+
+    @Injectable()
+    @LeaderElection('aliased')
+    class Aliased {
+      onLeadershipAcquired(): void {
+        terms += 1;
+      }
+    }
+
+    const aliases = [
+      { provide: 'existing', useExisting: Aliased },
+      { provide: 'factory', inject: [Aliased], useFactory: (instance: Aliased) => instance },
+    ];
+    await start({ providers: [Aliased, ...aliases, { provide: 'second instance', useClass: Aliased }] });
+    expect(terms).toBe(2);
+  });
+
   it('shutdown rejects waiters and lets the holder finish', async () => {
     const app = await start();
     const locks = app.get(LockService);

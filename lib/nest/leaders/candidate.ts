@@ -4,7 +4,7 @@ import type { LockEngine } from '../../core/engine/lock.engine.js';
 import type { Lock } from '../../core/engine/lock.js';
 import { LockLostError, LockShutdownError } from '../../core/errors/index.js';
 import { onAbort } from '../../utils/cancellation.js';
-import { sleep } from '../../utils/clock.js';
+import { WakeSignal } from '../../utils/wake-signal.js';
 import type { OnLeadershipAcquired, OnLeadershipLost } from './leader-election.decorator.js';
 
 /** A provider that takes part in an election. */
@@ -13,9 +13,11 @@ export type Participant = object & Partial<OnLeadershipAcquired & OnLeadershipLo
 /** The pause between two campaigns, as a fraction of the ttl. It lets others lead, and keeps a persistent error from flooding the log. */
 const PAUSE = 1 / 3;
 
+const IDENTITY = Symbol('nestjs-distributed-lock:participant');
+
 /** One instance of the application in one election. */
 export class Candidate {
-  readonly participants = new Set<Participant>();
+  readonly #participants = new Map<unknown, Participant>();
 
   constructor(
     private readonly engine: LockEngine,
@@ -23,9 +25,20 @@ export class Candidate {
     private readonly onError: (what: string, error: unknown) => void,
   ) {}
 
+  /** Adds a provider, unless it takes part already under another token. */
+  add(participant: Participant): void {
+    // With Nest's `instrument` option, each token has a Proxy of its own. A property reaches the object behind them.
+    if (!Object.hasOwn(participant, IDENTITY)) Reflect.defineProperty(participant, IDENTITY, { value: Symbol() });
+    const identity: unknown = Reflect.get(participant, IDENTITY) ?? participant;
+    if (!this.#participants.has(identity)) this.#participants.set(identity, participant);
+  }
+
   /** Campaigns again after each term, until the application shuts down. Never rejects. */
   async run(): Promise<void> {
     const { clock, shutdownAnnounced } = this.engine;
+    // In a worker without a server, nothing else may keep the process alive between two terms.
+    const pause = new WakeSignal({ clock, keepAlive: true });
+    onAbort(shutdownAnnounced, () => pause.notify());
     for (;;) {
       let wasDeposed = false;
       try {
@@ -36,7 +49,7 @@ export class Candidate {
         if (!isExpected) this.onError('this instance could not be elected', error);
       }
       if (shutdownAnnounced.aborted) return;
-      if (!wasDeposed) await sleep(clock, this.campaign.call.options.ttl * PAUSE, { keepAlive: false });
+      if (!wasDeposed) await pause.sleep(this.campaign.call.options.ttl * PAUSE);
     }
   }
 
@@ -44,7 +57,9 @@ export class Candidate {
   async #lead(lock: Lock, stepDown: () => void): Promise<boolean> {
     let wasDeposed = false;
     onAbort(lock.signal, () => (wasDeposed = !lock.held));
-    await Promise.all([...this.participants].map((participant) => this.#runHooks(participant, lock, stepDown)));
+    await Promise.all(
+      [...this.#participants.values()].map((participant) => this.#runHooks(participant, lock, stepDown)),
+    );
     return wasDeposed;
   }
 

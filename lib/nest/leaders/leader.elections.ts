@@ -71,7 +71,7 @@ export class LeaderElections implements OnModuleInit, OnApplicationBootstrap {
         `${place}: another provider takes part in this election with another ttl or store. Give both the same.`,
       );
     }
-    candidate.participants.add(participant);
+    candidate.add(participant);
   }
 
   private newCandidate(election: Election, campaign: Campaign): Candidate {

@@ -14,6 +14,10 @@ it('an end that takes a while comes to its end, although nothing else keeps the 
   expect(await outputOf('closing.process.ts')).toContain('what comes after it');
 });
 
+it('a candidate keeps its process alive between two terms, until the shutdown', async () => {
+  expect(await outputOf('pausing.process.ts')).toContain('led again');
+});
+
 it('a handle that is dropped without release() is reported, and its lock is kept', async () => {
   expect(JSON.parse(await outputOf('leaked.process.ts', '--expose-gc'))).toEqual({
     leaked: [{ key: 'dropped', template: 'k:<id>' }],

@@ -56,7 +56,7 @@ export class Process {
   elect(key: string, ttl: number, participant: Participant, onError: (error: unknown) => void): Promise<void> {
     const campaign = new Campaign(this.#runtime, key, { ttl }, '@LeaderElection()');
     const candidate = new Candidate(this.#engine, campaign, (_, error) => onError(error));
-    candidate.participants.add(participant);
+    candidate.add(participant);
     return candidate.run();
   }
 
