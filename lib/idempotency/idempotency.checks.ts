@@ -5,7 +5,7 @@ import { optionError } from '../core/options/index.js';
 import { layersOf } from '../nest/decorators/distributed-lock.decorator.js';
 import { decoratedClasses } from '../nest/discovery/decorated-classes.js';
 import type { IdempotencyRuntime } from './idempotency.runtime.js';
-import { idempotentMethodOf, isHeaderKey } from './idempotent.decorator.js';
+import { idempotentMethodIn, idempotentMethodOf, isHeaderKey } from './idempotent.decorator.js';
 
 /** Refuses unsupported uses of `@Idempotent()` that show only once all decorators have been applied. */
 export function checkIdempotentMethods(
@@ -18,11 +18,17 @@ export function checkIdempotentMethods(
 
   for (const { type, methods } of decoratedClasses(discovery, scanner)) {
     for (const { name, method } of methods) {
-      const idempotent = idempotentMethodOf(method);
+      const idempotent = idempotentMethodOf(method) ?? idempotentMethodIn(type.prototype, name);
       if (idempotent === undefined) continue;
       const { key, options, place } = idempotent;
       runtime.recordsOf(options.store ?? runtime.settings.store, place);
 
+      if (Reflect.hasMetadata('path', method) && idempotentMethodOf(method) === undefined) {
+        throw optionError(
+          place,
+          'a decorator above it replaces the handler without copying its metadata, so responses cannot be recorded. Place @Idempotent() above that decorator',
+        );
+      }
       if (isHeaderKey(key) && !Reflect.hasMetadata('path', method)) {
         throw optionError(
           place,

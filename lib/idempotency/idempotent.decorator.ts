@@ -8,6 +8,7 @@ import { BodyProbe } from '../nest/decorators/body-probe.js';
 import { decoratedMethod, refuseBareUse } from '../nest/decorators/check-use.js';
 import { injectService, keepIdentity } from '../nest/decorators/distributed-lock.decorator.js';
 import { namedParameters } from '../nest/decorators/lock-key.decorator.js';
+import { locksOf } from '../nest/decorators/lock.metadata.js';
 import type { Method } from '../nest/decorators/locked-method.js';
 import { LockInterceptor } from '../nest/interceptors/lock.interceptor.js';
 import { LockScope } from '../nest/interceptors/lock.scope.js';
@@ -46,6 +47,13 @@ export const IDEMPOTENCY_RUNTIME = Symbol.for('nestjs-distributed-lock: import I
 export const idempotentMethodOf = (method: object): IdempotentMethod | undefined =>
   Reflect.getMetadata(METADATA, method) as IdempotentMethod | undefined;
 
+/** Like {@link idempotentMethodOf}, but also finds a use below a decorator that replaces the function without copying its metadata. */
+export function idempotentMethodIn(prototype: object | null, name: string): IdempotentMethod | undefined {
+  if (prototype === null) return undefined;
+  if (!Object.hasOwn(prototype, name)) return idempotentMethodIn(Reflect.getPrototypeOf(prototype), name);
+  return Reflect.getOwnMetadata(METADATA, prototype, name) as IdempotentMethod | undefined;
+}
+
 export const isHeaderKey = (key: unknown): key is HeaderKey => isObject(key) && 'header' in key;
 
 /**
@@ -75,8 +83,9 @@ export function Idempotent(
     const identify = isHeaderKey(key)
       ? byHeader(key, idempotent)
       : byArguments(keyResolver(key, { method, named, place }), idempotent);
-    const wrapped = keepIdentity(wrap(method, idempotent, identify), method);
+    const wrapped = keepIdentity(wrap(method, idempotent, identify, BodyProbe.take(target, name)), method);
     Reflect.defineMetadata(METADATA, idempotent, wrapped);
+    Reflect.defineMetadata(METADATA, idempotent, target, name);
     (descriptor as PropertyDescriptor).value = wrapped;
     injectService(target, IdempotencyRuntime, IDEMPOTENCY_RUNTIME);
     if (typeof key === 'string' && key.includes('<ctx.')) LockScope.askFor();
@@ -84,9 +93,8 @@ export function Idempotent(
   };
 }
 
-function wrap(method: Method, idempotent: IdempotentMethod, identify: Identify): Method {
+function wrap(method: Method, idempotent: IdempotentMethod, identify: Identify, probe: BodyProbe | undefined): Method {
   const { options, place } = idempotent;
-  const probe = BodyProbe.of(method);
   return async function (...args) {
     const runtime = (this as { [IDEMPOTENCY_RUNTIME]?: IdempotencyRuntime } | undefined)?.[IDEMPOTENCY_RUNTIME];
     if (runtime === undefined)
@@ -186,7 +194,8 @@ function refuseStreams(target: object, name: string | symbol, method: Method, pl
     { readonly name?: string; readonly prototype?: { subscribe?: unknown; pipe?: unknown } } | undefined;
   const { subscribe, pipe } = declared?.prototype ?? {};
   const isStream = subscribe ?? pipe ?? (declared?.name === 'StreamableFile' || undefined);
-  if (isStream === undefined && !Object.prototype.toString.call(method).includes('Generator')) return;
+  const isGenerator = Object.prototype.toString.call(method).includes('Generator');
+  if (isStream === undefined && !isGenerator && locksOf(method).every(({ shape }) => shape === 'promise')) return;
   throw optionError(
     place,
     'the method returns a stream, which cannot be stored for a repeated call. Return a promise of data',

@@ -59,12 +59,13 @@ export function isBuiltInException(error: unknown): error is HttpException {
 
 /** Runs a body. Never rejects. */
 export async function execute(body: () => unknown, probe?: BodyProbe): Promise<Execution> {
-  const progress = { started: probe === undefined, completed: false };
+  const progress = { withheld: false, completed: false };
+  const isSkipped = (): boolean => progress.withheld && !progress.completed;
   try {
     const result = await (probe ? probe.observe(progress, body) : body());
-    return { state: progress.started ? 'completed' : 'skipped', outcome: { result } };
+    return { state: isSkipped() ? 'skipped' : 'completed', outcome: { result } };
   } catch (error) {
-    if (!progress.started) return { state: 'skipped', outcome: { error } };
+    if (isSkipped()) return { state: 'skipped', outcome: { error } };
     // A lost lock leaves the effect in place. Another late error, such as a failed commit, does not.
     const completed = progress.completed && isLockError(error, LockErrorCode.Lost);
     return { state: completed ? 'completed' : 'failed', outcome: { error } };

@@ -2,8 +2,9 @@ import { afterEach, expect, it, jest } from '@jest/globals';
 import { Injectable, Post, Sse } from '@nestjs/common';
 import { Test, type TestingModule } from '@nestjs/testing';
 import Database from 'better-sqlite3';
+import { AsyncResource } from 'node:async_hooks';
 import { header, IdempotencyModule, Idempotent } from '../../lib/idempotency/index.js';
-import { DistributedLock, LockModule, LockService } from '../../lib/index.js';
+import { DistributedLock, LockModule, LockService, WithoutOverlapping } from '../../lib/index.js';
 import { memoryRecords, memoryStore } from '../../lib/stores/memory/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
 
@@ -76,6 +77,54 @@ async function start(decorators: unknown[], body: (id: string) => unknown = () =
 
 const byHeader = () => Idempotent(header('Idempotency-Key', { scope: 'global' }));
 
+/** Returns a decorator that wraps a method without copying its metadata. */
+const wrapping =
+  (around: (call: () => Promise<unknown>) => Promise<unknown> = (call) => call()): MethodDecorator =>
+  (_target, _name, descriptor: PropertyDescriptor) => {
+    const method = descriptor.value as (...args: unknown[]) => Promise<unknown>;
+    descriptor.value = function (this: unknown, ...args: unknown[]) {
+      return around(() => method.apply(this, args));
+    };
+  };
+
+const skipping = () => DistributedLock('busy', { wait: 0, onContended: 'skip' });
+
+it.each<[string, () => unknown[]]>([
+  ['a lock', () => [wrapping(), skipping()]],
+  ['a job', () => [wrapping(), WithoutOverlapping('busy')]],
+  ['the second of two locks', () => [DistributedLock('free'), wrapping(), skipping()]],
+])('leaves no record when %s below another decorator skips the body', async (_, decorators) => {
+  const payments = await start([Idempotent('pay:<0>'), ...decorators()]);
+  const lock = await app!.get(LockService).acquire('busy');
+  expect(await payments.pay('1')).toBeUndefined();
+  await lock.release();
+  expect(await payments.pay('1')).toBe('paid');
+});
+
+it('records a locked body below a decorator that loses the async context, as a queue does', async () => {
+  const queue = new AsyncResource('Queue');
+  const body = jest.fn(() => 'paid');
+  const payments = await start(
+    [Idempotent('pay:<0>'), wrapping((call) => queue.runInAsyncScope(call)), skipping()],
+    body,
+  );
+  expect([await payments.pay('1'), await payments.pay('1')]).toEqual(['paid', 'paid']);
+  expect(body).toHaveBeenCalledTimes(1);
+});
+
+it('records a body whose recursive call is skipped by a lock above @Idempotent', async () => {
+  const body = jest.fn(async () => [await payments.pay('2')]);
+  const payments: { pay(id: string): Promise<unknown> } = await start(
+    [DistributedLock('pay:<0>', { wait: 0, onContended: 'skip' }), Idempotent('pay:<0>'), DistributedLock('inner')],
+    body,
+  );
+  const lock = await app!.get(LockService).acquire('pay:2');
+  await payments.pay('1');
+  await payments.pay('1');
+  await lock.release();
+  expect(body).toHaveBeenCalledTimes(1);
+});
+
 it('runs again after a failed commit, in the order @Idempotent, @DistributedLock, @Transactional', async () => {
   const payments = await start(
     [Idempotent('pay:<0>'), DistributedLock('customer:<0>'), Transactional()],
@@ -106,6 +155,17 @@ it.each<[string, () => unknown[], string]>([
   ['a header key without a scope', () => [Idempotent(header('Key', {} as never))], 'scope is undefined'],
   ['server-sent events', () => [Sse(), byHeader()], 'cannot be replayed'],
   ['an unknown store', () => [Idempotent('pay:<0>', { store: 'other' })], "no record store 'other'"],
+  [
+    'an unknown store below another decorator',
+    () => [wrapping(), Idempotent('pay:<0>', { store: 'other' })],
+    "no record store 'other'",
+  ],
+  ['a decorator that hides it from its route', () => [Post(), wrapping(), byHeader()], 'Place @Idempotent() above'],
+  [
+    'a lock for a stream',
+    () => [Idempotent('pay:<0>'), DistributedLock('k', { returns: 'observable' }), wrapping()],
+    'returns a stream',
+  ],
   ['serialize alone', () => [Idempotent('pay:<0>', { serialize: String })], 'deserialize is undefined'],
   ['two uses on one method', () => [Idempotent('a:<0>'), Idempotent('b:<0>')], 'twice'],
 ])('refuses %s at start-up', async (_, decorators, message) => {

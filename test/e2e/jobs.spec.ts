@@ -4,6 +4,7 @@ import { ModuleRef } from '@nestjs/core';
 import { Cron, Interval, ScheduleModule, SchedulerRegistry, Timeout } from '@nestjs/schedule';
 import { Test, type TestingModule } from '@nestjs/testing';
 import { CronJob, CronTime } from 'cron';
+import { defer, Observable } from 'rxjs';
 import { IdempotencyModule, Idempotent } from '../../lib/idempotency/index.js';
 import {
   DistributedLock,
@@ -223,6 +224,17 @@ describe('@OnOneInstance with @Cron', () => {
     },
   );
 
+  it('leaves a tick to the others once its providers are being destroyed', async () => {
+    const slowToClose = { provide: 'database', useValue: { onModuleDestroy: () => elapse(2 * MINUTE) } };
+    const a = await instance('a', [Report, slowToClose]);
+    await instance('b', [Report]);
+    const skipped = eventsOf(a, 'jobSkipped');
+    await a.close();
+    apps.shift();
+    expect(runs).toEqual(['b', 'b']);
+    expect(skipped).toMatchObject([{ reason: 'shutdown' }, { reason: 'shutdown' }]);
+  });
+
   it('runs a direct call without taking a tick from the others', async () => {
     const Disabled = jobWith(Cron(EVERY_MINUTE, { disabled: true }), OnOneInstance('report'));
     const a = await instance('a', [Disabled]);
@@ -336,6 +348,30 @@ describe('@OnOneInstance with other timers', () => {
 });
 
 describe('@WithoutOverlapping', () => {
+  it('refuses a method that is declared to return a stream', () => {
+    expect(() => {
+      class Feed {
+        @WithoutOverlapping()
+        read(): Observable<void> {
+          return new Observable();
+        }
+      }
+      return Feed;
+    }).toThrow('Feed.read: the method returns a stream');
+  });
+
+  it('refuses an undeclared stream, which would run after the release', async () => {
+    @Injectable()
+    class Feed {
+      @WithoutOverlapping()
+      read(): unknown {
+        return defer(async () => undefined);
+      }
+    }
+    const app = await instance('a', [Feed]);
+    await expect(app.get(Feed).read()).rejects.toThrow('Feed.read: the method returns a stream');
+  });
+
   it('reports the ticks that a hung run blocks, until maxHold ends it', async () => {
     const [a] = await pair(jobWith(cron(), OnOneInstance('report'), WithoutOverlapping({ maxHold: '90s' })));
     const skipped = eventsOf(a, 'jobSkipped');

@@ -5,31 +5,51 @@ import type { Method } from './locked-method.js';
 const PROBE = Symbol.for('nestjs-distributed-lock:body-probe');
 
 export interface BodyProgress {
-  started: boolean;
+  /** Whether a lock or a job has received the call without passing it on. */
+  withheld: boolean;
   completed: boolean;
 }
 
-/** Tells an outer decorator how far the body below a lock or a job got. The outcome of the call does not show that. */
+/**
+ * Tells an outer decorator how far the body below a lock or a job got. The outcome of the call does not show that.
+ *
+ * A probe belongs to the class, because another decorator may replace the function without copying its metadata. If such a
+ * decorator loses the async context, nothing is reported, and the body counts as started.
+ */
 export class BodyProbe {
   /** Created on demand, so that unobserved methods skip the lookup. */
   #progress: AsyncContext<BodyProgress> | undefined;
 
-  static of(method: Method): BodyProbe | undefined {
-    return Reflect.getOwnMetadata(PROBE, method) as BodyProbe | undefined;
+  /** Returns the probe that the locks and jobs of a method report to. */
+  static for(prototype: object, name: string | symbol): BodyProbe {
+    const probe = (Reflect.getOwnMetadata(PROBE, prototype, name) as BodyProbe | undefined) ?? new BodyProbe();
+    Reflect.defineMetadata(PROBE, probe, prototype, name);
+    return probe;
   }
 
-  /** Returns the function to call instead of `method`. Wrappers inherit the probe with the method's metadata. */
-  static attach(method: Method): Method {
-    // Only the innermost of several locks calls the body.
-    if (BodyProbe.of(method)) return method;
-    const probe = new BodyProbe();
-    Reflect.defineMetadata(PROBE, probe, method);
+  /** Returns the probe of the decorators that have been applied so far. Those above the caller get another one. */
+  static take(prototype: object, name: string | symbol): BodyProbe | undefined {
+    const probe = Reflect.getOwnMetadata(PROBE, prototype, name) as BodyProbe | undefined;
+    Reflect.deleteMetadata(PROBE, prototype, name);
+    return probe;
+  }
+
+  /** Reports that a lock or a job has received a call. */
+  withhold(): void {
+    const progress = this.#progress?.get();
+    if (progress !== undefined) progress.withheld = true;
+  }
+
+  /** Returns the function through which a lock or a job passes a call on to `method`. */
+  passingOnTo(method: Method): Method {
+    const current = (): BodyProgress | undefined => this.#progress?.get();
     return function (...args) {
-      const progress = probe.#progress?.get();
+      const progress = current();
       if (progress === undefined) return method.apply(this, args);
-      progress.started = true;
+      progress.withheld = false;
       return Promise.resolve(method.apply(this, args)).then((result) => {
-        progress.completed = true;
+        // The method may be a further lock, which has skipped the body.
+        progress.completed ||= !progress.withheld;
         return result;
       });
     };

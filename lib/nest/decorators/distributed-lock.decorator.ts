@@ -85,10 +85,12 @@ function lockedBy(key: KeySource, options: object) {
     const readsRequest = typeof key !== 'function' && [key].flat().some((template) => template.includes('<ctx.'));
     if (readsRequest || typeof onContended === 'function' || abortOnDisconnect) LockScope.askFor();
     const id = Symbol(place);
+    const probe = BodyProbe.for(target, name);
     const locked = LOCKED[shape]({
       id,
       place,
-      method: BodyProbe.attach(method),
+      method: probe.passingOnTo(method),
+      probe,
       condition,
       abortOnDisconnect,
       onContended: typeof onContended === 'function' ? onContended : undefined,
@@ -97,7 +99,7 @@ function lockedBy(key: KeySource, options: object) {
       keysOf,
     });
     descriptor.value = keepIdentity(locked, method);
-    addLockMetadata(locked, { id, place, options: given });
+    addLockMetadata(locked, { id, place, shape, options: given });
     injectService(target);
     UseInterceptors(LockInterceptor)(target, name, descriptor);
   };
@@ -111,7 +113,8 @@ function refuseAsync(method: Method, shape: ReturnShape, place: string): void {
   );
 }
 
-function returnShape(target: object, name: string | symbol, method: Method, place: string): ReturnShape {
+/** Returns what a method is declared to return. @throws LockOptionsError for a synchronous generator */
+export function returnShape(target: object, name: string | symbol, method: Method, place: string): ReturnShape {
   const kind = Object.prototype.toString.call(method);
   if (kind === '[object AsyncGeneratorFunction]') return 'asyncIterable';
   if (kind === '[object GeneratorFunction]') {

@@ -1,5 +1,6 @@
 import 'reflect-metadata';
 import type { LockOptions } from '../../core/options/index.js';
+import type { ReturnShape } from './distributed-lock.options.js';
 
 const LOCKS = Symbol.for('nestjs-distributed-lock:locks');
 
@@ -7,6 +8,7 @@ export interface LockMetadata {
   /** Identifies one use of the decorator. */
   readonly id: symbol;
   readonly place: string;
+  readonly shape: ReturnShape;
   /** Without those that only a decorator has. */
   readonly options: LockOptions;
 }

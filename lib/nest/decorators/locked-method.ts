@@ -2,6 +2,7 @@ import type { ResolveKeys } from '../../core/keys/index.js';
 import type { CallControls, LockRuntime } from '../../core/lock.runtime.js';
 import { optionError, show, type ContendedInfo, type LockOptions } from '../../core/options/index.js';
 import { LockScope } from '../interceptors/lock.scope.js';
+import type { BodyProbe } from './body-probe.js';
 import type { ContendedCall } from './distributed-lock.options.js';
 import { locksOf } from './lock.metadata.js';
 
@@ -12,6 +13,7 @@ export interface LockedMethod {
   readonly id: symbol;
   readonly place: string;
   readonly method: Method;
+  readonly probe: BodyProbe;
   readonly keysOf: ResolveKeys;
   readonly condition: ((...args: never[]) => boolean) | undefined;
   readonly abortOnDisconnect: boolean | undefined;
@@ -42,7 +44,8 @@ const currentRequest = (): unknown => LockScope.current()?.request();
 
 /** Resolves the keys of a call. Returns `undefined` if its `condition` says that it needs no lock. */
 export function lockedCall(locked: LockedMethod, self: unknown, args: readonly never[]): LockedCall | undefined {
-  const { id, place, condition, keysOf } = locked;
+  const { id, place, condition, keysOf, probe } = locked;
+  probe.withhold();
   const runtime = runtimeOf(self, place);
   const needed: unknown = condition === undefined || condition.apply(self, [...args]);
   if (needed === false) return undefined;

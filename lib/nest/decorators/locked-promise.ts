@@ -1,6 +1,7 @@
 import { AsyncResource } from 'node:async_hooks';
 import { Observable, takeWhile } from 'rxjs';
 import { optionError } from '../../core/options/index.js';
+import type { ReturnShape } from './distributed-lock.options.js';
 import { lockedCall, type LockedMethod, type Method } from './locked-method.js';
 
 /** Holds the lock until the method's promise has settled or, for a handler, until its scope has ended. */
@@ -34,12 +35,17 @@ function bindStream(result: unknown): unknown {
   });
 }
 
+/** Returns the kind of stream that a result is, if it is one. */
+export function streamShapeOf(result: unknown): Exclude<ReturnShape, 'promise'> | undefined {
+  const stream = result as { subscribe?: unknown; [Symbol.asyncIterator]?: unknown } | null | undefined;
+  if (typeof stream?.subscribe === 'function') return 'observable';
+  return typeof stream?.[Symbol.asyncIterator] === 'function' ? 'asyncIterable' : undefined;
+}
+
 /** Returns the result, unless it is a stream: that would run after the lock has been released. */
 function refuseStream(result: unknown, place: string): unknown {
-  const stream = result as { subscribe?: unknown; [Symbol.asyncIterator]?: unknown } | null | undefined;
-  const isObservable = typeof stream?.subscribe === 'function';
-  if (!isObservable && typeof stream?.[Symbol.asyncIterator] !== 'function') return result;
-  const shape = isObservable ? 'observable' : 'asyncIterable';
+  const shape = streamShapeOf(result);
+  if (shape === undefined) return result;
   throw optionError(
     place,
     'the method returned a stream that its declaration does not show, so the lock would end before it. ' +

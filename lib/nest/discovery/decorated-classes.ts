@@ -3,7 +3,7 @@ import { Job } from '../../core/job.js';
 import { electionOf, type Election } from '../leaders/leader-election.decorator.js';
 
 export interface DecoratedClass {
-  readonly type: { readonly name: string };
+  readonly type: { readonly name: string; readonly prototype: object | null };
   /** The election that it is a candidate in. */
   readonly election: Election | undefined;
   readonly methods: readonly {

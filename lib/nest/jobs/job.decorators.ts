@@ -1,8 +1,10 @@
 import { Job, type JobKind, type OnOneInstanceOptions, type WithoutOverlappingOptions } from '../../core/job.js';
+import { optionError } from '../../core/options/index.js';
 import { BodyProbe } from '../decorators/body-probe.js';
 import { decoratedMethod, refuseBareUse } from '../decorators/check-use.js';
-import { injectService, keepIdentity } from '../decorators/distributed-lock.decorator.js';
+import { injectService, keepIdentity, returnShape } from '../decorators/distributed-lock.decorator.js';
 import { runtimeOf, type Method } from '../decorators/locked-method.js';
+import { streamShapeOf } from '../decorators/locked-promise.js';
 import { currentTick } from './job.schedule.js';
 
 /**
@@ -44,16 +46,29 @@ function jobDecorator(kind: JobKind, use: string, given: unknown): MethodDecorat
     job.configure(kind, given, place);
     // The other decorator has wrapped the method already.
     if (declared !== undefined) return;
-    const body = BodyProbe.attach(method);
+    if (returnShape(target, name, method, place) !== 'promise') throw streamError(place);
+    const probe = BodyProbe.for(target, name);
+    const body = probe.passingOnTo(method);
     const wrapped: Method = async function (...args) {
+      probe.withhold();
       const { jobs } = runtimeOf(this, place);
       // The schedule is on the outermost wrapper, which may be that of another decorator.
       const outermost = Reflect.get(Object.getPrototypeOf(this) as object, name) as Method;
       const tick = job.onOneInstance && currentTick(outermost, jobs);
-      return jobs.run(job, tick, () => body.apply(this, args));
+      const result = await jobs.run(job, tick, () => body.apply(this, args));
+      if (streamShapeOf(result) !== undefined) throw streamError(place);
+      return result;
     };
     (descriptor as PropertyDescriptor).value = keepIdentity(wrapped, method);
     job.markOn(target, name);
     injectService(target);
   };
+}
+
+function streamError(place: string): Error {
+  return optionError(
+    place,
+    'the method returns a stream, which would run after the job has ended. Await it in the method, for example with lastValueFrom(), ' +
+      "or use @DistributedLock(key, { wait: 0, onContended: 'skip' })",
+  );
 }
