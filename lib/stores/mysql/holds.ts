@@ -3,6 +3,7 @@ import { keyHash, readableKey } from '../sql/key-hash.js';
 import { readBigint, readNumber, readText } from '../sql/read-value.js';
 import type { AskSession, SessionClaim } from '../sql/session/session.dialect.js';
 import { CLOCK, milliseconds, NOW } from './mysql.time.js';
+import { ON_PRIMARY } from './primary.js';
 import { marks, text } from './table.sql.js';
 
 const SWEEP_LIMIT = 5_000;
@@ -25,7 +26,7 @@ export class Holds {
   constructor(private readonly name: string) {
     this.#write =
       `INSERT INTO ${name} (${COLUMNS}) ` +
-      `VALUES (?, ${text('?', 1_000)}, ?, ${text('?', 255)}, CONNECTION_ID(), ${NOW})`;
+      `VALUES (?, ${text('?', 1_000)}, ?, ${text('?', 255)}, IF(${ON_PRIMARY}, CONNECTION_ID(), 0), ${NOW})`;
   }
 
   /**

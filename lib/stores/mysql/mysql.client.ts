@@ -25,6 +25,8 @@ export interface CoreConnection extends PooledClient {
 export interface CorePool {
   getConnection(done: (error: Error | null, connection: CoreConnection) => void): void;
   end(done: (error?: unknown) => void): void;
+  /** The idle connections. mysql2 has no public count of them. */
+  readonly _freeConnections?: { readonly length: number } | undefined;
   readonly config?: { readonly connectionConfig?: unknown; readonly connectionLimit?: unknown } | undefined;
 }
 

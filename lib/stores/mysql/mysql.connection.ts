@@ -5,6 +5,7 @@ import { notUnderstood, readBigint, readNumber, readRows } from '../sql/read-val
 import type { SqlResult } from '../sql/sql.connection.js';
 import type { CoreConnection, MysqlReply } from './mysql.client.js';
 import { isNotPrepared, isReadOnly } from './mysql.errors.js';
+import { IS_READ_ONLY } from './primary.js';
 
 // Of the status flags that come with every answer but that of a query, of which the driver keeps them to itself.
 const IN_TRANSACTION = 1;
@@ -16,6 +17,7 @@ const COMMITTING = /^\s*(START|CREATE|SET TRANSACTION)\b/;
 /** One session of a pool of mysql2. */
 export class MysqlConnection extends PooledConnection<CoreConnection, MysqlReply> {
   protected readonly isReadOnly = isReadOnly;
+  protected readonly readOnlyQuery = `SELECT ${IS_READ_ONLY} AS read_only`;
   /** Whether it is known to be outside of others' transactions, so that what is done by one statement is committed. */
   #clean = false;
 

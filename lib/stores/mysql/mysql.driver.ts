@@ -4,7 +4,7 @@ import { within } from '../shared/bounded.js';
 import { ClientPool } from '../sql/client.pool.js';
 import { corePool, type CoreConnection, type CorePool, type MysqlPool } from './mysql.client.js';
 import { MysqlConnection } from './mysql.connection.js';
-import { isMissingTable } from './mysql.errors.js';
+import { isMissingTable, isReadOnly } from './mysql.errors.js';
 import type { MysqlSettings } from './mysql.options.js';
 
 // More than a pool is likely to have lost at once.
@@ -17,6 +17,7 @@ export class MysqlDriver extends ClientPool<CorePool, CoreConnection, MysqlConne
   readonly prepared = new Set<string>();
   /** What is sent first on each connection. */
   initStatements: readonly string[] = [];
+  protected readonly isReadOnlyError = isReadOnly;
   readonly #initialized = new WeakSet<CoreConnection>();
 
   constructor(private readonly settings: MysqlSettings) {
@@ -62,6 +63,10 @@ export class MysqlDriver extends ClientPool<CorePool, CoreConnection, MysqlConne
 
   protected open(client: CoreConnection): MysqlConnection {
     return new MysqlConnection(client, this.address, 'pool' in this.settings.source, this.prepared);
+  }
+
+  protected idleCount(pool: CorePool): number {
+    return pool._freeConnections?.length ?? 0;
   }
 
   inUse(): undefined {

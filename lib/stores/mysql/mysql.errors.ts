@@ -1,4 +1,5 @@
 import { LockUnavailableError, isLockError, type LockError } from '../../core/errors/index.js';
+import { NotPrimaryError } from '../sql/sql.connection.js';
 
 /** Another's transaction was in the way, and the server has undone the statement: the same may be sent again. */
 const CONFLICTS = new Set([1213, 1205, 1020]);
@@ -13,7 +14,13 @@ const PERMANENT_CODES = new Set(['HANDSHAKE_NO_SSL_SUPPORT', 'HANDSHAKE_SSL_ERRO
 /** The server, or the session, takes no writes, as during a failover. Other settings of a server are reported by 1290 too. */
 export function isReadOnly(error: unknown): boolean {
   const number = errorNumber(error);
-  return number === 1792 || number === 1836 || (number === 1290 && /read[- _]only/i.test(textOf(error)));
+  if (number === 1792 || number === 1836 || isRefusedByGuard(error)) return true;
+  return number === 1290 && /read[- _]only/i.test(textOf(error));
+}
+
+/** Whether the error is the overflow of `ON_PRIMARY`. */
+function isRefusedByGuard(error: unknown): boolean {
+  return errorNumber(error) === 1690 && (error as Error).message.includes('read_only');
 }
 
 /** The server's number of an error, or 0. https://dev.mysql.com/doc/mysql-errors/8.0/en/server-error-reference.html */
@@ -67,6 +74,7 @@ function clean(error: unknown): Error {
 }
 
 function textOf(error: unknown): string {
+  if (isRefusedByGuard(error)) return new NotPrimaryError().message;
   if (error instanceof AggregateError && !error.message) return error.errors.map(textOf).join('; ');
   if (error instanceof Error) return error.message || (error as NodeJS.ErrnoException).code || error.name;
   return String(error);
@@ -82,7 +90,7 @@ function hintOf(error: unknown): string {
   }
   if (number === 1792)
     return '. The session is read-only (transaction_read_only), as on a replica: connect to the primary';
-  if (isReadOnly(error)) return '. This server is read-only: connect to the primary';
+  if (isReadOnly(error) && !isRefusedByGuard(error)) return '. This server is read-only: connect to the primary';
   if (number === 1054) return '. Is it a table of somebody else? Name another by the option table';
   if (number === 1524) return '. Check the user name first: MySQL 8.4 also says this for an unknown user';
   if (number === 1146) return '. Create the tables by mysqlSchema(), or set createTable: true';

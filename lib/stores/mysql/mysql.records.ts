@@ -6,6 +6,7 @@ import { MysqlDriver } from './mysql.driver.js';
 import { isConflict, toLockError } from './mysql.errors.js';
 import { readMysqlOptions, type MysqlStoreOptions } from './mysql.options.js';
 import { NOW } from './mysql.time.js';
+import { ON_PRIMARY } from './primary.js';
 import { text } from './table.sql.js';
 
 export type MysqlRecordsOptions = Pick<
@@ -25,7 +26,7 @@ const sql = (source: string) => statement('question', source);
 export function mysqlRecords(options: MysqlRecordsOptions): RecordStore {
   const settings = readMysqlOptions({ table: 'idempotency_record', ...options }, 'mysqlRecords');
   const table = `\`${settings.tables.lock}\``;
-  const live = `id = @id AND owner = @owner AND expires_at > ${NOW}`;
+  const live = `${ON_PRIMARY} AND id = @id AND owner = @owner AND expires_at > ${NOW}`;
   // Assigned from the left to the right: the end comes last, since the others go by it. The insert id says that the row was live.
   const renewed = ['owner', 'fingerprint', 'response', 'expires_at'].map(
     (column) => `${column} = IF(expires_at <= ${NOW}, VALUES(${column}), ${column})`,
@@ -38,10 +39,12 @@ export function mysqlRecords(options: MysqlRecordsOptions): RecordStore {
       id BINARY(32) NOT NULL PRIMARY KEY COMMENT 'SHA-256 of the key', lock_key VARCHAR(1000) NOT NULL, owner VARCHAR(64),
       fingerprint VARCHAR(128) NOT NULL, response LONGTEXT, expires_at DATETIME(6) NOT NULL COMMENT 'UTC', KEY (expires_at)
     ) ENGINE = InnoDB DEFAULT CHARACTER SET utf8mb4`,
-    look: sql(`SELECT owner, fingerprint, response FROM ${table} WHERE id = @id AND expires_at > ${NOW}`),
+    look: sql(
+      `SELECT owner, fingerprint, response FROM ${table} WHERE ${ON_PRIMARY} AND id = @id AND expires_at > ${NOW}`,
+    ),
     take: sql(`
       INSERT INTO ${table} (id, lock_key, owner, fingerprint, response, expires_at)
-      VALUES (@id, ${text('@key', 1_000)}, @owner, @fingerprint, NULL, ${LATER})
+      VALUES (IF(${ON_PRIMARY}, @id, NULL), ${text('@key', 1_000)}, @owner, @fingerprint, NULL, ${LATER})
       ON DUPLICATE KEY UPDATE ${[key, ...renewed].join(', ')}`),
     hasTaken: ({ insertId }: SqlResult) => insertId === 0n,
     complete: sql(
@@ -49,7 +52,7 @@ export function mysqlRecords(options: MysqlRecordsOptions): RecordStore {
     ),
     release: sql(`DELETE FROM ${table} WHERE ${live}`),
     extend: sql(`UPDATE ${table} SET expires_at = ${LATER} WHERE ${live}`),
-    sweep: sql(`DELETE FROM ${table} WHERE expires_at <= ${NOW} LIMIT @limit`),
+    sweep: sql(`DELETE FROM ${table} WHERE ${ON_PRIMARY} AND expires_at <= ${NOW} LIMIT @limit`),
     isConflict,
     toLockError,
   };

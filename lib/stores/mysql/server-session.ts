@@ -19,6 +19,7 @@ export interface ServerSession {
 const VARIABLES = ['autocommit', 'wait_timeout', 'innodb_lock_wait_timeout'] as const;
 type SessionVariable = (typeof VARIABLES)[number];
 
+const SERVER = `CONCAT(@@hostname, ':', @@port)`;
 const NO_SUCH_THREAD = 1094;
 // A killed session goes within milliseconds, unless its transaction takes long to undo.
 const TRIES = 80;
@@ -72,16 +73,17 @@ export async function kill(ask: AskSession, connection: number): Promise<void> {
 }
 
 /** Whether the session is at a statement, which for one that asked for a lock means that it waits. */
-export async function isBusy(ask: AskSession, { connection }: ServerSession): Promise<boolean> {
+export async function isBusy(ask: AskSession, { connection, server }: ServerSession): Promise<boolean> {
   const { rows } = await ask(
-    `SELECT 1 AS found FROM information_schema.PROCESSLIST WHERE ID = ${connection} AND COMMAND = 'Query'`,
+    `SELECT ${SERVER} AS server FROM information_schema.PROCESSLIST WHERE ID = ${connection} AND COMMAND = 'Query'`,
   );
-  return rows.length > 0;
+  // After a failover the number belongs to another session.
+  return rows.some((row) => readText(row['server'], 'server') === server);
 }
 
 async function identify(ask: AskSession): Promise<{ readonly server: string; readonly uptime: number }> {
   const { rows } = await ask(`SHOW GLOBAL STATUS LIKE 'Uptime'`);
-  const { rows: names } = await ask(`SELECT CONCAT(@@hostname, ':', @@port) AS server`);
+  const { rows: names } = await ask(`SELECT ${SERVER} AS server`);
   return { server: readText(names[0]?.['server'], 'server'), uptime: readNumber(rows[0]?.['Value'], 'Uptime') };
 }
 

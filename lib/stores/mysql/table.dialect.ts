@@ -5,6 +5,7 @@ import type { MysqlDriver } from './mysql.driver.js';
 import { isConflict, isMissingTable, toLockError } from './mysql.errors.js';
 import type { MysqlSetup } from './mysql.setup.js';
 import { NOW } from './mysql.time.js';
+import { ON_PRIMARY } from './primary.js';
 import { catchUp, marks, tableStatements } from './table.sql.js';
 
 /** A lease in a row of a table. */
@@ -45,7 +46,7 @@ export class LeaseDialect implements TableDialect {
     for (const [ttl, group] of byTtl(leases)) {
       const owners = group.map(({ owner }) => owner);
       // An owner has one key, so that no pair can come out of the two lists that is not in `leases`.
-      const live = `id IN (${marks(group)}) AND owner IN (${marks(group)}) AND expires_at > ${NOW}`;
+      const live = `${ON_PRIMARY} AND id IN (${marks(group)}) AND owner IN (${marks(group)}) AND expires_at > ${NOW}`;
       const which = [...group.map(({ id }) => id), ...owners];
       const { changes } = await run(
         `UPDATE ${table} FORCE INDEX (PRIMARY) SET expires_at = ${NOW} + INTERVAL ? * 1000 MICROSECOND WHERE ${live}`,

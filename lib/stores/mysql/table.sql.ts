@@ -2,6 +2,7 @@ import { statement, type Statement } from '../sql/statement.js';
 import type { TableStatements } from '../sql/table/table.dialect.js';
 import type { MysqlTables } from './mysql.tables.js';
 import { milliseconds, NOW, CLOCK } from './mysql.time.js';
+import { ON_PRIMARY } from './primary.js';
 
 /** Text that came as bytes, cut to what a column holds. */
 export const text = (value: string, length = 16_000_000): string => `LEFT(CONVERT(${value} USING utf8mb4), ${length})`;
@@ -18,7 +19,7 @@ export const marks = (values: readonly unknown[]): string => values.map(() => '?
 export function tableStatements(tables: MysqlTables): TableStatements {
   const { lock, waiter, fence } = tables;
   const dequeue = sql(`DELETE FROM ${waiter} WHERE owner = @owner`);
-  const remove = sql(`DELETE FROM ${lock} WHERE id = @id AND owner = @owner`);
+  const remove = sql(`DELETE FROM ${lock} WHERE ${ON_PRIMARY} AND id = @id AND owner = @owner`);
   const ownTicket = `(SELECT own.ticket FROM ${waiter} AS own WHERE own.owner = @owner)`;
   // One without a ticket comes after all that there are.
   const nobodyAhead = (inTheWay: string): string => `NOT EXISTS (
@@ -31,7 +32,7 @@ export function tableStatements(tables: MysqlTables): TableStatements {
         ${milliseconds(NOW, 'held.expires_at')} AS remaining, ${CLOCK} DIV 1000 AS now, (
           SELECT COUNT(*) FROM ${waiter} AS queued WHERE queued.id = held.id AND queued.expires_at > ${NOW}
         ) AS waiters
-      FROM ${lock} AS held WHERE ${condition} AND held.expires_at > ${NOW}`;
+      FROM ${lock} AS held WHERE ${ON_PRIMARY} AND ${condition} AND held.expires_at > ${NOW}`;
   return {
     claimUnlessQueues: claim(tables, `turn.queued_until < ${NOW}`),
     claim: claim(tables, nobodyAhead('queued.owner <> @owner')),
@@ -42,7 +43,7 @@ export function tableStatements(tables: MysqlTables): TableStatements {
       INSERT INTO ${lock} (id, lock_key, label, owner, acquired_at, expires_at)
       SELECT @id, '', ${text('@label')}, @next, ${NOW}, ${later('@ttl')}
       FROM ${fence} AS turn JOIN ${lock} AS held ON held.id = @id AND held.owner = @owner AND held.expires_at > ${NOW}
-      WHERE turn.id = 1
+      WHERE ${ON_PRIMARY} AND turn.id = 1
       FOR UPDATE
       ON DUPLICATE KEY UPDATE fence = LAST_INSERT_ID(VALUES(fence)), label = VALUES(label), owner = VALUES(owner),
         expires_at = VALUES(expires_at)`),
@@ -56,7 +57,7 @@ export function tableStatements(tables: MysqlTables): TableStatements {
         WHERE mine.owner = @owner AND mine.expires_at > ${NOW}
       ) AS ticket
       FROM ${fence} AS turn LEFT JOIN ${lock} AS held ON held.id = @id AND held.expires_at > ${NOW}
-      WHERE turn.id = 1`),
+      WHERE ${ON_PRIMARY} AND turn.id = 1`),
 
     enqueue: [
       // First, so that no claim misses a ticket. Twice its life, so that a ticket is renewed without writing here as well.
@@ -69,8 +70,8 @@ export function tableStatements(tables: MysqlTables): TableStatements {
     dequeue,
 
     // A row that has expired counts as gone although it still exists.
-    release: sql(`DELETE FROM ${lock} WHERE id = @id AND owner = @owner AND expires_at > ${NOW}`),
-    forceRelease: sql(`DELETE FROM ${lock} WHERE id = @id AND expires_at > ${NOW}`),
+    release: sql(`DELETE FROM ${lock} WHERE ${ON_PRIMARY} AND id = @id AND owner = @owner AND expires_at > ${NOW}`),
+    forceRelease: sql(`DELETE FROM ${lock} WHERE ${ON_PRIMARY} AND id = @id AND expires_at > ${NOW}`),
     abandon: [dequeue, remove],
 
     inspect: sql(inspection('held.id = @id')),
@@ -104,7 +105,7 @@ function claim({ lock, fence }: MysqlTables, inTurn: string, label = text('@labe
     INSERT INTO ${lock} (id, lock_key, label, owner, acquired_at, expires_at)
     SELECT @id, ${text('@key', 1_000)}, ${label}, @owner, ${NOW}, ${later('@ttl')}
     FROM ${fence} AS turn
-    WHERE turn.id = 1 AND ${inTurn}
+    WHERE ${ON_PRIMARY} AND turn.id = 1 AND ${inTurn}
     FOR UPDATE
     ON DUPLICATE KEY UPDATE
       fence = GREATEST(fence, LAST_INSERT_ID(IF(${expired}, VALUES(fence), IF(owner = VALUES(owner), fence, 0)))),

@@ -54,6 +54,8 @@ function nameOf(text: string): string {
 /** One session of a pg pool. */
 export class PgConnection extends PooledConnection<PgClient, PgResult> {
   protected readonly isReadOnly = isReadOnly;
+  protected readonly readOnlyQuery =
+    "SELECT (pg_is_in_recovery() OR current_setting('default_transaction_read_only')::boolean)::text AS read_only";
   #onNotice: ((message: unknown) => void) | undefined;
 
   constructor(

@@ -3,10 +3,12 @@ import { loadPackage, optionalPackage, type OptionalPackage } from '../../core/l
 import { ClientPool } from '../sql/client.pool.js';
 import { hasAnother, type PgClient, type PgConfig, type PgPool } from './postgres.client.js';
 import { PgConnection, type Preparing } from './postgres.connection.js';
+import { isReadOnly } from './postgres.errors.js';
 import type { PostgresSettings } from './postgres.options.js';
 
 /** Takes sessions out of a pool of pg. */
 export class PgSessions extends ClientPool<PgPool, PgClient, PgConnection> {
+  protected readonly isReadOnlyError = isReadOnly;
   readonly #preparing: Preparing = { on: true };
   readonly #onError = (): void => undefined;
 
@@ -69,6 +71,10 @@ export class PgSessions extends ClientPool<PgPool, PgClient, PgConnection> {
 
   protected open(client: PgClient): PgConnection {
     return new PgConnection(client, this.address, this.#preparing);
+  }
+
+  protected idleCount({ idleCount = 0 }: PgPool): number {
+    return idleCount;
   }
 
   inUse(pool: PgPool): number | undefined {

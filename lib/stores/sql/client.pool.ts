@@ -1,10 +1,20 @@
 import { LockUnavailableError } from '../../core/errors/index.js';
 import { clearDeadline, setDeadline, type Limited } from '../shared/deadline.js';
 import type { Asker } from './pooled.connection.js';
-import type { SqlConnection, SqlPool, SqlResult, StatementLimits } from './sql.connection.js';
+import {
+  NotPrimaryError,
+  type SqlConnection,
+  type SqlPool,
+  type SqlResult,
+  type StatementLimits,
+} from './sql.connection.js';
+
+/** How long an idle connection has to reply when it is verified. A false alarm costs only a new connection. */
+const VERIFY_TIMEOUT_MS = 2_000;
 
 /** A session that is out of its pool. */
 interface TakenConnection extends SqlConnection {
+  onFailure: (() => void) | undefined;
   ask(text: string, params: readonly unknown[], timeout: number, asker: Asker): void;
   giveUp(timeout: number): void;
 }
@@ -32,6 +42,7 @@ export abstract class ClientPool<
   readonly #waiting = new Set<Taker<Connection>>();
   /** A server may end a session in the moment in which it is there, which is known a turn later. */
   readonly #proven = new WeakSet<Client>();
+  readonly #onFailure = (): void => this.#verifyIdle();
 
   constructor(readonly address: string) {}
 
@@ -44,6 +55,10 @@ export abstract class ClientPool<
   protected abstract ask(pool: Pool, done: (error: unknown, client?: Client) => void): void;
   /** Called in the turn in which the client comes. */
   protected abstract open(client: Client): Connection;
+  /** The number of connections that the pool would hand out at once. */
+  protected abstract idleCount(pool: Pool): number;
+  /** Whether an error of the driver says that the server, or the session, is read-only. */
+  protected abstract isReadOnlyError(error: unknown): boolean;
   /** Whether the statement can be sent on a session that was just taken without what {@link connect} does first. */
   abstract isReady(connection: Connection, text: string): boolean;
   /** How many sessions there are, if all are in use. */
@@ -80,6 +95,10 @@ export abstract class ClientPool<
     } finally {
       connection.release();
     }
+  }
+
+  isReadOnly(error: unknown): boolean {
+    return error instanceof NotPrimaryError || this.isReadOnlyError(error);
   }
 
   giveUp(taker: Taker<Connection>, error: LockUnavailableError): void {
@@ -136,9 +155,33 @@ export abstract class ClientPool<
       } else {
         taker.isNew = !this.#proven.has(client);
         if (taker.isNew) this.#proven.add(client);
-        taker.take(undefined, this.open(client));
+        const connection = this.open(client);
+        connection.onFailure = this.#onFailure;
+        taker.take(undefined, connection);
       }
     });
+  }
+
+  /**
+   * Takes all idle connections out of the pool at once, and returns those that reply and lead to the primary.
+   *
+   * A failover or a NAT gateway breaks all connections together, and finding that out with one call each would outlast a lease. The next call
+   * need not wait for the result, because the connection that failed leaves room for a new one.
+   */
+  #verifyIdle(): void {
+    const { pool } = this;
+    if (pool === undefined) return;
+    for (let left = this.idleCount(pool); left > 0; left -= 1) this.#verifyOne(pool).catch(() => undefined);
+  }
+
+  async #verifyOne(pool: Pool): Promise<void> {
+    const connection = await this.take(pool, VERIFY_TIMEOUT_MS);
+    connection.onFailure = undefined;
+    try {
+      await connection.verifyPrimary(VERIFY_TIMEOUT_MS);
+    } finally {
+      connection.release();
+    }
   }
 
   #closedError(): LockUnavailableError {

@@ -1,6 +1,7 @@
 import { LockUnavailableError } from '../../core/errors/index.js';
 import { clearDeadline, setDeadline, type Limited } from '../shared/deadline.js';
-import type { SqlConnection, SqlResult } from './sql.connection.js';
+import { readBoolean } from './read-value.js';
+import { NotPrimaryError, type SqlConnection, type SqlResult } from './sql.connection.js';
 
 /** What the clients of pg and of mysql2 have in common. */
 export interface PooledClient {
@@ -23,13 +24,17 @@ const ignore = (): void => undefined;
 /** One session, for as long as it is out of its pool. It does one thing at a time. */
 export abstract class PooledConnection<Client extends PooledClient, Answer> implements SqlConnection {
   onEnded: ((cause: unknown) => void) | undefined;
+  /** Called when the connection broke, timed out or turned out to be read-only, which may be true of the whole pool. */
+  onFailure: (() => void) | undefined;
+  /** A query whose column `read_only` says whether the server is a replica or a demoted primary. It must work within a transaction. */
+  protected abstract readonly readOnlyQuery: string;
   /** Why nothing can be asked of it any more. */
   #over: Error | undefined;
   #asker: Asker | undefined;
   /** Whether its server takes no writes: after a failover, a new session leads to another one. */
   #isStale = false;
   readonly #onEnd = (error?: unknown): void =>
-    this.#end((error as Error | undefined) ?? new Error('the connection was closed'));
+    this.#fail((error as Error | undefined) ?? new Error('the connection was closed'));
 
   /**
    * To be made in the turn in which the client comes: an error that comes with it would have no other listener.
@@ -71,6 +76,13 @@ export abstract class PooledConnection<Client extends PooledClient, Answer> impl
     });
   }
 
+  async verifyPrimary(timeout: number): Promise<void> {
+    const { rows } = await this.query(this.readOnlyQuery, [], timeout);
+    if (!readBoolean(rows[0]?.['read_only'], 'read_only')) return;
+    this.#markStale();
+    throw new NotPrimaryError();
+  }
+
   /** Like {@link query}, with one object for all that may come of it. */
   ask(text: string, params: readonly unknown[], timeout: number, asker: Asker): void {
     this.#asker = asker;
@@ -86,7 +98,7 @@ export abstract class PooledConnection<Client extends PooledClient, Answer> impl
 
   /** There was no answer within `timeout` ms. */
   giveUp(timeout: number): void {
-    this.#end(new LockUnavailableError(`${this.server} did not answer within ${Math.round(timeout)} ms`));
+    this.#fail(new LockUnavailableError(`${this.server} did not answer within ${Math.round(timeout)} ms`));
   }
 
   release(): void {
@@ -109,7 +121,7 @@ export abstract class PooledConnection<Client extends PooledClient, Answer> impl
     if (this.#asker !== asker) return;
     this.#asker = undefined;
     clearDeadline(asker);
-    this.#isStale ||= error !== undefined && this.isReadOnly(error);
+    if (error !== undefined && this.isReadOnly(error)) this.#markStale();
     let result: SqlResult | undefined;
     try {
       if (answer !== undefined) result = this.read(answer, text);
@@ -117,6 +129,17 @@ export abstract class PooledConnection<Client extends PooledClient, Answer> impl
       error = problem;
     }
     asker.answer(error, result);
+  }
+
+  #markStale(): void {
+    this.#isStale = true;
+    this.onFailure?.();
+  }
+
+  #fail(cause: Error): void {
+    if (this.#over !== undefined) return;
+    this.onFailure?.();
+    this.#end(cause);
   }
 
   #end(cause: Error): void {

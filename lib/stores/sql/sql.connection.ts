@@ -14,6 +14,13 @@ export interface StatementLimits {
   readonly commandTimeout: number;
 }
 
+/** Reports that a connection leads to a replica or a demoted primary. */
+export class NotPrimaryError extends Error {
+  constructor() {
+    super('This server is read-only: connect to the primary');
+  }
+}
+
 /** One session of a server. */
 export interface SqlConnection {
   /**
@@ -21,6 +28,8 @@ export interface SqlConnection {
    * since its state is unknown.
    */
   query(text: string, params: readonly unknown[], timeout: number): Promise<SqlResult>;
+  /** Asks whether the server is the primary. Rejects like {@link query}, and with {@link NotPrimaryError} if it is read-only. */
+  verifyPrimary(timeout: number): Promise<void>;
   /** Called once when the session has ended, unless by {@link release} or {@link destroy}. */
   onEnded: ((cause: unknown) => void) | undefined;
   /** Returns a healthy session to its pool. */
@@ -28,6 +37,9 @@ export interface SqlConnection {
   /** Ends the session at once. */
   destroy(): void;
 }
+
+/** How often a call is repeated on another connection after a read-only server has refused it. */
+export const READ_ONLY_RETRIES = 2;
 
 /** Where sessions come from. */
 export interface SqlPool {
@@ -37,6 +49,8 @@ export interface SqlPool {
   connect(timeout: number): Promise<SqlConnection>;
   /** One statement on whichever session is free. */
   run(text: string, params: readonly unknown[], limits: StatementLimits): Promise<SqlResult>;
+  /** Whether a read-only server has refused the statement. It had no effect, and the next connection may lead to a new primary. */
+  isReadOnly(error: unknown): boolean;
   /** Closes the pool if it was made by the store, and nothing that it was handed. */
   close(): Promise<void>;
 }

@@ -1,7 +1,7 @@
 import type { LockError } from '../../core/errors/index.js';
 import { attempt } from '../../utils/attempt.js';
 import { closedError } from '../shared/store-state.js';
-import type { SqlPool, SqlResult, StatementLimits } from './sql.connection.js';
+import { READ_ONLY_RETRIES, type SqlPool, type SqlResult, type StatementLimits } from './sql.connection.js';
 import { parameters, type Statement } from './statement.js';
 
 export interface RunnerSettings extends StatementLimits {
@@ -44,7 +44,8 @@ export class SqlRunner<D extends ErrorDialect = ErrorDialect> {
     again: (error: unknown) => boolean | Promise<boolean> = (error) => this.mayRepeat(error),
   ): Promise<SqlResult> {
     return this.once(text, params).catch(async (error: unknown) => {
-      for (let tries = 1; tries < MAX_TRIES && (await again(error)); tries += 1) {
+      for (let tries = 1; tries < MAX_TRIES; tries += 1) {
+        if (!(this.pool.isReadOnly(error) ? tries <= READ_ONLY_RETRIES : await again(error))) break;
         try {
           return await this.once(text, params);
         } catch (next) {

@@ -7,10 +7,10 @@ export interface Statement {
 /** `dollar`: `$1`, and one number for every use of a name. `question`: `?`, once for each use. */
 export type ParameterStyle = 'dollar' | 'question';
 
-/** Replaces `@name` by what the server's driver understands. */
+/** Replaces `@name` by what the server's driver understands. MySQL's `@@variable` stays. */
 export function statement(style: ParameterStyle, text: string): Statement {
   const names: string[] = [];
-  const replaced = text.replaceAll(/@([a-zA-Z]+)/g, (_, name: string) => {
+  const replaced = text.replaceAll(/(?<!@)@([a-zA-Z]+)/g, (_, name: string) => {
     if (style === 'question') {
       names.push(name);
       return '?';

@@ -27,6 +27,7 @@ it('waits for a session that is just going back to its pool, of which it takes u
   } as unknown as SessionDialect;
   const connection = {
     query: async () => ({ rows: [], changes: 0 }),
+    verifyPrimary: async () => undefined,
     onEnded: undefined,
     release: () => undefined,
     destroy: () => undefined,
@@ -35,6 +36,7 @@ it('waits for a session that is just going back to its pool, of which it takes u
     address: 'host',
     connect: async () => connection,
     run: connection.query,
+    isReadOnly: () => false,
     close: async () => undefined,
   };
   const sessions = new SessionPool(dialect, pool, settings, () => undefined);

@@ -135,9 +135,11 @@ export class SessionLocks {
           session.label = claim.label;
         }
         fence = await this.dialect[how](ask, claim);
+        // A demoted primary refuses to draw a token, but still reports its former holders.
+        if (fence === undefined) await session.verifyPrimary();
       } catch (error) {
         // A session that holds other locks is worth a try; else its end is the surest way.
-        if (session.holds.size === 0 || session.ended) session.destroy(error);
+        if (session.holds.size === 0 || session.ended || this.sessions.pool.isReadOnly(error)) session.destroy(error);
         else await this.dialect.unlock(ask, claim).catch(() => session.destroy(error));
         throw error;
       }
@@ -184,6 +186,7 @@ export class SessionLocks {
 const FIRST_LOOK = 1;
 // So long a request may take to reach the server's queue before its session counts as dead.
 const PATIENCE = 5_000;
+const MAX_PAUSE_WHILE_MISSING = 500;
 
 /**
  * Looks, from another session, at one that waits in the server's queue and cannot be asked itself: reports who holds the key,
@@ -212,7 +215,7 @@ function watchQueue(
       if (stopped) return;
       if (seen) request.onStatus({ kind: 'contended', ...seen });
       else {
-        next = Math.min(2 * pause, next);
+        next = Math.min(2 * pause, next, MAX_PAUSE_WHILE_MISSING);
         missingSince ??= performance.now();
         if (performance.now() - missingSince > PATIENCE) {
           session.destroy(new Error('the server does not know of the wait any more'));

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { LockUnavailableError, isLockError } from '../../../core/errors/index.js';
 import { within } from '../../shared/bounded.js';
-import type { SqlPool } from '../sql.connection.js';
+import { READ_ONLY_RETRIES, type SqlConnection, type SqlPool } from '../sql.connection.js';
 import type { AskSession, SessionDialect } from './session.dialect.js';
 import { asking, Session, type SessionSettings } from './session.js';
 
@@ -24,7 +24,9 @@ export class SessionPool {
     private readonly settings: SessionSettings,
     private readonly onEnded: (session: Session) => void,
   ) {
-    this.reaper = new Reaper((id) => this.ask((ask) => dialect.terminate(ask, id)));
+    this.reaper = new Reaper((id) =>
+      this.#borrow((connection) => dialect.terminate(asking(connection, settings.commandTimeout), id)),
+    );
   }
 
   /** A session on which to try for a lock, which does not hold it yet, until {@link free}. */
@@ -36,7 +38,9 @@ export class SessionPool {
   }
 
   #findForTry(name: string): Session | undefined {
-    const able = [...this.#sessions].filter(({ reserved, ended, holds }) => !reserved && !ended && !holds.has(name));
+    const able = [...this.#sessions].filter(
+      ({ reserved, isSuspect, ended, holds }) => !reserved && !isSuspect && !ended && !holds.has(name),
+    );
     const idle = able.filter(({ load }) => load === 0);
     // One that holds something already: an empty one is what a wait needs.
     const best = idle.find(({ holds }) => holds.size > 0) ?? idle[0];
@@ -71,13 +75,20 @@ export class SessionPool {
     this.#lingering ??= setTimeout(() => this.#releaseIdle(), LINGER).unref();
   }
 
-  /** Asks on some session of the pool, which goes back at once. */
+  /** Runs `work` on a pooled connection to the primary. */
   async ask<T>(work: (ask: AskSession) => Promise<T>): Promise<T> {
-    const connection = await this.pool.connect(this.settings.connectTimeout);
-    try {
-      return await work(asking(connection, this.settings.commandTimeout));
-    } finally {
-      connection.release();
+    const { commandTimeout } = this.settings;
+    for (let retries = 0; ; retries += 1) {
+      try {
+        return await this.#borrow(async (connection) => {
+          await connection.verifyPrimary(commandTimeout);
+          return work(asking(connection, commandTimeout));
+        });
+      } catch (error) {
+        if (!this.pool.isReadOnly(error)) throw error;
+        if (retries === 0) this.#onDemotion(error);
+        if (retries === READ_ONLY_RETRIES) throw error;
+      }
     }
   }
 
@@ -92,6 +103,15 @@ export class SessionPool {
 
   get #size(): number {
     return this.#sessions.size + this.#opening;
+  }
+
+  async #borrow<T>(work: (connection: SqlConnection) => Promise<T>): Promise<T> {
+    const connection = await this.pool.connect(this.settings.connectTimeout);
+    try {
+      return await work(connection);
+    } finally {
+      connection.release();
+    }
   }
 
   async #open(): Promise<Session> {
@@ -142,6 +162,23 @@ export class SessionPool {
     // Whether the server knows of its end already is not sure: only then are its locks free.
     this.reaper.add(session.id);
     this.onEnded(session);
+    if (this.pool.isReadOnly(session.ended?.cause)) this.#onDemotion(session.ended?.cause);
+  }
+
+  /** One connection has found a read-only server, and the sessions probably lead to the same one. */
+  #onDemotion(cause: unknown): void {
+    for (const session of this.#sessions) {
+      if (session.isSuspect) continue;
+      session.isSuspect = true;
+      // A session that is queued on the server cannot be asked. It holds nothing, and its caller queues again.
+      if (session.reserved && session.holds.size === 0) session.destroy(cause);
+      else {
+        void session.verify().then(() => {
+          session.isSuspect = false;
+          this.idle(session);
+        });
+      }
+    }
   }
 
   #releaseIdle(): void {

@@ -18,8 +18,9 @@ import { SessionPool } from './session.pool.js';
  * Locks that live as long as a session of an SQL server. They need no renewal: when the session ends, for whatever reason, the
  * server has released them, and their holders are notified at once.
  *
- * A session that holds something is asked for a sign of life every `keepAlive`, and given up when none comes in as long again:
- * a holder learns after 2 × `keepAlive` at the latest that its connection is dead. The server may have noticed earlier; the fencing token is for that.
+ * Every `keepAlive`, a session that holds something verifies that its server is the primary, and ends if it is not or if there is no reply
+ * within as long again. So a holder learns of a dead connection or a demoted server after 2 × `keepAlive` at the latest. Another process may
+ * have the key earlier; the fencing token is for that.
  */
 export class SessionStore implements LockStore {
   readonly name: string;

@@ -7,7 +7,7 @@ import type { AskSession, SessionClaim, SessionDialect } from './session.dialect
 export interface SessionSettings extends RunnerSettings {
   /** As the option names it: `row`. */
   readonly mode: string;
-  /** ms after which a session that holds something is asked for a sign of life, and in which it must give one. */
+  /** How often a session that holds something verifies that its server is the primary, and how long the reply may take, in ms. */
   readonly keepAlive: number;
   /** How many sessions holds and waits may take. */
   readonly maxConnections: number;
@@ -52,6 +52,8 @@ export class Session {
   readonly holds = new KeyMap<SessionHold>();
   /** Given away to one wait, or on its way out. */
   reserved = false;
+  /** Set while it is verified because another session has failed. It takes no new locks meanwhile. */
+  isSuspect = false;
   /** How many tries it was given for that have not ended: no wait may have it before they have. */
   tries = 0;
   /** The label that the server has of it. */
@@ -64,10 +66,10 @@ export class Session {
   /** Why it has ended, if it has. */
   ended: { readonly cause: unknown } | undefined;
   onEnded: (() => void) | undefined;
+  readonly #timeout: number;
   readonly #ask: AskSession;
   #tail: Promise<unknown> = Promise.resolve();
   #timer: Timer | undefined;
-  #lastUse = 0;
 
   constructor(
     private readonly connection: SqlConnection,
@@ -75,7 +77,8 @@ export class Session {
     private readonly settings: SessionSettings,
   ) {
     connection.onEnded = (cause) => this.#end(cause);
-    this.#ask = asking(connection, Math.max(settings.commandTimeout, settings.keepAlive));
+    this.#timeout = Math.max(settings.commandTimeout, settings.keepAlive);
+    this.#ask = asking(connection, this.#timeout);
   }
 
   get isEmpty(): boolean {
@@ -95,33 +98,28 @@ export class Session {
     const result = this.load === 1 ? start() : this.#tail.then(start);
     const done = (): void => {
       this.load -= 1;
-      this.#lastUse = performance.now();
     };
     this.#tail = result.then(done, done);
     return result;
   }
 
-  /** Asks for a sign of life now and then, while it holds something. */
+  /** Verifies the session every `keepAlive` while it holds something. Other replies do not count: a demoted primary sends them too. */
   watch(): void {
-    if (!this.#timer && this.holds.size > 0) this.#watchFor(this.settings.keepAlive);
+    if (this.#timer || this.holds.size === 0 || this.ended) return;
+    this.#timer = systemClock.after(this.settings.keepAlive, () => {
+      this.#timer = undefined;
+      if (this.holds.size > 0) void this.verify().then(() => this.watch());
+    });
   }
 
-  // One timer that looks when the session last answered, not one for each thing that it does.
-  #watchFor(duration: number): void {
-    this.#timer = systemClock.after(duration, () => {
-      this.#timer = undefined;
-      if (this.holds.size === 0 || this.ended) return;
-      const { keepAlive } = this.settings;
-      const quiet = this.load > 0 ? 0 : performance.now() - this.#lastUse;
-      if (quiet < keepAlive - 1) {
-        this.#watchFor(keepAlive - quiet);
-        return;
-      }
-      this.run((ask) => ask('SELECT 1')).then(
-        () => this.watch(),
-        (error: unknown) => this.destroy(error),
-      );
-    });
+  /** Ends the session unless its server replies and is the primary. Never rejects. */
+  verify(): Promise<void> {
+    return this.run(() => this.verifyPrimary()).catch((error: unknown) => this.destroy(error));
+  }
+
+  /** Rejects unless the server is the primary. To be called within {@link run}. */
+  verifyPrimary(): Promise<void> {
+    return this.connection.verifyPrimary(this.#timeout);
   }
 
   /** Ends it at once. */
