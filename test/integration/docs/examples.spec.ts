@@ -7,6 +7,7 @@ import { DistributedLock, LockModule, LockService } from 'nestjs-distributed-loc
 import { memoryStore } from 'nestjs-distributed-lock/memory';
 import { fakeLockService, withTestLocks } from 'nestjs-distributed-lock/testing';
 import { onceSchema } from 'nestjs-distributed-lock/transaction';
+import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { of } from 'rxjs';
@@ -137,6 +138,13 @@ async function scopeOf({ code }: Example, locks: LockService): Promise<Record<st
   const imports = [...importedNames(PRELUDE).filter(([name]) => used.has(name)), ...importedNames(code)];
   for (const [name, original, from] of imports)
     scope[name] = ((await import(from)) as Record<string, unknown>)[original];
+  // Channels belong to the process, so a subscription would receive the events of later specs.
+  if (scope.subscribe === subscribe) {
+    scope.subscribe = (...args: Parameters<typeof subscribe>) => {
+      subscribe(...args);
+      cleanUps.push(() => unsubscribe(...args));
+    };
+  }
   const note = (module: DynamicModule): DynamicModule => {
     modules.push(module);
     return module;
