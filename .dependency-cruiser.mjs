@@ -42,6 +42,7 @@ export default {
       'transaction',
       'stores/sql',
       'stores/mysql/innodb',
+      'stores/postgres/postgres[.](errors|server|tokens)',
     ]),
     layer('main-entry-loads-no-subpath', '^lib/[^/]+$', ['utils', 'core', 'nest', 'lock[^/]+']),
     {

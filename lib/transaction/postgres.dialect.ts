@@ -1,7 +1,11 @@
-import type { LockError } from '../core/errors/index.js';
+import { LockUnavailableError, type LockError } from '../core/errors/index.js';
+import { READ_ONLY } from '../stores/postgres/postgres.errors.js';
+import { IS_READ_ONLY } from '../stores/postgres/postgres.server.js';
+import { drawToken } from '../stores/postgres/postgres.tokens.js';
 import { keyHash } from '../stores/sql/key-hash.js';
 import { readBigint, readBoolean, readText } from '../stores/sql/read-value.js';
 import { SET_SAVEPOINT, type LockingDialect, type TransactionLock } from './transaction-lock.js';
+import type { Row } from './transaction-session.js';
 import { deadlock, LockTransactionError, notInTransaction, serverError } from './transaction.errors.js';
 
 // https://www.postgresql.org/docs/current/errcodes-appendix.html
@@ -20,8 +24,8 @@ export const postgresDialect: LockingDialect = {
   // Refused outside of a transaction: the one reliable test for being in one. (The two clocks, `now()` and
   // `statement_timestamp()`, differ outside of one too, by the extended protocol.)
   begin: [SET_SAVEPOINT],
-  // The table or its schema.
-  missing: ['42P01', '3F000'],
+  // The table, its schema or the function.
+  missing: ['42P01', '3F000', '42883'],
   // No permission, a read-only transaction, no such column.
   permanent: ['42501', '25006', '42703'],
 
@@ -41,7 +45,10 @@ export const postgresDialect: LockingDialect = {
 
   /** The order of tokens is the order of holders; a rollback does not set the sequence back. */
   async drawToken(lock: TransactionLock): Promise<bigint> {
-    const { token } = await lock.one(`SELECT nextval('"${lock.settings.tables.fence}"')::text AS token`);
+    const { fence, nextToken } = lock.settings.tables;
+    const { token } = await lock.one(
+      `SELECT ${drawToken({ fence: `"${fence}"`, nextToken: `"${nextToken}"` })} AS token`,
+    );
     return readBigint(token, 'token');
   },
 
@@ -82,21 +89,31 @@ async function takeAdvisory(lock: TransactionLock): Promise<boolean> {
   const hash = keyHash(lock.key);
   const pair = `${hash.readInt32BE(0)}, ${hash.readInt32BE(4)}`;
   if (lock.settings.wait === 0) {
-    const { taken } = await lock.one(
-      `SELECT CASE WHEN pg_try_advisory_xact_lock(${pair}) THEN 'true' ELSE 'false' END AS taken`,
+    const row = await lock.one(
+      `SELECT pg_try_advisory_xact_lock(${pair})::text AS taken, ${IS_READ_ONLY}::text AS read_only`,
     );
-    return readBoolean(taken, 'taken');
+    refuseReadOnly(row, lock);
+    return readBoolean(row['taken'], 'taken');
   }
   // One round trip instead of three: each step reads what the one before it gives, which settles their order.
-  await lock.run(
+  const row = await lock.one(
     `WITH
     former AS MATERIALIZED (SELECT current_setting('lock_timeout') AS value),
     bound AS MATERIALIZED (SELECT value, set_config('lock_timeout', '${lockTimeout(lock.remaining)}', true) AS set FROM former),
-    taken AS MATERIALIZED (SELECT value, pg_advisory_xact_lock(${pair}) IS NULL AS waited FROM bound)
-    SELECT set_config('lock_timeout', value, true) AS taken FROM taken`,
+    taken AS MATERIALIZED (SELECT value, CASE WHEN NOT ${IS_READ_ONLY} THEN pg_advisory_xact_lock(${pair}) IS NULL END AS waited FROM bound)
+    SELECT set_config('lock_timeout', value, true) AS taken, (waited IS NULL)::text AS read_only FROM taken`,
     Math.max(0, lock.remaining),
   );
+  refuseReadOnly(row, lock);
   return true;
+}
+
+/** A standby or a demoted primary grants locks too, but they exclude nobody on the primary. */
+function refuseReadOnly(row: Row, { key }: TransactionLock): void {
+  if (!readBoolean(row['read_only'], 'read_only')) return;
+  throw new LockUnavailableError(`"${key}" was not locked: ${READ_ONLY}. Roll back, and discard the connection.`, {
+    key,
+  });
 }
 
 /**
@@ -138,12 +155,13 @@ class LockTimeout {
     const left = Math.max(0, this.lock.remaining);
     if (this.#former !== undefined && this.#wait - left <= SLACK) return this.#wait;
     this.#wait = left;
-    const { former } = await this.lock.one(
+    const row = await this.lock.one(
       // The subquery is evaluated first: OFFSET keeps the planner from merging it.
-      `SELECT former, set_config('lock_timeout', '${lockTimeout(left)}', true) AS set
+      `SELECT former, set_config('lock_timeout', '${lockTimeout(left)}', true) AS set, ${IS_READ_ONLY}::text AS read_only
        FROM (SELECT current_setting('lock_timeout') AS former OFFSET 0) AS setting`,
     );
-    this.#former ??= readText(former, 'former');
+    refuseReadOnly(row, this.lock);
+    this.#former ??= readText(row['former'], 'former');
     return this.#wait;
   }
 

@@ -1,5 +1,6 @@
 import { LockOptionsError } from '../core/errors/index.js';
 import { show } from '../core/options/duration.js';
+import { tokenFunctionDefinition } from '../stores/postgres/postgres.tokens.js';
 import { lockTables } from '../stores/sql/table-names.js';
 import { dialectOf } from './transaction-session.js';
 import type { TransactionDialect } from './transaction-source.js';
@@ -12,12 +13,12 @@ export const DEFAULT_TABLE = 'distributed_lock_tx';
  * that would commit the caller's transaction.
  *
  * @param table the `table` option of `lockInTransaction()`
- * @returns one statement an element, without semicolons
+ * @returns one statement an element, without a final semicolon
  * @throws LockOptionsError when the dialect is unknown or `table` is not a plain identifier
  */
 export function transactionSchema(dialect: TransactionDialect, table = DEFAULT_TABLE): readonly string[] {
   const place = 'transactionSchema()';
-  const { lock, fence } = lockTables(table, 'table', place);
+  const { lock, fence, nextToken } = lockTables(table, 'table', place);
   switch (dialectOf(dialect)) {
     case 'postgres':
       return [
@@ -27,6 +28,7 @@ export function transactionSchema(dialect: TransactionDialect, table = DEFAULT_T
 )`,
         // A cache would hand each session a block of numbers of its own, so that a later lock could get a smaller one.
         `CREATE SEQUENCE IF NOT EXISTS "${fence}" AS bigint CACHE 1 NO CYCLE`,
+        `CREATE OR REPLACE FUNCTION ${tokenFunctionDefinition({ fence: `"${fence}"`, nextToken: `"${nextToken}"` })}`,
       ];
     case 'mysql':
       return [

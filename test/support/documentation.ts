@@ -42,7 +42,8 @@ export function examples(...languages: readonly string[]): readonly Example[] {
 
 /** The statements of a block of SQL, without comments and semicolons. */
 export function statements(sql: string): readonly string[] {
-  const parts = sql.replace(/--.*$/gm, '').split(/; *$/m);
+  // A semicolon within a dollar-quoted function body does not end the statement.
+  const parts = sql.replace(/--.*$/gm, '').match(/(?:(\$[a-z]+\$)[^]*?\1|[^;]|;(?! *$))+/gm) ?? [];
   return parts.map((part) => part.trim()).filter((part) => part !== '');
 }
 

@@ -1,5 +1,6 @@
 import { readText } from '../sql/read-value.js';
 import type { RunSql, SqlResult } from '../sql/sql.connection.js';
+import { renewalsOf, type Renewals } from '../sql/table/lock.table.js';
 import type { HashedLease, TableDialect, TableStatements } from '../sql/table/table.dialect.js';
 import type { MysqlDriver } from './mysql.driver.js';
 import { isConflict, isMissingTable, toLockError } from './mysql.errors.js';
@@ -40,7 +41,7 @@ export class LeaseDialect implements TableDialect {
     return changes > 0;
   }
 
-  async renew(run: RunSql, leases: readonly HashedLease[]): Promise<ReadonlySet<string>> {
+  async renew(run: RunSql, leases: readonly HashedLease[]): Promise<Renewals> {
     const table = this.setup.tables.lock;
     const renewed = new Set<string>();
     for (const [ttl, group] of byTtl(leases)) {
@@ -61,7 +62,7 @@ export class LeaseDialect implements TableDialect {
             );
       for (const owner of found) renewed.add(owner);
     }
-    return renewed;
+    return renewalsOf(renewed);
   }
 }
 

@@ -2,7 +2,7 @@ import type { LockMode } from '../../core/contract/index.js';
 import { keyHash } from '../sql/key-hash.js';
 import { readBigint, readBoolean, unlessNull } from '../sql/read-value.js';
 import type { AskSession, SessionClaim, SessionDialect } from '../sql/session/session.dialect.js';
-import type { SqlResult } from '../sql/sql.connection.js';
+import { drawToken, type TokenNames } from './postgres.tokens.js';
 import type { HolderRow } from './session-label.js';
 import { PostgresSessionDialect } from './session.dialect.js';
 
@@ -18,18 +18,20 @@ export class AdvisoryDialect extends PostgresSessionDialect implements SessionDi
   readonly shares = true;
   // The server's own queue: a lock that is released goes to the first of it, and a try never overtakes it.
   readonly fifo = true;
-  #made: { readonly fence: string; readonly exclusive: Texts; readonly shared: Texts } | undefined;
+  #made: { readonly names: TokenNames; readonly exclusive: Texts; readonly shared: Texts } | undefined;
 
   override lockName(key: string): string {
     return String(advisoryKey(key));
   }
 
   async tryLock(ask: AskSession, { key, mode }: SessionClaim): Promise<bigint | undefined> {
-    return readFence(await ask(this.#textsFor(mode).tryLock, [this.lockName(key)]));
+    const { rows } = await ask(this.#textsFor(mode).tryLock, [this.lockName(key)]);
+    return unlessNull(rows[0]?.['fence'], 'fence', readBigint);
   }
 
   async lock(ask: AskSession, { key, mode }: SessionClaim): Promise<bigint | undefined> {
-    return readFence(await ask(this.#textsFor(mode).lock, [this.lockName(key)], Infinity));
+    await ask(this.#textsFor(mode).lock, [this.lockName(key)], Infinity);
+    return this.tokenAfterWait(ask);
   }
 
   async unlock(ask: AskSession, { key, mode }: SessionClaim): Promise<boolean> {
@@ -49,9 +51,9 @@ export class AdvisoryDialect extends PostgresSessionDialect implements SessionDi
 
   // Once it is known where the sequence is: a text that is made again for each call is looked up at its full length.
   #textsFor({ limit }: LockMode): Texts {
-    const { fence } = this.setup.names;
-    if (this.#made?.fence !== fence)
-      this.#made = { fence, exclusive: textsOf('', fence), shared: textsOf('_shared', fence) };
+    const { names } = this.setup;
+    if (this.#made?.names !== names)
+      this.#made = { names, exclusive: textsOf('', names), shared: textsOf('_shared', names) };
     return limit === 1 ? this.#made.exclusive : this.#made.shared;
   }
 }
@@ -59,10 +61,11 @@ export class AdvisoryDialect extends PostgresSessionDialect implements SessionDi
 type Texts = Readonly<Record<'tryLock' | 'lock' | 'unlock', string>>;
 
 /** @param mode what the names of the server's functions end with */
-function textsOf(mode: '' | '_shared', fence: string): Texts {
+function textsOf(mode: '' | '_shared', names: TokenNames): Texts {
   return {
-    tryLock: drawing(`pg_try_advisory_lock${mode}($1::bigint)`, fence),
-    lock: drawing(`pg_advisory_lock${mode}($1::bigint)::text IS NOT NULL`, fence),
+    // CASE is what PostgreSQL promises to evaluate in order: the token is drawn when the lock is held.
+    tryLock: `SELECT CASE WHEN pg_try_advisory_lock${mode}($1::bigint) THEN ${drawToken(names)} END AS fence`,
+    lock: `SELECT pg_advisory_lock${mode}($1::bigint)::text`,
     unlock: `SELECT pg_advisory_unlock${mode}($1::bigint)::text AS unlocked`,
   };
 }
@@ -70,13 +73,4 @@ function textsOf(mode: '' | '_shared', fence: string): Texts {
 /** The first 64 bits of the SHA-256 of the key's UTF-8, as PostgreSQL's bigint. */
 export function advisoryKey(key: string): bigint {
   return keyHash(key).readBigInt64BE(0);
-}
-
-// CASE is what PostgreSQL promises to evaluate in order: the token is drawn when the lock is held.
-function drawing(locked: string, fence: string): string {
-  return `SELECT CASE WHEN ${locked} THEN nextval('${fence}')::text END AS fence`;
-}
-
-function readFence({ rows }: SqlResult): bigint | undefined {
-  return unlessNull(rows[0]?.['fence'], 'fence', readBigint);
 }

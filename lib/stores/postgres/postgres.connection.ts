@@ -6,6 +6,7 @@ import { readBoolean } from '../sql/read-value.js';
 import type { SqlResult } from '../sql/sql.connection.js';
 import type { PgClient, PgResult } from './postgres.client.js';
 import { isInFailedTransaction, isNotPrepared, isReadOnly } from './postgres.errors.js';
+import { IS_READ_ONLY } from './postgres.server.js';
 
 /** What the server says of a session whenever it is ready: idle, in a transaction, or in one that has failed. */
 type TransactionStatus = 'I' | 'T' | 'E';
@@ -54,8 +55,7 @@ function nameOf(text: string): string {
 /** One session of a pg pool. */
 export class PgConnection extends PooledConnection<PgClient, PgResult> {
   protected readonly isReadOnly = isReadOnly;
-  protected readonly readOnlyQuery =
-    "SELECT (pg_is_in_recovery() OR current_setting('default_transaction_read_only')::boolean)::text AS read_only";
+  protected readonly readOnlyQuery = `SELECT ${IS_READ_ONLY}::text AS read_only`;
   #onNotice: ((message: unknown) => void) | undefined;
 
   constructor(

@@ -12,9 +12,10 @@ export function isConflict(error: unknown): boolean {
   return state === '40P01' || state === '40001';
 }
 
-/** Undefined table, undefined object (a sequence), or a schema that is not there. */
+/** A table, the sequence or the function does not exist. */
 export function isMissingTable(error: unknown): boolean {
-  return sqlState(error) === '42P01';
+  const state = sqlState(error);
+  return state === '42P01' || state === '42883';
 }
 
 /** A prepared statement is not where it was prepared, or where it was not. */
@@ -52,6 +53,7 @@ const REASONS: Partial<Record<string, string>> = {
   '3F000': 'the schema does not exist',
   '42501': 'the role lacks a permission',
   '42P01': 'a table of the store does not exist (createTable: true makes it, or run what postgresSchema() gives)',
+  '42883': 'a function of the store does not exist (createTable: true makes it, or run what postgresSchema() gives)',
   '42703': 'a table of the store has other columns than it should',
 };
 

@@ -82,6 +82,7 @@ export class PgListener implements TablePush {
       const echoed = new Promise<void>((resolve) => {
         connection.receiveNotifications((payload) => (payload === word ? resolve() : this.#notify?.(payload)));
       });
+      await connection.verifyPrimary(commandTimeout);
       await connection.query(`LISTEN "${channel}"`, [], commandTimeout);
       await this.#announce(word);
       const arrives = await within(echoed, commandTimeout, 'an announcement').then(
@@ -119,13 +120,14 @@ export class PgListener implements TablePush {
     const { connectTimeout, commandTimeout, channel } = this.settings;
     const other = await this.sessions.connect(connectTimeout);
     try {
+      await other.verifyPrimary(commandTimeout);
       await other.query('SELECT pg_notify($1, $2)', [channel, word], commandTimeout);
     } finally {
       other.release();
     }
   }
 
-  /** A connection over which nothing comes any more looks just like a quiet one. */
+  /** A connection that is dead, or that leads to a demoted primary, looks just like a quiet one. */
   #keepAlive(connection: PgConnection): void {
     const { keepAlive } = this.settings;
     const wanted = this.#wanted;
@@ -135,7 +137,7 @@ export class PgListener implements TablePush {
     }
     this.#timer = systemClock.after(Math.min(keepAlive, wanted), () => {
       const still = (next: () => void) => (): void => (this.#connection === connection ? next() : undefined);
-      connection.query('SELECT 1', [], keepAlive).then(
+      connection.verifyPrimary(keepAlive).then(
         still(() => this.#keepAlive(connection)),
         still(() => this.#again(FIRST_PAUSE)),
       );

@@ -34,8 +34,8 @@ export interface PostgresStoreOptions extends SqlServerOptions {
    */
   readonly mode?: PostgresMode | undefined;
   /**
-   * The lock table; its companions are called `<table>_waiter`, `<table>_fence` and `<table>_row`. Stores share locks when
-   * they share it, and the mode; advisory locks have no table and are shared by the whole database. @default 'distributed_lock'
+   * The lock table; its companions are called `<table>_waiter`, `<table>_fence`, `<table>_next_token` and `<table>_row`.
+   * Stores share locks when they share it, and the mode; advisory locks have no table and are shared by the whole database. @default 'distributed_lock'
    */
   readonly table?: string | undefined;
   /**
@@ -51,8 +51,9 @@ export interface PostgresStoreOptions extends SqlServerOptions {
    */
   readonly pollInterval?: Duration | undefined;
   /**
-   * How often a session that holds something, or listens (mode `table`), is asked for a sign of life; when none comes in
-   * as long again, it is given up and its locks are lost. The server ends one from which it has received nothing for a minute, or
+   * How often a session that holds something, or listens (mode `table`), verifies that its server is the primary. If it
+   * is not, or does not reply within as long again, the session is closed and its locks are lost.
+   * The server ends one from which it has received nothing for a minute, or
    * six times as long as this. @default '5s'
    */
   readonly keepAlive?: Duration | undefined;

@@ -1,10 +1,12 @@
 import type { RecordStore } from '../../core/contract/index.js';
 import { SqlRecords } from '../sql/sql.records.js';
+import type { RunSql } from '../sql/sql.connection.js';
 import { statement } from '../sql/statement.js';
 import { isConflict, toLockError } from './postgres.errors.js';
 import { PgListener } from './postgres.listener.js';
 import { readPostgresOptions, type PostgresStoreOptions } from './postgres.options.js';
 import { PgSessions } from './postgres.pool.js';
+import { checkVersion } from './postgres.server.js';
 
 export type PostgresRecordsOptions = Pick<
   PostgresStoreOptions,
@@ -32,6 +34,7 @@ export function postgresRecords(options: PostgresRecordsOptions): RecordStore {
   const dialect = {
     name: 'postgres',
     pool: sessions,
+    checkServer: (run: RunSql) => checkVersion(run, settings.address),
     // Asked for first: IF NOT EXISTS alone needs the right to create. Processes that do so at the same time take turns.
     create: `DO $records$
 BEGIN

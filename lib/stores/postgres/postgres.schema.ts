@@ -1,18 +1,20 @@
 import { readOptions } from '../../core/options/index.js';
 import type { LockTables } from '../sql/table-names.js';
 import { SCHEMA_RULES, type PostgresMode, type PostgresStoreOptions } from './postgres.options.js';
+import { tokenFunction, tokenFunctionDefinition } from './postgres.tokens.js';
 
 /** The names of the tables, quoted, and within their schema where there is one. */
 export function qualified(tables: LockTables, schema: string | undefined): LockTables {
   const within = schema === undefined ? '' : `"${schema}".`;
   const quote = (name: string): string => `${within}"${name}"`;
-  const { lock, waiter, waiterIndex, fence, clock, row } = tables;
+  const { lock, waiter, waiterIndex, fence, nextToken, clock, row } = tables;
   // An index is in its table's schema by itself.
   return {
     lock: quote(lock),
     waiter: quote(waiter),
     waiterIndex,
     fence: quote(fence),
+    nextToken: quote(nextToken),
     clock: quote(clock),
     row: quote(row),
   };
@@ -26,10 +28,9 @@ interface Relation {
 
 function relationsOf(tables: LockTables, schema: string | undefined, mode: PostgresMode): Relation[] {
   const { lock, waiter, fence, row } = qualified(tables, schema);
-  // Starts at the present time in µs: tokens increase also over a table that was dropped and made again.
   const sequence: Relation = {
     name: fence,
-    create: `EXECUTE 'CREATE SEQUENCE IF NOT EXISTS ${fence} START WITH ' || (extract(epoch FROM clock_timestamp()) * 1000000)::bigint;`,
+    create: `CREATE SEQUENCE IF NOT EXISTS ${fence};`,
   };
   const locks: Relation = {
     name: lock,
@@ -64,13 +65,18 @@ function relationsOf(tables: LockTables, schema: string | undefined, mode: Postg
 /** One statement that makes what is missing. Processes that do so at once take turns. */
 export function schemaOf(tables: LockTables, schema: string | undefined, mode: PostgresMode): string {
   const relations = relationsOf(tables, schema, mode);
-  const missing = relations.map(({ name }) => `to_regclass('${name}') IS NULL`).join(' OR ');
+  const names = qualified(tables, schema);
+  const lacksFunction = `to_regprocedure('${tokenFunction(names)}') IS NULL`;
+  const missing = [...relations.map(({ name }) => `to_regclass('${name}') IS NULL`), lacksFunction].join(' OR ');
   // Asked for first, since IF NOT EXISTS alone needs the right to create even where there is nothing to do.
   return `DO $lock$
 BEGIN
   IF ${missing} THEN
     PERFORM pg_advisory_xact_lock(hashtext('nestjs-distributed-lock schema'));
 ${relations.map(({ create }) => `    ${create}`).join('\n')}
+    IF ${lacksFunction} THEN
+      CREATE FUNCTION ${tokenFunctionDefinition(names)};
+    END IF;
   END IF;
 END
 $lock$`;
@@ -80,7 +86,7 @@ $lock$`;
  * The statement that creates what a mode needs, for those who create tables by migrations and set `createTable: false`. It
  * may be run any number of times.
  *
- * The store's role needs SELECT, INSERT, UPDATE and DELETE on the tables, and USAGE on the sequence.
+ * The store's role needs SELECT, INSERT, UPDATE and DELETE on the tables, UPDATE on the sequence, and EXECUTE on the function.
  *
  * @throws LockOptionsError when a name is not a plain identifier
  */

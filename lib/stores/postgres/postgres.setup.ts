@@ -7,6 +7,8 @@ import type { TableSetup } from '../sql/table-setup.js';
 import { READ_ONLY } from './postgres.errors.js';
 import { AWKWARD, type PostgresSettings, type PostgresMode } from './postgres.options.js';
 import { qualified, schemaOf } from './postgres.schema.js';
+import { checkVersion } from './postgres.server.js';
+import { tokenFunction } from './postgres.tokens.js';
 
 /**
  * In which schema the tables are: where they exist, or else may be, by the `search_path` that sessions begin with. What
@@ -32,11 +34,12 @@ export class PostgresSetup implements TableSetup {
     return this.#names;
   }
 
-  /** @throws LockOptionsError when there is no such schema; LockUnavailableError when the server is read-only */
+  /** @throws LockOptionsError when the server is too old or there is no such schema; LockUnavailableError when the server is read-only */
   async find(pool: SqlPool): Promise<void> {
     const { connectTimeout, commandTimeout, address } = this.settings;
     const connection = await pool.connect(connectTimeout);
     try {
+      await checkVersion((text, params) => connection.query(text, params, commandTimeout), address);
       const { rows } = await connection.query(this.#question(), [], commandTimeout);
       const { schema, read_only: readOnly } = rows[0] ?? {};
       if (readOnly === 'on') throw new LockUnavailableError(`PostgreSQL at ${address} cannot be used: ${READ_ONLY}`);
@@ -85,17 +88,16 @@ export class PostgresSetup implements TableSetup {
 }
 
 const TABLE = ['SELECT', 'INSERT', 'UPDATE', 'DELETE'];
-// Either lets a role draw from it.
-const SEQUENCE = ['USAGE, UPDATE'];
 
 const LACKING = `
-  SELECT name, privilege, (to_regclass(name) IS NULL)::text AS missing
-  FROM unnest($1::text[], $2::text[]) AS needed (name, privilege)
-  WHERE CASE
-    WHEN to_regclass(name) IS NULL THEN true
-    WHEN privilege = '${SEQUENCE[0]}' THEN NOT has_sequence_privilege(name, privilege)
-    ELSE NOT has_table_privilege(name, privilege)
-  END`;
+  SELECT name, privilege, (granted IS NULL)::text AS missing
+  FROM unnest($1::text[], $2::text[]) AS needed (name, privilege), LATERAL (
+    SELECT CASE privilege
+      WHEN 'EXECUTE' THEN has_function_privilege(to_regprocedure(name), privilege)
+      ELSE has_table_privilege(to_regclass(name), privilege)
+    END AS granted
+  ) AS checked
+  WHERE granted IS NOT TRUE`;
 
 /** Finds out at start what would otherwise fail with the first lock. @throws LockOptionsError */
 async function probe(run: RunSql, names: LockTables, settings: PostgresSettings): Promise<void> {
@@ -111,15 +113,17 @@ async function probe(run: RunSql, names: LockTables, settings: PostgresSettings)
     );
   }
   if (rows.length === 0) return;
-  const lacking = rows.map(({ name, privilege }) => `${String(privilege).split(',')[0]} on ${String(name)}`);
+  const lacking = rows.map(({ name, privilege }) => `${String(privilege)} on ${String(name)}`);
   throw new LockOptionsError(
     `postgresStore: the role at ${settings.address} lacks ${lacking.join(', ')}. ` +
-      `GRANT it; mode '${settings.mode}' needs ${needed.length > 1 ? `${TABLE.join(', ')} on its tables and ` : ''}USAGE on its sequence.`,
+      `GRANT it; mode '${settings.mode}' needs ${settings.mode === 'advisory' ? '' : `${TABLE.join(', ')} on its tables, `}` +
+      'UPDATE on its sequence and EXECUTE on its function.',
   );
 }
 
-function needs({ lock, waiter, row, fence }: LockTables, mode: PostgresMode): [name: string, privilege: string][] {
+function needs(names: LockTables, mode: PostgresMode): [name: string, privilege: string][] {
+  const { lock, waiter, row, fence } = names;
   const tables = { table: [lock, waiter], row: [row], advisory: [] }[mode];
   const all = (name: string, privileges: string[]): [string, string][] => privileges.map((each) => [name, each]);
-  return [...tables.flatMap((name) => all(name, TABLE)), ...all(fence, SEQUENCE)];
+  return [...tables.flatMap((name) => all(name, TABLE)), [fence, 'UPDATE'], [tokenFunction(names), 'EXECUTE']];
 }

@@ -16,8 +16,8 @@ import { PostgresTableDialect } from './table.dialect.js';
  * - `row`: a row locked by `SELECT … FOR UPDATE` on a session of its own. Free the moment its holder's session ends.
  * - `advisory`: `pg_advisory_lock`. As quick as a lock of PostgreSQL can be; sessions are shared by locks that need not wait.
  *
- * `row` and `advisory` are refused behind transaction pooling. All three draw their fencing tokens from one sequence, after the
- * lock was won, so that no rollback and no crash gives one out twice.
+ * `row` and `advisory` are refused behind transaction pooling. In all modes a fencing token is the greater of the last token
+ * plus one and the server clock in µs, so tokens also increase after a failover that has lost writes.
  *
  * @example
  * ```ts

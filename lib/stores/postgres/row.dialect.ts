@@ -2,6 +2,7 @@ import { keyHash, readableKey } from '../sql/key-hash.js';
 import { readBigint } from '../sql/read-value.js';
 import type { AskSession, SessionClaim, SessionDialect } from '../sql/session/session.dialect.js';
 import { isLockNotAvailable } from './postgres.errors.js';
+import { drawToken } from './postgres.tokens.js';
 import type { HolderRow } from './session-label.js';
 import { PostgresSessionDialect } from './session.dialect.js';
 
@@ -27,11 +28,11 @@ export class PostgresRowDialect extends PostgresSessionDialect implements Sessio
   readonly fifo = false;
 
   tryLock(ask: AskSession, claim: SessionClaim): Promise<bigint | undefined> {
-    return this.#take(ask, claim, 'NOWAIT');
+    return this.#take(ask, claim, (id) => this.#lockNow(ask, id));
   }
 
   lock(ask: AskSession, claim: SessionClaim): Promise<bigint | undefined> {
-    return this.#take(ask, claim, '');
+    return this.#take(ask, claim, (id) => this.#lockInTurn(ask, id));
   }
 
   async unlock(ask: AskSession, { key }: SessionClaim): Promise<boolean> {
@@ -66,21 +67,20 @@ export class PostgresRowDialect extends PostgresSessionDialect implements Sessio
     return (await ask(`DELETE FROM ${row} WHERE id IN (${free})`)).changes === SWEEP_LIMIT;
   }
 
-  async #take(ask: AskSession, { key }: SessionClaim, option: 'NOWAIT' | ''): Promise<bigint | undefined> {
-    const { row, fence } = this.setup.names;
+  /** @param lockRow locks the row, and returns a token unless the row is gone */
+  async #take(
+    ask: AskSession,
+    { key }: SessionClaim,
+    lockRow: (id: Buffer) => Promise<bigint | undefined>,
+  ): Promise<bigint | undefined> {
+    const { row } = this.setup.names;
     const id = keyHash(key);
     for (;;) {
       await ask(`INSERT INTO ${row} (id, key) VALUES ($1, $2) ON CONFLICT (id) DO NOTHING`, [id, readableKey(key)]);
       await ask('BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE');
       try {
-        // The token is drawn from what the CTE gives, which is a row that is locked.
-        const { rows } = await ask(
-          `WITH mine AS MATERIALIZED (SELECT id FROM ${row} WHERE id = $1 FOR UPDATE ${option})
-          SELECT nextval('${fence}')::text AS fence FROM mine`,
-          [id],
-          option === 'NOWAIT' ? undefined : Infinity,
-        );
-        if (rows[0]) return readBigint(rows[0]['fence'], 'fence');
+        const token = await lockRow(id);
+        if (token !== undefined) return token;
       } catch (error) {
         if (!isLockNotAvailable(error)) throw error;
         await ask('ROLLBACK');
@@ -89,5 +89,21 @@ export class PostgresRowDialect extends PostgresSessionDialect implements Sessio
       // Its holder has removed it.
       await ask('ROLLBACK');
     }
+  }
+
+  async #lockNow(ask: AskSession, id: Buffer): Promise<bigint | undefined> {
+    const { names } = this.setup;
+    // The token is drawn from what the CTE gives, which is a row that is locked.
+    const { rows } = await ask(
+      `WITH mine AS MATERIALIZED (SELECT id FROM ${names.row} WHERE id = $1 FOR UPDATE NOWAIT)
+      SELECT ${drawToken(names)} AS fence FROM mine`,
+      [id],
+    );
+    return rows[0] && readBigint(rows[0]['fence'], 'fence');
+  }
+
+  async #lockInTurn(ask: AskSession, id: Buffer): Promise<bigint | undefined> {
+    const { rows } = await ask(`SELECT FROM ${this.setup.names.row} WHERE id = $1 FOR UPDATE`, [id], Infinity);
+    return rows[0] && this.tokenAfterWait(ask);
   }
 }

@@ -31,6 +31,8 @@ function limits(silence: number): Readonly<Record<string, string>> {
     idle_session_timeout: ms,
     // Of single statements too: a stricter level reports an error where a row is merely taken.
     default_transaction_isolation: 'read committed',
+    // The locks do not outlive the server, and tokens follow its clock, so nothing is gained by waiting for the disk.
+    synchronous_commit: 'off',
     // For a wait whose host has vanished, and for answers that nobody takes.
     tcp_keepalives_idle: seconds(2),
     tcp_keepalives_interval: seconds(6),

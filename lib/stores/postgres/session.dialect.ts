@@ -1,12 +1,13 @@
 import type { StoreInspection } from '../../core/contract/index.js';
 import { keyHash } from '../sql/key-hash.js';
-import { readNumber, readText } from '../sql/read-value.js';
+import { readBigint, readNumber, readText } from '../sql/read-value.js';
 import type { AskSession } from '../sql/session/session.dialect.js';
 import type { SqlPool } from '../sql/sql.connection.js';
 import { refuseTransactionPooling } from './pooling.js';
 import { endedByServer, toLockError } from './postgres.errors.js';
 import type { PostgresSettings } from './postgres.options.js';
 import { PostgresSetup } from './postgres.setup.js';
+import { drawToken } from './postgres.tokens.js';
 import { readHolder, setLabel, type HolderRow } from './session-label.js';
 import { restoreSettings, setLimits, terminateSession, waitsForLock, type SessionId } from './session-settings.js';
 
@@ -26,6 +27,12 @@ export abstract class PostgresSessionDialect {
 
   /** The sessions that hold the key: several where it is shared. */
   protected abstract holders(ask: AskSession, key: string): Promise<readonly HolderRow[]>;
+
+  /** Draws the token in a statement of its own: one that has waited does not notice that its server was demoted meanwhile. */
+  protected async tokenAfterWait(ask: AskSession): Promise<bigint> {
+    const { rows } = await ask(`SELECT ${drawToken(this.setup.names)} AS fence`);
+    return readBigint(rows[0]?.['fence'], 'fence');
+  }
 
   lockName(key: string): string {
     return keyHash(key).toString('hex');

@@ -2,10 +2,12 @@ import { readBigint, readBoolean, readText } from '../sql/read-value.js';
 import type { RunSql, SqlResult } from '../sql/sql.connection.js';
 import { statement, type Statement } from '../sql/statement.js';
 import type { LockTables } from '../sql/table-names.js';
+import type { Renewals } from '../sql/table/lock.table.js';
 import type { HashedLease, TableDialect, TableStatements } from '../sql/table/table.dialect.js';
 import { isConflict, isMissingTable, toLockError } from './postgres.errors.js';
 import type { PostgresSettings } from './postgres.options.js';
 import { PostgresSetup } from './postgres.setup.js';
+import { drawToken } from './postgres.tokens.js';
 
 /** A lock table as PostgreSQL has it. */
 export class PostgresTableDialect implements TableDialect {
@@ -35,10 +37,15 @@ export class PostgresTableDialect implements TableDialect {
     return rows[0] !== undefined && readBoolean(rows[0]['live'], 'live');
   }
 
-  async renew(run: RunSql, leases: readonly HashedLease[]): Promise<ReadonlySet<string>> {
+  async renew(run: RunSql, leases: readonly HashedLease[]): Promise<Renewals> {
     const columns = [leases.map(({ id }) => id), leases.map(({ owner }) => owner), leases.map(({ ttl }) => ttl)];
     const { rows } = await run(this.statements.renewal, columns);
-    return new Set(rows.map((row) => readText(row['owner'], 'owner')));
+    return new Map(
+      rows.map((row) => [
+        readText(row['owner'], 'owner'),
+        readBoolean(row['renewed'], 'renewed') ? 'renewed' : 'unknown',
+      ]),
+    );
   }
 }
 
@@ -53,27 +60,34 @@ const ms = (interval: string): string => `(EXTRACT(EPOCH FROM (${interval})) * 1
 interface PostgresStatements extends TableStatements {
   /** The tables that they are about. */
   readonly names: LockTables;
-  /** Renews many leases: hashes, owners and lease times in ms, side by side. Gives the owners that still had theirs. */
+  /**
+   * Renews many leases: arrays of hashes, owners and lease times in ms. Returns `owner` and `renewed` for each live one. It skips a row that
+   * another transaction has locked, because waiting for one key would cost all others their renewal.
+   */
   readonly renewal: string;
 }
 
 /** @param channel where the owner of the first ticket is announced when its turn has come */
 function tableStatements(names: LockTables, channel: string): PostgresStatements {
-  const { lock, waiter, fence } = names;
+  const { lock, waiter } = names;
   const later = (span: string): string => `${NOW} + ${span}::float8 * interval '1 millisecond'`;
 
   // The token is drawn in RETURNING, when the row is ours: one drawn before might be delivered after a later holder's.
+  // A live row decides before the queue does: its owner may have missed the reply, and others must not lock it, or a renewal would skip it.
   const claim = (inTheWay: string): string => `
     INSERT INTO ${lock} AS held (id, key, owner, label, acquired_at, expires_at)
     SELECT @id::bytea, @key::text, @owner::text, @label::text, ${NOW}, ${later('@ttl')}
-    WHERE NOT EXISTS (
-      SELECT FROM ${waiter} AS queued
-      WHERE queued.id = @id AND queued.expires_at > ${NOW} AND ${inTheWay}
+    WHERE COALESCE(
+      (SELECT live.owner = @owner FROM ${lock} AS live WHERE live.id = @id AND live.expires_at > ${NOW}),
+      NOT EXISTS (
+        SELECT FROM ${waiter} AS queued
+        WHERE queued.id = @id AND queued.expires_at > ${NOW} AND ${inTheWay}
+      )
     )
     ON CONFLICT (id) DO UPDATE SET key = excluded.key, owner = excluded.owner, label = excluded.label,
       acquired_at = excluded.acquired_at, expires_at = excluded.expires_at
     WHERE held.expires_at <= ${NOW} OR held.owner = excluded.owner
-    RETURNING nextval('${fence}')::text AS fence`;
+    RETURNING ${drawToken(names)} AS fence`;
 
   /** A value, after the first of the queue was woken; nothing is sent while nobody queues. One column: pg makes much of each. */
   const notifyFirst = (value: string): string => `concat(${value}, (
@@ -85,8 +99,11 @@ function tableStatements(names: LockTables, channel: string): PostgresStatements
   const removal = (condition: string): string => `
     DELETE FROM ${lock} WHERE id = @id AND ${condition} RETURNING ${notifyFirst(`(expires_at > ${NOW})::text`)} AS live`;
 
+  // A read-only server refuses this, so that a connection to a demoted primary cannot report an outdated state.
+  const onPrimary = `WITH on_primary AS (DELETE FROM ${lock} WHERE false)`;
+
   /** The holders of keys. */
-  const inspection = (condition: string): string => `
+  const inspection = (condition: string): string => `${onPrimary}
       SELECT held.key, held.owner, held.label, ${ms('clock.now - held.acquired_at')} AS age,
         ${ms('held.expires_at - clock.now')} AS remaining, ${MS_NOW} AS now, (
           SELECT count(*)::text FROM ${waiter} AS queued WHERE queued.id = held.id AND queued.expires_at > clock.now
@@ -105,7 +122,7 @@ function tableStatements(names: LockTables, channel: string): PostgresStatements
     replace: sql(`
       UPDATE ${lock} SET owner = @next, label = @label, expires_at = ${later('@ttl')}
       WHERE id = @id AND owner = @owner AND expires_at > ${NOW}
-      RETURNING ${notifyFirst(`nextval('${fence}')::text`)} AS fence`),
+      RETURNING ${notifyFirst(drawToken(names))} AS fence`),
     claimInTurn: sql(`
       WITH won AS (${claim(`queued.owner <> @owner AND queued.ticket < COALESCE(
         (SELECT mine.ticket FROM ${waiter} AS mine WHERE mine.owner = @owner), ${LAST})`)}
@@ -113,7 +130,7 @@ function tableStatements(names: LockTables, channel: string): PostgresStatements
         DELETE FROM ${waiter} WHERE owner = @owner AND EXISTS (SELECT FROM won)
       )
       SELECT fence FROM won`),
-    look: sql(`
+    look: sql(`${onPrimary}
       SELECT ${MS_NOW} AS now, held.owner, held.label, ${ms('held.expires_at - clock.now')} AS remaining, (
         SELECT count(*)::text FROM ${waiter} AS queued
         WHERE queued.id = @id AND queued.expires_at > clock.now AND queued.ticket < COALESCE(mine.ticket, ${LAST})
@@ -149,8 +166,16 @@ function tableStatements(names: LockTables, channel: string): PostgresStatements
     inspect: sql(inspection('held.id = @id')),
     list: sql(`${inspection('starts_with(held.key, @prefix)')} LIMIT @limit`),
     sweep: [sql(sweep(lock, 'id')), sql(sweep(waiter, 'owner'))],
-    renewal: `UPDATE ${lock} AS held SET expires_at = ${NOW} + lease.ttl * interval '1 millisecond'
-      FROM unnest($1::bytea[], $2::text[], $3::float8[]) AS lease (id, owner, ttl)
-      WHERE held.id = lease.id AND held.owner = lease.owner AND held.expires_at > ${NOW} RETURNING held.owner`,
+    renewal: `
+      WITH live AS MATERIALIZED (
+        SELECT id, owner, ttl FROM unnest($1::bytea[], $2::text[], $3::float8[]) AS lease (id, owner, ttl)
+        JOIN ${lock} USING (id, owner) WHERE expires_at > ${NOW}
+      ), locked AS MATERIALIZED (
+        SELECT id, ttl FROM live JOIN ${lock} AS held USING (id, owner) FOR UPDATE OF held SKIP LOCKED
+      ), renewed AS (
+        UPDATE ${lock} AS held SET expires_at = ${NOW} + locked.ttl * interval '1 millisecond'
+        FROM locked WHERE held.id = locked.id AND held.expires_at > ${NOW} RETURNING held.owner
+      )
+      SELECT owner, (owner IN (SELECT owner FROM renewed))::text AS renewed FROM live`,
   };
 }

@@ -3,7 +3,7 @@ import { KeyListeners } from '../shared/key-listeners.js';
 import { recordState } from '../shared/record-state.js';
 import { keyHash, readableKey } from './key-hash.js';
 import { readText, unlessNull } from './read-value.js';
-import type { TablePush, SqlPool, SqlResult } from './sql.connection.js';
+import type { RunSql, TablePush, SqlPool, SqlResult } from './sql.connection.js';
 import { SqlRunner, type ErrorDialect, type RunnerSettings } from './sql.runner.js';
 import type { Statement } from './statement.js';
 import { Sweeper } from './sweeper.js';
@@ -15,6 +15,8 @@ import { Sweeper } from './sweeper.js';
  */
 export interface RecordDialect extends ErrorDialect {
   readonly pool: SqlPool;
+  /** Rejects with LockOptionsError if the server is not supported. */
+  readonly checkServer?: (run: RunSql) => Promise<void>;
   readonly create: string;
   /**
    * `@id @key @owner @fingerprint @ttl`. The live row: `owner` (NULL: completed), `fingerprint`, `response`. It may take the key where there is none, and
@@ -63,6 +65,7 @@ export class SqlRecords implements RecordStore {
   }
 
   async open(): Promise<void> {
+    await this.dialect.checkServer?.((text, params) => this.#runner.send(text, params));
     if (this.settings.createTable) await this.#runner.send(this.dialect.create, []);
     // Says at the start what is missing.
     await this.#sweep();

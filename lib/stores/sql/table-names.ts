@@ -10,6 +10,8 @@ export interface LockTables {
   readonly waiterIndex: string;
   /** Where fencing tokens come from, or what keeps them in order. */
   readonly fence: string;
+  /** The function that draws fencing tokens on PostgreSQL. */
+  readonly nextToken: string;
   /** Since when the processes of a host count their time. */
   readonly clock: string;
   /** The rows that row locks are taken on. */
@@ -33,6 +35,7 @@ export const lockTables: Rule<LockTables> = (value, name, place) => {
     waiter: `${table}_waiter`,
     waiterIndex: `${table}_waiter_key`,
     fence: `${table}_fence`,
+    nextToken: `${table}_next_token`,
     clock: `${table}_clock`,
     row: `${table}_row`,
   };

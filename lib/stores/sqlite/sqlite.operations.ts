@@ -1,7 +1,7 @@
 import type { HolderInfo, ListedKey, ListRequest, StoreInspection } from '../../core/contract/index.js';
 import type { Lease } from '../shared/lease.hold.js';
 import type { LockTables } from '../sql/table-names.js';
-import type { Claim, ClaimResult, KeyState } from '../sql/table/lock.table.js';
+import { renewalsOf, type Claim, type ClaimResult, type KeyState, type Renewals } from '../sql/table/lock.table.js';
 import { holderOf, inspectShared, isSharedRow } from '../sql/table/shared.locks.js';
 import { hostClock } from './host-clock.js';
 import type { SqliteDatabase, SqliteStatement } from './sqlite.driver.js';
@@ -123,10 +123,10 @@ export class SqliteOperations {
     });
   }
 
-  renew(leases: readonly Lease[]): Set<string> {
+  renew(leases: readonly Lease[]): Renewals {
     const { renew } = this.#statements;
     const isLive = (lease: Lease): boolean => renew.run({ ...lease, now: this.#now() }).changes > 0;
-    return this.transaction(() => new Set(leases.filter(isLive).map(({ owner }) => owner)));
+    return this.transaction(() => renewalsOf(leases.filter(isLive).map(({ owner }) => owner)));
   }
 
   inspect(key: string): StoreInspection | undefined {

@@ -444,28 +444,21 @@ test('a statement that the server has undone to end a deadlock is sent again', a
   const store = postgresStore({ ...TIMEOUTS, connection, table });
   cleanUps.push(() => store.close());
   await store.open();
-  const holds = [await take(store, 'one'), await take(store, 'two')];
+  const hold = await take(store, 'one');
   const deadlocks = async (): Promise<number> => {
     const [row] = await backend.query('SELECT deadlocks FROM pg_stat_database WHERE datname = current_database()');
     return Number(row!['deadlocks']);
   };
   const before = await deadlocks();
-  // Which of the two the renewal updates first is the planner's affair.
-  for (const order of [holds, [...holds].reverse()]) {
-    const other = new pg.Client({ connectionString: url });
-    await other.connect();
-    cleanUps.push(() => other.end());
-    const lock = (index: number) =>
-      other.query(`SELECT FROM ${table} WHERE owner = $1 FOR UPDATE`, [order[index]!.owner]);
-    // It must not be the one that finds the deadlock.
-    await other.query(`BEGIN; SET LOCAL deadlock_timeout = '20s'`);
-    await lock(0);
-    const renewed = store.renew!(holds.map((hold) => ({ hold, ttl: 60_000 })));
-    await until(async () => (await blockedSessions()) === 1);
-    await lock(1);
-    await other.query('COMMIT');
-    expect(await renewed).toEqual(['renewed', 'renewed']);
-  }
+  const other = new pg.Client({ connectionString: url });
+  await other.connect();
+  cleanUps.push(() => other.end());
+  // It must not be the one that finds the deadlock.
+  await other.query(`BEGIN; SET LOCAL deadlock_timeout = '20s'; SELECT FROM ${table} FOR UPDATE`);
+  const released = hold.release();
+  await until(async () => (await blockedSessions()) === 1);
+  await other.query(`LOCK TABLE ${table} IN SHARE MODE; COMMIT`);
+  expect(await released).toBe(true);
   // Sessions flush their statistics when they end.
   await store.close();
   await until(async () => (await deadlocks()) > before);

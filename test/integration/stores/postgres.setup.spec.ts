@@ -121,13 +121,17 @@ describe.each(MODES)('%s', (mode) => {
     const table = newName('lock');
     const { role, connection } = await newRole();
     await backend.query(postgresSchema({ mode, table }));
+    await backend.query(`REVOKE EXECUTE ON FUNCTION ${table}_next_token FROM PUBLIC`);
     for (const createTable of [true, false]) {
       expect(await failure({ mode, table, connection, createTable })).toMatchObject({
         code: LockErrorCode.Options,
-        message: expect.stringMatching(`lacks .*USAGE on "public"."${table}_fence"`),
+        message: expect.stringMatching(
+          `lacks .*UPDATE on "public"."${table}_fence", EXECUTE on "public"."${table}_next_token"`,
+        ),
       });
     }
-    await backend.query(`GRANT USAGE ON SEQUENCE ${table}_fence TO ${role}`);
+    await backend.query(`GRANT UPDATE ON SEQUENCE ${table}_fence TO ${role}`);
+    await backend.query(`GRANT EXECUTE ON FUNCTION ${table}_next_token TO ${role}`);
     const tables = { table: [table, `${table}_waiter`], row: [`${table}_row`], advisory: [] }[mode];
     for (const name of tables) {
       await backend.query(`GRANT SELECT, INSERT, UPDATE ON ${name} TO ${role}`);

@@ -182,6 +182,16 @@ describe('a lease in an SQLite file', () => {
     expect(again).toMatchObject({ acquired: true, hold: { fence: (won as { hold: StoreHold }).hold.fence } });
   });
 
+  it('is found again by its owner although another queues for it', async () => {
+    const store = await opened(LASTING_TICKETS);
+    const first = request('k');
+    await store.acquire(first);
+    const waiting = hold(store, 'k', { wait: true });
+    await untilQueued(store, 'k');
+    await (await hold(store, 'k', first)).release();
+    await waiting;
+  });
+
   it('gets a larger fence than every one before, over all keys and after the clock was set back', async () => {
     const store = await opened();
     let last = 0n;

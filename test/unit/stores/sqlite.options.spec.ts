@@ -15,6 +15,7 @@ describe('the options of sqliteStore()', () => {
         waiter: 'distributed_lock_waiter',
         waiterIndex: 'distributed_lock_waiter_key',
         fence: 'distributed_lock_fence',
+        nextToken: 'distributed_lock_next_token',
         clock: 'distributed_lock_clock',
         row: 'distributed_lock_row',
       },

@@ -26,6 +26,14 @@ export interface Refused {
 
 export type ClaimResult = Grant | Refused;
 
+/** The outcomes of a renewal by owner. An owner that is absent has lost its lease. */
+export type Renewals = ReadonlyMap<string, 'renewed' | 'unknown'>;
+
+/** Returns the outcomes of a renewal in which no lease was left undecided. */
+export function renewalsOf(renewed: Iterable<string>): Renewals {
+  return new Map(Array.from(renewed, (owner) => [owner, 'renewed']));
+}
+
 /** What the table says about a key. Times are ms on the table's own clock. */
 export interface KeyState {
   readonly now: number;
@@ -66,8 +74,8 @@ export interface LockTable extends Pick<
    * @returns the fencing token, or `undefined` when the row has changed
    */
   replace(before: string | undefined, next: Claim, caller: string): Promise<bigint | undefined>;
-  /** The owners whose leases were still live, and have been extended. */
-  renew(leases: readonly Lease[]): Promise<ReadonlySet<string>>;
+  /** Extends the leases that are still live. */
+  renew(leases: readonly Lease[]): Promise<Renewals>;
   list(request: ListRequest): Promise<ListedKey[]>;
   /** Removes what crashed processes left behind. Whether there may be more. */
   sweep(): Promise<boolean>;

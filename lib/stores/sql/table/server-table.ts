@@ -8,7 +8,7 @@ import type { RunSql, TablePush, SqlPool } from '../sql.connection.js';
 import { SqlRunner, type RunnerSettings } from '../sql.runner.js';
 import type { Statement } from '../statement.js';
 import { SERVER_GUARANTEES } from '../table-setup.js';
-import type { Claim, ClaimResult, KeyState, LockTable, Refused } from './lock.table.js';
+import type { Claim, ClaimResult, KeyState, LockTable, Refused, Renewals } from './lock.table.js';
 import { holderOf, inspectShared, isSharedRow } from './shared.locks.js';
 import type { TableDialect } from './table.dialect.js';
 import { TableStore } from './table.store.js';
@@ -155,7 +155,7 @@ export class ServerTable implements LockTable {
     );
   }
 
-  renew(leases: readonly Lease[]): Promise<ReadonlySet<string>> {
+  renew(leases: readonly Lease[]): Promise<Renewals> {
     const run: RunSql = (text, params) => this.#runner.send(text, params);
     return this.dialect.renew(
       run,

@@ -3,7 +3,7 @@ import type { AcquireRequest, HolderInfo, StoreHolder, StoreInspection } from '.
 import { LockUnavailableError } from '../../../core/errors/index.js';
 import { hasRoom } from '../../shared/holder-limit.js';
 import type { Lease } from '../../shared/lease.hold.js';
-import type { Claim, ClaimResult, KeyState, LockTable } from './lock.table.js';
+import type { Claim, ClaimResult, KeyState, LockTable, Renewals } from './lock.table.js';
 
 /** One of the owners that have a key together. Times are ms on the table's clock. */
 interface Holder {
@@ -68,14 +68,25 @@ export class SharedLocks {
     return found.length > 0;
   }
 
-  /** The owners whose leases were still live, and have been extended. */
-  async renew(leases: readonly Lease[]): Promise<ReadonlySet<string>> {
+  /** Extends the leases that are still live. Rejects only if that fails for every key. */
+  async renew(leases: readonly Lease[]): Promise<Renewals> {
     const keys = new Map<string, Lease[]>(leases.map(({ key }) => [key, []]));
     for (const lease of leases) keys.get(lease.key)?.push(lease);
-    const renewed = [...keys].map(([key, ofKey]) =>
-      this.#change(key, ofKey, (holder, now, { ttl }) => ({ ...holder, until: now + ttl })),
+    const renewals = new Map<string, 'renewed' | 'unknown'>();
+    const errors: unknown[] = [];
+    await Promise.all(
+      [...keys].map(async ([key, ofKey]) => {
+        try {
+          const owners = await this.#change(key, ofKey, (holder, now, { ttl }) => ({ ...holder, until: now + ttl }));
+          for (const owner of owners) renewals.set(owner, 'renewed');
+        } catch (error) {
+          errors.push(error);
+          for (const { owner } of ofKey) renewals.set(owner, 'unknown');
+        }
+      }),
     );
-    return new Set((await Promise.all(renewed)).flat());
+    if (errors.length > 0 && errors.length === keys.size) throw errors[0];
+    return renewals;
   }
 
   /** `undefined`: another change came first. @param newTicket whether the ticket was written just now */

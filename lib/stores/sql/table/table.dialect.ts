@@ -2,6 +2,7 @@ import type { LockError } from '../../../core/errors/index.js';
 import type { RunSql, SqlResult } from '../sql.connection.js';
 import type { Statement } from '../statement.js';
 import type { TableSetup } from '../table-setup.js';
+import type { Renewals } from './lock.table.js';
 
 /**
  * The statements of a lock table. Each is complete in itself and commits by itself; all times are the server's own at
@@ -12,8 +13,8 @@ import type { TableSetup } from '../table-setup.js';
  */
 export interface TableStatements {
   /**
-   * `@id @key @owner @label @ttl`. Inserts the row, or takes it over when it has expired or is this owner's own,
-   * unless there is a live ticket of another owner for the key. Gives a fencing token that is larger than those of all claims that
+   * `@id @key @owner @label @ttl`. Inserts the row, or takes it over when it has expired, unless there is a live ticket of
+   * another owner for the key. The owner's own live row is granted again regardless of tickets. Gives a fencing token that is larger than those of all claims that
    * have won before, which is read by {@link TableDialect.readClaim}.
    */
   readonly claim: Statement;
@@ -71,8 +72,8 @@ export interface TableDialect {
   readClaim(result: SqlResult): bigint | undefined;
   /** Whether `release` or `forceRelease` found the row, and the row was live. */
   wasLive(result: SqlResult): boolean;
-  /** Extends the leases that are still live and still their owner's. Gives the owners for which that was so. */
-  renew(run: RunSql, leases: readonly HashedLease[]): Promise<ReadonlySet<string>>;
+  /** Extends the leases that are still live and still their owner's. */
+  renew(run: RunSql, leases: readonly HashedLease[]): Promise<Renewals>;
   /** The server undid a statement because of others' (a deadlock, a serialization failure): the same may be sent again. */
   isConflict(error: unknown): boolean;
   /** A table does not exist. Where the store makes its tables, it then makes them again. */

@@ -97,11 +97,11 @@ export class TableStore implements LockStore {
       inChunks(group, RENEWALS_AT_ONCE, async (chunk) => {
         const start = performance.now();
         const table = chunk.some(isShared) ? this.#shared : this.table;
-        const renewed = await table.renew(leasesOf(chunk));
+        const renewals = await table.renew(leasesOf(chunk));
         return chunk.map(({ hold, ttl }) => {
-          if (!renewed.has(hold.owner)) return 'lost';
-          extend(hold, start, ttl);
-          return 'renewed';
+          const outcome = renewals.get(hold.owner) ?? 'lost';
+          if (outcome === 'renewed') extend(hold, start, ttl);
+          return outcome;
         });
       }),
     );
