@@ -1,16 +1,12 @@
 // Usage: npm run test:sim -- [--workload NAME] [--seed N] [--seeds N] [--history]
 import 'reflect-metadata';
 import { parseArgs } from 'node:util';
+import { positiveInteger } from '../support/arguments.js';
 import { shrink, simulate, WORKLOADS, type Result } from './simulation.js';
 
 const DEFAULT_SEEDS = 1_000;
 const REPORTED_EVENTS = 60;
 const REPORTED_SEEDS = 10;
-
-function positiveInteger(option: string, value: string): number {
-  if (/^[1-9]\d{0,8}$/.test(value)) return Number(value);
-  throw new Error(`--${option} is "${value}", but must be an integer from 1 to 999999999, such as --${option} 500.`);
-}
 
 function format({ environment, history, violation }: Result, maxEvents = Infinity): string {
   return [

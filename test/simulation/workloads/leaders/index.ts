@@ -2,7 +2,7 @@ import type { OnLeadershipAcquired, OnLeadershipLost } from '../../../../lib/ind
 import { Gate } from '../../../support/time.js';
 import type { Process } from '../../model/process.js';
 import { findViolation, type Workload } from '../workload.js';
-import { INVARIANTS, isLeading, type History, type Term } from './invariants.js';
+import { HISTORY_INVARIANTS, INVARIANTS, isLeading, type History, type Term } from './invariants.js';
 import { plans, type Plan, type PlannedTerm } from './plan.js';
 
 /** After all faults and planned terms have ended. */
@@ -29,7 +29,7 @@ export const leaderWorkloads = plans.map((plan): Workload => (world) => {
     for (const process of running) process.announceShutdown();
   });
   const check = () => findViolation(INVARIANTS, history);
-  return { afterStep: check, atEnd: check };
+  return { afterStep: check, atEnd: () => check() ?? findViolation(HISTORY_INVARIANTS, history) };
 });
 
 function participant(process: Process, plan: Plan, { terms }: History): OnLeadershipAcquired & OnLeadershipLost {

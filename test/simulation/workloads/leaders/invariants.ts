@@ -1,4 +1,5 @@
 import type { Lock } from '../../../../lib/index.js';
+import { checkHolds } from '../../../support/checkers.js';
 import type { Process } from '../../model/process.js';
 import type { Invariant } from '../workload.js';
 
@@ -22,6 +23,7 @@ export interface History {
 /** Does not read `lock.held`, which would detect a loss on behalf of the engine's timers. */
 export const isLeading = ({ notifications }: Term): boolean => notifications === 0;
 
+/** Checked after every step. */
 export const INVARIANTS: Record<string, Invariant<History>> = {
   *'a leader is notified before its successor starts, unless it is paused'({ terms }) {
     for (const { name, process } of terms.slice(0, -1).filter(isLeading)) {
@@ -38,17 +40,26 @@ export const INVARIANTS: Record<string, Invariant<History>> = {
     }
   },
 
-  *'each leader has a larger token'({ terms }) {
-    for (const [index, { name, lock }] of terms.slice(1).entries()) {
-      if (lock.fencingToken <= terms[index]!.lock.fencingToken) yield `${name} has ${lock.fencingToken}`;
-    }
-  },
-
   *'a cancellation is not logged'({ errors }) {
     yield* errors.map(String);
   },
 
   *'a leader is elected eventually'({ endedLeaderless }) {
     if (endedLeaderless) yield 'no candidate leads';
+  },
+};
+
+/** Checked once, at the end of a run. */
+export const HISTORY_INVARIANTS: Record<string, Invariant<History>> = {
+  *'each leader has a larger token'({ terms }) {
+    const holds = terms.map(({ name, lock: { key, fencingToken: token } }, index) => ({
+      name,
+      key,
+      token,
+      limit: 1,
+      from: index,
+      to: index + 1,
+    }));
+    for (const { later } of checkHolds(holds).regressions) yield `${later.name} has ${later.token}`;
   },
 };

@@ -1,13 +1,12 @@
 import { getEventListeners } from 'node:events';
 import { LockErrorCode } from '../../../../lib/index.js';
+import { checkHolds, lostUpdates, type Interval } from '../../../support/checkers.js';
 import type { Invariant } from '../workload.js';
 import {
   ancestorsWith,
-  exceedLimit,
   isExclusive,
   isRevoked,
   mayReenter,
-  pairs,
   shareKey,
   TIMER_TOLERANCE_MS,
   type Call,
@@ -24,7 +23,8 @@ export const STATE_INVARIANTS: Record<string, Invariant<Records>> = {
       const calls = valid
         .filter((holder) => holder.call.keys.includes(key) && !isRevoked(holder, key))
         .map(({ call }) => call);
-      if (exceedLimit(withoutReentries(calls, key))) yield `${calls.map(({ name }) => name).join(' and ')} hold ${key}`;
+      const holds = withoutReentries(calls, key).map((call) => intervalOf(call.holder!, key, 0, Infinity));
+      if (checkHolds(holds).overlaps.length > 0) yield `${calls.map(({ name }) => name).join(' and ')} hold ${key}`;
     }
   },
 
@@ -54,21 +54,22 @@ export const SAFETY_INVARIANTS: Record<string, Invariant<Records>> = {
   },
 
   *'a fenced counter loses no update'({ counters }) {
-    for (const [key, { value, acceptedIncrements }] of counters) {
-      if (value !== acceptedIncrements)
-        yield `the counter of ${key} is ${value} after ${acceptedIncrements} increments`;
+    for (const [key, counter] of counters) {
+      if (lostUpdates(counter) !== 0) yield `the counter of ${key} has lost ${lostUpdates(counter)} updates`;
     }
   },
 
   *'tokens grow'({ holders }) {
-    for (const [earlier, later] of pairs(holders)) {
-      if (later.token > earlier.token || !exceedLimit([earlier.call, later.call])) continue;
-      for (const key of later.call.keys) {
-        if (!earlier.call.keys.includes(key) || mayReenter(later.call, [key]) || isRevoked(later, key)) continue;
+    const holds = holders.flatMap((holder, index) =>
+      holder.call.keys
         // The token may be that of a further key, acquired after this one was revoked.
-        if ((earlier.call.keys.length > 1 || mayReenter(earlier.call)) && isRevoked(earlier, key)) continue;
-        yield `${later.call.name} got ${later.token} for ${key} after ${earlier.call.name} got ${earlier.token}`;
-      }
+        .filter((key) => !((holder.call.keys.length > 1 || mayReenter(holder.call)) && isRevoked(holder, key)))
+        .map((key) => intervalOf(holder, key, index, index + 1)),
+    );
+    for (const { earlier, later } of checkHolds(holds).regressions) {
+      const { holder, key } = later;
+      if (mayReenter(holder.call, [key]) || isRevoked(holder, key)) continue;
+      yield `${holder.call.name} got ${later.token} for ${key} after ${earlier.holder.call.name} got ${earlier.token}`;
     }
   },
 
@@ -126,6 +127,10 @@ export const SAFETY_INVARIANTS: Record<string, Invariant<Records>> = {
 
 function validHolders({ holders, world }: Records): Holder[] {
   return holders.filter(({ releasedAt, validUntil }) => releasedAt === Infinity && validUntil > world.timeline.now);
+}
+
+function intervalOf(holder: Holder, key: string, from: number, to: number): Interval & { readonly holder: Holder } {
+  return { holder, key, token: holder.token, limit: holder.call.options.limit, from, to };
 }
 
 function outermost(call: Call): Call {
