@@ -6,9 +6,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { RedisServer } from '../support/servers/redis/redis-server.js';
 import { say } from '../support/workers/say.js';
 import { faultDuration, faultSeed, SeededRandom } from '../support/workers/seeded-random.js';
-import { Storm, stormRequests, type Outcomes } from '../support/workers/storm.js';
-import type { StormReport } from '../support/workers/storm-worker.config.js';
-import { StormWorker } from '../support/workers/storm-worker.process.js';
+import { WorkerProcess } from '../support/workers/worker-process.js';
+import { Clients, planRequests, type Outcomes } from './disconnects.clients.js';
+import type { Commands, Config, Report } from './disconnects.worker.js';
 
 const WARM_UP = 2_000;
 const MIN_ROUNDS = 5;
@@ -24,11 +24,16 @@ const seed = faultSeed();
 const random = new SeededRandom(seed);
 const server = await RedisServer.start();
 const redis = new Redis(server.url);
-const storm = new Storm();
-const workers = await Promise.all(Array.from({ length: 3 }, () => StormWorker.start({ redis: server.url, keys })));
+const clients = new Clients();
+const config: Config = { redis: server.url, keys };
+const workers = await Promise.all(
+  Array.from({ length: 3 }, () =>
+    WorkerProcess.launch<Commands>('test/faults/disconnects.worker.ts', config, ['--expose-gc']),
+  ),
+);
 
 afterAll(async () => {
-  storm.end();
+  clients.end();
   await Promise.all(workers.map((worker) => worker.kill()));
   redis.disconnect();
   await server.stop();
@@ -37,8 +42,8 @@ afterAll(async () => {
 test(
   'disconnects leave nothing behind',
   async () => {
-    const ports = workers.map(({ port }) => port);
-    const round = (count: number) => storm.send(stormRequests(random, count, ports, ids), AT_ONCE);
+    const ports = await Promise.all(workers.map(({ remote }) => remote.port()));
+    const round = (count: number) => clients.send(planRequests(random, count, ports, ids), AT_ONCE);
     const outcomes = [await round(WARM_UP)];
     const before = await calm();
     const heaps = [before.map(({ heap }) => heap)];
@@ -48,11 +53,11 @@ test(
       heaps.push((await calm()).map(({ heap }) => heap));
     }
     const kept = await calm();
-    storm.end();
+    clients.end();
     const after = await calm();
-    describeStorm(outcomes, heaps, after);
+    describeRun(outcomes, heaps, after);
 
-    // The storm was one: clients left in both places.
+    // Clients must have disconnected both while waiting and while being served.
     const { '200': served = 0, '423': contended = 0, left = 0, ...others } = sum(outcomes);
     // The short wait may expire before the store replies, which gives a 503.
     expect(Object.keys(others).filter((status) => status !== '503')).toEqual([]);
@@ -92,11 +97,11 @@ test(
 );
 
 /** What is left once every instance has done what it was asked for; fails when one does not come to an end. */
-async function calm(): Promise<StormReport[]> {
+async function calm(): Promise<Report[]> {
   const deadline = performance.now() + 30_000;
   for (;;) {
     await sleep(100);
-    const reports = await Promise.all(workers.map((worker) => worker.report()));
+    const reports = await Promise.all(workers.map((worker) => worker.remote.report()));
     const busy = reports.filter(
       ({ engine, taken }) => engine.queues + engine.holds + engine.pending > 0 || taken.length > 0,
     );
@@ -119,7 +124,7 @@ function median(values: readonly number[]): number {
   return [...values].sort((a, b) => a - b)[Math.floor(values.length / 2)] as number;
 }
 
-function describeStorm(outcomes: readonly Outcomes[], heaps: readonly number[][], after: readonly StormReport[]): void {
+function describeRun(outcomes: readonly Outcomes[], heaps: readonly number[][], after: readonly Report[]): void {
   const megabytes = heaps.map((round) => round.map((heap) => (heap / 2 ** 20).toFixed(1)).join('/')).join(' ');
   say(
     `disconnects, FAULT_SEED=${seed}: ${JSON.stringify(sum(outcomes))}; heap of each instance in MB: ${megabytes}; ` +

@@ -4,12 +4,13 @@ import { Redis } from 'ioredis';
 import { setTimeout as sleep } from 'node:timers/promises';
 import pg from 'pg';
 import { onceSchema } from '../../lib/transaction/index.js';
-import { DeliveryWorker, type Answer } from '../support/workers/delivery-worker.process.js';
 import { PostgresServer } from '../support/servers/postgres-server.js';
 import { RedisServer } from '../support/servers/redis/redis-server.js';
 import { until } from '../support/time.js';
 import { say } from '../support/workers/say.js';
 import { faultDuration, faultSeed, SeededRandom } from '../support/workers/seeded-random.js';
+import { WorkerProcess } from '../support/workers/worker-process.js';
+import type { Commands, Config, Mechanism } from './idempotency.worker.js';
 
 const CALLBACKS = 10;
 const DELIVERIES = 50;
@@ -27,19 +28,20 @@ test(
     ]);
     const database = new pg.Pool({ connectionString: postgres.url });
     database.on('error', () => undefined);
-    const workers: DeliveryWorker[] = [];
+    const workers: WorkerProcess<Commands>[] = [];
+    const config: Config = { postgres: postgres.url, redis: redis.url };
     const start = async () =>
-      void workers.push(await DeliveryWorker.start({ postgres: postgres.url, redis: redis.url }));
-    const answers: Answer[] = [];
+      void workers.push(await WorkerProcess.launch<Commands>('test/faults/idempotency.worker.ts', config));
+    const answers: { callback: string; by: Mechanism; answer: string }[] = [];
     let delivering = true;
 
     /** Until it is answered: the service repeats what was not. */
-    const deliver = async (callback: string, by: Answer['by']): Promise<void> => {
+    const deliver = async (callback: string, by: Mechanism): Promise<void> => {
       await sleep(random.between(0, DURATION));
       const deadline = performance.now() + 60_000;
       for (;;) {
         try {
-          answers.push({ callback, by, answer: await random.pick(workers).deliver(callback, by) });
+          answers.push({ callback, by, answer: await random.pick(workers).remote.deliver(callback, by) });
           return;
         } catch (error) {
           if (performance.now() > deadline) throw error;

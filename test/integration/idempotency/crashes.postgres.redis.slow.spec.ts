@@ -5,12 +5,13 @@ import pg from 'pg';
 import { IdempotencyModule, IdempotencyService } from '../../../lib/idempotency/index.js';
 import { redisRecords } from '../../../lib/stores/redis/index.js';
 import { onceSchema } from '../../../lib/transaction/index.js';
-import { CrashWorker, type Moment } from '../../support/workers/crash-worker.process.js';
-import { startPayments } from '../../support/workers/payments.js';
 import { PostgresServer } from '../../support/servers/postgres-server.js';
 import { until } from '../../support/time.js';
 import { RedisServer } from '../../support/servers/redis/redis-server.js';
 import { silent } from '../../support/fakes/silent-logger.js';
+import { WorkerProcess } from '../../support/workers/worker-process.js';
+import type { Commands } from './crashes.worker.js';
+import { startPayments, type Moment } from './payments.js';
 
 const postgres = await PostgresServer.start();
 const database = new pg.Pool({ connectionString: postgres.url });
@@ -35,9 +36,9 @@ it.each<[Moment, 'transaction' | 'decorator', { effects: number; runsAgain: bool
   ['before the answer', 'transaction', { effects: 1, ...GETS_THE_RESULT }],
   ['before the answer', 'decorator', { effects: 1, ...GETS_THE_RESULT }],
 ])('a process that dies %s, by %s: %o', async (moment, by, expected) => {
-  const worker = await CrashWorker.start(postgres.url);
+  const worker = await WorkerProcess.launch<Commands>('test/integration/idempotency/crashes.worker.ts', postgres.url);
   const key = `${moment} ${by}`;
-  await worker.dieAt(moment, by, key);
+  await expect(worker.remote.dieAt(moment, by, key).finally(() => worker.kill())).rejects.toThrow('SIGKILL');
   const answer = await payments.pay(by, key);
   const { rows } = await database.query<{ count: string }>('SELECT count(*) FROM effect WHERE key = $1', [key]);
   expect({ effects: Number(rows[0]!.count), runsAgain: answer === `by ${process.pid}` }).toEqual(expected);

@@ -6,12 +6,8 @@ interface Call {
   readonly args: readonly unknown[];
 }
 
-/**
- * The worker's side of a WorkerProcess: does what its parent calls for, and ends with it.
- *
- * @param ready what the parent receives now, since the worker is there
- */
-export function answerCalls(commands: Readonly<Record<string, Command>>, ready?: unknown): void {
+/** The worker's side of a `WorkerProcess`: runs the commands that its parent calls, and exits with it. */
+export function answerCalls(commands: Readonly<Record<string, Command>>): void {
   process.on('message', ({ id, command, args }: Call) => {
     const run = commands[command] as (...values: readonly unknown[]) => Promise<unknown>;
     run(...args).then(
@@ -20,5 +16,5 @@ export function answerCalls(commands: Readonly<Record<string, Command>>, ready?:
     );
   });
   process.on('disconnect', () => process.exit(0));
-  process.send?.({ id: 0, value: ready });
+  process.send?.({ id: 0 });
 }

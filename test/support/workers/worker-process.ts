@@ -8,9 +8,16 @@ interface Answer {
   readonly error?: string;
 }
 
-/** A process of its own that runs a file of test/support and does what it is called for, as its parent sees it. */
-export class WorkerProcess {
+/** The parent's handle of a child process that calls `answerCalls()`. */
+export class WorkerProcess<Commands extends object = object> {
   readonly pid: number;
+  /** Calls the worker's commands. Arguments and results travel as JSON. */
+  readonly remote = new Proxy({} as Commands, {
+    get:
+      (_, command: string) =>
+      (...args: unknown[]) =>
+        this.call(command, ...args),
+  });
   #calls = 0;
   #expectedEnd = false;
   #failure: Error | undefined;
@@ -31,25 +38,38 @@ export class WorkerProcess {
     });
   }
 
-  protected static spawn(file: string, config: unknown, nodeOptions: readonly string[] = []): ChildProcess {
-    return fork(compiled(`test/support/workers/${file}`), [JSON.stringify(config)], {
+  /**
+   * Starts a worker, and waits until it accepts calls.
+   *
+   * @param source the path of its TypeScript file, from the root of the project
+   * @param config is passed as JSON, in `process.argv[2]`
+   */
+  static async launch<Commands extends object>(
+    source: string,
+    config: unknown,
+    nodeOptions: readonly string[] = [],
+  ): Promise<WorkerProcess<Commands>> {
+    const child = fork(compiled(source), [JSON.stringify(config)], {
       execArgv: ['--disable-warning=ExperimentalWarning', ...nodeOptions],
       env: { ...process.env, NODE_OPTIONS: '' },
       stdio: ['ignore', 'inherit', 'inherit', 'ipc'],
     });
+    const worker = new WorkerProcess<Commands>(child);
+    await worker.ready();
+    return worker;
   }
 
-  /** Resolves when the worker has said that it is there. */
-  protected ready<T = void>(): Promise<T> {
-    return this.#answer(0) as Promise<T>;
+  /** Resolves when the worker accepts calls. */
+  protected async ready(): Promise<void> {
+    await this.#answer(0);
   }
 
-  /** Why it ended although nobody ended it. */
+  /** Set if the process has ended unexpectedly. */
   get failure(): Error | undefined {
     return this.#failure;
   }
 
-  /** Stops its clock hand. */
+  /** Suspends the process with SIGSTOP. */
   pause(): void {
     this.child.kill('SIGSTOP');
   }
@@ -58,7 +78,7 @@ export class WorkerProcess {
     this.child.kill('SIGCONT');
   }
 
-  /** Lets it finish what it does. */
+  /** Calls its `stop` command, then ends the process. */
   async stop(): Promise<void> {
     this.#expectedEnd = true;
     await this.call('stop');

@@ -1,4 +1,4 @@
-// One instance of a service whose handlers lock, over HTTP, and what it has left when its clients are gone.
+// An HTTP service whose handlers lock. Reports what is left after its clients have gone.
 import 'reflect-metadata';
 import { Controller, Get, Module, Param, ParseIntPipe, Req } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
@@ -6,13 +6,40 @@ import type { NextFunction, Request, Response } from 'express';
 import type { Server } from 'node:http';
 import type { AddressInfo, Socket } from 'node:net';
 import { setImmediate as endOfTurn, setTimeout as sleep } from 'node:timers/promises';
-import { LockRuntime } from '../../../lib/core/lock.runtime.js';
-import { DistributedLock, LockModule, LockService } from '../../../lib/index.js';
-import { redisStore } from '../../../lib/stores/redis/index.js';
-import { answerCalls } from './answer-calls.js';
-import { WAIT, type StormReport, type StormWorkerConfig } from './storm-worker.config.js';
+import { LockRuntime } from '../../lib/core/lock.runtime.js';
+import { DistributedLock, LockModule, LockService } from '../../lib/index.js';
+import { redisStore } from '../../lib/stores/redis/index.js';
+import { answerCalls } from '../support/workers/answer-calls.js';
 
-const config = JSON.parse(process.argv[2]!) as StormWorkerConfig;
+export interface Config {
+  readonly redis: string;
+  readonly keys: readonly string[];
+}
+
+/** What an instance still has after its last request. */
+export interface Report {
+  readonly engine: { readonly queues: number; readonly holds: number; readonly pending: number };
+  /** Keys that have a holder or a waiter. */
+  readonly taken: readonly string[];
+  readonly bodies: { readonly begun: number; readonly ended: number };
+  /** Clients that disconnected: while waiting for the lock, during the handler, and before a handler that ran nevertheless. */
+  readonly gone: { readonly waiting: number; readonly inBody: number; readonly before: number };
+  /** Responses that were not garbage collected, and so retain their requests, scopes and listeners. */
+  readonly answersAlive: number;
+  /** Sockets and timers that keep the process alive. */
+  readonly resources: Readonly<Record<string, number>>;
+  /** The largest number of listeners for one event of an open client connection. */
+  readonly listeners: number;
+  readonly warnings: readonly string[];
+  /** Bytes, after a garbage collection. */
+  readonly heap: number;
+}
+
+export type Commands = typeof commands;
+
+const WAIT_MS = 300;
+
+const config = JSON.parse(process.argv[2]!) as Config;
 const warnings: string[] = [];
 process.on('warning', (warning) => warnings.push(warning.message));
 
@@ -25,7 +52,7 @@ const collected = new FinalizationRegistry(() => (answersAlive -= 1));
 @Controller()
 class Items {
   @Get('items/:id/:time')
-  @DistributedLock('item:<id>', { wait: WAIT })
+  @DistributedLock('item:<id>', { wait: WAIT_MS })
   async take(
     @Param('id') id: string,
     @Param('time', ParseIntPipe) time: number,
@@ -81,7 +108,7 @@ function count(names: readonly string[]): Record<string, number> {
   return counts;
 }
 
-async function report(): Promise<StormReport> {
+async function report(): Promise<Report> {
   await collectGarbage();
   const inspected = await Promise.all(config.keys.map((key) => locks.inspect(key)));
   // Each inspect() leaves a callback for the end of its turn of the event loop: it has run then.
@@ -106,13 +133,12 @@ async function report(): Promise<StormReport> {
   };
 }
 
-answerCalls(
-  {
-    report,
-    async stop() {
-      server.closeAllConnections();
-      await app.close();
-    },
+const commands = {
+  port: async () => (server.address() as AddressInfo).port,
+  report,
+  async stop() {
+    server.closeAllConnections();
+    await app.close();
   },
-  (server.address() as AddressInfo).port,
-);
+};
+answerCalls(commands);

@@ -5,7 +5,9 @@ import pg from 'pg';
 import { IdempotencyModule, Idempotent } from '../../../lib/idempotency/index.js';
 import { postgresRecords } from '../../../lib/stores/postgres/index.js';
 import { onceInTransaction } from '../../../lib/transaction/index.js';
-import type { Moment } from './crash-worker.process.js';
+
+/** A point in a call at which its process can die. */
+export type Moment = 'before the body' | 'during the body' | 'before the record' | 'before the answer';
 
 export interface Payments {
   pay(by: 'transaction' | 'decorator', key: string): Promise<string>;

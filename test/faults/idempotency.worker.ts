@@ -5,13 +5,20 @@ import { NestFactory } from '@nestjs/core';
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import pg from 'pg';
-import { IdempotencyModule, Idempotent } from '../../../lib/idempotency/index.js';
-import { redisRecords } from '../../../lib/stores/redis/index.js';
-import { onceInTransaction } from '../../../lib/transaction/index.js';
-import { answerCalls } from './answer-calls.js';
-import type { Answer, DeliveryWorkerConfig } from './delivery-worker.process.js';
+import { IdempotencyModule, Idempotent } from '../../lib/idempotency/index.js';
+import { redisRecords } from '../../lib/stores/redis/index.js';
+import { onceInTransaction } from '../../lib/transaction/index.js';
+import { answerCalls } from '../support/workers/answer-calls.js';
 
-const config = JSON.parse(process.argv[2]!) as DeliveryWorkerConfig;
+export interface Config {
+  readonly postgres: string;
+  readonly redis: string;
+}
+
+export type Mechanism = 'transaction' | 'decorator';
+export type Commands = typeof commands;
+
+const config = JSON.parse(process.argv[2]!) as Config;
 const pool = new pg.Pool({ connectionString: config.postgres, max: 20 });
 pool.on('error', () => undefined);
 // A connection that breaks while it is in use tells only its client, and nobody who listens there means the end of the process.
@@ -56,11 +63,12 @@ class AppModule {}
 
 const app = await NestFactory.createApplicationContext(AppModule, { logger: false });
 const payments = app.get(Payments);
-answerCalls({
-  deliver: (callback: string, by: Answer['by']) =>
+const commands = {
+  deliver: (callback: string, by: Mechanism) =>
     by === 'transaction' ? payments.byTransaction(callback) : payments.byDecorator(callback),
   async stop() {
     await app.close();
     await pool.end();
   },
-});
+};
+answerCalls(commands);

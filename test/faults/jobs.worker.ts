@@ -4,15 +4,31 @@ import { Inject, Injectable, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { Cron, CronExpression, ScheduleModule, SchedulerRegistry } from '@nestjs/schedule';
 import { appendFileSync } from 'node:fs';
-import { LockModule, LockService, OnOneInstance } from '../../../lib/index.js';
-import { postgresStore } from '../../../lib/stores/postgres/index.js';
-import { redisStore } from '../../../lib/stores/redis/index.js';
-import { answerCalls } from './answer-calls.js';
-import type { JobWorkerConfig } from './job-worker.process.js';
+import { LockModule, LockService, OnOneInstance } from '../../lib/index.js';
+import { postgresStore } from '../../lib/stores/postgres/index.js';
+import { redisStore } from '../../lib/stores/redis/index.js';
+import { answerCalls } from '../support/workers/answer-calls.js';
 
-const { location, log, skew } = JSON.parse(process.argv[2]!) as JobWorkerConfig;
-const { redis, postgres } = location as { redis?: string; postgres?: string };
-const store = redis ? redisStore({ url: redis }) : postgresStore({ connection: postgres! });
+export interface Config {
+  /** Of Redis or PostgreSQL. */
+  readonly url: string;
+  /** The file to which all workers append one {@link JobCall} per line. */
+  readonly log: string;
+  /** The error of the worker's wall clock, in ms. */
+  readonly skew: number;
+}
+
+export interface JobCall {
+  readonly pid: number;
+  readonly tick: number;
+  /** `ran`, or the reason for skipping. */
+  readonly outcome: string;
+}
+
+export type Commands = typeof commands;
+
+const { url, log, skew } = JSON.parse(process.argv[2]!) as Config;
+const store = url.startsWith('redis:') ? redisStore({ url }) : postgresStore({ connection: url });
 
 const trueNow = Date.now;
 Date.now = () => trueNow() + skew;
@@ -48,7 +64,8 @@ class Reports {
 class AppModule {}
 
 const app = await NestFactory.createApplicationContext(AppModule, { logger: ['error'] });
-answerCalls({
+const commands = {
   stopSchedule: async () => app.get(SchedulerRegistry).getCronJob('report').stop(),
   stop: () => app.close(),
-});
+};
+answerCalls(commands);

@@ -1,8 +1,8 @@
 import { Agent, get } from 'node:http';
-import type { SeededRandom } from './seeded-random.js';
+import type { SeededRandom } from '../support/workers/seeded-random.js';
 
 /** One request of a client that may lose patience. Times are ms. */
-export interface StormRequest {
+export interface PlannedRequest {
   readonly port: number;
   readonly path: string;
   /** When the client disconnects; `undefined`: it waits for its answer. */
@@ -15,12 +15,12 @@ export type Outcomes = Readonly<Record<string, number>>;
 const HOT = 3;
 
 /** Requests for keys of which a few are hot, by clients of which two in five disconnect while they wait or are served. */
-export function stormRequests(
+export function planRequests(
   random: SeededRandom,
   count: number,
   ports: readonly number[],
   ids: readonly string[],
-): StormRequest[] {
+): PlannedRequest[] {
   return Array.from({ length: count }, () => {
     const id = random.pick(random.next() < 0.4 ? ids.slice(0, HOT) : ids);
     const time = Math.round(random.between(2, 25));
@@ -30,10 +30,10 @@ export function stormRequests(
 }
 
 /** Sends requests, so many at a time, over connections that are kept. */
-export class Storm {
+export class Clients {
   readonly #agent = new Agent({ keepAlive: true, maxSockets: Infinity });
 
-  async send(requests: readonly StormRequest[], atOnce: number): Promise<Outcomes> {
+  async send(requests: readonly PlannedRequest[], atOnce: number): Promise<Outcomes> {
     const outcomes: Record<string, number> = {};
     const left = requests.values();
     const client = async (): Promise<void> => {
@@ -51,7 +51,7 @@ export class Storm {
     this.#agent.destroy();
   }
 
-  #send({ port, path, leaves }: StormRequest): Promise<string> {
+  #send({ port, path, leaves }: PlannedRequest): Promise<string> {
     return new Promise((resolve, reject) => {
       const request = get({ agent: this.#agent, host: '127.0.0.1', port, path });
       let leaving = false;

@@ -1,0 +1,43 @@
+// The short profile of the fault suite. Redis holds its counters. `npm run test:faults` runs every nemesis, for as long as you like.
+import { expect, test } from '@jest/globals';
+import { join } from 'node:path';
+import { hasServer } from '../support/servers/available.js';
+import { say } from '../support/workers/say.js';
+import { RESULTS_FOLDER, tableRow } from './suite/results.js';
+import { runTarget } from './suite/run.js';
+import { TARGETS } from './suite/targets.js';
+
+const SEED = 1;
+
+/** Each nemesis runs once. */
+const PROFILE: Record<string, string[]> = {
+  'redis-ioredis': ['pause-client', 'lost-replies', 'failover'],
+  'redis-node-redis': ['kill-client', 'reset'],
+  'redis-sentinel': ['failover'],
+  'redis-cluster': ['move-slot', 'switchover', 'flush-scripts'],
+  redlock: ['kill-client', 'restart'],
+  'postgres-table': ['pause-client', 'failover'],
+  'postgres-row': ['kill-client', 'restart'],
+  'postgres-advisory': ['partition', 'switchover'],
+  'mysql-table': ['pause-client', 'failover'],
+  'mysql-row': ['switchover'],
+  'mysql-named': ['kill-client', 'latency'],
+  etcd: ['pause-client', 'failover', 'partition'],
+  zookeeper: ['kill-client', 'failover', 'pause-server'],
+  sqlite: ['kill-client', 'pause-client', 'long-transaction'],
+};
+
+test('the profile covers every target', () => {
+  expect(Object.keys(PROFILE)).toEqual(TARGETS.map(({ name }) => name));
+});
+
+test.each(TARGETS.filter(({ server }) => hasServer(server)))(
+  '$name keeps its guarantees and recovers',
+  async (target) => {
+    const folder = join(RESULTS_FOLDER, 'profile', target.name);
+    const result = await runTarget(target, { seed: SEED, seconds: 0, nemeses: PROFILE[target.name], folder });
+    say(tableRow(result));
+    expect(result.violations).toEqual([]);
+  },
+  300_000,
+);

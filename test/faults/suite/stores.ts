@@ -1,0 +1,82 @@
+import { register } from 'node:module';
+import type { LockStore } from '../../../lib/index.js';
+import { etcdStore } from '../../../lib/stores/etcd/index.js';
+import { mysqlStore, type MysqlMode } from '../../../lib/stores/mysql/index.js';
+import { postgresStore, type PostgresMode } from '../../../lib/stores/postgres/index.js';
+import { redisStore } from '../../../lib/stores/redis/index.js';
+import { redlockStore } from '../../../lib/stores/redlock/index.js';
+import { sqliteStore } from '../../../lib/stores/sqlite/index.js';
+import { zookeeperStore } from '../../../lib/stores/zookeeper/index.js';
+import type { Address } from '../../support/servers/redis/redis-cluster.js';
+
+export type RedisLibrary = 'ioredis' | 'node-redis';
+
+/** Tells a worker process which store to create. */
+export type StoreConfig =
+  | { readonly kind: 'redis'; readonly url: string; readonly library?: RedisLibrary }
+  | { readonly kind: 'sentinel'; readonly name: string; readonly sentinels: Address[]; readonly library: RedisLibrary }
+  | { readonly kind: 'cluster'; readonly nodes: Address[]; readonly library: RedisLibrary }
+  | { readonly kind: 'redlock' | 'etcd' | 'zookeeper'; readonly urls: readonly string[] }
+  | { readonly kind: 'postgres'; readonly url: string; readonly mode: PostgresMode }
+  | { readonly kind: 'mysql'; readonly url: string; readonly mode: MysqlMode }
+  | { readonly kind: 'sqlite'; readonly filename: string };
+
+/** Creates a store with its default options, except that sessions time out about as soon as the suite's leases. */
+export async function createStore(config: StoreConfig): Promise<LockStore> {
+  switch (config.kind) {
+    case 'redis':
+      if (config.library === 'node-redis') hideIoredis();
+      return redisStore({ url: config.url });
+    case 'sentinel':
+    case 'cluster':
+      return redisStore({ client: await (config.library === 'ioredis' ? ioredis(config) : nodeRedis(config)) });
+    case 'redlock':
+      return redlockStore({ urls: config.urls });
+    case 'postgres':
+      return postgresStore({ connection: config.url, mode: config.mode, keepAlive: '1s' });
+    case 'mysql':
+      return mysqlStore({
+        connection: config.url,
+        mode: config.mode,
+        ...(config.mode !== 'table' && { keepAlive: '1s' }),
+      });
+    case 'etcd':
+      return etcdStore({ hosts: config.urls });
+    case 'zookeeper':
+      return zookeeperStore({ connectionString: config.urls.join(','), sessionTimeout: '2s', tickTime: '500ms' });
+    case 'sqlite':
+      return sqliteStore({ filename: config.filename });
+  }
+}
+
+type Topology = Extract<StoreConfig, { kind: 'sentinel' | 'cluster' }>;
+
+async function ioredis(config: Topology) {
+  const { Cluster, Redis } = await import('ioredis');
+  const client =
+    config.kind === 'cluster'
+      ? new Cluster(config.nodes)
+      : new Redis({ name: config.name, sentinels: config.sentinels, failoverDetector: true });
+  client.on('error', () => undefined);
+  return client;
+}
+
+async function nodeRedis(config: Topology) {
+  const { createCluster, createSentinel } = await import('redis');
+  const client =
+    config.kind === 'cluster'
+      ? createCluster({ rootNodes: config.nodes.map((socket) => ({ socket })) })
+      : createSentinel({ name: config.name, sentinelRootNodes: config.sentinels });
+  client.on('error', () => undefined);
+  await client.connect();
+  return client;
+}
+
+/** For a `url`, the store uses node-redis only if ioredis is not installed. */
+function hideIoredis(): void {
+  const hook = `export function resolve(name, context, next) {
+    if (name !== 'ioredis') return next(name, context);
+    throw Object.assign(new Error("Cannot find package 'ioredis'"), { code: 'ERR_MODULE_NOT_FOUND' });
+  }`;
+  register(`data:text/javascript,${encodeURIComponent(hook)}`);
+}

@@ -1,0 +1,280 @@
+import { execFileSync } from 'node:child_process';
+import type { MysqlMode } from '../../../lib/stores/mysql/index.js';
+import type { PostgresMode } from '../../../lib/stores/postgres/index.js';
+import { binary } from '../../support/servers/binaries.mjs';
+import { EtcdCluster } from '../../support/servers/etcd-cluster.js';
+import { RedisCluster } from '../../support/servers/redis/redis-cluster.js';
+import { RedisSentinel } from '../../support/servers/redis/redis-sentinel.js';
+import { RedisServer } from '../../support/servers/redis/redis-server.js';
+import { ReplicatedRedis } from '../../support/servers/redis/replicated-redis.js';
+import { ReplicatedMysql } from '../../support/servers/replicated-mysql.js';
+import { ReplicatedPostgres } from '../../support/servers/replicated-postgres.js';
+import type { ReplicatedServer } from '../../support/servers/replicated-server.js';
+import { startAll } from '../../support/servers/server-process.js';
+import { SqliteBackend } from '../../support/servers/sqlite-backend.js';
+import { TcpProxy } from '../../support/servers/tcp-proxy.js';
+import { ZookeeperCluster } from '../../support/servers/zookeeper-cluster.js';
+import { until } from '../../support/time.js';
+import type { SeededRandom } from '../../support/workers/seeded-random.js';
+import type { Effect } from './history.js';
+import { networkNemeses, outage, pauseServer, replicationNemeses, restartServer, type Nemesis } from './nemeses.js';
+import type { RedisLibrary, StoreConfig } from './stores.js';
+
+/** The running servers of a store. */
+export interface Deployment {
+  /** One for each worker. */
+  readonly stores: readonly StoreConfig[];
+  /** The faults of the servers and the network. */
+  readonly nemeses: readonly Nemesis[];
+  stop(): unknown;
+}
+
+export interface Target {
+  readonly name: string;
+  /** The argument for `hasServer()`. */
+  readonly server: string;
+  deploy(): Promise<Deployment>;
+}
+
+const WORKERS = 3;
+/** The clients of the workers on Sentinel and Cluster. */
+const LIBRARIES: readonly RedisLibrary[] = ['ioredis', 'node-redis', 'ioredis'];
+
+export const TARGETS: readonly Target[] = [
+  { name: 'redis-ioredis', server: 'redis', deploy: () => redis('ioredis') },
+  { name: 'redis-node-redis', server: 'redis', deploy: () => redis('node-redis') },
+  { name: 'redis-sentinel', server: 'redis', deploy: sentinel },
+  { name: 'redis-cluster', server: 'redis', deploy: cluster },
+  { name: 'redlock', server: 'redlock', deploy: redlock },
+  { name: 'postgres-table', server: 'postgres', deploy: () => postgres('table') },
+  { name: 'postgres-row', server: 'postgres', deploy: () => postgres('row') },
+  { name: 'postgres-advisory', server: 'postgres', deploy: () => postgres('advisory') },
+  { name: 'mysql-table', server: 'mysql', deploy: () => mysql('table') },
+  { name: 'mysql-row', server: 'mysql', deploy: () => mysql('row') },
+  { name: 'mysql-named', server: 'mysql', deploy: () => mysql('named') },
+  { name: 'etcd', server: 'etcd', deploy: etcd },
+  { name: 'zookeeper', server: 'zookeeper', deploy: zookeeper },
+  { name: 'sqlite', server: 'sqlite', deploy: sqlite },
+];
+
+/** Gives each worker its own proxies to the servers, so that a network fault can hit one worker or all of them. */
+async function behindProxies(
+  ports: readonly number[],
+  store: (addresses: string[]) => StoreConfig,
+  servers: Omit<Deployment, 'stores'>,
+): Promise<Deployment> {
+  const links = await Promise.all(
+    Array.from({ length: WORKERS }, () => Promise.all(ports.map((port) => TcpProxy.start(port)))),
+  );
+  return {
+    stores: links.map((proxies) => store(proxies.map(({ port }) => `127.0.0.1:${port}`))),
+    nemeses: [...servers.nemeses, ...networkNemeses((random) => random.pick([...links, links.flat(), links.flat()]))],
+    async stop() {
+      await Promise.all(links.flat().map((proxy) => proxy.stop()));
+      await servers.stop();
+    },
+  };
+}
+
+function replicated(servers: ReplicatedServer, restart: Effect, store: (url: string) => StoreConfig) {
+  const { port } = servers.proxy;
+  return behindProxies([port], ([address]) => store(servers.url.replace(`127.0.0.1:${port}`, address!)), {
+    nemeses: replicationNemeses(servers, restart),
+    stop: () => servers.stop(),
+  });
+}
+
+async function redis(library: RedisLibrary): Promise<Deployment> {
+  return replicated(await ReplicatedRedis.start(), 'data loss', (url) => ({ kind: 'redis', url, library }));
+}
+
+async function postgres(mode: PostgresMode): Promise<Deployment> {
+  return replicated(await ReplicatedPostgres.start(), 'disconnect', (url) => ({ kind: 'postgres', url, mode }));
+}
+
+async function mysql(mode: MysqlMode): Promise<Deployment> {
+  return replicated(await ReplicatedMysql.start(), 'disconnect', (url) => ({ kind: 'mysql', url, mode }));
+}
+
+/** Sentinel and Cluster announce one proxy for each node, which also carries replication. A half-open socket would stop that for a minute. */
+function nodeNetworkNemeses(choose: (random: SeededRandom) => Promise<{ readonly proxy: TcpProxy }>): Nemesis[] {
+  return networkNemeses(async (random) => [(await choose(random)).proxy]).filter(({ name }) => name !== 'half-open');
+}
+
+async function sentinel(): Promise<Deployment> {
+  const set = await RedisSentinel.start();
+  const { name, sentinels } = set;
+  return {
+    stores: LIBRARIES.map((library) => ({ kind: 'sentinel', name, sentinels, library })),
+    nemeses: [
+      ...nodeNetworkNemeses(() => set.master()),
+      pauseServer(async () => (await set.master()).server),
+      restartServer(async () => (await set.master()).server, 'data loss'),
+      {
+        name: 'switchover',
+        // The old master accepts writes until the sentinels reconfigure it.
+        effect: 'data loss',
+        async run() {
+          await set.heal();
+          await set.failover();
+          await set.heal();
+        },
+      },
+      {
+        name: 'failover',
+        effect: 'data loss',
+        async run({ random }) {
+          await set.heal();
+          set.lag(Infinity);
+          await outage(random);
+          const old = await set.killMaster();
+          set.lag(0);
+          await set.promoted(old);
+          await set.heal();
+        },
+      },
+    ],
+    stop: () => set.stop(),
+  };
+}
+
+async function cluster(): Promise<Deployment> {
+  const servers = await RedisCluster.start();
+  const hotKey = (random: SeededRandom) => `{lock:${random.pick(['mutex', 'leader', 'counter'])}}`;
+  const hotMaster = (random: SeededRandom) => servers.masterOf(hotKey(random));
+  return {
+    stores: LIBRARIES.map((library) => ({ kind: 'cluster', nodes: servers.nodes, library })),
+    nemeses: [
+      ...nodeNetworkNemeses(hotMaster),
+      pauseServer(async (random) => (await hotMaster(random)).server),
+      { name: 'flush-scripts', run: () => servers.onMasters('SCRIPT', 'FLUSH') },
+      { name: 'switchover', effect: 'disconnect', run: ({ random }) => servers.failover(hotKey(random)) },
+      {
+        name: 'move-slot',
+        async run({ random }) {
+          const slot = servers.slotOf(hotKey(random));
+          const source = await servers.masterOfSlot(slot);
+          const others = (await servers.masters()).filter((master) => master !== source);
+          await servers.startMoving(slot, random.pick(others), random.pick([0, 1, 2]));
+          await outage(random);
+          await servers.finishMoving(slot);
+        },
+      },
+      {
+        name: 'failover',
+        effect: 'data loss',
+        async run({ random }) {
+          await servers.waitUntilHealthy();
+          const master = await hotMaster(random);
+          const replica = await servers.replicaOf(master);
+          // With a wrong password, the replica cannot reconnect.
+          await replica.send('CONFIG', 'SET', 'masterauth', 'wrong');
+          await master.send('CLIENT', 'KILL', 'TYPE', 'replica');
+          await outage(random);
+          await master.kill();
+          await replica.send('CLUSTER', 'FAILOVER', 'TAKEOVER');
+          await replica.send('CONFIG', 'SET', 'masterauth', '');
+          await servers.restart(master);
+        },
+      },
+    ],
+    stop: () => servers.stop(),
+  };
+}
+
+async function redlock(): Promise<Deployment> {
+  // Redlock requires that a node keeps its data over a restart.
+  const nodes = await startAll(3, () => RedisServer.start({ persist: true }));
+  return behindProxies(
+    nodes.map(({ port }) => port),
+    (addresses) => ({ kind: 'redlock', urls: addresses.map((address) => `redis://${address}`) }),
+    {
+      nemeses: [
+        pauseServer((random) => random.pick(nodes)),
+        restartServer((random) => random.pick(nodes), 'disconnect'),
+      ],
+      stop: () => Promise.all(nodes.map((node) => node.stop())),
+    },
+  );
+}
+
+async function etcd(): Promise<Deployment> {
+  const servers = await EtcdCluster.start();
+  const leader = () => servers.leader();
+  return behindProxies(
+    servers.members.map(({ port }) => port),
+    (addresses) => ({ kind: 'etcd', urls: addresses.map((address) => `http://${address}`) }),
+    {
+      nemeses: [
+        pauseServer(leader, staleLeaderRevokesLeases() ? 'server defect' : undefined),
+        restartServer((random) => random.pick(servers.members), 'disconnect'),
+        restartServer(leader, 'disconnect', 'failover'),
+        {
+          name: 'pause-followers',
+          async run({ random }) {
+            const current = await leader();
+            const followers = servers.members.filter((member) => member !== current);
+            await Promise.all(followers.map((follower) => follower.pause()));
+            await outage(random);
+            for (const follower of followers) follower.resume();
+          },
+        },
+      ],
+      stop: () => servers.stop(),
+    },
+  );
+}
+
+/** @see https://github.com/etcd-io/etcd/issues/15247 */
+function staleLeaderRevokesLeases(): boolean {
+  const output = execFileSync(binary('etcd'), ['--version'], { encoding: 'utf8' });
+  const [, minor, patch] = /Version: 3\.(\d+)\.(\d+)/.exec(output) ?? [];
+  return (minor === '4' && Number(patch) < 31) || (minor === '5' && Number(patch) < 13);
+}
+
+async function zookeeper(): Promise<Deployment> {
+  const servers = await ZookeeperCluster.start();
+  const leader = async () => {
+    await servers.ready();
+    return servers.leader();
+  };
+  return behindProxies(
+    servers.members.map(({ port }) => port),
+    (urls) => ({ kind: 'zookeeper', urls }),
+    {
+      nemeses: [
+        pauseServer(leader),
+        restartServer((random) => random.pick(servers.members), 'disconnect'),
+        restartServer(leader, 'disconnect', 'failover'),
+      ],
+      stop: () => servers.stop(),
+    },
+  );
+}
+
+async function sqlite(): Promise<Deployment> {
+  const file = new SqliteBackend();
+  const longTransaction: Nemesis = {
+    name: 'long-transaction',
+    async run({ random }) {
+      let rollBack!: () => void;
+      // Does not wait inside SQLite: a paused worker may have the file, and this event loop has to resume it.
+      await until(() => {
+        try {
+          rollBack = file.block(0);
+          return true;
+        } catch (error) {
+          if ((error as { code?: string }).code === 'SQLITE_BUSY') return false;
+          throw error;
+        }
+      }, 60_000);
+      await outage(random);
+      rollBack();
+    },
+  };
+  return {
+    stores: Array.from({ length: WORKERS }, () => ({ kind: 'sqlite', filename: file.filename })),
+    nemeses: [longTransaction],
+    stop: () => file.stop(),
+  };
+}
