@@ -8,7 +8,6 @@ import { ownClient as redisClient } from '../../lib/stores/redis-client/redis.ow
 import { loadDriver } from '../../lib/stores/sqlite/sqlite.driver.js';
 import { ownClient as zookeeperClient } from '../../lib/stores/zookeeper/zookeeper.own-client.js';
 
-const times = { connectTimeout: 100, commandTimeout: 100 };
 const etcd = { hosts: ['localhost:2379'], auth: undefined, credentials: undefined, options: {} };
 
 /** Who uses a package, which one, what is said where it is not installed, and the use of it. */
@@ -17,13 +16,18 @@ const uses: [place: string, name: string, advice: RegExp, use: (library: Optiona
     'redisStore',
     'redis',
     /Install ioredis or redis, or pass a client/,
-    (redis) => redisClient({ url: 'redis://localhost', options: {}, ...times }, { ioredis: failing('ioredis'), redis }),
+    (redis) =>
+      redisClient(
+        { url: 'redis://localhost', options: {}, connectTimeout: 100 },
+        { ioredis: failing('ioredis'), redis },
+      ),
   ],
   [
     'redisStore',
     'ioredis',
     /Install ioredis or redis, or pass a client/,
-    (ioredis) => redisClient({ url: 'redis://localhost', options: {}, ...times }, { ioredis, redis: failing('redis') }),
+    (ioredis) =>
+      redisClient({ url: 'redis://localhost', options: {}, connectTimeout: 100 }, { ioredis, redis: failing('redis') }),
   ],
   ['postgresStore', 'pg', /Install pg, or pass a pool/, (library) => postgresPool({}, library)],
   ['mysqlStore', 'mysql2', /Install mysql2, or pass a pool/, (library) => mysqlPool({}, library)],

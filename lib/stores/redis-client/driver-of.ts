@@ -2,13 +2,13 @@ import { OWN_CONNECTION, retryStrategy } from './client.options.js';
 import { IoredisClusterDriver } from './ioredis-cluster.driver.js';
 import { IoredisDriver } from './ioredis.driver.js';
 import { NodeRedisGroupDriver } from './node-redis-group.driver.js';
-import { NodeRedisDriver } from './node-redis.driver.js';
+import { duplicate, NodeRedisDriver } from './node-redis.driver.js';
+import { RecoveringDriver, type RecoverySettings } from './recovering.driver.js';
 import {
   isIoredis,
   isIoredisCluster,
   isNodeRedisGroup,
   type IoredisClient,
-  type NodeRedisClient,
   type RedisClient,
   type RedisGroup,
 } from './redis.client.js';
@@ -22,10 +22,13 @@ export type ClientSource<C extends RedisClient | RedisGroup> =
 export async function driverFor(
   source: ClientSource<RedisClient | RedisGroup>,
   use: 'shared' | 'apart',
-  settings: Omit<OwnClientOptions, 'url' | 'options'>,
-): Promise<RedisDriver> {
-  if ('client' in source) return driverOf(source.client, use);
-  return driverOf(await ownClient({ ...settings, ...source }), 'own');
+  settings: Omit<OwnClientOptions, 'url' | 'options'> & RecoverySettings,
+): Promise<RecoveringDriver> {
+  const client = 'client' in source ? source.client : await ownClient({ ...settings, ...source });
+  const first = driverOf(client, 'client' in source ? use : 'own');
+  // The user's Sentinel client follows the primary by itself.
+  const isReplaceable = first.owned || !(isIoredis(client) && Reflect.get(client.options, 'sentinels'));
+  return new RecoveringDriver(first, isReplaceable ? () => driverOf(client, 'apart') : undefined, settings);
 }
 
 /** @param use whether the client stays the user's, is the store's own, or only says how a connection of the store's own is set up */
@@ -36,5 +39,5 @@ export function driverOf(client: RedisClient | RedisGroup, use: 'shared' | 'own'
     const own = { ...OWN_CONNECTION, lazyConnect: true, retryStrategy };
     return new IoredisDriver(use === 'apart' ? (client.duplicate(own) as IoredisClient) : client, use !== 'shared');
   }
-  return new NodeRedisDriver(use === 'apart' ? (client.duplicate() as NodeRedisClient) : client, use !== 'shared');
+  return new NodeRedisDriver(use === 'apart' ? duplicate(client) : client, use !== 'shared');
 }

@@ -2,7 +2,14 @@ import { once } from 'node:events';
 import { connect } from 'node:net';
 import { LISTENING, retryStrategy } from './client.options.js';
 import { listenTo, type Corkable, type IoredisClient, type Subscribable } from './redis.client.js';
-import type { ConnectionListener, ListeningConnection, Receive, RedisDriver, RedisNode } from './redis.driver.js';
+import type {
+  ConnectionListener,
+  Endpoint,
+  ListeningConnection,
+  Receive,
+  RedisDriver,
+  RedisNode,
+} from './redis.driver.js';
 import { isVague } from './redis.errors.js';
 
 export interface Address {
@@ -135,6 +142,12 @@ export class IoredisDriver extends IoredisConnection<IoredisClient> implements R
     const { host, port, path, name, sentinels, tls } = this.client.options as IoredisOptions;
     if (sentinels) return `sentinel ${name ?? ''}`;
     return path ?? `${host ?? 'localhost'}:${port ?? 6379}${tls ? ' (TLS)' : ''}`;
+  }
+
+  get endpoint(): Endpoint | undefined {
+    const { host = 'localhost', port = 6379, path, sentinels, tls } = this.client.options as IoredisOptions;
+    if (sentinels || tls) return undefined;
+    return path ? { path } : { host, port };
   }
 
   get warning(): string | undefined {

@@ -1,6 +1,13 @@
 import { retryStrategy } from './client.options.js';
 import { listenTo, type NodeRedisClient, type NodeRedisGroup, type Subscribable } from './redis.client.js';
-import type { ConnectionListener, ListeningConnection, Receive, RedisDriver, RedisNode } from './redis.driver.js';
+import type {
+  ConnectionListener,
+  Endpoint,
+  ListeningConnection,
+  Receive,
+  RedisDriver,
+  RedisNode,
+} from './redis.driver.js';
 
 interface NodeRedisOptions {
   readonly socket?: {
@@ -8,6 +15,8 @@ interface NodeRedisOptions {
     readonly port?: number;
     readonly path?: string;
     readonly tls?: unknown;
+    readonly socketTimeout?: number;
+    readonly reconnectStrategy?: unknown;
   };
 }
 
@@ -29,6 +38,23 @@ export function prefixOf(client: object): string | undefined {
   return _keyPrefix?.toString();
 }
 
+/** Creates a client with the same address and credentials that always reconnects. */
+export function duplicate(client: NodeRedisClient): NodeRedisClient {
+  return client.duplicate({
+    disableOfflineQueue: false,
+    commandOptions: undefined,
+    clientSideCache: undefined,
+    emitInvalidate: undefined,
+    socket: {
+      ...(client.options as NodeRedisOptions | undefined)?.socket,
+      keepAlive: true,
+      keepAliveInitialDelay: 10_000,
+      socketTimeout: undefined,
+      reconnectStrategy: (attempt: number) => retryStrategy(attempt + 1),
+    },
+  }) as NodeRedisClient;
+}
+
 export class NodeRedisDriver implements RedisDriver, RedisNode {
   readonly clustered = false;
   readonly ordered = true;
@@ -36,19 +62,45 @@ export class NodeRedisDriver implements RedisDriver, RedisNode {
     'call `await client.connect()` first; after `close()` or a reconnectStrategy of `false` it stays closed';
 
   readonly #commands: NodeRedisClient;
+  #isOpeningSocket = false;
+  #isDestroyed = false;
 
   constructor(
     private readonly client: NodeRedisClient,
     readonly owned: boolean,
   ) {
     this.#commands = plainly(client);
-    // Reported by the requests that fail: without a listener it would end the process.
-    if (owned) client.on('error', () => undefined);
+    if (!owned) return;
+    const onSocketSettled = (): void => {
+      this.#isOpeningSocket = false;
+      // Not within the event, after which node-redis still uses the socket.
+      if (this.#isDestroyed) queueMicrotask(() => this.destroy());
+    };
+    client.on('reconnecting', () => (this.#isOpeningSocket = true));
+    client.on('connect', onSocketSettled);
+    // Requests report the error. Without a listener, it would end the process.
+    client.on('error', onSocketSettled);
   }
 
   get address(): string {
     const { host, port, path, tls } = (this.client.options as NodeRedisOptions | undefined)?.socket ?? {};
     return path ?? `${host ?? 'localhost'}:${port ?? 6379}${tls ? ' (TLS)' : ''}`;
+  }
+
+  get endpoint(): Endpoint | undefined {
+    const socket = (this.client.options as NodeRedisOptions | undefined)?.socket;
+    const { host = 'localhost', port = 6379, path, tls } = socket ?? {};
+    if (tls) return undefined;
+    return path ? { path } : { host, port };
+  }
+
+  get warning(): string | undefined {
+    const { socketTimeout, reconnectStrategy } = (this.client.options as NodeRedisOptions | undefined)?.socket ?? {};
+    if (this.owned || !socketTimeout || reconnectStrategy !== undefined) return undefined;
+    return (
+      `the client of node-redis has a socketTimeout: after ${socketTimeout} ms without traffic it closes for good, and no lock can be ` +
+      'taken or renewed. Remove socketTimeout, or set a reconnectStrategy.'
+    );
   }
 
   get keyPrefix(): string | undefined {
@@ -70,7 +122,9 @@ export class NodeRedisDriver implements RedisDriver, RedisNode {
 
   start(): void {
     // Connecting is the owner's: a second connect() fails, and it would be theirs.
-    if (this.owned && !this.client.isOpen) this.client.connect().catch(() => undefined);
+    if (!this.owned || this.client.isOpen) return;
+    this.#isOpeningSocket = true;
+    this.client.connect().catch(() => undefined);
   }
 
   listen(listener: ConnectionListener): () => void {
@@ -98,28 +152,19 @@ export class NodeRedisDriver implements RedisDriver, RedisNode {
   }
 
   listener(receive: Receive): ListeningConnection {
-    const options = (this.client.options ?? {}) as NodeRedisOptions;
-    const own = this.client.duplicate({
-      disableOfflineQueue: false,
-      commandOptions: undefined,
-      clientSideCache: undefined,
-      emitInvalidate: undefined,
-      socket: {
-        ...options.socket,
-        keepAlive: true,
-        keepAliveInitialDelay: 10_000,
-        socketTimeout: undefined,
-        reconnectStrategy: (attempt: number) => retryStrategy(attempt + 1),
-      },
-    });
-    return new NodeRedisListener(own as Listening, receive);
+    return new NodeRedisListener(duplicate(this.client) as Listening, receive);
   }
 
-  quit(): Promise<unknown> {
-    return this.client.close();
+  async quit(): Promise<void> {
+    // Not close(): it waits for replies without a bound, and version 5 cannot be destroyed after it.
+    await this.command('PING');
+    this.destroy();
   }
 
   destroy(): void {
+    this.#isDestroyed = true;
+    // node-redis cannot close a socket that is still connecting, and would go on using it. Its connect timeout bounds the wait.
+    if (this.#isOpeningSocket) return;
     // Before version 6 this throws when it is closed already.
     if (this.client.isOpen) this.client.destroy();
   }
@@ -129,8 +174,6 @@ export class NodeRedisDriver implements RedisDriver, RedisNode {
 class NodeRedisListener extends NodeRedisDriver implements ListeningConnection {
   // The same one each time: the library keeps a set of them for each channel.
   readonly #listener: MessageListener;
-  #isOpeningSocket = false;
-  #isDestroyed = false;
 
   constructor(
     private readonly listening: Listening,
@@ -138,19 +181,6 @@ class NodeRedisListener extends NodeRedisDriver implements ListeningConnection {
   ) {
     super(listening, true);
     this.#listener = (message, channel) => receive(channel, message);
-    const onSocketSettled = (): void => {
-      this.#isOpeningSocket = false;
-      // Not within the event, after which node-redis still uses the socket.
-      if (this.#isDestroyed) queueMicrotask(() => this.destroy());
-    };
-    listening.on('reconnecting', () => (this.#isOpeningSocket = true));
-    listening.on('connect', onSocketSettled);
-    listening.on('error', onSocketSettled);
-  }
-
-  override start(): void {
-    if (this.ended) this.#isOpeningSocket = true;
-    super.start();
   }
 
   subscribe(channel: string): Promise<unknown> {
@@ -159,11 +189,5 @@ class NodeRedisListener extends NodeRedisDriver implements ListeningConnection {
 
   unsubscribe(channel: string): Promise<unknown> {
     return this.listening.unsubscribe(channel);
-  }
-
-  override destroy(): void {
-    this.#isDestroyed = true;
-    // node-redis cannot close a socket that is still connecting, and would subscribe on it again. Its connect timeout bounds the wait.
-    if (!this.#isOpeningSocket) super.destroy();
   }
 }

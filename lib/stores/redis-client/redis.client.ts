@@ -10,7 +10,7 @@ export interface IoredisClient {
   readonly status: string;
   readonly options: object;
   /** Its connection, which ioredis does not document; a cluster has none. Without it each request is a write of its own. */
-  readonly stream?: { cork?(): void; uncork?(): void; bytesRead?: number; bytesWritten?: number } | null;
+  readonly stream?: { cork?(): void; uncork?(): void } | null;
   connect(): Promise<unknown>;
   duplicate(override?: object): unknown;
   evalsha(sha: string, numberOfKeys: number, ...keysAndArgs: string[]): Promise<unknown>;

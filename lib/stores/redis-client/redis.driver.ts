@@ -1,5 +1,3 @@
-import { bounded } from '../shared/bounded.js';
-
 /** What happens to a connection that is waited for. */
 export interface ConnectionListener {
   readonly ready: () => void;
@@ -21,6 +19,9 @@ export interface Connection {
   /** Closes at once. Called only on a client that is ours. */
   destroy(): void;
 }
+
+/** The address of a server that is reached without TLS. */
+export type Endpoint = { readonly host: string; readonly port: number } | { readonly path: string };
 
 export type Receive = (channel: string, message: string) => void;
 
@@ -46,12 +47,14 @@ export interface RedisNode {
 export interface RedisDriver extends Connection, Pick<RedisNode, 'evalsha' | 'eval'> {
   /** Whether its client is the store's own, to close with it. */
   readonly owned: boolean;
-  /** Whether keys are spread over nodes by their slots. */
-  readonly clustered: boolean;
+  /** Whether the keys of a script must be in one hash slot. For a plain client, this is detected at start-up. */
+  clustered: boolean;
   /** Whether what is sent is carried out in its order. Libraries that follow a master from node to node send again what has failed. */
   readonly ordered: boolean;
   /** Where it connects to, for messages: never a user name or password. */
   readonly address: string;
+  /** The server's socket address, if there is only one server and no TLS. */
+  readonly endpoint?: Endpoint | undefined;
   /** The library's own word for the connection's state, for messages. */
   readonly status: string;
   /** What to do about `ended`, for messages. */
@@ -68,16 +71,14 @@ export interface RedisDriver extends Connection, Pick<RedisNode, 'evalsha' | 'ev
   readonly keyPrefix?: string | undefined;
   /** A node has said that it does not have the slot of a key: find out which one does. */
   relocate?(key: string): void;
+  /** Reports a request that got no reply in time. */
+  reportTimeout?(): void;
+  /** Reports the error of a request that started at `start`, on the monotonic clock. */
+  reportError?(error: unknown, start: number): void;
+  /** Called when requests have moved to a new connection, which may lead to another server. */
+  onReplaced?: (() => void) | undefined;
   /** A connection of its own, with the same credentials. */
   listener(receive: Receive): ListeningConnection;
   /** Closes once everything is answered. Called only on a client that is ours. */
   quit(): Promise<unknown>;
-}
-
-/** Closes the client where it is the store's own. */
-export async function disconnect(driver: RedisDriver, timeout: number): Promise<void> {
-  if (!driver.owned) return;
-  const late = (): Error => new Error('it did not close in time');
-  if (driver.ready) await bounded(() => driver.quit(), { timeout, late }).catch(() => undefined);
-  if (!driver.ended) driver.destroy();
 }

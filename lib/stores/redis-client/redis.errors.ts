@@ -8,11 +8,28 @@ const PERMANENT = [
   /^ERR (unknown command|invalid password|invalid username|AUTH |Client sent AUTH|Error compiling script)/i,
   /^ERR Unknown Redis command called from/i,
   /user executing the script can't|ACL failure in script|no permissions to (run|access)/i,
+  /ERR syntax error/,
   /subscriber mode|monitoring mode/i,
+];
+
+const ADVICE: readonly (readonly [RegExp, string])[] = [
+  [/^NOAUTH/, ' (it wants a password, and the client has none)'],
+  [/\bREADONLY\b/, ' (the server is a replica; the address must lead to the primary)'],
+  // The reply of Redis 6.0 to SET with GET, for users who may not read the version.
+  [/ERR syntax error/, ' (the store needs Redis 6.2 or later; upgrade the server)'],
 ];
 
 export function isNoScript(error: unknown): boolean {
   return error instanceof Error && error.message.startsWith('NOSCRIPT');
+}
+
+/** Whether the server is a replica. Before Redis 7, the code of an error in a script is not at the start. */
+export function isReadOnly(error: unknown): boolean {
+  return /\b(READONLY|MASTERDOWN)\b/.test(textOf(error));
+}
+
+export function isWrongType(error: unknown): boolean {
+  return /\bWRONGTYPE\b/.test(textOf(error));
 }
 
 export function isPermanent(error: unknown): boolean {
@@ -44,8 +61,7 @@ export function toLockError(
   if (error instanceof LockUnavailableError) return error;
   const text = textOf(error);
   const command = script ? commandOf(text, script) : '';
-  // What Redis says itself is about its protocol.
-  const advice = text.startsWith('NOAUTH') ? ' (it wants a password, and the client has none)' : '';
+  const advice = ADVICE.find(([pattern]) => pattern.test(text))?.[1] ?? '';
   return new LockUnavailableError(`redis at ${address}: ${text}${command}${advice}`, {
     cause: clean(error),
     retryable,

@@ -1,6 +1,5 @@
 import { LockOptionsError } from '../../core/errors/index.js';
 import { findPackage, optionalPackage, type OptionalPackage } from '../../core/load-package.js';
-import { setDeadline } from '../shared/deadline.js';
 import { OWN_CONNECTION } from './client.options.js';
 import type { IoredisClient, RedisClient } from './redis.client.js';
 
@@ -35,8 +34,6 @@ export interface OwnClientOptions {
   readonly options: Readonly<Record<string, unknown>>;
   /** ms. */
   readonly connectTimeout: number;
-  /** ms. */
-  readonly commandTimeout: number;
 }
 
 /** Makes a client of whichever package is installed, ioredis first. It is not connected yet. */
@@ -62,48 +59,13 @@ export async function ownClient(options: OwnClientOptions, packages: ClientPacka
   throw new LockOptionsError(`${place}: a url needs a client. Install ioredis or redis, or pass a client.`, missing);
 }
 
-function makeIoredis(names: object, { url, options, connectTimeout, commandTimeout }: OwnClientOptions): RedisClient {
+function makeIoredis(names: object, { url, options, connectTimeout }: OwnClientOptions): RedisClient {
   const { Redis } = names as { Redis: new (url: string, options: object) => IoredisClient };
-  // The name of a server may lead to another one, when the one behind this connection is no master any more.
-  const reconnectOnError = ({ message }: Error): boolean => message.includes('READONLY');
-  const own = { ...OWN_CONNECTION, lazyConnect: true, connectTimeout, reconnectOnError };
-  const client = new Redis(url, { ...own, ...options });
-  reconnectWhenSilent(client, 1.5 * commandTimeout);
-  return client;
+  return new Redis(url, { ...OWN_CONNECTION, lazyConnect: true, connectTimeout, ...options });
 }
 
 function makeNodeRedis(names: object, { url, options, connectTimeout }: OwnClientOptions): RedisClient {
   const { createClient } = names as { createClient: (options: object) => RedisClient };
   const socket = { connectTimeout, ...(options['socket'] as object | undefined) };
   return createClient({ ...options, url, socket });
-}
-
-/**
- * Has a client connect again when a network swallows everything: TCP alone would take minutes to notice. ioredis' own `socketTimeout` does the
- * same, but sets a timer for each request, which made a lock on a free key 6 % slower.
- *
- * @param patience ms without an answer to what was sent, at least
- */
-function reconnectWhenSilent(client: IoredisClient, patience: number): void {
-  let { stream } = client;
-  let read = 0;
-  let written = 0;
-  let asked = false;
-  const onLate = (): void => {
-    if (client.status === 'end') return;
-    const current = client.stream;
-    if (current !== stream || current?.bytesRead !== read) {
-      stream = current;
-      [read, written, asked] = [current?.bytesRead ?? 0, current?.bytesWritten ?? 0, false];
-    } else if (asked) {
-      client.disconnect(true);
-      asked = false;
-    } else {
-      // Sent since the last look: an answer may be on its way still.
-      asked = (current.bytesWritten ?? 0) > written;
-    }
-    setDeadline(next, patience);
-  };
-  const next = { dueAt: Infinity, slot: 0, onLate };
-  setDeadline(next, patience);
 }

@@ -7,6 +7,8 @@ import { isPermanent, toLockError } from './redis.errors.js';
 
 /** What is sent to oneself to find out whether messages arrive. */
 const ECHO = '';
+/** A client waits without a bound for the replies to its handshake. */
+const HANDSHAKE_TIMEOUT_MS = 5_000;
 
 /**
  * The one connection on which a process receives messages, and its channels. They are kept here, and not in the client: it would queue
@@ -18,6 +20,8 @@ const ECHO = '';
 export class Subscriptions {
   /** Called when the connection has failed, and with each try to connect again that fails. */
   onTrouble: ((cause: unknown) => void) | undefined;
+  /** Called when the channels are subscribed again. Messages may have been lost before. */
+  onRestored: (() => void) | undefined;
   readonly #listeners = new Map<string, (message: string) => void>();
   readonly #sent = new Set<string>();
   /** Those who wait for the connection. */
@@ -29,6 +33,8 @@ export class Subscriptions {
   #refused = false;
   #destroyed = false;
   #verifiedAt = systemClock.now();
+  /** When {@link verify} first found the connection not ready. */
+  #unreadySince: number | undefined;
   #onEcho: (() => void) | undefined;
 
   constructor(
@@ -39,6 +45,8 @@ export class Subscriptions {
     private readonly pollInterval: number,
   ) {
     this.#connection = this.#made();
+    // This connection has probably failed in the same way.
+    driver.onReplaced = () => this.#reopen();
   }
 
   /** Reports when messages do not arrive although the server can be reached, and when they arrive again. */
@@ -84,25 +92,30 @@ export class Subscriptions {
   }
 
   /**
-   * Sends itself a message, unless it did so since the last poll, and makes the connection again when the message does not arrive.
-   * Never rejects.
+   * Sends itself a message, unless it did so since the last poll, and reopens the connection if the message does not arrive, or arrives only
+   * by way of replication. Never rejects.
    */
   async verify(): Promise<void> {
     const { timeout, pollInterval } = this;
     const connection = this.#connection;
     const [channel] = this.#sent;
-    if (systemClock.now() < this.#verifiedAt + pollInterval || channel === undefined || !connection.ready) return;
+    if (!connection.ready) {
+      this.#unreadySince ??= systemClock.now();
+      if (systemClock.now() > this.#unreadySince + HANDSHAKE_TIMEOUT_MS) this.#reopen();
+      return;
+    }
+    if (systemClock.now() < this.#verifiedAt + pollInterval || channel === undefined) return;
     // Not again until this has ended.
     this.#verifiedAt = Infinity;
     const echo = new Promise<void>((resolve) => (this.#onEcho = resolve));
     const late = (): Error => new Error(`a message of its own has not arrived within ${timeout} ms`);
     const publish = async (): Promise<unknown> => (await this.driver.node(channel)).command('PUBLISH', channel, ECHO);
     // What cannot be published says nothing of what arrives.
-    const published = await bounded(publish, { timeout, late }).then(
-      () => true,
-      () => false,
-    );
-    if (published) {
+    const receivers = await bounded(publish, { timeout, late }).catch(() => undefined);
+    // The primary does not count a subscriber on a replica, and takes its process for dead. A cluster counts only those of one node.
+    if (Number(receivers) === 0 && !this.driver.clustered) {
+      if (connection === this.#connection) this.#reopen();
+    } else if (receivers !== undefined) {
       await bounded(() => echo, { timeout, late }).catch((error: unknown) => {
         if (connection === this.#connection) this.#renewLater(error);
       });
@@ -151,6 +164,7 @@ export class Subscriptions {
 
   async #restore(): Promise<void> {
     const connection = this.#connection;
+    this.#unreadySince = undefined;
     const stale = [...this.#sent].filter((channel) => !this.#listeners.has(channel));
     this.#sent.clear();
     const sent = [...this.#listeners.keys()].map((channel) => this.#send(channel));
@@ -164,6 +178,7 @@ export class Subscriptions {
     }
     this.#attempt = 0;
     this.#settle();
+    this.onRestored?.();
     if (!this.#refused) return;
     this.#refused = false;
     this.#warn?.();
@@ -181,14 +196,20 @@ export class Subscriptions {
       this.#warn?.(cause);
     }
     this.#attempt += 1;
-    this.#renewal = systemClock.after(retryStrategy(this.#attempt), () => {
-      this.#renewal = undefined;
-      const refused = this.#connection;
-      this.#sent.clear();
-      this.#connection = this.#made();
-      refused.destroy();
-      if (this.#connection.ready) void this.#restore();
-      else this.#connection.start();
-    });
+    this.#renewal = systemClock.after(retryStrategy(this.#attempt), () => this.#reopen(true));
+  }
+
+  /** @param connects whether to connect now. Otherwise, the next subscription does. */
+  #reopen(connects = this.#listeners.size > 0): void {
+    if (this.#destroyed) return;
+    this.#renewal?.cancel();
+    this.#renewal = undefined;
+    this.#unreadySince = undefined;
+    const old = this.#connection;
+    this.#sent.clear();
+    this.#connection = this.#made();
+    old.destroy();
+    if (this.#connection.ready) void this.#restore();
+    else if (connects) this.#connection.start();
   }
 }

@@ -1,6 +1,6 @@
 import { systemClock } from '../../core/contract/index.js';
 import type { LockUnavailableError } from '../../core/errors/index.js';
-import type { RedisNode } from '../redis-client/redis.driver.js';
+import type { RedisDriver, RedisNode } from '../redis-client/redis.driver.js';
 import { isNoScript } from '../redis-client/redis.errors.js';
 import { understood } from '../redis-client/redis.replies.js';
 import type { RedisScript } from '../redis-client/redis.script.js';
@@ -41,6 +41,7 @@ export const AS_IT_IS = { onReply: <T>(reply: T): T => reply };
 /** What a call needs of its connection. */
 export interface CallConnection {
   readonly address: string;
+  readonly driver: Pick<RedisDriver, 'reportError'>;
   /** How many calls wait for their replies. */
   inFlight: number;
   late(pending: Promise<unknown>, key?: string): LockUnavailableError;
@@ -91,6 +92,7 @@ export class ScriptCall<T, R> extends BoundedCall<unknown, R> implements Delayed
 
   protected failure(error: unknown): LockUnavailableError {
     this.connection.inFlight -= 1;
+    this.connection.driver.reportError?.(error, this.#start);
     return this.connection.failure(error, this.script, this.keys[0]);
   }
 }

@@ -37,7 +37,7 @@ export class RedisConnection implements CallConnection {
   /** Requests that were given up, by key, until their client library has settled them. */
   readonly #lateCalls = new Map<string, Promise<unknown>>();
   readonly #replicas: ReplicaConfirmations | undefined;
-  readonly #batches: ScriptBatches | undefined;
+  readonly #batcher: ScriptBatches;
   #closed: LockUnavailableError | undefined;
 
   constructor(
@@ -47,8 +47,12 @@ export class RedisConnection implements CallConnection {
     this.readiness = new Readiness(driver);
     const { waitReplicas } = settings;
     if (waitReplicas) this.#replicas = new ReplicaConfirmations(waitReplicas, driver);
-    // The keys of a batch are in any slots, and what replicas confirm goes past it.
-    if (!driver.clustered && !waitReplicas) this.#batches = new ScriptBatches(driver, this);
+    this.#batcher = new ScriptBatches(driver, this);
+  }
+
+  /** The keys of a batch are in any slots, and what replicas confirm goes past it. */
+  get #batches(): ScriptBatches | undefined {
+    return this.driver.clustered || this.#replicas ? undefined : this.#batcher;
   }
 
   get address(): string {
@@ -113,7 +117,8 @@ export class RedisConnection implements CallConnection {
    */
   async settled(key: string): Promise<void> {
     const lateCalls = this.#lateCalls.get(key);
-    if (lateCalls === undefined) return;
+    // On an ordered connection, what is sent next comes after them in any case.
+    if (lateCalls === undefined || this.driver.ordered) return;
     const late = () => new LockUnavailableError(`redis at ${this.address}: an earlier request may still be executed`);
     await bounded(() => lateCalls, { timeout: this.settings.commandTimeout, late });
   }
@@ -170,8 +175,10 @@ export class RedisConnection implements CallConnection {
 
   /** The error of a call that got no answer in time. What is settled late has to be waited for before the key is abandoned. */
   late(pending?: Promise<unknown>, key?: string): LockUnavailableError {
-    const { address, ordered } = this.driver;
-    if (pending !== undefined && key !== undefined && !ordered) this.#remember(key, pending);
+    const { address, ordered, owned } = this.driver;
+    // The user's client may send it again when it reconnects, after the store has moved to another connection.
+    if (pending !== undefined && key !== undefined && !(ordered && owned)) this.#remember(key, pending);
+    this.driver.reportTimeout?.();
     return new LockUnavailableError(`redis at ${address} did not answer within ${this.settings.commandTimeout} ms`);
   }
 

@@ -1,7 +1,8 @@
 import { unlessAborted } from '../../utils/unless-aborted.js';
 import { driverFor } from '../redis-client/driver-of.js';
-import { disconnect, type RedisDriver } from '../redis-client/redis.driver.js';
+import type { RecoveringDriver } from '../redis-client/recovering.driver.js';
 import { Subscriptions } from '../redis-client/redis.subscriptions.js';
+import { detectHashSlots, refusingProxies, slotsScript } from '../redis-client/server-checks.js';
 import type { Opening } from '../shared/opened.js';
 import { RedisConnection } from './redis.connection.js';
 import type { RedisSettings } from './redis.options.js';
@@ -12,7 +13,7 @@ export class RedisLink {
   readonly subscriber: Subscriptions;
 
   private constructor(
-    readonly driver: RedisDriver,
+    readonly driver: RecoveringDriver,
     readonly connection: RedisConnection,
     private readonly settings: RedisSettings,
   ) {
@@ -29,24 +30,37 @@ export class RedisLink {
     const driver = await driverFor(source, waitReplicas ? 'apart' : 'shared', settings);
     const connection = new RedisConnection(driver, settings);
     let link: RedisLink | undefined;
-    const connected = async (): Promise<T> => {
-      await connection.readiness.wait({ timeout: connectTimeout, patient: true, onTrouble });
+    const connected = async (checkForProxy: () => void): Promise<T> => {
+      const report = (cause: unknown): void => {
+        checkForProxy();
+        onTrouble(cause);
+      };
+      await connection.readiness.wait({ timeout: connectTimeout, patient: true, onTrouble: report });
       link = new RedisLink(driver, connection, settings);
       return setUp(link);
     };
     try {
-      return await unlessAborted(connected(), signal);
+      return await unlessAborted(refusingProxies(driver, connected), signal);
     } catch (error) {
       link?.subscriber.destroy();
       connection.close();
-      if (driver.owned) driver.destroy();
+      driver.destroy();
       throw error;
     }
+  }
+
+  /** @param nameOf returns the name in Redis of a key that the store's user may access */
+  detectHashSlots(nameOf: (key: string) => string): Promise<void> {
+    return detectHashSlots(
+      this.driver,
+      (keys) => this.connection.run(slotsScript, keys.map(nameOf), []),
+      'Pass a Cluster of ioredis or iovalkey, or the result of createCluster() of node-redis, as the client.',
+    );
   }
 
   async close(): Promise<void> {
     this.subscriber.destroy();
     this.connection.close();
-    await disconnect(this.driver, this.settings.commandTimeout);
+    await this.driver.close(this.settings.commandTimeout);
   }
 }

@@ -1,4 +1,5 @@
 import type { ListedKey, ListRequest, LockMode, StoreInspection } from '../../core/contract/index.js';
+import { isWrongType } from '../redis-client/redis.errors.js';
 import { renewScript, whole } from '../redis-client/redis.script.js';
 import type { Lease, Releaser } from '../shared/lease.hold.js';
 import { AS_IT_IS, type ReplyHandler } from './redis.call.js';
@@ -19,6 +20,12 @@ const NOBODY = '0'.repeat(32);
 
 /** A key with several holders is not the key of an exclusive owner. */
 const WAS_OWNER: ReplyHandler<boolean | 'several', boolean> = { onReply: (reply) => reply === true };
+
+/** A key that was overwritten with another type is not a lock, and must not hide the others. */
+function skipWrongType(error: unknown): undefined {
+  if (isWrongType(error)) return undefined;
+  throw error;
+}
 
 /** The texts that the scripts get for one owner of one key. They are made once, for all its tries and for its release. */
 export class LockNames implements Releaser {
@@ -94,7 +101,7 @@ export class RedisLocks {
   async abandon(key: string, owner: string): Promise<void> {
     await this.connection.settled(this.keys.lock(key));
     await this.release(key, owner);
-    if (this.#shares) await this.leave(key, owner);
+    if (this.#shares) await this.shared.release(key, owner);
   }
 
   /** Releases a key that others may hold as well. */
@@ -149,7 +156,9 @@ export class RedisLocks {
       const keys = new Set(names.flatMap((name) => this.keys.keyOf(name) ?? []));
       for (const key of listed.keys()) keys.delete(key);
       const found = await Promise.all(
-        [...keys].slice(0, limit - listed.size).map(async (key) => ({ key, ...(await this.inspect(key)) })),
+        [...keys]
+          .slice(0, limit - listed.size)
+          .map(async (key) => ({ key, ...(await this.inspect(key).catch(skipWrongType)) })),
       );
       for (const each of found) if ('owner' in each) listed.set(each.key, each);
       if (listed.size >= limit) break;

@@ -27,6 +27,7 @@ export interface RedisStoreOptions {
    * A client of your own: ioredis 5 or 6, iovalkey, or node-redis (`redis`) 5 or later; for several nodes a `Cluster` of ioredis, or
    * what `createSentinel()` or `createCluster()` of redis 6 return. It stays yours: it is never closed, and its options
    * are never changed. One further connection is opened with its `duplicate()`, for several nodes one client that does all.
+   * If its server is demoted or its connection falls silent, the store continues on another duplicate.
    */
   readonly client?: RedisClient | RedisGroup | undefined;
   /** `redis://` or `rediss://`. The store makes its own client of ioredis or redis, and closes it at shutdown. */

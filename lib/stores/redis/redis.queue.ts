@@ -61,10 +61,11 @@ local function has_room(holders, least, limit)
 end
 
 local function grant_first(lock, queue, settings, me, holders, least, passed)
-  local entry = redis.call('LPOP', queue)
-  if not entry then
+  -- LPOP counts as a write even if the queue is empty, and after a write a script may exceed maxmemory.
+  if redis.call('LLEN', queue) == 0 then
     return nil
   end
+  local entry = redis.call('LPOP', queue)
   local _, claim_ttl, _, counted, wake = settings_of(settings)
   while entry do
     local owner = string.sub(entry, 1, 32)

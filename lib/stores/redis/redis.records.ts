@@ -1,3 +1,4 @@
+import { randomBytes } from 'node:crypto';
 import type { RecordState, RecordStore, RecordWatch } from '../../core/contract/index.js';
 import { flagOf, integerOf, listOf, textOf } from '../redis-client/redis.replies.js';
 import { script, whole, type RedisScript } from '../redis-client/redis.script.js';
@@ -7,7 +8,7 @@ import { Opened } from '../shared/opened.js';
 import { AS_IT_IS } from './redis.call.js';
 import { RedisLink } from './redis.link.js';
 import { readRedisOptions, type RedisSettings, type RedisStoreOptions } from './redis.options.js';
-import { warningsOf } from './redis.warnings.js';
+import { warningsOf } from './redis.server-info.js';
 
 export type RedisRecordsOptions = Pick<
   RedisStoreOptions,
@@ -87,6 +88,8 @@ const complete = change(
   announce,
 );
 
+const PROBE_TTL_MS = 5_000;
+
 class RedisRecords implements RecordStore {
   readonly name = 'redis';
   onWarning: ((warning: string) => void) | undefined;
@@ -99,6 +102,8 @@ class RedisRecords implements RecordStore {
       name: this.name,
       make: (opening) =>
         RedisLink.open(settings, opening, async (link) => {
+          await link.detectHashSlots((key) => `${this.#channel}:${key}`);
+          await this.#probe(link);
           const about = { asked: true, what: 'records' } as const;
           for (const warning of await warningsOf(link.connection, this.#channel, about)) this.onWarning?.(warning);
           link.subscriber.report((warning) => this.onWarning?.(warning));
@@ -134,6 +139,14 @@ class RedisRecords implements RecordStore {
 
   close(): Promise<void> {
     return this.#opened.close();
+  }
+
+  /** Writes a record and removes it, so that a replica or a missing permission is found at start-up. */
+  async #probe({ connection }: RedisLink): Promise<void> {
+    const owner = randomBytes(16).toString('hex');
+    const keys = [`${this.#channel}:probe:${owner}`];
+    await connection.run(acquire, keys, [owner, '', whole(PROBE_TTL_MS)]);
+    await connection.run(release, keys, [owner]);
   }
 
   #run<T>(what: RedisScript<T>, key: string, args: string[]): Promise<T> {

@@ -12,7 +12,7 @@ import type { RedisSettings } from './redis.options.js';
 import { queueArgument } from './redis.queue.js';
 import { isGranted } from './redis.scripts.js';
 import { RedisWakeUps } from './redis.wake-ups.js';
-import { warningsOf } from './redis.warnings.js';
+import { requireVersion, warningsOf } from './redis.server-info.js';
 
 // A queue outlives this many polls that did not come.
 const POLLS_UNTIL_FORGOTTEN = 5;
@@ -51,10 +51,17 @@ export class RedisResources implements ClientResources {
     return this.link.driver.address;
   }
 
+  get clustered(): boolean {
+    return this.link.driver.clustered;
+  }
+
   /** Connects, subscribes and tries everything out; leaves nothing behind when one of these fails. */
   static open(settings: RedisSettings, opening: Opening, warn: (warning: string) => void): Promise<RedisResources> {
     const deadline = systemClock.now() + settings.connectTimeout;
     return RedisLink.open(settings, opening, async (link) => {
+      const names = new RedisKeys(settings.prefix, { clustered: false });
+      await link.detectHashSlots((key) => names.lock(key));
+      await requireVersion(link.connection, names.lock('probe'));
       const resources = new RedisResources(link, settings, new RedisKeys(settings.prefix, link.driver));
       await resources.#tryOut(Math.max(1, deadline - systemClock.now()));
       resources.subscriber.report(warn);

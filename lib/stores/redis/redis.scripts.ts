@@ -5,7 +5,8 @@ import { grantNext } from './redis.queue.js';
 
 /**
  * A hybrid clock: the server's time in µs, or one more than the last token where that is larger. It grows with every
- * call while the counter lasts, and does not fall back to 1 when the data set is lost.
+ * call while the counter lasts, and does not fall back to 1 when the data set is lost. All keys depend on the counter, so one that
+ * holds anything but a token counts as lost.
  *
  * Returns it as text and as a number: Lua would print a number of this size in exponential form.
  */
@@ -13,8 +14,16 @@ export const nextFence = `
 local function next_fence(counter)
   local time = redis.call('TIME')
   local text = time[1] .. (#time[2] == 6 and time[2] or string.sub('00000' .. time[2], -6))
-  local fence, last = text + 0, tonumber(redis.call('SET', counter, text, 'GET')) or 0
-  if last >= fence then
+  local stored = redis.pcall('SET', counter, text, 'GET')
+  if type(stored) == 'table' then
+    if string.find(stored.err, 'WRONGTYPE', 1, true) then
+      redis.call('DEL', counter)
+    end
+    -- Raises any other error.
+    stored = redis.call('SET', counter, text, 'GET')
+  end
+  local fence, last = text + 0, tonumber(stored) or 0
+  if last >= fence and last < 2 ^ 53 - 1 then
     fence = last + 1
     text = string.format('%.0f', fence)
     redis.call('SET', counter, text)

@@ -10,7 +10,10 @@ import { acquireReply, nextFence } from './redis.scripts.js';
  * server's time in ms, and limit 0 for any number.
  *
  * look_at(hash, now, me): what those say whose leases last, but for `me`: their number, the smallest limit, the first and the last expiry, a
- * label; and the entry of `me`. Others are removed.
+ * label; and the entry of `me`. Expired and malformed entries are removed.
+ *
+ * At `maxmemory`, Redis refuses SET and HSET only as the first write of a script. Renewal and release must work then, so they write with
+ * PEXPIRE first.
  *
  * Each script reads all holders: its cost grows with their number.
  */
@@ -22,7 +25,7 @@ local function look_at(hash, now, me)
   for i = 1, #all, 2 do
     local expiry, limit, fence, label = string.match(all[i + 1], '^(%d+):(%d+):(%d+):(.*)$')
     expiry, limit = tonumber(expiry), tonumber(limit)
-    if expiry <= now then
+    if not expiry or expiry <= now then
       redis.call('HDEL', hash, all[i])
     elseif all[i] == me then
       mine = { fence = fence, limit = limit, label = label }
@@ -41,8 +44,8 @@ end
 
 local function keep(lock, hash, now, last)
   local left = string.format('%.0f', last - now)
-  redis.call('SET', lock, '*', 'PX', left)
   redis.call('PEXPIRE', hash, left)
+  redis.call('SET', lock, '*', 'PX', left)
 end
 `;
 
@@ -162,17 +165,29 @@ export const renewSharedScript = script(
   `
 local time = redis.call('TIME')
 local now = time[1] * 1000 + math.floor(time[2] / 1000)
+
+local function renew(lock, hash, me, ttl)
+  local others, mine = look_at(hash, now, me)
+  if not mine or redis.call('GET', lock) ~= '*' then
+    return 0
+  end
+  local expiry = now + ttl
+  keep(lock, hash, now, math.max(others.last, expiry))
+  redis.call('HSET', hash, me, string.format('%.0f:%d:%s:%s', expiry, mine.limit, mine.fence, mine.label))
+  return 1
+end
+
 local outcomes = {}
 for i = 1, #KEYS / 2 do
-  local lock, hash, me = KEYS[2 * i - 1], KEYS[2 * i], ARGV[2 * i - 1]
-  local others, mine = look_at(hash, now, me)
-  outcomes[i] = 0
-  if mine and redis.call('GET', lock) == '*' then
-    local expiry = now + ARGV[2 * i]
-    redis.call('HSET', hash, me, string.format('%.0f:%d:%s:%s', expiry, mine.limit, mine.fence, mine.label))
-    keep(lock, hash, now, math.max(others.last, expiry))
-    outcomes[i] = 1
+  local ok, outcome = pcall(renew, KEYS[2 * i - 1], KEYS[2 * i], ARGV[2 * i - 1], ARGV[2 * i])
+  if not ok then
+    local message = type(outcome) == 'table' and outcome.err or outcome
+    -- A key that was overwritten with another type loses only its own leases.
+    if not string.find(message, 'WRONGTYPE', 1, true) then
+      return {err = message}
+    end
   end
+  outcomes[i] = ok and outcome or 0
 end
 return outcomes
 `,

@@ -34,14 +34,19 @@ const RENEWALS_PER_SCRIPT = 100;
 
 /** @see redisStore */
 export class RedisStore extends ClientStore<RedisResources> implements LockStore {
-  readonly guarantees: StoreGuarantees;
   override readonly modes = ['exclusive', 'shared', 'permits'] as const;
 
   constructor(private readonly settings: RedisSettings) {
     super('redis', (opening, warn) => RedisResources.open(settings, opening, warn));
-    const { source } = settings;
-    const clustered = 'client' in source && (isIoredisCluster(source.client) || isNodeRedisCluster(source.client));
-    this.guarantees = clustered ? CLUSTER : ONE_NODE;
+  }
+
+  /** Behind a plain client, hash slots are known only once the store is open. */
+  get guarantees(): StoreGuarantees {
+    const { source } = this.settings;
+    const clustered =
+      this.opened.current?.clustered ??
+      ('client' in source && (isIoredisCluster(source.client) || isNodeRedisCluster(source.client)));
+    return clustered ? CLUSTER : ONE_NODE;
   }
 
   acquire(request: AcquireRequest): Promise<AcquireResult> {

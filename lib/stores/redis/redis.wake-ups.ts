@@ -39,6 +39,10 @@ export class RedisWakeUps implements Waiters {
         wakeSignal.notify();
       }
     };
+    // A waiter whose turn came while nobody listened was removed from the queue.
+    subscriber.onRestored = () => {
+      for (const { wakeSignal } of this.#waits.values()) wakeSignal.notify();
+    };
   }
 
   /** @param timeout ms */

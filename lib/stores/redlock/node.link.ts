@@ -108,7 +108,11 @@ export class NodeLink {
 
   #send<T>({ script, keys, args, timeout: bound }: NodeRequest<T>, timeout: number, wanted: () => boolean): Promise<T> {
     const { driver } = this;
-    const failure = (error: unknown) => new NodeFailure(toLockError(error, this.address, { script }), true);
+    const start = systemClock.now();
+    const failure = (error: unknown): NodeFailure => {
+      driver.reportError?.(error, start);
+      return new NodeFailure(toLockError(error, this.address, { script }), true);
+    };
     return bounded(() => driver.evalsha(script.sha, keys, args), {
       timeout,
       second: (error) => (isNoScript(error) && wanted() ? driver.eval(script.source, keys, args) : undefined),
@@ -122,6 +126,7 @@ export class NodeLink {
       },
       late: (pending) => {
         this.#fallSilent();
+        driver.reportTimeout?.();
         this.#watch(pending);
         return failure(this.error(`did not answer within ${Math.round(bound)} ms`));
       },
@@ -145,7 +150,12 @@ export class NodeLink {
   #probeAfter(pause: number): void {
     this.#probe = systemClock.after(pause, () => {
       this.#probeAfter(Math.min(pause * 2, LONGEST_PAUSE));
-      if (this.driver.ready) this.#watch(attempt(() => this.driver.evalsha(identityScript.sha, [], [])));
+      if (!this.driver.ready) {
+        this.driver.start();
+        return;
+      }
+      this.#watch(attempt(() => this.driver.evalsha(identityScript.sha, [], [])));
+      this.driver.reportTimeout?.();
     });
   }
 

@@ -1,9 +1,11 @@
 import { randomBytes } from 'node:crypto';
 import { systemClock } from '../../core/contract/index.js';
 import { LockOptionsError, LockUnavailableError } from '../../core/errors/index.js';
-import { disconnect, type RedisDriver } from '../redis-client/redis.driver.js';
+import { inChunks } from '../../utils/in-chunks.js';
+import type { RecoveringDriver } from '../redis-client/recovering.driver.js';
 import { renewScript, whole, type RedisScript } from '../redis-client/redis.script.js';
 import { Subscriptions } from '../redis-client/redis.subscriptions.js';
+import { detectHashSlots, refusingProxies, slotsScript } from '../redis-client/server-checks.js';
 import type { Lease } from '../shared/lease.hold.js';
 import { NodeFailure, NodeLink, type NodeRequest } from './node.link.js';
 import { PendingWithdrawals } from './pending-withdrawals.js';
@@ -47,7 +49,7 @@ export class RedlockNode {
   #checkedAt = -Infinity;
 
   constructor(
-    private readonly driver: RedisDriver,
+    private readonly driver: RecoveringDriver,
     private readonly settings: NodeSettings,
   ) {
     this.link = new NodeLink(driver, () => void this.#pending.flush());
@@ -67,8 +69,14 @@ export class RedlockNode {
   /** Waits for the connection, and for what has to be so before it votes. */
   async start(timeout: number, onTrouble: (cause: unknown) => void): Promise<void> {
     const deadline = systemClock.now() + timeout;
-    await this.link.connect({ timeout, patient: true, onTrouble });
-    await this.#check(Math.max(1, deadline - systemClock.now()));
+    await refusingProxies(this.driver, async (checkForProxy) => {
+      const report = (cause: unknown): void => {
+        checkForProxy();
+        onTrouble(cause);
+      };
+      await this.link.connect({ timeout, patient: true, onTrouble: report });
+      await this.#check(Math.max(1, deadline - systemClock.now()));
+    });
   }
 
   /** @param timeout ms @param wanted whether anybody still wants the vote once it can be asked for */
@@ -94,6 +102,8 @@ export class RedlockNode {
 
   /** For each vote whether it was extended. */
   renew(leases: readonly Lease[]): Promise<boolean[]> {
+    // Votes have no common hash tag.
+    if (this.driver.clustered && leases.length > 1) return inChunks(leases, 1, (lease) => this.renew(lease));
     const keys = leases.map(({ key }) => key);
     const args = leases.flatMap(({ owner, ttl }) => [owner, whole(ttl)]);
     return this.#run(renewScript, keys, args);
@@ -116,7 +126,7 @@ export class RedlockNode {
 
   /** Ends the connection where it is ours. */
   disconnect(timeout: number): Promise<void> {
-    return disconnect(this.driver, timeout);
+    return this.driver.close(timeout);
   }
 
   async #check(timeout: number): Promise<void> {
@@ -146,6 +156,11 @@ export class RedlockNode {
       );
     }
     if (runId !== undefined) seen.set(runId, this);
+    await detectHashSlots(
+      this.driver,
+      (keys) => this.#run(slotsScript, keys, [], probing),
+      'Each node of Redlock must be an independent server. For a cluster, use redisStore() with a cluster client.',
+    );
     const owner = randomBytes(16).toString('hex');
     const key = `probe:${owner}`;
     const channel = names.channel(key);

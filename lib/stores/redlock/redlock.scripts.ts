@@ -128,7 +128,11 @@ export const withdrawScript = script(
   },
   voteRound,
   `
-local value = redis.call('GET', KEYS[1])
+local value = redis.pcall('GET', KEYS[1])
+if type(value) == 'table' then
+  -- A key of another type has no vote. After an error, the withdrawal would be retried for ever, ahead of others.
+  return string.find(value.err, 'WRONGTYPE', 1, true) and 0 or value
+end
 local owner = value and string.sub(value, 1, 32)
 if not value or ARGV[1] ~= '' and (owner ~= ARGV[1] or vote_round(value) > tonumber(ARGV[2])) then
   return 0

@@ -126,8 +126,6 @@ export class RedlockStore extends ClientStore<RedlockResources> implements LockS
 
 /** How long nodes are waited for that are late when a majority is there, in ms. */
 const PATIENCE = 500;
-/** The shortest time after which a connection of our own that says nothing is made again, in ms: a third of it. */
-const SILENCE = 1_000;
 const ONE_NODE =
   'there is one node, which is no quorum. Use this only while some instances still lock with the redlock package; then use redisStore.';
 
@@ -156,7 +154,7 @@ class RedlockResources implements ClientResources {
   ): Promise<RedlockResources> {
     const { sources, prefix, nodeTimeout, pollInterval, connectTimeout } = settings;
     const names = new RedlockNames(prefix);
-    const clientSettings = { place: PLACE, connectTimeout, commandTimeout: Math.max(nodeTimeout, SILENCE) };
+    const clientSettings = { place: PLACE, connectTimeout };
     const drivers = await Promise.all(sources.map((source) => driverFor(source, 'shared', clientSettings)));
     const nodeSettings = { names, nodeTimeout, pollInterval, seen: new Map<string, RedlockNode>() };
     const nodes = drivers.map((driver) => new RedlockNode(driver, nodeSettings));

@@ -303,7 +303,7 @@ describe('a client of our own', () => {
     const server = await startServer();
     const proxy = await startProxy(server);
     const store = await openUrl(`redis://127.0.0.1:${proxy.port}`);
-    expect(proxy.connections).toBe(2);
+    await until(() => proxy.connections === 2);
     await store.close();
     await until(() => proxy.connections === 0);
   });

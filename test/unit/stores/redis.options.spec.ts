@@ -101,7 +101,7 @@ describe('a client of our own', () => {
   const missing = Object.assign(new Error("Cannot find package 'ioredis'"), { code: 'ERR_MODULE_NOT_FOUND' });
   const ioredis = loaded('ioredis', 'Redis', { failure: missing });
   const redis = loaded('redis', 'createClient', { names: { createClient } });
-  const settings = { url, options: {}, connectTimeout: 100, commandTimeout: 100 };
+  const settings = { url, options: {}, connectTimeout: 100 };
 
   it('is one of ioredis where that is installed', async () => {
     expect(await ownClient(settings)).toBeInstanceOf(Redis);
@@ -122,6 +122,13 @@ describe('a client of our own', () => {
     expect(error).toMatchObject({ code: 'LOCK_OPTIONS' });
     expect(inspect(error, { depth: 20, showHidden: true })).not.toContain('hunter2');
   });
+});
+
+it('warns of a socketTimeout after which node-redis does not reconnect', () => {
+  const warningOf = (socket: object) => driverOf(createClient({ socket }), 'shared').warning;
+  expect(warningOf({ socketTimeout: 5_000 })).toMatch(/after 5000 ms without traffic it closes for good/);
+  expect(warningOf({ socketTimeout: 5_000, reconnectStrategy: 100 })).toBeUndefined();
+  expect(warningOf({})).toBeUndefined();
 });
 
 describe('clients of several nodes', () => {

@@ -1,4 +1,21 @@
+import { LockUnavailableError } from '../../core/errors/index.js';
 import type { RedisConnection } from './redis.connection.js';
+
+/**
+ * Checks the server's version, if its user may read it.
+ *
+ * @param key names the node
+ * @throws LockUnavailableError if it is older than 6.2, which added SET with GET and CLIENT INFO
+ */
+export async function requireVersion(connection: RedisConnection, key: string): Promise<void> {
+  const info = await connection.command(key, 'INFO', 'server').catch(() => '');
+  const [, version, major, minor] = /^redis_version:((\d+)\.(\d+)\S*)/m.exec(String(info)) ?? [];
+  if (version === undefined || Number(major) > 6 || (Number(major) === 6 && Number(minor) >= 2)) return;
+  throw new LockUnavailableError(
+    `redis at ${connection.address} has version ${version}, but the store needs Redis 6.2 or later, or Valkey. Upgrade the server.`,
+    { retryable: false },
+  );
+}
 
 /**
  * Server settings under which locks or records can be lost, as far as the server's user may ask.

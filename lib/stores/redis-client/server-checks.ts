@@ -1,0 +1,93 @@
+import { connect } from 'node:net';
+import { LockUnavailableError } from '../../core/errors/index.js';
+import type { Endpoint, RedisDriver } from './redis.driver.js';
+import { isPermanent } from './redis.errors.js';
+import { flagOf } from './redis.replies.js';
+import { script } from './redis.script.js';
+
+/** Does nothing. The server still checks that it serves the slots of the keys. */
+export const slotsScript = script('slots', flagOf, 'return 1');
+
+/** If other nodes have half of the slots, this many keys miss them with a probability of 2^-64. */
+const SAMPLED_KEYS = 64;
+const PROXY_CHECK_TIMEOUT_MS = 500;
+
+/**
+ * Finds out whether the server behind a plain client refuses scripts whose keys are in different hash slots, and marks the driver as
+ * clustered if it does.
+ *
+ * @param run runs {@link slotsScript} on the names of the given lock keys
+ * @throws LockUnavailableError if the server is one of several nodes of a cluster
+ */
+export async function detectHashSlots(
+  driver: RedisDriver,
+  run: (keys: readonly string[]) => Promise<unknown>,
+  fix: string,
+): Promise<void> {
+  if (!driver.ordered) return;
+  const keys = Array.from({ length: SAMPLED_KEYS }, (_, index) => `probe:${index}`);
+  try {
+    await run(keys.slice(0, 2));
+    return;
+  } catch (error) {
+    if (!/CROSSSLOT|same slot/i.test(String(error))) throw error;
+  }
+  try {
+    await Promise.all(keys.map((key) => run([key])));
+  } catch (cause) {
+    if (!String(cause).includes('MOVED')) throw cause;
+    throw new LockUnavailableError(
+      `redis at ${driver.address} is one of several nodes of a cluster, and redirects some keys to the others (MOVED). ${fix}`,
+      { cause, retryable: false },
+    );
+  }
+  driver.clustered = true;
+}
+
+/**
+ * Runs the start-up of a connection, and fails with the reason if the server is a proxy without pub/sub. Such a proxy closes the connection
+ * at each command that it does not know, which a client cannot tell from an outage.
+ *
+ * @param start must call `onTrouble` when it has failed to connect and tries again
+ */
+export function refusingProxies<T>(driver: RedisDriver, start: (onTrouble: () => void) => Promise<T>): Promise<T> {
+  const { address, endpoint } = driver;
+  return new Promise((resolve, reject) => {
+    let firstCheck: Promise<void> | undefined;
+    const check = async (): Promise<void> => {
+      if (!endpoint || !(await closesOnSubscribe(endpoint))) return;
+      const message =
+        `redis at ${address} replies to PING but closes the connection at SUBSCRIBE, as twemproxy (nutcracker) does. ` +
+        'Proxies without pub/sub are not supported. Connect to the Redis server directly.';
+      reject(new LockUnavailableError(message, { retryable: false }));
+    };
+    start(() => void (firstCheck ??= check())).then(resolve, async (error: unknown) => {
+      if (!isPermanent(error)) await check();
+      reject(error);
+    });
+  });
+}
+
+/** Needs no credentials: Redis replies to both commands, if only with NOAUTH. */
+function closesOnSubscribe(endpoint: Endpoint): Promise<boolean> {
+  return new Promise((resolve) => {
+    const socket = connect(endpoint).unref();
+    let hasSubscribed = false;
+    const end = (result: boolean): void => {
+      resolve(result);
+      socket.destroy();
+    };
+    socket.setTimeout(PROXY_CHECK_TIMEOUT_MS, () => end(false));
+    socket.on('error', () => undefined);
+    socket.on('close', () => end(hasSubscribed));
+    socket.on('data', (reply) => {
+      if (hasSubscribed || !/^(\+PONG|-NOAUTH)/.test(reply.toString())) {
+        end(false);
+        return;
+      }
+      hasSubscribed = true;
+      socket.write('*2\r\n$9\r\nSUBSCRIBE\r\n$5\r\nprobe\r\n');
+    });
+    socket.write('*1\r\n$4\r\nPING\r\n');
+  });
+}
