@@ -42,6 +42,8 @@ export default {
       'transaction',
       'stores/sql',
       'stores/mysql/innodb',
+      'stores/mysql/primary',
+      'stores/mysql/tokens',
       'stores/postgres/postgres[.](errors|server|tokens)',
     ]),
     layer('main-entry-loads-no-subpath', '^lib/[^/]+$', ['utils', 'core', 'nest', 'lock[^/]+']),

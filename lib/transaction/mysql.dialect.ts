@@ -1,6 +1,9 @@
-import { LockOptionsError, type LockError } from '../core/errors/index.js';
+import { randomBytes } from 'node:crypto';
+import { LockOptionsError, LockUnavailableError, type LockError } from '../core/errors/index.js';
 import { optionError } from '../core/options/index.js';
 import { engineProblem, engineQuery } from '../stores/mysql/innodb.js';
+import { IS_READ_ONLY } from '../stores/mysql/primary.js';
+import { TOKEN_ROWS } from '../stores/mysql/tokens.js';
 import { readBigint, readBoolean, readNumber, readText } from '../stores/sql/read-value.js';
 import { SET_SAVEPOINT, UNDO_TO_SAVEPOINT, type LockingDialect, type TransactionLock } from './transaction-lock.js';
 import { PLACE } from './transaction-session.js';
@@ -49,13 +52,16 @@ export const mysqlDialect: LockingDialect = {
     return true;
   },
 
-  /** A counter of the server that no rollback sets back, asked while the lock is held. The row itself is not kept. */
+  /** Draws from the table's counter while the lock is held. The row has a random key, so that no other transaction waits for it. */
   async drawToken(lock: TransactionLock): Promise<bigint> {
     const table = `\`${lock.settings.tables.fence}\``;
-    await lock.run(`INSERT INTO ${table} () VALUES ()`);
+    const id = `X'${randomBytes(16).toString('hex')}'`;
+    await lock.run(
+      `REPLACE INTO ${table} (id, fence) VALUES (${id}, ${TOKEN_ROWS.floor}), (${id}, ${TOKEN_ROWS.next})`,
+    );
     const { token } = await lock.one('SELECT CAST(LAST_INSERT_ID() AS CHAR) AS token');
     const drawn = readBigint(token, 'token');
-    await lock.run(`DELETE FROM ${table} WHERE id = ${drawn}`);
+    await lock.run(`DELETE FROM ${table} WHERE id = ${id}`);
     return drawn;
   },
 
@@ -95,9 +101,17 @@ type MysqlSession = Awaited<ReturnType<typeof askSession>>;
 
 /** What has to be known of a session before a lock. */
 async function askSession(lock: TransactionLock) {
-  const { server, seconds, name } = await lock.one(
-    'SELECT VERSION() AS server, @@SESSION.innodb_lock_wait_timeout AS seconds, DATABASE() AS name',
+  const { server, seconds, name, demoted } = await lock.one(
+    `SELECT VERSION() AS server, @@SESSION.innodb_lock_wait_timeout AS seconds, DATABASE() AS name, CAST(${IS_READ_ONLY} AS CHAR) AS demoted`,
   );
+  // A privileged user would get the lock there, and it would exclude nobody on the primary.
+  if (readBoolean(demoted, 'demoted')) {
+    const { key } = lock;
+    throw new LockUnavailableError(
+      `"${key}" was not locked: this server is read-only, connect to the primary. Roll back, and discard the connection.`,
+      { key },
+    );
+  }
   return {
     isMariadb: readText(server, 'server').includes('MariaDB'),
     /** s */

@@ -38,7 +38,9 @@ export function transactionSchema(dialect: TransactionDialect, table = DEFAULT_T
   used_at TIMESTAMP(6) NOT NULL DEFAULT CURRENT_TIMESTAMP(6)
 ) ENGINE=InnoDB`,
         `CREATE TABLE IF NOT EXISTS \`${fence}\` (
-  id BIGINT NOT NULL AUTO_INCREMENT PRIMARY KEY
+  id BINARY(16) NOT NULL PRIMARY KEY,
+  fence BIGINT NOT NULL AUTO_INCREMENT,
+  KEY (fence)
 ) ENGINE=InnoDB`,
       ];
     case undefined:

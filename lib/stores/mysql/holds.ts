@@ -2,9 +2,10 @@ import type { StoreInspection } from '../../core/contract/index.js';
 import { keyHash, readableKey } from '../sql/key-hash.js';
 import { readBigint, readNumber, readText } from '../sql/read-value.js';
 import type { AskSession, SessionClaim } from '../sql/session/session.dialect.js';
-import { CLOCK, milliseconds, NOW } from './mysql.time.js';
+import { milliseconds, NOW } from './mysql.time.js';
 import { ON_PRIMARY } from './primary.js';
 import { marks, text } from './table.sql.js';
+import { TOKEN_ROWS } from './tokens.js';
 
 const SWEEP_LIMIT = 5_000;
 const COLUMNS = 'id, lock_key, owner, label, connection, acquired_at';
@@ -15,60 +16,44 @@ export interface WrittenHold {
   readonly hold: StoreInspection;
 }
 
-/**
- * The table in which sessions write what they hold. A row's number is its fencing token: it is drawn once the lock is held, and
- * a counter of InnoDB never goes back, also when what drew from it is rolled back.
- */
+/** The table in which the holder of a key writes who it is, and draws its fencing token by doing so. It has one row per key. */
 export class Holds {
   readonly #write: string;
 
   /** @param name as statements call it */
   constructor(private readonly name: string) {
     this.#write =
-      `INSERT INTO ${name} (${COLUMNS}) ` +
-      `VALUES (?, ${text('?', 1_000)}, ?, ${text('?', 255)}, IF(${ON_PRIMARY}, CONNECTION_ID(), 0), ${NOW})`;
+      `REPLACE INTO ${name} (fence, ${COLUMNS}) VALUES (${TOKEN_ROWS.floor}, IF(${ON_PRIMARY}, ?, NULL), '', '', '', 0, ${NOW}), ` +
+      `(${TOKEN_ROWS.next}, ?, ${text('?', 1_000)}, ?, ${text('?', 255)}, CONNECTION_ID(), ${NOW})`;
   }
 
-  /**
-   * Lets the counter catch up with the clock, in µs, by a row that the next sweep takes away. Each new session does: a server that
-   * crashed may have lost the counter's last steps, and all of its sessions; a table that was made again goes on above the old one.
-   */
-  async catchUp(ask: AskSession): Promise<void> {
-    await ask(`INSERT IGNORE INTO ${this.name} (fence, ${COLUMNS}) VALUES (${CLOCK}, '', '', '', '', 0, ${NOW})`);
+  /** Rejects if the table is missing, the server is read-only or the session is in a transaction, which only the reply to a write shows. */
+  async check(ask: AskSession): Promise<void> {
+    await ask(`DELETE FROM ${this.name} WHERE ${ON_PRIMARY} AND id = ''`);
   }
 
-  /** The fencing token of a lock that this session has just won. */
+  /** Returns the fencing token of a lock that this session has just won. */
   async write(ask: AskSession, { key, owner, label }: SessionClaim): Promise<bigint> {
-    const { insertId } = await ask(this.#write, [keyHash(key), readableKey(key), owner, label]);
+    const id = keyHash(key);
+    const { insertId } = await ask(this.#write, [id, id, readableKey(key), owner, label]);
     if (!insertId) throw new Error('the server gave no fencing token');
     return insertId;
   }
 
-  /** Removes what {@link catchUp} left. One by one: a statement over several may wait for rows whose holders have not committed. */
-  async sweepStarts(ask: AskSession): Promise<void> {
-    for (const fence of await this.#old(ask, 'connection = 0')) {
-      await ask(`DELETE FROM ${this.name} WHERE fence = ?`, [fence]);
-    }
-  }
-
-  /** Removes rows of which `condition` is true, where every row is committed at once. Whether there may be more. */
+  /** Removes committed rows that are older than a minute and meet `condition`. Returns whether there may be more. */
   async sweep(ask: AskSession, condition: string): Promise<boolean> {
-    const fences = await this.#old(ask, condition);
-    if (fences.length > 0) await ask(`DELETE FROM ${this.name} WHERE fence IN (${marks(fences)})`, fences);
-    return fences.length === SWEEP_LIMIT;
-  }
-
-  // Older than a minute. A look without locks.
-  async #old(ask: AskSession, condition: string): Promise<unknown[]> {
-    const old = `acquired_at < ${NOW} - INTERVAL 1 MINUTE AND ${condition}`;
-    const { rows } = await ask(`SELECT fence FROM ${this.name} WHERE ${old} LIMIT ${SWEEP_LIMIT}`);
-    return rows.map(({ fence }) => fence);
+    const old = `acquired_at < ${NOW} - INTERVAL 1 MINUTE`;
+    const { rows } = await ask(`SELECT id FROM ${this.name} WHERE ${old} AND ${condition} LIMIT ${SWEEP_LIMIT}`);
+    const ids = rows.map(({ id }) => id);
+    // A key that was taken meanwhile has a new row.
+    if (ids.length > 0) await ask(`DELETE FROM ${this.name} WHERE id IN (${marks(ids)}) AND ${old}`, ids);
+    return ids.length === SWEEP_LIMIT;
   }
 
   async find(ask: AskSession, key: string): Promise<WrittenHold | undefined> {
     const { rows } = await ask(
       `SELECT fence, owner, label, connection, ${milliseconds('acquired_at', NOW)} AS age
-      FROM ${this.name} WHERE id = ? ORDER BY fence DESC LIMIT 1`,
+      FROM ${this.name} WHERE id = ?`,
       [keyHash(key)],
     );
     const row = rows[0];

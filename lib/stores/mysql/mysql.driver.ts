@@ -4,7 +4,7 @@ import { within } from '../shared/bounded.js';
 import { ClientPool } from '../sql/client.pool.js';
 import { corePool, type CoreConnection, type CorePool, type MysqlPool } from './mysql.client.js';
 import { MysqlConnection } from './mysql.connection.js';
-import { isMissingTable, isReadOnly } from './mysql.errors.js';
+import { isReadOnly } from './mysql.errors.js';
 import type { MysqlSettings } from './mysql.options.js';
 
 // More than a pool is likely to have lost at once.
@@ -15,10 +15,7 @@ const CLOSE_TIMEOUT = 1_000;
 export class MysqlDriver extends ClientPool<CorePool, CoreConnection, MysqlConnection> {
   /** Statements that are worth the preparation: those of each lock. Lists of any length are not. */
   readonly prepared = new Set<string>();
-  /** What is sent first on each connection. */
-  initStatements: readonly string[] = [];
   protected readonly isReadOnlyError = isReadOnly;
-  readonly #initialized = new WeakSet<CoreConnection>();
 
   constructor(private readonly settings: MysqlSettings) {
     super(settings.address);
@@ -34,7 +31,6 @@ export class MysqlDriver extends ClientPool<CorePool, CoreConnection, MysqlConne
     const pool = this.pool ?? (await this.made());
     for (let tries = 1; ; tries += 1) {
       const connection = await ((tries === 1 && taken) || this.take(pool, timeout));
-      await this.#initialize(connection, timeout);
       if (this.settings.mode === 'table') return connection;
       // The end of a connection that lay in the pool may have come, and not been read yet: all else would go wrong with it.
       await new Promise(setImmediate);
@@ -43,7 +39,7 @@ export class MysqlDriver extends ClientPool<CorePool, CoreConnection, MysqlConne
   }
 
   isReady(connection: MysqlConnection, text: string): boolean {
-    return this.settings.mode === 'table' && this.#isInitialized(connection) && connection.isReadyFor(text);
+    return this.settings.mode === 'table' && connection.isReadyFor(text);
   }
 
   protected async make(): Promise<CorePool> {
@@ -75,24 +71,6 @@ export class MysqlDriver extends ClientPool<CorePool, CoreConnection, MysqlConne
 
   lateError(timeout: number): LockUnavailableError {
     return new LockUnavailableError(`mysql at ${this.address}: no connection within ${timeout} ms`);
-  }
-
-  #isInitialized({ client }: MysqlConnection): boolean {
-    return this.initStatements.length === 0 || this.#initialized.has(client);
-  }
-
-  async #initialize(connection: MysqlConnection, timeout: number): Promise<void> {
-    if (this.#isInitialized(connection)) return;
-    try {
-      for (const text of this.initStatements) await connection.query(text, [], timeout);
-    } catch (error) {
-      // It is also sent with the schema.
-      if (!isMissingTable(error)) {
-        connection.release();
-        throw error;
-      }
-    }
-    this.#initialized.add(connection.client);
   }
 }
 

@@ -47,8 +47,8 @@ export interface MysqlStoreOptions extends SqlServerOptions {
   /** `table`: how often the first in a queue looks whether the key has become free. @default '20ms' */
   readonly pollInterval?: Duration | undefined;
   /**
-   * `row` and `named`: after how long without a word a session that holds something is asked for a sign of life, and how long it
-   * has to give one. @default '5s'
+   * `row` and `named`: how often a session that holds a lock verifies that its server is reachable and still the primary, and how long
+   * the reply may take. @default '5s'
    */
   readonly keepAlive?: Duration | undefined;
   /**

@@ -1,7 +1,6 @@
 import { readOptions } from '../../core/options/index.js';
 import { SCHEMA_RULES, type MysqlMode } from './mysql.options.js';
-import { mysqlTables, ROLES, tableName, type MysqlTables, type TableRole } from './mysql.tables.js';
-import { catchUp } from './table.sql.js';
+import { mysqlTables, ROLES, type MysqlTables, type TableRole } from './mysql.tables.js';
 
 export interface MysqlSchemaOptions {
   /** The store's `mode` option. @default 'table' */
@@ -35,8 +34,7 @@ export function schemaOf(
 ): readonly string[] {
   const create = missing.map((role) => creation(role, tables));
   if (mode !== 'table') return create;
-  const firstTurn = `INSERT IGNORE INTO ${tables.fence} (id) VALUES (1)`;
-  return [...create, firstTurn, ...(missing.includes('lock') ? catchUp(tables) : [])];
+  return [...create, `INSERT IGNORE INTO ${tables.fence} (id) VALUES (1)`];
 }
 
 const OWNER = 'owner CHAR(32) CHARACTER SET ascii COLLATE ascii_bin NOT NULL';
@@ -71,20 +69,20 @@ function definitions(role: TableRole, { names }: MysqlTables): string[] {
       ];
     case 'fence':
       return [
-        `id TINYINT UNSIGNED NOT NULL PRIMARY KEY COMMENT 'one row, which claims lock in turn'`,
+        `id TINYINT UNSIGNED NOT NULL PRIMARY KEY COMMENT 'always 1'`,
         `queued_until DATETIME(6) NOT NULL DEFAULT '1970-01-01' COMMENT 'UTC; later there are no tickets'`,
       ];
     case 'hold':
     case 'named':
       return [
-        'fence BIGINT UNSIGNED NOT NULL AUTO_INCREMENT PRIMARY KEY',
-        `id BINARY(32) NOT NULL COMMENT 'SHA-256 of the key'`,
+        `id BINARY(32) NOT NULL PRIMARY KEY COMMENT 'SHA-256 of the key'`,
+        `fence BIGINT UNSIGNED NOT NULL AUTO_INCREMENT COMMENT 'fencing token'`,
         `lock_key VARCHAR(1000) NOT NULL COMMENT 'the key, for people to read'`,
         OWNER,
         'label VARCHAR(255) NOT NULL',
         'connection BIGINT UNSIGNED NOT NULL',
         `acquired_at DATETIME(6) NOT NULL COMMENT 'UTC'`,
-        `KEY \`${tableName(names, role)}_key\` (id, fence)`,
+        'KEY (fence)',
       ];
     case 'row':
       return [

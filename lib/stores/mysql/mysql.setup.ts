@@ -37,7 +37,7 @@ export class MysqlSetup {
     return schemaOf(mode, this.tables, this.#missing ?? ROLES[mode]);
   }
 
-  /** @throws LockOptionsError when there is no database, a table is of the wrong kind, or is missing and not to be made */
+  /** @throws LockOptionsError when the server is too old, there is no database, a table is of the wrong kind, or is missing and not to be made */
   async find(): Promise<void> {
     const { connectTimeout, commandTimeout, tables, mode, createTable } = this.settings;
     const connection = await this.sessions.connect(connectTimeout);
@@ -45,6 +45,8 @@ export class MysqlSetup {
     try {
       // Its answer says whether the session is within a transaction, which a CREATE would end.
       await ask('DO 0', []);
+      const { rows } = await ask('SELECT VERSION() AS version', []);
+      requireSupportedVersion(readText(rows[0]?.['version'], 'version'), this.address);
       const database = this.#settled ?? (await findDatabase(ask, this.sessions.database));
       this.#database = database;
       this.#tables = mysqlTables(tables, database);
@@ -93,6 +95,22 @@ export class MysqlSetup {
   }
 }
 
+/**
+ * @param version the result of `VERSION()`
+ * @throws LockOptionsError if the server is older than MySQL 8.0 or MariaDB 10.6
+ */
+export function requireSupportedVersion(version: string, address: string): void {
+  const [product, minMajor, minMinor] = version.includes('MariaDB')
+    ? (['MariaDB', 10, 6] as const)
+    : (['MySQL', 8, 0] as const);
+  const [major = 0, minor = 0] = version.split('.').map((part) => Number.parseInt(part, 10));
+  if (major > minMajor || (major === minMajor && minor >= minMinor)) return;
+  throw new LockOptionsError(
+    `mysqlStore: the server at ${address} has version ${version}, which lacks SELECT … FOR UPDATE SKIP LOCKED. ` +
+      `Upgrade to ${product} ${minMajor}.${minMinor} or later, or use another store.`,
+  );
+}
+
 // Marks of parameters, and blanks that statements are written without.
 const UNFIT = /[?@]|\s\s|[^\S ]/;
 
@@ -132,7 +150,7 @@ const LEASE = 'SELECT, INSERT, UPDATE and DELETE';
 const SESSION = 'SELECT, INSERT and DELETE';
 const HOLD: Shape = {
   columns: 'fence, id, lock_key, owner, label, connection, acquired_at',
-  never: 'fence = 0',
+  never: `id = ''`,
   rights: SESSION,
 };
 const SHAPES: Readonly<Record<TableRole, Shape>> = {

@@ -9,7 +9,7 @@ import { MysqlRowDialect } from './row.dialect.js';
 import { LeaseDialect } from './table.dialect.js';
 
 /**
- * Locks in MySQL 8 or MariaDB 10.11, in one of three ways: see {@link MysqlStoreOptions.mode}.
+ * Locks in MySQL 8.0 or MariaDB 10.6 and later, in one of three ways: see {@link MysqlStoreOptions.mode}.
  *
  * @throws LockOptionsError when an option is wrong
  */

@@ -5,5 +5,6 @@ export const NOW = 'UTC_TIMESTAMP(6)';
 const MICROSECONDS = (from: string, to: string): string => `TIMESTAMPDIFF(MICROSECOND, ${from}, ${to})`;
 /** Whole milliseconds between two moments. A division would come as text. */
 export const milliseconds = (from: string, to: string): string => `${MICROSECONDS(from, to)} DIV 1000`;
+export const EPOCH = `TIMESTAMP'1970-01-01 00:00:00'`;
 /** µs since 1970. */
-export const CLOCK = MICROSECONDS(`TIMESTAMP'1970-01-01 00:00:00'`, NOW);
+export const CLOCK = MICROSECONDS(EPOCH, NOW);

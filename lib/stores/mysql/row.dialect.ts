@@ -64,7 +64,6 @@ export class MysqlRowDialect extends SessionModes implements SessionDialect {
 
   /** Removes the rows of keys that nobody has or wants. */
   async sweep(ask: AskSession): Promise<boolean> {
-    await this.holds.sweepStarts(ask);
     const { row } = this.setup.tables;
     const { rows } = await ask(
       `SELECT id FROM ${row} WHERE created_at < ${NOW} - INTERVAL 1 MINUTE LIMIT ${SWEEP_LIMIT}`,
@@ -130,7 +129,6 @@ export class MysqlRowDialect extends SessionModes implements SessionDialect {
   protected async find(ask: AskSession, key: string): Promise<WrittenHold | undefined> {
     // Of the next transaction only. With autocommit that is the next statement; our own sessions begin a new one by it.
     await ask('SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED');
-    const found = await this.holds.find(ask, key);
-    return found && found.connection !== 0 ? found : undefined;
+    return this.holds.find(ask, key);
   }
 }

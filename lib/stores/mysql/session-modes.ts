@@ -63,14 +63,13 @@ export abstract class SessionModes {
     );
   }
 
-  /** Begins with the fencing tokens, and with the table that they come from, should the server have lost it. */
+  /** Prepares a new session, and creates the tables again if the server has lost them. */
   async prepare(ask: AskSession): Promise<ServerSession> {
     try {
-      await this.holds.catchUp(ask);
+      await this.holds.check(ask);
     } catch (error) {
       if (!this.settings.createTable || !isMissingTable(error)) throw error;
       for (const text of this.setup.schema) await ask(text);
-      await this.holds.catchUp(ask);
     }
     return this.enter(ask);
   }

@@ -1,13 +1,13 @@
-import { readText } from '../sql/read-value.js';
+import { readBoolean, readText } from '../sql/read-value.js';
 import type { RunSql, SqlResult } from '../sql/sql.connection.js';
-import { renewalsOf, type Renewals } from '../sql/table/lock.table.js';
+import type { Renewals } from '../sql/table/lock.table.js';
 import type { HashedLease, TableDialect, TableStatements } from '../sql/table/table.dialect.js';
 import type { MysqlDriver } from './mysql.driver.js';
 import { isConflict, isMissingTable, toLockError } from './mysql.errors.js';
 import type { MysqlSetup } from './mysql.setup.js';
-import { NOW } from './mysql.time.js';
+import { CLOCK, EPOCH, NOW } from './mysql.time.js';
 import { ON_PRIMARY } from './primary.js';
-import { catchUp, marks, tableStatements } from './table.sql.js';
+import { marks, tableStatements } from './table.sql.js';
 
 /** A lease in a row of a table. */
 export class LeaseDialect implements TableDialect {
@@ -30,7 +30,6 @@ export class LeaseDialect implements TableDialect {
   onOpen(): void {
     const { claimUnlessQueues, claim, release } = this.statements;
     for (const each of [claimUnlessQueues, claim, release]) if (each) this.driver.prepared.add(each.text);
-    this.driver.initStatements = catchUp(this.setup.tables);
   }
 
   readClaim({ insertId }: SqlResult): bigint | undefined {
@@ -41,29 +40,71 @@ export class LeaseDialect implements TableDialect {
     return changes > 0;
   }
 
+  /** Renews in one batch per ttl. Rows that are locked follow one by one, so that none of them can keep the others waiting. */
   async renew(run: RunSql, leases: readonly HashedLease[]): Promise<Renewals> {
-    const table = this.setup.tables.lock;
-    const renewed = new Set<string>();
+    const renewals = new Map<string, 'renewed' | 'unknown'>();
+    const skipped: HashedLease[] = [];
     for (const [ttl, group] of byTtl(leases)) {
-      const owners = group.map(({ owner }) => owner);
-      // An owner has one key, so that no pair can come out of the two lists that is not in `leases`.
-      const live = `${ON_PRIMARY} AND id IN (${marks(group)}) AND owner IN (${marks(group)}) AND expires_at > ${NOW}`;
-      const which = [...group.map(({ id }) => id), ...owners];
-      const { changes } = await run(
-        `UPDATE ${table} FORCE INDEX (PRIMARY) SET expires_at = ${NOW} + INTERVAL ? * 1000 MICROSECOND WHERE ${live}`,
-        [ttl, ...which],
-      );
-      // A lease that is live now has been so all the time, and was renewed: nothing brings back one that has run out.
-      const found =
-        changes === group.length
-          ? owners
-          : (await run(`SELECT owner FROM ${table} WHERE ${live}`, which)).rows.map(({ owner }) =>
-              readText(owner, 'owner'),
-            );
-      for (const owner of found) renewed.add(owner);
+      const batch = group.length > 1 ? await this.#renewUnlocked(run, group, ttl) : { renewed: [], skipped: group };
+      for (const { owner } of batch.renewed) renewals.set(owner, 'renewed');
+      skipped.push(...batch.skipped);
     }
-    return renewalsOf(renewed);
+    const errors: unknown[] = [];
+    await Promise.all(
+      skipped.map(async (lease) => {
+        try {
+          if (await this.#renewOne(run, lease)) renewals.set(lease.owner, 'renewed');
+        } catch (error) {
+          errors.push(error);
+          renewals.set(lease.owner, 'unknown');
+        }
+      }),
+    );
+    if (errors.length > 0 && errors.length === leases.length) throw errors[0];
+    return renewals;
   }
+
+  async #renewOne(run: RunSql, { id, owner, ttl }: HashedLease): Promise<boolean> {
+    const { changes } = await run(
+      `UPDATE ${this.setup.tables.lock} SET expires_at = ${NOW} + INTERVAL ? * 1000 MICROSECOND ` +
+        `WHERE ${ON_PRIMARY} AND id = ? AND owner = ? AND expires_at > ${NOW}`,
+      [ttl, id, owner],
+    );
+    return changes > 0;
+  }
+
+  /** Renews without waiting for any row. A lease that is neither renewed nor skipped is lost. */
+  async #renewUnlocked(run: RunSql, leases: readonly HashedLease[], ttl: number): Promise<Batch> {
+    const table = this.setup.tables.lock;
+    // An owner has one key, so that no pair can come out of the two lists that is not in `leases`.
+    const live = `${ON_PRIMARY} AND id IN (${marks(leases)}) AND owner IN (${marks(leases)}) AND expires_at > ${NOW}`;
+    const which = [...leases.map(({ id }) => id), ...leases.map(({ owner }) => owner)];
+    // The insert id carries the new expiry, by which the rows that were renewed can be told from those that were skipped.
+    const { changes, insertId: expiry } = await run(
+      `UPDATE (SELECT id FROM ${table} AS scanned FORCE INDEX (PRIMARY) WHERE ${live} ` +
+        // Without a limit, MySQL merges the subquery into the update, which waits for locked rows.
+        `LIMIT ${leases.length} FOR UPDATE SKIP LOCKED) AS unlocked ` +
+        `STRAIGHT_JOIN ${table} AS held FORCE INDEX (PRIMARY) ON held.id = unlocked.id ` +
+        `SET held.expires_at = ${EPOCH} + INTERVAL LAST_INSERT_ID(${CLOCK} + ? * 1000) MICROSECOND`,
+      [...which, ttl],
+    );
+    if (changes === leases.length) return { renewed: leases, skipped: [] };
+    const { rows } = await run(
+      `SELECT owner, expires_at = ${EPOCH} + INTERVAL ? MICROSECOND AS renewed FROM ${table} WHERE ${live}`,
+      [expiry ?? 0n, ...which],
+    );
+    const found = new Map(rows.map((row) => [readText(row['owner'], 'owner'), readBoolean(row['renewed'], 'renewed')]));
+    return {
+      renewed: leases.filter(({ owner }) => found.get(owner) === true),
+      skipped: leases.filter(({ owner }) => found.get(owner) === false),
+    };
+  }
+}
+
+interface Batch {
+  readonly renewed: readonly HashedLease[];
+  /** Still live, but their rows were locked. */
+  readonly skipped: readonly HashedLease[];
 }
 
 function byTtl(leases: readonly HashedLease[]): Map<number, HashedLease[]> {

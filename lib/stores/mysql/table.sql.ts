@@ -3,6 +3,7 @@ import type { TableStatements } from '../sql/table/table.dialect.js';
 import type { MysqlTables } from './mysql.tables.js';
 import { milliseconds, NOW, CLOCK } from './mysql.time.js';
 import { ON_PRIMARY } from './primary.js';
+import { TOKEN_ROWS } from './tokens.js';
 
 /** Text that came as bytes, cut to what a column holds. */
 export const text = (value: string, length = 16_000_000): string => `LEFT(CONVERT(${value} USING utf8mb4), ${length})`;
@@ -19,7 +20,7 @@ export const marks = (values: readonly unknown[]): string => values.map(() => '?
 export function tableStatements(tables: MysqlTables): TableStatements {
   const { lock, waiter, fence } = tables;
   const dequeue = sql(`DELETE FROM ${waiter} WHERE owner = @owner`);
-  const remove = sql(`DELETE FROM ${lock} WHERE ${ON_PRIMARY} AND id = @id AND owner = @owner`);
+  const remove = sql(`DELETE FROM ${lock} WHERE ${ON_PRIMARY} AND id = @id AND owner IN (@owner, '')`);
   const ownTicket = `(SELECT own.ticket FROM ${waiter} AS own WHERE own.owner = @owner)`;
   // One without a ticket comes after all that there are.
   const nobodyAhead = (inTheWay: string): string => `NOT EXISTS (
@@ -34,16 +35,18 @@ export function tableStatements(tables: MysqlTables): TableStatements {
         ) AS waiters
       FROM ${lock} AS held WHERE ${ON_PRIMARY} AND ${condition} AND held.expires_at > ${NOW}`;
   return {
-    claimUnlessQueues: claim(tables, `turn.queued_until < ${NOW}`),
+    // Cheaper than reading the tickets. Not by the primary key: MariaDB would lock that row before the claim has locked its own.
+    claimUnlessQueues: claim(tables, `(SELECT MAX(queued_until) FROM ${fence}) < ${NOW}`),
     claim: claim(tables, nobodyAhead('queued.owner <> @owner')),
     claimInTurn: claim(tables, nobodyAhead(aheadOfOwn)),
     claimPastQueue: claim(tables, 'TRUE', text('@label')),
     // The row is there, and locked: nothing can be inserted.
     replace: sql(`
-      INSERT INTO ${lock} (id, lock_key, label, owner, acquired_at, expires_at)
-      SELECT @id, '', ${text('@label')}, @next, ${NOW}, ${later('@ttl')}
-      FROM ${fence} AS turn JOIN ${lock} AS held ON held.id = @id AND held.owner = @owner AND held.expires_at > ${NOW}
-      WHERE ${ON_PRIMARY} AND turn.id = 1
+      INSERT INTO ${lock} (id, fence, lock_key, label, owner, acquired_at, expires_at)
+      SELECT @id, IF(steps.step = 1, ${TOKEN_ROWS.floor}, ${TOKEN_ROWS.next}), '', ${text('@label')}, @next, ${NOW}, ${later('@ttl')}
+      FROM ${lock} AS held JOIN (SELECT 1 AS step UNION ALL SELECT 2) AS steps
+      WHERE ${ON_PRIMARY} AND held.id = @id AND held.owner = @owner AND held.expires_at > ${NOW}
+      ORDER BY steps.step
       FOR UPDATE
       ON DUPLICATE KEY UPDATE fence = LAST_INSERT_ID(VALUES(fence)), label = VALUES(label), owner = VALUES(owner),
         expires_at = VALUES(expires_at)`),
@@ -78,50 +81,45 @@ export function tableStatements(tables: MysqlTables): TableStatements {
     // By their bytes: the collation of the column takes more for alike.
     list: sql(`${inspection("HEX(held.lock_key) LIKE CONCAT(HEX(@prefix), '%')")} LIMIT @limit`),
 
-    // Rows exist only while a key is held or wanted, so that reading all of them is nothing.
-    sweep: [lock, waiter].map((table) => sql(`DELETE FROM ${table} WHERE expires_at <= ${NOW} LIMIT @limit`)),
+    // Rows exist only while a key is held or wanted, so a scan is cheap. It must not wait for one row while it has locked others.
+    sweep: [sweep(lock, 'id'), sweep(waiter, 'ticket')],
   };
 }
 
-/**
- * Inserts the row, or takes over one that has expired, where it is the owner's turn. Gives the token as the statement's insert id,
- * or 0; to an owner who has the row already, the token that it was given.
- *
- * The token is drawn before the row is won, and a later holder's might be given out before it arrives: so the one row of `fence`, which
- * is read first, stays locked until the statement is committed, and claims draw and win one after the other whatever the server's
- * `innodb_autoinc_lock_mode`. Who finds the key taken has drawn in vain. The same row says until when there may be
- * tickets at all: a look at their table costs a tenth of a lock, also when it is empty.
- *
- * Assignments are carried out from the left to the right and see what those before them have done, except in MariaDB's mode
- * SIMULTANEOUS_ASSIGNMENT: the condition comes out the same either way, since what it goes by is assigned last, and
- * an owner that has just been assigned counts as the owner's own.
- */
-function claim({ lock, fence }: MysqlTables, inTurn: string, label = text('@label', 255)): Statement {
-  const expired = `expires_at <= ${NOW}`;
-  const takeOver = ['acquired_at', 'label', 'owner', 'expires_at'].map(
-    (column) => `${column} = IF(${expired} OR owner = VALUES(owner), VALUES(${column}), ${column})`,
-  );
+function sweep(table: string, primaryKey: string): Statement {
   return sql(`
-    INSERT INTO ${lock} (id, lock_key, label, owner, acquired_at, expires_at)
-    SELECT @id, ${text('@key', 1_000)}, ${label}, @owner, ${NOW}, ${later('@ttl')}
-    FROM ${fence} AS turn
-    WHERE ${ON_PRIMARY} AND turn.id = 1 AND ${inTurn}
-    FOR UPDATE
-    ON DUPLICATE KEY UPDATE
-      fence = GREATEST(fence, LAST_INSERT_ID(IF(${expired}, VALUES(fence), IF(owner = VALUES(owner), fence, 0)))),
-      ${takeOver.join(', ')}`);
+    DELETE ${table} FROM (
+      SELECT ${primaryKey} FROM ${table} AS scanned WHERE expires_at <= ${NOW} LIMIT @limit FOR UPDATE SKIP LOCKED
+    ) AS expired STRAIGHT_JOIN ${table} FORCE INDEX (PRIMARY) ON ${table}.${primaryKey} = expired.${primaryKey}`);
 }
 
 /**
- * Lets the counter of fencing tokens catch up with the clock, in µs, by a row of no key, which is removed at once. Each new
- * connection does: a server that crashed, or a replica that took over, may lack the counter's last steps, and has new connections
- * only. A table that was made again goes on above the old one.
+ * Inserts the row, or takes over one that has expired, if `inTurn` is true. Gives the token as the statement's insert id, or 0. An owner that
+ * has the live row already gets its token again, regardless of the queue.
+ *
+ * The statement writes two rows for the same key. The first is an expired placeholder: it locks the key's row, and raises the counter to the
+ * clock (see {@link TOKEN_ROWS}). The second is the lease. So the token is drawn while the key is locked, and a claim that waits for a locked
+ * row holds nothing that other keys need. If the key is free but others queue, the placeholder stays until the next claim or sweep.
+ *
+ * Assignments are carried out from the left to the right and see what those before them have done, except in MariaDB's mode
+ * SIMULTANEOUS_ASSIGNMENT. The condition comes out the same either way, because `expires_at` is assigned last.
  */
-export function catchUp({ lock }: MysqlTables): string[] {
-  const id = 'CAST(CONNECTION_ID() AS BINARY(32))';
-  return [
-    `INSERT IGNORE INTO ${lock} (id, fence, lock_key, owner, label, acquired_at, expires_at)
-VALUES (${id}, ${CLOCK}, '', '', '', ${NOW}, ${NOW})`,
-    `DELETE FROM ${lock} WHERE id = ${id}`,
-  ];
+function claim({ lock }: MysqlTables, inTurn: string, label = text('@label', 255)): Statement {
+  const expired = `expires_at <= ${NOW}`;
+  const isLease = `VALUES(expires_at) > ${NOW}`;
+  const wins = `${isLease} AND IF(${expired}, VALUES(owner) <> '', owner = @owner)`;
+  return sql(`
+    INSERT INTO ${lock} (id, fence, lock_key, label, owner, acquired_at, expires_at) VALUES
+      (IF(${ON_PRIMARY}, @id, NULL), ${TOKEN_ROWS.floor}, ${text('@key', 1_000)}, '', '', ${NOW}, ${NOW}),
+      (@id, ${TOKEN_ROWS.next}, '', ${label}, IF(${inTurn}, @owner, ''), ${NOW}, ${later('@ttl')})
+    ON DUPLICATE KEY UPDATE
+      fence = GREATEST(fence, IF(
+        ${isLease},
+        LAST_INSERT_ID(IF(${wins}, IF(${expired}, VALUES(fence), fence), 0)),
+        IF(${expired}, VALUES(fence), 0)
+      )),
+      acquired_at = IF(${wins}, VALUES(acquired_at), acquired_at),
+      label = IF(${wins}, VALUES(label), label),
+      owner = IF(${wins}, @owner, owner),
+      expires_at = IF(${wins}, VALUES(expires_at), expires_at)`);
 }

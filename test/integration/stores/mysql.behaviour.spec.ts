@@ -5,7 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import callbackMysql from 'mysql2';
 import mysql, { type Connection, type Pool } from 'mysql2/promise';
-import type { LockStore, StoreHold } from '../../../lib/core/contract/index.js';
+import type { LockStore } from '../../../lib/core/contract/index.js';
 import { LockEngine } from '../../../lib/core/engine/lock.engine.js';
 import { mysqlSchema, mysqlStore, type MysqlMode, type MysqlStoreOptions } from '../../../lib/stores/mysql/index.js';
 import { toLockError } from '../../../lib/stores/mysql/mysql.errors.js';
@@ -393,24 +393,18 @@ describe('mode table', () => {
     expect(await rows('SELECT COUNT(*) AS count FROM many_keys')).toEqual([{ count: 0 }]);
   });
 
-  it('begins its tokens at the time in µs, and catches up with it on each new connection', async () => {
+  it('issues larger tokens after the counter was lost while its connections stayed open', async () => {
     const table = 'catching_up';
     const store = await open({ table });
-    const micros = (): bigint => BigInt(Date.now() - 10_000) * 1_000n;
-    expect((await take(store, key)).fence! > micros()).toBe(true);
-    // As a replica has it that lacks what came last.
+    const { fence: last } = await take(store, key);
     await admin.query(`DROP TABLE ${table}`);
     const [create] = mysqlSchema({ table });
     await admin.query(create!);
-    expect((await take(store, 'behind')).fence! < micros()).toBe(true);
-    await killAll();
-    let hold: StoreHold | undefined;
-    await until(async () => (hold = await take(store, 'caught-up').catch(() => undefined)) !== undefined);
-    expect(hold!.fence! > micros()).toBe(true);
+    expect((await take(store, key)).fence).toBeGreaterThan(last!);
     expect(await rows(`SELECT COUNT(*) AS count FROM ${table} WHERE lock_key = ''`)).toEqual([{ count: 0 }]);
   });
 
-  it('lets no claim draw a token while one that has drawn before may still win', async () => {
+  it('draws the token after it has locked the row of the key', async () => {
     const server = await MysqlServer.start({ args: ['--innodb-autoinc-lock-mode=2'] });
     ends.push(() => server.stop());
     const stores = await openAll(3, { connection: server.url });
@@ -421,25 +415,22 @@ describe('mode table', () => {
     const [low, high] = ['one', 'two'].sort((a, b) => Buffer.compare(hash(a), hash(b))) as [string, string];
     await take(stores[0]!, low);
     await other.query('START TRANSACTION');
-    await other.query('SELECT 1 FROM distributed_lock WHERE id = ? FOR UPDATE', [hash(low)]);
-    const held = stores[1]!.acquire(request(low));
+    await other.query('DELETE FROM distributed_lock WHERE id = ?', [hash(low)]);
+    const late = take(stores[1]!, low);
     await untilBlocked(other);
-    let drawn = false;
-    const free = stores[2]!.acquire(request(high)).finally(() => (drawn = true));
-    await untilBlocked(other, 2);
-    expect(drawn).toBe(false);
+    const { fence: meanwhile } = await take(stores[2]!, high);
     await other.query('COMMIT');
-    expect((await held).acquired).toBe(false);
-    expect((await free).acquired).toBe(true);
+    expect((await late).fence).toBeGreaterThan(meanwhile!);
   });
 
   it('says so when the row that is needed to acquire locks is gone, rather than that the key is taken', async () => {
     const table = 'no_turn';
     const store = await open({ table });
+    await take(store, key, { ttl: HOUR });
     await admin.query(`DELETE FROM ${table}_fence`);
     const gone = { code: 'LOCK_UNAVAILABLE', retryable: false, message: expect.stringContaining('lacks the row') };
     await expect(store.acquire(request(key))).rejects.toMatchObject(gone);
-    await (await take(await open({ table }), key)).release();
+    await (await take(await open({ table }), 'other')).release();
   });
 
   it('works where the server keeps no prepared statements', async () => {
@@ -452,17 +443,16 @@ describe('mode table', () => {
 
   it('sends a statement again that the server has undone to end a deadlock', async () => {
     const store = await open({ table: 'deadlocked' });
-    const holds = [await take(store, 'one'), await take(store, 'two')];
-    const [first, second] = (await rows('SELECT id FROM deadlocked ORDER BY id')).map(({ id }) => id);
     const other = await outsider();
     const before = await deadlocks();
-    await other.query('UPDATE deadlocked SET expires_at = expires_at WHERE id = ?', [second]);
-    const renewed = store.renew!(holds.map((hold) => ({ hold, ttl: 10_000 })));
+    // A claim locks the row of its key first and this one second.
+    await other.query('SELECT 1 FROM deadlocked_fence FOR UPDATE');
+    const claim = store.acquire(request(key));
     await untilBlocked(admin);
-    await other.query('SELECT 1 FROM deadlocked WHERE id = ? FOR UPDATE', [first]);
-    expect((await deadlocks()) - before).toBe(1);
+    await other.query('SELECT 1 FROM deadlocked WHERE id = UNHEX(SHA2(?, 256)) FOR UPDATE', [key]);
+    expect((await deadlocks()) - before).toBeGreaterThan(0);
     await other.query('COMMIT');
-    expect(await renewed).toEqual(['renewed', 'renewed']);
+    expect(await claim).toMatchObject({ acquired: true });
   });
 
   it('reads the same expiry in every session time zone', async () => {

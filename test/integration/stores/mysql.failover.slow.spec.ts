@@ -3,11 +3,12 @@ import mysql, { type Pool } from 'mysql2/promise';
 import type { LockStore, StoreHold } from '../../../lib/core/contract/index.js';
 import { mysqlRecords, mysqlStore, type MysqlStoreOptions } from '../../../lib/stores/mysql/index.js';
 import { EngineProcess } from '../../../lib/testing/conformance/engine-process.js';
+import { lockInTransaction, transactionSchema } from '../../../lib/transaction/index.js';
 import { untilBlocked } from '../../support/servers/mysql-waits.js';
 import { newOwner, request, take } from '../../support/servers/redis/redis-requests.js';
 import { ReplicatedMysql } from '../../support/servers/replicated-mysql.js';
 import { until } from '../../support/time.js';
-import { HOUR, TIMEOUTS } from './sql.fixture.js';
+import { HOUR, TIMEOUTS, untilQueued } from './sql.fixture.js';
 
 const MODES = ['table', 'row', 'named'] as const;
 const SESSION_MODES = ['row', 'named'] as const;
@@ -64,6 +65,12 @@ async function connectToPrimary(): Promise<mysql.Connection> {
   const connection = await mysql.createConnection(servers.primary.url);
   cleanups.push(() => connection.destroy());
   return connection;
+}
+
+async function serverClock(): Promise<bigint> {
+  const sql = 'SELECT CAST(CAST(UNIX_TIMESTAMP(NOW(6)) * 1000000 AS UNSIGNED) AS CHAR) AS clock';
+  const [[row]] = await (await connectToPrimary()).query<mysql.RowDataPacket[]>(sql);
+  return BigInt(String(row!['clock']));
 }
 
 describe.each(['own', 'supplied'])('mode table with ten idle connections in its %s pool', (source) => {
@@ -153,5 +160,165 @@ describe('mode named, while a holder stays on the old primary', () => {
     await servers.switchover();
 
     await expect(acquired).resolves.toBeDefined();
+  });
+});
+
+const PERMITS = { mode: { kind: 'permits', limit: 2 }, ttl: HOUR } as const;
+
+describe.each(MODES)('fencing tokens in mode %s', (mode) => {
+  async function nextToken(store: LockStore, key: string): Promise<bigint> {
+    const hold = await take(store, key, { ttl: HOUR });
+    await hold.release();
+    return hold.fence!;
+  }
+
+  it('grow after a failover that loses writes', async () => {
+    const [store, key] = [await open({ mode }), newKey()];
+    await servers.stopReplication();
+    let last = 0n;
+    for (let count = 0; count < 100; count += 1) last = await nextToken(store, key);
+    await servers.failover();
+
+    expect(await nextToken(await open({ mode }), key)).toBeGreaterThan(last);
+  });
+
+  // A pooler keeps the connections open during a failover, and Redis issues tokens on the same scale.
+  it('follow the clock on connections that stay open', async () => {
+    const [store, key] = [await open({ mode, maxConnections: 1 }), newKey()];
+    await nextToken(store, key);
+    const clock = await serverClock();
+
+    expect(await nextToken(store, key)).toBeGreaterThan(clock);
+  });
+
+  it('grow while the clock is behind the last token', async () => {
+    const [store, key] = [await open({ mode, table: 'ahead' }), newKey()];
+    const last = (await serverClock()) + BigInt(HOUR) * 1_000n;
+    const table = { table: 'ahead', row: 'ahead_hold', named: 'ahead_named' }[mode];
+    await (await connectToPrimary()).query(`ALTER TABLE ${table} AUTO_INCREMENT = ${last + 1n}`);
+
+    const first = await nextToken(store, key);
+    expect(first).toBeGreaterThan(last);
+    expect(await nextToken(store, key)).toBeGreaterThan(first);
+  });
+});
+
+describe('mode table', () => {
+  it('follows the clock when it takes over an expired row or adds a holder', async () => {
+    const [store, expired, shared] = [await open({ maxConnections: 1 }), newKey(), newKey()];
+    await take(store, expired, { ttl: 1 });
+    await take(store, shared, PERMITS);
+    await until(async () => (await store.inspect(expired)) === undefined);
+
+    for (const [key, options] of [
+      [expired, {}],
+      [shared, PERMITS],
+    ] as const) {
+      const clock = await serverClock();
+      expect((await take(store, key, options)).fence).toBeGreaterThan(clock);
+    }
+  });
+
+  it('grants an owner its own row again while another caller queues', async () => {
+    const [store, key, owner] = [await open({}), newKey(), newOwner()];
+    const { fence } = await take(await open({}), key, { owner, ttl: HOUR });
+    const waiter = new EngineProcess(await open({}), 1);
+    cleanups.push(() => waiter.engine.close(0));
+    waiter.acquire(key).catch(() => undefined);
+    await untilQueued(store, key);
+
+    expect(await store.acquire(request(key, { owner }))).toMatchObject({ acquired: true, hold: { fence } });
+  });
+});
+
+describe('mode table, while a foreign transaction has locked the row of one key', () => {
+  async function lockRowOf(key: string): Promise<mysql.Connection> {
+    const connection = await connectToPrimary();
+    await connection.query('START TRANSACTION');
+    await connection.query('SELECT 1 FROM distributed_lock WHERE id = UNHEX(SHA2(?, 256)) FOR UPDATE', [key]);
+    return connection;
+  }
+
+  it('renews the other keys of a batch', async () => {
+    const store = await open({});
+    const holds = await Promise.all([1, 2, 3, 4].map(() => take(store, newKey(), { ttl: HOUR })));
+    await lockRowOf(holds[1]!.key);
+    await store.forceRelease(holds[2]!.key);
+
+    const outcomes = await store.renew!(holds.map((hold) => ({ hold, ttl: HOUR })));
+    expect(outcomes).toEqual(['renewed', 'unknown', 'lost', 'renewed']);
+  });
+
+  it('renews that key too if the transaction ends in time', async () => {
+    const store = await open({ commandTimeout: HOUR });
+    const holds = await Promise.all([1, 2].map(() => take(store, newKey(), { ttl: HOUR })));
+    const foreign = await lockRowOf(holds[0]!.key);
+    const outcomes = store.renew!(holds.map((hold) => ({ hold, ttl: HOUR })));
+    await untilBlocked(foreign);
+    await foreign.query('ROLLBACK');
+
+    expect(await outcomes).toEqual(['renewed', 'renewed']);
+  });
+
+  it('grants, queues for and sweeps other keys while a claim waits for that row', async () => {
+    const store = await open({ commandTimeout: HOUR });
+    const { key: blocked } = await take(store, newKey(), { ttl: HOUR });
+    const { key: expired } = await take(store, newKey(), { ttl: 1 });
+    const foreign = await lockRowOf(blocked);
+    const claim = store.acquire(request(blocked));
+    await untilBlocked(foreign);
+
+    const other = await open({});
+    const hold = await take(other, newKey(), { ttl: HOUR });
+    const queued = take(other, hold.key, { wait: true });
+    await untilQueued(other, hold.key);
+    await hold.release();
+    await queued;
+    const observer = await connectToPrimary();
+    const rowsOf = 'SELECT 1 FROM distributed_lock WHERE lock_key = ?';
+    await until(async () => (await observer.query<mysql.RowDataPacket[]>(rowsOf, [expired]))[0].length === 0);
+
+    await foreign.query('ROLLBACK');
+    expect(await claim).toMatchObject({ acquired: false });
+  });
+});
+
+describe('lockInTransaction()', () => {
+  async function begin(url = servers.url, ...settings: string[]): Promise<mysql.Connection> {
+    const connection = await mysql.createConnection(url);
+    connection.on('error', () => undefined);
+    cleanups.push(() => connection.destroy());
+    for (const sql of [...transactionSchema('mysql'), ...settings, 'START TRANSACTION']) await connection.query(sql);
+    return connection;
+  }
+
+  it('issues larger tokens after a failover that loses writes', async () => {
+    const [old, key] = [await begin(), newKey()];
+    await servers.stopReplication();
+    const { fencingToken } = await lockInTransaction(old, key, { fencing: true });
+    await servers.failover();
+
+    expect((await lockInTransaction(await begin(), key, { fencing: true })).fencingToken).toBeGreaterThan(
+      fencingToken!,
+    );
+  });
+
+  it.each(USERS)('refuses a demoted primary, as %s', async (user) => {
+    const old = await begin(urlOf(user));
+    await servers.switchover();
+
+    await expect(lockInTransaction(old, newKey())).rejects.toThrow('connect to the primary');
+  });
+
+  it('frees the key of a vanished host after wait_timeout', async () => {
+    const [next, key] = [await begin(servers.primary.url), newKey()];
+    const vanished = await begin();
+    await lockInTransaction(vanished, key);
+    // Set last, so that a stalled test does not lose the connection before it has the lock.
+    await vanished.query('SET SESSION wait_timeout = 1');
+    servers.proxy.blackHole();
+    cleanups.push(() => servers.proxy.heal());
+
+    await expect(lockInTransaction(next, key, { wait: '40s' })).resolves.toBeDefined();
   });
 });

@@ -1,5 +1,5 @@
 import { expect, it } from '@jest/globals';
-import { findDatabase } from '../../../lib/stores/mysql/mysql.setup.js';
+import { findDatabase, requireSupportedVersion } from '../../../lib/stores/mysql/mysql.setup.js';
 
 const server = (selected: string | null, folds: number) => () =>
   Promise.resolve({ rows: [{ selected, folds }], changes: 0 });
@@ -15,6 +15,20 @@ it.each([
   const [configured, selected, folds, found] = args;
   expect(await findDatabase(server(selected, folds), configured)).toBe(found);
 });
+
+it.each([
+  ['5.7.44-log', 'MySQL 8.0'],
+  ['10.5.27-MariaDB-ubu2004', 'MariaDB 10.6'],
+])('refuses version %s and names the oldest supported one', (version, oldest) => {
+  expect(() => requireSupportedVersion(version, 'db:3306')).toThrow(`Upgrade to ${oldest} or later`);
+});
+
+it.each(['8.0.40', '9.6.0', '10.6.4-MariaDB', '10.11.14-MariaDB-0+deb12u2', '11.4.2-MariaDB'])(
+  'accepts version %s',
+  (version) => {
+    expect(() => requireSupportedVersion(version, 'db:3306')).not.toThrow();
+  },
+);
 
 it('refuses names that are none, or that statements could not be written with', async () => {
   await expect(findDatabase(server(null, 0), undefined)).rejects.toThrow('Put /database into the connection');
