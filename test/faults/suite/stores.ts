@@ -1,4 +1,5 @@
 import { register } from 'node:module';
+import type { Redis } from 'ioredis';
 import type { LockStore } from '../../../lib/index.js';
 import { etcdStore } from '../../../lib/stores/etcd/index.js';
 import { mysqlStore, type MysqlMode } from '../../../lib/stores/mysql/index.js';
@@ -49,6 +50,9 @@ export async function createStore(config: StoreConfig): Promise<LockStore> {
   }
 }
 
+/** The store does not replace a Sentinel client, so the client itself has to detect a half-open socket. */
+const SOCKET_TIMEOUT_MS = 3_000;
+
 type Topology = Extract<StoreConfig, { kind: 'sentinel' | 'cluster' }>;
 
 async function ioredis(config: Topology) {
@@ -56,9 +60,22 @@ async function ioredis(config: Topology) {
   const client =
     config.kind === 'cluster'
       ? new Cluster(config.nodes)
-      : new Redis({ name: config.name, sentinels: config.sentinels, failoverDetector: true });
+      : new Redis({
+          name: config.name,
+          sentinels: config.sentinels,
+          failoverDetector: true,
+          socketTimeout: SOCKET_TIMEOUT_MS,
+        });
   client.on('error', () => undefined);
+  if (client instanceof Redis) reconnectAfterInterruptedLookup(client);
   return client;
+}
+
+/** The recipe of docs/stores/redis.md. Without it, ioredis ends for good if a failover is announced while it asks for the master. */
+export function reconnectAfterInterruptedLookup(client: Redis): void {
+  client.on('error', ({ message }: Error) => {
+    if (message === 'Connection is closed.') client.once('end', () => void client.connect().catch(() => undefined));
+  });
 }
 
 async function nodeRedis(config: Topology) {
