@@ -12,7 +12,7 @@ const SEED = 1;
 /** Each nemesis runs once. */
 const PROFILE: Record<string, string[]> = {
   'redis-ioredis': ['pause-client', 'lost-replies', 'failover'],
-  'redis-node-redis': ['kill-client', 'reset'],
+  'redis-node-redis': ['half-open', 'switchover'],
   'redis-sentinel': ['failover'],
   'redis-cluster': ['move-slot', 'switchover', 'flush-scripts'],
   redlock: ['kill-client', 'restart'],

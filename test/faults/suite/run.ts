@@ -118,7 +118,10 @@ class Schedule {
       const canCombine = clientNemeses.length > 0 && !clientNemeses.includes(faults[0]!);
       if (canCombine && random.next() < COMBINED_FRACTION) faults.push(random.pick(clientNemeses));
 
-      await Promise.all(faults.map((nemesis) => this.#inject(nemesis)));
+      const injections = faults.map((nemesis) => this.#inject(nemesis));
+      // If one fails, the other must still end before the clean-up.
+      await Promise.allSettled(injections);
+      await Promise.all(injections);
       healedAt = history.now();
       await fleet.fill();
       const fault = faults.map(({ name }) => name).join(' + ');
@@ -138,6 +141,8 @@ class Schedule {
     const from = history.now();
     try {
       await nemesis.run({ random, fleet, holderOf });
+    } catch (cause) {
+      throw new Error(`the nemesis ${nemesis.name} could not complete: ${String(cause)}`, { cause });
     } finally {
       history.record({ type: 'fault', name: nemesis.name, effect: nemesis.effect, from, to: history.now() });
     }

@@ -4,6 +4,7 @@ import type { PostgresMode } from '../../../lib/stores/postgres/index.js';
 import { binary } from '../../support/servers/binaries.mjs';
 import { EtcdCluster } from '../../support/servers/etcd-cluster.js';
 import { RedisCluster } from '../../support/servers/redis/redis-cluster.js';
+import { ask } from '../../support/servers/redis/redis-sentinel-ask.js';
 import { RedisSentinel } from '../../support/servers/redis/redis-sentinel.js';
 import { RedisServer } from '../../support/servers/redis/redis-server.js';
 import { ReplicatedRedis } from '../../support/servers/redis/replicated-redis.js';
@@ -96,10 +97,21 @@ async function mysql(mode: MysqlMode): Promise<Deployment> {
   return replicated(await ReplicatedMysql.start(), 'disconnect', (url) => ({ kind: 'mysql', url, mode }));
 }
 
-/** Sentinel and Cluster announce one proxy for each node, which also carries replication. A half-open socket would stop that for a minute. */
-function nodeNetworkNemeses(choose: (random: SeededRandom) => Promise<{ readonly proxy: TcpProxy }>): Nemesis[] {
-  return networkNemeses(async (random) => [(await choose(random)).proxy]).filter(({ name }) => name !== 'half-open');
+/**
+ * Sentinel and Cluster announce one proxy for each node, which the other servers use as well.
+ *
+ * @param reconnect renews the connections between the servers, which would notice a half-open socket only after a minute
+ */
+function nodeNetworkNemeses(
+  choose: (random: SeededRandom) => Promise<{ readonly proxy: TcpProxy }>,
+  reconnect: () => Promise<unknown>,
+): Nemesis[] {
+  return networkNemeses(async (random) => [(await choose(random)).proxy]).map((nemesis) =>
+    nemesis.name === 'half-open' ? { ...nemesis, run: (context) => nemesis.run(context).then(reconnect) } : nemesis,
+  );
 }
+
+const DROP_REPLICATION_LINK = ['CLIENT', 'KILL', 'TYPE', 'master'] as const;
 
 async function sentinel(): Promise<Deployment> {
   const set = await RedisSentinel.start();
@@ -107,7 +119,13 @@ async function sentinel(): Promise<Deployment> {
   return {
     stores: LIBRARIES.map((library) => ({ kind: 'sentinel', name, sentinels, library })),
     nemeses: [
-      ...nodeNetworkNemeses(() => set.master()),
+      ...nodeNetworkNemeses(
+        () => set.master(),
+        async () => {
+          for (const { server } of set.nodes) await ask(server.port, ...DROP_REPLICATION_LINK);
+          for (const { port } of sentinels) await ask(port, 'SENTINEL', 'RESET', name);
+        },
+      ),
       pauseServer(async () => (await set.master()).server),
       restartServer(async () => (await set.master()).server, 'data loss'),
       {
@@ -145,7 +163,9 @@ async function cluster(): Promise<Deployment> {
   return {
     stores: LIBRARIES.map((library) => ({ kind: 'cluster', nodes: servers.nodes, library })),
     nemeses: [
-      ...nodeNetworkNemeses(hotMaster),
+      ...nodeNetworkNemeses(hotMaster, () =>
+        Promise.all(servers.members.map((member) => member.send(...DROP_REPLICATION_LINK))),
+      ),
       pauseServer(async (random) => (await hotMaster(random)).server),
       { name: 'flush-scripts', run: () => servers.onMasters('SCRIPT', 'FLUSH') },
       { name: 'switchover', effect: 'disconnect', run: ({ random }) => servers.failover(hotKey(random)) },

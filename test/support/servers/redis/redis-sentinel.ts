@@ -121,7 +121,9 @@ export class RedisSentinel {
   async restart(node: RedisSentinelNode): Promise<void> {
     const master = await this.master();
     await node.server.run();
-    if (node !== master) await follow(node, master);
+    if (node === master) return;
+    // A sentinel that reconfigures the node at the same moment closes all its connections.
+    await eventually('the node to follow the master', () => follow(node, master).then(() => true));
   }
 
   /** Has all replicas lag by so many ms, those of a future master as well. `Infinity`: nothing gets to them. */
