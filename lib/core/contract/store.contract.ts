@@ -26,7 +26,8 @@ export const HAND_OFF_BITS = 10n;
  * How a key is taken. A store names in {@link LockStore.modes} which kinds it knows.
  *
  * One rule covers all kinds: a request is granted when nobody waits before it, and the key would then have no more holders than the
- * `limit` of each of them allows. A mutex is one permit.
+ * `limit` of each of them allows. A mutex is one permit. Shared holders and permit holders exclude each other, because one shared hold can
+ * stand for many readers of a process.
  */
 export interface LockMode {
   readonly kind: 'exclusive' | 'shared' | 'permits';

@@ -57,7 +57,10 @@ local function put_back(queue, entry, settings)
 end
 
 local function has_room(holders, least, limit)
-  return (limit == 0 or holders < limit) and (least == 0 or holders < least)
+  if holders == 0 or limit == 0 or least == 0 then
+    return holders == 0 or limit == least
+  end
+  return holders < limit and holders < least
 end
 
 local function grant_first(lock, queue, settings, me, holders, least, passed)

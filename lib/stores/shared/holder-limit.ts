@@ -1,5 +1,6 @@
 /**
- * The admission rule of all lock modes: a key may have no more holders than the limit of each of them allows. Redis applies it in Lua.
+ * The admission rule of all lock modes: a key may have no more holders than the limit of each of them allows, and shared holders admit only
+ * each other. Redis applies it in Lua.
  *
  * @param limits the limit of each request, in queue order
  * @returns how many requests at the front of the queue hold the key together
@@ -8,7 +9,7 @@ export function holdersIn(limits: readonly number[]): number {
   let smallest = Infinity;
   const firstBlocked = limits.findIndex((limit, index) => {
     smallest = Math.min(smallest, limit);
-    return index >= smallest;
+    return index >= smallest || (limit === Infinity) !== (limits[0] === Infinity);
   });
   return firstBlocked < 0 ? limits.length : firstBlocked;
 }

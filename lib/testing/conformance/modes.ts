@@ -163,6 +163,16 @@ function permits(suite: ConformanceSuite): void {
       assert.equal(await context.attempt(a, key), undefined);
     });
 
+    test('shared holders and permit holders exclude each other', async (context, key, a, b) => {
+      const mode = modeOf(5);
+      const reader = await context.take(a, key, { mode: SHARED });
+      assert.equal(await context.attempt(b, key, { mode }), undefined);
+      const waiter = await context.queue(b, key, { mode });
+      await reader.release();
+      await context.completes(waiter.hold(), 'the permit behind the reader');
+      assert.equal(await context.attempt(a, key, { mode: SHARED }), undefined);
+    });
+
     test('no mixture of modes ever breaks the rule', async (context, key) => {
       const stores = await context.stores(4);
       const held = new Set<LockMode>();

@@ -27,7 +27,10 @@ class Model {
 
   get holders(): number[] {
     let least = Infinity;
-    const blocked = this.queue.findIndex(({ limit }, index) => index >= (least = Math.min(least, limit)));
+    const isShared = (step?: Step): boolean => step?.limit === Infinity;
+    const blocked = this.queue.findIndex(
+      (step, index) => index >= (least = Math.min(least, step.limit)) || isShared(step) !== isShared(this.queue[0]),
+    );
     return this.queue.slice(0, blocked < 0 ? undefined : blocked).map(({ caller }) => caller);
   }
 }

@@ -126,7 +126,9 @@ export class StoreServer {
 
   #hasRoomFor(applicant: Applicant): boolean {
     const holders = [applicant, ...this.#holders.filter(({ key }) => key === applicant.key)];
-    return holders.every(({ limit }) => holders.length <= limit);
+    return holders.every(
+      ({ limit }) => holders.length <= limit && (limit === Infinity) === (applicant.limit === Infinity),
+    );
   }
 
   #grant({ key, owner, process, limit }: Applicant, ttl: number): Grant {

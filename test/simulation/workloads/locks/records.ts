@@ -60,6 +60,8 @@ export const TIMER_TOLERANCE_MS = 2;
 
 export const isExclusive = (call: Call): boolean => call.options.limit === 1;
 
+export const isShared = (call: Call): boolean => call.options.limit === Infinity;
+
 export const shareKey = (one: Call, other: Call): boolean => one.keys.some((key) => other.keys.includes(key));
 
 export const ancestorsWith = (call: Call, key: string): Holder[] =>
@@ -77,7 +79,7 @@ export const isRevoked = (holder: Holder, key: string): boolean =>
   holder.grants.some((grant) => grant.key === key && grant.revoked);
 
 export const exceedLimit = (calls: readonly Call[]): boolean =>
-  calls.some(({ options }) => calls.length > options.limit);
+  calls.some(({ options }) => calls.length > options.limit) || (calls.some(isShared) && !calls.every(isShared));
 
 /** Yields each pair of items, the earlier one first. */
 export function* pairs<T>(items: readonly T[]): Iterable<[T, T]> {
