@@ -28,7 +28,7 @@ import type { LockErrorAnswer, LockHandling } from './nest/interceptors/lock.han
 
 /** How long a lock may be passed on within one process before other processes get their turn. */
 export interface HandOffOptions {
-  /** How many times in a row, up to 1023; 0 switches it off. Default 100. */
+  /** How many further callers one lease may serve, in turn or as a group of readers: from 0 (none) to 1023. Default 100. */
   readonly max?: number;
   /** For how long after the store granted it. Default 25 ms. */
   readonly time?: Duration;

@@ -43,18 +43,19 @@ export class CallChain {
 
   /** Returns the innermost lock, or the innermost one that includes `key`. It may be lost. */
   current(key?: string): Lock | undefined {
-    return this.#find(({ keys }) => key === undefined || keys.includes(key))?.lock;
+    return this.#entries().find(({ holds }) => key === undefined || holds.keys.includes(key))?.lock;
   }
 
-  /** Returns the chain's innermost hold of a key. It may be lost. */
-  holdOf(backend: Backend, key: string): Hold | undefined {
-    const matches = (hold: Hold): boolean => hold.backend === backend && hold.key === key;
-    return this.#find(({ holds }) => holds.some(matches))?.holds.holds.find(matches);
+  /** Returns the chain's holds of a key, innermost first. They may be lost. */
+  holdsOf(backend: Backend, key: string): Hold[] {
+    return this.#entries().flatMap(({ holds }) =>
+      holds.holds.filter((hold) => hold.backend === backend && hold.key === key),
+    );
   }
 
   /** Whether the chain has any valid lock. */
   get isLocked(): boolean {
-    return this.#find(({ held }) => held) !== undefined;
+    return this.#entries().some(({ holds }) => holds.held);
   }
 
   /** The number of links that the chain keeps in memory. */
@@ -64,12 +65,14 @@ export class CallChain {
     return depth;
   }
 
-  #find(matches: (holds: HoldSet) => boolean): Entry | undefined {
+  /** Returns the locks that have not been released, innermost first. */
+  #entries(): Entry[] {
+    const entries: Entry[] = [];
     for (let link = this.#links.get(); link !== undefined; link = link.outer) {
       const { entry } = link;
-      if (entry !== undefined && !entry.holds.isReleased && matches(entry.holds)) return entry;
+      if (entry !== undefined && !entry.holds.isReleased) entries.push(entry);
     }
-    return undefined;
+    return entries;
   }
 }
 

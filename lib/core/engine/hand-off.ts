@@ -4,7 +4,7 @@ import { limitOf, type LockRequest } from './lock.request.js';
 
 /** Limits on passing a lease between local callers before other processes get their turn. */
 export interface HandOffLimits {
-  /** The number of consecutive hand-offs; 0 disables them. */
+  /** The number of further callers that one grant of the store may serve; 0 disables hand-offs and groups of readers. */
   readonly max: number;
   /** The time after the store's grant, in ms. */
   readonly time: number;
@@ -25,9 +25,8 @@ export function canHandOff(hold: Hold, next: LockRequest, { max, time }: HandOff
   // The next caller inherits the rest of the lease, which must leave time for a renewal.
   const minRemaining = lease.isRenewable ? request.ttl / 2 : 1;
   return (
-    isEligible(request) &&
-    isEligible(next) &&
-    next.ttl === request.ttl &&
+    limitOf(request) !== Infinity &&
+    canUseSameLease(request, next) &&
     !lease.mayExceedTtl &&
     !hold.sharesToken &&
     hold.handOffs < Math.min(max, MAX_HAND_OFFS) &&
@@ -36,6 +35,22 @@ export function canHandOff(hold: Hold, next: LockRequest, { max, time }: HandOff
   );
 }
 
-function isEligible(request: LockRequest): boolean {
-  return request.handOff && request.renew && limitOf(request) === 1;
+/** Whether a reader can join a group of `size` readers that wait for one lease, of which `first` is the first. */
+export function canJoinGroup(first: LockRequest, size: number, reader: LockRequest, { max }: HandOffLimits): boolean {
+  return (
+    limitOf(reader) === Infinity &&
+    canUseSameLease(first, reader) &&
+    // `minHold` takes over the lease at the release.
+    first.minHold === 0 &&
+    reader.minHold === 0 &&
+    // A single attempt does not enter the store's queue.
+    first.wait > 0 === reader.wait > 0 &&
+    size <= Math.min(max, MAX_HAND_OFFS)
+  );
+}
+
+function canUseSameLease(one: LockRequest, other: LockRequest): boolean {
+  return (
+    one.handOff && other.handOff && one.renew && other.renew && one.ttl === other.ttl && limitOf(one) === limitOf(other)
+  );
 }

@@ -31,7 +31,7 @@ export interface HoldOptions {
   readonly caller: Caller;
   readonly request: LockRequest;
   readonly lease: Lease;
-  /** The number of local holders that had the lease before. */
+  /** The number of local holders that got the lease before. */
   readonly handOffs: number;
 }
 
@@ -183,6 +183,11 @@ export class Hold implements LeaseListener {
   /** Ends the hold and frees the key without waiting for the body, which may hang. */
   revoke(reason: string): void {
     if (!this.#isActive) return;
+    if (this.lease.listeners.length > 1) {
+      // The other readers of the group keep the lease.
+      this.#lose(new LockLostError(this.key, reason));
+      return;
+    }
     this.lease.lose(reason);
     this.lease.abandon();
   }
@@ -246,7 +251,7 @@ export class Hold implements LeaseListener {
   async #releaseOnce(): Promise<boolean> {
     if (!this.held) {
       // The store may still have a lost lease. It was left there because it may have kept others out while the body ran.
-      if (this.#state === 'lost') this.lease.abandon();
+      if (this.#state === 'lost' && this.lease.listeners.length === 0) this.lease.abandon();
       return false;
     }
     this.#end('released');
@@ -263,10 +268,10 @@ export class Hold implements LeaseListener {
     return false;
   }
 
-  #lose(error: LockLostError, returnLease: () => void): void {
+  #lose(error: LockLostError, returnLease?: () => void): void {
     this.#lostError = error;
     this.#end('lost');
-    returnLease();
+    returnLease?.();
     this.#reportLoss(error, { atRelease: false });
     this.trace?.ended();
     this.#caller.run(() => this.#controller.abort(error));
@@ -275,6 +280,7 @@ export class Hold implements LeaseListener {
   #end(state: 'released' | 'lost'): void {
     this.#state = state;
     this.#limitTimer?.cancel();
+    this.lease.unassign(this);
     this.context.holds.done();
   }
 

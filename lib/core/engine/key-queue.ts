@@ -4,25 +4,36 @@ import { LockShutdownError } from '../errors/index.js';
 import { Acquirer, MAX_SILENCE_MS } from './acquirer.js';
 import type { Backend } from './backend.js';
 import type { EngineContext } from './engine.context.js';
-import { canHandOff } from './hand-off.js';
+import { canHandOff, canJoinGroup } from './hand-off.js';
 import { Hold, type HoldQueue } from './hold.js';
 import type { Lease } from './lease.js';
 import { limitOf } from './lock.request.js';
 import type { Refusal, Waiter, WaiterQueue } from './waiter.js';
 
+/** One acquisition in the store, for a permit waiter or for a group of readers that will share the lease. */
+interface Dispatch {
+  readonly acquirer: Acquirer;
+  /** In the order of arrival. Never empty while the acquirer runs. */
+  readonly waiters: Set<Waiter>;
+}
+
 /**
  * The holders and waiters of one key in one process.
  *
- * Waiters of all modes enter one FIFO, so that none passes an earlier exclusive waiter. When a shared or permit waiter reaches the head, it is
- * dispatched with an acquirer of its own, because only the store knows who may hold the key together. Consecutive exclusive waiters share one
- * acquirer: a hundred of them cost one waiter in the store.
+ * Waiters of all modes enter one FIFO, so that none passes an earlier exclusive waiter. The load on the store does not grow with their number:
+ *
+ * - Consecutive exclusive waiters share one acquirer, and get the key in turn.
+ * - A permit waiter is dispatched to the store only while the process has fewer leases and acquisitions than there are permits.
+ * - A reader joins the pending acquisition of earlier readers. It never joins a lease that was already granted, which could starve a writer.
  */
 export class KeyQueue implements WaiterQueue, HoldQueue {
   readonly #queue = new Fifo<Waiter>();
   /** The acquirer for the head of the queue. */
   #acquirer: Acquirer | undefined;
   /** Shared and permit waiters that have left the queue and wait in the store. */
-  readonly #dispatched = new Map<Waiter, Acquirer>();
+  readonly #dispatched = new Map<Waiter, Dispatch>();
+  /** The acquisitions of {@link #dispatched} that have not been granted yet. */
+  readonly #dispatches = new Set<Dispatch>();
   /** The number of queued waiters with `wait: 0`. It saves scanning a long queue at each reply. */
   #singleAttempts = 0;
   /** The leases of this process. One that is retained for `minHold` has the timer of its release. */
@@ -48,7 +59,7 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
   }
 
   get holds(): Hold[] {
-    return this.leases.map(({ listener }) => listener).filter((listener) => listener instanceof Hold);
+    return this.leases.flatMap(({ listeners }) => listeners).filter((listener) => listener instanceof Hold);
   }
 
   /** Reports an expired exclusive lease ahead of the watchdog, so that it does not turn a new caller away. */
@@ -88,17 +99,18 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
     this.#advance();
   }
 
-  /** Retains the lease of a released hold for `minHold`, hands it off, or releases it in the store. */
+  /** Leaves the lease of a released hold to the other readers, retains it for `minHold`, hands it off, or releases it in the store. */
   release(hold: Hold): Promise<boolean> {
     const { lease } = hold;
     const now = this.context.clock.now();
     const isValid = lease.check(now);
+    if (lease.listeners.length > 0) return Promise.resolve(true);
     if (isValid && now < hold.minHoldEnd) {
       this.#retain(lease, hold.minHoldEnd - now);
       return Promise.resolve(true);
     }
-    // Dispatched waiters came before the head of the queue.
-    const next = this.#dispatched.size === 0 ? this.#queue.head : undefined;
+    // Dispatched waiters came before the head of the queue. A permit may pass them, as it passes those of other processes.
+    const next = this.#dispatched.size === 0 || lease !== this.#exclusiveLease ? this.#queue.head : undefined;
     if (isValid && next !== undefined && canHandOff(hold, next.request, this.context.handOff, now)) {
       this.#grant(next, lease, hold.handOffs + 1);
       return Promise.resolve(true);
@@ -107,12 +119,11 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
   }
 
   onLeaseEnded(lease: Lease): void {
+    const hasBlockedWaiters = this.#exclusiveLease === lease ? this.waiters > 0 : this.#waitsForPermit;
+    if (hasBlockedWaiters) this.#takenUntil = this.context.clock.now();
     this.#leases.get(lease)?.cancel();
     this.#leases.delete(lease);
-    if (this.#exclusiveLease === lease) {
-      this.#exclusiveLease = undefined;
-      if (this.waiters > 0) this.#takenUntil = this.context.clock.now();
-    }
+    if (this.#exclusiveLease === lease) this.#exclusiveLease = undefined;
     this.#advance();
   }
 
@@ -143,11 +154,21 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
   /** Starts and stops acquirers to match the queue. Called after every change. */
   #advance(): void {
     if (this.#queue.head?.isExclusive !== true) this.#stop(this.#acquirer);
-    while (this.#queue.head?.isExclusive === false) this.#dispatch(this.#queue.head);
+    while (this.#queue.head !== undefined && this.#canDispatch(this.#queue.head)) this.#dispatch(this.#queue.head);
     // The contract allows one exclusive acquisition per key at a time, so a stopped acquirer must end first.
     if (this.#acquirer !== undefined || this.#exclusiveLease !== undefined) return;
-    if (this.#queue.length > 0) this.#acquireForHead();
-    else if (this.#dispatched.size === 0 && this.#leases.size === 0) this.onIdle();
+    if (this.#queue.head?.isExclusive) this.#acquireForHead();
+    else if (this.waiters === 0 && this.#leases.size === 0) this.onIdle();
+  }
+
+  /** Whether the head of the queue waits locally, because this process already holds or has requested all permits. */
+  get #waitsForPermit(): boolean {
+    const { head } = this.#queue;
+    return head?.isExclusive === false && !this.#canDispatch(head);
+  }
+
+  #canDispatch({ isExclusive, isSingleAttempt, request }: Waiter): boolean {
+    return !isExclusive && (isSingleAttempt || this.#leases.size + this.#dispatches.size < limitOf(request));
   }
 
   #acquireForHead(): void {
@@ -171,27 +192,50 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
   }
 
   #dispatch(waiter: Waiter): void {
-    let isAdmitted = waiter.request.maxWaiters === Infinity;
+    const group = this.#groupFor(waiter);
+    const dispatch = group ?? this.#createDispatch();
+    this.#remove(waiter);
+    dispatch.waiters.add(waiter);
+    this.#dispatched.set(waiter, dispatch);
+    if (group === undefined) void dispatch.acquirer.run();
+    else if (group.acquirer.isContended && hasMaxWaiters(waiter)) this.#enforceMaxWaiters();
+  }
+
+  #groupFor({ request, isSingleAttempt }: Waiter): Dispatch | undefined {
+    for (const dispatch of this.#dispatches) {
+      const { acquirer, waiters } = dispatch;
+      // A single attempt needs a reply that is still to come.
+      if (isSingleAttempt && acquirer.status !== undefined) continue;
+      if (canJoinGroup(firstOf(waiters).request, waiters.size, request, this.context.handOff)) return dispatch;
+    }
+    return undefined;
+  }
+
+  #createDispatch(): Dispatch {
+    const waiters = new Set<Waiter>();
     const acquirer = new Acquirer(this.context, this.backend, this.key, {
-      nextRequest: () => waiter.request,
+      nextRequest: () => firstOf(waiters).request,
       onStatus: (status) => {
-        if (waiter.isSingleAttempt || isPermanent(status)) {
-          this.refuse(waiter);
-        } else if (status.kind === 'contended' && !isAdmitted) {
-          // Only now is it known that this caller has to wait.
-          isAdmitted = this.#blockedWaiters <= waiter.request.maxWaiters;
-          if (!isAdmitted) this.refuse(waiter, this.#queueFull(waiter));
+        if (firstOf(waiters).isSingleAttempt || isPermanent(status)) {
+          for (const waiter of [...waiters]) this.refuse(waiter);
+        } else if (status.kind === 'contended' && [...waiters].some(hasMaxWaiters)) {
+          this.#enforceMaxWaiters();
+          this.#advance();
         }
+        this.#refuseQueued();
       },
+      onInspected: () => this.#refuseQueued(),
       onEnded: (lease) => {
         if (lease === undefined) return;
+        this.#dispatches.delete(dispatch);
         this.#noteContention(acquirer);
-        this.#grant(waiter, lease);
+        let handOffs = 0;
+        for (const waiter of waiters) this.#grant(waiter, lease, handOffs++);
       },
     });
-    this.#remove(waiter);
-    this.#dispatched.set(waiter, acquirer);
-    void acquirer.run();
+    const dispatch = { acquirer, waiters };
+    this.#dispatches.add(dispatch);
+    return dispatch;
   }
 
   #grant(waiter: Waiter, lease: Lease, handOffs = 0): void {
@@ -206,6 +250,7 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
     waiter.grant(new Hold(this.context, { queue: this, caller, request, lease, handOffs }));
     if (waiter.isExclusive) this.#refuseQueued();
     this.#advance();
+    if (this.#waitsForPermit) this.#refuseQueued();
   }
 
   #retain(lease: Lease, duration: number): void {
@@ -230,19 +275,29 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
 
   /** Polls for the waiters that are next in line. */
   #pollNow(): void {
-    const [firstDispatched] = this.#dispatched.values();
-    firstDispatched?.pollNow();
+    const [firstDispatch] = this.#dispatches;
+    firstDispatch?.acquirer.pollNow();
     this.#acquirer?.pollNow();
   }
 
   /** Returns `false` if the wait had already ended. */
   #remove(waiter: Waiter): boolean {
+    if (waiter === this.#queue.head && this.#waitsForPermit && this.#isTaken(waiter)) {
+      this.#takenUntil = this.context.clock.now();
+    }
     if (this.#queue.remove(waiter)) {
       if (waiter.isSingleAttempt) this.#singleAttempts -= 1;
       return true;
     }
-    this.#stop(this.#dispatched.get(waiter));
-    return this.#dispatched.delete(waiter);
+    const dispatch = this.#dispatched.get(waiter);
+    if (dispatch === undefined) return false;
+    this.#dispatched.delete(waiter);
+    dispatch.waiters.delete(waiter);
+    if (dispatch.waiters.size === 0) {
+      this.#dispatches.delete(dispatch);
+      this.#stop(dispatch.acquirer);
+    }
+    return true;
   }
 
   #stop(acquirer: Acquirer | undefined): void {
@@ -257,7 +312,10 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
 
   /** Returns the running acquirer that a waiter depends on. */
   #acquirerOf(waiter: Waiter): Acquirer | undefined {
-    return this.#dispatched.get(waiter) ?? (this.#acquirer?.stopped ? undefined : this.#acquirer);
+    const dispatch = this.#dispatched.get(waiter);
+    if (dispatch !== undefined) return dispatch.acquirer;
+    if (!this.#waitsForPermit) return this.#acquirer?.stopped ? undefined : this.#acquirer;
+    return [...this.#dispatches].find(({ acquirer }) => acquirer.status !== undefined)?.acquirer;
   }
 
   /** Refuses the queued single attempts, or all queued waiters, when the head cannot get the key now. */
@@ -265,7 +323,7 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
     if (!all && this.#singleAttempts === 0) return;
     for (const waiter of [...this.#queue]) {
       const status = this.#acquirerOf(waiter)?.status;
-      const isBlocked = this.#exclusiveLease !== undefined || status !== undefined;
+      const isBlocked = this.#isTakenLocally(waiter) || status !== undefined;
       if (!isBlocked || !(all || waiter.isSingleAttempt)) continue;
       const refusal = this.#diagnose(waiter);
       if (this.#remove(waiter)) waiter.reject(refusal);
@@ -287,14 +345,24 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
   #placesInFront({ request }: Waiter): number {
     if (this.#exclusiveLease !== undefined) return 0;
     // Free permits are of no use behind an exclusive waiter.
-    const limit = this.#queue.length > 0 ? 1 : limitOf(request);
+    const limit = Math.min(limitOf(request), limitOf(this.#queue.head?.request ?? request));
     return Math.max(0, limit - this.#leases.size);
   }
 
-  /** The number of dispatched waiters that the store has turned away. Without a local holder, the first one does not count. */
-  get #blockedWaiters(): number {
-    const blocked = [...this.#dispatched.values()].filter(({ status }) => status?.kind === 'contended').length;
-    return this.#leases.size === 0 ? blocked - 1 : blocked;
+  /** Refuses surplus waiters once the store has shown that they have to wait. Without a local holder, the first one does not count. */
+  #enforceMaxWaiters(): void {
+    const blocked = [...this.#dispatched.keys()].filter(
+      (waiter) => this.#acquirerOf(waiter)?.status?.kind === 'contended',
+    );
+    let ahead = this.#leases.size === 0 ? -1 : 0;
+    for (const waiter of [...blocked, ...this.#queue]) {
+      if (ahead < waiter.request.maxWaiters) {
+        ahead += 1;
+      } else {
+        const refusal = this.#queueFull(waiter);
+        if (this.#remove(waiter)) waiter.reject(refusal);
+      }
+    }
   }
 
   #queueFull(waiter: Waiter): Refusal {
@@ -304,11 +372,19 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
   }
 
   #isTaken(waiter: Waiter): boolean {
-    return this.#exclusiveLease !== undefined || this.#acquirerOf(waiter)?.isContended === true;
+    return this.#isTakenLocally(waiter) || this.#acquirerOf(waiter)?.isContended === true;
+  }
+
+  #isTakenLocally(waiter: Waiter): boolean {
+    if (this.#exclusiveLease !== undefined) return true;
+    if (!this.#waitsForPermit || this.#dispatched.has(waiter)) return false;
+    if (this.#dispatches.size === 0) return true;
+    // The requests in flight are for earlier callers, so a single attempt need not wait for their replies.
+    return waiter.isSingleAttempt && this.#leases.size > 0 && this.#acquirerOf(waiter) === undefined;
   }
 
   #holderLabel(waiter: Waiter): string | undefined {
-    return this.#exclusiveLease === undefined ? this.#acquirerOf(waiter)?.holder?.label : this.context.label;
+    return this.#isTakenLocally(waiter) ? this.context.label : this.#acquirerOf(waiter)?.holder?.label;
   }
 
   /** Decides whether a wait ends because of contention or because of an outage. */
@@ -333,4 +409,13 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
 /** Whether retrying cannot help, as with a wrong password. */
 function isPermanent(status: QueueStatus): boolean {
   return status.kind === 'unreachable' && (status.cause as { retryable?: boolean } | null)?.retryable === false;
+}
+
+function hasMaxWaiters({ request }: Waiter): boolean {
+  return request.maxWaiters !== Infinity;
+}
+
+function firstOf(waiters: ReadonlySet<Waiter>): Waiter {
+  const [first] = waiters;
+  return first as Waiter;
 }

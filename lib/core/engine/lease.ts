@@ -21,14 +21,14 @@ export interface Renewal {
   readonly cause?: unknown;
 }
 
-/** The current user of a lease. */
+/** A user of a lease. */
 export interface LeaseListener {
   onLost(reason: string, cause?: unknown): void;
   onRenewal?(renewal: Renewal): void;
 }
 
 /**
- * One grant of the store, from acquisition to release. With hand-off it serves several holds in turn.
+ * One grant of the store, from acquisition to release. With hand-off it serves several holds in turn, and a group of readers together.
  *
  * Only this class changes a lease in the store. A renewal *sets* the expiry and can therefore shorten it, so three rules keep
  * {@link validUntil} at or below the store's expiry:
@@ -43,7 +43,8 @@ export class Lease implements Due {
   readonly grantedAt: number;
 
   #ended = false;
-  #listener: LeaseListener | undefined;
+  #loss: { readonly reason: string; readonly cause: unknown } | undefined;
+  #listeners: readonly LeaseListener[] = [];
   #ttl: number;
   #autoRenew = false;
   /** The time promised by `extend()` or `minHold`. */
@@ -80,8 +81,8 @@ export class Lease implements Due {
     });
   }
 
-  get listener(): LeaseListener | undefined {
-    return this.#listener;
+  get listeners(): readonly LeaseListener[] {
+    return this.#listeners;
   }
 
   /** `false` where the store keeps the lock alive with a session or a connection. */
@@ -110,12 +111,16 @@ export class Lease implements Due {
     return Math.max(Math.floor(due / window) * window, this.#lastRenewalEndedAt + this.#reliableTtl * RETRY_AFTER);
   }
 
-  /** Gives the lease to a holder, and watches its expiry from now on. */
+  /** Adds a holder, and watches the expiry from now on. Concurrent holders must have the same options. */
   assign(listener: LeaseListener, { ttl, renew }: { readonly ttl: number; readonly renew: boolean }): void {
-    this.#listener = listener;
+    this.#listeners = [...this.#listeners, listener];
     this.#ttl = ttl;
     this.#autoRenew = renew;
     this.schedule();
+  }
+
+  unassign(listener: LeaseListener): void {
+    this.#listeners = this.#listeners.filter((other) => other !== listener);
   }
 
   /** Registers the next renewal or the expiry with the watchdog. */
@@ -126,6 +131,8 @@ export class Lease implements Due {
   /** Returns whether the lease is valid, and reports it as lost if it has expired. */
   check(now = this.context.clock.now()): boolean {
     if (now >= this.validUntil) this.lose('its lease ran out before it could be renewed');
+    // The abort listener of one reader can ask before the others have been notified.
+    this.#notifyOfLoss();
     return !this.#ended;
   }
 
@@ -157,11 +164,12 @@ export class Lease implements Due {
     void renewal.then(() => pending.done());
   }
 
-  /** Ends the lease and notifies its listener. The store may still have it: see {@link abandon}. */
+  /** Ends the lease and notifies its listeners. The store may still have it: see {@link abandon}. */
   lose(reason: string, cause?: unknown): void {
     if (this.#ended) return;
     this.forget();
-    this.#listener?.onLost(reason, cause);
+    this.#loss = { reason, cause };
+    this.#notifyOfLoss();
   }
 
   /**
@@ -206,6 +214,14 @@ export class Lease implements Due {
     return Math.min(this.#ttl, this.#shortestUnconfirmedTtl);
   }
 
+  #notifyOfLoss(): void {
+    if (this.#loss === undefined) return;
+    for (let [listener] = this.#listeners; listener !== undefined; [listener] = this.#listeners) {
+      this.unassign(listener);
+      listener.onLost(this.#loss.reason, this.#loss.cause);
+    }
+  }
+
   async #renewInTurn(getTtl: () => number): Promise<Renewal> {
     while (this.#renewal !== undefined) await this.#renewal;
     if (!this.check()) return { outcome: 'lost' };
@@ -241,7 +257,7 @@ export class Lease implements Due {
     else this.#shortestUnconfirmedTtl = shortestTtl;
     this.#lastRenewalEndedAt = this.context.clock.now();
     this.schedule();
-    this.#listener?.onRenewal?.(renewal);
+    for (const listener of this.#listeners) listener.onRenewal?.(renewal);
   }
 }
 

@@ -309,7 +309,7 @@ export class LockEngine implements LockTelemetrySource {
   #admit({ backend, options, signal }: LockCall, keys: readonly string[]): Promise<() => void> | undefined {
     const admission = this.#admissions.get(backend);
     if (admission === undefined) return undefined;
-    const needed = keys.filter((key) => this.chain.holdOf(backend, key) === undefined);
+    const needed = keys.filter((key) => this.chain.holdsOf(backend, key).length === 0);
     // A call that queues behind its own ancestor must time out on that key, not on the ancestor's connections.
     const waitsForAncestor = !options.reentrant && needed.length < keys.length;
     if (needed.length < 2 || waitsForAncestor) return undefined;
@@ -319,7 +319,7 @@ export class LockEngine implements LockTelemetrySource {
 
   /** Enters the call chain's own hold of the key, if there is one and the call is reentrant. */
   #reenter({ backend, options }: LockCall, key: string): Hold | undefined {
-    const hold = options.reentrant ? this.chain.holdOf(backend, key) : undefined;
+    const hold = options.reentrant ? this.chain.holdsOf(backend, key)[0] : undefined;
     if (hold === undefined) return undefined;
     // A new lock would give the ancestor's stale data a token that passes the fence.
     hold.throwIfLost();
@@ -331,8 +331,8 @@ export class LockEngine implements LockTelemetrySource {
   #enqueue(backend: Backend, request: LockRequest, caller: Caller): Promise<Hold> {
     const { key } = request;
     this.#refuseDuringShutdown(key);
-    const ancestor = this.chain.holdOf(backend, key);
-    const waiter = new Waiter(this.#context, { backend, caller, request, ancestor, isNested: this.isNested });
+    const ancestors = this.chain.holdsOf(backend, key);
+    const waiter = new Waiter(this.#context, { backend, caller, request, ancestors, isNested: this.isNested });
     const queues = this.#queuesOf(backend);
     queues.get(key)?.checkExpiry();
     (queues.get(key) ?? this.#createQueue(backend, key)).enqueue(waiter);

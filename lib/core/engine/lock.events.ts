@@ -24,7 +24,7 @@ export interface LockEvents {
   released: LockEventAbout & { readonly held: number };
   /** `atRelease`: found at the release, after the event `released`. */
   lost: LockEventAbout & { readonly held: number; readonly error: Error; readonly atRelease: boolean };
-  /** A lease is passed on within the process: after the holder's `released`, before the `acquired` of the next, whose template this is. */
+  /** A further caller of the process gets a lease without a request of its own. Emitted before that caller's `acquired`, with its template. */
   handedOff: LockEventAbout & { readonly handOffs: number };
   /** A lease was renewed, by the watchdog or by `extend()`. `remaining`: what it has now. */
   renewed: LockEventAbout & { readonly remaining: number };

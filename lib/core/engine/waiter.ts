@@ -41,8 +41,8 @@ export interface WaiterOptions {
   readonly request: LockRequest;
   /** Whether the caller runs under any lock. Such a caller may continue during a shutdown. */
   readonly isNested: boolean;
-  /** The hold of the same key in the caller's own async call chain. */
-  readonly ancestor: Hold | undefined;
+  /** The holds of the same key in the caller's own async call chain, innermost first. */
+  readonly ancestors: readonly Hold[];
 }
 
 /** One caller's wait for one key. */
@@ -57,7 +57,7 @@ export class Waiter implements Queued<Waiter> {
   readonly promise: Promise<Hold>;
 
   readonly #backend: Backend;
-  readonly #ancestor: Hold | undefined;
+  readonly #ancestors: readonly Hold[];
   readonly #trace: WaitTrace | undefined;
   #resolve!: (hold: Hold) => void;
   #reject!: (reason: unknown) => void;
@@ -67,13 +67,13 @@ export class Waiter implements Queued<Waiter> {
 
   constructor(
     private readonly context: EngineContext,
-    { backend, caller, request, isNested, ancestor }: WaiterOptions,
+    { backend, caller, request, isNested, ancestors }: WaiterOptions,
   ) {
     this.caller = caller;
     this.request = request;
     this.isNested = isNested;
     this.#backend = backend;
-    this.#ancestor = ancestor;
+    this.#ancestors = ancestors;
     this.enqueuedAt = context.clock.now();
     this.#trace = context.tracer?.wait({ store: backend.name, template: request.template });
     this.promise = new Promise((resolve, reject) => {
@@ -100,7 +100,7 @@ export class Waiter implements Queued<Waiter> {
   start(queue: WaiterQueue): void {
     const { wait, signal } = this.request;
     if (wait > 0 && wait !== Infinity) this.#startTimeout(queue);
-    if (this.#ancestor !== undefined && wait > NESTED_WAIT_WARNING_MS) {
+    if (this.#ancestors.length > 0 && wait > NESTED_WAIT_WARNING_MS) {
       this.#warningTimer = this.context.clock.after(NESTED_WAIT_WARNING_MS, () => this.#warnOfNesting());
     }
     if (signal !== undefined) {
@@ -130,6 +130,10 @@ export class Waiter implements Queued<Waiter> {
     return this.caller.since + this.request.wait;
   }
 
+  get #holdingAncestor(): Hold | undefined {
+    return this.#ancestors.find(({ held }) => held);
+  }
+
   get #about() {
     return about(this.#backend, this.request);
   }
@@ -156,7 +160,7 @@ export class Waiter implements Queued<Waiter> {
   }
 
   #warnOfNesting(): void {
-    if (this.#ancestor?.held) this.caller.emit('nestedWait', () => ({ ...this.#about, waited: this.caller.waited }));
+    if (this.#holdingAncestor) this.caller.emit('nestedWait', () => ({ ...this.#about, waited: this.caller.waited }));
   }
 
   /** Emits the event for a refusal, and returns its error. */
@@ -167,9 +171,8 @@ export class Waiter implements Queued<Waiter> {
       case 'cancelled':
         return refusal.reason;
       case 'contended': {
-        if (this.#ancestor?.held) {
-          return new LockReentrancyError(key, limitOf(this.#ancestor.request) > limitOf(this.request));
-        }
+        const ancestor = this.#holdingAncestor;
+        if (ancestor) return new LockReentrancyError(key, limitOf(ancestor.request) > limitOf(this.request));
         const { holder, maxWaiters } = refusal;
         this.caller.emit('contended', () => ({ ...this.#about, waited, holder }));
         return new LockContendedError({ key: refusal.key ?? key, holder, waited, maxWaiters });

@@ -118,6 +118,15 @@ const MODES: Profile = {
   stepWeights: { work: 10, extend: 0, call: 1 },
 };
 
+/** Readers or permit holders whose options are similar enough to use one lease, and a few writers. */
+const sharing = (limit: number): Profile => ({
+  keys: fc.constantFrom(['a'], ['a'], ['a'], ['a'], ['a', 'b']),
+  options: fc
+    .tuple(fc.constantFrom(limit, limit, limit, limit, 1), optionSets(1))
+    .map(([limit, options]) => ({ limit, ...options })),
+  stepWeights: { work: 10, extend: 1, call: 2 },
+});
+
 function steps(profile: Profile, depth: number): fc.Arbitrary<Step> {
   const { stepWeights } = profile;
   const awaited = fc.constantFrom(true, false);
@@ -169,4 +178,6 @@ export const plans = fc.oneof(
   { arbitrary: plansOf(LEASES), weight: 3 },
   { arbitrary: plansOf(NESTING), weight: 2 },
   { arbitrary: plansOf(MODES), weight: 1 },
+  { arbitrary: plansOf(sharing(Infinity)), weight: 2 },
+  { arbitrary: plansOf(sharing(2)), weight: 2 },
 );

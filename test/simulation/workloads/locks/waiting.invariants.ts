@@ -5,6 +5,7 @@ import {
   ancestorsWith,
   exceedLimit,
   isExclusive,
+  isShared,
   mayReenter,
   pairs,
   queuesOnArrival,
@@ -135,7 +136,13 @@ export const UNDISTURBED_INVARIANTS: Record<string, Invariant<Records>> = {
   },
 
   *'a key stays taken for minHold'({ holders }) {
-    for (const [{ call, startedAt, lostAt, validUntil, releasedAt }, later] of pairs(holders)) {
+    for (const [earlier, later] of pairs(holders)) {
+      const { call, startedAt, lostAt, validUntil, releasedAt } = earlier;
+      // A reentrant call can lose the lock after its ancestor has ended.
+      const reentries = holders.filter(
+        (other) => other.call.options.reentrant && other.call.ancestors.includes(earlier),
+      );
+      if (reentries.some((reentry) => reentry.lostAt !== Infinity)) continue;
       if (lostAt !== Infinity || validUntil <= releasedAt || mayReenter(call) || mayReenter(later.call)) continue;
       const conflicts = shareKey(call, later.call) && exceedLimit([call, later.call]);
       if (conflicts && later.startedAt < startedAt + call.options.minHold) {
@@ -202,11 +209,13 @@ function demandOf({ calledAt, waitEndedAt, holder, options }: Call): Period {
   return { from: calledAt, to: holder ? Math.max(holder.releasedAt, holder.startedAt + options.minHold) : waitEndedAt };
 }
 
-/** A process keeps its place in the store's queue when an exclusive waiter gives up and another is behind it. */
+/** A process keeps its place in the store's queue when an exclusive waiter or a reader gives up, and another of its kind is behind it. */
 function mayInheritPlace({ calls }: Records, call: Call): boolean {
   const wait = { from: call.calledAt, to: call.waitEndedAt };
-  const gaveUp = calls.filter((other) => areLocalRivals(other, call) && isExclusive(other) && !other.holder);
-  return isExclusive(call) && gaveUp.some((other) => overlap(demandOf(other), wait));
+  const gaveUp = calls.filter(
+    (other) => areLocalRivals(other, call) && other.options.limit === call.options.limit && !other.holder,
+  );
+  return (isExclusive(call) || isShared(call)) && gaveUp.some((other) => overlap(demandOf(other), wait));
 }
 
 function mayHold(call: Call, period: Period): boolean {

@@ -1,0 +1,114 @@
+import { beforeEach, describe, expect, it } from '@jest/globals';
+import {
+  LockErrorCode,
+  type AcquireOptions,
+  type Lock,
+  type LockOptions,
+  type LockService,
+} from '../../../lib/index.js';
+import { VirtualFleet } from '../../support/fakes/virtual-fleet.js';
+
+const ROUND_TRIP = 20;
+
+let fleet: VirtualFleet;
+let locks: LockService;
+let requests: { sent: number; inFlight: number; mostInFlight: number };
+
+beforeEach(() => {
+  fleet = new VirtualFleet();
+  requests = { sent: 0, inFlight: 0, mostInFlight: 0 };
+  const remote = fleet.remoteStore({ acquireDelay: ROUND_TRIP });
+  locks = fleet.start({
+    ...remote,
+    acquire(request) {
+      requests.sent += 1;
+      requests.mostInFlight = Math.max(requests.mostInFlight, (requests.inFlight += 1));
+      return remote.acquire(request).finally(() => (requests.inFlight -= 1));
+    },
+  });
+});
+
+/** Starts `count` calls that each hold the key for `ms`, and return their token. */
+function call(count: number, options: LockOptions, ms = 10) {
+  const hold = (lock: Lock) => fleet.sleep(ms).then(() => lock.fencingToken);
+  return Array.from({ length: count }, () => fleet.track(locks.withLock('key', options, hold)));
+}
+
+describe('readers of one process', () => {
+  const shared = { mode: 'shared' } as const;
+
+  async function acquireTogether(...options: readonly AcquireOptions[]): Promise<Lock[]> {
+    const readers = Promise.all(options.map((each) => locks.acquire('key', { ...shared, ...each })));
+    await fleet.clock.advance(ROUND_TRIP);
+    return readers;
+  }
+
+  it('wait behind a writer with one request, start together, and get different tokens', async () => {
+    await fleet.occupy('key', 100);
+    const readers = call(100, shared);
+    await fleet.clock.advance(200);
+    expect(requests.sent).toBe(1);
+    expect(new Set(readers.map(({ settledAt }) => settledAt))).toEqual(new Set([100 + ROUND_TRIP + 10]));
+    expect(new Set(readers.map(({ value }) => value)).size).toBe(100);
+  });
+
+  it('do not starve a writer in another process', async () => {
+    call(1, shared, 100);
+    await fleet.clock.advance(ROUND_TRIP);
+    const writer = fleet.track(fleet.start().withLock('key', () => 'written'));
+    for (let tick = 0; tick < 30; tick += 1) {
+      await fleet.clock.advance(10);
+      call(1, shared, 100);
+    }
+    expect(writer).toEqual({ value: 'written', settledAt: ROUND_TRIP + 100 });
+  });
+
+  it('keep the key until the last of them releases it', async () => {
+    const [first, second] = await acquireTogether({}, {});
+    expect(await first!.release()).toBe(true);
+    await fleet.clock.advance(60_000);
+    expect(second!.held).toBe(true);
+    expect(await fleet.start().tryAcquire('key')).toBeNull();
+    await second!.release();
+    expect(await locks.inspect('key')).toBeUndefined();
+  });
+
+  it('are not affected when one of them reaches maxHold', async () => {
+    const [limited, other] = await acquireTogether({ maxHold: 100 }, {});
+    await fleet.clock.advance(100);
+    expect(await limited!.release()).toBe(false);
+    expect(other!.held).toBe(true);
+    expect(await fleet.start().tryAcquire('key')).toBeNull();
+  });
+
+  it('all count as lost as soon as the first is notified', async () => {
+    const [first, second] = await acquireTogether({}, {});
+    let wasHeld: boolean | undefined;
+    first!.signal.addEventListener('abort', () => (wasHeld = second!.held));
+    await locks.forceRelease('key');
+    expect(wasHeld).toBe(false);
+    expect(second!.signal.aborted).toBe(true);
+  });
+
+  it('get leases of their own if their lease options differ', async () => {
+    await acquireTogether({}, { ttl: 5_000 }, { renew: false }, { minHold: 100 });
+    expect((await locks.inspect('key'))?.holders).toHaveLength(4);
+  });
+});
+
+describe('permit waiters of one process', () => {
+  it('send no more requests at once than there are permits, and hand permits off', async () => {
+    const calls = call(200, { permits: 5 });
+    await fleet.clock.advance(1_000);
+    expect(calls.filter(({ value }) => value !== undefined)).toHaveLength(200);
+    expect(requests.mostInFlight).toBe(5);
+    expect(requests.sent).toBeLessThan(100);
+  });
+
+  it('report their own backlog as contention', async () => {
+    const calls = Array.from({ length: 50 }, (_, index) => call(4, { permits: 2, wait: 100 + index })).flat();
+    await fleet.clock.advance(200);
+    const codes = calls.flatMap(({ error }) => (error as { code?: string } | undefined)?.code ?? []);
+    expect(new Set(codes)).toEqual(new Set([LockErrorCode.Contended]));
+  });
+});
