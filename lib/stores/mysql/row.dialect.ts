@@ -9,8 +9,8 @@ import { SessionModes } from './session-modes.js';
 
 /** How MySQL and MariaDB, in this order, say that NOWAIT would have to wait. */
 const BUSY = new Set([3572, 1205]);
-// Whole seconds, and more than anybody waits.
-const FOR_EVER = 1_073_741_824;
+// The longest `innodb_lock_wait_timeout` that both servers take as a limit, in seconds.
+const MAX_WAIT = 99_999_999;
 // What may wait is over within milliseconds. MySQL knows nothing shorter.
 const SHORT = 1;
 const SWEEP_LIMIT = 100;
@@ -47,8 +47,13 @@ export class MysqlRowDialect extends SessionModes implements SessionDialect {
     return undefined;
   }
 
+  /**
+   * Waits for one `keepAlive` at a time. The server counts the statement as a running write: `SET GLOBAL read_only` and
+   * `FLUSH TABLES WITH READ LOCK` wait for it, and every other write of the server waits for them.
+   */
   async lock(ask: AskSession, claim: SessionClaim): Promise<bigint | undefined> {
-    await ask(`SET SESSION innodb_lock_wait_timeout = ${FOR_EVER}`);
+    const seconds = Math.min(Math.ceil(this.settings.keepAlive / 1_000), MAX_WAIT);
+    await ask(`SET SESSION innodb_lock_wait_timeout = ${seconds}`);
     const outcome = await this.#select(ask, claim.key, '', Infinity);
     await ask(`SET SESSION innodb_lock_wait_timeout = ${SHORT}`);
     if (outcome === 'locked') return this.holds.write(ask, claim);

@@ -27,7 +27,7 @@ export abstract class SessionModes {
 
   constructor(
     readonly setup: MysqlSetup,
-    private readonly settings: MysqlSettings,
+    protected readonly settings: MysqlSettings,
   ) {}
 
   /** Makes a session ready to lock. */

@@ -134,17 +134,17 @@ describe.each(USERS)('after a switchover, as %s', (user) => {
   });
 });
 
-describe('mode named, while a holder stays on the old primary', () => {
+describe.each(SESSION_MODES)('mode %s, while a holder stays on the old primary', (mode) => {
   let key: string;
 
   async function holdForEver(): Promise<void> {
     key = newKey();
-    await take(await open({ mode: 'named', keepAlive: HOUR }), key);
+    await take(await open({ mode, keepAlive: HOUR }), key);
   }
 
   it('does not report the key as contended', async () => {
     await holdForEver();
-    const store = await open({ mode: 'named', keepAlive: HOUR });
+    const store = await open({ mode, keepAlive: HOUR });
     await take(store, newKey());
     await servers.switchover();
 
@@ -153,12 +153,34 @@ describe('mode named, while a holder stays on the old primary', () => {
 
   it('moves a queued waiter to the new primary', async () => {
     await holdForEver();
-    const waiter = new EngineProcess(await open({ mode: 'named', keepAlive: 200 }), 1);
+    const waiter = new EngineProcess(await open({ mode, keepAlive: 200 }), 1);
     cleanups.push(() => waiter.engine.close(0));
     const acquired = waiter.acquire(key);
     await untilBlocked(await connectToPrimary());
     await servers.switchover();
 
+    await expect(acquired).resolves.toBeDefined();
+  });
+});
+
+describe.each(SESSION_MODES)('a waiter in mode %s', (mode) => {
+  // Both statements wait for running writes, and block all other writes of the server meanwhile.
+  it.each([
+    ['SET GLOBAL read_only = ON', 'SET GLOBAL read_only = OFF'],
+    ['FLUSH TABLES WITH READ LOCK', 'UNLOCK TABLES'],
+  ])('does not block %s until its turn comes', async (freeze, thaw) => {
+    const hold = await take(await open({ mode, keepAlive: HOUR }), newKey());
+    const waiter = new EngineProcess(await open({ mode, keepAlive: 200 }), 1);
+    cleanups.push(() => waiter.engine.close(0));
+    const acquired = waiter.acquire(hold.key);
+    acquired.catch(() => undefined);
+    const admin = await connectToPrimary();
+    await untilBlocked(admin);
+
+    await admin.query('SET SESSION lock_wait_timeout = 20');
+    await admin.query(freeze);
+    await admin.query(thaw);
+    await hold.release();
     await expect(acquired).resolves.toBeDefined();
   });
 });
