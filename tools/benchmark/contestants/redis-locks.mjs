@@ -1,6 +1,6 @@
 /** All locks on one Redis server, ours first. */
 export const REDIS_LOCKS = [
-  'ours',
+  'ours (redis)',
   'redis-semaphore',
   'redlock 4',
   'redlock 5 beta',
@@ -9,5 +9,4 @@ export const REDIS_LOCKS = [
   '@redis-kit/lock',
   'murlock',
   '@verrou/core',
-  'effect-distributed-lock',
 ];

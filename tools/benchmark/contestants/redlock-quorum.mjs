@@ -1,10 +1,8 @@
 import { Redis } from 'ioredis';
 import { randomBytes } from 'node:crypto';
 import { redlockStore } from 'nestjs-distributed-lock/redlock';
-import Redlock from 'redlock';
 import { oursOn } from '../support/locks-app.mjs';
-
-const COMPARE_AND_DELETE = "return redis.call('get', KEYS[1]) == ARGV[1] and redis.call('del', KEYS[1]) or 0";
+import { COMPARE_AND_DELETE } from './bare-redis.mjs';
 
 /** `redlock:host:port,host:port` */
 const hostsOf = ({ redlockUrl }) => redlockUrl.slice('redlock:'.length).split(',');
@@ -33,20 +31,4 @@ export async function bareQuorum(context) {
 export async function oursRedlock(context) {
   const urls = hostsOf(context).map((host) => `redis://${host}`);
   return oursOn(redlockStore({ urls, prefix: 'bench' }));
-}
-
-export async function redlockOfThree(context) {
-  const clients = clientsOf(context);
-  const locks = new Redlock(clients, { retryCount: -1, retryDelay: 10, retryJitter: 5 });
-  return {
-    async withLock(key, body) {
-      const lock = await locks.lock(`redlock:${key}`, 30_000);
-      try {
-        return await body();
-      } finally {
-        await lock.unlock();
-      }
-    },
-    close: () => quitAll(clients),
-  };
 }

@@ -12,10 +12,12 @@ export const THEMES = {
   dark: { text: '#e6edf3', ours: '#56b4e9', others: '#7d8590', base: '#ffffff00' },
 };
 
+const kindOf = (name) => (name.startsWith('ours') ? 'ours' : name.startsWith('bare') ? 'base' : 'others');
+
 /**
  * Bars beside one another, each with its value.
  *
- * @param bars `{ name, value, label, kind: 'ours' | 'others' | 'base' }`
+ * @param bars `{ name, value, label }`
  * @returns an SVG
  */
 export function barChart({ title, bars }, theme) {
@@ -39,10 +41,14 @@ export function barChart({ title, bars }, theme) {
       {
         type: 'bar',
         barWidth: BAR * 0.6,
-        data: bars.map(({ value, label, kind }) => ({
+        data: bars.map(({ name, value, label }) => ({
           value,
           label: { formatter: label },
-          itemStyle: { color: colours[kind], borderColor: colours.others, borderWidth: kind === 'base' ? 1.5 : 0 },
+          itemStyle: {
+            color: colours[kindOf(name)],
+            borderColor: colours.others,
+            borderWidth: kindOf(name) === 'base' ? 1.5 : 0,
+          },
         })),
         label: { show: true, position: 'right', color: colours.text, fontSize: 12 },
       },

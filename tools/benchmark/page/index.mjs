@@ -1,33 +1,43 @@
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { format } from 'prettier';
 import { barChart, THEMES } from './chart.mjs';
-import { sections } from './sections.mjs';
+import { DEFAULT_SUITES, loadSuite } from '../suites/index.mjs';
 
 /**
- * Writes the figures of a run into `performance.md`, between the marks of each section, and draws the charts beside it. What the run
- * did not measure stays as it is.
+ * Replaces every figure and chart of `performance.md`. Each suite has a section between markers with its name.
  *
- * @param run what `--json` has written
+ * @param run the results, as `--json` writes them
  * @param docs the folder of the page
+ * @throws if the run is quick or incomplete, or has problems
  */
-export async function performancePage(run, docs) {
+export async function writePage(run, docs) {
+  if (run.quick || run.problems.length > 0 || DEFAULT_SUITES.some((name) => run.results[name] === undefined))
+    throw new Error('The page needs a complete run without --quick and without problems. It was not changed.');
   const page = join(docs, 'performance.md');
   const folder = join(docs, 'performance');
-  mkdirSync(folder, { recursive: true });
-  let text = readFileSync(page, 'utf8');
-  for (const [name, { of, show }] of Object.entries(sections)) {
-    if (of.some((benchmark) => run.results[benchmark] === undefined)) continue;
-    const { charts = {}, table } = show(run);
-    const pictures = Object.entries(charts).map(([file, chart]) => {
+  writeFileSync(join(folder, 'run.json'), await format(JSON.stringify(run), { parser: 'json', printWidth: 120 }));
+
+  const warning = run.busy ? '\n\n**The machine was busy during this run.**' : '';
+  let text = between(readFileSync(page, 'utf8'), 'machine', Object.values(run.machine).join(' · ') + warning);
+  for (const name of DEFAULT_SUITES) {
+    const { print, chart } = await loadSuite(name);
+    const parts = [print(run.results[name], markdownTable)];
+    if (chart) {
+      const data = chart(run.results[name]);
       for (const theme of Object.keys(THEMES))
-        writeFileSync(join(folder, `${file}.${theme}.svg`), barChart(chart, theme));
-      return picture(file, chart);
-    });
-    text = between(text, name, [...pictures, table].join('\n\n'));
+        writeFileSync(join(folder, `${name}.${theme}.svg`), barChart(data, theme));
+      parts.unshift(picture(name, data));
+    }
+    text = between(text, name, parts.join('\n\n'));
   }
   writeFileSync(page, text);
-  writeFileSync(join(folder, 'run.json'), await format(JSON.stringify(run), { parser: 'json', printWidth: 120 }));
+}
+
+/** Aligns the first column to the left and the others to the right. */
+function markdownTable(head, rows) {
+  const line = (cells) => `| ${cells.join(' | ')} |`;
+  return [line(head), line(head.map((_, column) => (column === 0 ? '---' : '--:'))), ...rows.map(line)].join('\n');
 }
 
 const picture = (file, { title, bars }) => `<picture>

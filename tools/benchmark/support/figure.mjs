@@ -1,10 +1,6 @@
 import { median, quantile } from './statistics.mjs';
 
-/**
- * What is measured several times: its median, and the middle half of all rounds.
- *
- * @param unit less is better, unless it ends in `/s`
- */
+/** Summarizes repeated measurements by their median and quartiles. */
 export const figure = (values, unit) => ({
   median: median(values),
   low: quantile(values, 0.25),

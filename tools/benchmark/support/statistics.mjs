@@ -7,10 +7,3 @@ export function quantile(values, share) {
 export const median = (values) => quantile(values, 0.5);
 
 export const sum = (values) => values.reduce((total, value) => total + value, 0);
-
-export const mean = (values) => sum(values) / values.length;
-
-/** Jain's fairness index: 1 when all are equal, 1/n when one has everything. */
-export function jain(values) {
-  return sum(values) ** 2 / (values.length * sum(values.map((value) => value * value)));
-}

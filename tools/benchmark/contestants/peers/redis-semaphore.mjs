@@ -1,17 +1,18 @@
 import { Redis } from 'ioredis';
-import { Mutex } from 'redis-semaphore';
+import { Mutex, Semaphore } from 'redis-semaphore';
 import { POLL, TTL } from './settings.mjs';
 
 export default async function ({ redisUrl }) {
   const client = new Redis(redisUrl);
   return {
-    async withLock(key, body) {
-      const mutex = new Mutex(client, key, { lockTimeout: TTL, acquireTimeout: 3_600_000, retryInterval: POLL });
-      await mutex.acquire();
+    async withLock(key, body, { permits } = {}) {
+      const options = { lockTimeout: TTL, acquireTimeout: 3_600_000, retryInterval: POLL };
+      const lock = permits ? new Semaphore(client, key, permits, options) : new Mutex(client, key, options);
+      await lock.acquire();
       try {
         return await body();
       } finally {
-        await mutex.release();
+        await lock.release();
       }
     },
     close: () => client.quit(),

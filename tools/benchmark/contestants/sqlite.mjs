@@ -1,5 +1,7 @@
 import Database from 'better-sqlite3';
 import { randomBytes } from 'node:crypto';
+import { sqliteStore } from 'nestjs-distributed-lock/sqlite';
+import { oursOn } from '../support/locks-app.mjs';
 
 /** The least that a lock in SQLite can do: one row in, one row out. It cannot wait, nor does it expire. */
 export async function bareSqlite({ sqliteFile }) {
@@ -22,3 +24,5 @@ export async function bareSqlite({ sqliteFile }) {
     close: async () => database.close(),
   };
 }
+
+export const oursSqlite = ({ sqliteFile }) => oursOn(sqliteStore({ filename: sqliteFile }));
