@@ -19,7 +19,7 @@ export function mysqlStore(options: MysqlStoreOptions): LockStore {
   const setup = new MysqlSetup(settings, driver);
   switch (settings.mode) {
     case 'table': {
-      const timing = { ...settings, fastPollInterval: settings.pollInterval };
+      const timing = { ...settings, fastPollInterval: settings.pollInterval, connections: settings.maxConnections };
       return serverTableStore(new LeaseDialect(setup, driver), driver, timing);
     }
     case 'row':

@@ -39,6 +39,14 @@ export function isLockNotAvailable(error: unknown): boolean {
   return sqlState(error) === '55P03';
 }
 
+/**
+ * The statement was rolled back, possibly because of a single row: a bad value (classes 22 and 54), a constraint (23), a trigger (P0), or
+ * another transaction (a conflict, a lock timeout, a statement timeout).
+ */
+export function isRowError(error: unknown): boolean {
+  return /^(22|23|54|P0|40001|40P01|55P03|57014)/.test(sqlState(isLockError(error) ? error.cause : error) ?? '');
+}
+
 export function isReadOnly(error: unknown): boolean {
   return sqlState(error) === '25006';
 }

@@ -33,7 +33,9 @@ export function storeOf(settings: PostgresSettings): LockStore {
   const sessions = new PgSessions(settings.source, settings.address);
   if (settings.mode === 'table') {
     const push = settings.listens ? new PgListener(sessions, settings) : undefined;
-    return serverTableStore(new PostgresTableDialect(settings), sessions, { ...settings, fastPollInterval: 20 }, push);
+    // `maxConnections` leaves one connection of the pool spare, which this mode can use.
+    const timing = { ...settings, fastPollInterval: 20, connections: settings.maxConnections + 1 };
+    return serverTableStore(new PostgresTableDialect(settings), sessions, timing, push);
   }
   const Dialect = settings.mode === 'row' ? PostgresRowDialect : AdvisoryDialect;
   return new SessionStore(new Dialect(settings), sessions, settings);

@@ -1,10 +1,10 @@
-import { readBigint, readBoolean, readText } from '../sql/read-value.js';
+import { readBigint, readBoolean, readText, unlessNull } from '../sql/read-value.js';
 import type { RunSql, SqlResult } from '../sql/sql.connection.js';
 import { statement, type Statement } from '../sql/statement.js';
 import type { LockTables } from '../sql/table-names.js';
 import type { Renewals } from '../sql/table/lock.table.js';
-import type { HashedLease, TableDialect, TableStatements } from '../sql/table/table.dialect.js';
-import { isConflict, isMissingTable, toLockError } from './postgres.errors.js';
+import type { HashedLease, TableBatches, TableDialect, TableStatements } from '../sql/table/table.dialect.js';
+import { isConflict, isMissingTable, isRowError, toLockError } from './postgres.errors.js';
 import type { PostgresSettings } from './postgres.options.js';
 import { PostgresSetup } from './postgres.setup.js';
 import { drawToken } from './postgres.tokens.js';
@@ -17,6 +17,24 @@ export class PostgresTableDialect implements TableDialect {
   readonly isConflict = isConflict;
   readonly isMissingTable = isMissingTable;
   readonly toLockError = toLockError;
+  readonly batches: TableBatches = {
+    claim: async (run, claims) => {
+      const columns = columnsOf(claims, ['id', 'key', 'owner', 'label', 'ttl']);
+      const won = rowsById(await run(this.statements.claimBatch, columns));
+      return claims.map(({ id }) => {
+        const row = won.get(id.toString('hex'));
+        return row && readBigint(row['fence'], 'fence');
+      });
+    },
+    release: async (run, owners) => {
+      const found = rowsById(await run(this.statements.releaseBatch, columnsOf(owners, ['id', 'owner'])));
+      return owners.map(({ id }) => {
+        const row = found.get(id.toString('hex'));
+        return row === undefined ? false : unlessNull(row['live'], 'live', readBoolean);
+      });
+    },
+    isKeyError: isRowError,
+  };
   #statements: PostgresStatements | undefined;
 
   constructor(private readonly settings: PostgresSettings) {
@@ -38,8 +56,7 @@ export class PostgresTableDialect implements TableDialect {
   }
 
   async renew(run: RunSql, leases: readonly HashedLease[]): Promise<Renewals> {
-    const columns = [leases.map(({ id }) => id), leases.map(({ owner }) => owner), leases.map(({ ttl }) => ttl)];
-    const { rows } = await run(this.statements.renewal, columns);
+    const { rows } = await run(this.statements.renewal, columnsOf(leases, ['id', 'owner', 'ttl']));
     return new Map(
       rows.map((row) => [
         readText(row['owner'], 'owner'),
@@ -49,6 +66,18 @@ export class PostgresTableDialect implements TableDialect {
   }
 }
 
+/** Returns one array per field, as `unnest()` takes them. */
+function columnsOf<T>(items: readonly T[], fields: readonly (keyof T)[]): unknown[][] {
+  return fields.map((field) => items.map((item) => item[field]));
+}
+
+function rowsById({ rows }: SqlResult): Map<string, SqlResult['rows'][number]> {
+  return new Map(rows.map((row) => [readText(row['id'], 'id'), row]));
+}
+
+/** How long a batch of claims waits for one row. It covers the commit of another process's claim. */
+const BATCH_LOCK_TIMEOUT = '20ms';
+
 // Not now(), which is the same throughout a transaction. https://www.postgresql.org/docs/current/functions-datetime.html
 const NOW = 'clock_timestamp()';
 const MS_NOW = '(EXTRACT(EPOCH FROM clock.now) * 1000)::float8::text';
@@ -56,6 +85,9 @@ const LAST = '9223372036854775807';
 
 const sql = (text: string): Statement => statement('dollar', text);
 const ms = (interval: string): string => `(EXTRACT(EPOCH FROM (${interval})) * 1000)::float8::text`;
+/** Turns array parameters into rows. The subqueries hide their length, so that the server keeps one plan instead of planning each batch. */
+const unnest = (...types: string[]): string =>
+  `unnest(${types.map((type, index) => `(SELECT $${index + 1}::${type}[])`).join(', ')})`;
 
 interface PostgresStatements extends TableStatements {
   /** The tables that they are about. */
@@ -65,6 +97,15 @@ interface PostgresStatements extends TableStatements {
    * another transaction has locked, because waiting for one key would cost all others their renewal.
    */
   readonly renewal: string;
+  /**
+   * Claims many keys: arrays of hashes, keys, owners, labels and lease times in ms. Returns `id` (hex) and `fence` for each claim that has won.
+   *
+   * This is the only batch that waits for rows, because an insert cannot skip an uncommitted one. It takes them in the order of their ids, so
+   * batches cannot deadlock, and it fails after {@link BATCH_LOCK_TIMEOUT}.
+   */
+  readonly claimBatch: string;
+  /** Releases many keys: arrays of hashes and owners. Returns `id` (hex) and `live` for each row; `live` is NULL if it is locked and was skipped. */
+  readonly releaseBatch: string;
 }
 
 /** @param channel where the owner of the first ticket is announced when its turn has come */
@@ -72,28 +113,32 @@ function tableStatements(names: LockTables, channel: string): PostgresStatements
   const { lock, waiter } = names;
   const later = (span: string): string => `${NOW} + ${span}::float8 * interval '1 millisecond'`;
 
-  // The token is drawn in RETURNING, when the row is ours: one drawn before might be delivered after a later holder's.
   // A live row decides before the queue does: its owner may have missed the reply, and others must not lock it, or a renewal would skip it.
-  const claim = (inTheWay: string): string => `
-    INSERT INTO ${lock} AS held (id, key, owner, label, acquired_at, expires_at)
-    SELECT @id::bytea, @key::text, @owner::text, @label::text, ${NOW}, ${later('@ttl')}
-    WHERE COALESCE(
-      (SELECT live.owner = @owner FROM ${lock} AS live WHERE live.id = @id AND live.expires_at > ${NOW}),
+  const mayClaim = (id: string, owner: string, inTheWay: string): string => `
+    COALESCE(
+      (SELECT live.owner = ${owner} FROM ${lock} AS live WHERE live.id = ${id} AND live.expires_at > ${NOW}),
       NOT EXISTS (
         SELECT FROM ${waiter} AS queued
-        WHERE queued.id = @id AND queued.expires_at > ${NOW} AND ${inTheWay}
+        WHERE queued.id = ${id} AND queued.expires_at > ${NOW} AND ${inTheWay}
       )
-    )
+    )`;
+  // The token is drawn in RETURNING, when the row is ours: one drawn before might be delivered after a later holder's.
+  const upsert = (rows: string): string => `
+    INSERT INTO ${lock} AS held (id, key, owner, label, acquired_at, expires_at) ${rows}
     ON CONFLICT (id) DO UPDATE SET key = excluded.key, owner = excluded.owner, label = excluded.label,
       acquired_at = excluded.acquired_at, expires_at = excluded.expires_at
     WHERE held.expires_at <= ${NOW} OR held.owner = excluded.owner
     RETURNING ${drawToken(names)} AS fence`;
+  const claim = (inTheWay: string): string =>
+    upsert(`
+      SELECT @id::bytea, @key::text, @owner::text, @label::text, ${NOW}, ${later('@ttl')}
+      WHERE ${mayClaim('@id', '@owner', inTheWay)}`);
 
   /** A value, after the first of the queue was woken; nothing is sent while nobody queues. One column: pg makes much of each. */
-  const notifyFirst = (value: string): string => `concat(${value}, (
+  const notifyFirst = (value: string, id = '@id'): string => `concat(${value}, (
       SELECT pg_notify('${channel}', head.owner)::text FROM (
         SELECT queued.owner FROM ${waiter} AS queued
-        WHERE queued.id = @id AND queued.expires_at > ${NOW} ORDER BY queued.ticket LIMIT 1
+        WHERE queued.id = ${id} AND queued.expires_at > ${NOW} ORDER BY queued.ticket LIMIT 1
       ) AS head
     ))`;
   const removal = (condition: string): string => `
@@ -166,6 +211,24 @@ function tableStatements(names: LockTables, channel: string): PostgresStatements
     inspect: sql(inspection('held.id = @id')),
     list: sql(`${inspection('starts_with(held.key, @prefix)')} LIMIT @limit`),
     sweep: [sql(sweep(lock, 'id')), sql(sweep(waiter, 'owner'))],
+    claimBatch: `${upsert(`
+      SELECT asked.id, asked.key, asked.owner, asked.label, ${NOW}, ${later('asked.ttl')}
+      FROM ${unnest('bytea', 'text', 'text', 'text', 'float8')} AS asked (id, key, owner, label, ttl)
+      WHERE (SELECT set_config('lock_timeout', '${BATCH_LOCK_TIMEOUT}', true)) IS NOT NULL
+        AND ${mayClaim('asked.id', 'asked.owner', 'queued.owner <> asked.owner')}
+      ORDER BY asked.id`)}, encode(held.id, 'hex') AS id`,
+    releaseBatch: `
+      WITH found AS MATERIALIZED (
+        SELECT asked.id, (
+          SELECT true FROM ${lock} AS held WHERE held.id = asked.id AND held.owner = asked.owner FOR UPDATE SKIP LOCKED
+        ) AS locked
+        FROM ${unnest('bytea', 'text')} AS asked (id, owner)
+        WHERE asked.owner = (SELECT held.owner FROM ${lock} AS held WHERE held.id = asked.id)
+      ), released AS (
+        DELETE FROM ${lock} AS held WHERE held.id = ANY (ARRAY(SELECT id FROM found WHERE locked))
+        RETURNING held.id, ${notifyFirst(`(held.expires_at > ${NOW})::text`, 'held.id')} AS live
+      )
+      SELECT encode(id, 'hex') AS id, live FROM found LEFT JOIN released USING (id)`,
     renewal: `
       WITH live AS MATERIALIZED (
         SELECT id, owner, ttl FROM unnest($1::bytea[], $2::text[], $3::float8[]) AS lease (id, owner, ttl)

@@ -574,3 +574,14 @@ describe('errors of the server', () => {
     expect(JSON.stringify(error.cause)).not.toContain('secret');
   });
 });
+
+it('table: serves a backlog that takes longer than connectTimeout', async () => {
+  const store = await open({ maxConnections: 1, connectTimeout: 5_000 });
+  backend.proxy.roundTrip = 20;
+  ends.push(() => (backend.proxy.roundTrip = 0));
+
+  const keys = Array.from({ length: 260 }, (_, index) => `${key}-${index}`);
+  const results = await Promise.all(keys.map((each) => store.acquire(request(each))));
+
+  expect(results.filter(({ acquired }) => !acquired)).toEqual([]);
+});

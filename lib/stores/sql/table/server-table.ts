@@ -4,17 +4,25 @@ import { LockUnavailableError } from '../../../core/errors/index.js';
 import type { Lease } from '../../shared/lease.hold.js';
 import { keyHash, readableKey } from '../key-hash.js';
 import { readBigint, readNumber, readText, unlessNull } from '../read-value.js';
-import type { RunSql, TablePush, SqlPool } from '../sql.connection.js';
+import type { RunSql, TablePush, SqlPool, SqlResult } from '../sql.connection.js';
 import { SqlRunner, type RunnerSettings } from '../sql.runner.js';
 import type { Statement } from '../statement.js';
 import { SERVER_GUARANTEES } from '../table-setup.js';
-import type { Claim, ClaimResult, KeyState, LockTable, Refused, Renewals } from './lock.table.js';
+import { Batcher } from './batcher.js';
+import type { Claim, ClaimResult, Grant, KeyState, LockTable, Refused, Renewals } from './lock.table.js';
 import { holderOf, inspectShared, isSharedRow } from './shared.locks.js';
-import type { TableDialect } from './table.dialect.js';
+import { StatementQueue } from './statement-queue.js';
+import type { HashedClaim, HashedOwner, TableBatches, TableDialect } from './table.dialect.js';
 import { TableStore } from './table.store.js';
 import { ServerWaiters, type ServerPace } from './table.waiters.js';
 
 type Values = Readonly<Record<string, unknown>>;
+type Release = Pick<Lease, 'key' | 'owner'>;
+
+interface TableSettings extends RunnerSettings {
+  /** How many statements the pool can run at once. */
+  readonly connections: number;
+}
 
 const SWEEP_LIMIT = 500;
 const NO_ROW = 'a table of the store lacks the row that is needed to acquire locks: run the schema again';
@@ -31,18 +39,28 @@ export class ServerTable implements LockTable {
   readonly guarantees: StoreGuarantees;
   readonly description: string;
   readonly #runner: TableRunner;
+  readonly #queue: StatementQueue;
+  readonly #claims: Batcher<Claim, Grant | false> | undefined;
+  readonly #releases: Batcher<Release, boolean> | undefined;
+  /** The claims without a reply, by owner. They may still be waiting to be sent, and `abandon()` must not overtake them. */
+  readonly #pendingClaims = new Map<string, Promise<unknown>>();
+  /** Bypasses the queue. */
+  readonly #send: RunSql = (text, params) => this.#runner.send(text, params);
   /** Until when it is not worth while to claim as if there were no queues. */
   #queuesUntil = -Infinity;
 
   constructor(
     private readonly dialect: TableDialect,
     pool: SqlPool,
-    settings: RunnerSettings,
+    settings: TableSettings,
   ) {
     this.name = dialect.name;
     this.guarantees = { ...SERVER_GUARANTEES, fifo: true, expiry: 'lease', wakeUp: dialect.wakeUp };
     this.description = `mode table, ${pool.address}`;
     this.#runner = new TableRunner(dialect, pool, settings);
+    this.#queue = new StatementQueue(settings.connections, settings.connectTimeout);
+    this.#claims = dialect.batches && this.#batchClaims(dialect.batches);
+    this.#releases = dialect.batches && this.#batchReleases(dialect.batches);
   }
 
   open(): Promise<void> {
@@ -53,12 +71,12 @@ export class ServerTable implements LockTable {
     this.#runner.close();
   }
 
-  claim(claim: Claim, ticketLife: number | undefined): Promise<ClaimResult> {
-    const { claimUnlessQueues, claim: asNewcomer } = this.dialect.statements;
-    const statement = claimUnlessQueues && performance.now() >= this.#queuesUntil ? claimUnlessQueues : asNewcomer;
-    return this.#claim(statement, claim, () =>
-      ticketLife === undefined ? this.look(claim.key, claim.owner).then(refused) : NO_TICKET,
-    );
+  async claim(claim: Claim, ticketLife: number | undefined): Promise<ClaimResult> {
+    const { key, owner } = claim;
+    const sent = this.#claims?.run(claim) ?? this.#queue.run(() => this.#claimAsNewcomer(claim));
+    const grant = await this.#trackClaim(owner, sent);
+    if (grant) return grant;
+    return ticketLife === undefined ? refused(await this.look(key, owner)) : NO_TICKET;
   }
 
   async poll(claim: Claim, ticketLife: number): Promise<ClaimResult> {
@@ -74,11 +92,11 @@ export class ServerTable implements LockTable {
     const refusal = { ...refused(seen), newTicket };
     if (!mayClaim) return refusal;
     const { claimInTurn, dequeue } = this.dialect.statements;
-    const result = await this.#claim(claimInTurn, claim, () => refusal);
-    if (result.granted && dequeue) {
-      await this.#runner.markUncertain(owner, this.#runner.run(dequeue, { id: keyHash(key), owner }));
-    }
-    return result;
+    const sent = this.#queue.run(() => this.#claim(claimInTurn, claim));
+    const grant = await this.#trackClaim(owner, sent);
+    if (!grant) return refusal;
+    if (dequeue) await this.#runner.markUncertain(owner, this.#run(dequeue, { id: keyHash(key), owner }));
+    return grant;
   }
 
   enqueue(key: string, owner: string, life: number): Promise<void> {
@@ -95,32 +113,12 @@ export class ServerTable implements LockTable {
     const values = { id: keyHash(key), key: readableKey(key), label, ttl };
     const [statement, owners] =
       before === undefined ? [claimPastQueue, { owner: next }] : [replace, { owner: before, next }];
-    const written = this.#runner.run(statement, { ...values, ...owners });
+    const written = this.#run(statement, { ...values, ...owners });
     return this.dialect.readClaim(await this.#runner.markUncertain(caller, written));
   }
 
-  /** @param otherwise what to answer when the key is not free */
-  #claim(
-    statement: Statement,
-    claim: Claim,
-    otherwise: () => ClaimResult | Promise<ClaimResult>,
-  ): Promise<ClaimResult> {
-    const { key, owner, label, ttl } = claim;
-    const start = performance.now();
-    const values = { id: keyHash(key), key: readableKey(key), owner, label: readableKey(label), ttl };
-    return this.#runner.run(statement, values).then((result) => {
-      const fence = this.dialect.readClaim(result);
-      if (fence !== undefined) return { granted: true, start, fence };
-      const { claimUnlessQueues, claim: asNewcomer } = this.dialect.statements;
-      if (statement !== claimUnlessQueues) return otherwise();
-      // The key may be taken, or anybody may be queueing for any.
-      this.#queuesUntil = performance.now() + QUEUES_LAST;
-      return this.#claim(asNewcomer, claim, otherwise);
-    }, this.#runner.uncertain(owner));
-  }
-
   async look(key: string, owner: string): Promise<KeyState> {
-    const { rows } = await this.#runner.run(this.dialect.statements.look, { id: keyHash(key), owner });
+    const { rows } = await this.#run(this.dialect.statements.look, { id: keyHash(key), owner });
     const row = rows[0];
     if (row === undefined) throw new LockUnavailableError(NO_ROW, { retryable: false });
     return {
@@ -134,43 +132,44 @@ export class ServerTable implements LockTable {
   }
 
   release(key: string, owner: string): Promise<boolean> {
-    return this.#wasLive(this.dialect.statements.release, { id: keyHash(key), owner });
+    return this.#releases?.run({ key, owner }) ?? this.#queue.run(() => this.#release({ key, owner }));
   }
 
-  forceRelease(key: string): Promise<boolean> {
-    return this.#wasLive(this.dialect.statements.forceRelease, { id: keyHash(key) });
+  async forceRelease(key: string): Promise<boolean> {
+    return this.dialect.wasLive(await this.#run(this.dialect.statements.forceRelease, { id: keyHash(key) }));
   }
 
   /** Leaves neither a row nor a ticket of this owner, also none that is still under way. */
   async abandon(key: string, owner: string): Promise<void> {
+    await this.#pendingClaims.get(owner)?.catch(() => undefined);
     await this.#remove(key, owner);
     if (!this.#runner.takeUncertain(owner)) return;
     // Keeps the process alive: what is left behind would otherwise stay until its lease ends.
     await sleep(LATE_CALL);
     const { settle } = this.dialect.statements;
-    const settled = settle && this.#runner.run(settle, { id: keyHash(key), owner });
+    const settled = settle && this.#run(settle, { id: keyHash(key), owner });
     await this.#runner.markUncertain(
       owner,
       Promise.resolve(settled).then(() => this.#remove(key, owner)),
     );
   }
 
+  /** Renewals bypass the queue: behind a backlog, their leases would expire. */
   renew(leases: readonly Lease[]): Promise<Renewals> {
-    const run: RunSql = (text, params) => this.#runner.send(text, params);
     return this.dialect.renew(
-      run,
+      this.#send,
       leases.map(({ key, owner, ttl }) => ({ id: keyHash(key), owner, ttl })),
     );
   }
 
   async inspect(key: string): Promise<StoreInspection | undefined> {
-    const { rows } = await this.#runner.run(this.dialect.statements.inspect, { id: keyHash(key) });
+    const { rows } = await this.#run(this.dialect.statements.inspect, { id: keyHash(key) });
     return rows[0] && readInspection(rows[0]);
   }
 
   async list({ prefix, limit }: ListRequest): Promise<ListedKey[]> {
     const values = { prefix: readableKey(prefix), limit };
-    const { rows } = await this.#runner.run(this.dialect.statements.list, values);
+    const { rows } = await this.#run(this.dialect.statements.list, values);
     return rows.flatMap((row) => {
       const found = readInspection(row);
       return found ? { ...found, key: readText(row['key'], 'key') } : [];
@@ -180,7 +179,7 @@ export class ServerTable implements LockTable {
   async sweep(): Promise<boolean> {
     let more = false;
     for (const statement of this.dialect.statements.sweep) {
-      const { changes } = await this.#runner.run(statement, { limit: SWEEP_LIMIT });
+      const { changes } = await this.#run(statement, { limit: SWEEP_LIMIT });
       more ||= changes >= SWEEP_LIMIT;
     }
     return more;
@@ -191,12 +190,73 @@ export class ServerTable implements LockTable {
   }
 
   async #runAll(statements: readonly Statement[], values: Values): Promise<void> {
-    for (const statement of statements) await this.#runner.run(statement, values);
+    for (const statement of statements) await this.#run(statement, values);
   }
 
-  #wasLive(statement: Statement, values: Values): Promise<boolean> {
-    return this.#runner.run(statement, values).then((result) => this.dialect.wasLive(result));
+  #run(statement: Statement, values: Values): Promise<SqlResult> {
+    return this.#queue.run(() => this.#runner.run(statement, values));
   }
+
+  async #trackClaim<T>(owner: string, claim: Promise<T>): Promise<T> {
+    const marked = this.#runner.markUncertain(owner, claim);
+    this.#pendingClaims.set(owner, marked);
+    try {
+      return await marked;
+    } finally {
+      if (this.#pendingClaims.get(owner) === marked) this.#pendingClaims.delete(owner);
+    }
+  }
+
+  // The methods below send their statements directly: they are called when the queue has a connection for them.
+
+  async #claimAsNewcomer(claim: Claim): Promise<Grant | false> {
+    const { claimUnlessQueues, claim: asNewcomer } = this.dialect.statements;
+    if (claimUnlessQueues && performance.now() >= this.#queuesUntil) {
+      const grant = await this.#claim(claimUnlessQueues, claim);
+      if (grant) return grant;
+      // The key may be taken, or anybody may be queueing for any.
+      this.#queuesUntil = performance.now() + QUEUES_LAST;
+    }
+    return this.#claim(asNewcomer, claim);
+  }
+
+  async #claim(statement: Statement, claim: Claim): Promise<Grant | false> {
+    const start = performance.now();
+    const fence = this.dialect.readClaim(await this.#runner.run(statement, { ...hashedClaim(claim) }));
+    return fence !== undefined && { granted: true, start, fence };
+  }
+
+  async #release(release: Release): Promise<boolean> {
+    return this.dialect.wasLive(await this.#runner.run(this.dialect.statements.release, hashedOwner(release)));
+  }
+
+  #batchClaims(batches: TableBatches): Batcher<Claim, Grant | false> {
+    return new Batcher(this.#queue, {
+      one: (claim) => this.#claimAsNewcomer(claim),
+      many: async (claims) => {
+        const start = performance.now();
+        const fences = await batches.claim(this.#send, claims.map(hashedClaim));
+        return fences.map((fence): Grant | false => fence !== undefined && { granted: true, start, fence });
+      },
+      isKeyError: (error) => batches.isKeyError(error),
+    });
+  }
+
+  #batchReleases(batches: TableBatches): Batcher<Release, boolean> {
+    return new Batcher(this.#queue, {
+      one: (release) => this.#release(release),
+      many: (releases) => batches.release(this.#send, releases.map(hashedOwner)),
+      isKeyError: (error) => batches.isKeyError(error),
+    });
+  }
+}
+
+function hashedClaim({ key, owner, label, ttl }: Claim): HashedClaim {
+  return { id: keyHash(key), key: readableKey(key), owner, label: readableKey(label), ttl };
+}
+
+function hashedOwner({ key, owner }: Release): HashedOwner {
+  return { id: keyHash(key), owner };
 }
 
 function refused(state: KeyState): Refused {
@@ -224,7 +284,7 @@ function readInspection({ now, owner, label, age, remaining, waiters, fence }: V
 export function serverTableStore(
   dialect: TableDialect,
   pool: SqlPool,
-  settings: RunnerSettings & ServerPace,
+  settings: TableSettings & ServerPace,
   push?: TablePush,
 ): TableStore {
   const { pollInterval, fastPollInterval } = settings;

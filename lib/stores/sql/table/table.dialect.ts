@@ -58,6 +58,29 @@ export interface HashedLease {
   readonly ttl: number;
 }
 
+/** Identifies the row of an owner. */
+export type HashedOwner = Pick<HashedLease, 'id' | 'owner'>;
+
+export interface HashedClaim extends HashedLease {
+  /** As a text column can hold them. */
+  readonly key: string;
+  readonly label: string;
+}
+
+/**
+ * Claims and releases of many distinct keys in one statement. Results are in the order of the input.
+ *
+ * These statements must not deadlock with any other of the table, and must not wait for a row for more than a moment.
+ */
+export interface TableBatches {
+  /** Does {@link TableStatements.claim} for each key. Returns the fencing token, or `undefined` for a claim that was refused. */
+  claim(run: RunSql, claims: readonly HashedClaim[]): Promise<(bigint | undefined)[]>;
+  /** Does {@link TableStatements.release} for each key. Returns whether the row was live, or `undefined` if it is locked and was skipped. */
+  release(run: RunSql, rows: readonly HashedOwner[]): Promise<(boolean | undefined)[]>;
+  /** Whether the server has rolled back a batch for a reason that may concern only one of its keys. */
+  isKeyError(error: unknown): boolean;
+}
+
 /** What differs between servers for a lock table. */
 export interface TableDialect {
   /** The store's name: `postgres`, `mysql`. */
@@ -66,6 +89,8 @@ export interface TableDialect {
   readonly wakeUp: 'push' | 'poll';
   /** Known once the tables are found. */
   readonly statements: TableStatements;
+  /** Absent where the server cannot keep one blocked key from holding up a batch. */
+  readonly batches?: TableBatches;
   /** Called by open() once the tables are there. */
   onOpen?(): void;
   /** The fencing token of a claim that has won; `undefined`: it has not. */

@@ -1,0 +1,229 @@
+import { afterAll, afterEach, expect, it, jest } from '@jest/globals';
+import pg from 'pg';
+import type { LockStore, StoreHold } from '../../../lib/core/contract/index.js';
+import { postgresStore, type PostgresStoreOptions } from '../../../lib/stores/postgres/index.js';
+import { keyHash } from '../../../lib/stores/sql/key-hash.js';
+import { PostgresBackend } from '../../support/servers/postgres-backend.js';
+import { newOwner, request, take } from '../../support/servers/redis/redis-requests.js';
+import { until } from '../../support/time.js';
+import { HOUR, untilQueued } from './sql.fixture.js';
+
+const backend = await PostgresBackend.start();
+const ends: (() => unknown)[] = [];
+let count = 0;
+
+afterAll(() => backend.stop());
+afterEach(async () => {
+  jest.restoreAllMocks();
+  backend.proxy.roundTrip = 0;
+  for (const end of ends.splice(0).reverse()) await end();
+});
+
+/** Its statements do not time out, so a call that waits for a blocked key hangs the test. */
+async function open(options: Partial<PostgresStoreOptions> = {}): Promise<LockStore> {
+  const store = postgresStore({ connection: backend.url, commandTimeout: '60s', connectTimeout: '60s', ...options });
+  ends.push(() => store.close());
+  await store.open();
+  return store;
+}
+
+function newKeys(length: number): string[] {
+  return Array.from({ length }, () => `key-${(count += 1)}`);
+}
+
+function takeAll(store: LockStore, keys: readonly string[]): Promise<StoreHold[]> {
+  return Promise.all(keys.map((key) => take(store, key, { ttl: HOUR })));
+}
+
+function releaseAll(holds: readonly StoreHold[]): Promise<boolean[]> {
+  return Promise.all(holds.map((hold) => hold.release()));
+}
+
+/** Runs a statement about a key in a transaction that stays open. Returns a function that rolls it back. */
+async function block(text: string, key: string): Promise<() => Promise<unknown>> {
+  const client = new pg.Client({ connectionString: backend.directUrl });
+  await client.connect();
+  ends.push(() => client.end());
+  await client.query('BEGIN');
+  await client.query(text, [keyHash(key)]);
+  return () => client.query('ROLLBACK');
+}
+
+const LOCK_ROW = 'SELECT FROM distributed_lock WHERE id = $1 FOR UPDATE';
+const INSERT_ROW = "INSERT INTO distributed_lock VALUES ($1, '', '', '', now(), now())";
+
+it('sends the acquisitions of one turn together, and the releases too', async () => {
+  const store = await open();
+  const query = jest.spyOn(pg.Client.prototype, 'query');
+  const statements = (): number =>
+    query.mock.calls.filter(([config]) => /pg_notify|next_token/.test(textOf(config))).length;
+  const textOf = (config: unknown): string => (config as { text?: string }).text ?? '';
+
+  const holds = await takeAll(store, newKeys(64));
+  expect(await releaseAll(holds)).toEqual(holds.map(() => true));
+
+  // The first call of each kind may go ahead alone.
+  expect(statements()).toBeLessThanOrEqual(4);
+  expect(await store.inspect(holds[63]!.key)).toBeUndefined();
+});
+
+it('gives each key of a batch its own token, above all earlier ones', async () => {
+  const store = await open();
+  const keys = newKeys(20);
+  const first = await takeAll(store, keys);
+  await releaseAll(first);
+  const second = await takeAll(store, keys);
+
+  expect(new Set([...first, ...second].map(({ fence }) => fence)).size).toBe(40);
+  expect(second.every(({ fence }) => first.every((earlier) => fence! > earlier.fence!))).toBe(true);
+});
+
+it('decides each claim of a batch as if it came alone', async () => {
+  const store = await open();
+  const [ahead, held, own, expired, queued, twice] = newKeys(6) as [string, string, string, string, string, string];
+  const [, mine] = await takeAll(store, [held, own, expired]);
+  await backend.query('UPDATE distributed_lock SET expires_at = now() WHERE key = $1', [expired]);
+  await backend.query("INSERT INTO distributed_lock_waiter (id, owner, expires_at) VALUES ($1, $2, 'infinity')", [
+    keyHash(queued),
+    newOwner(),
+  ]);
+
+  const requests = [ahead, held, own, expired, queued, twice, twice].map((key) =>
+    request(key, { ttl: HOUR, ...(key === own && { owner: mine!.owner }) }),
+  );
+  const results = await Promise.all(requests.map((each) => store.acquire(each)));
+
+  const acquired = results.map((result) => result.acquired);
+  expect(acquired.slice(0, 5)).toEqual([true, false, true, true, false]);
+  expect(acquired.slice(5).sort()).toEqual([false, true]);
+});
+
+it('decides each release of a batch as if it came alone, and wakes the waiters', async () => {
+  const store = await open();
+  const other = await open({ pollInterval: '10s' });
+  const holds = await takeAll(store, newKeys(4));
+  const [, expired, stolen, awaited] = holds.map(({ key }) => key) as [string, string, string, string];
+  await backend.query('UPDATE distributed_lock SET expires_at = now() WHERE key = $1', [expired]);
+  await store.forceRelease(stolen);
+  const successor = await take(other, stolen, { ttl: HOUR });
+  const waiter = request(awaited, { wait: true });
+  const waiting = other.acquire(waiter);
+  await untilQueued(store, awaited);
+  const listener = new pg.Client({ connectionString: backend.directUrl });
+  await listener.connect();
+  ends.push(() => listener.end());
+  await listener.query('LISTEN distributed_lock');
+  const woken = new Promise((resolve) => listener.once('notification', ({ payload }) => resolve(payload)));
+
+  expect(await releaseAll(holds)).toEqual([true, false, false, true]);
+
+  expect(await woken).toBe(waiter.owner);
+  expect(await waiting).toMatchObject({ acquired: true });
+  expect(await store.inspect(stolen)).toMatchObject({ owner: successor.owner });
+});
+
+it.each([
+  ['an uncommitted insert', INSERT_ROW],
+  ['a lock on its expired row', LOCK_ROW],
+])('grants the other keys of a batch while one is blocked by %s', async (_, statement) => {
+  const store = await open();
+  const [blocked, ...keys] = newKeys(60) as [string, ...string[]];
+  if (statement === LOCK_ROW) {
+    await take(store, blocked, { ttl: HOUR });
+    await backend.query('UPDATE distributed_lock SET expires_at = now() WHERE key = $1', [blocked]);
+  }
+  const rollBack = await block(statement, blocked);
+
+  const before = takeAll(store, keys.slice(0, 30));
+  const late = take(store, blocked);
+  await Promise.all([before, takeAll(store, keys.slice(30))]);
+
+  await rollBack();
+  expect(await late).toMatchObject({ key: blocked });
+});
+
+it('releases the other keys of a batch while one row is locked', async () => {
+  const store = await open();
+  const [blocked, ...holds] = (await takeAll(store, newKeys(20))) as [StoreHold, ...StoreHold[]];
+  const rollBack = await block(LOCK_ROW, blocked.key);
+
+  const others = releaseAll(holds);
+  const late = blocked.release();
+  expect(await others).toEqual(holds.map(() => true));
+
+  await rollBack();
+  expect(await late).toBe(true);
+});
+
+it('fails only the key that the server refuses', async () => {
+  const store = await open({ table: 'checked' });
+  await backend.query("ALTER TABLE checked ADD CHECK (key <> 'bad')");
+
+  const others = takeAll(store, newKeys(30));
+  await expect(take(store, 'bad')).rejects.toThrow(/violates check constraint/);
+  expect(await others).toHaveLength(30);
+});
+
+it('takes rows in one order, whatever the order of the calls', async () => {
+  const store = await open({ table: 'ordered' });
+  await backend.query('ALTER TABLE ordered ADD position serial');
+  await takeAll(store, newKeys(30));
+
+  const ids = (order: string) => backend.query(`SELECT id FROM ordered WHERE position > 1 ORDER BY ${order}`);
+  expect(await ids('position')).toEqual(await ids('id'));
+});
+
+it('grants each key once when batches, renewals and releases of several stores overlap', async () => {
+  const stores = [await open(), await open(), await open()];
+  const keys = newKeys(40);
+  const held = new Set<string>();
+
+  await Promise.all(
+    stores.map(async (store, index) => {
+      const ordered = index % 2 === 0 ? keys : [...keys].reverse();
+      for (let round = 0; round < 10; round += 1) {
+        const results = await Promise.all(ordered.map((key) => store.acquire(request(key, { ttl: HOUR }))));
+        const holds = results.flatMap((result) => (result.acquired ? [result.hold] : []));
+        expect(holds.filter(({ key }) => held.has(key))).toEqual([]);
+        for (const { key } of holds) held.add(key);
+        expect(await store.renew!(holds.map((hold) => ({ hold, ttl: HOUR })))).not.toContain('lost');
+        for (const { key } of holds) held.delete(key);
+        expect(await releaseAll(holds)).not.toContain(false);
+      }
+    }),
+  );
+});
+
+it('finds the grants of a batch whose reply was lost, or abandons them', async () => {
+  const store = await open();
+  const requests = newKeys(10).map((key) => request(key, { ttl: HOUR }));
+  const [retried, abandoned] = requests.slice(-2) as [(typeof requests)[0], (typeof requests)[0]];
+  const dropped = backend.proxy.dropNextReply((reply) => reply.includes(keyHash(retried.key).toString('hex')));
+  const results = Promise.allSettled(requests.map((each) => store.acquire(each)));
+  await dropped;
+  backend.proxy.cut({ refuse: false });
+  expect((await results).slice(-2)).toMatchObject([{ status: 'rejected' }, { status: 'rejected' }]);
+
+  // Connections that the cut has closed may fail a call each.
+  await until(() => store.inspect(retried.key).then(Boolean, () => false));
+  expect(await store.acquire(retried)).toMatchObject({ acquired: true });
+  await store.abandon(abandoned.key, abandoned.owner);
+  expect(await store.inspect(abandoned.key)).toBeUndefined();
+});
+
+it('abandons an owner after its acquisition that still waits for its batch', async () => {
+  const store = await open();
+  await takeAll(store, newKeys(10));
+  const last = request(newKeys(1)[0]!, { ttl: HOUR });
+
+  await Promise.all([takeAll(store, newKeys(3)), store.acquire(last), store.abandon(last.key, last.owner)]);
+
+  expect(await store.inspect(last.key)).toBeUndefined();
+});
+
+it('serves 2,000 keys at once over one connection with a round trip of 20 ms', async () => {
+  const store = await open({ connection: { connectionString: backend.url, max: 1 }, connectTimeout: '10s' });
+  backend.proxy.roundTrip = 20;
+
+  expect(await releaseAll(await takeAll(store, newKeys(2_000)))).not.toContain(false);
+});
