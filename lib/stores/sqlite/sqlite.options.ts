@@ -27,6 +27,9 @@ export interface SqliteStoreOptions {
   /**
    * The application's own database, open: of better-sqlite3 or `node:sqlite`, or a DataSource of TypeORM or a database of
    * Drizzle that has one. The store opens its file once more, by the same driver, and leaves the connection alone.
+   *
+   * SQLite allows one writer for each file, so locks are unavailable during the application's write transactions. Use `filename` with a
+   * separate file if those span an `await`.
    */
   readonly database?: SqliteDatabase | PoolOwner | undefined;
   /**

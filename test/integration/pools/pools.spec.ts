@@ -14,6 +14,7 @@ import { sqliteStore } from '../../../lib/stores/sqlite/index.js';
 import { mysqlOthers, mysqlOwners, postgresOthers, postgresOwners, sqliteOwners } from '../../support/orms/owners.mjs';
 import { sharedMysql } from '../../support/servers/mysql-server.js';
 import { sharedPostgres } from '../../support/servers/postgres-server.js';
+import { take } from '../../support/servers/redis/redis-requests.js';
 import { excludes, openStores } from './excludes.js';
 import type { OpenOther, OpenOwner } from './owner.js';
 import { hasServer } from '../../support/servers/available.js';
@@ -144,6 +145,17 @@ if (hasServer('better-sqlite3')) {
       await excludes(mine, await opened(sqliteStore({ filename })));
       await mine.close();
       await owner.works();
+    });
+
+    it("is unavailable during the application's write transaction, unless it has a file of its own", async () => {
+      const database = new Database(filename);
+      ends.push(() => database.close());
+      const shared = await opened(sqliteStore({ database, commandTimeout: 50 }));
+      const separate = await opened(sqliteStore({ filename: join(folder, 'locks.db') }));
+      database.exec('BEGIN IMMEDIATE');
+      await expect(take(shared, 'key')).rejects.toMatchObject({ code: LockErrorCode.Unavailable });
+      expect(await (await take(separate, 'key')).release()).toBe(true);
+      database.exec('ROLLBACK');
     });
 
     it.each([
