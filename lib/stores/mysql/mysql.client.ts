@@ -1,4 +1,5 @@
 import { hasMethod, show } from '../../core/options/index.js';
+import { driverClass, type PoolEvents } from '../sql/pool-template.js';
 import type { PooledClient } from '../sql/pooled.connection.js';
 
 /** A pool of mysql2 (`mysql.createPool(…)`), in its promise or its callback form, as far as the store needs to know it. */
@@ -22,12 +23,17 @@ export interface CoreConnection extends PooledClient {
 }
 
 /** A pool in the callback form. */
-export interface CorePool {
+export interface CorePool extends PoolEvents {
+  on(event: 'connection', listener: (connection: CoreConnection) => void): unknown;
   getConnection(done: (error: Error | null, connection: CoreConnection) => void): void;
   end(done: (error?: unknown) => void): void;
   /** The idle connections. mysql2 has no public count of them. */
   readonly _freeConnections?: { readonly length: number } | undefined;
-  readonly config?: { readonly connectionConfig?: unknown; readonly connectionLimit?: unknown } | undefined;
+  readonly config: {
+    readonly connectionConfig: { readonly password?: unknown };
+    readonly connectionLimit: number;
+    readonly maxIdle?: number;
+  };
 }
 
 // The package mysql, without the 2, has no execute().
@@ -39,18 +45,14 @@ export function poolProblem(value: unknown): string | undefined {
   if (typeof value !== 'object' || value === null) return typeof value === 'string' ? 'a string' : show(value);
   if (hasMethod(value, 'beginTransaction')) return 'a single connection';
   const absent = METHODS.find((method) => !hasMethod(value, method));
-  return absent && `an object without a method ${absent}()`;
+  if (absent) return `an object without a method ${absent}()`;
+  const core = corePool(value as MysqlPool);
+  if ((core as Partial<CorePool>).config?.connectionConfig && driverClass(core, 'getConnection')) return undefined;
+  return 'a wrapper whose settings cannot be read (pass the pool inside it, or connection)';
 }
 
 /** The promise form wraps the callback form, which both have in common. */
 export function corePool(pool: MysqlPool): CorePool {
   const { pool: below } = pool as { pool?: unknown };
   return (poolProblem(below) === undefined ? below : pool) as CorePool;
-}
-
-/** How many connections the pool has at the most. */
-export function poolSize(pool: MysqlPool): number {
-  const limit = corePool(pool).config?.connectionLimit;
-  // 0 is no limit.
-  return typeof limit === 'number' && limit > 0 ? limit : Infinity;
 }

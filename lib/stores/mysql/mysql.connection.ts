@@ -11,30 +11,28 @@ import { IS_READ_ONLY } from './primary.js';
 const IN_TRANSACTION = 1;
 const AUTOCOMMIT = 2;
 const QUERY = /^\s*(SELECT|SHOW)\b/;
-/** What would commit a transaction of somebody else, or fail in it. */
+/** Statements that would commit an open transaction, or fail in it. */
 const COMMITTING = /^\s*(START|CREATE|SET TRANSACTION)\b/;
 
 /** One session of a pool of mysql2. */
 export class MysqlConnection extends PooledConnection<CoreConnection, MysqlReply> {
   protected readonly isReadOnly = isReadOnly;
   protected readonly readOnlyQuery = `SELECT ${IS_READ_ONLY} AS read_only`;
-  /** Whether it is known to be outside of others' transactions, so that what is done by one statement is committed. */
+  /** Whether each statement is known to commit by itself. The server's defaults or a connection listener can prevent that. */
   #clean = false;
 
   constructor(
     core: CoreConnection,
     private readonly address: string,
-    /** Whether others use the pool as well, and may have returned the connection in any state. */
-    private readonly shared: boolean,
     /** Statements that sessions keep prepared. Emptied for good where the server keeps none. */
     private readonly prepared: Set<string>,
   ) {
     super(core, `mysql at ${address}`);
   }
 
-  /** Whether its own answer says soon enough that the session is outside of others' transactions. */
+  /** Whether the statement can be sent before the session is known to be in autocommit mode. */
   isReadyFor(text: string): boolean {
-    return this.#clean || !(COMMITTING.test(text) || (this.shared && QUERY.test(text)));
+    return this.#clean || !COMMITTING.test(text);
   }
 
   override async query(text: string, params: readonly unknown[], timeout: number): Promise<SqlResult> {
@@ -71,14 +69,14 @@ export class MysqlConnection extends PooledConnection<CoreConnection, MysqlReply
     return readReply(reply, QUERY.test(text));
   }
 
-  // What somebody else might undo, or commit only later, locks nothing.
+  // A row that is not committed locks nothing.
   #requireClean(serverStatus: number): void {
     this.#clean = (serverStatus & (IN_TRANSACTION | AUTOCOMMIT)) === AUTOCOMMIT;
     if (this.#clean) return;
     this.destroy();
     throw new LockUnavailableError(
-      `mysql at ${this.address}: the pool gave a connection that is within a transaction, or has autocommit off. ` +
-        'Return connections after COMMIT or ROLLBACK, or let the store make a pool of its own (connection)',
+      `mysql at ${this.address}: a new connection is within a transaction, or has autocommit off. ` +
+        "Switch autocommit on, on the server and in the pool's connection listeners, or pass connection instead of pool",
     );
   }
 }

@@ -2,6 +2,7 @@ import { LockUnavailableError, LockOptionsError } from '../../core/errors/index.
 import { loadPackage, optionalPackage, type OptionalPackage } from '../../core/load-package.js';
 import { within } from '../shared/bounded.js';
 import { ClientPool } from '../sql/client.pool.js';
+import { driverClass } from '../sql/pool-template.js';
 import { corePool, type CoreConnection, type CorePool, type MysqlPool } from './mysql.client.js';
 import { MysqlConnection } from './mysql.connection.js';
 import { isReadOnly } from './mysql.errors.js';
@@ -23,7 +24,7 @@ export class MysqlDriver extends ClientPool<CorePool, CoreConnection, MysqlConne
 
   /** What sessions select, if the pool says so; known once it is made. */
   get database(): string | undefined {
-    const { database } = Object(this.pool?.config?.connectionConfig) as { database?: unknown };
+    const { database } = Object(this.pool?.config.connectionConfig) as { database?: unknown };
     return typeof database === 'string' && database !== '' ? database : undefined;
   }
 
@@ -31,6 +32,7 @@ export class MysqlDriver extends ClientPool<CorePool, CoreConnection, MysqlConne
     const pool = this.pool ?? (await this.made());
     for (let tries = 1; ; tries += 1) {
       const connection = await ((tries === 1 && taken) || this.take(pool, timeout));
+      await this.initialized(connection, timeout);
       if (this.settings.mode === 'table') return connection;
       // The end of a connection that lay in the pool may have come, and not been read yet: all else would go wrong with it.
       await new Promise(setImmediate);
@@ -43,12 +45,13 @@ export class MysqlDriver extends ClientPool<CorePool, CoreConnection, MysqlConne
   }
 
   protected async make(): Promise<CorePool> {
-    const { source } = this.settings;
-    return 'pool' in source ? corePool(source.pool) : ownPool(source.config);
+    const { config, template } = this.settings.source;
+    const pool = template ? poolLike(template, config) : await ownPool(config);
+    pool.on('connection', (connection) => this.initialize(connection, template, 'connection'));
+    return pool;
   }
 
   protected async end(pool: CorePool): Promise<void> {
-    if ('pool' in this.settings.source) return;
     // A server that does not answer must not keep anybody from closing.
     await within(new Promise((resolve) => pool.end(resolve)), CLOSE_TIMEOUT, 'closing').catch(() => undefined);
   }
@@ -58,7 +61,7 @@ export class MysqlDriver extends ClientPool<CorePool, CoreConnection, MysqlConne
   }
 
   protected open(client: CoreConnection): MysqlConnection {
-    return new MysqlConnection(client, this.address, 'pool' in this.settings.source, this.prepared);
+    return new MysqlConnection(client, this.address, this.prepared);
   }
 
   protected idleCount(pool: CorePool): number {
@@ -72,6 +75,35 @@ export class MysqlDriver extends ClientPool<CorePool, CoreConnection, MysqlConne
   lateError(timeout: number): LockUnavailableError {
     return new LockUnavailableError(`mysql at ${this.address}: no connection within ${timeout} ms`);
   }
+}
+
+/** Creates a pool with the class and the settings of the application's pool. */
+function poolLike(
+  template: CorePool,
+  { connectionLimit, connectTimeout }: MysqlSettings['source']['config'],
+): CorePool {
+  const { config } = template;
+  const { maxIdle = config.connectionLimit } = config;
+  const Pool = driverClass(template, 'getConnection') as new (options: { config: object }) => CorePool;
+  // A copy, because a pool writes to it.
+  const connectionConfig: unknown = Object.create(Object.getPrototypeOf(config.connectionConfig) as object, {
+    ...Object.getOwnPropertyDescriptors(config.connectionConfig),
+    connectTimeout: { value: connectTimeout, enumerable: true, writable: true },
+    // An application may replace the password in its pool's configuration.
+    password: { get: () => config.connectionConfig.password, enumerable: true },
+  });
+  return new Pool({
+    config: {
+      ...config,
+      connectionConfig,
+      connectionLimit,
+      // mysql2 closes idle connections only if this is below the limit.
+      maxIdle: maxIdle < config.connectionLimit ? Math.min(maxIdle, connectionLimit - 1) : connectionLimit,
+      waitForConnections: true,
+      queueLimit: 0,
+      resetOnRelease: false,
+    },
+  });
 }
 
 interface Mysql2 {

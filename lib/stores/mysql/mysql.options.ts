@@ -7,6 +7,7 @@ import {
   type Values,
 } from '../../core/options/index.js';
 import { unwrapped, type PoolOwner } from '../sql/pool-owner.js';
+import { SIDE_POOL_SIZE } from '../sql/pool-template.js';
 import {
   addressOf,
   connection,
@@ -15,7 +16,7 @@ import {
   type SqlServerOptions,
 } from '../sql/sql.options.js';
 import type { LockTables } from '../sql/table-names.js';
-import { corePool, poolProblem, poolSize, type MysqlPool } from './mysql.client.js';
+import { corePool, poolProblem, type CorePool, type MysqlPool } from './mysql.client.js';
 
 /** How the store locks: see {@link MysqlStoreOptions.mode}. */
 export type MysqlMode = 'table' | 'row' | 'named';
@@ -24,9 +25,9 @@ export type MysqlMode = 'table' | 'row' | 'named';
 export interface MysqlStoreOptions extends SqlServerOptions {
   /**
    * A pool of your own: `mysql.createPool(…)` of mysql2 3, in its promise or its callback form, or a DataSource of TypeORM or a
-   * database of Drizzle, whose pool is used. It stays yours: it is never closed, and its sessions come back as they were. Give it room for the
-   * sessions that the store takes, see {@link maxConnections}.
-   * The tables are in the database that it is configured with, or else in the one that its session has selected at the start, and stay there.
+   * database of Drizzle. The store opens a pool of its own with the same settings and `connection` listeners (see {@link maxConnections}).
+   * It takes no connection from yours, and never closes it.
+   * The tables are in the database that the pool is configured with, or else in the one that a listener selects.
    */
   readonly pool?: MysqlPool | PoolOwner | undefined;
   /**
@@ -54,7 +55,7 @@ export interface MysqlStoreOptions extends SqlServerOptions {
   /**
    * `row` and `named`: how many sessions held locks and waits may take: in `row` mode one for each lock and each wait, in `named` mode one
    * for each wait and some that all locks share. Besides these, two are taken now and then for the length of a statement. In `table`
-   * mode the size of the store's own pool. @default 10, or two less than your pool's `connectionLimit`
+   * mode the size of the store's own pool. @default 10; 5 in mode `table` with `pool`
    */
   readonly maxConnections?: number | undefined;
 }
@@ -93,7 +94,12 @@ const RULES = {
 } satisfies RulesFor<MysqlStoreOptions>;
 
 export interface MysqlSettings extends Omit<Values<typeof RULES>, 'pool' | 'connection' | 'table' | 'maxConnections'> {
-  readonly source: { readonly pool: MysqlPool } | { readonly config: object };
+  readonly source: {
+    /** The options of the store's pool. With a `template`, they override the template's. */
+    readonly config: { readonly connectionLimit: number; readonly connectTimeout: number };
+    /** The application's pool. */
+    readonly template: CorePool | undefined;
+  };
   /** Host, port and database, for messages. */
   readonly address: string;
   readonly tables: LockTables;
@@ -110,24 +116,19 @@ export function readMysqlOptions(given: MysqlStoreOptions, place: string = SHAPE
     {
       pollInterval: { modes: ['table'] },
       keepAlive: { modes: ['row', 'named'] },
-      // Without a pool of the user's own it is the size of the store's.
-      ...(pool && {
-        maxConnections: {
-          modes: ['row', 'named'],
-          hint: ' with a pool of your own, whose size is its connectionLimit',
-        },
-      }),
     },
     SHAPE.place,
   );
-  const limit = pool ? poolSize(pool) : Number(config['connectionLimit']) || Infinity;
-  const maxConnections = connectionsOf(settings.maxConnections, mode, limit);
+  const template = pool && corePool(pool);
+  const limit = Number(config['connectionLimit']) || Infinity;
+  const wanted = settings.maxConnections ?? (template && mode === 'table' ? SIDE_POOL_SIZE : undefined);
+  const maxConnections = connectionsOf(wanted, mode, limit);
   const connectionLimit = mode === 'table' ? maxConnections : maxConnections + SPARE + 1;
   const own = { connectionLimit, connectTimeout, ...config, waitForConnections: true };
   return {
     ...settings,
-    source: pool ? { pool } : { config: own },
-    address: addressOf(pool ? corePool(pool).config?.connectionConfig : config, 3306),
+    source: { config: own, template },
+    address: addressOf(template?.config.connectionConfig ?? config, 3306),
     tables,
     maxConnections,
   };

@@ -11,7 +11,7 @@ import { text } from './table.sql.js';
 
 export type MysqlRecordsOptions = Pick<
   MysqlStoreOptions,
-  'pool' | 'connection' | 'table' | 'createTable' | 'commandTimeout' | 'connectTimeout'
+  'pool' | 'connection' | 'table' | 'createTable' | 'commandTimeout' | 'connectTimeout' | 'maxConnections'
 >;
 
 const LATER = `${NOW} + INTERVAL @ttl * 1000 MICROSECOND`;

@@ -115,7 +115,7 @@ export function requireSupportedVersion(version: string, address: string): void 
 const UNFIT = /[?@]|\s\s|[^\S ]/;
 
 /**
- * The database that the tables are in, once for all sessions: on a pool that is shared with others, some may have selected another.
+ * Finds the database that the tables are in, once for all sessions.
  *
  * @param configured what the pool selects for its sessions, if it says so
  * @throws LockOptionsError when there is none

@@ -1,3 +1,5 @@
+import { connectListeners, driverClass, type PoolEvents } from '../sql/pool-template.js';
+
 export interface PgQuery {
   readonly text: string;
   readonly values?: readonly unknown[];
@@ -12,12 +14,6 @@ export interface PgClient {
   on(event: string, listener: (...args: unknown[]) => void): unknown;
   removeListener(event: string, listener: (...args: unknown[]) => void): unknown;
   release(destroy?: boolean | Error): void;
-  /** Whether nothing is under way on it. */
-  readonly readyForQuery?: boolean | undefined;
-  /** `'I'`: outside of any transaction. Not known to an older pg. */
-  getTransactionStatus?(): string | null | undefined;
-  /** Emits the server's messages. Absent with pg-native. */
-  readonly connection?: { on?(event: string, listener: (message: unknown) => void): unknown } | undefined;
 }
 
 export interface PgResult {
@@ -25,41 +21,42 @@ export interface PgResult {
   readonly rowCount: number | null;
 }
 
-/** A `Pool` of pg 8, or anything that has the same methods. */
+/** A `Pool` of pg 8. */
 export interface PgPool {
-  /**
-   * Calls `done` in the very turn in which it stops listening for the client's errors itself. A wrapper may leave `done` alone and
-   * give a promise of the client.
-   */
+  /** Calls `done` in the very turn in which it stops listening for the client's errors itself. */
   connect(done: (error: Error | undefined, client?: PgClient) => void): unknown;
-  on(event: 'error', listener: (error: Error) => void): unknown;
-  removeListener(event: 'error', listener: (error: Error) => void): unknown;
+  /** The settings that the store copies. Optional because older type declarations of pg omit them. */
   readonly options?: object | undefined;
-  readonly totalCount?: number | undefined;
-  readonly idleCount?: number | undefined;
 }
 
 /** Options of a pg `Pool` or `Client`, such as `{ host, port, user, password, database, ssl }`. */
 export type PgConfig = Readonly<Record<string, unknown>>;
 
-/** How many sessions a pool has at most, where it says so. */
-export function poolSize(pool: Pick<PgPool, 'options'> | undefined): number {
-  return Number((pool?.options as { max?: unknown } | undefined)?.max ?? Infinity);
+/** The application's pool, with the members that the store copies. */
+export interface PgTemplate extends PgPool, PoolEvents {
+  readonly options: PgConfig;
+  readonly Client: new (config: object) => object;
 }
 
-/** Whether the pool has a session left, or room for one, so that asking for it takes no longer than connecting. */
-export function hasAnother(pool: PgPool): boolean {
-  const { idleCount = 0, totalCount = Infinity } = pool;
-  return idleCount > 0 || totalCount < poolSize(pool);
+/** The options of the store's pool. With a `template`, they override the template's. */
+export interface PgSource {
+  readonly config: PgConfig;
+  readonly template?: PgTemplate | undefined;
 }
 
-/** What is wrong with a pool, or nothing. */
+/** Whether the application runs code on each new connection, which may set its `search_path`. */
+export function hasConnectHook({ config, template }: PgSource): boolean {
+  const { onConnect, verify } = template?.options ?? config;
+  return Boolean(onConnect ?? verify) || connectListeners(template, 'connect').length > 0;
+}
+
+/** Describes why `pool` is not a pool of pg, or returns `undefined`. */
 export function poolProblem(pool: unknown): string | undefined {
   if (typeof pool !== 'object' || pool === null) return 'not an object';
-  for (const method of ['connect', 'on', 'removeListener'] as const) {
-    if (typeof (pool as Record<string, unknown>)[method] !== 'function') return `without a method ${method}()`;
-  }
+  const { connect, options, Client } = pool as Partial<Record<string, unknown>>;
+  if (typeof connect !== 'function') return 'without a method connect()';
   // A pg Client has connect(), too, but is one session only.
   if ('processID' in pool) return 'a single client';
-  return undefined;
+  if (options && typeof Client === 'function' && driverClass(pool, 'connect')) return undefined;
+  return 'a wrapper whose settings cannot be read (pass the pool inside it, or connection)';
 }

@@ -2,38 +2,10 @@ import { createHash } from 'node:crypto';
 import type { Socket } from 'node:net';
 import { PG_PLAIN } from '../sql/plain-results.js';
 import { PooledConnection } from '../sql/pooled.connection.js';
-import { readBoolean } from '../sql/read-value.js';
 import type { SqlResult } from '../sql/sql.connection.js';
 import type { PgClient, PgResult } from './postgres.client.js';
-import { isInFailedTransaction, isNotPrepared, isReadOnly } from './postgres.errors.js';
+import { isNotPrepared, isReadOnly } from './postgres.errors.js';
 import { IS_READ_ONLY } from './postgres.server.js';
-
-/** What the server says of a session whenever it is ready: idle, in a transaction, or in one that has failed. */
-type TransactionStatus = 'I' | 'T' | 'E';
-
-/** Of clients that do not say it themselves, as those of an older pg. */
-const statuses = new WeakMap<PgClient, TransactionStatus | undefined>();
-
-/** Asked of a client whose status is not known yet. Without parameters: the two times then differ in a transaction only. */
-const STATUS_QUESTION = 'SELECT (now() = statement_timestamp())::text AS outside';
-
-/** The last status of a client, unless something is still under way on it. */
-function transactionStatus(client: PgClient): TransactionStatus | undefined {
-  if (client.readyForQuery === false) return undefined;
-  // pg-native may have the method and know nothing.
-  const said = client.getTransactionStatus?.();
-  return said ? (said as TransactionStatus) : listenTo(client);
-}
-
-function listenTo(client: PgClient): TransactionStatus | undefined {
-  if (!statuses.has(client)) {
-    statuses.set(client, undefined);
-    client.connection?.on?.('readyForQuery', (message) => {
-      statuses.set(client, (message as { status?: TransactionStatus } | undefined)?.status);
-    });
-  }
-  return statuses.get(client);
-}
 
 /** Whether sessions keep statements prepared. Switched off for good when it turns out that they are not real sessions. */
 export interface Preparing {
@@ -64,24 +36,6 @@ export class PgConnection extends PooledConnection<PgClient, PgResult> {
     private readonly preparing: Preparing,
   ) {
     super(client, `PostgreSQL at ${address}`);
-  }
-
-  /** Whether it is known to be outside of any transaction. */
-  get isIdle(): boolean {
-    return transactionStatus(this.client) === 'I';
-  }
-
-  /** Asks, where that is not known, and after what was sent and not waited for, such as a ROLLBACK. */
-  async becomesIdle(timeout: number): Promise<boolean> {
-    if (transactionStatus(this.client) !== undefined) return false;
-    try {
-      const { rows } = await this.query(STATUS_QUESTION, [], timeout);
-      return (transactionStatus(this.client) ?? (readBoolean(rows[0]?.['outside'], 'outside') ? 'I' : 'T')) === 'I';
-    } catch (error) {
-      if (transactionStatus(this.client) === 'E' || isInFailedTransaction(error)) return false;
-      this.destroy();
-      throw error;
-    }
   }
 
   /** Passes on what the server announces to this session. */

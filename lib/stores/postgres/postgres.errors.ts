@@ -24,11 +24,6 @@ export function isNotPrepared(error: unknown): boolean {
   return state === '26000' || state === '42P05';
 }
 
-/** An earlier statement of the transaction has failed. */
-export function isInFailedTransaction(error: unknown): boolean {
-  return sqlState(error) === '25P02';
-}
-
 /** The server has ended the session: by an administrator, at a shutdown, after a crash, or for having idled. */
 export function endedByServer(error: unknown): boolean {
   return ['57P01', '57P02', '57P03', '57P05', '25P03'].includes(sqlState(error) ?? '');

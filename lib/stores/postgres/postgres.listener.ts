@@ -13,12 +13,12 @@ const FIRST_PAUSE = 100;
 const LONGEST_PAUSE = 10_000;
 // Behind transaction pooling nothing arrives, however often one tries.
 const UNREACHED_PAUSE = 60_000;
-// Waits that follow one another, as those of a worker in a loop, keep it. Closing the pool takes as long.
+// Waits that follow one another, as those of a worker in a loop, keep it.
 const LINGER = 2_000;
 
 /**
  * Receives the releases that are announced on a channel, over one connection, which is made again when it ends. It lasts from a
- * wait until nobody has waited for a while: a pool that its owner ends waits for all that is out. While it receives nothing,
+ * wait until nobody has waited for a while, and then returns to the pool. While it receives nothing,
  * waiters look often.
  *
  * That somebody waits is known from being asked whether it is {@link live}: every look of a waiter does.

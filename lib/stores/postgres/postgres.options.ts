@@ -7,6 +7,7 @@ import {
   type Values,
 } from '../../core/options/index.js';
 import { unwrapped, type PoolOwner } from '../sql/pool-owner.js';
+import { SIDE_POOL_SIZE } from '../sql/pool-template.js';
 import {
   addressOf,
   connection,
@@ -15,15 +16,15 @@ import {
   type SqlServerOptions,
 } from '../sql/sql.options.js';
 import type { LockTables } from '../sql/table-names.js';
-import { poolProblem, poolSize, type PgConfig, type PgPool } from './postgres.client.js';
+import { poolProblem, type PgConfig, type PgPool, type PgSource, type PgTemplate } from './postgres.client.js';
 
 export type PostgresMode = 'table' | 'row' | 'advisory';
 
 /** How to reach PostgreSQL (12 or later): exactly one of `pool` and `connection`. */
 export interface PostgresStoreOptions extends SqlServerOptions {
   /**
-   * A `Pool` of pg 8, or a DataSource of TypeORM or a database of Drizzle, whose pool is used. It stays yours and is never
-   * closed. The store takes sessions of its own from it, never the one of your transaction: leave room for them (see `maxConnections`).
+   * A `Pool` of pg 8, a DataSource of TypeORM or a database of Drizzle. The store opens a pool of its own with the same settings and
+   * `connect` listeners (see `maxConnections`). It takes no connection from yours, and never closes it.
    */
   readonly pool?: PgPool | PoolOwner | undefined;
   /** A URL such as `postgres://user:password@host:5432/database`, or pg's own options. The store makes a pool and closes it. */
@@ -40,7 +41,7 @@ export interface PostgresStoreOptions extends SqlServerOptions {
   readonly table?: string | undefined;
   /**
    * The schema of the tables. Default: the first of the `search_path` that has them, or else the first that there is; the
-   * `search_path` that sessions begin with, not what was SET on one of them later. Looked up once, at start.
+   * `search_path` that sessions begin with, or that a connect hook sets. Looked up once, at start.
    */
   readonly schema?: string | undefined;
   /** The channel on which releases are announced to waiting processes (mode `table`). Default: the table's name. */
@@ -58,9 +59,9 @@ export interface PostgresStoreOptions extends SqlServerOptions {
    */
   readonly keepAlive?: Duration | undefined;
   /**
-   * Modes `row` and `advisory`: how many sessions held locks and waits may take. One lock takes one (`row`), or shares one
-   * with others (`advisory`); a wait takes one. Past it: LockUnavailableError. A pool of yours must have some more.
-   * @default 10, or one less than your pool's `max`
+   * Mode `table`: the size of the store's pool. Modes `row` and `advisory`: how many sessions held locks and waits may take; the pool
+   * has two more. One lock takes one (`row`), or shares one with others (`advisory`); a wait takes one. Past it: LockUnavailableError.
+   * @default 10; 5 in mode `table` with `pool`
    */
   readonly maxConnections?: number | undefined;
 }
@@ -75,7 +76,6 @@ const SHORTEST_SILENCE = 60_000;
 const ONLY_IN = {
   channel: { modes: ['table'] },
   pollInterval: { modes: ['table'] },
-  maxConnections: { modes: ['row', 'advisory'], hint: "; the size of a pool is the pool's own max" },
 } as const;
 /** What would have to be escaped in one of the uses of a schema's name. */
 export const AWKWARD = /["'\\$@\0]/;
@@ -103,7 +103,7 @@ const RULES = {
   pool: rules.optional(
     unwrapped(
       'connection with the same address, by which the store makes a small pool of its own',
-      rules.must<PgPool>('a Pool of pg 8', poolProblem),
+      rules.must<PgTemplate>('a Pool of pg 8', poolProblem),
     ),
   ),
   connection: rules.optional(
@@ -125,7 +125,7 @@ const RULES = {
 } satisfies RulesFor<PostgresStoreOptions>;
 
 export interface PostgresSettings extends Omit<Values<typeof RULES>, 'pool' | 'connection' | 'table' | 'channel'> {
-  readonly source: { readonly pool: PgPool } | { readonly config: PgConfig };
+  readonly source: PgSource;
   /** Host, port and database, for messages. */
   readonly address: string;
   readonly tables: LockTables;
@@ -148,31 +148,35 @@ export function readPostgresOptions(given: PostgresStoreOptions, place: string =
   } = readOptions({ ...SHAPE, place }, RULES, given);
   const { mode, connectTimeout, keepAlive } = settings;
   refuseOtherModes(given, mode, ONLY_IN, SHAPE.place);
-  // Its own pool is made from the connection; a URL has no max.
-  const size = poolSize(pool ?? { options: config });
+  const size = Number(config['max'] ?? Infinity);
   if (mode !== 'table' && size < 2) {
     throw optionError(
       SHAPE.place,
       `mode '${mode}' needs a pool of at least 2: one session to hold locks, and one for other queries`,
     );
   }
-  const maxConnections = connectionsOf(settings.maxConnections, size);
+  const maxConnections = connectionsOf(settings.maxConnections, mode, size, pool !== undefined);
+  const max = mode === 'table' ? maxConnections : maxConnections + 2;
   // A little more than the caller waits: without it, pg would wait for a silent server for ever.
-  const max = mode === 'table' ? 10 : maxConnections + 2;
   const own = { max, keepAlive: true, connectionTimeoutMillis: connectTimeout + 500, ...config };
   return {
     ...settings,
-    source: pool === undefined ? { config: own } : { pool },
+    source: { config: own, template: pool },
     address: addressOf(pool?.options ?? config, 5432),
     tables,
     channel: channel ?? tables.lock,
     silence: Math.max(SHORTEST_SILENCE, 6 * keepAlive),
     maxConnections,
-    listens: size > 1,
+    listens: size > 1 && max > 1,
   };
 }
 
-function connectionsOf(given: number | undefined, max: number): number {
+/** @param max the `max` in the option `connection` */
+function connectionsOf(given: number | undefined, mode: PostgresMode, max: number, hasPool: boolean): number {
+  if (mode === 'table') {
+    if (given === undefined || max === Infinity) return given ?? (hasPool ? SIDE_POOL_SIZE : 10);
+    throw optionError(SHAPE.place, `maxConnections and connection.max both set the size of the pool. Leave one out`);
+  }
   if (given === undefined) return Math.max(1, Math.min(10, max - 1));
   if (given < max) return given;
   throw optionError(

@@ -1,84 +1,79 @@
 import { LockUnavailableError } from '../../core/errors/index.js';
 import { loadPackage, optionalPackage, type OptionalPackage } from '../../core/load-package.js';
 import { ClientPool } from '../sql/client.pool.js';
-import { hasAnother, type PgClient, type PgConfig, type PgPool } from './postgres.client.js';
+import { driverClass } from '../sql/pool-template.js';
+import type { PgClient, PgConfig, PgPool, PgSource, PgTemplate } from './postgres.client.js';
 import { PgConnection, type Preparing } from './postgres.connection.js';
 import { isReadOnly } from './postgres.errors.js';
-import type { PostgresSettings } from './postgres.options.js';
+
+/** The store's pool. */
+interface OwnPool extends PgPool {
+  readonly options: { readonly max: number };
+  readonly totalCount: number;
+  readonly idleCount: number;
+  on(event: 'connect' | 'error', listener: (client: PgClient) => void): unknown;
+  end(): Promise<void>;
+}
 
 /** Takes sessions out of a pool of pg. */
-export class PgSessions extends ClientPool<PgPool, PgClient, PgConnection> {
+export class PgSessions extends ClientPool<OwnPool, PgClient, PgConnection> {
   protected readonly isReadOnlyError = isReadOnly;
   readonly #preparing: Preparing = { on: true };
-  readonly #onError = (): void => undefined;
 
   constructor(
-    private readonly source: PostgresSettings['source'],
+    private readonly source: PgSource,
     address: string,
   ) {
     super(address);
   }
 
-  /** A session outside of any transaction: what a lock writes must be committed by nobody else, and undone by nobody. */
   async connect(timeout: number, taken?: PgConnection): Promise<PgConnection> {
     const pool = this.pool ?? (await this.made());
     const end = performance.now() + timeout;
-    const skipped: PgConnection[] = [];
-    try {
-      for (let next = taken; ; next = undefined) {
-        const connection = await (next ?? this.take(pool, timeout, Math.max(0, end - performance.now())));
-        // It has ended as soon as it was there, which says nothing about the next one.
-        if (connection.isOver) {
-          if (performance.now() < end) continue;
-          throw this.lateError(timeout);
-        }
-        if (connection.isIdle || (await connection.becomesIdle(timeout))) return connection;
-        skipped.push(connection);
-        if (!hasAnother(pool)) throw this.#inTransaction();
-      }
-    } finally {
-      // As they came: the owner of that transaction may still end it.
-      for (const connection of skipped) connection.release();
+    const left = (): number => Math.max(0, end - performance.now());
+    for (let next = taken; ; next = undefined) {
+      const connection = await (next ?? this.take(pool, timeout, left()));
+      if (!connection.isOver) await this.initialized(connection, left());
+      if (!connection.isOver) return connection;
+      // It has ended as soon as it was there, which says nothing about the next one.
+      if (left() === 0) throw this.lateError(timeout);
     }
   }
 
   isReady(connection: PgConnection): boolean {
-    return !connection.isOver && connection.isIdle;
+    return !connection.isOver;
   }
 
-  protected async make(): Promise<PgPool> {
-    const pool = 'pool' in this.source ? this.source.pool : await ownPool(this.source.config);
+  protected async make(): Promise<OwnPool> {
+    const { config, template } = this.source;
+    const pool = template ? poolLike(template, config) : await ownPool(config);
+    pool.on('connect', (client) => this.initialize(client, template, 'connect'));
     // The end of an idle session is no reason for the process to end.
-    pool.on('error', this.#onError);
+    pool.on('error', () => undefined);
     return pool;
   }
 
-  protected async end(pool: PgPool): Promise<void> {
-    if ('pool' in this.source) {
-      pool.removeListener('error', this.#onError);
-      return;
-    }
-    const ended = (pool as PgPool & { end(): Promise<void> }).end();
+  protected async end(pool: OwnPool): Promise<void> {
+    const ended = pool.end();
     giveUpConnecting(pool);
     await ended;
   }
 
-  protected ask(pool: PgPool, done: (error: unknown, client?: PgClient) => void): void {
+  protected ask(pool: OwnPool, done: (error: unknown, client?: PgClient) => void): void {
     // By its callback: when a promise settles, an error that came with the client has already ended the process.
-    const promised = pool.connect(done) as Partial<PromiseLike<PgClient | undefined>> | undefined;
-    promised?.then?.((client) => client && done(undefined, client), done);
+    pool.connect(done);
   }
 
   protected open(client: PgClient): PgConnection {
     return new PgConnection(client, this.address, this.#preparing);
   }
 
-  protected idleCount({ idleCount = 0 }: PgPool): number {
+  protected idleCount({ idleCount }: OwnPool): number {
     return idleCount;
   }
 
-  inUse(pool: PgPool): number | undefined {
-    return hasAnother(pool) ? undefined : pool.totalCount;
+  inUse({ idleCount, totalCount, options }: OwnPool): number | undefined {
+    return idleCount > 0 || totalCount < options.max ? undefined : totalCount;
   }
 
   lateError(timeout: number, inUse?: number): LockUnavailableError {
@@ -86,16 +81,8 @@ export class PgSessions extends ClientPool<PgPool, PgClient, PgConnection> {
     return new LockUnavailableError(
       inUse === undefined
         ? `no connection to PostgreSQL at ${this.address} ${within}`
-        : `all ${inUse} connections of the pool to PostgreSQL at ${this.address} are in use, or still being made: ` +
+        : `all ${inUse} connections of the store to PostgreSQL at ${this.address} are in use, or still being made: ` +
             `none became free ${within}`,
-    );
-  }
-
-  #inTransaction(): LockUnavailableError {
-    return new LockUnavailableError(
-      `the pool of PostgreSQL at ${this.address} handed out a client within a transaction, in which a lock would be ` +
-        'undone with it: a COMMIT or ROLLBACK is missing in the application before it releases that client. ' +
-        'Or let the store make a pool of its own (connection)',
     );
   }
 }
@@ -116,7 +103,7 @@ function giveUpConnecting(pool: PgPool): void {
 }
 
 interface Pg {
-  readonly Pool: new (config: PgConfig) => PgPool;
+  readonly Pool: new (config: PgConfig) => OwnPool;
   readonly Client: new (config: object) => object;
 }
 
@@ -129,17 +116,36 @@ const installed = optionalPackage('pg', 'Pool', async (rethrow) => {
 });
 
 /** Makes a pool of pg, which connects when it is used. @throws LockOptionsError when the package cannot be loaded */
-export async function ownPool(config: PgConfig, library: OptionalPackage = installed): Promise<PgPool> {
+export async function ownPool(config: PgConfig, library: OptionalPackage = installed): Promise<OwnPool> {
   const advice = 'a connection needs pg. Install pg, or pass a pool.';
-  const { Pool, Client } = await loadPackage<Pg>('postgresStore', library, advice);
-  const { connectionTimeoutMillis, ...others } = config;
-  // For the clients alone: the pool would set a timer of its own at every call.
-  class PatientClient extends Client {
-    constructor(options: object) {
-      // With the password, which is hidden where the pool's options are listed.
-      const own: object = Object.defineProperties({}, Object.getOwnPropertyDescriptors(options));
-      super(Object.assign(own, { connectionTimeoutMillis }));
+  return createPool(await loadPackage<Pg>('postgresStore', library, advice), config, config);
+}
+
+/** Creates a pool with the classes and the settings of the application's pool. */
+function poolLike(template: PgTemplate, { max, connectionTimeoutMillis }: PgConfig): OwnPool {
+  const { options, Client } = template;
+  const config = {
+    ...options,
+    max,
+    min: 0,
+    Client,
+    connectionTimeoutMillis: options['connectionTimeoutMillis'] || connectionTimeoutMillis,
+  };
+  return createPool({ Pool: driverClass(template, 'connect') as Pg['Pool'], Client }, config, options);
+}
+
+/** @param clientOptions read for each new connection, because an application may replace the password in its pool's options */
+function createPool(classes: Pg, config: PgConfig, clientOptions: PgConfig): OwnPool {
+  const { connectionTimeoutMillis, Client = classes.Client, ...poolOptions } = config;
+  // The timeout is for the clients alone: the pool would set a timer of its own at every call.
+  class TimedClient extends (Client as Pg['Client']) {
+    constructor() {
+      // By descriptors, because a pool makes the password non-enumerable.
+      const options: object = Object.defineProperties({}, Object.getOwnPropertyDescriptors(clientOptions));
+      super(
+        Object.defineProperty(options, 'connectionTimeoutMillis', { value: connectionTimeoutMillis, enumerable: true }),
+      );
     }
   }
-  return new Pool({ Client: PatientClient, ...others });
+  return new classes.Pool({ ...poolOptions, Client: TimedClient });
 }

@@ -10,7 +10,7 @@ import { checkVersion } from './postgres.server.js';
 
 export type PostgresRecordsOptions = Pick<
   PostgresStoreOptions,
-  'pool' | 'connection' | 'schema' | 'table' | 'createTable' | 'commandTimeout' | 'connectTimeout'
+  'pool' | 'connection' | 'schema' | 'table' | 'createTable' | 'commandTimeout' | 'connectTimeout' | 'maxConnections'
 >;
 
 const NOW = 'clock_timestamp()';

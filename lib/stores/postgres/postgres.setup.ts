@@ -4,6 +4,7 @@ import { readBoolean } from '../sql/read-value.js';
 import type { RunSql, SqlPool } from '../sql/sql.connection.js';
 import type { LockTables } from '../sql/table-names.js';
 import type { TableSetup } from '../sql/table-setup.js';
+import { hasConnectHook } from './postgres.client.js';
 import { READ_ONLY } from './postgres.errors.js';
 import { AWKWARD, type PostgresSettings, type PostgresMode } from './postgres.options.js';
 import { qualified, schemaOf } from './postgres.schema.js';
@@ -11,8 +12,8 @@ import { checkVersion } from './postgres.server.js';
 import { tokenFunction } from './postgres.tokens.js';
 
 /**
- * In which schema the tables are: where they exist, or else may be, by the `search_path` that sessions begin with. What
- * somebody has SET on a session of the pool before does not count, since another session would lead elsewhere.
+ * Finds the schema in which the tables exist, or else may be created, by the `search_path`. A value that was SET on the session counts only
+ * if the application has a connect hook: behind transaction pooling it may have been left by another client.
  */
 export class PostgresSetup implements TableSetup {
   #schema: string | undefined;
@@ -58,8 +59,9 @@ export class PostgresSetup implements TableSetup {
   // One statement, which needs no transaction: what is set in it for itself ends with it. CASE is evaluated in order.
   #question(): string {
     const { fence } = qualified(this.settings.tables, undefined);
+    const path = hasConnectHook(this.settings.source) ? 'setting' : 'reset_val';
     return `SELECT current_setting('transaction_read_only') AS read_only,
-      CASE WHEN set_config('search_path', reset_val, true) IS NOT NULL THEN COALESCE(
+      CASE WHEN set_config('search_path', ${path}, true) IS NOT NULL THEN COALESCE(
         (SELECT nspname FROM pg_class JOIN pg_namespace ON pg_namespace.oid = relnamespace
           WHERE pg_class.oid = to_regclass('${fence}')),
         current_schema()

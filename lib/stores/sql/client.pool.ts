@@ -1,5 +1,8 @@
+import { isPromise } from 'node:util/types';
 import { LockUnavailableError } from '../../core/errors/index.js';
+import { within } from '../shared/bounded.js';
 import { clearDeadline, setDeadline, type Limited } from '../shared/deadline.js';
+import { connectListeners, type PoolEvents } from './pool-template.js';
 import type { Asker } from './pooled.connection.js';
 import {
   NotPrimaryError,
@@ -14,6 +17,7 @@ const VERIFY_TIMEOUT_MS = 2_000;
 
 /** A session that is out of its pool. */
 interface TakenConnection extends SqlConnection {
+  readonly client: object;
   onFailure: (() => void) | undefined;
   ask(text: string, params: readonly unknown[], timeout: number, asker: Asker): void;
   giveUp(timeout: number): void;
@@ -23,13 +27,13 @@ interface TakenConnection extends SqlConnection {
 interface Taker<Connection> extends Limited {
   /** Whether the pool has called back. */
   called: boolean;
-  /** Whether the session is taken for the first time. */
+  /** Whether the session is taken for the first time, or is not initialized yet. */
   isNew: boolean;
   /** Called once, with a session or the error. */
   take(error: unknown, connection?: Connection): void;
 }
 
-/** Where the sessions come from: a pool of the user's, or one of our own that is made at the first use. */
+/** Where the sessions come from: the store's own pool, which is created at first use. */
 export abstract class ClientPool<
   Pool,
   Client extends { release(): void },
@@ -42,6 +46,8 @@ export abstract class ClientPool<
   readonly #waiting = new Set<Taker<Connection>>();
   /** A server may end a session in the moment in which it is there, which is known a turn later. */
   readonly #proven = new WeakSet<Client>();
+  /** Clients for which the application's connect listeners are still running, or have failed. */
+  readonly #initializing = new WeakMap<object, Promise<void>>();
   readonly #onFailure = (): void => this.#verifyIdle();
 
   constructor(readonly address: string) {}
@@ -49,7 +55,6 @@ export abstract class ClientPool<
   /** @param taken a session that is taken already, to begin with */
   abstract connect(timeout: number, taken?: Connection): Promise<Connection>;
   protected abstract make(): Promise<Pool>;
-  /** Ends the pool if it is our own. */
   protected abstract end(pool: Pool): Promise<void>;
   /** Asks for a client. `done` may be called more than once. */
   protected abstract ask(pool: Pool, done: (error: unknown, client?: Client) => void): void;
@@ -116,6 +121,33 @@ export abstract class ClientPool<
     return this.#making;
   }
 
+  /** Runs the listeners that the application's pool has for `event` on a new client of the store's pool. */
+  protected initialize(client: Client, template: PoolEvents | undefined, event: string): void {
+    const listeners = connectListeners(template, event);
+    if (listeners.length === 0) return;
+    const running = listeners.map(async (listener) => {
+      const result = listener.call(template, client);
+      // Not any thenable: the query object of mysql2 has a then() that throws.
+      if (isPromise(result)) await result;
+    });
+    const done = Promise.all(running).then(() => void this.#initializing.delete(client));
+    // Reported to the caller that takes the client.
+    done.catch(() => undefined);
+    this.#initializing.set(client, done);
+  }
+
+  /** Waits for the connect listeners, which may select the schema or the role. Destroys the connection if they fail. */
+  protected async initialized(connection: Connection, timeout: number): Promise<void> {
+    const running = this.#initializing.get(connection.client);
+    if (running === undefined) return;
+    try {
+      await within(running, timeout, 'a connect listener of the pool');
+    } catch (error) {
+      connection.destroy();
+      throw error;
+    }
+  }
+
   /** @param left ms that are left of `timeout` */
   protected take(pool: Pool, timeout: number, left = timeout): Promise<Connection> {
     const inUse = this.inUse(pool);
@@ -153,7 +185,7 @@ export abstract class ClientPool<
       } else if (client === undefined) {
         taker.take(error);
       } else {
-        taker.isNew = !this.#proven.has(client);
+        taker.isNew = !this.#proven.has(client) || this.#initializing.has(client);
         if (taker.isNew) this.#proven.add(client);
         const connection = this.open(client);
         connection.onFailure = this.#onFailure;

@@ -1,6 +1,6 @@
 import { methodsMissing, optionError, type Rule } from '../../core/options/index.js';
 
-/** What has connections that the store may use: a DataSource of TypeORM once it is initialized, or a database of Drizzle. */
+/** An object whose pool or database the store takes its settings from: a DataSource of TypeORM once it is initialized, or a database of Drizzle. */
 export type PoolOwner = { readonly isInitialized: boolean; readonly driver: object } | { readonly $client: unknown };
 
 /** Something of unknown make. */

@@ -51,7 +51,7 @@ export interface SqlPool {
   run(text: string, params: readonly unknown[], limits: StatementLimits): Promise<SqlResult>;
   /** Whether a read-only server has refused the statement. It had no effect, and the next connection may lead to a new primary. */
   isReadOnly(error: unknown): boolean;
-  /** Closes the pool if it was made by the store, and nothing that it was handed. */
+  /** Closes the store's connections. The application's pool stays open. */
   close(): Promise<void>;
 }
 

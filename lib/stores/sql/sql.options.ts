@@ -17,7 +17,7 @@ export interface SqlServerOptions {
   readonly createTable?: boolean | undefined;
   /** How long one statement may take before the server counts as unavailable. @default '1s' */
   readonly commandTimeout?: Duration | undefined;
-  /** How long a connection may take, also in the queue of a pool that is fully in use. @default '4s' */
+  /** How long a connection may take, also in the queue of the store's pool. @default '4s' */
   readonly connectTimeout?: Duration | undefined;
 }
 

@@ -58,13 +58,6 @@ function newPool(settings: object = {}): Pool {
   return pool;
 }
 
-/** Resolves when a pool with one connection has served two consecutive queries, and nothing between them. */
-async function untilIdle(pool: Pool): Promise<void> {
-  const statements = async () =>
-    Number((await pool.query<mysql.RowDataPacket[]>("SHOW SESSION STATUS LIKE 'Questions'"))[0][0]!['Value']);
-  await until(async () => (await statements()) + 1 === (await statements()));
-}
-
 function engineOver(store: LockStore): EngineProcess {
   const process = new EngineProcess(store, 1);
   ends.push(() => process.engine.close(0));
@@ -210,9 +203,6 @@ describe.each(MODES)('mode %s', (mode) => {
     expect(await hold.release()).toBe(true);
     for (const process of waiting) await (await process.acquire(key)).release();
     await Promise.all(waiting.map(({ engine }) => engine.close(1_000)));
-    // All of the pool is there.
-    const all = await Promise.all(Array.from({ length: 10 }, () => pool.getConnection()));
-    for (const connection of all) connection.release();
   }, 60_000);
 
   it('gives out larger tokens after a holder was killed, and after the server was', async () => {
@@ -234,19 +224,12 @@ describe.each(MODES)('mode %s', (mode) => {
   });
 
   it('keeps its pool whole when more tries fail than it has connections', async () => {
-    const pool = newPool({ connectionLimit: 4, maxIdle: 4 });
     const [holder] = await openAll(1, { mode });
-    const store = await open({ pool, mode });
+    const store = await open({ mode, maxConnections: 2 });
     await take(holder!, key);
     for (let round = 0; round < 10; round += 1) expect((await store.acquire(request(key))).acquired).toBe(false);
     const free = await take(store, `${key}-free`);
     expect(await free.release()).toBe(true);
-    await store.close();
-    const all = await Promise.all(Array.from({ length: 4 }, () => pool.getConnection()));
-    for (const connection of all) {
-      expect((await connection.query('SELECT @@autocommit AS autocommit'))[0]).toEqual([{ autocommit: 1 }]);
-      connection.release();
-    }
   });
 
   it('is exclusive between two engines over one store', async () => {
@@ -347,29 +330,12 @@ describe('mode table', () => {
     await (await process.acquire(key)).release();
   });
 
-  it('refuses a connection that was returned within a transaction, or with autocommit off', async () => {
-    const pool = newPool({ connectionLimit: 1 });
-    const store = await open({ pool });
-    await (await take(store, key)).release();
-    // The initial sweep must not be the one that receives the spoiled connection.
-    await untilIdle(pool);
-    for (const spoil of ['START TRANSACTION', 'SET autocommit = 0']) {
-      const connection = await pool.getConnection();
-      await connection.query(spoil);
-      connection.release();
-      await expect(store.acquire(request(key))).rejects.toMatchObject({
-        code: 'LOCK_UNAVAILABLE',
-        message: expect.stringContaining('within a transaction'),
-      });
-      const hold = await take(store, key);
-      expect(await hold.release()).toBe(true);
-    }
-  });
-
   it('does not use a session again whose server takes no writes any more', async () => {
-    const pool = newPool({ connectionLimit: 1 });
-    const store = await open({ mode: 'table', pool });
-    await pool.query('SET SESSION TRANSACTION READ ONLY');
+    const pool = newPool();
+    const connections: callbackMysql.PoolConnection[] = [];
+    pool.pool.on('connection', (connection) => connections.push(connection));
+    const store = await open({ mode: 'table', pool, maxConnections: 1 });
+    await connections[0]!.promise().query('SET SESSION TRANSACTION READ ONLY');
     // Whoever is the first to use it: this, or what clears away old rows.
     await isFree(store).catch((error: unknown) => expect(error).toMatchObject({ retryable: true }));
     expect(await isFree(store)).toBe(true);

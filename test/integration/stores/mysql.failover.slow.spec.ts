@@ -35,18 +35,14 @@ async function open(options: MysqlStoreOptions, user = 'app'): Promise<LockStore
   return store;
 }
 
-/** A pool of the application whose connections are all open and idle. */
-async function fullPool(user = 'app'): Promise<Pool> {
-  const pool = mysql.createPool({ uri: urlOf(user), connectionLimit: POOL_SIZE });
-  // Not awaited: mysql2 waits for ever for a half-open connection to end.
-  cleanups.push(() => void pool.end().catch(() => undefined));
-  const connections = await Promise.all(Array.from({ length: POOL_SIZE }, () => pool.getConnection()));
-  for (const connection of connections) connection.release();
+function userPool(user: string): Pool {
+  const pool = mysql.createPool({ uri: urlOf(user) });
+  cleanups.push(() => pool.end());
   return pool;
 }
 
 async function openWithIdleConnections(source: string, user = 'app'): Promise<LockStore> {
-  const store = await open(source === 'own' ? {} : { pool: await fullPool(user) }, user);
+  const store = await open(source === 'own' ? {} : { pool: userPool(user), maxConnections: POOL_SIZE }, user);
   await Promise.all(Array.from({ length: 2 * POOL_SIZE }, () => store.inspect('any')));
   return store;
 }
@@ -112,7 +108,8 @@ describe.each(USERS)('after a switchover, as %s', (user) => {
   });
 
   it.each(MODES)('acquires on the new primary over idle connections to the old one in mode %s', async (mode) => {
-    const store = await open({ mode, pool: await fullPool(user) });
+    const store = await open({ mode, pool: userPool(user) });
+    await Promise.all(Array.from({ length: POOL_SIZE }, () => store.inspect('any')));
     await (await take(store, newKey(), { ttl: HOUR })).release();
     await servers.switchover();
 
@@ -121,10 +118,11 @@ describe.each(USERS)('after a switchover, as %s', (user) => {
   });
 
   it('writes idempotency records to the new primary', async () => {
-    const records = mysqlRecords({ ...TIMEOUTS, pool: await fullPool(user) });
+    const records = mysqlRecords({ ...TIMEOUTS, pool: userPool(user) });
     const others = mysqlRecords({ ...TIMEOUTS, connection: servers.url });
     cleanups.push(() => Promise.all([records.close?.(), others.close?.()]));
     await records.open?.();
+    await Promise.all(Array.from({ length: POOL_SIZE }, () => records.extend('any', newOwner(), HOUR)));
     const [key, owner] = [newKey(), newOwner()];
     await records.acquire(key, owner, 'request', HOUR);
     await servers.switchover();

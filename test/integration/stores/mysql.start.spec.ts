@@ -251,26 +251,13 @@ describe.each(MODES)('a pool of somebody who is careless, in mode %s', (mode) =>
     'never has its open transactions used, or committed: %s',
     async (begin) => {
       const pool = newPool({ connectionLimit: 6 });
-      const store = await open({ mode, pool });
-      const other = await open({ mode });
-      await take(other, `held by ${begin}`);
-      await onEach(pool, 6, begin, 'INSERT INTO data VALUES (CONNECTION_ID())', 'SELECT * FROM data');
-      for (const ask of [
-        () => store.acquire(request(`free: ${begin}`)),
-        () => store.acquire(request(`held by ${begin}`, { wait: true })),
-        () => store.inspect(`held by ${begin}`),
-        () => store.forceRelease(`held by ${begin}`),
-      ]) {
-        await expect(ask()).rejects.toMatchObject(WITHIN);
-      }
+      const [store, other] = [await open({ mode, pool }), await open({ mode })];
+      await onEach(pool, 6, begin, 'INSERT INTO data VALUES (CONNECTION_ID())');
+      const hold = await take(store, `free: ${begin}`);
       expect(await numberOf('SELECT COUNT(*) FROM data')).toBe(0);
-      await until(() =>
-        store.acquire(request(`free: ${begin}`)).then(
-          ({ acquired }) => acquired,
-          () => false,
-        ),
-      );
+      await onEach(pool, 6, 'ROLLBACK');
       expect((await other.acquire(request(`free: ${begin}`))).acquired).toBe(false);
+      expect(await hold.release()).toBe(true);
     },
   );
 
@@ -287,12 +274,11 @@ describe.each(MODES)('a pool of somebody who is careless, in mode %s', (mode) =>
       await sleep(110);
       return (await numberOf('SELECT COUNT(*) FROM information_schema.innodb_trx')) === 0;
     });
-    await onEach(pool, 4, 'SET TRANSACTION ISOLATION LEVEL READ COMMITTED');
   });
 
   it('ends waits as contended, although it is as small as it may be', async () => {
     await take(await open({ mode }), 'small');
-    const waiting = new EngineProcess(await open({ mode, pool: newPool({ connectionLimit: 3 }) }), 1);
+    const waiting = new EngineProcess(await open({ mode, pool: newPool(), maxConnections: 1 }), 1);
     ends.push(() => waiting.engine.close(0));
     await expect(waiting.acquire('small', { wait: 1_500 })).rejects.toMatchObject({ code: 'LOCK_CONTENDED' });
   });
@@ -303,11 +289,16 @@ it('keeps the session on which it has swept', async () => {
   await (await take(await open({ mode: 'row', table }), 'old')).release();
   await admin.query(`UPDATE ${table}_row SET created_at = NOW() - INTERVAL 1 DAY`);
   const pool = newPool();
-  const inUse = new Set<unknown>();
-  pool.pool.on('acquire', (connection) => inUse.add(connection));
-  pool.pool.on('release', (connection) => inUse.delete(connection));
-  await open({ mode: 'row', table, pool });
+  let destroyed = 0;
+  pool.pool.on('connection', (connection) => {
+    const destroy = connection.destroy.bind(connection);
+    connection.destroy = () => {
+      destroyed += 1;
+      destroy();
+    };
+  });
+  const store = await open({ mode: 'row', table, pool });
   await until(async () => (await numberOf(`SELECT COUNT(*) FROM ${table}_row`)) === 0);
-  // A connection that is destroyed is never released.
-  await until(() => inUse.size === 0);
+  await store.inspect('old');
+  expect(destroyed).toBe(0);
 });

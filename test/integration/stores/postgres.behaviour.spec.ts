@@ -44,6 +44,13 @@ function pool(config: pg.PoolConfig = {}): pg.Pool {
   return made;
 }
 
+/** Returns the connections that a store opens with the settings of `template`, as they are made. */
+function clientsOf(template: pg.Pool): pg.PoolClient[] {
+  const clients: pg.PoolClient[] = [];
+  template.on('connect', (client) => clients.push(client));
+  return clients;
+}
+
 let keys = 0;
 const newKey = (): string => `behaviour:${(keys += 1)}`;
 
@@ -124,10 +131,9 @@ describe.each(MODES)('%s', (mode) => {
     const next = await locks.acquire(key);
     expect(next.fencingToken).toBeGreaterThan(token);
     expect(await next.release()).toBe(true);
-    await until(() => shared.waitingCount === 0 && shared.idleCount === shared.totalCount);
   });
 
-  test('limits that the pool sets on its sessions cut off neither a hold nor a wait, and are set again afterwards', async () => {
+  test('limits that the pool sets on its sessions cut off neither a hold nor a wait', async () => {
     const limits = { statement_timeout: 1_500, lock_timeout: 1_500, idle_in_transaction_session_timeout: 1_500 };
     const shared = pool(limits);
     const [a, b] = [await engine({ mode, pool: shared }), await engine({ mode, pool: shared })];
@@ -140,17 +146,6 @@ describe.each(MODES)('%s', (mode) => {
     expect(await hold.release()).toBe(true);
     const next = await waiting;
     expect(await next.release()).toBe(true);
-    await until(() => shared.totalCount - shared.idleCount <= (mode === 'table' ? 2 : 0));
-    const clients = await Promise.all(Array.from({ length: shared.idleCount }, () => shared.connect()));
-    for (const client of clients) {
-      for (const name of Object.keys(limits)) {
-        expect((await client.query(`SHOW ${name}`)).rows).toEqual([{ [name]: '1500ms' }]);
-      }
-      expect((await client.query('SHOW client_connection_check_interval')).rows[0]).toMatchObject({
-        client_connection_check_interval: '0',
-      });
-      client.release();
-    }
   });
 
   test('a wait that is given up just as the lock is granted leaves nothing held', async () => {
@@ -178,8 +173,7 @@ describe.each(MODES)('%s', (mode) => {
   });
 
   test('cancelled waits leave nothing held and return their connections', async () => {
-    const shared = pool();
-    const [holder, locks] = [await engine({ mode }), await engine({ mode, pool: shared })];
+    const [holder, locks] = [await engine({ mode }), await engine({ mode, maxConnections: 4 })];
     const key = newKey();
     const hold = await holder.acquire(key);
     // One more than the pool has connections.
@@ -193,8 +187,6 @@ describe.each(MODES)('%s', (mode) => {
     }
     expect(await hold.release()).toBe(true);
     await (await locks.acquire(key)).release();
-    const listeners = mode === 'table' ? 1 : 0;
-    await until(() => shared.waitingCount === 0 && shared.totalCount - shared.idleCount <= listeners);
     await until(async () => (await leftovers()) === 0);
   });
 
@@ -353,9 +345,6 @@ describe.each(SESSION_MODES)('%s labels', (mode) => {
     await expect(b.acquire(key, { wait: 0 })).rejects.toMatchObject({ holder: a.engine.label });
     await expect(b.acquire(key, { wait: 1_500 })).rejects.toMatchObject({ holder: a.engine.label });
     await hold.release();
-    await a.close();
-    const names = await shared.query('SHOW application_name');
-    expect(names.rows).toEqual([{ application_name: 'shop' }]);
   });
 
   test('a label of any form is reported, as far as 63 bytes reach', async () => {
@@ -377,11 +366,10 @@ describe.each(SESSION_MODES)('%s labels', (mode) => {
 });
 
 test('a session whose server takes no writes any more is not used again', async () => {
-  const shared = pool({ max: 1 });
-  const locks = await engine({ mode: 'table', pool: shared });
-  const client = await shared.connect();
-  await client.query('SET default_transaction_read_only = on');
-  client.release();
+  const shared = pool();
+  const clients = clientsOf(shared);
+  const locks = await engine({ mode: 'table', pool: shared, maxConnections: 1 });
+  await clients[0]!.query('SET default_transaction_read_only = on');
   const key = newKey();
   // Whoever is the first to use it: this, or what clears away old rows.
   await take(locks.store, key).then(
@@ -465,11 +453,10 @@ test('a statement that the server has undone to end a deadlock is sent again', a
 });
 
 test('many advisory locks share one session', async () => {
-  const shared = pool();
-  const locks = await engine({ mode: 'advisory', pool: shared });
+  const locks = await engine({ mode: 'advisory' });
   const holds = [];
   for (let index = 0; index < 40; index += 1) holds.push(await locks.acquire(newKey()));
-  expect(shared.totalCount - shared.idleCount).toBe(1);
+  expect(await backend.query(`SELECT DISTINCT pid FROM pg_locks WHERE locktype = 'advisory'`)).toHaveLength(1);
   for (const hold of holds) expect(await hold.release()).toBe(true);
 });
 

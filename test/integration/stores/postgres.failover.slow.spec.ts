@@ -62,19 +62,16 @@ async function nextToken(store: LockStore, key = 'key'): Promise<bigint> {
   return hold.fence!;
 }
 
-/** A pool with the settings that the documentation recommends. */
+/** A pool of the application, with pg's defaults. */
 function userPool(config: pg.PoolConfig = {}): pg.Pool {
-  const pool = new pg.Pool({ connectionString: cluster.url, connectionTimeoutMillis: 5_000, ...config });
-  pool.on('error', () => undefined);
-  pool.on('connect', (client) => client.on('error', () => undefined));
+  const pool = new pg.Pool({ connectionString: cluster.url, ...config });
   cleanUps.push(() => pool.end());
   return pool;
 }
 
-/** Leaves ten idle connections in the pool. */
-async function fill(pool: pg.Pool): Promise<void> {
-  const clients = await Promise.all(Array.from({ length: 10 }, () => pool.connect()));
-  for (const client of clients) client.release();
+/** Leaves up to ten idle connections in a store's pool, by making that many calls at once. */
+async function fill(call: (key: string) => unknown): Promise<void> {
+  await Promise.all(Array.from({ length: 10 }, (_, index) => call(`fill:${index}`)));
 }
 
 async function begin(config: pg.ClientConfig = {}): Promise<pg.Client> {
@@ -187,7 +184,7 @@ describe('a switchover that keeps connections on the demoted server', () => {
       const pool = source === 'supplied' ? userPool() : undefined;
       const table = newName();
       const locks = engineOf(await open({ mode, table, pool, keepAlive: 500 }));
-      if (pool) await fill(pool);
+      await fill((key) => locks.store.inspect(key));
       const hold = await locks.acquire('key');
       await cluster.switchover();
       await until(() => hold.signal.aborted);
@@ -223,9 +220,9 @@ describe('a switchover that keeps connections on the demoted server', () => {
 
   test.each([EXCLUSIVE, SHARED])('keeps a $kind lease despite ten stale pooled connections', async (mode) => {
     const pool = userPool({ idleTimeoutMillis: 0 });
-    const store = await open({ table: newName(), pool });
+    const store = await open({ table: newName(), pool, maxConnections: 10 });
     const hold = await take(store, 'key', { mode });
-    await fill(pool);
+    await fill((key) => store.inspect(key));
     await cluster.switchover();
     expect(await store.renew?.([{ hold, ttl: HOUR }])).toEqual(['renewed']);
     expect(await hold.release()).toBe(true);
@@ -272,11 +269,11 @@ describe('a switchover that keeps connections on the demoted server', () => {
 
   test('keeps an idempotency record in flight, and completes it on the new primary', async () => {
     const pool = userPool({ idleTimeoutMillis: 0 });
-    const records = postgresRecords({ ...TIMEOUTS, pool, table: newName() });
+    const records = postgresRecords({ ...TIMEOUTS, pool, table: newName(), maxConnections: 10 });
     cleanUps.push(() => records.close());
     await records.open();
     expect(await records.acquire('key', 'a', 'print', HOUR)).toEqual({ state: 'acquired' });
-    await fill(pool);
+    await fill((key) => records.extend(key, 'a', HOUR));
     await cluster.switchover();
     expect(await records.extend('key', 'a', HOUR)).toBe(true);
     expect(await records.complete('key', 'a', 42, HOUR)).toBe(true);
@@ -287,9 +284,9 @@ describe('a switchover that keeps connections on the demoted server', () => {
 describe('half-open pooled connections', () => {
   test('do not cost a lease that the server still has', async () => {
     const pool = userPool({ idleTimeoutMillis: 0 });
-    const store = await open({ table: newName(), pool });
+    const store = await open({ table: newName(), pool, maxConnections: 10 });
     const hold = await take(store, 'key');
-    await fill(pool);
+    await fill((key) => store.inspect(key));
     cluster.proxy.halfOpen();
     const renew = (): unknown => store.renew?.([{ hold, ttl: HOUR }]).catch(() => ['unknown']);
     // The engine tries four times before a lease expires.
@@ -298,7 +295,7 @@ describe('half-open pooled connections', () => {
 
   test.each(['own', 'supplied'])('do not use up its %s pool if they never finish connecting', async (source) => {
     const config = { connectionString: cluster.url, max: 2, idleTimeoutMillis: 1 };
-    const options = source === 'own' ? { connection: config } : { pool: userPool(config) };
+    const options = source === 'own' ? { connection: config } : { pool: userPool(config), maxConnections: 2 };
     const store = await open({ ...options, table: newName(), connectTimeout: 4_000 });
     const replies = (): Promise<boolean> =>
       store.inspect('key').then(

@@ -26,17 +26,18 @@ async function engine(options: Partial<PostgresStoreOptions> = {}): Promise<Test
 }
 
 /** A pool, and how often its sessions were asked to listen. */
-function listenedPool(): { readonly pool: pg.Pool; listens: () => number } {
+function listenedPool(): { readonly pool: pg.Pool; listens: () => number; unlistens: () => number } {
   const pool = new pg.Pool({ connectionString: server.url, max: 5 });
-  let listens = 0;
+  let [listens, unlistens] = [0, 0];
   pool.on('connect', (client) => {
     const query = client.query.bind(client) as (config: { text: string }) => Promise<never>;
     client.query = ((config: { text: string }) => {
       if (config.text.startsWith('LISTEN')) listens += 1;
+      if (config.text.startsWith('UNLISTEN')) unlistens += 1;
       return query(config);
     }) as typeof client.query;
   });
-  return { pool, listens: () => listens };
+  return { pool, listens: () => listens, unlistens: () => unlistens };
 }
 
 /** Waits for a key that another process then releases. */
@@ -48,8 +49,8 @@ async function wait(locks: TestEngine, other: TestEngine, key: string): Promise<
   await (await waiting).release();
 }
 
-test('consecutive waits share one LISTEN, whose connection returns to the pool when no caller waits', async () => {
-  const { pool, listens } = listenedPool();
+test('consecutive waits share one LISTEN, which ends when no caller waits', async () => {
+  const { pool, listens, unlistens } = listenedPool();
   cleanUps.push(() => pool.end());
   const [locks, other] = [await engine({ pool }), await engine()];
   for (let round = 0; round < 3; round += 1) await wait(locks, other, 'again');
@@ -60,12 +61,7 @@ test('consecutive waits share one LISTEN, whose connection returns to the pool w
   await held.release();
   await (await waiting).release();
   expect(listens()).toBe(1);
-  await until(() => pool.idleCount === pool.totalCount);
-  const clients = await Promise.all(Array.from({ length: pool.totalCount }, () => pool.connect()));
-  for (const client of clients) {
-    expect((await client.query({ text: 'SELECT pg_listening_channels()' })).rows).toEqual([]);
-    client.release();
-  }
+  await until(() => unlistens() === 1);
   await wait(locks, other, 'again');
   await until(() => listens() === 2);
 });

@@ -44,43 +44,37 @@ test('a release wakes a waiter of another store', async () => {
   await expectWakeUp(await open({ connection }), await open({ connection }));
 });
 
-test('a listener that cannot log in is reported, as is its recovery, and waiters are served meanwhile', async () => {
+test('a listener that the server refuses is reported, as is its recovery, and waiters are served meanwhile', async () => {
   const name = `role_${randomBytes(4).toString('hex')}`;
   await backend.query(`CREATE ROLE ${name} LOGIN PASSWORD 'none'`);
   cleanUps.push(() => backend.query(`DROP OWNED BY ${name} CASCADE; DROP ROLE ${name}`));
   await backend.query(`CREATE SCHEMA ${name} AUTHORIZATION ${name}`);
   const url = new URL(backend.directUrl);
   [url.username, url.password] = [name, 'none'];
-  const max = 6;
-  const pool = new pg.Pool({ connectionString: url.href, max, idleTimeoutMillis: 0 });
-  pool.on('error', () => undefined);
-  cleanUps.push(() => pool.end());
+  // The server refuses what is sent in place of LISTEN, while all other statements work.
+  let refuses = false;
+  const pool = new pg.Pool({ connectionString: url.href });
+  pool.on('connect', (client) => {
+    const query = client.query.bind(client) as (...args: unknown[]) => unknown;
+    client.query = ((config: { text: string }, done: unknown) =>
+      query(refuses && config.text.startsWith('LISTEN') ? { text: 'SET ROLE pg_monitor' } : config, done)) as never;
+  });
   const store = await open({ schema: name, pool });
   const warnings: string[] = [];
   store.onWarning = (warning) => warnings.push(warning);
   await expectWakeUp(store, store);
 
-  // With all other connections in use, the listener has to log in again.
-  const taken = await Promise.all(Array.from({ length: max - 1 }, () => pool.connect()));
-  try {
-    for (const client of taken) await client.query(`SET application_name = 'taken'`);
-    await backend.query(`ALTER ROLE ${name} NOLOGIN`);
-    await backend.query(
-      `SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = $1 AND application_name <> 'taken'`,
-      [name],
-    );
-    await until(() => warnings.length === 1);
-  } finally {
-    for (const client of taken) client.release();
-  }
-  expect(warnings[0]).toMatch(/is not permitted to log in.*nobody listens for wake-ups/);
+  refuses = true;
+  await backend.query('SELECT pg_terminate_backend(pid, 10000) FROM pg_stat_activity WHERE usename = $1', [name]);
+  await until(() => warnings.length === 1);
+  expect(warnings[0]).toMatch(/permission denied.*nobody listens for wake-ups/);
   const hold = await take(store, 'key', { ttl: HOUR });
   const waiting = take(store, 'key', { wait: true });
   await untilQueued(store, 'key');
   await hold.release();
   expect(await (await waiting).release()).toBe(true);
 
-  await backend.query(`ALTER ROLE ${name} LOGIN`);
+  refuses = false;
   await until(() => warnings.length === 2, 20_000);
   expect(warnings[1]).toMatch(/wake-ups arrive again/);
   await expectWakeUp(store, store);

@@ -38,6 +38,7 @@ describe('mysqlStore()', () => {
     [{ connection, maxConnections: 0 }, 'maxConnections'],
     [{ connection: { connectionLimit: 4 }, maxConnections: 5 }, '4 or less'],
     [{ connection: { connectionLimit: 4 }, mode: 'row', maxConnections: 3 }, '2 or less'],
+    [{ connection: { connectionLimit: 2 }, mode: 'named' }, "must be 3 or more in mode 'named'"],
     [{ pool: { query: nothing } }, 'without a method getConnection(), but must be a pool of mysql2'],
     [
       { pool: { getConnection: nothing, query: nothing, end: nothing } },
@@ -75,27 +76,15 @@ describe('a pool of your own', () => {
   };
   const pool = (connectionLimit: number) => made(mysql.createPool({ host: 'localhost', connectionLimit }));
 
-  it.each(['row', 'named'] as const)('must have room for those that look on, in mode %s', (mode) => {
-    for (const limit of [1, 2]) {
-      const message = `the pool's connectionLimit is ${limit}, but must be 3 or more in mode '${mode}'`;
-      expect(problem({ pool: pool(limit), mode })).toContain(message);
-    }
-    expect(problem({ pool: pool(5), mode, maxConnections: 4 })).toContain("3 or less: the pool's connectionLimit is 5");
-    expect(problem({ pool: pool(5), mode, maxConnections: 3 })).toBe('');
-    expect(readMysqlOptions({ pool: pool(5), mode }).maxConnections).toBe(3);
-    expect(readMysqlOptions({ pool: pool(50), mode }).maxConnections).toBe(10);
-    // No limit.
-    expect(readMysqlOptions({ pool: pool(0), mode }).maxConnections).toBe(10);
-    expect(
-      readMysqlOptions({ pool: made(callbackMysql.createPool({ connectionLimit: 4 })), mode }).maxConnections,
-    ).toBe(2);
+  it("does not determine the size of the store's pool", () => {
+    const limit = (options: MysqlStoreOptions) =>
+      readMysqlOptions({ pool: pool(1), ...options }).source.config.connectionLimit;
+    expect([limit({}), limit({ maxConnections: 3 }), limit({ mode: 'row' })]).toEqual([5, 3, 13]);
   });
 
-  it('may be of any size in mode table, and says by itself how large it is', () => {
-    expect(problem({ pool: pool(1) })).toBe('');
-    expect(problem({ pool: pool(5), maxConnections: 3 })).toContain(
-      "maxConnections is for mode 'row' or 'named', and does nothing in mode 'table' with a pool of your own",
-    );
+  it('is no wrapper that hides its settings', () => {
+    const wrapper = { getConnection: nothing, query: nothing, execute: nothing, end: nothing };
+    expect(problem({ pool: wrapper })).toContain('pass the pool inside it, or connection');
   });
 
   it('is no single connection', () => {

@@ -6,12 +6,7 @@ import { readPostgresOptions } from '../../../lib/stores/postgres/postgres.optio
 import { toLockError } from '../../../lib/stores/postgres/postgres.errors.js';
 
 const connection = 'postgres://app:s3cret@db.example:5433/shop';
-const pool = (max?: number) => ({
-  connect: () => Promise.reject(new Error('not in this test')),
-  on: () => undefined,
-  removeListener: () => undefined,
-  options: { host: 'db.example', ...(max === undefined ? {} : { max }) },
-});
+const pool = (max?: number) => new pg.Pool({ host: 'db.example', max });
 
 const wrong: [what: string, options: unknown, says: RegExp][] = [
   ['no options', undefined, /undefined/],
@@ -22,7 +17,8 @@ const wrong: [what: string, options: unknown, says: RegExp][] = [
   ['a pool in place of the options', new pg.Pool(), /options are an object \(\w+\), but must be .* or \{ pool \}/],
   ['a mode that is not known', { connection, mode: 'session' }, /mode is 'session'.*'table', 'row' or 'advisory'/],
   ['a pool without connect()', { pool: { on: () => undefined } }, /without a method connect/],
-  ['a client for a pool', { pool: { ...pool(), processID: 1 } }, /a single client/],
+  ['a client for a pool', { pool: new pg.Client() }, /a single client/],
+  ['a wrapper for a pool', { pool: { connect: () => undefined } }, /a wrapper .*pass the pool inside it/],
   ['another protocol', { connection: 'mysql://app:s3cret@db' }, /must begin with 'postgres:\/\/'/],
   ['a table that is no identifier', { connection, table: 'a"; DROP TABLE b' }, /table is/],
   ['a table whose companions would be cut off', { connection, table: 't'.repeat(49) }, /48 characters/],
@@ -31,19 +27,9 @@ const wrong: [what: string, options: unknown, says: RegExp][] = [
   ['a duration that is none', { connection, keepAlive: 'soon' }, /keepAlive is 'soon'/],
   ['no time at all', { connection, commandTimeout: 0 }, /commandTimeout is 0/],
   ['no sessions', { connection, mode: 'row', maxConnections: 0 }, /maxConnections is 0/],
-  [
-    'what only sessions know, for a table',
-    { connection, maxConnections: 3 },
-    /maxConnections is for mode 'row' or 'advisory', and does nothing in mode 'table'; the size of a pool/,
-  ],
+  ['two sizes for one pool', { connection: { max: 4 }, maxConnections: 3 }, /maxConnections and connection.max/],
   ['a channel where nothing is announced', { connection, mode: 'row', channel: 'x' }, /channel is for mode 'table'/],
   ['a poll where nobody polls', { connection, mode: 'advisory', pollInterval: 90 }, /pollInterval is for mode 'table'/],
-  [
-    'as many sessions as the pool has',
-    { pool: pool(5), mode: 'row', maxConnections: 5 },
-    /less than the pool's max \(5\)/,
-  ],
-  ['a pool of one for sessions', { pool: pool(1), mode: 'advisory' }, /pool of at least 2/],
   ['a pool of its own of one for sessions', { connection: { max: 1 }, mode: 'row' }, /pool of at least 2/],
   [
     'as many sessions as its own pool has',
@@ -71,7 +57,13 @@ test('accepts a pool, a URL, an URL object and options of pg', () => {
   }
 });
 
-test('the max of a pool of its own counts as that of another pool does', () => {
+test("the size of the store's pool does not depend on the application's pool", () => {
+  const max = (options: PostgresStoreOptions) =>
+    readPostgresOptions({ pool: pool(1), ...options }).source.config['max'];
+  expect([max({}), max({ maxConnections: 3 }), max({ mode: 'row' })]).toEqual([5, 3, 12]);
+});
+
+test('the max in connection limits maxConnections', () => {
   const settings = (max?: number) => readPostgresOptions({ connection: max === undefined ? {} : { max }, mode: 'row' });
   expect([settings(4).maxConnections, settings(30).maxConnections, settings().maxConnections]).toEqual([3, 10, 10]);
   expect(readPostgresOptions({ connection: { max: 1 } }).listens).toBe(false);

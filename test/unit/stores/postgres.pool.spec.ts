@@ -3,7 +3,7 @@ import { setImmediate as turn } from 'node:timers/promises';
 import { beforeEach, expect, test } from '@jest/globals';
 import pg from 'pg';
 import { LockErrorCode } from '../../../lib/core/errors/index.js';
-import type { PgPool } from '../../../lib/stores/postgres/index.js';
+import type { PgTemplate } from '../../../lib/stores/postgres/postgres.client.js';
 import { PgSessions } from '../../../lib/stores/postgres/postgres.pool.js';
 
 const FATAL = Object.assign(new Error('terminating connection due to administrator command'), { code: '57P01' });
@@ -21,13 +21,8 @@ beforeEach(() => {
 });
 
 class Client extends EventEmitter {
-  readonly readyForQuery = true;
   readonly _queryable = true;
   readonly number = made.push(this);
-
-  getTransactionStatus(): string {
-    return 'I';
-  }
 
   connect(done: () => void): void {
     if (silent) return;
@@ -59,81 +54,57 @@ class Client extends EventEmitter {
   }
 }
 
-// Idle timers would keep the process alive after the last test.
-const poolOf = (max: number): pg.Pool =>
-  new pg.Pool({ max, idleTimeoutMillis: 0, Client: Client as unknown as new () => pg.Client });
-
-function sessionsOf(pool: unknown): PgSessions {
-  return new PgSessions({ pool: pool as PgPool }, 'db:5432');
+function sessionsOf(max: number): PgSessions {
+  // Idle timers would keep the process alive after the last test.
+  const template = new pg.Pool({ idleTimeoutMillis: 0, Client: Client as unknown as new () => pg.Client });
+  return new PgSessions({ config: { max }, template: template as unknown as PgTemplate }, 'db:5432');
 }
 
-test('a connection that the server ends in the moment it is there ends nothing else, and another is taken', async () => {
+test('a connection that the server ends as soon as it is ready raises no uncaught error, and is replaced', async () => {
   doomed = 2;
-  const pool = poolOf(5);
-  const connection = await sessionsOf(pool).connect(20_000);
+  const connection = await sessionsOf(5).connect(20_000);
   await turn();
   expect(unheard).toEqual([]);
   expect((await connection.query('SELECT 1', [], 20_000)).rows).toEqual([{ client: 3 }]);
-  connection.release();
-  expect([pool.totalCount, pool.idleCount]).toEqual([1, 1]);
 });
 
-test('so does one that ends in the moment in which it is handed on', async () => {
-  const pool = poolOf(1);
-  const others = await pool.connect();
-  const connecting = sessionsOf(pool).connect(20_000);
+test('a connection that ends while it is handed to the next caller is replaced', async () => {
+  const sessions = sessionsOf(1);
+  const first = await sessions.connect(20_000);
+  const connecting = sessions.connect(20_000);
   await turn();
-  others.release();
-  (others as unknown as Client).fail();
+  first.release();
+  made[0]!.fail();
   const connection = await connecting;
   expect(unheard).toEqual([]);
   expect((await connection.query('SELECT 1', [], 20_000)).rows).toEqual([{ client: 2 }]);
-  connection.release();
 });
 
-test('a pool that ends every connection at once is given up in time', async () => {
+test('connect() times out if the server ends every connection', async () => {
   doomed = Infinity;
-  const error: unknown = await sessionsOf(poolOf(2))
+  const error: unknown = await sessionsOf(2)
     .connect(50)
     .catch((reason: unknown) => reason);
   expect(error).toMatchObject({ code: LockErrorCode.Unavailable, message: expect.stringContaining('within 50 ms') });
   expect(unheard).toEqual([]);
 });
 
-test('a client that comes when nobody waits for it any more goes back to its pool', async () => {
-  const pool = poolOf(1);
-  const others = await pool.connect();
-  await expect(sessionsOf(pool).connect(10)).rejects.toMatchObject({ code: LockErrorCode.Unavailable });
-  others.release();
-  await turn();
-  expect([pool.totalCount, pool.idleCount, pool.waitingCount]).toEqual([1, 1, 0]);
-});
-
-test('a wrapper whose connect() gives promises only will do', async () => {
-  const pool = poolOf(1);
-  const sessions = sessionsOf({
-    connect: async () => pool.connect(),
-    on: pool.on.bind(pool),
-    removeListener: pool.removeListener.bind(pool),
-  });
-  const connection = await sessions.connect(20_000);
-  await expect(sessions.connect(10)).rejects.toThrow('no connection');
-  connection.release();
-  await turn();
-  expect(pool.idleCount).toBe(1);
+test('a client that arrives after its caller has timed out returns to the pool', async () => {
+  const sessions = sessionsOf(1);
+  const first = await sessions.connect(20_000);
+  await expect(sessions.connect(10)).rejects.toMatchObject({ code: LockErrorCode.Unavailable });
+  first.release();
+  expect((await sessions.connect(20_000)).client).toBe(first.client);
 });
 
 test('a pool that is exhausted is distinguished from a server that does not answer', async () => {
-  const pool = poolOf(2);
-  const taken = [await pool.connect(), await pool.connect()];
-  await expect(sessionsOf(pool).connect(20)).rejects.toMatchObject({
+  const sessions = sessionsOf(2);
+  await Promise.all([sessions.connect(20_000), sessions.connect(20_000)]);
+  await expect(sessions.connect(20)).rejects.toMatchObject({
     code: LockErrorCode.Unavailable,
     retryable: true,
-    message: expect.stringMatching(/all 2 connections of the pool .*in use.* within 20 ms/),
+    message: expect.stringMatching(/all 2 connections of the store .*in use.* within 20 ms/),
   });
-  for (const client of taken) client.release();
   silent = true;
-  await expect(sessionsOf(poolOf(1)).connect(20)).rejects.toThrow(
-    'no connection to PostgreSQL at db:5432 within 20 ms',
-  );
+  await expect(sessionsOf(1).connect(20)).rejects.toThrow('no connection to PostgreSQL at db:5432 within 20 ms');
 });
