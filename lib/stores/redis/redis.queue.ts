@@ -21,21 +21,20 @@ export function queueArgument({ channelId, claimTtl, queueTtl, counted, wake }: 
 /**
  * settings_of(text): channel id, claim ttl, queue ttl, counted, prefix of the wake-up channels
  *
- * grant_next(lock, queue, settings, me, holders, least)
+ * grant_next(lock, queue, settings, me, holders, least, my_limit)
  *
- * Pops the queue until somebody takes the lock, which must be free or the caller's to give away:
- * - `me`, where given, is returned and takes the lock itself;
- * - another owner whose process still listens gets a claim for the claim ttl and a message, and is returned;
- * - an owner whose process does not listen any more (PUBLISH reaches nobody) is dropped. In a cluster PUBLISH counts only who listens at this
- *   very node, so that nothing is counted ('0'): an owner who is gone costs its claim's time.
+ * Admits waiters from the front of the queue, as many as fit together. The lock must be free, the caller's to give away, or held by `holders`
+ * owners whose smallest limit is `least`. Limit 0 is any number.
+ * - An exclusive waiter, `owner:channel id`, is popped. The lock is reserved for it for the claim ttl, and it gets a message.
+ * - A waiter that may share the key, `owner:channel id:limit:claimed until`, gets a message and stays in the queue until it joins the holders
+ *   by a script of its own. Until its claim expires it counts as a holder, so those behind it need not wait for it to join.
+ * - `me`, where given, is admitted if it fits at its position, or at the end if it has none. It takes the lock itself.
+ * - A waiter whose process does not listen any more (PUBLISH reaches nobody) is dropped. In a cluster PUBLISH counts only the subscribers of
+ *   one node, so nothing is counted ('0'), and a waiter that is gone costs the time of its claim.
  *
- * An entry is `owner:channel id`. A caller who may share the key has `owner:channel id:limit:claimed until`: it stays in the queue, gets a
- * message, and joins the holders by a script of its own. Where `holders` have the key already, with `least` as their smallest limit, only such
- * a caller can be let in. Limit 0 is any number.
+ * A waiter that does not fit, and whose process does not listen, may only have lost its connection: others pass it, and it keeps its position.
  *
- * One for whom there is no room, and whose process does not listen, may only have lost its connection: others pass it, and it keeps its position.
- *
- * Returns nil when the queue has run empty, false when the next must wait for a holder; both leave the lock as it was.
+ * Returns `me` if it is admitted, otherwise the first admitted owner, otherwise nil.
  */
 export const grantNext = `
 local function settings_of(text)
@@ -47,15 +46,6 @@ local function now_ms()
   return time[1] * 1000 + math.floor(time[2] / 1000)
 end
 
--- A list that became empty has lost its expiry.
-local function put_back(queue, entry, settings)
-  redis.call('LPUSH', queue, entry)
-  if redis.call('PTTL', queue) < 0 then
-    local _, _, queue_ttl = settings_of(settings)
-    redis.call('PEXPIRE', queue, queue_ttl)
-  end
-end
-
 local function has_room(holders, least, limit)
   if holders == 0 or limit == 0 or least == 0 then
     return holders == 0 or limit == least
@@ -63,53 +53,65 @@ local function has_room(holders, least, limit)
   return holders < limit and holders < least
 end
 
-local function grant_first(lock, queue, settings, me, holders, least, passed)
-  -- LPOP counts as a write even if the queue is empty, and after a write a script may exceed maxmemory.
-  if redis.call('LLEN', queue) == 0 then
-    return nil
-  end
-  local entry = redis.call('LPOP', queue)
-  local _, claim_ttl, _, counted, wake = settings_of(settings)
-  while entry do
-    local owner = string.sub(entry, 1, 32)
-    if owner == me then
-      return owner
-    end
-    local channel = wake .. string.sub(entry, 34, 65)
-    local limit, claimed_to = string.match(entry, '^%x+:%x+:(%d+):(%d+)$')
-    local now = limit and now_ms()
-    local claimed = limit and claimed_to ~= '0'
-    if holders and not has_room(holders, least, tonumber(limit or 1)) then
-      passed[#passed + 1] = entry
-      -- An empty message wakes nobody.
-      if counted == '0' or redis.call('PUBLISH', channel, '') > 0 then
-        return false
-      end
-    elseif not claimed or now < tonumber(claimed_to) then
-      local receivers = claimed and 1 or redis.call('PUBLISH', channel, owner .. ':' .. lock)
-      if receivers > 0 or counted == '0' then
-        if not limit then
-          redis.call('SET', lock, owner .. ':0:', 'PX', claim_ttl)
-          return owner
-        end
-        claimed_to = claimed and tonumber(claimed_to) or now + claim_ttl
-        put_back(queue, string.format('%s:%s:%.0f', string.sub(entry, 1, 65), limit, claimed_to), settings)
-        if not holders then
-          redis.call('SET', lock, '*', 'PX', claimed_to - now)
-        end
-        return owner
-      end
-    end
-    entry = redis.call('LPOP', queue)
-  end
-  return nil
-end
+local function grant_next(lock, queue, settings, me, holders, least, my_limit)
+  local count = holders or 0
+  least, my_limit = least or 0, my_limit or 1
+  local _, claim_ttl, queue_ttl, counted, wake = settings_of(settings)
+  local granted, blocked, now, reserved_to
+  local kept = {}
 
-local function grant_next(lock, queue, settings, me, holders, least)
-  local passed = {}
-  local granted = grant_first(lock, queue, settings, me, holders, least, passed)
-  for i = #passed, 1, -1 do
-    put_back(queue, passed[i], settings)
+  local function admit(limit)
+    count = count + 1
+    if limit > 0 and (least == 0 or limit < least) then
+      least = limit
+    end
+  end
+
+  -- LPOP counts as a write even if the queue is empty, and after a write a script may exceed maxmemory.
+  local entry = redis.call('LLEN', queue) > 0 and redis.call('LPOP', queue)
+  while entry do
+    local owner, channel = string.sub(entry, 1, 32), wake .. string.sub(entry, 34, 65)
+    local limit_text, claim_text = string.match(entry, '^%x+:%x+:(%d+):(%d+)$')
+    local limit, claimed_to = tonumber(limit_text or 1), tonumber(claim_text or 0)
+    now = now or (limit_text and now_ms())
+    if not has_room(count, least, limit) then
+      kept[#kept + 1] = entry
+      -- An empty message wakes nobody.
+      blocked = owner == me or counted == '0' or redis.call('PUBLISH', channel, '') > 0
+    elseif owner == me then
+      granted = me
+      admit(limit)
+      -- Those that fit behind a claim were woken together with it.
+      blocked = limit == 1 or claimed_to > now
+    elseif claimed_to == 0 or claimed_to > now then
+      if claimed_to > 0 or redis.call('PUBLISH', channel, owner .. ':' .. lock) > 0 or counted == '0' then
+        granted = granted or owner
+        admit(limit)
+        if limit == 1 then
+          redis.call('SET', lock, owner .. ':0:', 'PX', claim_ttl)
+          blocked = true
+        else
+          claimed_to = claimed_to > 0 and claimed_to or now + claim_ttl
+          reserved_to = math.max(reserved_to or 0, claimed_to)
+          kept[#kept + 1] = string.format('%s:%s:%.0f', string.sub(entry, 1, 65), limit_text, claimed_to)
+        end
+      end
+    end
+    entry = not blocked and redis.call('LPOP', queue)
+  end
+
+  for i = #kept, 1, -1 do
+    redis.call('LPUSH', queue, kept[i])
+  end
+  -- A list that became empty has lost its expiry.
+  if #kept > 0 and redis.call('PTTL', queue) < 0 then
+    redis.call('PEXPIRE', queue, queue_ttl)
+  end
+  if reserved_to and not holders then
+    redis.call('SET', lock, '*', 'PX', reserved_to - now)
+  end
+  if me and not blocked and has_room(count, least, my_limit) then
+    return me
   end
   return granted
 end

@@ -63,14 +63,23 @@ export const joinScript = script(
   nextFence,
   lookAt,
   `
+-- Not by LPOS: the entry changes when it gets a claim.
+local function is_queued(queue, me)
+  for _, entry in ipairs(redis.call('LRANGE', queue, 0, -1)) do
+    if string.sub(entry, 1, 32) == me then
+      return true
+    end
+  end
+  return false
+end
+
 local me, limit, now = ARGV[1], tonumber(ARGV[6]), now_ms()
 local value = redis.call('GET', KEYS[1])
 local others, mine = look_at(KEYS[4], now, me)
 local free = mine
 if not mine and (not value or value == '*') and has_room(others.count, others.least, limit) then
   -- Callers that waited before this one go first.
-  local next = grant_next(KEYS[1], KEYS[2], ARGV[4], me, others.count > 0 and others.count, others.least)
-  free = next == nil or next == me
+  free = grant_next(KEYS[1], KEYS[2], ARGV[4], me, others.count > 0 and others.count, others.least, limit) == me
 end
 
 if free then
@@ -78,21 +87,13 @@ if free then
   local expiry = now + ARGV[2]
   redis.call('HSET', KEYS[4], me, string.format('%.0f:%d:%s:%s', expiry, limit, fence, ARGV[3]))
   keep(KEYS[1], KEYS[4], now, math.max(others.last, expiry))
-  if not mine then
-    local least = others.least
-    if limit > 0 and (least == 0 or limit < least) then
-      least = limit
-    end
-    grant_next(KEYS[1], KEYS[2], ARGV[4], nil, others.count + 1, least)
-  end
   return tonumber(fence)
 end
 
 if ARGV[5] ~= '' then
   local channel_id, _, queue_ttl = settings_of(ARGV[4])
   local entry = me .. ':' .. channel_id .. ':' .. ARGV[6] .. ':0'
-  local first = redis.call('LINDEX', KEYS[2], 0)
-  if not (first and string.sub(first, 1, 32) == me) and not redis.call('LPOS', KEYS[2], entry) then
+  if not is_queued(KEYS[2], me) then
     redis.call('RPUSH', KEYS[2], entry)
   end
   if redis.call('PTTL', KEYS[2]) < tonumber(queue_ttl) then
@@ -108,7 +109,7 @@ return {0, others.first and others.first - now or redis.call('PTTL', KEYS[1]), o
 );
 
 /**
- * Leaves the queue and the holders, and lets the next in.
+ * Leaves the queue and the holders, and admits the next waiters.
  *
  * KEYS: 1 lock · 2 queue · 3 holders
  * ARGV: 1 owner, or '' for all holders · 2 settings of the queue · 3 whether to leave only the queue: 1 or ''
