@@ -1,12 +1,11 @@
 import { LockUnavailableError } from '../../core/errors/index.js';
-import { holdersIn } from '../shared/holder-limit.js';
+import { blockersOf } from '../shared/holder-limit.js';
 import { holderIn } from '../shared/queue/entry.value.js';
 import type { Entered, Entry, QueuePosition, QueueClaim } from '../shared/queue/queue.dialect.js';
 import type { EtcdKeyValue, EtcdTxnReply } from './etcd.client.js';
 import { isLeaseGone } from './etcd.errors.js';
 import { entryValue, limitOf, type EtcdNames } from './etcd.names.js';
 import {
-  all,
   created,
   empty,
   first,
@@ -63,20 +62,27 @@ export class EtcdEntries {
     const range = this.names.queue(claim.key);
     const { limit } = claim.mode;
     const sessions = record.aheadLeases.map((lease) => get(this.names.session(lease)));
-    const before = limit > 1 ? all(range, fence) : lastBefore(range, fence);
+    // As many entries as its limit keep it out, whatever is ahead of them.
+    const before = lastBefore(range, fence, limit);
     const { reply } = await this.requests.txn({ success: [get(record.name), first(range), before, ...sessions] });
     const own = found(reply, 0);
     if (own?.create_revision !== String(fence) || own.lease !== record.session.lease) return { kind: 'gone' };
-    const ahead = foundAll(reply, 2);
+    const ahead = foundAll(reply, 2).map((each) => ({ ...each, limit: limitOf(each) }));
     record.aheadLeases = [...new Set(ahead.map(({ lease }) => lease))].slice(0, MOST_OPERATIONS / 2);
-    if (holdersIn([...ahead.map(limitOf), limit]) > ahead.length) {
+    const blockers = blockersOf(ahead.reverse(), limit);
+    if (blockers.length === 0) {
       if (sessions.every((_, index) => found(reply, 3 + index) !== undefined)) return FIRST;
       // It was not released, but has gone with its session: its holder is about to be notified of that.
       await sleep(systemClock, SESSION_END_NOTICE);
       return this.look(claim, entry);
     }
     const holder = holderIn(found(reply, 1)?.value);
-    return { kind: 'behind', ahead: ahead.map(({ key }) => String(key)), holder, seen: BigInt(reply.header.revision) };
+    return {
+      kind: 'behind',
+      ahead: blockers.map(({ key }) => String(key)),
+      holder,
+      seen: BigInt(reply.header.revision),
+    };
   }
 
   /** Removes what an owner has, or is about to have. @returns whether there was an entry. Rejects when that is not known. */

@@ -43,22 +43,22 @@ export function get(key: string): object {
 }
 
 export function first(range: KeyRange): object {
-  return { request_range: oneOf(range, 'Ascend') };
+  return { request_range: { ...sorted(range, 'Ascend'), limit: 1 } };
 }
 
-/** All entries, or those that were made before `revision`, in their order. */
-export function all({ start, end }: KeyRange, revision?: bigint): object {
-  const before = revision === undefined ? {} : { max_create_revision: String(revision - 1n) };
-  return { request_range: { key: start, range_end: end, sort_target: 'Create', sort_order: 'Ascend', ...before } };
+/** All entries, in their order. */
+export function all(range: KeyRange): object {
+  return { request_range: sorted(range, 'Ascend') };
 }
 
-/** The entry that was made last before `revision`. */
-export function lastBefore(range: KeyRange, revision: bigint): object {
-  return { request_range: { ...oneOf(range, 'Descend'), max_create_revision: String(revision - 1n) } };
+/** The last `count` entries that were made before `revision`, the latest first. `count` may be `Infinity`. */
+export function lastBefore(range: KeyRange, revision: bigint, count: number): object {
+  const limit = Number.isFinite(count) ? count : 0;
+  return { request_range: { ...sorted(range, 'Descend'), limit, max_create_revision: String(revision - 1n) } };
 }
 
-function oneOf({ start, end }: KeyRange, order: 'Ascend' | 'Descend'): object {
-  return { key: start, range_end: end, sort_target: 'Create', sort_order: order, limit: 1 };
+function sorted({ start, end }: KeyRange, order: 'Ascend' | 'Descend'): object {
+  return { key: start, range_end: end, sort_target: 'Create', sort_order: order };
 }
 
 /** What the range or the get with that number among a transaction's operations has found first. */

@@ -18,3 +18,17 @@ export function holdersIn(limits: readonly number[]): number {
 export function hasRoom(holders: readonly { readonly limit: number }[], limit: number): boolean {
   return holdersIn([...holders.map((holder) => holder.limit), limit]) > holders.length;
 }
+
+/**
+ * Returns the entries ahead in a queue of which at least one must go before a request with `limit` can be admitted. These are the nearest
+ * ones that suffice to keep it out, so that a release concerns few waiters however long the queue is. Empty if it is admitted.
+ */
+export function blockersOf<T extends { readonly limit: number }>(ahead: readonly T[], limit: number): T[] {
+  let smallest = limit;
+  for (const [distance, entry] of [...ahead].reverse().entries()) {
+    if (!hasRoom([entry], limit)) return [entry];
+    smallest = Math.min(smallest, entry.limit);
+    if (distance + 1 >= smallest) return ahead.slice(-(distance + 1));
+  }
+  return [];
+}

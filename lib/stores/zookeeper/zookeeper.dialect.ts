@@ -1,6 +1,6 @@
 import type { HolderInfo, ListedKey, ListRequest, StoreHolder, StoreInspection } from '../../core/contract/index.js';
 import { LockUnavailableError, type LockError } from '../../core/errors/index.js';
-import { holdersIn } from '../shared/holder-limit.js';
+import { blockersOf, holdersIn } from '../shared/holder-limit.js';
 import type { Opening } from '../shared/opened.js';
 import { holderIn, makerOf } from '../shared/queue/entry.value.js';
 import type { Entered, Entry, QueuePosition, QueueClaim, QueueDialect } from '../shared/queue/queue.dialect.js';
@@ -149,9 +149,10 @@ async function positionOf(
   queue: readonly EntryName[],
 ): Promise<QueuePosition> {
   const index = queue.findIndex(({ name }) => name === id);
-  if (index < 0) return { kind: 'gone' };
-  if (index < holdersOf(queue).length) return { kind: 'first' };
-  const ahead = queue.slice(queue[index]?.limit === 1 ? index - 1 : 0, index).map(({ name }) => name);
+  const own = queue[index];
+  if (own === undefined) return { kind: 'gone' };
+  const ahead = blockersOf(queue.slice(0, index), own.limit).map(({ name }) => name);
+  if (ahead.length === 0) return { kind: 'first' };
   return { kind: 'behind', ahead, holder: await holderOf(calls, parent, queue) };
 }
 

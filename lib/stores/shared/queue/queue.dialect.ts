@@ -23,7 +23,7 @@ export interface Entry {
 export type QueuePosition =
   /** Its owner has the key, perhaps with others. */
   | { readonly kind: 'first' }
-  /** `ahead` are the entries to watch: the one directly before it or, where others may have the key as well, all that are before it. */
+  /** `ahead` are the entries to watch: it cannot be admitted before one of them is removed. See `blockersOf()`. */
   | {
       readonly kind: 'behind';
       readonly ahead: readonly string[];

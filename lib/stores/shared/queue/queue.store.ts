@@ -13,6 +13,7 @@ import { jitter } from '../../../utils/jitter.js';
 import { WakeSignal } from '../../../utils/wake-signal.js';
 import { Opened } from '../opened.js';
 import { closedError } from '../store-state.js';
+import { EntryWatches } from './entry.watches.js';
 import type { ForEachKey, GuardedLock, GuardingLockStore } from './guarded.lock.js';
 import { EntryHold, type LiveSession } from './live.session.js';
 import type { Entry, QueuePosition, QueueDialect } from './queue.dialect.js';
@@ -29,7 +30,8 @@ const GUARANTEES: StoreGuarantees = Object.freeze({
 });
 
 /**
- * Locks as queues of entries: the first entry has the key, and each waiter watches the one before it, so that a release wakes one process.
+ * Locks as queues of entries: the first entry has the key, and each waiter watches only the entries that keep it out, so that a
+ * release wakes few processes. For an exclusive lock that is the entry before it.
  * @see https://zookeeper.apache.org/doc/current/recipes.html#sc_recipes_Locks
  */
 export class QueueStore<S extends LiveSession, C = unknown> implements GuardingLockStore<C> {
@@ -41,6 +43,7 @@ export class QueueStore<S extends LiveSession, C = unknown> implements GuardingL
 
   /** Those that have not ended. */
   readonly #sessions = new Set<S>();
+  readonly #watches = new WeakMap<S, EntryWatches>();
   readonly #wakeSignals = new Set<WakeSignal>();
   readonly #opened: Opened<QueueDialect<S, C>>;
   #keepHolds = false;
@@ -143,29 +146,27 @@ export class QueueStore<S extends LiveSession, C = unknown> implements GuardingL
     const notify = (): void => wakeSignal.notify();
     const stopListening = session.onEnd(notify);
     this.#wakeSignals.add(wakeSignal);
-    let watched: string | undefined;
-    let stopWatching = (): void => undefined;
+    const watches = this.#watchesOf(session);
     try {
       for (let position: QueuePosition = start; ; position = await this.#opened.get().look(session, request, entry)) {
         if (position.kind !== 'behind') return position;
         if (!session.alive) return { kind: 'gone' };
         request.onStatus({ kind: 'contended', holder: position.holder });
-        const { ahead, seen } = position;
-        if (watched !== ahead.join()) {
-          stopWatching();
-          const stops: (() => void)[] = [];
-          stopWatching = () => stops.forEach((stop) => stop());
-          for (const each of ahead)
-            stops.push(await this.#opened.get().watch(session, request.key, each, notify, seen));
-          watched = ahead.join();
-        }
+        await watches.set(notify, request.key, position.ahead, position.seen);
         await wakeSignal.sleep(jitter(this.settings.pollInterval), request.signal);
       }
     } finally {
-      stopWatching();
+      watches.clear(notify);
       stopListening();
       this.#wakeSignals.delete(wakeSignal);
     }
+  }
+
+  #watchesOf(session: S): EntryWatches {
+    const watches =
+      this.#watches.get(session) ?? new EntryWatches((...target) => this.#opened.get().watch(session, ...target));
+    this.#watches.set(session, watches);
+    return watches;
   }
 
   #release(hold: EntryHold): Promise<boolean> {
