@@ -64,6 +64,7 @@ function definitions(role: TableRole, { names }: MysqlTables): string[] {
         'ticket BIGINT UNSIGNED NOT NULL AUTO_INCREMENT PRIMARY KEY',
         'id BINARY(32) NOT NULL',
         `${OWNER} UNIQUE`,
+        'holder_limit BIGINT UNSIGNED NOT NULL DEFAULT 1',
         `expires_at DATETIME(6) NOT NULL COMMENT 'UTC'`,
         `KEY \`${names.waiterIndex}\` (id, ticket)`,
       ];

@@ -155,7 +155,7 @@ const HOLD: Shape = {
 };
 const SHAPES: Readonly<Record<TableRole, Shape>> = {
   lock: { columns: 'id, fence, lock_key, owner, label, acquired_at, expires_at', never: `id = ''`, rights: LEASE },
-  waiter: { columns: 'ticket, id, owner, expires_at', never: 'ticket = 0', rights: LEASE },
+  waiter: { columns: 'ticket, id, owner, holder_limit, expires_at', never: 'ticket = 0', rights: LEASE },
   fence: { columns: 'id, queued_until', never: 'id = 0', rights: LEASE },
   hold: HOLD,
   named: HOLD,

@@ -1,4 +1,4 @@
-import { statement, type Statement } from '../sql/statement.js';
+import { bind, statement, type Statement } from '../sql/statement.js';
 import type { TableStatements } from '../sql/table/table.dialect.js';
 import type { MysqlTables } from './mysql.tables.js';
 import { milliseconds, NOW, CLOCK } from './mysql.time.js';
@@ -34,6 +34,12 @@ export function tableStatements(tables: MysqlTables): TableStatements {
           SELECT COUNT(*) FROM ${waiter} AS queued WHERE queued.id = held.id AND queued.expires_at > ${NOW}
         ) AS waiters
       FROM ${lock} AS held WHERE ${ON_PRIMARY} AND ${condition} AND held.expires_at > ${NOW}`;
+  // Twice the life of a ticket, so that it is renewed without writing here as well.
+  const announceQueue = sql(
+    `UPDATE ${fence} SET queued_until = ${later('2 * @life')} WHERE id = 1 AND queued_until < ${later('@life')}`,
+  );
+  // Skips the tokens that the swap hands out besides the last one.
+  const tokenFloor = `GREATEST(${TOKEN_ROWS.floor}, held.fence) + @tokens - 1`;
   return {
     // Cheaper than reading the tickets. Not by the primary key: MariaDB would lock that row before the claim has locked its own.
     claimUnlessQueues: claim(tables, `(SELECT MAX(queued_until) FROM ${fence}) < ${NOW}`),
@@ -43,7 +49,7 @@ export function tableStatements(tables: MysqlTables): TableStatements {
     // The row is there, and locked: nothing can be inserted.
     replace: sql(`
       INSERT INTO ${lock} (id, fence, lock_key, label, owner, acquired_at, expires_at)
-      SELECT @id, IF(steps.step = 1, ${TOKEN_ROWS.floor}, ${TOKEN_ROWS.next}), '', ${text('@label')}, @next, ${NOW}, ${later('@ttl')}
+      SELECT @id, IF(steps.step = 1, ${tokenFloor}, ${TOKEN_ROWS.next}), '', ${text('@label')}, @next, ${NOW}, ${later('@ttl')}
       FROM ${lock} AS held JOIN (SELECT 1 AS step UNION ALL SELECT 2) AS steps
       WHERE ${ON_PRIMARY} AND held.id = @id AND held.owner = @owner AND held.expires_at > ${NOW}
       ORDER BY steps.step
@@ -62,15 +68,29 @@ export function tableStatements(tables: MysqlTables): TableStatements {
       FROM ${fence} AS turn LEFT JOIN ${lock} AS held ON held.id = @id AND held.expires_at > ${NOW}
       WHERE ${ON_PRIMARY} AND turn.id = 1`),
 
-    enqueue: [
-      // First, so that no claim misses a ticket. Twice its life, so that a ticket is renewed without writing here as well.
-      sql(`UPDATE ${fence} SET queued_until = ${later('2 * @life')} WHERE id = 1 AND queued_until < ${later('@life')}`),
-      sql(`
-        INSERT INTO ${waiter} (id, owner, expires_at) VALUES (@id, @owner, ${later('@life')})
-        ON DUPLICATE KEY UPDATE expires_at = ${later('@life')}`),
-    ],
+    snapshot: sql(`
+      SELECT 0 AS ticket, ${CLOCK} DIV 1000 AS now, held.owner, held.label,
+        ${milliseconds(NOW, 'held.expires_at')} AS remaining, NULL AS holder_limit
+      FROM (SELECT 1) AS one LEFT JOIN ${lock} AS held ON held.id = @id AND held.expires_at > ${NOW}
+      WHERE ${ON_PRIMARY}
+      UNION ALL
+      SELECT ticket, NULL, owner, NULL, ${milliseconds(NOW, 'expires_at')}, holder_limit
+      FROM ${waiter} WHERE ${ON_PRIMARY} AND id = @id AND expires_at > ${NOW}
+      ORDER BY ticket`),
 
-    dequeue,
+    enqueue: (id, tickets, life) => [
+      // First, so that no claim misses a ticket.
+      bind(announceQueue, { life }),
+      {
+        text:
+          `INSERT INTO ${waiter} (id, owner, holder_limit, expires_at) ` +
+          `VALUES ${tickets.map(() => `(?, ?, ?, ${later('?')})`).join(', ')} ` +
+          'ON DUPLICATE KEY UPDATE expires_at = VALUES(expires_at)',
+        params: tickets.flatMap(({ owner, limit }) => [id, owner, limit, life]),
+      },
+    ],
+    dequeue: (_id, owners) => ({ text: `DELETE FROM ${waiter} WHERE owner IN (${marks(owners)})`, params: owners }),
+    claimDequeues: false,
 
     // A row that has expired counts as gone although it still exists.
     release: sql(`DELETE FROM ${lock} WHERE ${ON_PRIMARY} AND id = @id AND owner = @owner AND expires_at > ${NOW}`),

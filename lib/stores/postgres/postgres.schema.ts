@@ -50,6 +50,7 @@ function relationsOf(tables: LockTables, schema: string | undefined, mode: Postg
         ticket bigint GENERATED ALWAYS AS IDENTITY,
         id bytea NOT NULL,
         owner text PRIMARY KEY,
+        holder_limit bigint NOT NULL DEFAULT 1,
         expires_at timestamptz NOT NULL
       ) WITH (fillfactor = 70);
       CREATE INDEX IF NOT EXISTS "${tables.waiterIndex}" ON ${waiter} (id, ticket);`,

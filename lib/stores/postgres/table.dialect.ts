@@ -1,6 +1,6 @@
 import { readBigint, readBoolean, readText, unlessNull } from '../sql/read-value.js';
 import type { RunSql, SqlResult } from '../sql/sql.connection.js';
-import { statement, type Statement } from '../sql/statement.js';
+import { bind, statement, type Statement } from '../sql/statement.js';
 import type { LockTables } from '../sql/table-names.js';
 import type { Renewals } from '../sql/table/lock.table.js';
 import type { HashedLease, TableBatches, TableDialect, TableStatements } from '../sql/table/table.dialect.js';
@@ -160,14 +160,33 @@ function tableStatements(names: LockTables, channel: string): PostgresStatements
       SELECT ${column} FROM ${table} WHERE expires_at <= ${NOW} LIMIT @limit FOR UPDATE SKIP LOCKED
     )`;
 
+  // Correlated with the row, so that the tokens are drawn while it is locked.
+  const lastToken = `(
+    SELECT max(${drawToken(names)}::bigint)::text FROM generate_series(1, @tokens::int) WHERE held.owner = @next
+  )`;
+
+  const enqueue = sql(`
+    INSERT INTO ${waiter} (id, owner, holder_limit, expires_at)
+    SELECT @id::bytea, owner, holder_limit, ${later('@life')}
+    FROM unnest(@owners::text[], @limits::bigint[]) WITH ORDINALITY AS given (owner, holder_limit, place) ORDER BY place
+    ON CONFLICT (owner) DO UPDATE SET expires_at = excluded.expires_at`);
+
+  const dequeue = sql(`
+    WITH gone AS (DELETE FROM ${waiter} WHERE owner = ANY(@owners::text[]))
+    SELECT pg_notify('${channel}', head.owner)::text FROM (
+      SELECT queued.owner FROM ${waiter} AS queued
+      WHERE queued.id = @id AND queued.expires_at > ${NOW} AND queued.owner <> ALL(@owners::text[])
+      ORDER BY queued.ticket LIMIT 1
+    ) AS head`);
+
   return {
     names,
     claim: sql(claim('queued.owner <> @owner')),
     claimPastQueue: sql(claim('false')),
     replace: sql(`
-      UPDATE ${lock} SET owner = @next, label = @label, expires_at = ${later('@ttl')}
+      UPDATE ${lock} AS held SET owner = @next, label = @label, expires_at = ${later('@ttl')}
       WHERE id = @id AND owner = @owner AND expires_at > ${NOW}
-      RETURNING ${notifyFirst(drawToken(names))} AS fence`),
+      RETURNING ${notifyFirst(lastToken)} AS fence`),
     claimInTurn: sql(`
       WITH won AS (${claim(`queued.owner <> @owner AND queued.ticket < COALESCE(
         (SELECT mine.ticket FROM ${waiter} AS mine WHERE mine.owner = @owner), ${LAST})`)}
@@ -183,11 +202,19 @@ function tableStatements(names: LockTables, channel: string): PostgresStatements
       FROM (SELECT ${NOW} AS now) AS clock
       LEFT JOIN ${lock} AS held ON held.id = @id AND held.expires_at > clock.now
       LEFT JOIN ${waiter} AS mine ON mine.owner = @owner`),
-    enqueue: [
-      sql(`
-        INSERT INTO ${waiter} (id, owner, expires_at) VALUES (@id, @owner, ${later('@life')})
-        ON CONFLICT (owner) DO UPDATE SET expires_at = excluded.expires_at`),
+    snapshot: sql(`${onPrimary}, clock AS (SELECT ${NOW} AS now)
+      SELECT ${MS_NOW} AS now, owner, label, ${ms('expires_at - clock.now')} AS remaining, holder_limit::text
+      FROM clock, LATERAL (
+        SELECT NULL::bigint AS ticket, held.owner, held.label, held.expires_at, NULL::bigint AS holder_limit
+        FROM (SELECT) AS one LEFT JOIN ${lock} AS held ON held.id = @id AND held.expires_at > clock.now
+        UNION ALL
+        SELECT ticket, owner, NULL, expires_at, holder_limit FROM ${waiter} WHERE id = @id AND expires_at > clock.now
+      ) AS found ORDER BY ticket NULLS FIRST`),
+    enqueue: (id, tickets, life) => [
+      bind(enqueue, { id, life, owners: tickets.map(({ owner }) => owner), limits: tickets.map(({ limit }) => limit) }),
     ],
+    dequeue: (id, owners) => bind(dequeue, { id, owners }),
+    claimDequeues: true,
     release: sql(removal('owner = @owner')),
     forceRelease: sql(removal(`expires_at > ${NOW}`)),
     // A row whose commit is under way can be seen by nobody, and so not be deleted. An insertion waits for it.

@@ -4,6 +4,12 @@ export interface Statement {
   readonly names: readonly string[];
 }
 
+/** A statement with its values, for statements that take lists. */
+export interface BoundStatement {
+  readonly text: string;
+  readonly params: readonly unknown[];
+}
+
 /** `dollar`: `$1`, and one number for every use of a name. `question`: `?`, once for each use. */
 export type ParameterStyle = 'dollar' | 'question';
 
@@ -24,4 +30,8 @@ export function statement(style: ParameterStyle, text: string): Statement {
 /** The values of a statement's parameters. */
 export function parameters({ names }: Statement, values: Readonly<Record<string, unknown>>): unknown[] {
   return names.map((name) => values[name]);
+}
+
+export function bind(statement: Statement, values: Readonly<Record<string, unknown>>): BoundStatement {
+  return { text: statement.text, params: parameters(statement, values) };
 }

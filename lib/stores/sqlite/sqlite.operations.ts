@@ -1,7 +1,15 @@
 import type { HolderInfo, ListedKey, ListRequest, StoreInspection } from '../../core/contract/index.js';
 import type { Lease } from '../shared/lease.hold.js';
 import type { LockTables } from '../sql/table-names.js';
-import { renewalsOf, type Claim, type ClaimResult, type KeyState, type Renewals } from '../sql/table/lock.table.js';
+import {
+  renewalsOf,
+  type Claim,
+  type ClaimResult,
+  type KeySnapshot,
+  type Renewals,
+  type Swap,
+  type Ticket,
+} from '../sql/table/lock.table.js';
 import { holderOf, inspectShared, isSharedRow } from '../sql/table/shared.locks.js';
 import { hostClock } from './host-clock.js';
 import type { SqliteDatabase, SqliteStatement } from './sqlite.driver.js';
@@ -22,7 +30,7 @@ interface HeldRow extends Look {
   readonly waiters: number;
 }
 
-interface Ticket {
+interface OwnTicket {
   readonly remaining: number;
   readonly ahead: number;
 }
@@ -66,36 +74,47 @@ export class SqliteOperations {
       }
       if (isFreeFor(owner, seen)) {
         // all(), not get(): a statement that is left before its end hides an error of its last step.
-        const [{ last }] = nextFence.all({ now }) as [{ last: number }];
+        const [{ last }] = nextFence.all({ now, tokens: 1 }) as [{ last: number }];
         grant.run({ key, owner, label, fence: last, ttl, now });
         if (seen.head === owner) dequeue.run({ owner });
         return { granted: true, start, fence: BigInt(last) };
       }
-      if (ticketLife !== undefined) enqueue.run({ key, owner, life: ticketLife, now });
-      const mine = ticket.get({ owner, now }) as Ticket | undefined;
+      if (ticketLife !== undefined) enqueue.run({ key, owner, limit: 1, life: ticketLife, now });
+      const mine = ticket.get({ owner, now }) as OwnTicket | undefined;
       return { granted: false, holder: holderIn(seen, now), ahead: mine?.ahead ?? 0 };
     });
   }
 
-  look(key: string, owner: string): KeyState {
+  snapshot(key: string): KeySnapshot {
     const now = this.#now();
-    const seen = this.#statements.look.get({ key, now }) as Look;
-    const mine = this.#statements.ticket.get({ owner, now }) as Ticket | undefined;
-    const ticket = mine && mine.remaining > 0 ? mine.remaining : undefined;
-    const ahead = mine?.ahead ?? (this.#statements.queued.get({ key, now }) as Ticket).ahead;
-    return { now, owner: seen.owner ?? undefined, label: seen.label, remaining: seen.remaining, ahead, ticket };
+    // The queue first: a waiter that is admitted between the two reads must be in at least one of them.
+    const tickets = this.#statements.queue.all({ key, now }) as KeySnapshot['queue'];
+    const { owner, label, remaining } = this.#statements.look.get({ key, now }) as Look;
+    const queue = tickets.map((ticket) => ({ ...ticket, limit: ticket.limit || Infinity }));
+    return { now, owner: owner ?? undefined, label, remaining, queue };
   }
 
-  enqueue(key: string, owner: string, life: number): void {
-    this.#statements.enqueue.run({ key, owner, life, now: this.#now() });
+  enqueue(key: string, tickets: readonly Ticket[], life: number): void {
+    this.transaction(() => {
+      const now = this.#now();
+      for (const { owner, limit } of tickets) {
+        this.#statements.enqueue.run({ key, owner, limit: limit === Infinity ? 0 : limit, life, now });
+      }
+    });
   }
 
-  replace(before: string | undefined, { key, owner, label, ttl }: Claim): bigint | undefined {
+  dequeue(owners: readonly string[]): void {
+    this.transaction(() => {
+      for (const owner of owners) this.#statements.dequeue.run({ owner });
+    });
+  }
+
+  replace({ before, next: { key, owner, label, ttl }, tokens }: Swap): bigint | undefined {
     return this.transaction(() => {
       const now = this.#now();
       const seen = this.#statements.look.get({ key, now }) as Look;
       if ((seen.owner ?? undefined) !== before) return undefined;
-      const [{ last }] = this.#statements.nextFence.all({ now }) as [{ last: number }];
+      const [{ last }] = this.#statements.nextFence.all({ now, tokens }) as [{ last: number }];
       this.#statements.grant.run({ key, owner, label, fence: last, ttl, now });
       return BigInt(last);
     });
@@ -106,7 +125,7 @@ export class SqliteOperations {
     const { look, ticket } = this.#statements;
     const now = this.#now();
     const seen = look.get({ key: claim.key, now }) as Look;
-    const mine = ticket.get({ owner: claim.owner, now }) as Ticket | undefined;
+    const mine = ticket.get({ owner: claim.owner, now }) as OwnTicket | undefined;
     const fresh = mine !== undefined && mine.remaining > (ticketLife * 2) / 3;
     if (!fresh || seen.owner === claim.owner || isFreeFor(claim.owner, seen)) return this.claim(claim, ticketLife);
     return { granted: false, holder: holderIn(seen, now), ahead: mine.ahead };

@@ -31,6 +31,7 @@ export function schemaOf({ lock, waiter, waiterIndex, fence, clock }: LockTables
       ticket INTEGER PRIMARY KEY,
       key TEXT NOT NULL COLLATE BINARY,
       owner TEXT NOT NULL UNIQUE,
+      holder_limit INTEGER NOT NULL DEFAULT 1,
       expires_at INTEGER NOT NULL
     );
     CREATE INDEX IF NOT EXISTS "${waiterIndex}" ON "${waiter}" (key, ticket);

@@ -3,7 +3,7 @@ import type { LockTables } from '../sql/table-names.js';
 export type StatementName =
   | 'look'
   | 'ticket'
-  | 'queued'
+  | 'queue'
   | 'enqueue'
   | 'dequeue'
   | 'nextFence'
@@ -42,19 +42,21 @@ export function sqlOf({ lock, waiter, fence }: LockTables): Record<StatementName
       ) AS ahead
       FROM "${waiter}" AS mine WHERE mine.owner = @owner`,
 
-    /** How many live tickets there are. */
-    queued: `SELECT COUNT(*) AS ahead FROM "${waiter}" WHERE key = @key AND expires_at > @now`,
+    /** The live tickets in queue order. A limit of 0 means any number. */
+    queue: `
+      SELECT owner, holder_limit AS "limit", expires_at - @now AS remaining FROM "${waiter}"
+      WHERE key = @key AND expires_at > @now ORDER BY ticket`,
 
     enqueue: `
-      INSERT INTO "${waiter}" (key, owner, expires_at) VALUES (@key, @owner, @now + @life)
+      INSERT INTO "${waiter}" (key, owner, holder_limit, expires_at) VALUES (@key, @owner, @limit, @now + @life)
       ON CONFLICT (owner) DO UPDATE SET expires_at = excluded.expires_at`,
 
     dequeue: `DELETE FROM "${waiter}" WHERE owner = @owner`,
 
-    /** A hybrid clock: larger than the last one, also after the file was lost or its last commits were. */
+    /** A hybrid clock: larger than the last one, also after the file was lost or its last commits were. Returns the last of `@tokens`. */
     nextFence: `
-      INSERT INTO "${fence}" (id, last) VALUES (1, @now * 1000)
-      ON CONFLICT (id) DO UPDATE SET last = MAX(last + 1, excluded.last) RETURNING last`,
+      INSERT INTO "${fence}" (id, last) VALUES (1, @now * 1000 + @tokens - 1)
+      ON CONFLICT (id) DO UPDATE SET last = MAX(last + @tokens, excluded.last) RETURNING last`,
 
     grant: `
       INSERT OR REPLACE INTO "${lock}" (key, owner, label, fence, acquired_at, expires_at)

@@ -47,6 +47,32 @@ export interface KeyState {
   readonly ticket: number | undefined;
 }
 
+/** A place in the queue of a key. */
+export interface Ticket {
+  readonly owner: string;
+  /** The number of holders that its owner allows, itself included. */
+  readonly limit: number;
+}
+
+/** The row and the whole queue of a key, at one moment. */
+export interface KeySnapshot extends Pick<KeyState, 'now' | 'owner' | 'label' | 'remaining'> {
+  /** The live tickets in queue order, each with its remaining life in ms. */
+  readonly queue: readonly (Ticket & { readonly remaining: number })[];
+}
+
+/** A compare-and-swap of the row of a key. */
+export interface Swap {
+  /** The owner of the live row, or `undefined` if the key must be free. */
+  readonly before: string | undefined;
+  readonly next: Claim;
+  /** The number of fencing tokens to draw. Must be 1 for a free key. */
+  readonly tokens: number;
+  /** The owners that the swap admits. They may have to be abandoned if its outcome is unknown. */
+  readonly admitted: readonly string[];
+  /** Whether it renews a lease, and so must not wait behind other statements of the process. */
+  readonly isUrgent: boolean;
+}
+
 /** What is done with a lock table. Each function is complete in itself; all times are those of the table's own clock. */
 export interface LockTable extends Pick<
   LockStore,
@@ -62,18 +88,18 @@ export interface LockTable extends Pick<
   poll(claim: Claim, ticketLife: number): Promise<ClaimResult>;
   /** Whether the key was still the owner's. */
   release(key: string, owner: string): Promise<boolean>;
-  /** Reads only. */
-  look(key: string, owner: string): Promise<KeyState>;
-  /** Puts a ticket at the end of the queue, or lets the owner's own live for as long again. */
-  enqueue(key: string, owner: string, ticketLife: number): Promise<void>;
+  /** Reads the row and the queue of a key. See {@link Swap.isUrgent}. */
+  snapshot(key: string, isUrgent: boolean): Promise<KeySnapshot>;
+  /** Appends tickets to the queue in the given order. A ticket that exists keeps its position, and lives for `ticketLife` ms again. */
+  enqueue(key: string, tickets: readonly Ticket[], ticketLife: number): Promise<void>;
+  /** Removes tickets, and wakes the next in the queue where it can. */
+  dequeue(key: string, owners: readonly string[]): Promise<void>;
   /**
-   * Writes a row instead of the live one that `before` has or, where that is `undefined`, if the key is free, also when others queue for it. Wakes the
-   * first in the queue where it can.
+   * Swaps the row of a key, regardless of its queue. Wakes the first in the queue where it can.
    *
-   * @param caller the owner that this is done for, who may have to be abandoned
-   * @returns the fencing token, or `undefined` when the row has changed
+   * @returns the last of `swap.tokens` consecutive fencing tokens, or `undefined` if the row has changed
    */
-  replace(before: string | undefined, next: Claim, caller: string): Promise<bigint | undefined>;
+  replace(swap: Swap): Promise<bigint | undefined>;
   /** Extends the leases that are still live. */
   renew(leases: readonly Lease[]): Promise<Renewals>;
   list(request: ListRequest): Promise<ListedKey[]>;

@@ -9,7 +9,18 @@ import { SqlRunner, type RunnerSettings } from '../sql.runner.js';
 import type { Statement } from '../statement.js';
 import { SERVER_GUARANTEES } from '../table-setup.js';
 import { Batcher } from './batcher.js';
-import type { Claim, ClaimResult, Grant, KeyState, LockTable, Refused, Renewals } from './lock.table.js';
+import type {
+  Claim,
+  ClaimResult,
+  Grant,
+  KeySnapshot,
+  KeyState,
+  LockTable,
+  Refused,
+  Renewals,
+  Swap,
+  Ticket,
+} from './lock.table.js';
 import { holderOf, inspectShared, isSharedRow } from './shared.locks.js';
 import { StatementQueue } from './statement-queue.js';
 import type { HashedClaim, HashedOwner, TableBatches, TableDialect } from './table.dialect.js';
@@ -84,50 +95,73 @@ export class ServerTable implements LockTable {
     let seen = await this.look(key, owner);
     const newTicket = seen.ticket === undefined;
     if (seen.ticket === undefined || seen.ticket < ticketLife / 2) {
-      await this.enqueue(key, owner, ticketLife);
+      await this.enqueue(key, [{ owner, limit: 1 }], ticketLife);
       // What was free before the ticket was written may be so still, and its release has woken nobody.
       seen = await this.look(key, owner);
     }
     const mayClaim = seen.owner === owner || (seen.owner === undefined && seen.ahead === 0);
     const refusal = { ...refused(seen), newTicket };
     if (!mayClaim) return refusal;
-    const { claimInTurn, dequeue } = this.dialect.statements;
+    const { claimInTurn, claimDequeues } = this.dialect.statements;
     const sent = this.#queue.run(() => this.#claim(claimInTurn, claim));
     const grant = await this.#trackClaim(owner, sent);
     if (!grant) return refusal;
-    if (dequeue) await this.#runner.markUncertain(owner, this.#run(dequeue, { id: keyHash(key), owner }));
+    if (!claimDequeues) await this.dequeue(key, [owner]);
     return grant;
   }
 
-  enqueue(key: string, owner: string, life: number): Promise<void> {
-    const ticket = this.#runAll(this.dialect.statements.enqueue, { id: keyHash(key), owner, life });
-    return this.#runner.markUncertain(owner, ticket);
+  async enqueue(key: string, tickets: readonly Ticket[], life: number): Promise<void> {
+    const owners = tickets.map(({ owner }) => owner);
+    const stored = tickets.map(({ owner, limit }) => ({ owner, limit: limit === Infinity ? 0 : limit }));
+    for (const { text, params } of this.dialect.statements.enqueue(keyHash(key), stored, life)) {
+      await this.#runner.markUncertain(
+        owners,
+        this.#queue.run(() => this.#send(text, params)),
+      );
+    }
   }
 
-  async replace(
-    before: string | undefined,
-    { key, owner: next, label, ttl }: Claim,
-    caller: string,
-  ): Promise<bigint | undefined> {
+  async dequeue(key: string, owners: readonly string[]): Promise<void> {
+    const { text, params } = this.dialect.statements.dequeue(keyHash(key), owners);
+    await this.#runner.markUncertain(
+      owners,
+      this.#queue.run(() => this.#send(text, params)),
+    );
+  }
+
+  async replace({
+    before,
+    next: { key, owner: next, label, ttl },
+    tokens,
+    admitted,
+    isUrgent,
+  }: Swap): Promise<bigint | undefined> {
     const { claimPastQueue, replace } = this.dialect.statements;
-    const values = { id: keyHash(key), key: readableKey(key), label, ttl };
+    const values = { id: keyHash(key), key: readableKey(key), label, ttl, tokens };
     const [statement, owners] =
       before === undefined ? [claimPastQueue, { owner: next }] : [replace, { owner: before, next }];
-    const written = this.#run(statement, { ...values, ...owners });
-    return this.dialect.readClaim(await this.#runner.markUncertain(caller, written));
+    const written = this.#run(statement, { ...values, ...owners }, isUrgent);
+    return this.dialect.readClaim(await this.#runner.markUncertain(admitted, written));
+  }
+
+  async snapshot(key: string, isUrgent: boolean): Promise<KeySnapshot> {
+    const { rows } = await this.#run(this.dialect.statements.snapshot, { id: keyHash(key) }, isUrgent);
+    const [row, ...tickets] = rows;
+    const queue = tickets.map((ticket) => ({
+      owner: readText(ticket['owner'], 'owner'),
+      limit: readNumber(ticket['holder_limit'], 'holder_limit') || Infinity,
+      remaining: readNumber(ticket['remaining'], 'remaining'),
+    }));
+    return { ...readKeyRow(row), queue };
   }
 
   async look(key: string, owner: string): Promise<KeyState> {
     const { rows } = await this.#run(this.dialect.statements.look, { id: keyHash(key), owner });
     const row = rows[0];
-    if (row === undefined) throw new LockUnavailableError(NO_ROW, { retryable: false });
     return {
-      now: readNumber(row['now'], 'now'),
-      owner: unlessNull(row['owner'], 'owner', readText),
-      label: unlessNull(row['label'], 'label', readText) ?? '',
-      remaining: unlessNull(row['remaining'], 'remaining', readNumber) ?? 0,
-      ahead: readNumber(row['ahead'], 'ahead'),
-      ticket: unlessNull(row['ticket'], 'ticket', readNumber),
+      ...readKeyRow(row),
+      ahead: readNumber(row?.['ahead'], 'ahead'),
+      ticket: unlessNull(row?.['ticket'], 'ticket', readNumber),
     };
   }
 
@@ -149,7 +183,7 @@ export class ServerTable implements LockTable {
     const { settle } = this.dialect.statements;
     const settled = settle && this.#run(settle, { id: keyHash(key), owner });
     await this.#runner.markUncertain(
-      owner,
+      [owner],
       Promise.resolve(settled).then(() => this.#remove(key, owner)),
     );
   }
@@ -193,12 +227,13 @@ export class ServerTable implements LockTable {
     for (const statement of statements) await this.#run(statement, values);
   }
 
-  #run(statement: Statement, values: Values): Promise<SqlResult> {
-    return this.#queue.run(() => this.#runner.run(statement, values));
+  #run(statement: Statement, values: Values, isUrgent = false): Promise<SqlResult> {
+    const send = (): Promise<SqlResult> => this.#runner.run(statement, values);
+    return isUrgent ? send() : this.#queue.run(send);
   }
 
   async #trackClaim<T>(owner: string, claim: Promise<T>): Promise<T> {
-    const marked = this.#runner.markUncertain(owner, claim);
+    const marked = this.#runner.markUncertain([owner], claim);
     this.#pendingClaims.set(owner, marked);
     try {
       return await marked;
@@ -257,6 +292,16 @@ function hashedClaim({ key, owner, label, ttl }: Claim): HashedClaim {
 
 function hashedOwner({ key, owner }: Release): HashedOwner {
   return { id: keyHash(key), owner };
+}
+
+function readKeyRow(row: Values | undefined): Omit<KeySnapshot, 'queue'> {
+  if (row === undefined) throw new LockUnavailableError(NO_ROW, { retryable: false });
+  return {
+    now: readNumber(row['now'], 'now'),
+    owner: unlessNull(row['owner'], 'owner', readText),
+    label: unlessNull(row['label'], 'label', readText) ?? '',
+    remaining: unlessNull(row['remaining'], 'remaining', readNumber) ?? 0,
+  };
 }
 
 function refused(state: KeyState): Refused {
@@ -323,17 +368,13 @@ class TableRunner extends SqlRunner<TableDialect> {
     return true;
   }
 
-  markUncertain<T>(owner: string, work: Promise<T>): Promise<T> {
-    return work.catch(this.uncertain(owner));
-  }
-
-  /** What to do with the error of a call for this owner: it may be carried out although it failed. */
-  uncertain(owner: string): (error: unknown) => never {
-    return (error) => {
+  /** Remembers the owners if `work` fails, because the server may still execute it. */
+  markUncertain<T>(owners: readonly string[], work: Promise<T>): Promise<T> {
+    return work.catch((error: unknown) => {
       this.#forgetOldDoubts();
-      this.#uncertain.set(owner, performance.now() + 60_000);
+      for (const owner of owners) this.#uncertain.set(owner, performance.now() + 60_000);
       throw error;
-    };
+    });
   }
 
   takeUncertain(owner: string): boolean {

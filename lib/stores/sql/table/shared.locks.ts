@@ -1,9 +1,10 @@
 import { randomBytes } from 'node:crypto';
 import type { AcquireRequest, HolderInfo, StoreHolder, StoreInspection } from '../../../core/contract/index.js';
 import { LockUnavailableError } from '../../../core/errors/index.js';
-import { hasRoom } from '../../shared/holder-limit.js';
+import type { WakeSignal } from '../../../utils/wake-signal.js';
+import { hasRoom, holdersIn } from '../../shared/holder-limit.js';
 import type { Lease } from '../../shared/lease.hold.js';
-import type { Claim, ClaimResult, KeyState, LockTable, Renewals } from './lock.table.js';
+import type { ClaimResult, KeySnapshot, KeyState, LockTable, Renewals, Ticket } from './lock.table.js';
 
 /** One of the owners that have a key together. Times are ms on the table's clock. */
 interface Holder {
@@ -16,7 +17,30 @@ interface Holder {
 }
 
 type Row = Pick<KeyState, 'now' | 'owner' | 'label'>;
-type SharedClaim = Claim & Pick<AcquireRequest, 'mode'>;
+
+interface Pending<T> {
+  readonly owner: string;
+  readonly resolve: (result: T) => void;
+  readonly reject: (error: unknown) => void;
+}
+
+interface Join extends Pending<ClaimResult>, Ticket {
+  readonly kind: 'join';
+  readonly request: AcquireRequest;
+  /** The life of its ticket in ms, or `undefined` for a single try. */
+  readonly ticketLife: number | undefined;
+  /** Whether its ticket was written during this try. */
+  newTicket: boolean;
+}
+
+/** A renewal or a release. Resolves to whether the owner was still a holder. */
+interface Update extends Pending<boolean> {
+  readonly kind: 'update';
+  /** The new lease time in ms, or `undefined` to release. */
+  readonly ttl: number | undefined;
+}
+
+type Change = Join | Update;
 
 // No owner token has it.
 const MARK = '*';
@@ -46,135 +70,177 @@ export function inspectShared(state: Row, waiters: number | undefined): StoreIns
 }
 
 /**
- * Locks that several owners may have together, by the rule of the contract's `LockMode`, in a table that knows one owner a row.
+ * Shared locks and permits, by the rule of the contract's `LockMode`, in a table that has one owner per row.
  *
- * Their row belongs to an owner `*…`, whom everybody else takes for another, lasts as long as the last of their leases, and has all holders in
- * its label. It is changed by compare-and-swap: each change gives it a new owner, and only succeeds while the owner is still the one that was read.
+ * Their row belongs to an owner `*…`, lasts as long as the last of their leases, and lists all holders in its label. It is changed by
+ * compare-and-swap: each change gives it a new owner, and succeeds only while the owner is still the one that was read.
+ *
+ * A process has one swap per key in flight. The joins, renewals and releases that arrive meanwhile form the next batch, so the number of
+ * statements depends on the number of processes, not on the number of callers.
  */
 export class SharedLocks {
-  /** The last change of each key that is made in turn. */
-  readonly #turns = new Map<string, Promise<unknown>>();
+  /** The next batch of each key that has one in flight. */
+  readonly #batches = new Map<string, Change[]>();
+  /** The waiters of this process, by owner. */
+  readonly #waiters = new Map<string, WakeSignal>();
 
   constructor(private readonly table: LockTable) {}
 
-  /** One try. @param ticketLife where the owner waits: ms that its ticket lives */
-  claim(claim: SharedClaim, ticketLife: number | undefined): Promise<ClaimResult> {
-    return this.#untilWritten(claim.key, () => this.#claim(claim, ticketLife));
+  /** Makes one try. With `ticketLife` (ms), a refused owner has a ticket afterwards. */
+  claim(request: AcquireRequest, ticketLife: number | undefined): Promise<ClaimResult> {
+    const { key, owner, mode } = request;
+    return new Promise((resolve, reject) => {
+      const { limit } = mode;
+      this.#submit(key, { kind: 'join', owner, limit, request, ticketLife, newTicket: false, resolve, reject });
+    });
   }
 
-  /** Whether the owner was still one of the holders. */
-  async release(key: string, owner: string): Promise<boolean> {
-    const found = await this.#change(key, [{ owner }], () => undefined);
-    return found.length > 0;
+  /** Notifies `wakeSignal` when a batch finds room for the owner. Returns the function that stops this. */
+  addWaiter(owner: string, wakeSignal: WakeSignal): () => void {
+    this.#waiters.set(owner, wakeSignal);
+    return () => {
+      if (this.#waiters.get(owner) === wakeSignal) this.#waiters.delete(owner);
+    };
   }
 
-  /** Extends the leases that are still live. Rejects only if that fails for every key. */
+  /** Resolves to whether the owner was still one of the holders. */
+  release(key: string, owner: string): Promise<boolean> {
+    return this.#update(key, owner, undefined);
+  }
+
+  /** Extends the leases that are still live. Rejects only if that fails for all of them. */
   async renew(leases: readonly Lease[]): Promise<Renewals> {
-    const keys = new Map<string, Lease[]>(leases.map(({ key }) => [key, []]));
-    for (const lease of leases) keys.get(lease.key)?.push(lease);
     const renewals = new Map<string, 'renewed' | 'unknown'>();
     const errors: unknown[] = [];
     await Promise.all(
-      [...keys].map(async ([key, ofKey]) => {
+      leases.map(async ({ key, owner, ttl }) => {
         try {
-          const owners = await this.#change(key, ofKey, (holder, now, { ttl }) => ({ ...holder, until: now + ttl }));
-          for (const owner of owners) renewals.set(owner, 'renewed');
+          if (await this.#update(key, owner, ttl)) renewals.set(owner, 'renewed');
         } catch (error) {
           errors.push(error);
-          for (const { owner } of ofKey) renewals.set(owner, 'unknown');
+          renewals.set(owner, 'unknown');
         }
       }),
     );
-    if (errors.length > 0 && errors.length === keys.size) throw errors[0];
+    if (errors.length > 0 && errors.length === leases.length) throw errors[0];
     return renewals;
   }
 
-  /** `undefined`: another change came first. @param newTicket whether the ticket was written just now */
-  async #claim(
-    claim: SharedClaim,
-    ticketLife: number | undefined,
-    newTicket = false,
-  ): Promise<ClaimResult | undefined> {
-    const { key, owner, label, ttl, mode } = claim;
-    const { limit } = mode;
-    const start = performance.now();
-    const state = await this.table.look(key, owner);
-    const holders = liveHolders(state);
-    const mine = holders.find((holder) => holder.owner === owner);
-    const others = holders.filter((holder) => holder !== mine);
-    const isOpen = state.owner === undefined || isSharedRow(state);
-    if (mine || (isOpen && state.ahead === 0 && hasRoom(others, limit))) {
-      const { now } = state;
-      const me = { owner, limit, since: mine?.since ?? now, until: now + ttl, label };
-      const fence = await this.#write(key, state, [...others, me], owner);
-      if (fence === undefined) return undefined;
-      // Leaves the queue, so that the next in it may join as well.
-      if (state.ticket !== undefined) await this.table.abandon(key, owner);
-      return { granted: true, start, fence };
-    }
-    if (ticketLife !== undefined && (state.ticket === undefined || state.ticket < ticketLife / 2)) {
-      await this.table.enqueue(key, owner, ticketLife);
-      // What was free before the ticket was written may be so still, and its release has woken nobody.
-      if (state.ticket === undefined && !newTicket) return this.#claim(claim, ticketLife, true);
-    }
-    return { granted: false, holder: holderOf(state), ahead: state.ahead, newTicket };
+  #update(key: string, owner: string, ttl: number | undefined): Promise<boolean> {
+    return new Promise((resolve, reject) => this.#submit(key, { kind: 'update', owner, ttl, resolve, reject }));
   }
 
-  /** Changes those of some owners that are still holders. @returns their owners */
-  #change<L extends { readonly owner: string }>(
-    key: string,
-    leases: readonly L[],
-    change: (holder: Holder, now: number, lease: L) => Holder | undefined,
-  ): Promise<string[]> {
-    const asked = new Map(leases.map((lease) => [lease.owner, lease]));
-    const caller = leases[0]?.owner ?? '';
-    return this.#untilWritten(key, async () => {
-      const state = await this.table.look(key, caller);
-      const holders = liveHolders(state);
-      const found = holders.flatMap(({ owner }) => (asked.has(owner) ? owner : []));
-      if (found.length === 0) return found;
-      const changed = holders.flatMap((holder) => {
-        const lease = asked.get(holder.owner);
-        return lease === undefined ? holder : (change(holder, state.now, lease) ?? []);
-      });
-      const isWritten =
-        changed.length === 0
-          ? await this.table.release(key, state.owner ?? '')
-          : (await this.#write(key, state, changed, caller)) !== undefined;
-      return isWritten ? found : undefined;
-    });
+  #submit(key: string, change: Change): void {
+    const next = this.#batches.get(key);
+    if (next) {
+      next.push(change);
+      return;
+    }
+    const first = [change];
+    this.#batches.set(key, first);
+    // Changes that are requested together share the first batch.
+    queueMicrotask(() => void this.#drain(key, first));
   }
 
-  /**
-   * Tries a change until no other comes first. From the second try on those of one process are made in turn: many at once would go on undoing one
-   * another. An error ends all that wait for their turn, so that a dead server costs them one timeout.
-   *
-   * @param change gives `undefined` when another came first
-   */
-  async #untilWritten<T>(key: string, change: () => Promise<T | undefined>): Promise<T> {
-    const done = await change();
-    if (done !== undefined) return done;
-    const turn = (this.#turns.get(key) ?? Promise.resolve()).then(async () => {
-      for (;;) {
-        const done = await change();
-        if (done !== undefined) return done;
+  /** Applies batches until none is left. Never rejects. */
+  async #drain(key: string, next: Change[]): Promise<void> {
+    while (next.length > 0) {
+      const batch = next.splice(0).filter(isWanted);
+      if (batch.length === 0) break;
+      try {
+        const undecided = await this.#apply(key, batch);
+        next.unshift(...undecided);
+      } catch (error) {
+        for (const change of batch) change.reject(error);
       }
-    });
-    this.#turns.set(key, turn);
-    try {
-      return await turn;
-    } finally {
-      if (this.#turns.get(key) === turn) this.#turns.delete(key);
     }
+    this.#batches.delete(key);
   }
 
-  /** @param caller see {@link LockTable.replace} */
-  #write(
+  /** Applies a batch in one swap. Returns the changes that need another try. */
+  async #apply(key: string, batch: readonly Change[]): Promise<Change[]> {
+    const start = performance.now();
+    const isUrgent = batch.some((change) => change.kind === 'update' && change.ttl !== undefined);
+    const snapshot = await this.table.snapshot(key, isUrgent);
+    const { now, queue } = snapshot;
+    const holders = new Map(liveHolders(snapshot).map((holder) => [holder.owner, holder]));
+
+    const updated: Update[] = [];
+    for (const update of batch.filter((change) => change.kind === 'update')) {
+      const { owner, ttl } = update;
+      const holder = holders.get(owner);
+      if (holder === undefined) {
+        update.resolve(false);
+        continue;
+      }
+      if (ttl === undefined) holders.delete(owner);
+      else holders.set(owner, { ...holder, until: now + ttl });
+      updated.push(update);
+    }
+
+    const joins = batch.filter((change) => change.kind === 'join');
+    const admissible = admissibleOwners(snapshot, holders, joins);
+    const asking = new Set(joins.map(({ owner }) => owner));
+    for (const owner of admissible) if (!asking.has(owner)) this.#waiters.get(owner)?.notify();
+    const admitted = joins.filter(({ owner }) => admissible.has(owner));
+    const refused = joins.filter(({ owner }) => !admissible.has(owner));
+    // The statement that takes a free key draws only one token. The others join in the next batch.
+    const deferred = snapshot.owner === undefined ? admitted.splice(1) : [];
+    for (const { owner, limit, request } of admitted) {
+      const since = holders.get(owner)?.since ?? now;
+      holders.set(owner, { owner, limit, since, until: now + request.ttl, label: request.label });
+    }
+
+    if (updated.length > 0 || admitted.length > 0) {
+      const lastFence = await this.#swap(key, snapshot, [...holders.values()], { admitted, isUrgent });
+      if (lastFence === undefined) {
+        for (const join of joins) reportContended(join, snapshot);
+        return [...updated, ...joins];
+      }
+      for (const update of updated) update.resolve(true);
+      const queued = new Set(queue.map(({ owner }) => owner));
+      // The ticket of a waiter may have expired, and still exist.
+      const served = admitted.map(({ owner }) => owner).filter((each) => queued.has(each) || this.#waiters.has(each));
+      if (served.length > 0) await this.table.dequeue(key, served);
+      for (const [index, join] of admitted.entries()) {
+        join.resolve({ granted: true, start, fence: lastFence - BigInt(admitted.length - 1 - index) });
+      }
+    }
+    for (const join of deferred) reportContended(join, snapshot);
+    // Those that are refused now would get a ticket ahead of the deferred ones, which came first.
+    if (deferred.length > 0) return [...deferred, ...refused];
+    return this.#refuse(key, refused, snapshot);
+  }
+
+  /** Refuses joins, and keeps the tickets of those that wait alive. Returns those that need another try. */
+  async #refuse(key: string, joins: readonly Join[], snapshot: KeySnapshot): Promise<Join[]> {
+    const { queue } = snapshot;
+    const tickets = new Map(queue.map(({ owner, remaining }, ahead) => [owner, { remaining, ahead }]));
+    const due = joins.filter(({ owner, ticketLife = 0 }) => (tickets.get(owner)?.remaining ?? 0) < ticketLife / 2);
+    // The key may have become free before the ticket was written, and then its release has woken nobody.
+    const again = new Set(due.filter(({ owner, newTicket }) => !tickets.has(owner) && !newTicket));
+    for (const join of again) {
+      join.newTicket = true;
+      reportContended(join, snapshot);
+    }
+    if (due[0]?.ticketLife !== undefined) await this.table.enqueue(key, due, due[0].ticketLife);
+    const holder = holderOf(snapshot);
+    for (const join of joins) {
+      if (again.has(join)) continue;
+      const ahead = tickets.get(join.owner)?.ahead ?? queue.length;
+      join.resolve({ granted: false, holder, ahead, newTicket: join.newTicket });
+    }
+    return [...again];
+  }
+
+  /** Writes the holders. Returns the fencing token of the last admitted one, or `undefined` if another process changed the row first. */
+  async #swap(
     key: string,
-    { owner, now }: KeyState,
+    { owner: before, now }: KeySnapshot,
     holders: readonly Holder[],
-    caller: string,
+    { admitted, isUrgent }: { readonly admitted: readonly Join[]; readonly isUrgent: boolean },
   ): Promise<bigint | undefined> {
+    if (holders.length === 0) return (await this.table.release(key, before ?? '')) ? 0n : undefined;
     const label = JSON.stringify(
       holders.map(({ owner, limit, since, until, label }) => [
         owner,
@@ -186,8 +252,46 @@ export class SharedLocks {
     );
     const ttl = Math.max(...holders.map(({ until }) => until)) - now;
     const next = { key, owner: MARK + randomBytes(16).toString('hex').slice(1), label, ttl };
-    return this.table.replace(owner, next, caller);
+    const tokens = Math.max(1, admitted.length);
+    return this.table.replace({ before, next, tokens, isUrgent, admitted: admitted.map(({ owner }) => owner) });
   }
+}
+
+/** Rejects a join that was cancelled while it waited for its batch. */
+function isWanted(change: Change): boolean {
+  if (change.kind === 'update' || !change.request.signal.aborted) return true;
+  change.reject(change.request.signal.reason);
+  return false;
+}
+
+/** The server has replied, so a caller whose wait ends before the next batch must not see an outage. */
+function reportContended({ request }: Join, snapshot: KeySnapshot): void {
+  if (request.wait) request.onStatus({ kind: 'contended', holder: holderOf(snapshot), queued: false });
+}
+
+/**
+ * Returns the owners that may hold the key now: its holders, the front of the queue as far as it fits, and then the joins without a ticket. A
+ * waiter need not wait for those ahead of it to join, because room is left for them.
+ */
+function admissibleOwners(
+  snapshot: KeySnapshot,
+  holders: ReadonlyMap<string, Holder>,
+  joins: readonly Join[],
+): Set<string> {
+  if (snapshot.owner !== undefined && !isSharedRow(snapshot)) return new Set();
+  // A ticket is removed only after its owner has joined.
+  const line: Ticket[] = [...holders.values(), ...snapshot.queue.filter(({ owner }) => !holders.has(owner))];
+  const fitting = Math.max(holders.size, holdersIn(line.map(({ limit }) => limit)));
+  const owners = new Set(line.slice(0, fitting).map(({ owner }) => owner));
+  if (fitting < line.length) return owners;
+  for (const join of joins) {
+    if (owners.has(join.owner)) continue;
+    if (hasRoom(line, join.limit)) {
+      line.push(join);
+      owners.add(join.owner);
+    } else if (join.ticketLife !== undefined) break;
+  }
+  return owners;
 }
 
 function liveHolders(state: Row): Holder[] {

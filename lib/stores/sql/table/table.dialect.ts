@@ -1,8 +1,8 @@
 import type { LockError } from '../../../core/errors/index.js';
 import type { RunSql, SqlResult } from '../sql.connection.js';
-import type { Statement } from '../statement.js';
+import type { BoundStatement, Statement } from '../statement.js';
 import type { TableSetup } from '../table-setup.js';
-import type { Renewals } from './lock.table.js';
+import type { Renewals, Ticket } from './lock.table.js';
 
 /**
  * The statements of a lock table. Each is complete in itself and commits by itself; all times are the server's own at
@@ -20,7 +20,10 @@ export interface TableStatements {
   readonly claim: Statement;
   /** The same, also when others queue. */
   readonly claimPastQueue: Statement;
-  /** `@id @owner @next @label @ttl`. Gives the live row of `@owner` to `@next`, and a new token as a claim does. Wakes the first in the queue where it can. */
+  /**
+   * `@id @owner @next @label @ttl @tokens`. Gives the live row of `@owner` to `@next`. Advances the fencing token by at least `@tokens`, and
+   * gives it as a claim does. Wakes the first in the queue where it can.
+   */
   readonly replace: Statement;
   /** The same at less cost, but only while there is no ticket for any key. */
   readonly claimUnlessQueues?: Statement;
@@ -31,10 +34,17 @@ export interface TableStatements {
    * are before this owner's, or how many at all if it has none) and `ticket` (ms that its own ticket lives; NULL: none).
    */
   readonly look: Statement;
-  /** `@id @owner @life`. Puts a ticket at the end of the queue, or lets the owner's own live for as long again. */
-  readonly enqueue: readonly Statement[];
-  /** `@owner`. Removes the ticket. Absent where a claim in turn does. */
-  readonly dequeue?: Statement;
+  /**
+   * `@id`. One row for the key, with `now`, `owner`, `label` and `remaining` as in {@link look}. Then one row for each live ticket in queue
+   * order, with its `owner`, `remaining` and `holder_limit`.
+   */
+  readonly snapshot: Statement;
+  /** Appends tickets to the queue in the given order, or lets them live for `life` ms again. A `limit` of 0 means any number. */
+  enqueue(id: Buffer, tickets: readonly Ticket[], life: number): readonly BoundStatement[];
+  /** Removes tickets, and wakes the next in the queue where it can. */
+  dequeue(id: Buffer, owners: readonly string[]): BoundStatement;
+  /** Whether {@link claimInTurn} removes the ticket of a claim that wins. */
+  readonly claimDequeues: boolean;
   /** `@id @owner`. Removes the owner's row, and wakes the first in the queue where it can. See {@link TableDialect.wasLive}. */
   readonly release: Statement;
   /** `@id`. The same for any owner, if it is live. */

@@ -12,6 +12,7 @@ import {
   type StoreInspection,
 } from '../../../core/contract/index.js';
 import { inChunks, inGroups } from '../../../utils/in-chunks.js';
+import { WakeSignal } from '../../../utils/wake-signal.js';
 import { extend, isShared, LeaseHold, leasesOf, SharedHold, type Releaser } from '../../shared/lease.hold.js';
 import { closedError } from '../../shared/store-state.js';
 import { waitLoop, type Refusal } from '../../shared/wait-loop.js';
@@ -82,6 +83,7 @@ export class TableStore implements LockStore {
       if (!request.wait) return { acquired: false, holder };
       // So much is known, and a short wait may learn no more.
       request.onStatus({ kind: 'contended', holder, queued });
+      if (request.mode.limit > 1) return this.#waitShared(request, result);
       return waitLoop(request, this.waiters, () => this.#poll(request));
     });
   }
@@ -137,7 +139,21 @@ export class TableStore implements LockStore {
 
   async #poll(request: AcquireRequest): Promise<StoreHold | Refusal> {
     const polled = this.#granted(request, await this.#claim(request, this.ticketLife, true));
-    if (polled instanceof LeaseHold) return polled;
+    return polled instanceof LeaseHold ? polled : this.#refusal(polled);
+  }
+
+  /** Waits where it can also be woken from within this process, to be admitted together with another waiter. */
+  async #waitShared(request: AcquireRequest, refused: Refused): Promise<AcquireResult> {
+    const wakeSignal = new WakeSignal();
+    const stopWaiting = this.#shared.addWaiter(request.owner, wakeSignal);
+    try {
+      return await waitLoop(request, this.waiters, () => this.#poll(request), this.#refusal(refused), wakeSignal);
+    } finally {
+      stopWaiting();
+    }
+  }
+
+  #refusal(polled: Refused): Refusal {
     const { ticketLife, waiters } = this;
     const retryIn = polled.newTicket ? SECOND_LOOK : pollDelay(polled, { ...waiters.pace, ticketLife });
     return { holder: polled.holder, retryIn };
