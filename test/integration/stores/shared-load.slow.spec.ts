@@ -1,0 +1,348 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import { afterAll, afterEach, beforeAll, describe, expect, it, jest } from '@jest/globals';
+import {
+  EXCLUSIVE,
+  modeOf,
+  SHARED,
+  type LockMode,
+  type LockStore,
+  type StoreHold,
+} from '../../../lib/core/contract/index.js';
+import { DEFAULT_HAND_OFF } from '../../../lib/core/engine/hand-off.js';
+import { LockEngine } from '../../../lib/core/engine/lock.engine.js';
+import { ownerToken } from '../../../lib/core/engine/owner-token.js';
+import { LockRuntime } from '../../../lib/core/lock.runtime.js';
+import { DEFAULT_LOCK_OPTIONS } from '../../../lib/core/options/index.js';
+import { LockService } from '../../../lib/index.js';
+import { EtcdDialect } from '../../../lib/stores/etcd/etcd.dialect.js';
+import { etcdStore } from '../../../lib/stores/etcd/index.js';
+import { memoryStore } from '../../../lib/stores/memory/index.js';
+import { mysqlStore } from '../../../lib/stores/mysql/index.js';
+import { postgresStore } from '../../../lib/stores/postgres/index.js';
+import { redisStore } from '../../../lib/stores/redis/index.js';
+import type { Ticket } from '../../../lib/stores/sql/table/lock.table.js';
+import { ServerTable } from '../../../lib/stores/sql/table/server-table.js';
+import { sqliteStore } from '../../../lib/stores/sqlite/index.js';
+import { SqliteOperations } from '../../../lib/stores/sqlite/sqlite.operations.js';
+import { zookeeperStore } from '../../../lib/stores/zookeeper/index.js';
+import { ZookeeperDialect } from '../../../lib/stores/zookeeper/zookeeper.dialect.js';
+import { hasServer } from '../../support/servers/available.js';
+import { EtcdBackend } from '../../support/servers/etcd-backend.js';
+import { MysqlBackend } from '../../support/servers/mysql-backend.js';
+import { PostgresBackend } from '../../support/servers/postgres-backend.js';
+import { RedisBackend } from '../../support/servers/redis/redis-backend.js';
+import { SqliteBackend } from '../../support/servers/sqlite-backend.js';
+import type { TcpProxy } from '../../support/servers/tcp-proxy.js';
+import { ZookeeperBackend } from '../../support/servers/zookeeper-backend.js';
+
+const PROCESSES = 3;
+const WAIT = 90_000;
+const TTL = 120_000;
+// A stalled machine must not look like an outage.
+const PATIENT = { commandTimeout: '60s', connectTimeout: '60s' } as const;
+
+jest.setTimeout(120_000);
+
+interface Backend {
+  readonly proxy?: TcpProxy;
+  stop(): unknown;
+}
+
+const closers: (() => unknown)[] = [];
+
+async function closeAll(): Promise<void> {
+  jest.restoreAllMocks();
+  await Promise.all(closers.splice(0).map(async (close) => close()));
+}
+
+/** Starts a server for the enclosing `describe`. */
+function useBackend<B extends Backend>(start: () => B | Promise<B>): () => B {
+  let backend: B;
+  beforeAll(async () => {
+    backend = await start();
+  });
+  afterEach(async () => {
+    if (backend.proxy) backend.proxy.roundTrip = 0;
+    backend.proxy?.heal();
+    await closeAll();
+  });
+  afterAll(async () => {
+    await backend.stop();
+  });
+  return () => backend;
+}
+
+async function opened(store: LockStore): Promise<LockStore> {
+  closers.push(() => store.close());
+  await store.open();
+  return store;
+}
+
+/** Requests a key from a store. `queued` resolves when the request has its place in the queue. */
+function request(store: LockStore, key: string, mode: LockMode): { queued: Promise<void>; hold: Promise<StoreHold> } {
+  let onQueued!: () => void;
+  const queued = new Promise<void>((resolve) => (onQueued = resolve));
+  const result = store.acquire({
+    ...{ key, mode, owner: ownerToken(), label: 'test', ttl: TTL, wait: true, signal: new AbortController().signal },
+    onStatus: (status) => {
+      if (status.kind === 'contended' && status.queued !== false) onQueued();
+    },
+  });
+  const hold = result.then((outcome) => (outcome.acquired ? outcome.hold : Promise.reject(new Error('refused'))));
+  // Requests that still wait at the end of a test are rejected by close().
+  hold.catch(() => undefined);
+  return { queued, hold };
+}
+
+const times = <T>(length: number, make: (index: number) => T): T[] => Array.from({ length }, (_, index) => make(index));
+
+/** Defines the tests in which the callers of several processes load one key. */
+function servesEveryCaller(backend: () => Backend, createStore: () => LockStore, { permits = true } = {}): void {
+  /** Returns a function that spreads callers over the processes. */
+  async function startProcesses(roundTrip: number, max: number): Promise<(caller: number) => LockService> {
+    const services = [];
+    for (let index = 0; index < PROCESSES; index += 1) {
+      const stores = new Map([['default', createStore()]]);
+      const engine = new LockEngine({ stores, label: `process ${index}`, handOff: { ...DEFAULT_HAND_OFF, max } });
+      closers.push(() => engine.close(0));
+      const service = new LockService(
+        new LockRuntime(engine, { ...DEFAULT_LOCK_OPTIONS, store: 'default', wait: WAIT, ttl: TTL }),
+      );
+      await service.withLock(ownerToken(), () => undefined);
+      services.push(service);
+    }
+    const { proxy } = backend();
+    if (proxy) proxy.roundTrip = roundTrip;
+    const started: readonly LockService[] = services;
+    return (caller) => started[caller % PROCESSES]!;
+  }
+
+  async function expectServed(calls: readonly Promise<unknown>[]): Promise<void> {
+    const outcomes = await Promise.allSettled(calls);
+    expect(outcomes.flatMap((outcome) => (outcome.status === 'rejected' ? String(outcome.reason) : []))).toEqual([]);
+  }
+
+  describe.each([
+    ['with hand-off', DEFAULT_HAND_OFF.max],
+    ['without hand-off', 0],
+  ])('%s', (_, max) => {
+    it('serves a stream of readers and a writer over a slow network', async () => {
+      const processOf = await startProcesses(20, max);
+      const key = ownerToken();
+      let readers = 0;
+      let isWriting = false;
+      const read = async (): Promise<void> => {
+        readers += 1;
+        expect(isWriting).toBe(false);
+        await sleep(10);
+        readers -= 1;
+      };
+      const write = async (): Promise<void> => {
+        isWriting = true;
+        expect(readers).toBe(0);
+        await sleep(10);
+        isWriting = false;
+      };
+      await expectServed([
+        ...times(75, (index) =>
+          sleep((index * 1_000) / 150).then(() => processOf(index).withLock(key, { mode: 'shared' }, read)),
+        ),
+        sleep(150).then(() => processOf(0).withLock(key, write)),
+      ]);
+    });
+
+    it('serves 200 readers at once over a slow network', async () => {
+      const processOf = await startProcesses(20, max);
+      const key = ownerToken();
+      await expectServed(times(200, (index) => processOf(index).withLock(key, { mode: 'shared' }, () => sleep(10))));
+    });
+
+    if (!permits) return;
+
+    it('serves many callers with 5 permits', async () => {
+      const processOf = await startProcesses(0, max);
+      const key = ownerToken();
+      let holders = 0;
+      const work = async (): Promise<void> => {
+        holders += 1;
+        expect(holders).toBeLessThanOrEqual(5);
+        await sleep(10);
+        holders -= 1;
+      };
+      await expectServed(times(60, (index) => processOf(index).withLock(key, { permits: 5 }, work)));
+    });
+  });
+}
+
+/** Defines the tests of a lock table. `table` is the prototype that its statements go through. */
+function batchesChanges(
+  createStore: () => LockStore,
+  table: { replace(swap: never): unknown; enqueue: (key: string, tickets: readonly Ticket[], life: number) => unknown },
+): void {
+  it('joins, renews and releases many holders in one swap each, with a token for each holder', async () => {
+    const store = await opened(createStore());
+    const key = ownerToken();
+    const first = await request(store, key, SHARED).hold;
+    const swaps = jest.spyOn(table, 'replace');
+
+    const holds = await Promise.all(times(200, () => request(store, key, SHARED).hold));
+    expect(swaps).toHaveBeenCalledTimes(1);
+    const outcomes = await store.renew?.(holds.map((hold) => ({ hold, ttl: TTL })));
+    expect(new Set(outcomes)).toEqual(new Set(['renewed']));
+    expect(swaps).toHaveBeenCalledTimes(2);
+    expect(new Set(await Promise.all(holds.map((hold) => hold.release())))).toEqual(new Set([true]));
+    expect(swaps).toHaveBeenCalledTimes(3);
+
+    await first.release();
+    const writer = await request(store, key, EXCLUSIVE).hold;
+    const fences = [first, ...holds, writer].map(({ fence }) => fence ?? 0n);
+    expect(fences.filter((fence, index) => fence <= (fences[index - 1] ?? 0n))).toEqual([]);
+  });
+
+  it('queues many readers in one statement, and admits them together', async () => {
+    const store = await opened(createStore());
+    const key = ownerToken();
+    const writer = await request(store, key, EXCLUSIVE).hold;
+    const { enqueue } = table;
+    // Tickets must outlive a stall of the machine.
+    const enqueues = jest.spyOn(table, 'enqueue').mockImplementation(function (this: unknown, key, tickets) {
+      return enqueue.call(this, key, tickets, TTL);
+    });
+    const swaps = jest.spyOn(table, 'replace');
+
+    const readers = times(100, () => request(store, key, SHARED));
+    await Promise.all(readers.map(({ queued }) => queued));
+    expect(enqueues.mock.calls[0]?.[1]).toHaveLength(100);
+    await writer.release();
+    await Promise.all(readers.map(({ hold }) => hold));
+    expect(swaps.mock.calls.length).toBeLessThanOrEqual(5);
+    expect((await store.inspect(key))?.waiters).toBe(0);
+  });
+}
+
+/** Defines the tests of a store with a queue of entries. */
+function watchesFewEntries(createStore: () => LockStore, dialect: { watch(...args: never[]): unknown }): void {
+  it('watches only the writer for the readers behind it', async () => {
+    const store = await opened(createStore());
+    const key = ownerToken();
+    const writer = await request(store, key, EXCLUSIVE).hold;
+    const watches = jest.spyOn(dialect, 'watch');
+    const readers = times(30, () => request(store, key, SHARED));
+    await Promise.all(readers.map(({ queued }) => queued));
+    await writer.release();
+    await Promise.all(readers.map(({ hold }) => hold));
+    expect(watches).toHaveBeenCalledTimes(1);
+  });
+
+  it('watches each entry of a queue for permits once', async () => {
+    const store = await opened(createStore());
+    const key = ownerToken();
+    const holds = await Promise.all(times(3, () => request(store, key, modeOf(3)).hold));
+    const watches = jest.spyOn(dialect, 'watch');
+    const waiters = times(30, () => request(store, key, modeOf(3)));
+    await Promise.all(waiters.map(({ queued }) => queued));
+    expect(watches.mock.calls.length).toBeLessThan(holds.length + waiters.length);
+    await Promise.all([
+      ...holds.map((hold) => hold.release()),
+      ...waiters.map(async ({ hold }) => (await hold).release()),
+    ]);
+  });
+}
+
+describe('memory', () => {
+  const backend = useBackend(() => ({ stop: () => undefined }));
+  const store = memoryStore();
+  // One engine's shutdown must not close the store of the others.
+  const view = new Proxy(store, {
+    get: (target, name) => {
+      const value: unknown = name === 'close' ? () => Promise.resolve() : Reflect.get(target, name);
+      return typeof value === 'function' ? (value.bind(target) as unknown) : value;
+    },
+  });
+  afterAll(() => store.close());
+  servesEveryCaller(backend, () => view);
+});
+
+if (hasServer('redis')) {
+  describe('redis', () => {
+    const backend = useBackend(() => RedisBackend.start());
+    servesEveryCaller(backend, () => redisStore({ url: backend().url, ...PATIENT }));
+
+    it.each([
+      ['readers', SHARED],
+      ['permits', modeOf(3)],
+    ])('admits all %s that fit without waiting for the first to join', async (_, mode) => {
+      const options = { ...PATIENT, claimTtl: '10m', pollInterval: '10m' } as const;
+      const stalled = await opened(redisStore({ url: backend().url, ...options }));
+      const store = await opened(redisStore({ url: backend().directUrl, ...options }));
+      const key = ownerToken();
+      const writer = await request(store, key, EXCLUSIVE).hold;
+      const waiters = [];
+      for (const each of [stalled, store, store]) {
+        const waiter = request(each, key, mode);
+        await waiter.queued;
+        waiters.push(waiter.hold);
+      }
+      backend().proxy.blackHole();
+      await writer.release();
+      await Promise.all(waiters.slice(1));
+
+      // The room of the stalled waiter is kept for it.
+      const late = request(store, key, mode);
+      await (mode === SHARED ? late.hold : late.queued);
+      backend().proxy.heal();
+      await waiters[0];
+    });
+  });
+}
+
+if (hasServer('postgres')) {
+  describe('postgres', () => {
+    const backend = useBackend(() => PostgresBackend.start());
+    describe('table', () => {
+      const createStore = (): LockStore => postgresStore({ connection: backend().url, ...PATIENT });
+      servesEveryCaller(backend, createStore);
+      batchesChanges(createStore, ServerTable.prototype);
+    });
+    describe('advisory', () => {
+      const createStore = (): LockStore => postgresStore({ connection: backend().url, mode: 'advisory', ...PATIENT });
+      servesEveryCaller(backend, createStore, { permits: false });
+    });
+  });
+}
+
+if (hasServer('mysql')) {
+  describe('mysql', () => {
+    const backend = useBackend(() => MysqlBackend.start());
+    const createStore = (): LockStore => mysqlStore({ connection: backend().url, ...PATIENT });
+    servesEveryCaller(backend, createStore);
+    batchesChanges(createStore, ServerTable.prototype);
+  });
+}
+
+if (hasServer('sqlite')) {
+  describe('sqlite', () => {
+    const backend = useBackend(() => new SqliteBackend());
+    const createStore = (): LockStore => sqliteStore({ filename: backend().filename });
+    servesEveryCaller(backend, createStore);
+    batchesChanges(createStore, SqliteOperations.prototype);
+  });
+}
+
+if (hasServer('etcd')) {
+  describe('etcd', () => {
+    const backend = useBackend(() => EtcdBackend.start());
+    const createStore = (): LockStore => etcdStore({ hosts: backend().url, ...PATIENT });
+    servesEveryCaller(backend, createStore);
+    watchesFewEntries(createStore, EtcdDialect.prototype);
+  });
+}
+
+if (hasServer('zookeeper')) {
+  describe('zookeeper', () => {
+    const backend = useBackend(() => ZookeeperBackend.start());
+    const createStore = (): LockStore => zookeeperStore({ connectionString: backend().url, ...PATIENT });
+    servesEveryCaller(backend, createStore);
+    watchesFewEntries(createStore, ZookeeperDialect.prototype);
+  });
+}
