@@ -30,7 +30,7 @@ export type { RedisStoreOptions } from './redis.options.js';
  *
  * and what its client sends to connect: `+info` for ioredis, `+hello` for RESP3, `+select` for a database other than 0,
  * `+cluster` for a cluster. `waitReplicas` needs `+wait +client|info`, the warnings at start `+info`, `list()` `+scan`,
- * shared locks and permits `+hgetall +hset +hdel +lindex +lrange +lpush`.
+ * shared locks and permits `+hgetall +hset +hdel +lrange +lpush`.
  *
  * @example
  * ```ts
