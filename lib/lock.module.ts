@@ -7,15 +7,16 @@ import {
   type DynamicModule,
   type OnApplicationShutdown,
 } from '@nestjs/common';
-import { APP_INTERCEPTOR, DiscoveryModule } from '@nestjs/core';
+import { DiscoveryModule, HttpAdapterHost, ModulesContainer } from '@nestjs/core';
 import { LockEngine } from './core/engine/lock.engine.js';
 import { LockRuntime } from './core/lock.runtime.js';
-import { optionError, requireOptions, show, unitSlips } from './core/options/index.js';
+import { optionError, requireOptions, rules, show, unitSlips } from './core/options/index.js';
 import { resolveModuleOptions, type LockModuleOptions, type ResolvedModuleOptions } from './lock-module.options.js';
 import { LockService } from './lock.service.js';
 import { LockExplorer } from './nest/discovery/lock.explorer.js';
-import { LOCK_HANDLING } from './nest/interceptors/lock.handling.js';
-import { LockInterceptor, ModuleInterceptor } from './nest/interceptors/lock.interceptor.js';
+import { enhanceHandlers } from './nest/handler.enhancers.js';
+import { LOCK_HANDLING, type LockHandling } from './nest/interceptors/lock.handling.js';
+import { LockInterceptor } from './nest/interceptors/lock.interceptor.js';
 import { LockScope } from './nest/interceptors/lock.scope.js';
 import { LeaderElections } from './nest/leaders/leader.elections.js';
 import { LockShutdownModule } from './nest/leaders/shutdown-notice.js';
@@ -30,10 +31,10 @@ export interface LockModuleExtras {
   /** Whether every module sees the service without importing the lock module. Default `true`. */
   readonly isGlobal?: boolean;
   /**
-   * Whether {@link LockInterceptor} wraps every handler of the application, so that a locked service behind a plain
-   * controller is answered like a locked handler. Default `true`.
+   * Whether {@link LockInterceptor} wraps every handler, so that services can use `<ctx.…>` keys and `abortOnDisconnect`. This slows
+   * every request. Lock errors are converted without it. Default: only if a provider of the application uses one of these features.
    */
-  readonly interceptor?: boolean;
+  readonly interceptor?: boolean | undefined;
 }
 
 /** What a class that is given as `useClass` or `useExisting` must have. */
@@ -45,14 +46,22 @@ const definition = new ConfigurableModuleBuilder<LockModuleOptions>({ moduleName
   .setClassMethodName('forRoot')
   .setFactoryMethodName('createLockOptions')
   .setExtras<LockModuleExtras>(
-    { isGlobal: true, interceptor: true },
-    (module, { isGlobal = true, interceptor = true }) => {
+    // Nest recognizes an extra by its key in these defaults.
+    { isGlobal: true, interceptor: undefined },
+    (module, { isGlobal = true, interceptor }) => {
       const others = otherCopies(LockService, LockRuntime);
-      const bound = interceptor ? [{ provide: APP_INTERCEPTOR, useClass: ModuleInterceptor }] : [];
+      const enhancers = {
+        provide: Symbol('nestjs-distributed-lock:enhancers'),
+        inject: [ModulesContainer, HttpAdapterHost, LOCK_HANDLING],
+        useFactory: (modules: ModulesContainer, http: HttpAdapterHost, handling: LockHandling) => {
+          rules.optional(rules.bool)(interceptor, 'interceptor', 'LockModule');
+          enhanceHandlers(modules, http, { handling, interceptor });
+        },
+      };
       return {
         ...module,
         global: isGlobal,
-        providers: [...(module.providers ?? []), ...others, ...bound],
+        providers: [...(module.providers ?? []), ...others, enhancers],
         exports: others.map(({ provide }) => provide),
       };
     },
@@ -101,8 +110,8 @@ export const LOCK_MODULE_OPTIONS: string | symbol = definition.MODULE_OPTIONS_TO
       provide: LOCK_HANDLING,
       inject: [RESOLVED_OPTIONS],
       useFactory: ({ handling, defaults }: ResolvedModuleOptions) => {
-        // The first is handed the context of the request. The second watches its client, also for a method that goes on after the answer.
-        if (typeof defaults.onContended === 'function' || handling.abortOnDisconnect) LockScope.askFor();
+        // Both read the request, also for a method that continues after the response.
+        if (typeof defaults.onContended === 'function' || handling.abortOnDisconnect) LockScope.retainContexts();
         return handling;
       },
     },

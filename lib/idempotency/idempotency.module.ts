@@ -7,8 +7,9 @@ import {
   type OnApplicationShutdown,
   type OnModuleInit,
 } from '@nestjs/common';
-import { DiscoveryModule, DiscoveryService, MetadataScanner } from '@nestjs/core';
+import { DiscoveryModule, DiscoveryService, HttpAdapterHost, MetadataScanner, ModulesContainer } from '@nestjs/core';
 import { LockRuntime } from '../core/lock.runtime.js';
+import { enhanceHandlers } from '../nest/handler.enhancers.js';
 import { checkIdempotentMethods } from './idempotency.checks.js';
 import { readModuleOptions, type IdempotencyModuleOptions } from './idempotency.options.js';
 import { IdempotencyRuntime } from './idempotency.runtime.js';
@@ -33,6 +34,11 @@ const definition = new ConfigurableModuleBuilder<IdempotencyModuleOptions>({ mod
       useFactory: (options: IdempotencyModuleOptions) => new IdempotencyRuntime(readModuleOptions(options)),
     },
     IdempotencyService,
+    {
+      provide: Symbol('nestjs-distributed-lock:enhancers'),
+      inject: [ModulesContainer, HttpAdapterHost],
+      useFactory: enhanceHandlers,
+    },
   ],
   exports: [IdempotencyRuntime, IdempotencyService],
 })

@@ -12,6 +12,7 @@ import { locksOf } from '../nest/decorators/lock.metadata.js';
 import type { Method } from '../nest/decorators/locked-method.js';
 import { LockInterceptor } from '../nest/interceptors/lock.interceptor.js';
 import { LockScope } from '../nest/interceptors/lock.scope.js';
+import { readsRequest, requireScope } from '../nest/interceptors/scope.requirements.js';
 import { payloadOf, readHeaderKey, targetOf, type HeaderKey } from './header.key.js';
 import { isInsideAnyHandler, isInsideHandler, runRequest } from './http.request.js';
 import { checkCallOptions, type IdempotencyOptions } from './idempotency.options.js';
@@ -88,7 +89,7 @@ export function Idempotent(
     Reflect.defineMetadata(METADATA, idempotent, target, name);
     (descriptor as PropertyDescriptor).value = wrapped;
     injectService(target, IdempotencyRuntime, IDEMPOTENCY_RUNTIME);
-    if (typeof key === 'string' && key.includes('<ctx.')) LockScope.askFor();
+    if (readsRequest(key, { method, named, place })) requireScope(target, name, place);
     UseInterceptors(LockInterceptor)(target, name, descriptor);
   };
 }

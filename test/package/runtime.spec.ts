@@ -66,6 +66,7 @@ describe.each(COVERING_PAIRS)('Nest $nest on Node $node', (pair) => {
     ['the command line runs', ['command-line.mjs']],
     ['a store serves @nestjs/locks', ['nestjs-locks.mjs']],
     ['an idempotent route replays its response', ['idempotency.mjs']],
+    ['a handler without a lock converts lock errors', ['plain-handlers.mjs']],
     ['the inspector serves its page', ['inspector.mjs']],
     ['node:test runs an ESM spec', ['node-test.spec.mjs']],
     ['node:test runs a CommonJS spec', ['node-test.spec.cjs']],

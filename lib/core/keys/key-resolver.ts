@@ -92,9 +92,17 @@ function reader(placeholder: Placeholder, info: MethodInfo, parameters: () => Pa
   if (position !== undefined) return ({ args }) => follow(args[position]);
   if (root === 'this' && path.length > 0) return ({ self }) => follow(self);
   const read = parameters().get(root);
-  if (read === undefined && root === 'ctx' && path.length > 0) return ({ request }) => follow(request());
+  if (read === undefined && root === 'ctx' && path.length > 0)
+    return ({ request }) => follow(request() ?? refuseMissingRequest(placeholder, info));
   const parameter = known(read, placeholder, info, parameters());
   return ({ args }) => follow(parameter(args));
+}
+
+function refuseMissingRequest({ text }: Placeholder, { place }: MethodInfo): never {
+  throw new LockKeyError(
+    `${place}: <${text}> is undefined, because the call has no request. Pass the value as an argument. If a handler made the ` +
+      'call, add @UseInterceptors(LockInterceptor) to it, or set interceptor: true in LockModule.',
+  );
 }
 
 function known(

@@ -7,6 +7,7 @@ import { LockRuntime } from '../../core/lock.runtime.js';
 import { checkTemplates, show, unitSlips } from '../../core/options/index.js';
 import { LockInterceptor } from '../interceptors/lock.interceptor.js';
 import { LockScope } from '../interceptors/lock.scope.js';
+import { readsRequest, requireScope } from '../interceptors/scope.requirements.js';
 import { BodyProbe } from './body-probe.js';
 import { checkDecoratorOptions, decoratedMethod, refuseBareUse } from './check-use.js';
 import type { DistributedLockOptions, ReturnShape } from './distributed-lock.options.js';
@@ -72,7 +73,8 @@ function lockedBy(key: KeySource, options: object) {
     const method = decoratedMethod(use, target, name, descriptor);
     const place = `${use} on ${target.constructor.name}.${String(name)}`;
     const { condition, returns, abortOnDisconnect, onContended, ...rest } = checkDecoratorOptions(options, place);
-    const keysOf = keyResolver(key, { method, named: namedParameters(target, name), place });
+    const info = { method, named: namedParameters(target, name), place };
+    const keysOf = keyResolver(key, info);
     const given = {
       ...rest,
       template: rest.template ?? (typeof key === 'function' ? undefined : key),
@@ -82,8 +84,8 @@ function lockedBy(key: KeySource, options: object) {
     for (const slip of unitSlips(given, place)) logger.warn(slip);
     const shape = returns ?? returnShape(target, name, method, place);
     refuseAsync(method, shape, place);
-    const readsRequest = typeof key !== 'function' && [key].flat().some((template) => template.includes('<ctx.'));
-    if (readsRequest || typeof onContended === 'function' || abortOnDisconnect) LockScope.askFor();
+    if (abortOnDisconnect || readsRequest(key, info)) requireScope(target, name, place);
+    if (typeof onContended === 'function') LockScope.retainContexts();
     const id = Symbol(place);
     const probe = BodyProbe.for(target, name);
     const locked = LOCKED[shape]({

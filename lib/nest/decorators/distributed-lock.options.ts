@@ -6,7 +6,7 @@ export type ReturnShape = 'promise' | 'observable' | 'asyncIterable';
 
 /** What `onContended` of a method receives. */
 export interface ContendedCall extends ContendedInfo {
-  /** Of the handler that is being called, if any: in HTTP, GraphQL, WebSockets and microservices. */
+  /** The context of the current handler, if `LockInterceptor` wraps it: it has a lock itself, or the module has `interceptor: true`. */
   readonly context: ExecutionContext | undefined;
 }
 

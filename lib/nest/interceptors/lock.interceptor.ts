@@ -7,20 +7,22 @@ import {
   type ExecutionContext,
   type NestInterceptor,
 } from '@nestjs/common';
-import { catchError, Observable } from 'rxjs';
+import { Observable } from 'rxjs';
 import { LOCK_HANDLING, type LockHandling } from './lock.handling.js';
 import { LockScope } from './lock.scope.js';
-import { adviseRetry, raisedFor } from './transport.errors.js';
+import { toTransportError } from './transport.errors.js';
 
 /**
- * Opens a scope around a handler: its lock lasts until its stream has completed, failed or been unsubscribed, and is released before the
- * answer is sent. Turns a lock error into the exception of the handler's transport. `@DistributedLock` binds it to its handler, and the
- * module to all handlers (unless `interceptor: false`), for `<ctx.…>` keys and lock errors of what they call.
+ * Opens a scope around a handler. The handler's lock lasts until its stream has completed, failed or been unsubscribed, and is released
+ * before the response is sent. Methods that the handler calls can use `<ctx.…>` keys and `abortOnDisconnect`. A lock error becomes the
+ * exception of the handler's transport.
+ *
+ * `@DistributedLock` and `@Idempotent` bind it to their handler. For other handlers, see the `interceptor` option of `LockModule`.
  */
 @Injectable()
 export class LockInterceptor implements NestInterceptor {
   /** @param handling that of the module; default: that of a module without options */
-  constructor(@Optional() @Inject(LOCK_HANDLING) protected readonly handling?: LockHandling) {}
+  constructor(@Optional() @Inject(LOCK_HANDLING) private readonly handling?: LockHandling) {}
 
   intercept(context: ExecutionContext, next: CallHandler): Observable<unknown> {
     // The stream is subscribed to elsewhere: an interceptor around this one may have set an AsyncLocalStorage for `next.handle()` only.
@@ -29,7 +31,7 @@ export class LockInterceptor implements NestInterceptor {
       const scope = new LockScope(context, this.handling?.abortOnDisconnect);
       let ended = false;
       const raise = (error: unknown) => {
-        this.raise(error, context).catch((raised: unknown) => subscriber.error(raised));
+        void toTransportError(error, context, this.handling?.errors).then((raised) => subscriber.error(raised));
       };
       const subscription = resource.runInAsyncScope(() =>
         scope.run(() =>
@@ -54,21 +56,5 @@ export class LockInterceptor implements NestInterceptor {
         if (!ended) scope.leave();
       };
     });
-  }
-
-  /** Rejects with what the handler raises for an error. */
-  protected async raise(error: unknown, context: ExecutionContext): Promise<never> {
-    adviseRetry(context, error);
-    throw await raisedFor(error, context, this.handling?.errors);
-  }
-}
-
-/** That of the module, for all handlers. Those with a lock have one of their own within it. */
-@Injectable()
-export class ModuleInterceptor extends LockInterceptor {
-  override intercept(context: ExecutionContext, next: CallHandler): Observable<unknown> {
-    if (LockScope.isAskedFor) return super.intercept(context, next);
-    // Without a scope, which most requests do not need. It would make a handler that does nothing a tenth slower.
-    return next.handle().pipe(catchError((error: unknown) => this.raise(error, context)));
   }
 }

@@ -20,7 +20,7 @@ const waiting = new DueQueue<LockScope>(systemClock, (now) => {
  * Every locked request makes one, so that it makes the rest only when it is asked for.
  */
 export class LockScope implements Cancellation, Due {
-  static #isAskedFor = false;
+  static #retainsContexts = false;
 
   /** The handler of an HTTP request. Unlike `context`, it remains after the end. */
   readonly routeHandler: object | undefined;
@@ -47,7 +47,7 @@ export class LockScope implements Cancellation, Due {
     this.routeHandler = context.getType() === 'http' ? context.getHandler() : undefined;
   }
 
-  /** `undefined` after the end, unless a method may still ask for it. */
+  /** `undefined` after the end, unless {@link retainContexts} was called. */
   get context(): ExecutionContext | undefined {
     return this.#context;
   }
@@ -56,14 +56,9 @@ export class LockScope implements Cancellation, Due {
     return scopes.get();
   }
 
-  /** To be called for a method that needs its request and may not be a handler. */
-  static askFor(): void {
-    LockScope.#isAskedFor = true;
-  }
-
-  /** Whether a method of the application may ask for the request that it works for, at any time. */
-  static get isAskedFor(): boolean {
-    return LockScope.#isAskedFor;
+  /** Makes every scope keep its context after the end, for methods that read the request after the response has been sent. */
+  static retainContexts(): void {
+    LockScope.#retainsContexts = true;
   }
 
   run<T>(callback: () => T): T {
@@ -94,7 +89,7 @@ export class LockScope implements Cancellation, Due {
     this.#forgetClient = undefined;
     waiting.remove(this);
     if (this.#reason !== undefined) this.#lateHandler = this.#context?.getHandler();
-    if (!LockScope.#isAskedFor) {
+    if (!LockScope.#retainsContexts) {
       // The scope lives as long as the promises that were made in it. A request that lives as long makes each garbage collection slower.
       this.#context = undefined;
     }

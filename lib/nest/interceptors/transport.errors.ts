@@ -7,8 +7,8 @@ import type { LockErrorAnswer } from './lock.handling.js';
 
 const logger = new Logger('LockInterceptor');
 
-/** What has been raised here already: of two interceptors around one handler, the inner one decides. */
-const answered = new WeakSet();
+/** An error can pass several interceptors and then the filter. The first of them converts it. */
+const converted = new WeakSet();
 
 /** The exceptions of the transports. The `try` lets a bundler continue without a missing package. */
 const exceptions = {
@@ -28,15 +28,29 @@ const exceptions = {
   },
 };
 
-/** What a handler raises for an error. Anything but a lock error stays as it is. */
-export async function raisedFor(
+/** Whether `error` is a lock error that has not passed through {@link toTransportError}. */
+export function isUnconverted(error: unknown): error is LockError {
+  return isLockError(error) && !converted.has(error);
+}
+
+/**
+ * Returns the exception to raise for an error that leaves a handler, and sets `Retry-After`. Other errors than lock errors are returned
+ * unchanged. Never rejects: what the `errors` option throws is returned.
+ */
+export async function toTransportError(
   error: unknown,
   context: ExecutionContext,
-  answer: LockErrorAnswer | undefined,
+  errors: LockErrorAnswer | undefined,
 ): Promise<unknown> {
-  if (!isLockError(error) || answered.has(error)) return error;
-  const raised = (await answer?.(error, context)) ?? (await exceptionFor(error, context));
-  if (typeof raised === 'object') answered.add(raised);
+  if (!isUnconverted(error)) return error;
+  let raised: unknown;
+  try {
+    adviseRetry(context, error);
+    raised = (await errors?.(error, context)) ?? (await exceptionFor(error, context));
+  } catch (thrown) {
+    raised = thrown;
+  }
+  if (raised instanceof Error) converted.add(raised);
   return raised;
 }
 
@@ -44,8 +58,7 @@ export async function raisedFor(
 async function exceptionFor(error: LockError, context: ExecutionContext): Promise<Error> {
   switch (context.getType<string>()) {
     case 'http':
-      // Nest answers with the status of the error itself, and a mistake in the code belongs in its log.
-      return isMistake(error) ? error : httpException(error);
+      return logged(httpException(error), error);
     case 'graphql':
       return logged(graphqlError(error), error);
     case 'ws':
@@ -117,7 +130,8 @@ function publicText({ code, statusCode }: LockError): string {
   return FOR_CLIENTS.get(code) ?? STATUS_CODES[statusCode] ?? 'Error';
 }
 
-function isEvent(context: ExecutionContext): boolean {
+/** Whether the handler has `@EventPattern()`. */
+export function isEvent(context: ExecutionContext): boolean {
   const EVENT = 2;
   return Reflect.getMetadata('microservices:handler_type', context.getHandler()) === EVENT;
 }
@@ -130,12 +144,15 @@ interface Response {
   /** Fastify's replies wrap it. */
   readonly raw?: { readonly headersSent?: boolean };
   header?(name: string, value: string): unknown;
+  /** Middleware on Fastify receives Node's response, which has no `header()`. */
+  setHeader?(name: string, value: string): unknown;
 }
 
-/** Sends `Retry-After` to an HTTP client, unless its answer has begun. */
-export function adviseRetry(context: ExecutionContext, error: unknown): void {
-  const seconds = (error as { retryAfter?: unknown } | null | undefined)?.retryAfter;
-  if (context.getType() !== 'http' || !isLockError(error) || typeof seconds !== 'number') return;
+/** Sends `Retry-After` to an HTTP client, unless the response has begun. */
+function adviseRetry(context: ExecutionContext, { retryAfter }: LockError & { readonly retryAfter?: number }): void {
+  if (context.getType() !== 'http' || retryAfter === undefined) return;
   const response = context.switchToHttp().getResponse<Response>();
-  if ((response.raw ?? response).headersSent !== true) response.header?.('Retry-After', String(seconds));
+  if ((response.raw ?? response).headersSent === true) return;
+  if (response.header) response.header('Retry-After', String(retryAfter));
+  else response.setHeader?.('Retry-After', String(retryAfter));
 }

@@ -90,10 +90,13 @@ it('answers each transport in its own way', async () => {
   expect([response.status, response.headers.get('retry-after')]).toEqual([423, '1']);
 });
 
-it('answers so too for handlers without the decorator, where the microservice inherits the interceptor', async () => {
-  await stop();
-  await start(true);
-  await using _held = await app.get(LockService).acquire('by hand');
-  await expect(overTcp('by hand', {})).rejects.toMatchObject({ code: 'LOCK_CONTENDED' });
-  expect((await overHttp('by-hand')).status).toBe(423);
-});
+it.each([true, false])(
+  'converts the errors of handlers without the decorator, with inheritAppConfig: %s',
+  async (inherit) => {
+    await stop();
+    await start(inherit);
+    await using _held = await app.get(LockService).acquire('by hand');
+    await expect(overTcp('by hand', {})).rejects.toMatchObject({ code: 'LOCK_CONTENDED' });
+    expect((await overHttp('by-hand')).status).toBe(423);
+  },
+);

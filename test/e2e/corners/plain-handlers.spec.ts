@@ -127,11 +127,13 @@ describe.each(platforms.slice(0, 2))('a locked service behind a plain controller
 it.each([
   ['forRoot()', LockModule.forRoot({ store: memoryStore(), interceptor: false })],
   ['forRootAsync()', LockModule.forRootAsync({ useFactory: () => ({ store: memoryStore() }), interceptor: false })],
-])('leaves plain handlers alone with interceptor: false of %s', async (_place, module) => {
+])('converts errors, but refuses <ctx.…> keys, with interceptor: false of %s', async (_place, module) => {
   const locks = await start([module]);
   await using _held = await locks.acquire('order');
-  expect(await ask('pay')).toEqual([423, null, expect.anything()]);
-  expect(log.errors).toHaveLength(1);
+  expect(await ask('pay')).toEqual(LOCKED);
+  expect(log.errors).toEqual([]);
+  expect((await ask('user', { user: '5' }))[0]).toBe(500);
+  expect(log.errors).toMatchObject([{ code: 'LOCK_KEY', message: expect.stringContaining('LockInterceptor') }]);
 });
 
 it('answers so too where the module is not global, and beside another one', async () => {

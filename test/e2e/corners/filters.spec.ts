@@ -1,0 +1,350 @@
+// A lock error from a service behind a handler that has no interceptor, in every transport.
+import { afterEach, describe, expect, it } from '@jest/globals';
+import { ApolloDriver, type ApolloDriverConfig } from '@nestjs/apollo';
+import {
+  Catch,
+  ConflictException,
+  Controller,
+  Get,
+  HttpException,
+  Inject,
+  Injectable,
+  Module,
+  Scope,
+  Sse,
+  UseFilters,
+  UseGuards,
+  type ArgumentsHost,
+  type ExceptionFilter,
+  type INestApplication,
+  type MiddlewareConsumer,
+} from '@nestjs/common';
+import { APP_FILTER } from '@nestjs/core';
+import { GraphQLModule, Query, Resolver } from '@nestjs/graphql';
+import { EventPattern, MessagePattern, RpcException, Transport, type TcpOptions } from '@nestjs/microservices';
+import { IoAdapter } from '@nestjs/platform-socket.io';
+import { Test } from '@nestjs/testing';
+import { SubscribeMessage, WebSocketGateway, WsException } from '@nestjs/websockets';
+import { concat, defer, lastValueFrom, of, throwError, type Observable } from 'rxjs';
+import { io } from 'socket.io-client';
+import { DistributedLock, LockLostError, LockService, type LockModuleOptions } from '../../../lib/index.js';
+import { LockScope } from '../../../lib/nest/interceptors/lock.scope.js';
+import { memoryStore } from '../../../lib/stores/memory/index.js';
+import { freePort } from '../../support/servers/redis/redis-server.js';
+import { until } from '../../support/time.js';
+import { listen, platforms } from './platforms.js';
+import { clientOf } from './rpc-client.js';
+import { ErrorLog, lockModule } from './support.js';
+
+@Injectable()
+class Orders {
+  readonly scopes: unknown[] = [];
+
+  @DistributedLock('secret', { wait: 0 })
+  async locked(): Promise<string> {
+    return 'paid';
+  }
+
+  pay(): Promise<string> {
+    this.scopes.push(LockScope.current());
+    return this.locked();
+  }
+}
+
+@Injectable()
+class Locking {
+  @Inject(Orders) private readonly orders!: Orders;
+
+  async canActivate(): Promise<boolean> {
+    return Boolean(await this.orders.pay());
+  }
+
+  async use(_request: unknown, _response: unknown, next: () => void): Promise<void> {
+    await this.orders.pay();
+    next();
+  }
+}
+
+/** A typical catch-all filter: it trusts the exceptions of Nest, and sends the message of any error. */
+@Catch()
+class CatchAll implements ExceptionFilter {
+  catch(error: Error, host: ArgumentsHost): unknown {
+    const caught = error.message;
+    switch (host.getType<string>()) {
+      case 'http': {
+        const response = host.switchToHttp().getResponse<{ status(status: number): { send(body: object): void } }>();
+        response.status(error instanceof HttpException ? error.getStatus() : 500).send({ caught });
+        return undefined;
+      }
+      case 'rpc':
+        return throwError(() => ({ caught, known: error instanceof RpcException }));
+      case 'ws': {
+        const client = host.switchToWs().getClient<{ emit(event: string, data: object): void }>();
+        client.emit('exception', { caught, known: error instanceof WsException });
+        return undefined;
+      }
+      default:
+        return new Error(`caught ${caught}`);
+    }
+  }
+}
+
+@Catch()
+class Rethrowing implements ExceptionFilter {
+  catch(error: unknown): never {
+    throw error;
+  }
+}
+
+const BINDINGS = ['method', 'class', 'useGlobalFilters()', 'APP_FILTER', 'a request-scoped APP_FILTER'] as const;
+
+interface Setup {
+  readonly binding?: (typeof BINDINGS)[number];
+  readonly filter?: new () => ExceptionFilter;
+  readonly options?: Partial<LockModuleOptions>;
+  /** Default: Express, with GraphQL. */
+  readonly adapter?: object;
+}
+
+let app: INestApplication;
+let url: string;
+let tcp: TcpOptions;
+const log = new ErrorLog();
+
+/** Starts a hybrid application in which the key is taken. */
+async function start({ binding, filter = CatchAll, options, adapter }: Setup = {}): Promise<void> {
+  const filterOn = (place: string) => UseFilters(...(binding === place ? [filter] : []));
+
+  @Controller()
+  @filterOn('class')
+  class Shop {
+    @Inject(Orders) private readonly orders!: Orders;
+
+    @Get('pay')
+    @MessagePattern('pay')
+    @filterOn('method')
+    pay(): Promise<string> {
+      return this.orders.pay();
+    }
+
+    @Get('guarded')
+    @UseGuards(Locking)
+    guarded(): void {}
+
+    @Get('middleware')
+    middleware(): void {}
+
+    @Get('lost')
+    lost(): never {
+      throw new LockLostError('secret', 'it expired');
+    }
+
+    @Sse('events')
+    stream(): Observable<unknown> {
+      return concat(
+        of({ data: 'first' }),
+        defer(() => this.orders.pay()),
+      );
+    }
+
+    @MessagePattern('failing stream')
+    messages(): Observable<unknown> {
+      return this.stream();
+    }
+
+    @EventPattern('paid')
+    async paid(_order: unknown): Promise<void> {
+      await this.orders.pay();
+    }
+  }
+
+  @WebSocketGateway()
+  @filterOn('class')
+  class Gateway {
+    @Inject(Orders) private readonly orders!: Orders;
+
+    @SubscribeMessage('pay')
+    @filterOn('method')
+    pay(): Promise<string> {
+      return this.orders.pay();
+    }
+  }
+
+  @Resolver()
+  @filterOn('class')
+  class Queries {
+    @Inject(Orders) private readonly orders!: Orders;
+
+    @Query('pay')
+    @filterOn('method')
+    pay(): Promise<string> {
+      return this.orders.pay();
+    }
+  }
+
+  const scope = binding === 'APP_FILTER' ? Scope.DEFAULT : Scope.REQUEST;
+  const graphql = { driver: ApolloDriver, typeDefs: 'type Query { pay: String }' };
+
+  @Module({
+    imports: [
+      lockModule({ shutdownTimeout: 0, ...options }),
+      ...(adapter ? [] : [GraphQLModule.forRoot<ApolloDriverConfig>(graphql)]),
+    ],
+    controllers: [Shop],
+    providers: [
+      Orders,
+      ...(adapter ? [] : [Gateway, Queries]),
+      ...(binding?.endsWith('APP_FILTER') ? [{ provide: APP_FILTER, useClass: filter, scope }] : []),
+    ],
+  })
+  class App {
+    configure(consumer: MiddlewareConsumer): void {
+      consumer.apply(Locking).forRoutes('middleware');
+    }
+  }
+
+  const module = await Test.createTestingModule({ imports: [App] })
+    .setLogger(log)
+    .compile();
+  app = adapter ? module.createNestApplication(adapter as never) : module.createNestApplication();
+  app.useLogger(log);
+  app.useWebSocketAdapter(new IoAdapter(app));
+  if (binding === 'useGlobalFilters()') app.useGlobalFilters(new filter());
+  tcp = { transport: Transport.TCP, options: { host: '127.0.0.1', port: await freePort() } };
+  app.connectMicroservice(tcp, { inheritAppConfig: binding !== undefined });
+  await app.startAllMicroservices();
+  url = await listen(app);
+  // A store that is down cannot grant the key.
+  await app
+    .get(LockService)
+    .acquire('secret', { wait: 0 })
+    .catch(() => undefined);
+  log.errors.length = 0;
+}
+
+afterEach(async () => {
+  app.getHttpServer().closeAllConnections();
+  await app.close();
+});
+
+async function overHttp(path = 'pay'): Promise<unknown[]> {
+  const response = await fetch(`${url}/${path}`);
+  return [response.status, response.headers.get('retry-after'), await response.json()];
+}
+
+async function overTcp(pattern = 'pay'): Promise<unknown> {
+  const client = clientOf(tcp);
+  try {
+    return await lastValueFrom(client.send(pattern, {})).catch((error: unknown) => error);
+  } finally {
+    await client.close();
+  }
+}
+
+function overWebSocket(): Promise<unknown> {
+  const client = io(url, { transports: ['websocket'], reconnection: false, forceNew: true });
+  return new Promise((resolve) => client.once('exception', resolve).emit('pay')).finally(() => client.disconnect());
+}
+
+async function overGraphql(): Promise<unknown> {
+  const request = { method: 'POST', headers: { 'content-type': 'application/json' }, body: '{"query":"{ pay }"}' };
+  const text = await (await fetch(`${url}/graphql`, request)).text();
+  expect(text).not.toContain('secret');
+  return (JSON.parse(text) as { errors: unknown[] }).errors[0];
+}
+
+const LOCKED = [423, '1', { statusCode: 423, message: 'Locked' }];
+const LOCKED_MESSAGE = { status: 'error', code: 'LOCK_CONTENDED', message: 'Locked', retryAfter: 1 };
+
+describe.each(platforms.slice(0, 2))('%s', (_name, { adapter }) => {
+  it.each(['pay', 'guarded', 'middleware'])('responds to /%s with 423 and Retry-After', async (path) => {
+    await start({ adapter: adapter() });
+    expect(await overHttp(path)).toEqual(LOCKED);
+    expect(log.errors).toEqual([]);
+    expect(app.get(Orders).scopes).toEqual([undefined]);
+  });
+
+  it.each(BINDINGS)('passes an HttpException to a catch-all filter bound by %s', async (binding) => {
+    await start({ adapter: adapter(), binding });
+    expect(await overHttp()).toEqual([423, '1', { caught: 'Locked' }]);
+  });
+
+  it('responds with 503 when the store is down', async () => {
+    const store = Object.assign(memoryStore(), { acquire: () => Promise.reject(new Error('no route')) });
+    await start({ adapter: adapter(), options: { store } });
+    expect(await overHttp()).toEqual([503, '1', { statusCode: 503, message: 'Service Unavailable' }]);
+  });
+
+  it('logs a lost lock, and keeps its key from the client', async () => {
+    await start({ adapter: adapter(), binding: 'class' });
+    expect(await overHttp('lost')).toEqual([500, null, { caught: 'Internal Server Error' }]);
+    expect(log.errors).toMatchObject([{ code: 'LOCK_LOST', key: 'secret' }]);
+  });
+
+  it('responds when a filter throws', async () => {
+    await start({ adapter: adapter(), binding: 'method', filter: Rethrowing });
+    expect(await overHttp()).toEqual(LOCKED);
+  });
+
+  it('keeps the key out of server-sent events', async () => {
+    await start({ adapter: adapter() });
+    const body = await (await fetch(`${url}/events`)).text();
+    expect(body).toContain('Locked');
+    expect(body).not.toContain('secret');
+  });
+});
+
+describe('microservices, WebSockets and GraphQL', () => {
+  it('receive the error in their own form', async () => {
+    await start();
+    expect(await overTcp()).toEqual(LOCKED_MESSAGE);
+    expect(await overWebSocket()).toEqual(LOCKED_MESSAGE);
+    expect(await overGraphql()).toMatchObject({
+      message: 'Locked',
+      extensions: { code: 'LOCK_CONTENDED', retryAfter: 1 },
+    });
+    expect(app.get(Orders).scopes).toEqual([undefined, undefined, undefined]);
+  });
+
+  it('end a stream of messages with the error', async () => {
+    await start();
+    expect(await overTcp('failing stream')).toEqual(LOCKED_MESSAGE);
+  });
+
+  it('log the error of an event in full', async () => {
+    await start();
+    const client = clientOf(tcp);
+    await lastValueFrom(client.emit('paid', {}), { defaultValue: undefined });
+    await until(() => log.errors.length > 0);
+    await client.close();
+    expect(String(log.errors[0])).toContain('"secret" is locked');
+  });
+
+  it.each(BINDINGS)('pass their own exception to a catch-all filter bound by %s', async (binding) => {
+    await start({ binding });
+    const caught = { caught: 'Locked', known: true };
+    expect(await overTcp()).toEqual(caught);
+    expect(await overGraphql()).toMatchObject({ message: 'caught Locked' });
+    // Nest does not apply global filters to gateways.
+    expect(await overWebSocket()).toEqual(binding === 'method' || binding === 'class' ? caught : LOCKED_MESSAGE);
+  });
+});
+
+it("calls the module's errors option once for each error, with the handler's context", async () => {
+  const calls: string[] = [];
+  await start({
+    options: {
+      errors: async (_error, context) => {
+        const type = context.getType<string>();
+        calls.push(`${type} ${context.getClass().name}.${context.getHandler().name}`);
+        if (type === 'rpc') throw new RpcException({ code: 10 });
+        return type === 'ws' ? new WsException({ busy: true }) : new ConflictException('busy');
+      },
+    },
+  });
+  expect(await overHttp()).toMatchObject([409, '1', { message: 'busy' }]);
+  expect(await overTcp()).toEqual({ code: 10 });
+  expect(await overWebSocket()).toEqual({ busy: true });
+  expect(await overGraphql()).toMatchObject({ message: 'busy' });
+  expect(calls).toEqual(['http Shop.pay', 'rpc Shop.pay', 'ws Gateway.pay', 'graphql Queries.pay']);
+});

@@ -1,0 +1,144 @@
+// Which applications pay for a scope around every request.
+import { afterEach, expect, it } from '@jest/globals';
+import {
+  Controller,
+  Get,
+  Inject,
+  Injectable,
+  Scope,
+  UseInterceptors,
+  type DynamicModule,
+  type INestApplication,
+  type Provider,
+} from '@nestjs/common';
+import { Test } from '@nestjs/testing';
+import { IdempotencyModule, Idempotent } from '../../../lib/idempotency/index.js';
+import { DistributedLock, LockInterceptor, LockModule } from '../../../lib/index.js';
+import { LockScope } from '../../../lib/nest/interceptors/lock.scope.js';
+import { memoryRecords, memoryStore } from '../../../lib/stores/memory/index.js';
+import { listen } from './platforms.js';
+import { ErrorLog, lockModule } from './support.js';
+
+@Injectable()
+class Plain {
+  @DistributedLock('order', { onContended: () => 'busy' })
+  async run(): Promise<string> {
+    return 'ran';
+  }
+
+  @DistributedLock('tenant:<ctx.tenant>')
+  async withParameter(ctx: { tenant: string }): Promise<string> {
+    return ctx.tenant;
+  }
+}
+
+@Injectable()
+class ByRequest {
+  @DistributedLock('user:<ctx.method>')
+  async run(): Promise<string> {
+    return 'ran';
+  }
+}
+
+@Injectable({ scope: Scope.REQUEST })
+class Inheriting extends ByRequest {}
+
+@Injectable()
+class Aborting {
+  @DistributedLock('report', { abortOnDisconnect: true })
+  async run(): Promise<string> {
+    return 'ran';
+  }
+}
+
+@Injectable()
+class Once {
+  @Idempotent('once:<ctx.method>')
+  async run(): Promise<string> {
+    return 'ran';
+  }
+}
+
+@Controller()
+class Shop {
+  @Inject('service') private readonly service!: { run(): Promise<string> };
+
+  @Get('plain')
+  async plain(): Promise<object> {
+    return { scoped: LockScope.current() !== undefined, result: await this.service.run() };
+  }
+
+  @Get('intercepted')
+  @UseInterceptors(LockInterceptor)
+  intercepted(): Promise<object> {
+    return this.plain();
+  }
+}
+
+@Controller()
+class LockedShop {
+  @Get('locked')
+  @DistributedLock('locked:<ctx.method>', { abortOnDisconnect: true })
+  async locked(): Promise<void> {}
+}
+
+class Log extends ErrorLog {
+  readonly lines: string[] = [];
+  override log(line?: unknown): void {
+    this.lines.push(String(line));
+  }
+}
+
+let app: INestApplication;
+let url: string;
+let log: Log;
+
+async function start(module: DynamicModule, useClass: new () => object): Promise<void> {
+  log = new Log();
+  const providers: Provider[] = [{ provide: 'service', useClass }];
+  const controllers = module.module === LockModule ? [Shop, LockedShop] : [Shop];
+  const compiled = await Test.createTestingModule({ imports: [module], controllers, providers })
+    .setLogger(log)
+    .compile();
+  app = compiled.createNestApplication({ logger: log });
+  url = await listen(app);
+}
+
+afterEach(async () => {
+  app.getHttpServer().closeAllConnections();
+  await app.close();
+});
+
+const get = async (path: string): Promise<unknown> => (await fetch(`${url}/${path}`)).json();
+const notices = () => log.lines.filter((line) => line.includes('wraps every handler'));
+
+it('opens no scope for a plain handler if only handlers need their request', async () => {
+  await start(lockModule(), Plain);
+  expect(await get('plain')).toEqual({ scoped: false, result: 'ran' });
+  expect((await fetch(`${url}/locked`)).status).toBe(200);
+  expect(notices()).toEqual([]);
+});
+
+it.each([
+  ['ByRequest.run', lockModule(), ByRequest],
+  ['ByRequest.run', lockModule(), Inheriting],
+  ['Aborting.run', lockModule(), Aborting],
+  ['abortOnDisconnect', lockModule({ abortOnDisconnect: true }), Plain],
+  ['Once.run', IdempotencyModule.forRoot({ records: memoryRecords() }), Once],
+])('opens a scope for every handler, and logs that %s needs it', async (cause, module, service) => {
+  await start(module, service);
+  expect(notices()).toEqual([expect.stringContaining(cause)]);
+  expect(await get('plain')).toEqual({ scoped: true, result: 'ran' });
+});
+
+it('opens a scope for every handler with interceptor: true', async () => {
+  await start(LockModule.forRoot({ store: memoryStore(), interceptor: true }), Plain);
+  expect(await get('plain')).toEqual({ scoped: true, result: 'ran' });
+});
+
+it('opens a scope only where it is bound with interceptor: false', async () => {
+  await start(LockModule.forRoot({ store: memoryStore(), interceptor: false }), ByRequest);
+  expect(await get('intercepted')).toEqual({ scoped: true, result: 'ran' });
+  expect(await get('plain')).toMatchObject({ statusCode: 500 });
+  expect(log.errors).toMatchObject([{ code: 'LOCK_KEY' }]);
+});
