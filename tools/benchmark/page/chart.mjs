@@ -17,7 +17,7 @@ const kindOf = (name) => (name.startsWith('ours') ? 'ours' : name.startsWith('ba
 /**
  * Bars beside one another, each with its value.
  *
- * @param bars `{ name, value, label }`
+ * @param bars `{ name, value, label }`, and optionally `kind`, a colour of the theme
  * @returns an SVG
  */
 export function barChart({ title, bars }, theme) {
@@ -41,13 +41,13 @@ export function barChart({ title, bars }, theme) {
       {
         type: 'bar',
         barWidth: BAR * 0.6,
-        data: bars.map(({ name, value, label }) => ({
+        data: bars.map(({ name, kind, value, label }) => ({
           value,
           label: { formatter: label },
           itemStyle: {
-            color: colours[kindOf(name)],
+            color: colours[kind ?? kindOf(name)],
             borderColor: colours.others,
-            borderWidth: kindOf(name) === 'base' ? 1.5 : 0,
+            borderWidth: (kind ?? kindOf(name)) === 'base' ? 1.5 : 0,
           },
         })),
         label: { show: true, position: 'right', color: colours.text, fontSize: 12 },
