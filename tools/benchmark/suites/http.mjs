@@ -7,11 +7,15 @@ import { place } from '../support/placement.mjs';
 import { table } from '../../shared/table.mjs';
 import { figure } from '../support/figure.mjs';
 import { ms, times } from '../support/format.mjs';
+import { atLeast } from '../support/target.mjs';
 
 export const title = 'HTTP: routes with and without a lock, compared with an application that has no LockModule';
 export const oneCaller = true;
 
 const CONNECTIONS = 50;
+const WARM_UP_ROUNDS = 2;
+/** autocannon stops only when it takes a sample, by default once a second. */
+const SAMPLE_INTERVAL_MS = 20;
 /** Locked requests per second beside a measured route. Few, so that their own work does not count. */
 const BACKGROUND_RATE = 20;
 
@@ -23,7 +27,7 @@ const APPLICATIONS = ['without', 'idle', 'locking'];
 
 const CASES = {
   without: { label: 'no LockModule', app: 'without', route: 'plain' },
-  plain: { label: 'no lock', app: 'idle', route: 'plain' },
+  plain: { label: 'no lock', app: 'idle', route: 'plain', target: 0.95 },
   besideLocks: { label: 'no lock, while other routes lock', app: 'locking', route: 'plain', background: 'redis' },
   bare: { label: 'bare pair, Redis, no LockModule', app: 'without', route: 'bare' },
   redis: { label: '@DistributedLock, Redis', app: 'locking', route: 'redis' },
@@ -33,7 +37,7 @@ const CASES = {
 };
 
 export async function run({ redisUrl, postgresUrl, processors, quick }) {
-  const [rounds, duration] = quick ? [2, 1] : [7, 2];
+  const [rounds, duration] = quick ? [1, 0.25] : [7, 0.4];
   const results = {};
   const problems = [];
   for (const platform of ['express', 'fastify']) {
@@ -42,7 +46,7 @@ export async function run({ redisUrl, postgresUrl, processors, quick }) {
     if (processors) place(process.pid, processors.servers);
     const apps = Object.fromEntries(await Promise.all(starting));
     const taken = Object.fromEntries(Object.keys(CASES).map((name) => [name, []]));
-    for (let round = -1; round < rounds; round += 1) {
+    for (let round = -WARM_UP_ROUNDS; round < rounds; round += 1) {
       for (const [name, { app, route, background }] of Object.entries(CASES)) {
         const result = await measure(apps[app], { route, background, duration });
         if (result.failed > 0) problems.push(`${result.failed} requests of ${name} on ${platform} failed`);
@@ -72,11 +76,13 @@ async function cpuTime({ child }) {
 }
 
 async function measure(app, { route, background, duration }) {
-  const load = (name, options) => autocannon({ url: app.url, requests: [orders(name)], duration, ...options });
+  const load = (name, options) =>
+    autocannon({ url: app.url, requests: [orders(name)], duration, sampleInt: SAMPLE_INTERVAL_MS, ...options });
   const before = await cpuTime(app);
+  // A turn is shorter than a second, and autocannon sends the requests of each second at its start.
   const loads = await Promise.all([
     load(route, { connections: CONNECTIONS }),
-    ...(background ? [load(background, { connections: 1, overallRate: BACKGROUND_RATE })] : []),
+    ...(background ? [load(background, { connections: 1, overallRate: Math.ceil(BACKGROUND_RATE * duration) })] : []),
   ]);
   const [{ requests, latency, duration: seconds }] = loads;
   return {
@@ -112,12 +118,16 @@ export function print({ results }, render = table) {
       `${platform}: ${CASES[name].label}`,
       Math.round(requestsPerSecond.median),
       times(1 / ratio.median),
+      CASES[name].target ? atLeast(CASES[name].target, 1 / ratio.median) : '',
       `${Math.round(cpuPerRequest.median)} µs`,
       ms(latencyMs.p50),
       ms(latencyMs.p99),
     ]),
   );
-  return render([`${CONNECTIONS} connections`, 'requests/s', 'of no LockModule', 'CPU/request', 'p50', 'p99'], rows);
+  return render(
+    [`${CONNECTIONS} connections`, 'requests/s', 'of no LockModule', 'target', 'CPU/request', 'p50', 'p99'],
+    rows,
+  );
 }
 
 export function chart({ results }) {
