@@ -148,7 +148,7 @@ export function readPostgresOptions(given: PostgresStoreOptions, place: string =
   } = readOptions({ ...SHAPE, place }, RULES, given);
   const { mode, connectTimeout, keepAlive } = settings;
   refuseOtherModes(given, mode, ONLY_IN, SHAPE.place);
-  const size = Number(config['max'] ?? Infinity);
+  const size = Number(config['max']) || Infinity;
   if (mode !== 'table' && size < 2) {
     throw optionError(
       SHAPE.place,
@@ -174,7 +174,8 @@ export function readPostgresOptions(given: PostgresStoreOptions, place: string =
 /** @param max the `max` in the option `connection` */
 function connectionsOf(given: number | undefined, mode: PostgresMode, max: number, hasPool: boolean): number {
   if (mode === 'table') {
-    if (given === undefined || max === Infinity) return given ?? (hasPool ? SIDE_POOL_SIZE : 10);
+    if (max === Infinity) return given ?? (hasPool ? SIDE_POOL_SIZE : 10);
+    if (given === undefined) return max;
     throw optionError(SHAPE.place, `maxConnections and connection.max both set the size of the pool. Leave one out`);
   }
   if (given === undefined) return Math.max(1, Math.min(10, max - 1));

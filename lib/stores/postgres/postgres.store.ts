@@ -33,8 +33,7 @@ export function storeOf(settings: PostgresSettings): LockStore {
   const sessions = new PgSessions(settings.source, settings.address);
   if (settings.mode === 'table') {
     const push = settings.listens ? new PgListener(sessions, settings) : undefined;
-    // `maxConnections` leaves one connection of the pool spare, which this mode can use.
-    const timing = { ...settings, fastPollInterval: 20, connections: settings.maxConnections + 1 };
+    const timing = { ...settings, fastPollInterval: 20, connections: settings.maxConnections };
     return serverTableStore(new PostgresTableDialect(settings), sessions, timing, push);
   }
   const Dialect = settings.mode === 'row' ? PostgresRowDialect : AdvisoryDialect;

@@ -66,6 +66,7 @@ test("the size of the store's pool does not depend on the application's pool", (
 test('the max in connection limits maxConnections', () => {
   const settings = (max?: number) => readPostgresOptions({ connection: max === undefined ? {} : { max }, mode: 'row' });
   expect([settings(4).maxConnections, settings(30).maxConnections, settings().maxConnections]).toEqual([3, 10, 10]);
+  expect(readPostgresOptions({ connection: { max: 4 } }).maxConnections).toBe(4);
   expect(readPostgresOptions({ connection: { max: 1 } }).listens).toBe(false);
   expect(readPostgresOptions({ connection }).listens).toBe(true);
 });
