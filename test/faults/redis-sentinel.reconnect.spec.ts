@@ -1,5 +1,7 @@
 import { afterAll, afterEach, expect, test } from '@jest/globals';
 import { Redis } from 'ioredis';
+import { redisStore } from '../../lib/stores/redis/index.js';
+import { NEVER, take } from '../support/servers/redis/redis-requests.js';
 import { ask } from '../support/servers/redis/redis-sentinel-ask.js';
 import { RedisSentinel } from '../support/servers/redis/redis-sentinel.js';
 import { TcpProxy } from '../support/servers/tcp-proxy.js';
@@ -53,4 +55,18 @@ test('the documented listener revives an ioredis client that a failover has ende
   client.disconnect();
   await ended;
   expect(client.status).toBe('end');
+});
+
+test('a lock survives a half-open socket of an ioredis client without socketTimeout', async () => {
+  client = new Redis({ name: set.name, sentinels: set.sentinels, disconnectTimeout: 100 });
+  client.on('error', () => undefined);
+  const store = redisStore({ client, commandTimeout: 4_000 });
+  try {
+    await store.open();
+    const hold = await take(store, 'key', { ttl: NEVER });
+    (await set.master()).proxy.halfOpen();
+    await until(async () => (await store.renew!([{ hold, ttl: NEVER }]))[0] === 'renewed', 30_000);
+  } finally {
+    await store.close();
+  }
 });

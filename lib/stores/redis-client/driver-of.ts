@@ -26,9 +26,7 @@ export async function driverFor(
 ): Promise<RecoveringDriver> {
   const client = 'client' in source ? source.client : await ownClient({ ...settings, ...source });
   const first = driverOf(client, 'client' in source ? use : 'own');
-  // The user's Sentinel client follows the primary by itself.
-  const isReplaceable = first.owned || !(isIoredis(client) && Reflect.get(client.options, 'sentinels'));
-  return new RecoveringDriver(first, isReplaceable ? () => driverOf(client, 'apart') : undefined, settings);
+  return new RecoveringDriver(first, () => driverOf(client, 'apart'), settings);
 }
 
 /** @param use whether the client stays the user's, is the store's own, or only says how a connection of the store's own is set up */

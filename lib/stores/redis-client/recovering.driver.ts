@@ -40,16 +40,18 @@ export class RecoveringDriver implements RedisDriver {
   #candidate: RedisDriver | undefined;
   /** Each listener, with the function that removes it from the current connection. */
   readonly #listeners = new Map<ConnectionListener, () => void>();
+  /** The callers of {@link replacement}. */
+  readonly #awaitingReplacement: ((isReplaced: boolean) => void)[] = [];
   #isReplacing = false;
   #replacedAt = -Infinity;
   #retryTimer: Timer | undefined;
   #handshakeTimer: Timer | undefined;
   #isDestroyed = false;
 
-  /** @param create creates another connection to the same address; `undefined` if the client must not be replaced */
+  /** @param create creates another connection to the same address */
   constructor(
     private readonly first: RedisDriver,
-    private readonly create: (() => RedisDriver) | undefined,
+    private readonly create: () => RedisDriver,
     private readonly settings: RecoverySettings,
   ) {
     this.#current = first;
@@ -160,6 +162,11 @@ export class RecoveringDriver implements RedisDriver {
     this.#replace(Math.max(0, this.#replacedAt + MIN_REPLACEMENT_INTERVAL_MS - systemClock.now()), () => true);
   }
 
+  replacement(): Promise<boolean> | undefined {
+    if (!this.#isReplacing || this.#isDestroyed) return undefined;
+    return new Promise((resolve) => this.#awaitingReplacement.push(resolve));
+  }
+
   async quit(): Promise<unknown> {
     return this.#current.quit();
   }
@@ -177,10 +184,11 @@ export class RecoveringDriver implements RedisDriver {
     this.#handshakeTimer?.cancel();
     if (this.#candidate) discard(this.#candidate);
     discard(this.#current);
+    this.#endAttempt(false);
   }
 
   get #canReplace(): boolean {
-    return this.create !== undefined && !this.#isReplacing && !this.#isDestroyed;
+    return !this.#isReplacing && !this.#isDestroyed;
   }
 
   /** Opens new connections, the first after `delay` ms, until one works or none is needed. */
@@ -188,22 +196,27 @@ export class RecoveringDriver implements RedisDriver {
     if (!this.#canReplace) return;
     this.#isReplacing = true;
     const tryOnce = async (): Promise<void> => {
+      const old = this.#current;
       const candidate = isNeeded() ? await this.#connect() : undefined;
       this.#isReplacing = false;
       if (this.#isDestroyed || !isNeeded()) {
         if (candidate) discard(candidate);
       } else if (candidate) this.#switchTo(candidate);
       else this.#replace(retryStrategy(attempt), isNeeded, attempt + 1);
+      this.#endAttempt(this.#current !== old);
     };
     this.#retryTimer = systemClock.after(delay, () => void tryOnce());
+  }
+
+  #endAttempt(isReplaced: boolean): void {
+    for (const resolve of this.#awaitingReplacement.splice(0)) resolve(isReplaced);
   }
 
   /** Returns a new connection whose server has replied, or `undefined`. */
   async #connect(): Promise<RedisDriver | undefined> {
     const { connectTimeout: timeout } = this.settings;
     try {
-      const candidate = (this.#candidate = this.create?.());
-      if (!candidate) return undefined;
+      const candidate = (this.#candidate = this.create());
       await new Readiness(candidate).wait({ timeout });
       await within(ping(candidate), timeout, 'PING');
       return candidate;

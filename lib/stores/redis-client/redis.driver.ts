@@ -75,6 +75,8 @@ export interface RedisDriver extends Connection, Pick<RedisNode, 'evalsha' | 'ev
   reportTimeout?(): void;
   /** Reports the error of a request that started at `start`, on the monotonic clock. */
   reportError?(error: unknown, start: number): void;
+  /** While a new connection is being opened, resolves to whether requests have moved to it. */
+  replacement?(): Promise<boolean> | undefined;
   /** Called when requests have moved to a new connection, which may lead to another server. */
   onReplaced?: (() => void) | undefined;
   /** A connection of its own, with the same credentials. */

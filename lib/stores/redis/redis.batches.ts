@@ -110,6 +110,10 @@ export class ScriptBatches implements ScriptNode {
     return this.driver.eval(source, keys, args);
   }
 
+  replacement(): Promise<boolean> | undefined {
+    return this.driver.replacement?.();
+  }
+
   #collect(which: number, keys: readonly string[], args: readonly string[], delayed: Delayed): Promise<unknown> {
     if (!this.#isCollecting) atEndOfTurn(this.#endTurn);
     this.#isCollecting = true;

@@ -1,7 +1,7 @@
 import { systemClock } from '../../core/contract/index.js';
 import type { LockUnavailableError } from '../../core/errors/index.js';
 import type { RedisDriver, RedisNode } from '../redis-client/redis.driver.js';
-import { isNoScript } from '../redis-client/redis.errors.js';
+import { isNoScript, isReadOnly } from '../redis-client/redis.errors.js';
 import { understood } from '../redis-client/redis.replies.js';
 import type { RedisScript } from '../redis-client/redis.script.js';
 import { BoundedCall } from '../shared/bounded.js';
@@ -15,7 +15,7 @@ export interface Delayed {
   onSent(now: number): void;
 }
 
-export interface ScriptNode extends Pick<RedisNode, 'eval'> {
+export interface ScriptNode extends Pick<RedisNode, 'eval'>, Pick<RedisDriver, 'replacement'> {
   evalsha(
     sha: string,
     keys: readonly string[],
@@ -31,7 +31,7 @@ export interface ReplyHandler<T, R> {
   onReply(reply: T, start: number): R | Promise<R>;
   /** Whether replicas have to confirm what a reply reports, where they are asked at all. */
   confirms?(reply: T): boolean;
-  /** Ends a wait for the connection. It is asked for only then. */
+  /** Ends a wait for a connection. It is read only then. */
   readonly signal?: AbortSignal;
 }
 
@@ -51,6 +51,9 @@ export interface CallConnection {
 /** A script that is sent, and what its reply or its failure means. */
 export class ScriptCall<T, R> extends BoundedCall<unknown, R> implements Delayed {
   readonly #start = systemClock.now();
+  #isLate = false;
+  /** The error of a replica that has refused the call. */
+  #refusal: unknown;
 
   constructor(
     private readonly connection: CallConnection,
@@ -74,7 +77,25 @@ export class ScriptCall<T, R> extends BoundedCall<unknown, R> implements Delayed
   }
 
   protected second(error: unknown): Promise<unknown> | undefined {
-    return isNoScript(error) ? this.node.eval(this.script.source, this.keys, this.args) : undefined;
+    if (isReadOnly(error)) return this.#repeatOnPrimary(error);
+    if (!isNoScript(error)) return undefined;
+    return this.#eval().catch((next: unknown) =>
+      isReadOnly(next) ? this.#repeatOnPrimary(next) : Promise.reject(next),
+    );
+  }
+
+  /** A replica refuses the first write of a script, so nothing has happened yet. */
+  async #repeatOnPrimary(error: unknown): Promise<unknown> {
+    this.#refusal = error;
+    this.connection.driver.reportError?.(error, this.#start);
+    const isReplaced = await this.node.replacement?.();
+    // The key of a call that was given up may have been released already.
+    if (!isReplaced || this.#isLate || this.handler.signal?.aborted) throw error;
+    return this.#eval();
+  }
+
+  #eval(): Promise<unknown> {
+    return this.node.eval(this.script.source, this.keys, this.args);
   }
 
   // Each call ends with exactly one of the next three.
@@ -86,8 +107,10 @@ export class ScriptCall<T, R> extends BoundedCall<unknown, R> implements Delayed
   }
 
   protected late(pending: Promise<unknown>): LockUnavailableError {
+    this.#isLate = true;
     this.connection.inFlight -= 1;
-    return this.connection.late(pending, this.keys[0]);
+    const timeout = this.connection.late(pending, this.keys[0]);
+    return this.#refusal === undefined ? timeout : this.connection.failure(this.#refusal, this.script);
   }
 
   protected failure(error: unknown): LockUnavailableError {

@@ -50,9 +50,6 @@ export async function createStore(config: StoreConfig): Promise<LockStore> {
   }
 }
 
-/** The store does not replace a Sentinel client, so the client itself has to detect a half-open socket. */
-const SOCKET_TIMEOUT_MS = 3_000;
-
 type Topology = Extract<StoreConfig, { kind: 'sentinel' | 'cluster' }>;
 
 async function ioredis(config: Topology) {
@@ -60,12 +57,7 @@ async function ioredis(config: Topology) {
   const client =
     config.kind === 'cluster'
       ? new Cluster(config.nodes)
-      : new Redis({
-          name: config.name,
-          sentinels: config.sentinels,
-          failoverDetector: true,
-          socketTimeout: SOCKET_TIMEOUT_MS,
-        });
+      : new Redis({ name: config.name, sentinels: config.sentinels, failoverDetector: true });
   client.on('error', () => undefined);
   if (client instanceof Redis) reconnectAfterInterruptedLookup(client);
   return client;

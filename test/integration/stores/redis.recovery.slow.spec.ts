@@ -79,10 +79,10 @@ async function withoutIoredis<T>(open: () => Promise<T>): Promise<T> {
 let count = 0;
 
 /** A process that holds a lock of each mode, a vote and a record. It never polls, so only a message can wake it. */
-async function startProcess(family?: string) {
+async function startProcess(family?: string, commandTimeout = TIMEOUT) {
   const prefix = `recovery${(count += 1)}`;
   const user = family === undefined ? undefined : await connect(family);
-  const source = { ...(user ? { client: user.client } : { url: servers.url }), prefix, commandTimeout: TIMEOUT };
+  const source = { ...(user ? { client: user.client } : { url: servers.url }), prefix, commandTimeout };
   const nodes = user ? { clients: [user.client] } : { urls: [servers.url] };
   const store = await opened(redisStore({ ...source, pollInterval: NEVER, claimTtl: NEVER }));
   const redlock = await opened(redlockStore({ ...nodes, prefix, nodeTimeout: TIMEOUT }));
@@ -96,10 +96,12 @@ async function startProcess(family?: string) {
 
 type Process = Awaited<ReturnType<typeof startProcess>>;
 
-const CLIENTS: Record<string, () => Promise<Process>> = {
-  'a url and ioredis': () => startProcess(),
-  'a url and node-redis': () => withoutIoredis(() => startProcess()),
-  ...Object.fromEntries(clientFamilies.map(({ name }) => [`a client of ${name}`, () => startProcess(name)])),
+const CLIENTS: Record<string, (commandTimeout?: number) => Promise<Process>> = {
+  'a url and ioredis': (timeout) => startProcess(undefined, timeout),
+  'a url and node-redis': (timeout) => withoutIoredis(() => startProcess(undefined, timeout)),
+  ...Object.fromEntries(
+    clientFamilies.map(({ name }) => [`a client of ${name}`, (timeout?: number) => startProcess(name, timeout)]),
+  ),
 };
 
 async function expectWakeUp(store: LockStore, hold: StoreHold): Promise<StoreHold> {
@@ -158,6 +160,30 @@ describe.each<[string, () => unknown]>([
       await store.close();
       if (user) expect(user.client).toMatchObject('status' in user.client ? { status: 'ready' } : { isReady: true });
     }
+  });
+});
+
+describe('the first call after a switchover', () => {
+  afterAll(cleanUp);
+
+  it('is repeated on the new primary, so that a call that does not wait succeeds', async () => {
+    const processes: Process[] = [];
+    for (const start of Object.values(CLIENTS)) processes.push(await start(30_000));
+    await servers.switchover();
+    for (const { store, records } of processes) {
+      expect(await store.acquire(request('next'))).toMatchObject({ acquired: true });
+      expect(await records.acquire('next', newOwner(), 'fingerprint', NEVER)).toEqual({ state: 'acquired' });
+    }
+  });
+
+  it('is not repeated if its caller has given up', async () => {
+    const { store } = await startProcess();
+    await servers.switchover();
+    const controller = new AbortController();
+    const result = store.acquire({ ...request('next'), signal: controller.signal });
+    controller.abort();
+    await expect(result).rejects.toBeDefined();
+    expect(await store.inspect('next')).toBeUndefined();
   });
 });
 
