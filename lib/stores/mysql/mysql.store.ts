@@ -19,7 +19,8 @@ export function mysqlStore(options: MysqlStoreOptions): LockStore {
   const setup = new MysqlSetup(settings, driver);
   switch (settings.mode) {
     case 'table': {
-      const timing = { ...settings, fastPollInterval: settings.pollInterval, connections: settings.maxConnections };
+      const connections = settings.source.config.connectionLimit || settings.maxConnections;
+      const timing = { ...settings, fastPollInterval: settings.pollInterval, connections };
       return serverTableStore(new LeaseDialect(setup, driver), driver, timing);
     }
     case 'row':

@@ -142,6 +142,23 @@ it.each([
   expect(await late).toMatchObject({ key: blocked });
 });
 
+it('serves other keys while it cleans up after many failed calls for a blocked key', async () => {
+  const store = await open({ connection: { connectionString: backend.url, max: 3 } });
+  const [blocked, free] = newKeys(2) as [string, string];
+  const rollBack = await block(INSERT_ROW, blocked);
+  // The server refuses a lease that long, so these fail without waiting for the row.
+  const failed = Array.from({ length: 6 }, () => request(blocked, { ttl: 1e30 }));
+  for (const each of failed) await expect(store.acquire(each)).rejects.toThrow(/out of range/);
+
+  const abandoned = Promise.all(failed.map(({ key, owner }) => store.abandon(key, owner)));
+  await until(async () => (await backend.query('SELECT FROM pg_locks WHERE NOT granted')).length > 0);
+  for (let round = 0; round < 20; round += 1) await releaseAll(await takeAll(store, [free]));
+
+  expect(await backend.query('SELECT FROM pg_locks WHERE NOT granted')).toHaveLength(1);
+  await rollBack();
+  await abandoned;
+});
+
 it('releases the other keys of a batch while one row is locked', async () => {
   const store = await open();
   const [blocked, ...holds] = (await takeAll(store, newKeys(20))) as [StoreHold, ...StoreHold[]];
@@ -167,9 +184,11 @@ it('fails only the key that the server refuses', async () => {
 it('takes rows in one order, whatever the order of the calls', async () => {
   const store = await open({ table: 'ordered' });
   await backend.query('ALTER TABLE ordered ADD position serial');
-  await takeAll(store, newKeys(30));
+  const keys = newKeys(30);
+  await takeAll(store, keys);
 
-  const ids = (order: string) => backend.query(`SELECT id FROM ordered WHERE position > 1 ORDER BY ${order}`);
+  // The first call may go alone.
+  const ids = (order: string) => backend.query(`SELECT id FROM ordered WHERE key <> $1 ORDER BY ${order}`, [keys[0]]);
   expect(await ids('position')).toEqual(await ids('id'));
 });
 

@@ -20,7 +20,7 @@ function submit(queue: StatementQueue, count: number): string[] {
       .run(() => new Promise<string>((resolve, reject) => inFlight.push({ resolve, reject })))
       .then(
         (result) => (outcomes[index] = result),
-        (error: Error) => (outcomes[index] = error.message),
+        (error: unknown) => (outcomes[index] = (error as Error).message),
       );
   });
   return outcomes;

@@ -55,6 +55,7 @@ export class ServerTable implements LockTable {
   readonly #releases: Batcher<Release, boolean> | undefined;
   /** The claims without a reply, by owner. They may still be waiting to be sent, and `abandon()` must not overtake them. */
   readonly #pendingClaims = new Map<string, Promise<unknown>>();
+  readonly #cleanUps = new Map<string, StatementQueue>();
   /** Bypasses the queue. */
   readonly #send: RunSql = (text, params) => this.#runner.send(text, params);
   /** Until when it is not worth while to claim as if there were no queues. */
@@ -63,7 +64,7 @@ export class ServerTable implements LockTable {
   constructor(
     private readonly dialect: TableDialect,
     pool: SqlPool,
-    settings: TableSettings,
+    private readonly settings: TableSettings,
   ) {
     this.name = dialect.name;
     this.guarantees = { ...SERVER_GUARANTEES, fifo: true, expiry: 'lease', wakeUp: dialect.wakeUp };
@@ -176,16 +177,17 @@ export class ServerTable implements LockTable {
   /** Leaves neither a row nor a ticket of this owner, also none that is still under way. */
   async abandon(key: string, owner: string): Promise<void> {
     await this.#pendingClaims.get(owner)?.catch(() => undefined);
-    await this.#remove(key, owner);
+    const remove = (): Promise<void> => this.#remove(key, owner);
+    await this.#runner.markUncertain([owner], this.#runner.isUncertain(owner) ? this.#cleanUp(key, remove) : remove());
     if (!this.#runner.takeUncertain(owner)) return;
     // Keeps the process alive: what is left behind would otherwise stay until its lease ends.
     await sleep(LATE_CALL);
     const { settle } = this.dialect.statements;
-    const settled = settle && this.#run(settle, { id: keyHash(key), owner });
-    await this.#runner.markUncertain(
-      [owner],
-      Promise.resolve(settled).then(() => this.#remove(key, owner)),
-    );
+    const removed = this.#cleanUp(key, async () => {
+      if (settle) await this.#run(settle, { id: keyHash(key), owner });
+      await remove();
+    });
+    await this.#runner.markUncertain([owner], removed);
   }
 
   /** Renewals bypass the queue: behind a backlog, their leases would expire. */
@@ -217,6 +219,17 @@ export class ServerTable implements LockTable {
       more ||= changes >= SWEEP_LIMIT;
     }
     return more;
+  }
+
+  /** Cleans up after failed calls, one at a time per key. If its row is blocked, they would otherwise occupy every connection. */
+  async #cleanUp(key: string, work: () => Promise<void>): Promise<void> {
+    const queue = this.#cleanUps.get(key) ?? new StatementQueue(1, this.settings.connectTimeout);
+    this.#cleanUps.set(key, queue);
+    try {
+      await queue.run(work);
+    } finally {
+      if (queue.isIdle && this.#cleanUps.get(key) === queue) this.#cleanUps.delete(key);
+    }
   }
 
   #remove(key: string, owner: string): Promise<void> {
@@ -375,6 +388,10 @@ class TableRunner extends SqlRunner<TableDialect> {
       for (const owner of owners) this.#uncertain.set(owner, performance.now() + 60_000);
       throw error;
     });
+  }
+
+  isUncertain(owner: string): boolean {
+    return this.#uncertain.has(owner);
   }
 
   takeUncertain(owner: string): boolean {
