@@ -27,7 +27,7 @@ afterAll(async () => {
 });
 
 // One of each kind: with a diagram, with charts, in Chinese, of the API reference.
-it.each(['index', 'which-lock', 'performance', 'zh/three-layers', 'api/terminus'])(
+it.each(['index', 'concepts/which-lock', 'performance', 'zh/three-layers', 'api/terminus'])(
   '%s has no barriers',
   async (name) => {
     const page = await browser.open(`${url}/${name}.html`);

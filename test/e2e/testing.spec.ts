@@ -1,4 +1,4 @@
-// The examples of docs/testing.md are here word for word, and run: the last test compares them.
+// The examples of docs/guides/testing.md are here word for word, and run: the last test compares them.
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { Controller, Inject, Injectable, Module, Param, Post } from '@nestjs/common';
 import type { INestApplication } from '@nestjs/common';
@@ -214,8 +214,8 @@ describe('without Nest', () => {
   });
 });
 
-it('the examples of docs/testing.md are these', () => {
-  const [section] = readFileSync('docs/testing.md', 'utf8').split('\n## A store of your own');
+it('the examples of docs/guides/testing.md are these', () => {
+  const [section] = readFileSync('docs/guides/testing.md', 'utf8').split('\n## A store of your own');
   const source = plain(readFileSync('test/e2e/testing.spec.ts', 'utf8'));
   const examples = [...(section ?? '').matchAll(/```ts\n(.*?)```/gs)].map(([, example]) => example!);
   expect(examples.length).toBeGreaterThan(5);

@@ -16,7 +16,17 @@ export interface Example {
 }
 
 // What is generated from the code is checked there.
-const FOLDERS = ['.', 'docs', 'docs/stores', 'docs/zh', 'sample-app', 'tools/demo'];
+const FOLDERS = [
+  '.',
+  'docs',
+  'docs/guides',
+  'docs/concepts',
+  'docs/stores',
+  'docs/reference',
+  'docs/zh',
+  'sample-app',
+  'tools/demo',
+];
 
 /** The pages that people wrote, with their texts. */
 export function pages(): readonly { readonly file: string; readonly text: string }[] {

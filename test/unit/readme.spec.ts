@@ -38,6 +38,7 @@ it.each(Object.values(READMES))('%s has a row for each method of the service and
 
 it('has pages that explain every option and every error', () => {
   for (const name of LOCK_OPTION_NAMES)
-    expect(read('docs/options.md')).toMatch(new RegExp(`^\\| .*\`${name}\`.* \\|`, 'm'));
-  for (const code of Object.values(LockErrorCode)) expect(read('docs/errors.md')).toContain(`| \`${code}\` |`);
+    expect(read('docs/reference/options.md')).toMatch(new RegExp(`^\\| .*\`${name}\`.* \\|`, 'm'));
+  for (const code of Object.values(LockErrorCode))
+    expect(read('docs/reference/errors.md')).toContain(`| \`${code}\` |`);
 });

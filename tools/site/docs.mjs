@@ -24,7 +24,7 @@ for (const [language, name] of Object.entries({ en: 'README.md', zh: 'README.zh-
 
 // The package does not export this list.
 const { LOCK_METRICS } = await import('../../dist/esm/integrations/opentelemetry/lock.metrics.js');
-const observability = join(root, 'docs/observability.md');
+const observability = join(root, 'docs/guides/observability.md');
 writeFileSync(observability, withMetrics(readFileSync(observability, 'utf8'), metricsTable(LOCK_METRICS)));
 
 if (!noSite) {

@@ -8,7 +8,7 @@ const HOMES = {
   'docs/README.md': 'pages.md',
   'docs/api/README.md': 'api/index.md',
 };
-const FOLDERS = ['.', 'docs', 'docs/stores', 'docs/zh', 'docs/api'];
+const FOLDERS = ['.', 'docs', 'docs/guides', 'docs/concepts', 'docs/stores', 'docs/reference', 'docs/zh', 'docs/api'];
 
 const pages = FOLDERS.flatMap((folder) =>
   existsSync(join(root, folder)) ? readdirSync(join(root, folder)).map((name) => join(folder, name)) : [],

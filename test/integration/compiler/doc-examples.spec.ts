@@ -13,18 +13,18 @@ const GIVEN: Readonly<Record<string, string>> = {
   'README.md': 'declare const dataSource: DataSource; declare const id: number; declare const typeOrmOptions: object;',
   'README.zh-CN.md':
     'declare const dataSource: DataSource; declare const id: number; declare const typeOrmOptions: object;',
-  'docs/faq.md': 'declare const url: string; declare const connection: string;',
-  'docs/idempotency.md': 'declare const dataSource: DataSource; declare const id: number;',
-  'docs/migrating.md': 'declare const redis: Redis;',
-  'docs/nest.md': 'declare const url: string;',
-  'docs/observability.md': `declare const pager: { page(text: string): void }; declare const locks: LockService;
+  'docs/reference/faq.md': 'declare const url: string; declare const connection: string;',
+  'docs/guides/idempotency.md': 'declare const dataSource: DataSource; declare const id: number;',
+  'docs/guides/migrating.md': 'declare const redis: Redis;',
+  'docs/guides/nest.md': 'declare const url: string;',
+  'docs/guides/observability.md': `declare const pager: { page(text: string): void }; declare const locks: LockService;
     declare const id: number; declare const from: number; declare const to: number;`,
   'docs/safety.md': `declare const lock: Lock; declare const db: Queryable; declare const redis: Redis;
     declare const id: number; declare const url: string;`,
-  'docs/testing.md': `import type { LockStore } from 'nestjs-distributed-lock';
+  'docs/guides/testing.md': `import type { LockStore } from 'nestjs-distributed-lock';
     declare const myStore: (options: { url: string }) => LockStore; declare const url: string;
     declare const server: { stop(): void; continue(): void };`,
-  'docs/transactions.md': `declare const dataSource: DataSource; declare const id: number; declare const amount: number;
+  'docs/guides/transactions.md': `declare const dataSource: DataSource; declare const id: number; declare const amount: number;
     interface Transactions<Tx> { <T>(body: (tx: Tx) => Promise<T>): Promise<T> }
     declare const prisma: { $transaction: Transactions<{ $queryRawUnsafe(text: string): Promise<unknown> }> };
     declare const sql: { raw(text: string): { readonly text: string } };
@@ -48,8 +48,8 @@ const GIVEN: Readonly<Record<string, string>> = {
 };
 
 // Those before it are in a test that runs them: test/e2e/testing.spec.ts.
-const [tested = ''] = readFileSync('docs/testing.md', 'utf8').split('\n## A store of your own');
-const checked = examples('ts').filter(({ file, code }) => file !== 'docs/testing.md' || !tested.includes(code));
+const [tested = ''] = readFileSync('docs/guides/testing.md', 'utf8').split('\n## A store of your own');
+const checked = examples('ts').filter(({ file, code }) => file !== 'docs/guides/testing.md' || !tested.includes(code));
 
 const preludeNames = ts
   .createSourceFile(PRELUDE, readFileSync(PRELUDE, 'utf8'), ts.ScriptTarget.ES2022)

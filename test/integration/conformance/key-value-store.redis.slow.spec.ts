@@ -69,5 +69,5 @@ test('the contract shows this very store', () => {
     '../../../lib/index.js',
     'nestjs-distributed-lock',
   );
-  expect(readFileSync('docs/contract.md', 'utf8')).toContain(`\`\`\`ts\n${source}\`\`\``);
+  expect(readFileSync('docs/reference/contract.md', 'utf8')).toContain(`\`\`\`ts\n${source}\`\`\``);
 });

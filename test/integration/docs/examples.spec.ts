@@ -27,12 +27,12 @@ import { hasServer } from '../../support/servers/available.js';
 
 /** Examples that another test runs, or that need what no test has. A page stands for all of its examples. */
 const NOT_HERE: Readonly<Record<string, string>> = {
-  'docs/contract.md': 'test/integration/conformance/key-value-store.redis.slow.spec.ts',
-  'docs/migrating.md': 'test/integration/docs/redis.migrating.slow.spec.ts',
+  'docs/reference/contract.md': 'test/integration/conformance/key-value-store.redis.slow.spec.ts',
+  'docs/guides/migrating.md': 'test/integration/docs/redis.migrating.slow.spec.ts',
   'docs/safety.md': 'test/integration/docs/sql.spec.ts',
-  'docs/scheduling.md': 'test/integration/docs/sql.spec.ts',
-  'docs/testing.md': 'test/e2e/testing.spec.ts',
-  'docs/transactions.md': 'test/integration/transaction',
+  'docs/guides/scheduling.md': 'test/integration/docs/sql.spec.ts',
+  'docs/guides/testing.md': 'test/e2e/testing.spec.ts',
+  'docs/guides/transactions.md': 'test/integration/transaction',
   'docs/stores': 'test/integration/stores and test/integration/pools: they have clients of all kinds',
   runJob: 'test/e2e/jobs.spec.ts',
   fencedRow: 'test/integration/docs/sql.spec.ts',

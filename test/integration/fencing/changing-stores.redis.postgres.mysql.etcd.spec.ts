@@ -111,7 +111,7 @@ it('a change from Redis to etcd needs the reset that the FAQ describes', async (
   await before.deposit();
   await expect(after.deposit()).rejects.toMatchObject({ code: LockErrorCode.Fenced });
 
-  await db.query(examples('sql').find(({ file }) => file === 'docs/faq.md')!.code);
+  await db.query(examples('sql').find(({ file }) => file === 'docs/reference/faq.md')!.code);
   await after.deposit();
   expect(await balance()).toBe(2);
 });

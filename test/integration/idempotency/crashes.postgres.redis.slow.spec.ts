@@ -1,4 +1,4 @@
-// The table "The gap" of docs/idempotency.md: each of its cells is a process that dies.
+// The table "The gap" of docs/guides/idempotency.md: each of its cells is a process that dies.
 import { afterAll, expect, it, test } from '@jest/globals';
 import { Test } from '@nestjs/testing';
 import pg from 'pg';

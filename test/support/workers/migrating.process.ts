@@ -1,4 +1,4 @@
-// Runs the examples of docs/migrating.md against the real packages, and prints as JSON what is in Redis meanwhile. Not in Jest, which
+// Runs the examples of docs/guides/migrating.md against the real packages, and prints as JSON what is in Redis meanwhile. Not in Jest, which
 // cannot load Nest 12 from the CommonJS of these packages.
 import 'reflect-metadata';
 import { Injectable } from '@nestjs/common';
@@ -19,7 +19,7 @@ const core = load('@nestjs/core');
 const url = process.argv[2]!;
 const redis = new Redis(url);
 
-const page = 'docs/migrating.md';
+const page = 'docs/guides/migrating.md';
 const lines = pages()
   .find(({ file }) => file === page)!
   .text.split('\n');

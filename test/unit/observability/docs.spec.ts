@@ -5,7 +5,7 @@ import { ATTRIBUTE } from '../../../lib/integrations/opentelemetry/attributes.js
 import { LOCK_METRICS } from '../../../lib/integrations/opentelemetry/lock.metrics.js';
 import { metricsTable, prometheusName, withMetrics } from '../../../tools/site/metrics-table.mjs';
 
-const docs = readFileSync('docs/observability.md', 'utf8');
+const docs = readFileSync('docs/guides/observability.md', 'utf8');
 const dashboard = JSON.parse(readFileSync('docs/observability/dashboard.json', 'utf8'));
 
 /** Every name that a query may use for a metric, with the unit in it and without. */

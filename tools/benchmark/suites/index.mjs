@@ -13,7 +13,7 @@ export const SUITES = {
   readers: { servers: WITH_PERMITS, roundTrips: true },
   overload: { servers: ['redis', 'postgres'], roundTrips: true },
   http: { servers: ['redis', 'postgres'] },
-  // The source of the table in docs/redis-topologies.md.
+  // The source of the table in docs/stores/redis-topologies.md.
   'redis-failover': { servers: ['redis'], onRequest: true },
   // Run by test/faults/leaks.redis.spec.ts.
   leaks: { servers: ['redis'], onRequest: true },

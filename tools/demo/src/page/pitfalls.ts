@@ -3,7 +3,7 @@ import { readFile } from 'node:fs/promises';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import { promisify } from 'node:util';
 
-/** A mistake as docs/pitfalls.md has it. */
+/** A mistake as docs/concepts/pitfalls.md has it. */
 export interface Pitfall {
   readonly name: string;
   readonly title: string;
@@ -19,14 +19,15 @@ export interface PitfallResult {
 
 const folder = pathToFileURL('tools/demo/pitfalls/');
 
-/** @throws Error when the table of docs/pitfalls.md lacks one of them */
+/** @throws Error when the table of docs/concepts/pitfalls.md lacks one of them */
 export async function readPitfalls(): Promise<readonly Pitfall[]> {
   const { NAMES } = (await import(new URL('names.mjs', folder).href)) as { readonly NAMES: readonly string[] };
-  const page = await readFile('docs/pitfalls.md', 'utf8');
+  const page = await readFile('docs/concepts/pitfalls.md', 'utf8');
   return Promise.all(
     NAMES.map(async (name) => {
       const row = new RegExp(`^\\| (.+) \\(\`${name}\`\\) \\| (.+) \\| (.+) \\|$`, 'm').exec(page);
-      if (row === null) throw new Error(`docs/pitfalls.md has no row "| title (\`${name}\`) | damage | cure |".`);
+      if (row === null)
+        throw new Error(`docs/concepts/pitfalls.md has no row "| title (\`${name}\`) | damage | cure |".`);
       const [title, damage, cure] = row.slice(1).map(plain) as [string, string, string];
       const code = (await readFile(new URL(`${name}.mjs`, folder), 'utf8')).replace(/^import .*\n/gm, '').trim();
       return { name, title, damage, cure, code };
