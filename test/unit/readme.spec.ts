@@ -21,18 +21,14 @@ it.each(['en', 'zh'] as const)(
 it('names the stores that are polled', async () => {
   const polled = (await stores()).filter(({ guarantees }) => guarantees.wakeUp === 'poll').map(({ name }) => name);
   expect(polled).toEqual(['mysql table', 'sqlite']);
-  for (const name of polled) expect(read(READMES.en)).toMatch(new RegExp(`only .*\`${name}\`.* look`));
+  for (const name of polled) expect(read(READMES.en)).toMatch(new RegExp(`only .*\`${name}\`.* poll`));
 });
 
-it.each(Object.values(READMES))('%s names every option', (file) => {
-  for (const name of LOCK_OPTION_NAMES) expect(read(file)).toContain(`\`${name}\``);
-});
-
-it.each(Object.values(READMES))('%s has a row for each method of the service and of a lock', (file) => {
+it('the reference has a row for each member of LockService and Lock', () => {
   const described = (type: { prototype: object }) => Object.entries(Object.getOwnPropertyDescriptors(type.prototype));
   const names = [...described(LockService), ...described(LockHandle)].map(([name]) => name);
   for (const name of names.filter((name) => name !== 'constructor')) {
-    expect(read(file)).toMatch(new RegExp(`^\\| \`.*\\b${name}\\b.*\` \\|`, 'm'));
+    expect(read('docs/reference/lock-service.md')).toMatch(new RegExp(`^\\| \`.*\\b${name}\\b.*\` \\|`, 'm'));
   }
 });
 

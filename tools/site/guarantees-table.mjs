@@ -1,11 +1,11 @@
 const LANGUAGES = {
   en: {
-    heads: ['store', 'scope', 'fencing tokens', 'survives failover', 'fair', 'freed after a crash by'],
+    heads: ['Store', 'Scope', 'Fencing tokens', 'Survives failover', 'Fair', 'Release after a crash'],
     yes: 'yes',
     no: 'no',
     reach: { thread: 'one thread', process: 'one process', host: 'one host', network: 'all processes' },
-    fencing: { none: 'no', global: 'over all keys', 'per-key': 'for each key' },
-    expiry: { lease: 'the end of its `ttl`', session: 'its session timeout', connection: 'its closed connection' },
+    fencing: { none: 'no', global: 'global', 'per-key': 'per key' },
+    expiry: { lease: '`ttl` expiry', session: 'session timeout', connection: 'connection close' },
   },
   zh: {
     heads: ['存储', '互斥范围', 'fencing token', '故障转移后仍有效', '公平（先到先得）', '进程崩溃后何时释放'],
