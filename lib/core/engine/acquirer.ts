@@ -52,6 +52,7 @@ export class Acquirer {
   #stopped = false;
   #owner: Owner | undefined;
   #status: QueueStatus | undefined;
+  #statusAt = 0;
   /** The start of a status refresh that has had no reply yet. */
   #refreshingSince: number | undefined;
 
@@ -75,6 +76,11 @@ export class Acquirer {
 
   get holder(): HolderInfo | undefined {
     return this.#status?.kind === 'contended' ? this.#status.holder : undefined;
+  }
+
+  /** The time at which the holder's lease expires unless it is renewed; `Infinity` if the store does not report it. */
+  get holderExpiresAt(): number {
+    return this.#statusAt + (this.holder?.remaining ?? Infinity);
   }
 
   /** How long a status refresh has been without a reply, in ms. */
@@ -230,6 +236,7 @@ export class Acquirer {
 
   #setStatus(status: QueueStatus): void {
     this.#status = status;
+    this.#statusAt = this.context.clock.now();
     this.#refreshingSince = undefined;
   }
 }

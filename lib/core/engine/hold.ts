@@ -137,7 +137,7 @@ export class Hold implements LeaseListener {
     const { ttl, renew, minHold, maxHold } = this.request;
     const now = this.context.clock.now();
     this.#state = 'held';
-    this.#minHoldEnd = now + minHold;
+    this.#minHoldEnd = this.lease.minHoldEnd = now + minHold;
     this.#maxHoldEnd = now + maxHold;
     if (!renew && !this.lease.isRenewable) this.#ttlEnd = now + ttl;
     this.#watchLimits();

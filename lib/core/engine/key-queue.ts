@@ -368,7 +368,7 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
   #queueFull(waiter: Waiter): Refusal {
     const status = this.#acquirerOf(waiter)?.status;
     if (status?.kind === 'unreachable') return { kind: 'unavailable', cause: status.cause, silentFor: 0 };
-    return { kind: 'contended', holder: this.#holderLabel(waiter), maxWaiters: waiter.request.maxWaiters };
+    return { ...this.#contended(waiter), maxWaiters: waiter.request.maxWaiters };
   }
 
   #isTaken(waiter: Waiter): boolean {
@@ -383,13 +383,23 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
     return waiter.isSingleAttempt && this.#leases.size > 0 && this.#acquirerOf(waiter) === undefined;
   }
 
-  #holderLabel(waiter: Waiter): string | undefined {
-    return this.#isTakenLocally(waiter) ? this.context.label : this.#acquirerOf(waiter)?.holder?.label;
+  /** Describes who holds the key, and for how long `minHold` is expected to keep it taken. */
+  #contended(waiter: Waiter): Extract<Refusal, { kind: 'contended' }> {
+    const now = this.context.clock.now();
+    if (this.#isTakenLocally(waiter)) {
+      const freeAt = Math.min(...this.leases.map(({ minHoldEnd }) => minHoldEnd));
+      return { kind: 'contended', holder: this.context.label, retryIn: freeAt - now };
+    }
+    // The store does not know a holder's `minHold`, so the waiter's own stands in for it. The lease alone would be misleading: most
+    // locks are released long before it expires.
+    const acquirer = this.#acquirerOf(waiter);
+    const retryIn = Math.min(waiter.request.minHold, (acquirer?.holderExpiresAt ?? Infinity) - now);
+    return { kind: 'contended', holder: acquirer?.holder?.label, retryIn };
   }
 
   /** Decides whether a wait ends because of contention or because of an outage. */
   #diagnose(waiter: Waiter): Refusal {
-    if (this.#isTaken(waiter)) return { kind: 'contended', holder: this.#holderLabel(waiter) };
+    if (this.#isTaken(waiter)) return this.#contended(waiter);
     const acquirer = this.#acquirerOf(waiter);
     if (acquirer?.status !== undefined) {
       const { status, silentFor } = acquirer;

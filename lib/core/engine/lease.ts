@@ -41,12 +41,15 @@ export class Lease implements Due {
   dueAt = Infinity;
   slot = 0;
   readonly grantedAt: number;
+  /** The time at which the `minHold` of its latest holder ends. */
+  minHoldEnd = -Infinity;
 
   #ended = false;
   #loss: { readonly reason: string; readonly cause: unknown } | undefined;
   #listeners: readonly LeaseListener[] = [];
   #ttl: number;
   #autoRenew = false;
+  #isRetained = false;
   /** The time promised by `extend()` or `minHold`. */
   #promisedUntil = -Infinity;
   /** The last well-formed `validUntil` of the store. */
@@ -157,6 +160,7 @@ export class Lease implements Due {
   /** Keeps the lease for `duration` ms without a holder. It expires soon afterwards, even if this process is gone by then. */
   retain(duration: number, listener: LeaseListener): void {
     const { clock, pending } = this.context;
+    this.#isRetained = true;
     this.#promisedUntil = clock.now() + duration;
     this.assign(listener, { ttl: this.#ttl, renew: false });
     const renewal = this.renew(Math.ceil(duration) + RETENTION_MARGIN_MS);
@@ -204,9 +208,10 @@ export class Lease implements Due {
     this.context.watchdog.forget(this);
   }
 
-  /** The ttl that an automatic renewal requests. It does not undo an extension. */
+  /** The ttl that an automatic renewal requests. It neither undoes an extension nor prolongs a retained lease by a whole ttl. */
   get #renewalTtl(): number {
-    return Math.max(this.#ttl, Math.ceil(this.#promisedUntil - this.context.clock.now()));
+    const promised = Math.ceil(this.#promisedUntil - this.context.clock.now());
+    return this.#isRetained ? Math.max(0, promised) + RETENTION_MARGIN_MS : Math.max(this.#ttl, promised);
   }
 
   /** The ttl that an automatic renewal can be relied on for. */

@@ -24,6 +24,8 @@ export type Refusal =
       readonly holder: string | undefined;
       /** Set if the local queue was full. */
       readonly maxWaiters?: number;
+      /** The time for which `minHold` is expected to keep the key taken, in ms. */
+      readonly retryIn?: number;
     }
   | { readonly kind: 'unavailable'; readonly cause: unknown; readonly silentFor: number }
   | { readonly kind: 'cancelled'; readonly reason: unknown };
@@ -173,9 +175,9 @@ export class Waiter implements Queued<Waiter> {
       case 'contended': {
         const ancestor = this.#holdingAncestor;
         if (ancestor) return new LockReentrancyError(key, limitOf(ancestor.request) > limitOf(this.request));
-        const { holder, maxWaiters } = refusal;
+        const { holder, maxWaiters, retryIn } = refusal;
         this.caller.emit('contended', () => ({ ...this.#about, waited, holder }));
-        return new LockContendedError({ key: refusal.key ?? key, holder, waited, maxWaiters });
+        return new LockContendedError({ key: refusal.key ?? key, holder, waited, maxWaiters, retryIn });
       }
       case 'unavailable': {
         const cause = refusal.cause ?? this.#backend.trouble;

@@ -4,8 +4,11 @@ import { LockError, LockErrorCode } from './lock.error.js';
 export class LockContendedError extends LockError {
   readonly code = LockErrorCode.Contended;
   readonly statusCode = 423;
-  /** Seconds after which a new try makes sense; sent as `Retry-After`. */
-  readonly retryAfter = 1;
+  /**
+   * The suggested delay before a retry, in whole seconds; sent as `Retry-After`. For a lock with `minHold`, it estimates the rest of that
+   * time. Otherwise it is 1, because the holder may release at any moment.
+   */
+  readonly retryAfter: number;
   /** The label of the holding process, where the store knows it. */
   readonly holder: string | undefined;
   /** ms spent waiting. */
@@ -16,12 +19,15 @@ export class LockContendedError extends LockError {
     holder,
     waited,
     maxWaiters,
+    retryIn = 0,
   }: {
     readonly key: string;
     readonly holder?: string | undefined;
     readonly waited: number;
     /** Set when the local queue was full, so that the call did not wait. */
     readonly maxWaiters?: number | undefined;
+    /** The time for which the key is expected to stay taken, in ms. */
+    readonly retryIn?: number | undefined;
   }) {
     // The holder stays out of the message, which Nest 10 and 11 send to HTTP clients.
     super(
@@ -32,6 +38,7 @@ export class LockContendedError extends LockError {
     );
     this.holder = holder;
     this.waited = waited;
+    this.retryAfter = Math.max(1, Math.ceil(retryIn / 1000));
   }
 }
 
