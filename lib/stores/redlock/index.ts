@@ -3,31 +3,30 @@ import { readRedlockOptions, type RedlockStoreOptions } from './redlock.options.
 import { RedlockStore } from './redlock.store.js';
 
 export type { IoredisClient, NodeRedisClient, RedisClient } from '../redis-client/redis.client.js';
+export type { RedlockInstance } from './redlock.instance.js';
 export type { RedlockStoreOptions } from './redlock.options.js';
 
 /**
- * Locks by a majority of 3, 5 or more independent Redis servers (6.2 or later), after the Redlock algorithm.
+ * Creates a store that locks on a majority of 3, 5 or more independent Redis servers (6.2 or later), using the Redlock algorithm.
  *
- * A key is held by the owner that has the votes of more than half of the servers. So locking goes on while a minority is away.
- * It excludes the holders of the `redlock` package (version 4) as well, where both use the same names: see
- * {@link RedlockStoreOptions.prefix}.
+ * Locking continues while a minority of the servers is unavailable. To share locks with code that still uses the `redlock` package, pass
+ * its instance as {@link RedlockStoreOptions.redlock}.
  *
- * There are **no fencing tokens**: the servers share no counter. And a server that loses its data must stay away for as
- * long as the longest lease, or two may hold one key. Where that matters, take `redisStore` with a fenced resource, or
- * a store with consensus.
+ * There are **no fencing tokens**, because the servers share no counter. A server that loses its data must stay down for as long as the
+ * longest lease, or a key can have two holders. If that matters, use `redisStore` with a fenced resource, or a consensus-based store.
  *
- * Under ACLs its user needs, on every node, with the default prefix:
+ * With ACLs and the default prefix, the user needs these permissions on every node:
  *
  *     ACL SETUSER app on >password resetkeys resetchannels -@all ~lock:* &lock:released:*
  *       +evalsha +eval +get +set +del +pexpire +pttl +publish +subscribe +unsubscribe +info +ping +quit
  *
- * and what its client sends to connect: `+hello` for RESP3, `+select` for a database other than 0.
+ * The client also needs `+hello` for RESP3, and `+select` for a database other than 0.
  *
  * @example
  * ```ts
  * LockModule.forRoot({ store: redlockStore({ urls: ['redis://a:6379', 'redis://b:6379', 'redis://c:6379'] }) })
  * ```
- * @throws LockOptionsError when an option is missing, unknown or out of its range, or the number of nodes is even or below 3
+ * @throws LockOptionsError if an option is missing, unknown or invalid, or if `clients` or `urls` has an even number of nodes
  */
 export function redlockStore(options: RedlockStoreOptions): LockStore {
   return new RedlockStore(readRedlockOptions(options));

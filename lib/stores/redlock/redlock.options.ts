@@ -1,6 +1,7 @@
 import {
   optionError,
   readOptions,
+  requireOptions,
   rules,
   serverUrl,
   show,
@@ -12,32 +13,42 @@ import {
 import type { ClientSource } from '../redis-client/driver-of.js';
 import { ACCEPTED_CLIENTS, clientProblem, type RedisClient } from '../redis-client/redis.client.js';
 import { REDIS_URL } from '../redis-client/redis.url.js';
+import { clientsOfInstance, type RedlockInstance } from './redlock.instance.js';
 
-/** How to reach the nodes: exactly one of `clients` and `urls`, one for each node. */
+/** The options of `redlockStore()`. Exactly one of `clients`, `urls` and `redlock` is required. */
 export interface RedlockStoreOptions {
   /**
-   * Clients of your own, one for each independent Redis: of ioredis 5 or 6, iovalkey, or node-redis (`redis`) 5 or later. They
-   * stay yours: none is ever closed, and their options are never changed. One further connection is opened to each
-   * node with `duplicate()`.
+   * Your own clients, one for each independent Redis server: ioredis 5 or 6, iovalkey, or node-redis (`redis`) 5 or later. The store
+   * never closes them or changes their options. It opens one more connection to each node with `duplicate()`.
    */
   readonly clients?: readonly RedisClient[] | undefined;
-  /** `redis://` or `rediss://`, one for each node. The store makes its own clients, and closes them at shutdown. */
+  /** One `redis://` or `rediss://` URL for each node. The store creates its own clients, and closes them at shutdown. */
   readonly urls?: readonly (string | URL)[] | undefined;
-  /** Further options for the clients that are made for `urls`, in their library's own form, such as `tls`. */
+  /**
+   * An existing instance of `redlock` 4 or 5, or of `@sesamecare-oss/redlock`. The store uses its clients and its key names, so code that
+   * locks through the instance and code that locks through the store exclude each other.
+   *
+   * The store does not call the instance, and ignores its retry, drift and extension settings. It rejects an instance with a Cluster
+   * client, a custom acquire script, or a `db` setting that differs from the database of its clients.
+   */
+  readonly redlock?: RedlockInstance | undefined;
+  /** Additional options for the clients created from `urls`, such as `tls`, in the format of the client library. */
   readonly options?: Readonly<Record<string, unknown>> | undefined;
   /**
-   * What every name begins with, before a colon. Processes share locks when they share it. With `''` a key's name is
-   * the key and nothing else is written: share locks with the `redlock` package that way. @default 'lock'
+   * The prefix of every Redis key, which is followed by a colon. Processes with the same prefix share locks. With `''`, the Redis key is
+   * the lock key itself, as in the `redlock` package, and the holder's label is not stored.
+   *
+   * @default 'lock', or '' with `redlock`
    */
   readonly prefix?: string | undefined;
-  /** How long one node may take to answer before it counts as failed. Keep it well below the shortest `ttl`. @default '200ms' */
+  /** The timeout of one request to one node. Keep it well below the shortest `ttl`. @default '200ms' */
   readonly nodeTimeout?: Duration | undefined;
   /**
-   * How often a waiting process looks by itself. It is woken by messages; this bounds what a lost one costs, and a
-   * release by the `redlock` package, which sends none. @default '1s'
+   * The interval at which a waiting process polls. Waiters are normally woken by a pub/sub message; polling covers lost messages, and
+   * releases by the `redlock` package, which publishes none. @default '1s'
    */
   readonly pollInterval?: Duration | undefined;
-  /** How long the first connection to a majority may take. @default '5s' */
+  /** The timeout for the first connection to a majority of the nodes. @default '5s' */
   readonly connectTimeout?: Duration | undefined;
 }
 
@@ -45,7 +56,7 @@ export const PLACE = 'redlockStore';
 const SHAPE = {
   place: PLACE,
   example:
-    "{ urls: ['redis://a:6379', 'redis://b:6379', 'redis://c:6379'] }, or { clients } with one of your own for each node",
+    "{ urls: ['redis://a:6379', 'redis://b:6379', 'redis://c:6379'] }, { clients } with your own client for each node, or { redlock } with an instance of the redlock package",
   either: ['clients', 'urls'],
   onlyWithAddress: { options: 'Clients have their own' },
 } as const;
@@ -55,32 +66,51 @@ const RULES = {
     nodes(rules.must<RedisClient>(ACCEPTED_CLIENTS, (client) => clientProblem(client) ?? sentinelProblem(client))),
   ),
   urls: rules.optional(nodes(serverUrl(REDIS_URL))),
+  redlock: rules.optional(clientsOfInstance),
   options: rules.withDefault({}, rules.object),
-  prefix: rules.withDefault('lock', rules.text('a text that has no braces and no spaces', /^[^{}\s\p{Cs}]*$/u)),
+  prefix: rules.optional(rules.text('a string without braces or spaces', /^[^{}\s\p{Cs}]*$/u)),
   nodeTimeout: rules.durationOr(200),
   pollInterval: rules.durationOr(1_000),
   connectTimeout: rules.durationOr(5_000),
 } satisfies RulesFor<RedlockStoreOptions>;
 
-export interface RedlockSettings extends Omit<Values<typeof RULES>, 'clients' | 'urls' | 'options'> {
-  /** One for each node. */
+export interface RedlockSettings extends Omit<
+  Values<typeof RULES>,
+  'clients' | 'urls' | 'redlock' | 'options' | 'prefix'
+> {
+  readonly prefix: string;
+  /** The client or URL of each node. */
   readonly sources: readonly ClientSource<RedisClient>[];
 }
 
-/** @throws LockOptionsError */
+/** Validates the options and applies the defaults. @throws LockOptionsError */
 export function readRedlockOptions(given: RedlockStoreOptions): RedlockSettings {
-  const { clients, urls = [], options, ...settings } = readOptions(SHAPE, RULES, given);
-  return { ...settings, sources: clients?.map((client) => ({ client })) ?? urls.map((url) => ({ url, options })) };
+  const raw = requireOptions(given, PLACE, SHAPE.example);
+  const hasInstance = raw['redlock'] !== undefined;
+  const conflict = ['clients', 'urls', 'options'].find((name) => hasInstance && raw[name] !== undefined);
+  if (conflict !== undefined) {
+    throw optionError(
+      PLACE,
+      `both redlock and ${conflict} are given. Remove ${conflict}: the instance has its own clients`,
+    );
+  }
+  const shape = hasInstance ? { place: PLACE, example: SHAPE.example } : SHAPE;
+  const { redlock, clients = redlock, urls = [], options, prefix, ...settings } = readOptions(shape, RULES, given);
+  return {
+    ...settings,
+    prefix: prefix ?? (hasInstance ? '' : 'lock'),
+    sources: clients?.map((client) => ({ client })) ?? urls.map((url) => ({ url, options })),
+  };
 }
 
-/** A list that can be the nodes of a quorum. */
+/** Returns a rule for an odd number of distinct nodes. */
 function nodes<T>(each: Rule<T>): Rule<readonly T[]> {
   return (value, name, place) => {
     if (!Array.isArray(value)) {
       throw optionError(place, `${name} is ${show(value)}, but must be an array, with one for each node`);
     }
     const list = value.map((item, index) => each(item, `${name}[${index}]`, place));
-    // One alone shares its locks with the redlock package while an application moves away from it.
+    // A single node is allowed, to share locks with the redlock package during a migration.
     if (list.length % 2 === 0) {
       throw optionError(
         place,
@@ -94,7 +124,7 @@ function nodes<T>(each: Rule<T>): Rule<readonly T[]> {
   };
 }
 
-/** A master that takes over may not know of a vote that its predecessor gave, and gives it once more. */
+/** Rejects Sentinel clients: a promoted replica may lack a vote of the old primary, and grant it a second time. */
 function sentinelProblem(client: unknown): string | undefined {
   const { sentinels } = ((client as RedisClient).options ?? {}) as { readonly sentinels?: unknown };
   return sentinels ? 'a Sentinel client, whose master can change' : undefined;

@@ -60,7 +60,7 @@ async function runOld(name: string, scope: Record<string, unknown>): Promise<voi
 // Both versions of redlock, and instances of our own beside them.
 const Redlock5 = load('redlock-5').default;
 await runOld('redlock', { Redlock: Redlock5 });
-const beside = await application(redlockStore({ clients: [redis], prefix: '' }));
+const beside = await application(redlockStore({ redlock: new Redlock5([redis]) }));
 const Redlock4 = createRequire(import.meta.url)('redlock') as any;
 for (const [version, take] of Object.entries({
   4: () => new Redlock4([redis]).lock('order:7', 30_000),
