@@ -9,14 +9,15 @@ import { locksOf } from '../nest/decorators/lock.metadata.js';
 import { LOCK_RUNTIME } from '../nest/decorators/locked-method.js';
 import { testLocks } from './test-locks.js';
 
-const ENOUGH = { reach: 'network', survivesFailover: true } as const;
+const CORRECTNESS_GUARANTEES = { reach: 'network', survivesFailover: true } as const;
 
 /**
- * A `LockService` without Nest, for unit tests: bodies run under real locks in memory, keys and options are checked, a second
- * call with a key waits or is refused. It need not be closed, and keeps no process alive.
+ * Creates a `LockService` for unit tests, without Nest. Locks are real but kept in memory: keys and options are
+ * validated, and a second call for a held key waits or fails. It needs no closing and does not keep the process alive.
  *
- * @param options those of `LockModule.forRoot()`, or of {@link testLocks}. Without a store: locks that fulfil `guarantee: 'correctness'`
- * @throws LockOptionsError when an option is wrong
+ * @param options the options of `LockModule.forRoot()`, or `testLocks().options`. The default store satisfies
+ * `guarantee: 'correctness'`
+ * @throws LockOptionsError when an option is invalid
  * @example
  * ```ts
  * const service = new OrderService(repository, fakeLockService());
@@ -25,18 +26,19 @@ const ENOUGH = { reach: 'network', survivesFailover: true } as const;
 export function fakeLockService(options: LockModuleOptions = {}): LockService {
   const hasStore = options.store !== undefined || options.stores !== undefined;
   const { stores, instance, handOff, clock, defaults } = resolveModuleOptions(
-    hasStore ? options : { ...testLocks({ guarantees: ENOUGH }).options, ...options },
+    hasStore ? options : { ...testLocks({ guarantees: CORRECTNESS_GUARANTEES }).options, ...options },
   );
   const runtime = new LockRuntime(new LockEngine({ stores, label: instance, handOff, clock }), defaults);
   return new LockService(runtime);
 }
 
 /**
- * Gives an object that Nest has not created what its methods with `@DistributedLock` need.
+ * Makes the `@DistributedLock` methods of an object work when Nest has not created it.
  *
- * @param instance made by `new`; it is changed and returned
- * @param locks objects that get the same service exclude one another. Default: one of its own
- * @throws LockOptionsError when no method of the object has `@DistributedLock` or a job's decorator
+ * @param instance an object created with `new`; it is modified and returned
+ * @param locks the service to lock with; objects that share one exclude each other. Default: a new {@link
+ * fakeLockService}
+ * @throws LockOptionsError when no method of the object has `@DistributedLock` or a job decorator
  * @example
  * ```ts
  * const orders = withTestLocks(new OrderService(repository));
@@ -46,7 +48,7 @@ export function fakeLockService(options: LockModuleOptions = {}): LockService {
 export function withTestLocks<T extends object>(instance: T, locks: LockService = fakeLockService()): T {
   if (!hasLockedMethod(instance)) {
     throw new LockOptionsError(
-      `withTestLocks(): ${show(instance)} has no method with @DistributedLock. Give it an object of such a class, made by new.`,
+      `withTestLocks(): ${show(instance)} has no method with @DistributedLock. Pass an instance of a class that has one.`,
     );
   }
   if (!(locks instanceof LockService)) {
@@ -54,7 +56,7 @@ export function withTestLocks<T extends object>(instance: T, locks: LockService 
       `withTestLocks(): the locks are ${show(locks)}, but must be a LockService. Pass fakeLockService(), or fakeLockService(locks.options) for what testLocks() returns.`,
     );
   }
-  // Not enumerable: the object still equals another one of its class.
+  // Not enumerable, so that deep equality checks in tests ignore it.
   return Object.defineProperty(instance, LOCK_RUNTIME, { value: locks.runtime, configurable: true, writable: true });
 }
 

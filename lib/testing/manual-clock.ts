@@ -1,10 +1,13 @@
 import type { Clock, Timer } from '../core/contract/index.js';
 
-/** A clock that does not move until it is moved. */
+/** A clock that advances only when the test calls `advance()`. */
 export interface ManualClock extends Clock {
-  /** Moves on by `ms`, running the timers due until then in order. What a timer starts settles before the next one runs. */
+  /**
+   * Advances by `ms` and runs the due timers in order. Promises that a timer resolves settle before the next timer
+   * runs.
+   */
   advance(ms: number): Promise<void>;
-  /** How many timers are set. */
+  /** The number of pending timers. */
   readonly timers: number;
 }
 
@@ -17,18 +20,18 @@ interface Alarm {
 const nextTurn = globalThis.setImmediate;
 
 /**
- * A clock for unit tests of code that holds locks: leases, waits and renewals run out when the test says so.
+ * Creates a clock for unit tests, so that the test decides when leases expire, waits time out and renewals run.
  *
  * @example
  * ```ts
  * const clock = manualClock();
  * const store = memoryStore({ clock });
- * await clock.advance(30_000); // leases of 30 s that nobody renewed have run out
+ * await clock.advance(30_000); // 30 s leases that were not renewed have expired
  * ```
  */
 export function manualClock(): ManualClock {
   let now = 0;
-  // Those of one time run in the order in which they were set.
+  // A Set keeps insertion order, so timers with the same due time run in the order in which they were set.
   const alarms = new Set<Alarm>();
 
   const nextBefore = (end: number): Alarm | undefined => {

@@ -2,17 +2,17 @@ import { EXCLUSIVE } from '../core/contract/index.js';
 import { ownerToken } from '../core/engine/owner-token.js';
 import type { MemoryStore } from '../stores/memory/memory.store.js';
 
-/** Another owner that holds a key until the test releases it. Disposable: `using rival = locks.contend(key)`. */
+/** A simulated owner that holds a key until the test releases it. Disposable: `using rival = locks.contend(key)`. */
 export interface Rival extends Disposable {
   readonly key: string;
-  /** Resolves when the code under test was refused by this rival, or began to wait for it: of several callers of a process, the first. */
+  /** Resolves when the code under test first finds the key held by this rival, and either fails or starts to wait. */
   met(): Promise<void>;
-  /** Releases the key: the next waiter has it at once. Calling it again does nothing. */
+  /** Releases the key to the next waiter. Later calls have no effect. */
   release(): void;
 }
 
 export interface MeetableRival extends Rival {
-  /** The code under test has come across this rival. */
+  /** Resolves the promise that `met()` returns. */
   meet(): void;
 }
 
@@ -28,7 +28,7 @@ export function rivalFor(key: string, label: string, memory: MemoryStore, onRele
     onReleased();
     void memory.abandon(key, owner);
   };
-  // The memory store grants a free key before it returns.
+  // No need to await: the memory store grants a free key synchronously.
   void memory.acquire({
     ...{ key, owner, label, mode: EXCLUSIVE, ttl: Infinity, wait: false },
     signal: new AbortController().signal,

@@ -7,9 +7,12 @@ import { rivalFor, type MeetableRival, type Rival } from './rival.js';
 import { TestStore, type OutageOptions } from './test-store.js';
 
 export interface TestLocksOptions {
-  /** Where time comes from, such as {@link manualClock}. Default: the process's monotonic clock. */
+  /** The time source, such as a {@link manualClock}. Default: the monotonic clock of the process. */
   readonly clock?: Clock;
-  /** What the store promises, for code that requires `guarantee: 'correctness'`. Default: those of a memory store. */
+  /**
+   * The guarantees that the store reports, for code that requires `guarantee: 'correctness'`. Default: those of a
+   * memory store.
+   */
   readonly guarantees?: Partial<StoreGuarantees>;
 }
 
@@ -19,36 +22,36 @@ const RULES = {
   guarantees: rules.optional(rules.secret<Partial<StoreGuarantees>>('an object', isObject)),
 } satisfies RulesFor<TestLocksOptions>;
 
-/** What a module under test is configured with; spread it to set more. */
+/** The `LockModule` options for a module under test. Spread them to add others. */
 export interface TestLockOptions {
   readonly store: LockStore;
   readonly clock?: Clock;
-  /** A test that fails does not wait for its own locks. */
+  /** Zero, so that a failed test does not wait for its own locks at shutdown. */
   readonly shutdownTimeout: 0;
-  /** Every lock is taken in the store, where the test sees it. */
+  /** Local hand-off is disabled, so that every acquisition reaches the store, where the test can observe it. */
   readonly handOff: { readonly max: 0 };
 }
 
-/** A lock that the code under test was granted. */
+/** A lock that the code under test acquired. */
 export interface TakenLock {
   readonly key: string;
-  /** The `instance` of the module that took it. */
+  /** The `instance` option of the module that acquired it. */
   readonly holder: string;
-  /** What `lock.fencingToken` gives. */
+  /** The value of `lock.fencingToken`. */
   readonly fencingToken: bigint;
 }
 
 /**
- * Locks that a test controls, for unit and e2e tests. They are real ones of one thread: modules with the same {@link TestLocks.options}
- * contend with one another as processes do. No test runner is needed.
+ * Creates an in-memory store that a unit or e2e test controls. Modules that share its {@link TestLocks.options} contend
+ * with each other as separate processes would. Works with any test runner.
  *
  * @example
  * ```ts
  * const locks = testLocks();
  * // LockModule.forRoot(locks.options)
- * const rival = locks.contend('order:1'); // another owner has it
- * locks.lose('order:1'); // its holder has lost it
- * locks.unavailable(); // the store does not answer
+ * const rival = locks.contend('order:1'); // another owner holds the key
+ * locks.lose('order:1'); // the holder loses its lock
+ * locks.unavailable(); // the store stops responding
  * ```
  */
 export function testLocks(options?: TestLocksOptions): TestLocks {
@@ -56,7 +59,7 @@ export function testLocks(options?: TestLocksOptions): TestLocks {
 }
 
 export class TestLocks {
-  /** For `LockModule.forRoot()`. */
+  /** The options to pass to `LockModule.forRoot()`. */
   readonly options: TestLockOptions;
 
   readonly #memory: MemoryStore;
@@ -79,26 +82,26 @@ export class TestLocks {
     this.options = { store: this.#store, ...(clock && { clock }), shutdownTimeout: 0, handOff: { max: 0 } };
   }
 
-  /** Whether the key is held at this moment, by the code under test or a rival. */
+  /** Returns whether the key is currently held, by the code under test or a rival. */
   held(key: string): boolean {
     return this.#memory.look(key) !== undefined;
   }
 
-  /** Who holds the key at this moment: the `instance` of a module, or a rival's name; `undefined` when it is free. */
+  /** Returns the current holder of the key (a module's `instance` or a rival's name), or `undefined` if it is free. */
   holder(key: string): string | undefined {
     return this.#memory.look(key)?.label;
   }
 
-  /** Every lock that the code under test was granted, in that order; rivals do not count. */
+  /** The locks that the code under test has acquired, in order. Rivals are not included. */
   get taken(): readonly TakenLock[] {
     return this.#taken;
   }
 
   /**
-   * From now on another owner holds the key: other calls are refused or wait.
+   * Acquires the key as another owner, so that calls for it wait or fail until the rival is released.
    *
-   * @param holder the name that the code under test sees. Default: `somebody else`
-   * @throws Error when the key is held already
+   * @param holder the holder name that the code under test sees. Default: `somebody else`
+   * @throws Error when the key is already held
    */
   contend(key: string, holder = 'somebody else'): Rival {
     checkKey(key, 'contend()');
@@ -117,7 +120,8 @@ export class TestLocks {
   }
 
   /**
-   * The code under test loses the key: `held` is false, `signal` aborts, the event `lost` is emitted. The key is free for the next waiter.
+   * Takes the lock from the code under test: `held` becomes false, `signal` aborts and `lost` is emitted. The key goes
+   * to the next waiter.
    *
    * @throws Error when the code under test does not hold it
    */
@@ -125,27 +129,32 @@ export class TestLocks {
     const now = this.#memory.look(key);
     const hold = this.#holds.get(key);
     if (hold?.onLost === undefined || hold.owner !== now?.owner) {
-      const instead = now === undefined ? 'nobody holds it' : `"${now.label}" holds it, and no body runs under it`;
+      const instead = now === undefined ? 'nobody holds it' : `"${now.label}" holds it, and no callback runs under it`;
       throw new Error(
-        `lose("${key}"): ${instead} now. Call it from within the body, or while the body waits for the test.`,
+        `lose("${key}"): ${instead} now. Call it inside the locked callback, or while the callback waits for the test.`,
       );
     }
     void this.#memory.forceRelease(key);
     hold.onLost(new Error('the test has taken the lock away'));
   }
 
-  /** From now on the store does not answer: no waiting call, no renewal and no release either. */
+  /**
+   * Simulates an outage: acquisitions (including those that are waiting), renewals and releases fail until {@link
+   * available} is called.
+   */
   unavailable(options: OutageOptions = {}): void {
     const shape = { place: 'unavailable()', example: '{ retry: true }' };
     this.#store.beginOutage(readOptions(shape, { retry: rules.optional(rules.bool) }, options));
   }
 
-  /** The store answers again. */
+  /** Ends the simulated outage. */
   available(): void {
     this.#store.endOutage();
   }
 
-  /** For the end of a test: every key is free, also one that `minHold` keeps, the store answers, and {@link taken} is empty. */
+  /**
+   * Frees every key (even one kept by `minHold`), ends any outage and clears {@link taken}. Call it after each test.
+   */
   reset(): void {
     for (const rival of this.#rivals.values()) rival.release();
     for (const key of this.#holds.keys()) void this.#memory.forceRelease(key);

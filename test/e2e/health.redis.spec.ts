@@ -103,7 +103,7 @@ describe('LockHealthIndicator', () => {
     const lines = log.filter((line) => line.includes('LockHealthIndicator'));
     expect(lines).toEqual([
       expect.stringMatching(/^The store "jobs" is down: .+/),
-      expect.stringMatching(/^The store "jobs" answers again\./),
+      expect.stringMatching(/^The store "jobs" is up again\./),
     ]);
     expect(lines.join()).not.toContain(PASSWORD);
   });

@@ -208,14 +208,14 @@ describe('openTelemetry()', () => {
     store.acquire = () => Promise.reject(Object.assign(new Error(`no answer for ${KEY}`), { code: 'ECONNREFUSED' }));
     expect((await request(`pay/${SECRET}`)).status).toBe(503);
     expect(sdk.span('lock.wait order:<id>')).toMatchObject({
-      status: { code: SpanStatusCode.ERROR, message: 'the store did not answer (ECONNREFUSED)' },
+      status: { code: SpanStatusCode.ERROR, message: 'the store did not respond (ECONNREFUSED)' },
       attributes: { 'distributed_lock.outcome': 'unavailable', 'error.type': 'LOCK_UNAVAILABLE' },
       events: [
         {
           name: 'exception',
           attributes: {
             'exception.type': 'LockUnavailableError',
-            'exception.message': 'the store did not answer (ECONNREFUSED)',
+            'exception.message': 'the store did not respond (ECONNREFUSED)',
           },
         },
       ],

@@ -4,14 +4,14 @@ import { ownerToken } from '../../core/engine/owner-token.js';
 
 export type { RecordState, RecordStore, RecordWatch } from '../../core/contract/index.js';
 
-/** `IdempotencyStorage` of `@nestjs/idempotency`, as far as it is used. */
+/** The part of `IdempotencyStorage` from `@nestjs/idempotency` that this package uses. */
 export interface RecordSourceRegistry {
   registerSource(source: RecordStore): void;
 }
 
 /**
- * A provider that makes a store of records the one of `@nestjs/idempotency`. It connects when the application starts, and closes the store when it
- * shuts down.
+ * Creates a provider that registers a record store with `@nestjs/idempotency`. It opens the store at start-up and
+ * closes it at shutdown.
  *
  * @param storage the class `IdempotencyStorage` of `@nestjs/idempotency`
  * @example
@@ -37,7 +37,10 @@ export function provideIdempotencyStore(
   };
 }
 
-/** A `RecordStore` grants a lease to its owner again. `@nestjs/idempotency` expects `in-flight` instead. */
+/**
+ * Adapts a repeated `acquire()` by the same owner: a `RecordStore` grants it, but `@nestjs/idempotency` expects
+ * `in-flight`.
+ */
 function nonReentrant(records: RecordStore): RecordStore {
   const requested = new Set<string>();
   const idOf = (key: string, owner: string): string => JSON.stringify([key, owner]);
@@ -48,7 +51,7 @@ function nonReentrant(records: RecordStore): RecordStore {
     async acquire(key, owner, fingerprint, lockTtl) {
       const id = idOf(key, owner);
       if (requested.has(id)) {
-        // Only the store knows whether the lease has expired. Another owner sees its actual state.
+        // Only the store knows whether the lease has expired, and it reveals that only to a different owner.
         const observer = ownerToken();
         const found = await records.acquire(key, observer, fingerprint, lockTtl);
         if (found.state !== 'acquired') return found;

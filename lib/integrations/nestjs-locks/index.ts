@@ -4,17 +4,19 @@ import { NestjsLockStore } from './nestjs-lock.store.js';
 
 export type { NestjsLockResult, NestjsLockStore } from './nestjs-lock.store.js';
 
-/** `LocksStorage` of `@nestjs/locks`, as far as it is used. */
+/** The part of `LocksStorage` from `@nestjs/locks` that this package uses. */
 export interface LockSourceRegistry {
   registerSource(source: NestjsLockStore): void;
 }
 
 /**
- * A provider that makes a store the one of `@nestjs/locks`. It connects when the application starts, and closes the store when it shuts down.
+ * Creates a provider that registers a lock store with `@nestjs/locks`. It opens the store at start-up and closes it at
+ * shutdown.
  *
  * @param storage the class `LocksStorage` of `@nestjs/locks`
- * @param store one that has a ttl for each lock, and fencing tokens: Redis, etcd, SQLite, memory, or Postgres and MySQL in mode `table`
- * @throws LockOptionsError when the store has none
+ * @param store a store with per-lock ttls and fencing tokens: Redis, etcd, SQLite, memory, or Postgres or MySQL in mode
+ * `table`
+ * @throws LockOptionsError when the store lacks either
  * @example
  * ```ts
  * providers: [provideLockStore(LocksStorage, redisStore({ url: 'redis://localhost:6379' }))]
@@ -36,7 +38,7 @@ export function provideLockStore(
   };
 }
 
-/** The same as a plain object, to register it yourself: `storage.registerSource(lockStoreOf(store))`. */
+/** Adapts a store to `@nestjs/locks` for manual registration: `storage.registerSource(lockStoreOf(store))`. */
 export function lockStoreOf(store: LockStore): NestjsLockStore {
   return new NestjsLockStore(store);
 }

@@ -7,26 +7,26 @@ import { checkText } from '../../core/keys/index.js';
 import { optionError, rules } from '../../core/options/index.js';
 import { storeRule } from '../../core/options/store.rule.js';
 
-/** What `acquire()` of a store for `@nestjs/locks` answers. */
+/** The result of {@link NestjsLockStore.acquire}. */
 export type NestjsLockResult = { acquired: true; fencingToken: number } | { acquired: false };
 
 const NAME = 'nestjs-locks';
 const isTtl = rules.count(1, Infinity, ' (ms)');
 
-/** ms that go by between an extension and the look at what it has brought. */
-const ROUNDING = 50;
-/** Of a ttl: a session that was kept alive half a ttl ago still lasts for a whole one. */
-const SPARE = 1.5;
+/** Allows for the time between extending a lock and reading its remaining validity. */
+const EXTEND_TOLERANCE_MS = 50;
+/** With this factor, a session that was last kept alive half a ttl ago still has a full ttl left. */
+const SESSION_TTL_FACTOR = 1.5;
 
 /**
- * etcd for callers who renew each lock by themselves. A lock ends when its ttl is over by the clock of this process; if the process has died, or
- * has lost the connection, with its session, after one to one and a half times the ttl.
+ * Adapts etcd to callers that renew each lock themselves. A lock expires after its ttl on this process's clock. If the
+ * process dies or disconnects, the lock expires with its session, after 1 to 1.5 times the ttl.
  */
 class LongerSessions implements LockStore {
   readonly name: string;
   readonly guarantees: LockStore['guarantees'];
   readonly modes: LockStore['modes'];
-  readonly open: LockStore['open'] = (onTrouble) => this.store.open(onTrouble);
+  readonly open: LockStore['open'] = (onError) => this.store.open(onError);
   readonly abandon: LockStore['abandon'] = (key, owner) => this.store.abandon(key, owner);
   readonly inspect: LockStore['inspect'] = (key) => this.store.inspect(key);
   readonly forceRelease: LockStore['forceRelease'] = (key) => this.store.forceRelease(key);
@@ -37,11 +37,14 @@ class LongerSessions implements LockStore {
   }
 
   acquire(request: AcquireRequest): Promise<AcquireResult> {
-    return this.store.acquire({ ...request, ttl: request.ttl * SPARE });
+    return this.store.acquire({ ...request, ttl: request.ttl * SESSION_TTL_FACTOR });
   }
 }
 
-/** A store of ours in the shape that `@nestjs/locks` asks for. Every method is one try, and rejects when the store did not answer. */
+/**
+ * Adapts a `LockStore` to the store interface of `@nestjs/locks`. Methods make one attempt, and reject if the store
+ * does not respond.
+ */
 export class NestjsLockStore {
   private readonly engine: LockEngine;
   private readonly holds = new Map<string, Hold>();
@@ -64,7 +67,7 @@ export class NestjsLockStore {
     this.engine = new LockEngine({ stores, label, handOff: { max: 0, time: 0 } });
   }
 
-  /** Connects. Without it the first call does. */
+  /** Connects to the store. Optional: otherwise the first call connects. */
   open(): Promise<void> {
     return this.engine.open();
   }
@@ -78,7 +81,7 @@ export class NestjsLockStore {
       });
       const id = idOf(key, owner);
       this.holds.set(id, hold);
-      // Nobody may ever ask for it again.
+      // The caller may never release an expired lock, so remove the entry when it is lost.
       hold.signal.addEventListener('abort', () => this.forget(id, hold), { once: true });
       return { acquired: true, fencingToken: Number(hold.lease.storeHold.fence) };
     } catch (error) {
@@ -92,12 +95,12 @@ export class NestjsLockStore {
     if (!hold?.held) return false;
     const wanted = isTtl(ttl, 'ttl', 'renew()');
     if (!hold.lease.isRenewable) {
-      // The session is kept alive by the store. Where that has failed for a while, it does not last for another ttl.
-      if ((await hold.extend(wanted)) >= wanted - ROUNDING) return true;
-      throw new LockUnavailableError(`no answer to the renewal of "${key}"`);
+      // The store keeps the session alive. If keep-alives have been failing, less than a full ttl remains.
+      if ((await hold.extend(wanted)) >= wanted - EXTEND_TOLERANCE_MS) return true;
+      throw new LockUnavailableError(`the store did not respond to the renewal of "${key}"`);
     }
     const { outcome, cause } = await hold.lease.renew(wanted);
-    if (outcome === 'unknown') throw new LockUnavailableError(`no answer to the renewal of "${key}"`, { key, cause });
+    if (outcome === 'unknown') throw new LockUnavailableError(`the store did not respond to the renewal of "${key}"`, { key, cause });
     return outcome === 'renewed';
   }
 
@@ -125,7 +128,7 @@ export class NestjsLockStore {
   }
 }
 
-/** Two pairs never give one text: the length says where the key ends. */
+/** The length prefix makes the ID unambiguous: ('ab', 'c') and ('a', 'bc') differ. */
 function idOf(key: string, owner: string): string {
   return `${key.length}:${key}${owner}`;
 }

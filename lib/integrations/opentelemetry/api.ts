@@ -1,6 +1,6 @@
 import { loadPackage, optionalPackage, type OptionalPackage } from '../../core/load-package.js';
 
-/** The package `@opentelemetry/api`, which this library neither installs nor imports before it is used. */
+/** The type of `@opentelemetry/api`, an optional peer that is imported on first use. */
 export type OpenTelemetryApi = typeof import('@opentelemetry/api');
 
 const installed = optionalPackage('@opentelemetry/api', 'metrics', async (rethrow) => {
@@ -13,5 +13,5 @@ const installed = optionalPackage('@opentelemetry/api', 'metrics', async (rethro
 
 /** @throws LockOptionsError when it is not installed, or cannot be loaded */
 export function loadApi(library: OptionalPackage = installed): Promise<OpenTelemetryApi> {
-  return loadPackage('openTelemetry()', library, 'install @opentelemetry/api, and an SDK that exports.');
+  return loadPackage('openTelemetry()', library, 'install @opentelemetry/api and an OpenTelemetry SDK with an exporter.');
 }

@@ -1,7 +1,7 @@
 import type { Attributes } from '@opentelemetry/api';
 import type { LockTelemetrySource, TracedLock } from '../../core/engine/lock.telemetry.js';
 
-/** The attributes of metrics and spans. None shows the key: keys are private and too many. */
+/** The attribute names of metrics and spans. Keys are never exported: they may be private and have high cardinality. */
 export const ATTRIBUTE = {
   store: 'distributed_lock.store',
   backend: 'distributed_lock.backend',
@@ -11,7 +11,7 @@ export const ATTRIBUTE = {
   reason: 'distributed_lock.lost.reason',
 } as const;
 
-/** Which of them each lock has. */
+/** Returns the attributes common to all metrics and spans of a lock. */
 export type Describe = (lock: TracedLock) => Attributes;
 
 export function describeLocks({ stores }: Pick<LockTelemetrySource, 'stores'>): Describe {

@@ -16,7 +16,7 @@ const COUNTED = [
   ['releaseFailed', 'distributed_lock.release_failures'],
 ] as const;
 
-/** Counts and measures what the events report. */
+/** Records counters and histograms from lock events. */
 export function meterEvents(source: LockTelemetrySource, meter: Meter, describe: Describe): void {
   const counter = (name: LockMetricName): Counter => meter.createCounter(name, LOCK_METRICS[name]);
   const histogram = (name: LockMetricName): Histogram => {
@@ -47,7 +47,7 @@ export function meterEvents(source: LockTelemetrySource, meter: Meter, describe:
   source.on('lost', (event) => {
     const attributes = describe(event);
     lost.add(1, attributes);
-    // One that the store found lost at its release has been measured as released.
+    // A loss that is detected at release was already recorded by the `released` event.
     if (!event.atRelease) record(holds, event.held, attributes, 'lost');
   });
   const jobCalls = counter('distributed_lock.job.calls');
@@ -59,7 +59,10 @@ export function meterEvents(source: LockTelemetrySource, meter: Meter, describe:
   }
 }
 
-/** Keeps the levels of held locks and waiting calls, and passes all on to `inner`. Unlike events, traces have an end for each beginning. */
+/**
+ * Wraps `inner` to count held locks and waiting calls. It uses traces because, unlike events, every trace that starts
+ * also ends.
+ */
 export function levelTracer(inner: LockTracer | undefined, meter: Meter, describe: Describe): LockTracer {
   const level = (name: LockMetricName): UpDownCounter => meter.createUpDownCounter(name, LOCK_METRICS[name]);
   const held = level('distributed_lock.held');

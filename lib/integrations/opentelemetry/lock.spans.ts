@@ -5,7 +5,7 @@ import { isLockError, LockErrorCode } from '../../core/errors/index.js';
 import type { OpenTelemetryApi } from './api.js';
 import { ATTRIBUTE, type Describe } from './attributes.js';
 
-/** Makes one span of a call's wait and one of its hold, both children of the span that was active when it asked. */
+/** Creates one span for a call's wait and one for its hold. Both are children of the caller's active span. */
 export class LockSpans implements LockTracer {
   constructor(
     private readonly api: OpenTelemetryApi,
@@ -36,7 +36,7 @@ export class LockSpans implements LockTracer {
     const span = this.tracer.startSpan(name, { attributes }, parent);
     let outcome = 'released';
     return {
-      // What the body does shows as a part of its hold.
+      // Spans that the callback creates become children of the hold span.
       run: (body) => context.with(trace.setSpan(context.active(), span), body),
       lost: (reason) => {
         outcome = 'lost';
@@ -63,18 +63,22 @@ export class LockSpans implements LockTracer {
 
 /** How a wait ended, for a span. */
 export interface Failure {
-  /** `refused`: the caller no longer wanted the lock, or the application shuts down. */
+  /** `refused` means that the caller aborted the wait or the application is shutting down. */
   readonly outcome: 'contended' | 'unavailable' | 'refused';
-  /** Absent where nothing went wrong. */
+  /** The error to record on the span, if the outcome counts as one. */
   readonly error?: { readonly name: string; readonly code: string; readonly message: string };
 }
 
-/** What may be exported of the error of a wait: its kind, and the code of its cause. Messages may show the key. */
+/**
+ * Reduces the error of a wait to its type and the code of its cause. The message is dropped because it may contain the
+ * key.
+ */
 export function failureOf(reason: unknown): Failure {
-  // No error by itself: another instance runs the cron job. Where it does fail a call, that call's own span shows it.
+  // Contention is normal, as when another instance runs a cron job. If it fails the call, the caller's span records
+  // that.
   if (isLockError(reason, LockErrorCode.Contended)) return { outcome: 'contended' };
   if (!isLockError(reason, LockErrorCode.Unavailable)) return { outcome: 'refused' };
   const cause = codeOf(reason.cause);
-  const message = `the store did not answer${cause === undefined ? '' : ` (${cause})`}`;
+  const message = `the store did not respond${cause === undefined ? '' : ` (${cause})`}`;
   return { outcome: 'unavailable', error: { name: reason.name, code: reason.code, message } };
 }

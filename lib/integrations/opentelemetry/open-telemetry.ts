@@ -6,15 +6,15 @@ import { describeLocks } from './attributes.js';
 import { levelTracer, meterEvents } from './lock.meter.js';
 import { LockSpans } from './lock.spans.js';
 
-/** Providers are accepted by their shape: these types need no OpenTelemetry package. */
+/** The options of {@link openTelemetry}. Providers are typed structurally, so no OpenTelemetry types are required. */
 export interface OpenTelemetryOptions {
-  /** Whether waits and holds become spans. Default `true`. */
+  /** Whether to create spans for waits and holds. Default `true`. */
   readonly spans?: boolean;
-  /** Whether metrics are made. Default `true`. */
+  /** Whether to record metrics. Default `true`. */
   readonly metrics?: boolean;
-  /** Where spans go. Default: the provider that is registered globally. */
+  /** The tracer provider. Default: the global provider. */
   readonly tracerProvider?: { getTracer(name: string): unknown };
-  /** Where metrics go. Default: the provider that is registered globally when the application starts. */
+  /** The meter provider. Default: the global provider at application start-up. */
   readonly meterProvider?: { getMeter(name: string): unknown };
 }
 
@@ -31,10 +31,11 @@ const RULES = {
 } satisfies RulesFor<OpenTelemetryOptions>;
 
 /**
- * Metrics and spans of all locks, for `LockModule.forRoot({ telemetry: openTelemetry() })`. They show no key, but its template:
- * `order:<orderId>`. Start the SDK before the application: metrics go to the provider that is registered then.
+ * Enables metrics and spans for all locks: `LockModule.forRoot({ telemetry: openTelemetry() })`. They contain the key
+ * template, such as `order:<orderId>`, never the key. Start the SDK before the application, because the meter provider
+ * is resolved at start-up.
  *
- * @throws LockOptionsError for an option that is wrong; at start, when `@opentelemetry/api` is not installed
+ * @throws LockOptionsError when an option is invalid, or at start-up when `@opentelemetry/api` is not installed
  */
 export function openTelemetry(options: OpenTelemetryOptions = {}): LockTelemetry {
   const shape = { place: 'openTelemetry()', example: '{ spans: false }' };

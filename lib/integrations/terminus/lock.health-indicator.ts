@@ -6,27 +6,30 @@ import { LockService } from '../../lock.service.js';
 import { bounded } from '../../stores/shared/bounded.js';
 
 export interface LockHealthOptions {
-  /** The one store to ask, by its name in the module. Default: all of them. */
+  /** The name of the store to check. Default: all stores. */
   readonly store?: string;
-  /** How long each store has to answer. From 1 ms; default 1 s. */
+  /** The time that each store has to respond, at least 1 ms. Default 1 s. */
   readonly timeout?: Duration;
 }
 
 export interface LockStoreHealth {
   readonly status: 'up' | 'down';
-  /** What the store is: `redis`. */
+  /** The type of the store, such as `redis`. */
   readonly backend: string;
-  /** ms. */
+  /** The duration of the check in milliseconds. */
   readonly responseTime: number;
-  /** Why it is down, as a code: `ECONNREFUSED`, `TIMEOUT`, or `UNAVAILABLE` where nothing more is known. The log says more. */
+  /**
+   * The error code if the store is down, such as `ECONNREFUSED` or `TIMEOUT`; `UNAVAILABLE` if there is none. Details
+   * are logged.
+   */
   readonly reason?: string;
 }
 
-/** `up` when every store that was asked has answered. */
+/** The result of a health check. The status is `up` if every checked store responded. */
 export interface LockHealth {
   readonly status: 'up' | 'down';
   readonly stores: Readonly<Record<string, LockStoreHealth>>;
-  /** `false` where locking is switched off, and no store was asked. */
+  /** `false` if locking is disabled, in which case no store was checked. */
   readonly enabled?: false;
 }
 
@@ -35,12 +38,15 @@ const RULES = {
   store: rules.optional(rules.storeName),
   timeout: rules.durationOr('1s', 1),
 } satisfies RulesFor<LockHealthOptions>;
-type Answer = 'answered' | 'late' | { readonly error: unknown };
+type PingResult = 'ok' | 'timeout' | { readonly error: unknown };
 
-/** Read, and never locked. */
+/** The key that the check inspects. It is never locked. */
 const KEY = 'nestjs-distributed-lock:health';
 
-/** For `@nestjs/terminus`: `health.check([() => locks.pingCheck('locks')])` makes a round trip to each store. */
+/**
+ * A health indicator for `@nestjs/terminus`: `health.check([() => locks.pingCheck('locks')])` makes a round trip to
+ * each store.
+ */
 @Injectable()
 export class LockHealthIndicator {
   private readonly down = new Set<string>();
@@ -50,17 +56,18 @@ export class LockHealthIndicator {
   constructor(@Inject(LockService) private readonly locks: LockService) {}
 
   /**
-   * Asks one store, or all of them at the same time. Throws for a store that is down with Terminus 10 only, which needs that.
+   * Checks one store, or all stores concurrently. A store that is down is reported in the result, except with Terminus
+   * 10, which expects a `HealthCheckError` to be thrown.
    *
-   * @param key what the result is called
+   * @param key the name of the result in the health report
    * @throws LockOptionsError for an unknown option or store
    */
   async pingCheck<Key extends string>(key: Key, options: LockHealthOptions = {}): Promise<Record<Key, LockHealth>> {
     const { stores, timeout } = this.resolve(options);
     const result = (health: LockHealth) => ({ [key]: health }) as Record<Key, LockHealth>;
-    // The module then starts without its stores.
+    // With locking disabled, the module does not open its stores.
     if (!this.locks.options().enabled) return result({ status: 'up', stores: {}, enabled: false });
-    const found = await Promise.all(stores.map(async (store) => [store.name, await this.ask(store, timeout)] as const));
+    const found = await Promise.all(stores.map(async (store) => [store.name, await this.check(store, timeout)] as const));
     const status = found.every(([, health]) => health.status === 'up') ? 'up' : 'down';
     const health = result({ status, stores: Object.fromEntries(found) });
     const failure = status === 'down' ? await failureForTerminus10(key, health) : undefined;
@@ -77,43 +84,45 @@ export class LockHealthIndicator {
     throw optionError(SHAPE.place, `there is no store ${show(store)}; the module has ${known}`);
   }
 
-  private async ask({ name, backend }: StoreName, timeout: number): Promise<LockStoreHealth> {
+  private async check({ name, backend }: StoreName, timeout: number): Promise<LockStoreHealth> {
     const since = performance.now();
-    const answer = await answerOf(() => this.locks.inspect(KEY, { store: name }), timeout);
-    this.log(name, answer);
+    const result = await ping(() => this.locks.inspect(KEY, { store: name }), timeout);
+    this.log(name, result);
     const responseTime = Math.round(performance.now() - since);
-    if (answer === 'answered') return { status: 'up', backend, responseTime };
-    const reason = answer === 'late' ? 'TIMEOUT' : (codeOf(answer.error) ?? 'UNAVAILABLE');
+    if (result === 'ok') return { status: 'up', backend, responseTime };
+    const reason = result === 'timeout' ? 'TIMEOUT' : (codeOf(result.error) ?? 'UNAVAILABLE');
     return { status: 'down', backend, responseTime, reason };
   }
 
-  /** Logs what must not be in a public answer, once for every change. */
-  private log(store: string, answer: Answer): void {
-    if (answer === 'answered') {
-      if (this.down.delete(store)) this.logger.log(`The store "${store}" answers again.`);
+  /** Logs each change of status, with the error details that the public health response omits. */
+  private log(store: string, result: PingResult): void {
+    if (result === 'ok') {
+      if (this.down.delete(store)) this.logger.log(`The store "${store}" is up again.`);
     } else if (!this.down.has(store)) {
       this.down.add(store);
-      const reason = answer === 'late' ? 'it gave no answer in time' : reasonOf(answer.error);
+      const reason = result === 'timeout' ? 'the health check timed out' : reasonOf(result.error);
       this.logger.warn(`The store "${store}" is down: ${reason}`);
     }
   }
 }
 
-/** What the store itself reported. */
+/** Returns the message of the underlying client error. */
 function reasonOf(error: unknown): string {
   const { cause = error } = error as { cause?: unknown };
   return cause instanceof Error ? cause.message : String(cause);
 }
 
-/** Whether `ask` succeeds within `timeout` ms. */
-function answerOf(ask: () => Promise<unknown>, timeout: number): Promise<Answer> {
-  return bounded(ask, { timeout, late: () => 'late' }).then(
-    () => 'answered',
-    (error: unknown) => (error === 'late' ? error : { error }),
+function ping(request: () => Promise<unknown>, timeout: number): Promise<PingResult> {
+return bounded(request, { timeout, late: () => 'timeout' }).then(
+() => 'ok',
+(error: unknown) => (error === 'timeout' ? error : { error }),
   );
 }
 
-/** Terminus 10 reads every result as a success; later versions answer 500 to an error. @returns what to throw; nothing for later versions */
+/**
+ * Returns the error to throw for a failed check with Terminus 10, which treats any returned result as healthy. Returns
+ * `undefined` for later versions, which respond to a thrown error with 500.
+ */
 export async function failureForTerminus10(
   key: string,
   result: object,

@@ -2,26 +2,26 @@ import assert from 'node:assert/strict';
 import type { StoreInspection } from '../../core/contract/index.js';
 import { isLockError, type LockErrorCode, type LockErrorsByCode } from '../../core/errors/index.js';
 
-/** A store that cannot tell the owner must tell the label; whatever it tells must be so. */
+/** Asserts that an inspection reports the owner or the label, and that each one reported is correct. */
 export function assertHolder(
   seen: StoreInspection | undefined,
   owner: string,
   label = 'conformance',
 ): asserts seen is StoreInspection {
-  assert.ok(seen, 'somebody should hold the key');
+  assert.ok(seen, 'the key should be held');
   const { owner: seenOwner, label: seenLabel } = seen;
   assert.ok(seenOwner !== undefined || seenLabel !== undefined, 'neither the owner nor a label is shown');
   assert.equal(seenOwner ?? owner, owner);
   assert.equal(seenLabel ?? label, label);
 }
 
-/** The lock error of that code with which the promise must reject. */
+/** Asserts that the promise rejects with a lock error of the given code, and returns the error. */
 export async function rejection<C extends LockErrorCode>(
   promise: Promise<unknown>,
   code: C,
 ): Promise<LockErrorsByCode[C]> {
   const error: unknown = await promise.then(
-    (result) => assert.fail(`should have failed with ${code}, gave ${String(result)}`),
+    (result) => assert.fail(`should have failed with ${code}, but returned ${String(result)}`),
     (reason: unknown) => reason,
   );
   assert.ok(isLockError(error, code), `should be ${code}, is ${String(error)}`);

@@ -5,13 +5,13 @@ import type { ConformanceSuite } from './conformance.suite.js';
 
 const HOLDS = 8;
 
-/** No setting of a client changes what a store says of a lock. */
+/** Tests that client settings, such as type parsers, do not change the results of a store. */
 export function clientSettings(suite: ConformanceSuite): void {
   const settings = suite.options.clientSettings;
   if (!isApplicable(settings)) return;
   suite.stores('settings of the client', ({ test }) => {
     for (const [name, create] of Object.entries(settings)) {
-      test(`${name}: every answer is the same`, async (context, key, plain) => {
+      test(`${name}: results are the same as with the default settings`, async (context, key, plain) => {
         const shaped: LockStore = await create((undo) => context.onEnd(undo));
         context.onEnd(() => shaped.close());
         await shaped.open();
@@ -47,7 +47,7 @@ export function clientSettings(suite: ConformanceSuite): void {
   });
 }
 
-// Times pass between two looks.
+// Durations change between two inspections, so only their types are compared.
 function shown(seen: object | undefined): object {
   const { age, remaining, ...rest } = (seen ?? {}) as Record<string, unknown>;
   return { ...rest, age: typeof age, remaining: typeof remaining };

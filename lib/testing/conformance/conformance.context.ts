@@ -3,13 +3,13 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { EXCLUSIVE, type AcquireRequest, type LockStore, type StoreHold } from '../../core/contract/index.js';
 import { ownerToken } from '../../core/engine/owner-token.js';
 import type { StoreConformance } from './conformance.options.js';
-import { EngineProcess, LONG_TTL, type ProcessOptions } from './engine-process.js';
+import { EngineProcess, LONG_TTL_MS, type ProcessOptions } from './engine-process.js';
 import { Queued } from './queued.js';
 import { waitingStore } from './waiting-store.js';
 
 type RequestOptions = Partial<Omit<AcquireRequest, 'key'>>;
 
-/** A tuple for the small numbers that tests take apart. */
+/** A tuple for small counts, so that tests can destructure it, and an array otherwise. */
 type Several<T, N extends number> = N extends 2 ? [T, T] : N extends 3 ? [T, T, T] : N extends 4 ? [T, T, T, T] : T[];
 
 interface StartOptions extends ProcessOptions {
@@ -17,12 +17,12 @@ interface StartOptions extends ProcessOptions {
   readonly store?: LockStore;
 }
 
-/** How long a test waits for something that must happen, in ms. It detects a hang and says nothing about speed. */
-const TIMEOUT = 20_000;
+/** How long a test waits for an expected event. It detects hangs and is not a performance limit. */
+const TIMEOUT_MS = 20_000;
 
 let keys = 0;
 
-/** The tools of one test. Its times are multiplied by the store's time scale. */
+/** The helpers and resources of one test. Durations are multiplied by the store's time scale. */
 export class ConformanceContext {
   readonly #cleanUps: (() => unknown)[] = [];
   readonly timeScale: number;
@@ -36,9 +36,9 @@ export class ConformanceContext {
     return this.options.sessionTime ?? this.ms(2_500);
   }
 
-  /** The default ttl in ms. It outlasts the test, so that expiry cannot stand in for a release. */
+  /** The default ttl in ms. It outlasts the test, so that expiry cannot hide a missing release. */
   get longTtl(): number {
-    return this.ms(LONG_TTL);
+    return this.ms(LONG_TTL_MS);
   }
 
   ms(duration: number): number {
@@ -49,7 +49,7 @@ export class ConformanceContext {
     return sleep(this.ms(duration));
   }
 
-  /** A key that no other test uses. */
+  /** Returns a key that no other test uses. */
   key(): string {
     return `key:${process.pid}:${Date.now().toString(36)}:${(keys += 1)}`;
   }
@@ -60,7 +60,7 @@ export class ConformanceContext {
     return store;
   }
 
-  /** A process that uses the store directly. */
+  /** Opens a store, which represents one process. */
   async store(): Promise<LockStore> {
     const store = await this.unopened();
     await store.open();
@@ -71,7 +71,7 @@ export class ConformanceContext {
     return (await Promise.all(Array.from({ length: count }, () => this.store()))) as Several<LockStore, N>;
   }
 
-  /** A process that uses the store through the engine. Without `open` it connects at the first use. */
+  /** Starts an engine on its own store. With `open: false` it connects on first use. */
   async process({ open = true, store, ...options }: StartOptions = {}): Promise<EngineProcess> {
     const started = new EngineProcess(store ?? (await this.options.createStore()), this.timeScale, options);
     this.onEnd(() => started.engine.close(0));
@@ -97,13 +97,13 @@ export class ConformanceContext {
     };
   }
 
-  /** One try. */
+  /** Makes one attempt to acquire the key, without waiting. */
   async attempt(store: LockStore, key: string, options?: RequestOptions): Promise<StoreHold | undefined> {
     const result = await store.acquire(this.request(key, options));
     return result.acquired ? result.hold : undefined;
   }
 
-  /** One try that must succeed. */
+  /** Acquires the key, and fails the test if it is held. */
   async take(store: LockStore, key: string, options?: RequestOptions): Promise<StoreHold> {
     const hold = await this.attempt(store, key, options);
     assert.ok(hold, `"${key.slice(0, 100)}" should have been free`);
@@ -117,19 +117,19 @@ export class ConformanceContext {
     return hold;
   }
 
-  /** Whether one try gets the key; `false` also where the store does not answer. */
+  /** Returns whether one attempt acquires the key. A store error counts as `false`. */
   async getsKey(store: LockStore, key: string, options?: RequestOptions): Promise<boolean> {
     return (await this.attempt(store, key, options).catch(() => undefined)) !== undefined;
   }
 
-  /** Whether another owner is refused. */
+  /** Returns whether a new owner is refused the key. */
   async isTaken(store: LockStore, key: string): Promise<boolean> {
     const hold = await this.attempt(store, key);
     await hold?.release();
     return hold === undefined;
   }
 
-  /** Starts to wait, and resolves when the store has said that it queues. */
+  /** Starts a waiting acquisition, and resolves when the store reports that it is queued. */
   async queue(store: LockStore, key: string, options?: RequestOptions): Promise<Queued> {
     let onContended: () => void = () => undefined;
     const contended = new Promise<void>((resolve) => (onContended = resolve));
@@ -138,7 +138,7 @@ export class ConformanceContext {
     };
     const queued = new Queued(store, this.request(key, { ...options, wait: true, onStatus }));
     this.onEnd(() => queued.abort());
-    await this.completes(contended, 'the store to report that it waits');
+    await this.completes(contended, 'the store to report that the request is queued');
     return queued;
   }
 
@@ -148,8 +148,8 @@ export class ConformanceContext {
     return queue;
   }
 
-  /** The promise's value, or a failure that names what was waited for. */
-  async completes<T>(promise: Promise<T>, what: string, duration = TIMEOUT): Promise<T> {
+  /** Awaits the promise, and fails the test with a message that names `what` if it times out. */
+  async completes<T>(promise: Promise<T>, what: string, duration = TIMEOUT_MS): Promise<T> {
     const controller = new AbortController();
     const timeout = sleep(this.ms(duration), undefined, { signal: controller.signal }).then(
       () => assert.fail(`timed out after ${this.ms(duration)} ms waiting for ${what}`),
@@ -163,7 +163,7 @@ export class ConformanceContext {
   }
 
   /** Polls until the condition is true. */
-  async eventually(condition: () => boolean | Promise<boolean>, what: string, duration = TIMEOUT): Promise<void> {
+  async eventually(condition: () => boolean | Promise<boolean>, what: string, duration = TIMEOUT_MS): Promise<void> {
     const deadline = performance.now() + this.ms(duration);
     while (!(await condition())) {
       assert.ok(performance.now() < deadline, `timed out after ${this.ms(duration)} ms waiting for ${what}`);

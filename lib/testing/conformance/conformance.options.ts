@@ -1,25 +1,25 @@
 import type { LockMode, LockStore, StoreGuarantees } from '../../core/contract/index.js';
 
-/** Why a fault cannot be caused: a text, so that none is left out by mistake. */
+/** The reason why a hook does not apply to a store. It is required, so that no hook is omitted by mistake. */
 export type NotApplicable = `not applicable: ${string}`;
 
-/** A fault that the suite can cause, or why it cannot. */
+/** A hook, or the reason why it does not apply. */
 export type Hook<T> = T | NotApplicable;
 
 /** Ends a fault. */
 export type EndFault = () => Promise<void> | void;
 
-/** Faults of the backend. All act on every store that was created, and on those created while they last. */
+/** Hooks that inject faults into the backend. A fault affects every store, including those created while it lasts. */
 export interface ConformanceHooks {
-  /** The server stops answering, as under SIGSTOP; connections stay open. Its clock runs on. */
+  /** Makes the server stop responding, as SIGSTOP does. Connections stay open and its clock keeps running. */
   readonly pauseServer: Hook<() => Promise<EndFault> | EndFault>;
-  /** The server cannot be reached, connections are refused. Its data are still there when the fault ends. */
+  /** Makes the server unreachable: connections are refused. Its data survives the fault. */
   readonly refuseConnections: Hook<() => Promise<EndFault> | EndFault>;
-  /** Every connection is closed once. New ones are accepted. */
+  /** Closes every open connection. New connections are accepted. */
   readonly breakConnections: Hook<() => Promise<void> | void>;
-  /** Requests arrive and are carried out; their answers are not delivered. Its end closes the connections that it hit. */
+  /** Lets the server execute requests, but drops its replies. Ending the fault closes the affected connections. */
   readonly dropReplies: Hook<() => Promise<EndFault> | EndFault>;
-  /** The server restarts without its data. */
+  /** Restarts the server without its data. */
   readonly loseData: Hook<() => Promise<void> | void>;
 }
 
@@ -27,43 +27,51 @@ export function isApplicable<T>(hook: T | NotApplicable): hook is T {
   return typeof hook !== 'string';
 }
 
-/** Creates a store, not opened, whose client is set up in a certain way. `undo` runs when the test has ended. */
+/** Creates an unopened store with non-default client settings. A function passed to `onEnd` runs after the test. */
 export type CreateWithSettings = (onEnd: (undo: () => unknown) => void) => LockStore | Promise<LockStore>;
 
-/** A store, as the suite needs to know it. */
+/** The description of a store for {@link storeConformance}. */
 export interface StoreConformance {
-  /** A new store, not opened, on the same backend each time, one for each process. The suite opens and closes it. */
+  /**
+   * Creates an unopened store, always on the same backend. Each represents one process; the suite opens and closes it.
+   */
   createStore(): LockStore | Promise<LockStore>;
-  /** What the store must promise. The suite checks that it does, and that it keeps it. */
+  /** The expected guarantees. The suite checks that the store both declares and meets them. */
   readonly guarantees: StoreGuarantees;
-  /** The modes that the store must have. Default: `['exclusive']`. */
+  /** The lock modes that the store must support. Default: `['exclusive']`. */
   readonly modes?: readonly LockMode['kind'][];
-  /** The same for an address where connections are refused (ECONNREFUSED), with the store's default times to connect. */
+  /** Creates a store, with default connection timeouts, for an address that refuses connections (ECONNREFUSED). */
   readonly createRefused: Hook<() => LockStore | Promise<LockStore>>;
-  /** The faults that can be caused, each one implemented or not applicable. */
+  /** The fault injection hooks. Each is implemented or marked as not applicable. */
   readonly hooks: ConformanceHooks;
-  /** Stores on the same backend whose clients are configured to return values in other forms: parsers, numbers as text, rows as arrays. */
+  /**
+   * Named factories for stores on the same backend whose clients return values in other forms: custom parsers, numbers
+   * as strings, rows as arrays.
+   */
   readonly clientSettings: Hook<Readonly<Record<string, CreateWithSettings>>>;
   /** `store` omits the tests that run through the engine, which a second client of the same store need not repeat. Default `all`. */
   readonly groups?: 'all' | 'store';
-  /** Factor for every lease, wait and bound: 1 for leases in ms (shortest: 100 ms), 20 for leases in whole seconds, from two. Default 1. */
+  /**
+   * The factor for every lease, wait and timeout: 1 if the backend supports leases of 100 ms, 20 if it needs whole
+   * seconds and at least two. Default 1.
+   */
   readonly timeScale?: number;
   /** The session timeout in ms, for a store whose sessions do not follow the `ttl` of a lock. Default 2500, times `timeScale`. */
   readonly sessionTime?: number;
 }
 
-/** The functions of a test runner that the suite calls. Those of Jest, Vitest and `node:test` fit. */
+/** The test runner functions that the suite calls. Jest, Vitest and `node:test` are compatible. */
 export interface ConformanceRunner {
   describe(name: string, body: () => void): unknown;
   test(name: string, body: () => Promise<void>, timeout: number): unknown;
 }
 
-/** The runner whose functions are global, as Jest's are and Vitest's with `globals: true`. */
+/** Returns the global `describe` and `test`, as defined by Jest, or by Vitest with `globals: true`. */
 export function globalRunner(): ConformanceRunner {
   const { describe, test } = globalThis as Partial<ConformanceRunner>;
   if (describe === undefined || test === undefined) {
     throw new Error(
-      'storeConformance() found no global describe() and test(). Hand them over: storeConformance(name, options, { describe, test }).',
+      'storeConformance() found no global describe() and test(). Pass them explicitly: storeConformance(name, options, { describe, test }).',
     );
   }
   return { describe, test };

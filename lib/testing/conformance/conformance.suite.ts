@@ -4,30 +4,33 @@ import { isApplicable } from './conformance.options.js';
 import type { ConformanceHooks, ConformanceRunner, StoreConformance } from './conformance.options.js';
 import type { EngineProcess } from './engine-process.js';
 
-/** Causes the fault of a test. @returns what ends it */
-type Cause = () => Promise<() => Promise<void>>;
+/** Injects the test's fault, and returns a function that ends it. */
+type InjectFault = () => Promise<() => Promise<void>>;
 
-/** The tests of a group. Each is given a key that no other test uses, and an open store or process for every further parameter of its body. */
+/**
+ * Defines the tests of a group. Each receives a unique key, and an open store or process for every further parameter
+ * that it declares.
+ */
 interface GroupOf<Client> {
   readonly test: (
     name: string,
     body: (context: ConformanceContext, key: string, ...clients: Client[]) => Promise<void>,
   ) => void;
-  /** A test that needs a fault; left out where the store's spec says why there is no such fault. */
+  /** Defines a test that injects a fault. It is omitted if the store's hook is not applicable. */
   readonly faultTest: (
     fault: keyof ConformanceHooks,
     name: string,
-    body: (context: ConformanceContext, cause: Cause, key: string, ...clients: Client[]) => Promise<void>,
+    body: (context: ConformanceContext, cause: InjectFault, key: string, ...clients: Client[]) => Promise<void>,
   ) => void;
 }
 
-const TEST_TIMEOUT = 90_000;
-// Ends a test that hangs before its runner does, so that faults are ended and stores closed.
-const BODY_TIMEOUT = 60_000;
+const TEST_TIMEOUT_MS = 90_000;
+// Shorter than the runner's timeout, so that a test that hangs still ends its faults and closes its stores.
+const BODY_TIMEOUT_MS = 60_000;
 
-/** Where the parts of the suite put their tests. */
+/** Collects the conformance tests and registers them with the test runner. */
 export class ConformanceSuite {
-  /** Those of the group that is being put together. */
+  /** The tests of the group that is being defined. */
   #tests: (() => void)[] | undefined;
 
   constructor(
@@ -45,16 +48,16 @@ export class ConformanceSuite {
     this.#tests = tests;
     body();
     this.#tests = outer;
-    // Some runners take a group without tests for a mistake.
+    // Some runners treat an empty group as an error.
     if (tests.length > 0) this.#define(() => this.runner.describe(name, () => tests.forEach((test) => test())));
   }
 
-  /** A group whose tests use stores by themselves. */
+  /** Defines a group whose tests call stores directly. */
   stores(name: string, body: (group: GroupOf<LockStore>) => void): void {
     this.#groupOf(name, (context, count) => context.stores(count), body);
   }
 
-  /** A group whose tests use stores through the engine. */
+  /** Defines a group whose tests use stores through the engine. */
   processes(name: string, body: (group: GroupOf<EngineProcess>) => void): void {
     this.#groupOf(name, (context, count) => context.processes(count), body);
   }
@@ -63,12 +66,12 @@ export class ConformanceSuite {
     const run = async (): Promise<void> => {
       const context = new ConformanceContext(this.options);
       try {
-        await context.completes(body(context), 'the test to end', BODY_TIMEOUT);
+        await context.completes(body(context), 'the test to end', BODY_TIMEOUT_MS);
       } finally {
         await context.end();
       }
     };
-    const timeout = TEST_TIMEOUT * Math.max(1, this.options.timeScale ?? 1);
+    const timeout = TEST_TIMEOUT_MS * Math.max(1, this.options.timeScale ?? 1);
     this.#define(() => this.runner.test(name, run, timeout));
   }
 
@@ -83,14 +86,14 @@ export class ConformanceSuite {
       const hook = this.options.hooks[fault];
       if (!isApplicable(hook)) return;
       this.test(name, async (context) => {
-        const cause: Cause = async () => {
+        const cause: InjectFault = async () => {
           const end = await hook();
           let ended = false;
           const endOnce = async (): Promise<void> => {
             if (!ended) await end?.();
             ended = true;
           };
-          // Before the stores are closed, whatever becomes of the test.
+          // Clean-ups run in reverse order, so the fault ends before the stores are closed, even if the test fails.
           context.onEnd(endOnce);
           return endOnce;
         };

@@ -29,10 +29,10 @@ export function engineOutages(suite: ConformanceSuite): void {
             isUnavailable(starting, context.key(), context.ms(500)),
           ]);
           assert.equal(confirmed, false);
-          assert.deepEqual(releaser.lost, [], 'a release without an answer is not a loss');
+          assert.deepEqual(releaser.lost, [], 'a release without a reply must not be reported as a lost lock');
           return end;
         };
-        // The wait outlasts the timeout of a request that was partly answered before the outage began.
+        // The wait outlasts the timeout of a request whose reply was cut off by the outage.
         const calls = Promise.all([duringOutage(), isUnavailable(waiter, key, context.ms(5_000))]);
         const [end] = await context.completes(calls, 'all calls to fail');
         if (suite.guarantees.expiry !== 'connection') {
@@ -52,10 +52,10 @@ export function engineOutages(suite: ConformanceSuite): void {
     }
 
     for (const fault of ['pauseServer', 'dropReplies'] as const) {
-      const answer = fault === 'pauseServer' ? 'late' : 'lost';
+      const reply = fault === 'pauseServer' ? 'late' : 'lost';
       faultTest(
         fault,
-        `a grant whose answer is ${answer} is found by its caller, or released`,
+        `an acquisition whose reply is ${reply} is recovered by its caller or released`,
         async (context, cause, key, a, b) => {
           const end = await cause();
           const waiting = a.acquire(context.key(), { wait: Infinity });
@@ -69,7 +69,7 @@ export function engineOutages(suite: ConformanceSuite): void {
     }
 
     if (suite.guarantees.expiry === 'connection') {
-      faultTest('breakConnections', 'the end of a session ends its hold alone', async (context, cause, key) => {
+      faultTest('breakConnections', 'a broken session loses its lock, and waiters recover', async (context, cause, key) => {
         const [a, b, c] = await context.processes(3);
         const hold = await a.acquire(key);
         const { signal } = hold;

@@ -7,9 +7,9 @@ import type { LockEvents } from '../../core/engine/lock.events.js';
 import type { BodyCall, LockRequest } from '../../core/engine/lock.request.js';
 import type { Lock } from '../../core/engine/lock.js';
 
-/** In ms: longer than any test. */
-export const LONG_TTL = 120_000;
-const WAIT = 30_000;
+/** Longer than any test. */
+export const LONG_TTL_MS = 120_000;
+const WAIT_MS = 30_000;
 
 export interface ProcessOptions {
   readonly label?: string;
@@ -18,7 +18,7 @@ export interface ProcessOptions {
 export type RequestOptions = Partial<Omit<LockRequest, 'key'>>;
 type CallOptions<T> = RequestOptions & Partial<BodyCall<T>['options']> & Pick<BodyCall<T>, 'onContended'>;
 
-/** An engine over a store of its own: what a process of an application is. */
+/** An engine with its own store, which represents one application process. */
 export class EngineProcess {
   readonly store: LockStore;
   readonly engine: LockEngine;
@@ -32,8 +32,8 @@ export class EngineProcess {
     this.engine.events.on('lost', (event) => void this.lost.push(event));
     this.#backend = this.engine.backend('default', 'conformance');
     this.#defaults = {
-      ttl: LONG_TTL * timeScale,
-      wait: WAIT * timeScale,
+      ttl: LONG_TTL_MS * timeScale,
+      wait: WAIT_MS * timeScale,
       renew: true,
       maxHold: Infinity,
       minHold: 0,

@@ -93,9 +93,9 @@ export function engine(suite: ConformanceSuite): void {
   });
 
   suite.processes('several keys through the engine', ({ test }) => {
-    test('calls that together want more connections than there are all get on', async (context, key, process) => {
+    test('calls that together need more connections than the pool has all complete', async (context, key, process) => {
       const { capacity } = process.store;
-      // Where keys need no connection of their own there is room for all.
+      // A store without a capacity does not use a connection per key, so any number of calls will do.
       const calls = capacity ?? 20;
       let ran = 0;
       const body = async (): Promise<void> => {
@@ -109,18 +109,18 @@ export function engine(suite: ConformanceSuite): void {
       assert.equal(ran, calls);
     });
 
-    test('are refused at once when they are more than the store can ever hold', async (context, key, process) => {
+    test("a call with more keys than the store's capacity fails at once", async (context, key, process) => {
       const { capacity } = process.store;
       if (capacity === undefined) return;
       const keys = Array.from({ length: capacity + 1 }, (_, index) => `${key}:${index}`);
       const refused = assert.rejects(
-        process.run(keys, () => assert.fail('the body ran')),
+        process.run(keys, () => assert.fail('the callback ran')),
         { code: LockErrorCode.Unavailable, retryable: false, message: new RegExp(`${capacity} keys at once`) },
       );
       await context.completes(refused, 'the refusal');
     });
 
-    test('that are asked for in opposite orders never block one another', async (context) => {
+    test('calls that request keys in opposite orders do not deadlock', async (context) => {
       const processes = await context.processes(2);
       const base = context.key();
       const [a, b, c] = [`${base}:a`, `${base}:b`, `${base}:c`];
@@ -152,11 +152,11 @@ export function engine(suite: ConformanceSuite): void {
   });
 
   suite.processes('closing through the engine', ({ test }) => {
-    test('an acquisition that is under way leaves nothing held', async (context, _key, other) => {
+    test('an acquisition in flight leaves nothing held', async (context, _key, other) => {
       for (let round = 0; round < 4; round += 1) {
         const process = await context.process();
         const key = context.key();
-        // Too early for a lock at first, then just in time for one that is cut short.
+        // Alternate between closing immediately and closing when the lock may just have been granted.
         const acquiring = process.acquire(key).catch((error: unknown) => {
           assert.ok(isLockError(error, LockErrorCode.Shutdown));
         });
@@ -167,7 +167,7 @@ export function engine(suite: ConformanceSuite): void {
       }
     });
 
-    test('a hand-over to a process that is closing leaves nothing held', async (context, _key, other) => {
+    test('a hand-off to a process that is closing leaves nothing held', async (context, _key, other) => {
       for (let round = 0; round < 4; round += 1) {
         const process = await context.process();
         const key = context.key();
@@ -182,7 +182,7 @@ export function engine(suite: ConformanceSuite): void {
       }
     });
 
-    test('a body that outlasts the shutdown timeout loses its lock; the key is free', async (context, key, a, b) => {
+    test('a holder that outlasts the shutdown timeout loses its lock, and the key is freed', async (context, key, a, b) => {
       const hold = await a.acquire(key);
       const { signal } = hold;
       await context.completes(a.engine.close(context.ms(100)), 'close()');

@@ -6,13 +6,13 @@ import type { ConformanceSuite } from './conformance.suite.js';
 export function fencing(suite: ConformanceSuite): void {
   const { fencing: reach, expiry } = suite.guarantees;
   if (reach === 'none') {
-    suite.test('a store without fencing gives no token', async (context) => {
+    suite.test('a store without fencing returns no token', async (context) => {
       assert.equal((await context.take(await context.store(), context.key())).fence, undefined);
     });
     return;
   }
   suite.stores('fencing', ({ test, faultTest }) => {
-    test('each hold of a key has a larger token, however the one before it ended', async (context, key, a, b) => {
+    test('each hold of a key has a larger token, regardless of how the previous one ended', async (context, key, a, b) => {
       const holds: StoreHold[] = [];
       const take = async (store = a): Promise<StoreHold> => {
         const hold = await context.take(store, key, { wait: true });
@@ -65,7 +65,7 @@ export function fencing(suite: ConformanceSuite): void {
     });
 
     if (reach === 'global') {
-      test('tokens increase over all keys, and no two are equal', async (context, _key, a, b) => {
+      test('tokens are unique and increase across all keys', async (context, _key, a, b) => {
         const inTurn: StoreHold[] = [];
         for (let round = 0; round < 10; round += 1)
           inTurn.push(await context.take(round % 2 === 0 ? a : b, context.key()));

@@ -1,39 +1,51 @@
 /** An event of a lock, as recorded by its holder. */
 export interface HistoryEvent {
-  /** The holder, different for each that may run at the same time: `pid:worker`. */
+  /** The holder's identifier, such as `pid:worker`. Holders that can run concurrently need different ones. */
   readonly process: string;
   readonly key: string;
   /** The fencing token of the hold. */
   readonly token: bigint;
-  /** `acquired`: recorded after the grant. `released`: recorded before the release. `lost`: the holder noticed the loss, and stopped. */
+  /**
+   * Record `acquired` after the acquisition, `released` before the release, and `lost` when the holder has noticed the
+   * loss and stopped.
+   */
   readonly type: 'acquired' | 'released' | 'lost';
-  /** In ns, on a clock that all processes share: `process.hrtime.bigint()` on one host. */
+  /** The time in nanoseconds, on a clock that all processes share, such as `process.hrtime.bigint()` on one host. */
   readonly at: bigint;
-  /** With `acquired`: how many may hold the key while this holder is one of them. Default 1; `Infinity` for `mode: 'shared'`. */
+  /**
+   * For `acquired`: the maximum number of concurrent holders, including this one. Default 1; `Infinity` for `mode:
+   * 'shared'`.
+   */
   readonly limit?: number | undefined;
-  /** Until when the lock was certain, on the same clock. The hold has ended then, also where its end was recorded later. */
+  /**
+   * The end of the lock's validity, on the same clock as `at`. The hold counts as ended then, even if its end was
+   * recorded later.
+   */
   readonly validUntil?: bigint | undefined;
 }
 
-/** One hold, put together from its events. */
+/** One hold, reconstructed from its events. */
 export interface RecordedHold {
   readonly process: string;
   readonly key: string;
   readonly token: bigint;
-  /** ns */
+  /** The start time in nanoseconds. */
   readonly from: bigint;
-  /** ns; `undefined` when no end is known. */
+  /** The end time in nanoseconds, or `undefined` if it is unknown. */
   readonly to: bigint | undefined;
-  /** How many holders it allows, itself included. */
+  /** The maximum number of concurrent holders, including this one. */
   readonly limit: number;
 }
 
-/** A holder of a key that it should not have had yet: with the one of those before it that held it for the longest time. */
+/**
+ * A violation of mutual exclusion: `second` began while the key was at its limit. `first` is the active hold that ended
+ * last.
+ */
 export interface Overlap {
   readonly key: string;
   readonly first: RecordedHold;
   readonly second: RecordedHold;
-  /** For how long, in ns, or `undefined` when neither end is known. */
+  /** The length of the overlap in nanoseconds, or `undefined` if neither hold has a known end. */
   readonly duration: bigint | undefined;
 }
 
@@ -44,11 +56,11 @@ export interface FenceViolation {
   readonly later: RecordedHold;
 }
 
-/** What {@link checkHistory} found. */
+/** The result of {@link checkHistory}. */
 export interface HistoryReport {
-  /** Whether nothing is wrong. */
+  /** Whether there are no overlaps and no fence violations. */
   readonly ok: boolean;
-  /** All holds, ordered by when they began. */
+  /** All holds, ordered by start time. */
   readonly holds: readonly RecordedHold[];
   readonly overlaps: readonly Overlap[];
   readonly fenceViolations: readonly FenceViolation[];
@@ -61,18 +73,22 @@ export interface HistoryChecker {
   check(): HistoryReport;
 }
 
-/** For holds of one process. Of several, let each write its events to a file and give them all to {@link checkHistory}. */
+/**
+ * Creates a checker for the holds of one process. With several processes, write the events of each to a file and pass
+ * them all to {@link checkHistory}.
+ */
 export function createHistoryChecker(): HistoryChecker {
   const events: HistoryEvent[] = [];
   return { record: (event) => void events.push(event), check: () => checkHistory(events) };
 }
 
 /**
- * Looks for more holders of one key at the same time than each of them allows, which is one unless its `limit` says otherwise, and for a fencing
- * token that is not larger than that of every earlier hold that excludes it.
+ * Checks a history for overlaps (more concurrent holders of a key than their `limit` allows) and fence violations (a
+ * token that is not larger than that of an earlier, conflicting hold).
  *
- * A hold lasts from `acquired` to its `released` or `lost`, or to the `validUntil` of that event if it is earlier. Without an end, the
- * `validUntil` of `acquired` counts, and without that the hold lasts for ever: record a `lost` event for each hold of a process that you end.
+ * A hold lasts from `acquired` to `released` or `lost`, or to that event's `validUntil` if it is earlier. Without an
+ * end event it lasts until the `validUntil` of `acquired`, or else forever, so record `lost` for each hold of a process
+ * that you kill.
  *
  * @param events in any order
  */
@@ -89,7 +105,7 @@ export function checkHistory(events: Iterable<HistoryEvent>): HistoryReport {
     if (first && active.length >= Math.min(hold.limit, ...active.map(({ limit }) => limit))) {
       overlaps.push(overlapOf(first, hold));
     }
-    // Of two that may hold the key together nobody knows which was granted first.
+    // The grant order of holders that can share the key is unknown, so they are compared only with exclusive holds.
     const highest = hold.limit === 1 ? history.highest : history.highestExclusive;
     if (highest && highest.token >= hold.token) fenceViolations.push({ key: hold.key, earlier: highest, later: hold });
     if (!history.highest || hold.token > history.highest.token) history.highest = hold;
@@ -99,11 +115,11 @@ export function checkHistory(events: Iterable<HistoryEvent>): HistoryReport {
   return { ok: overlaps.length === 0 && fenceViolations.length === 0, holds, overlaps, fenceViolations };
 }
 
-/** What is remembered of the holds of a key. */
+/** The state of one key while the history is scanned. */
 interface KeyHistory {
-  /** Those that had not ended yet. */
+  /** The holds that have not ended at this point of the scan. */
   active: RecordedHold[];
-  /** By its token. */
+  /** The hold with the largest token so far. */
   highest: RecordedHold | undefined;
   highestExclusive: RecordedHold | undefined;
 }
@@ -117,7 +133,7 @@ function* holdsOf(events: Iterable<HistoryEvent>): Generator<RecordedHold> {
   for (const group of byHold.values()) yield* pair(group.sort(inOrder));
 }
 
-/** The holds of one process, key and token: more than one only when a token was used twice. */
+/** Pairs the events of one process, key and token into holds. There are several only if a token was reused. */
 function* pair(events: readonly HistoryEvent[]): Generator<RecordedHold> {
   for (const [index, event] of events.entries()) {
     if (event.type !== 'acquired') continue;
@@ -130,7 +146,7 @@ function* pair(events: readonly HistoryEvent[]): Generator<RecordedHold> {
   }
 }
 
-// An end may carry the same time as its beginning.
+// A hold may start and end at the same timestamp; `acquired` then sorts first.
 function inOrder(a: HistoryEvent, b: HistoryEvent): number {
   return compare(a.at, b.at) || Number(b.type === 'acquired') - Number(a.type === 'acquired');
 }

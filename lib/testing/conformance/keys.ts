@@ -5,7 +5,7 @@ import type { ConformanceSuite } from './conformance.suite.js';
 
 const LONG = 'long/'.repeat(2_048);
 
-/** Keys that some backend or other would take for one another, for something of its own, or for syntax. */
+/** Keys that a backend might confuse with each other, with its internal names, or with syntax. */
 const DISTINCT: readonly (readonly [kind: string, keys: readonly string[]])[] = [
   ['of 10 kB that differ in their last character', [LONG, `${LONG}a`, `${LONG}b`, LONG.slice(1)]],
   ['that differ in case', ['order', 'Order', 'ORDER', 'ß', 'ss', 'SS', 'i', 'I', 'ı', 'İ']],
@@ -35,11 +35,11 @@ const DISTINCT: readonly (readonly [kind: string, keys: readonly string[]])[] = 
 
 export function keys(suite: ConformanceSuite): void {
   suite.stores('keys', ({ test }) => {
-    for (const [kind, texts] of DISTINCT) {
+    for (const [kind, variants] of DISTINCT) {
       test(`${kind} are different keys`, async (context, _key, a, b) => {
-        context.onEnd(() => Promise.all(texts.map((key) => a.forceRelease(key).catch(() => undefined))));
+        context.onEnd(() => Promise.all(variants.map((key) => a.forceRelease(key).catch(() => undefined))));
         const holds: StoreHold[] = [];
-        for (const key of texts) holds.push(await context.take(a, key));
+        for (const key of variants) holds.push(await context.take(a, key));
         for (const { key, owner } of holds) {
           assertHolder(await b.inspect(key), owner);
           assert.equal(await context.attempt(b, key), undefined);

@@ -5,41 +5,41 @@ import type { ConformanceSuite } from './conformance.suite.js';
 export function leases(suite: ConformanceSuite): void {
   if (suite.guarantees.expiry !== 'lease') return;
   suite.stores('expiry', ({ test }) => {
-    test('a hold is never certain for longer than its lease, from when it was requested', async (context) => {
+    test('validUntil is at most the ttl from the start of the request', async (context) => {
       const store = await context.store();
       for (const ttl of [context.shortTtl, context.longTtl]) {
         const start = performance.now();
         const { validUntil } = await context.take(store, context.key(), { ttl });
         assert.ok(validUntil < performance.now() + ttl);
-        assert.ok(validUntil > start + ttl / 2, 'a lease should be certain for most of its time');
+        assert.ok(validUntil > start + ttl / 2, 'a lease should be valid for most of its ttl');
         // The request may have been sent a moment after the clock was read here.
         assert.ok(validUntil <= start + ttl || performance.now() - start > ttl * 0.01);
       }
     });
 
-    test('a waiter takes an expired key, not before its holder knows that it expired', async (context, key, a, b) => {
+    test("a waiter acquires an expired key, but not before the holder's validUntil", async (context, key, a, b) => {
       const { validUntil } = await context.take(a, key, { ttl: context.ms(1_500) });
-      const hold = await context.completes(context.take(b, key, { wait: true }), 'the lease to run out');
-      assert.ok(performance.now() >= validUntil, 'granted while the first hold was still certain');
+      const hold = await context.completes(context.take(b, key, { wait: true }), 'the lease to expire');
+      assert.ok(performance.now() >= validUntil, 'granted while the first hold was still valid');
       assert.equal(await hold.release(), true);
     });
 
     test("a late release leaves the successor's lock alone", async (context, key, a, b, c) => {
       const late = await context.expire(a, await context.take(a, key));
-      const successor = await context.completes(context.take(b, key, { wait: true }), 'the lease to run out');
+      const successor = await context.completes(context.take(b, key, { wait: true }), 'the lease to expire');
       assert.equal(await late.release(), false);
       assert.equal(await context.isTaken(c, key), true);
       assert.equal((await b.inspect(key))?.owner, successor.owner);
       assert.equal(await successor.release(), true);
     });
 
-    test('a release after the lease has run out says that the key was not ours any more', async (context, key) => {
+    test('a release after expiry returns false', async (context, key) => {
       const store = await context.store();
       const hold = await context.expire(store, await context.take(store, key));
       assert.equal(await hold.release(), false);
     });
 
-    test('each owner gets its own lease time, also one that was granted after a wait', async (context, key, a, b) => {
+    test('a waiter that is granted the key gets its own ttl', async (context, key, a, b) => {
       const first = await context.take(a, key);
       const waiter = await context.queue(b, key, { ttl: context.ms(1_500) });
       await first.release();
@@ -51,7 +51,7 @@ export function leases(suite: ConformanceSuite): void {
   });
 
   suite.stores('renewal', ({ test }) => {
-    test('extends the lease, and says for how long', async (context, key, a, b) => {
+    test('extends the lease and updates validUntil', async (context, key, a, b) => {
       const hold = await context.take(a, key, { ttl: context.ms(1_500) });
       const before = hold.validUntil;
       assert.equal(await renew(a, hold, context.longTtl), 'renewed');
@@ -62,14 +62,14 @@ export function leases(suite: ConformanceSuite): void {
       assert.equal(await hold.release(), true);
     });
 
-    test('counts from now: it may shorten a lease as well', async (context, key, a, b) => {
+    test('counts the ttl from now, so it can shorten a lease', async (context, key, a, b) => {
       const hold = await context.take(a, key);
       assert.equal(await renew(a, hold, context.ms(1_500)), 'renewed');
       assert.ok(hold.validUntil <= performance.now() + context.ms(1_500));
-      await context.completes(context.take(b, key, { wait: true }), 'the shortened lease to run out');
+      await context.completes(context.take(b, key, { wait: true }), 'the shortened lease to expire');
     });
 
-    test('never brings an expired lease back', async (context, key, a, b) => {
+    test('never revives an expired lease', async (context, key, a, b) => {
       const hold = await context.expire(a, await context.take(a, key));
       const before = hold.validUntil;
       assert.equal(await renew(a, hold, context.longTtl), 'lost');
@@ -78,7 +78,7 @@ export function leases(suite: ConformanceSuite): void {
       await context.take(b, key);
     });
 
-    test('leaves a successor its key and its own lease', async (context, key, a, b) => {
+    test("does not change a successor's lock or lease", async (context, key, a, b) => {
       const late = await context.expire(a, await context.take(a, key));
       const next = await context.take(b, key, { wait: true });
       assert.equal(await renew(a, late, context.ms(100)), 'lost');
@@ -86,7 +86,7 @@ export function leases(suite: ConformanceSuite): void {
       assert.equal(await next.release(), true);
     });
 
-    test('finds a key lost that another took and released meanwhile', async (context, key, a, b) => {
+    test('reports a loss when another owner has acquired and released the key', async (context, key, a, b) => {
       const slow = await context.expire(a, await context.take(a, key));
       const next = await context.completes(context.take(b, key, { wait: true }), 'the takeover');
       assert.equal(await next.release(), true);
@@ -94,7 +94,7 @@ export function leases(suite: ConformanceSuite): void {
       assert.equal(await a.inspect(key), undefined);
     });
 
-    test('finds a key lost that was released, abandoned or released by force', async (context, _key, store) => {
+    test('reports a loss when the key was released, abandoned or force-released', async (context, _key, store) => {
       const ends: ((hold: StoreHold) => Promise<unknown>)[] = [
         (hold) => hold.release(),
         (hold) => store.abandon(hold.key, hold.owner),
@@ -108,7 +108,7 @@ export function leases(suite: ConformanceSuite): void {
       }
     });
 
-    test('never keeps a key whose release it races with', async (context, key, store) => {
+    test('does not keep a key that is released concurrently', async (context, key, store) => {
       for (let round = 0; round < 50; round += 1) {
         const hold = await context.take(store, key);
         const renewedFirst = round % 2 === 0 ? renew(store, hold, context.longTtl) : undefined;
@@ -118,7 +118,7 @@ export function leases(suite: ConformanceSuite): void {
       }
     });
 
-    test('answers a large batch in its order', async (context, _key, store) => {
+    test('returns the outcomes of a large batch in request order', async (context, _key, store) => {
       const holds: StoreHold[] = [];
       const take = () => context.take(store, context.key());
       for (let round = 0; round < 25; round += 1) holds.push(...(await Promise.all(Array.from({ length: 10 }, take))));

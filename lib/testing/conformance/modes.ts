@@ -4,7 +4,9 @@ import { ownerToken } from '../../core/engine/owner-token.js';
 import type { ConformanceContext } from './conformance.context.js';
 import type { ConformanceSuite } from './conformance.suite.js';
 
-/** What a store must do that has more than the exclusive mode: see {@link LockMode} for the rule. */
+/**
+ * Tests the shared and permit modes, if the store supports them. {@link LockMode} defines which modes are compatible.
+ */
 export function modes(suite: ConformanceSuite): void {
   const { modes: known = ['exclusive'], guarantees } = suite.options;
   if (known.includes('shared')) shared(suite);
@@ -14,7 +16,7 @@ export function modes(suite: ConformanceSuite): void {
 
 function shared(suite: ConformanceSuite): void {
   suite.stores('shared mode', ({ test }) => {
-    test('shared holders have the key together, and no exclusive one beside them', async (context, key, a, b, c) => {
+    test('shared holders hold the key together and exclude an exclusive holder', async (context, key, a, b, c) => {
       const readers = [await context.take(a, key, { mode: SHARED }), await context.take(b, key, { mode: SHARED })];
       assert.equal(await context.isTaken(c, key), true);
       assert.equal(await readers[0]?.release(), true);
@@ -27,7 +29,7 @@ function shared(suite: ConformanceSuite): void {
       assert.equal(await a.inspect(key), undefined);
     });
 
-    test('an exclusive waiter gets its turn before those who came later', async (context, key, a, b, c) => {
+    test('an exclusive waiter is served before later shared requests', async (context, key, a, b, c) => {
       const reader = await context.take(a, key, { mode: SHARED });
       const writer = await context.queue(b, key);
       assert.equal(await context.attempt(c, key, { mode: SHARED }), undefined, 'a reader has overtaken the writer');
@@ -42,7 +44,7 @@ function shared(suite: ConformanceSuite): void {
       for (const each of together) assert.equal(await each.release(), true);
     });
 
-    test('a waiter that gives up lets those behind it pass', async (context, key, a, b, c) => {
+    test('a waiter that gives up unblocks the waiters behind it', async (context, key, a, b, c) => {
       await context.take(a, key, { mode: SHARED });
       const writer = await context.queue(b, key);
       const reader = await context.queue(c, key, { mode: SHARED });
@@ -50,7 +52,7 @@ function shared(suite: ConformanceSuite): void {
       await context.completes(reader.hold(), 'the reader behind the writer');
     });
 
-    test('an owner that asks again finds its hold; abandoning ends no other', async (context, key, a, b) => {
+    test('a retry by the same owner returns its hold, and abandon() ends only that hold', async (context, key, a, b) => {
       const owner = ownerToken();
       const first = await context.take(a, key, { mode: SHARED, owner });
       const again = await context.take(a, key, { mode: SHARED, owner });
@@ -74,7 +76,7 @@ function shared(suite: ConformanceSuite): void {
       await context.take(c, key);
     });
 
-    test('every grant has a larger fencing token than all before', async (context, key, a, b) => {
+    test('every grant has a larger fencing token than all earlier ones', async (context, key, a, b) => {
       if (suite.guarantees.fencing === 'none') return;
       let last = 0n;
       for (const mode of [SHARED, SHARED, EXCLUSIVE, SHARED, EXCLUSIVE]) {
@@ -93,10 +95,10 @@ function shared(suite: ConformanceSuite): void {
 
 function sharedLeases(suite: ConformanceSuite): void {
   suite.stores('shared leases', ({ test }) => {
-    test('many who ask at once share the key, and all keep it', async (context, key, a, b) => {
+    test('many concurrent shared requests all acquire, renew and release the key', async (context, key, a, b) => {
       const ttl = context.longTtl;
-      const askers = Array.from({ length: 40 }, (_, index) => (index % 2 === 0 ? a : b));
-      const holds = await Promise.all(askers.map((store) => context.take(store, key, { mode: SHARED, ttl })));
+      const callers = Array.from({ length: 40 }, (_, index) => (index % 2 === 0 ? a : b));
+      const holds = await Promise.all(callers.map((store) => context.take(store, key, { mode: SHARED, ttl })));
       for (const [index, store] of [a, b].entries()) {
         const own = holds.filter((_, each) => each % 2 === index).map((hold) => ({ hold, ttl }));
         const outcomes = await store.renew?.(own);
@@ -107,7 +109,7 @@ function sharedLeases(suite: ConformanceSuite): void {
       assert.equal(await a.inspect(key), undefined);
     });
 
-    test('each shared holder has its own lease, which is renewed by itself', async (context, key, a, b) => {
+    test('each shared holder has its own lease, renewed independently', async (context, key, a, b) => {
       const ttl = context.ms(1_500);
       const kept = await context.take(a, key, { mode: SHARED });
       const dropped = await context.take(b, key, { mode: SHARED });
@@ -116,8 +118,8 @@ function sharedLeases(suite: ConformanceSuite): void {
       assert.equal(writer.outcome, 'waiting');
       assert.deepEqual(await a.renew?.([{ hold: kept, ttl }]), ['renewed']);
       assert.deepEqual(await b.renew?.([{ hold: dropped, ttl }]), ['lost']);
-      const hold = await context.completes(writer.hold(), 'the last lease to run out');
-      assert.ok(performance.now() >= kept.validUntil, 'granted while a shared hold was still certain');
+      const hold = await context.completes(writer.hold(), 'the last lease to expire');
+      assert.ok(performance.now() >= kept.validUntil, 'granted while a shared hold was still valid');
       assert.equal(await kept.release(), false);
       assert.equal(await hold.release(), true);
     });
@@ -126,7 +128,7 @@ function sharedLeases(suite: ConformanceSuite): void {
 
 function permits(suite: ConformanceSuite): void {
   suite.stores('permits', ({ test }) => {
-    test('of many who ask at once as many get the key as there are permits', async (context) => {
+    test('concurrent requests acquire exactly as many permits as there are', async (context) => {
       const stores = await context.stores(4);
       const mode = modeOf(3);
       for (let round = 0; round < 4; round += 1) {
@@ -138,7 +140,7 @@ function permits(suite: ConformanceSuite): void {
       }
     });
 
-    test('a permit that is released goes to the next in the queue', async (context, key, a, b, c) => {
+    test('a released permit goes to the next waiter', async (context, key, a, b, c) => {
       const mode = modeOf(2);
       const holds = [await context.take(a, key, { mode }), await context.take(a, key, { mode })];
       const first = await context.queue(b, key, { mode });
@@ -150,7 +152,7 @@ function permits(suite: ConformanceSuite): void {
       await context.completes(second.hold(), 'the second waiter');
     });
 
-    test('where numbers differ, the smallest counts', async (context, key, a, b) => {
+    test('the smallest limit applies when holders specify different limits', async (context, key, a, b) => {
       const five = [1, 2, 3].map(() => context.take(a, key, { mode: modeOf(5) }));
       const holds = await Promise.all(five);
       const two = await context.queue(b, key, { mode: modeOf(2) });
@@ -173,12 +175,12 @@ function permits(suite: ConformanceSuite): void {
       assert.equal(await context.attempt(a, key, { mode: SHARED }), undefined);
     });
 
-    test('no mixture of modes ever breaks the rule', async (context, key) => {
+    test('no mix of modes exceeds the limit of any holder', async (context, key) => {
       const stores = await context.stores(4);
       const held = new Set<LockMode>();
       const work = stores.map(async (store, index) => {
         for (let round = 0; round < 8; round += 1) {
-          // An object of its own for each hold.
+          // Copied, so that each hold is a separate entry in the set.
           const mode = { ...([EXCLUSIVE, SHARED, modeOf(2), modeOf(3)][(index + round) % 4] as LockMode) };
           const hold = await waitFor(context, store, key, mode);
           const limits = [...held.add(mode)].map(({ limit }) => limit);

@@ -6,11 +6,11 @@ import type { ConformanceContext } from './conformance.context.js';
 import { type ConformanceHooks, isApplicable } from './conformance.options.js';
 import type { ConformanceSuite } from './conformance.suite.js';
 
-/** ms, whatever the time scale: only the refusal is waited for. */
-const WAIT = 2_000;
+/** Not scaled, because no lease is involved: the test only waits for a refused connection. */
+const WAIT_MS = 2_000;
 
 export const OUTAGES = [
-  ['pauseServer', 'a server that does not answer'],
+  ['pauseServer', 'a server that does not respond'],
   ['refuseConnections', 'a server that cannot be reached'],
 ] as const satisfies readonly (readonly [keyof ConformanceHooks, string])[];
 
@@ -20,7 +20,7 @@ export function outages(suite: ConformanceSuite): void {
     for (const [fault, name] of OUTAGES) {
       faultTest(fault, `${name}: every call settles, and the store recovers`, async (context, cause, key, store) => {
         const hold = await context.take(store, key);
-        // What was held on a connection is released with it, and that is known without asking the server.
+        // A connection-bound lock ends with its connection, so abandon() can succeed without a reply from the server.
         const given = outlivesConnections ? await context.take(store, context.key()) : undefined;
         const end = await cause();
         const calls: Record<string, () => Promise<unknown>> = {
@@ -36,7 +36,7 @@ export function outages(suite: ConformanceSuite): void {
           ),
         );
         const wrong = await context.completes(Promise.all(outcomes), 'all calls to settle');
-        assert.deepEqual(wrong.flat(), [], 'these claimed to know an outcome');
+        assert.deepEqual(wrong.flat(), [], 'these calls reported an outcome during the outage');
         await end();
         await context.eventually(() => context.getsKey(store, context.key()), 'the store to recover');
         // A lock that lives as long as its connection ends with it, and the key is free.
@@ -66,7 +66,7 @@ export function outages(suite: ConformanceSuite): void {
   suite.stores('unknown outcomes', ({ faultTest }) => {
     faultTest(
       'dropReplies',
-      'a request without an answer fails; its owner can ask again or abandon the key',
+      'a request without a reply fails, and its owner can retry or abandon the key',
       async (context, cause, key, a, b, c) => {
         const [repeated, abandoned] = [context.request(key), context.request(context.key())];
         const hold = await context.take(c, context.key());
@@ -93,7 +93,7 @@ export function outages(suite: ConformanceSuite): void {
     // A session store has no renewal: the store keeps its session alive by itself.
     if (suite.guarantees.expiry !== 'lease') return;
 
-    faultTest('dropReplies', 'a renewal without an answer is unknown', async (context, cause, key, store) => {
+    faultTest('dropReplies', 'a renewal without a reply has the outcome "unknown"', async (context, cause, key, store) => {
       const hold = await context.take(store, key);
       const { validUntil } = hold;
       const end = await cause();
@@ -113,9 +113,9 @@ export function outages(suite: ConformanceSuite): void {
   const create = suite.options.createRefused;
   if (!isApplicable(create)) return;
   suite.processes('refused connections', ({ test }) => {
-    test('are the cause of the error when a wait is over', async (context) => {
+    test('are reported as the cause when the wait times out', async (context) => {
       const process = await context.process({ store: await create(), open: false });
-      for (const wait of [WAIT, 0]) {
+      for (const wait of [WAIT_MS, 0]) {
         const error = await rejection(process.acquire(context.key(), { wait }), LockErrorCode.Unavailable);
         assert.match(chainOf(error), /ECONNREFUSED/);
       }
@@ -137,7 +137,7 @@ async function waiterGetsKey(context: ConformanceContext, key: string, fault: ()
   const [a, b] = await context.stores(2);
   const hold = await context.take(a, key);
   const request = context.request(key, { wait: true });
-  // Like the engine, the same owner asks again after an error.
+  // Retry with the same owner after an error, as the engine does.
   const waiting = context.eventually(() => succeeds(b.acquire(request)), 'the waiter to be granted');
   waiting.catch(() => undefined);
   await context.waiters(a, key, 1);
@@ -146,7 +146,7 @@ async function waiterGetsKey(context: ConformanceContext, key: string, fault: ()
   await context.completes(waiting, 'the grant');
 }
 
-/** All that an error and its causes say. */
+/** Joins the messages and codes of an error and its causes. */
 function chainOf(error: unknown): string {
   if (!(error instanceof Error)) return String(error);
   const { code } = error as { code?: unknown };

@@ -3,18 +3,18 @@ import { ownerToken } from '../../core/engine/owner-token.js';
 import { assertHolder } from './assertions.js';
 import type { ConformanceSuite } from './conformance.suite.js';
 
-/** What goes on while one looks. */
+/** Overrides the fields that change between two inspections. */
 const TIMES = { age: 0, remaining: 0 };
 
 export function ownership(suite: ConformanceSuite): void {
   suite.stores('ownership', ({ test }) => {
-    test('a free key goes to the first that asks, and to no other', async (context, key, a, b) => {
+    test('a free key is granted to the first request only', async (context, key, a, b) => {
       await context.take(a, key);
       assert.equal(await context.attempt(b, key), undefined);
       assert.equal(await context.attempt(a, key), undefined);
     });
 
-    test('of many who ask at once exactly one gets the key', async (context) => {
+    test('exactly one of many concurrent requests acquires the key', async (context) => {
       const stores = await context.stores(4);
       for (let round = 0; round < 8; round += 1) {
         const key = context.key();
@@ -25,7 +25,7 @@ export function ownership(suite: ConformanceSuite): void {
       }
     });
 
-    test('a refusal shows who holds the key', async (context, key, a, b) => {
+    test('a refused request reports the holder', async (context, key, a, b) => {
       await context.take(a, key, { label: 'host-a:17', ttl: context.longTtl });
       const result = await b.acquire(context.request(key));
       assert.ok(!result.acquired);
@@ -33,18 +33,18 @@ export function ownership(suite: ConformanceSuite): void {
       assert.ok((result.holder?.remaining ?? 0) <= context.longTtl);
     });
 
-    test('asking again as the same owner finds the same hold', async (context, key, a, b) => {
+    test('a retry by the same owner returns the same hold', async (context, key, a, b) => {
       const owner = ownerToken();
       const first = await context.take(a, key, { owner });
       const again = await context.take(a, key, { owner });
-      await context.completes(context.take(a, key, { owner, wait: true }), 'a holder who asks with `wait`');
+      await context.completes(context.take(a, key, { owner, wait: true }), "the holder's retry with `wait`");
       assert.equal(again.owner, owner);
       assert.equal(again.fence, first.fence);
       assert.equal(await again.release(), true);
       assert.equal(await context.isTaken(b, key), false);
     });
 
-    test('a release frees the key and says that it was ours, once', async (context, key, a, b) => {
+    test('a release frees the key and returns true only once', async (context, key, a, b) => {
       const hold = await context.take(a, key);
       assert.equal(await hold.release(), true);
       assert.equal(await hold.release(), false);
@@ -54,7 +54,7 @@ export function ownership(suite: ConformanceSuite): void {
       assert.equal(await next.release(), true);
     });
 
-    test('abandoning frees the key of its owner and may be repeated', async (context, key, a, b) => {
+    test("abandon() frees the owner's key and is idempotent", async (context, key, a, b) => {
       const hold = await context.take(a, key);
       const { owner } = hold;
       await context.completes(a.abandon(key, owner), 'abandon()');
@@ -64,7 +64,7 @@ export function ownership(suite: ConformanceSuite): void {
       assert.equal(await context.isTaken(a, key), true);
     });
 
-    test("abandoning leaves another owner's lock and position alone", async (context, key, a, b, c) => {
+    test("abandon() leaves other owners' locks and queue positions alone", async (context, key, a, b, c) => {
       const hold = await context.take(a, key);
       const waiter = await context.queue(b, key);
       await c.abandon(key, ownerToken());
@@ -82,7 +82,7 @@ export function ownership(suite: ConformanceSuite): void {
       assert.equal(await next.release(), true);
     });
 
-    test('a forced release of a free key says that it was free', async (context) => {
+    test('a forced release of a free key returns false', async (context) => {
       assert.equal(await (await context.store()).forceRelease(context.key()), false);
     });
   });
@@ -99,7 +99,7 @@ export function ownership(suite: ConformanceSuite): void {
       assert.equal(await b.inspect(key), undefined);
     });
 
-    test('tells who holds a key, for how long, and with which token', async (context, key, a, b) => {
+    test('reports the holder, age, remaining time and fencing token', async (context, key, a, b) => {
       const ttl = context.longTtl;
       const start = performance.now();
       const hold = await context.take(a, key, { ttl, label: 'hôst:17 🔑' });
@@ -125,7 +125,7 @@ export function ownership(suite: ConformanceSuite): void {
       await hold.release();
     });
 
-    test('lists the keys that are held, by what they begin with', async (context, key, a, b) => {
+    test('lists held keys by prefix', async (context, key, a, b) => {
       if (a.list === undefined) return;
       const prefix = `${key}*[${key.toUpperCase()}]_%?:`;
       const keys = [`${prefix}1`, `${prefix}2`, `${prefix}}:queue`];
@@ -141,7 +141,7 @@ export function ownership(suite: ConformanceSuite): void {
       assert.equal((await b.list?.({ prefix: `${prefix}nobody`, limit: 100 }))?.length, 0);
     });
 
-    test('looking changes nothing', async (context, key, a, b) => {
+    test('does not change the lock', async (context, key, a, b) => {
       const hold = await context.take(a, key);
       await Promise.all(Array.from({ length: 20 }, () => b.inspect(key)));
       assert.equal(await hold.release(), true);

@@ -24,16 +24,16 @@ export class Queued {
     return result.hold;
   }
 
-  /** The hold, or `undefined` when the wait ended in any other way. */
+  /** Resolves to the hold, or to `undefined` if the wait ends without one. */
   settled(): Promise<StoreHold | undefined> {
     return this.hold().catch(() => undefined);
   }
 
   abort(): void {
-    this.#controller.abort(new Error('nobody waits any more'));
+    this.#controller.abort(new Error('the wait was aborted'));
   }
 
-  /** As the engine does when nobody waits any more. */
+  /** Aborts the wait and abandons the key, as the engine does when its last waiter leaves. */
   async leave(): Promise<void> {
     this.abort();
     await this.settled();

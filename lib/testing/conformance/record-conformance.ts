@@ -4,15 +4,15 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { RecordStore } from '../../core/contract/index.js';
 import { globalRunner, type ConformanceRunner } from './conformance.options.js';
 
-const TIMEOUT = 30_000;
+const TIMEOUT_MS = 30_000;
 const HOUR = 3_600_000;
 const MONTH = 30 * 24 * HOUR;
 
 /**
- * Defines the tests that every store of idempotency records must pass, below a `describe(name)`.
+ * Defines the tests that every idempotency record store must pass, inside `describe(name)`.
  *
- * @param create makes a store on the same records as all others that it makes, as another process would
- * @param runner the test runner's functions, where they are not global
+ * @param create creates a store on the same backend each time; each store represents one process
+ * @param runner the test runner's functions, if they are not global
  */
 export function recordConformance(
   name: string,
@@ -31,13 +31,13 @@ export function recordConformance(
           await Promise.all([a.close(), b.close()]);
         }
       },
-      TIMEOUT,
+      TIMEOUT_MS,
     );
 
   runner.describe(name, () => {
-    test('a key is taken once, kept by its owner, and then gives its result', async (a, b, key) => {
+    test('a key is acquired once, completed only by its owner, and then returns its result', async (a, b, key) => {
       assert.deepEqual(await a.acquire(key, 'one', 'f', HOUR), { state: 'acquired' });
-      assert.deepEqual(await a.acquire(key, 'one', 'f', HOUR), { state: 'acquired' }, 'the same owner asks again');
+      assert.deepEqual(await a.acquire(key, 'one', 'f', HOUR), { state: 'acquired' }, 'the same owner retries');
       assert.deepEqual(await b.acquire(key, 'two', 'g', HOUR), { state: 'in-flight', fingerprint: 'f' });
       assert.equal(await b.complete(key, 'two', 'wrong', HOUR), false);
       const response = { text: 'é 漢 🔑 \0 "quoted" \\', list: [1, null, true], nested: { __proto__: null, a: 1.5 } };
@@ -48,7 +48,7 @@ export function recordConformance(
       assert.equal(JSON.stringify(found.response), JSON.stringify(response));
     });
 
-    test('a result is not released, extended or stored again', async (a, _b, key) => {
+    test('a completed record cannot be released, extended or completed again', async (a, _b, key) => {
       await a.acquire(key, 'one', 'f', HOUR);
       assert.equal(await a.complete(key, 'one', 1, HOUR), true);
       assert.equal(await a.complete(key, 'one', 2, HOUR), false);
@@ -57,7 +57,7 @@ export function recordConformance(
       assert.equal((await a.acquire(key, 'one', 'f', HOUR)).state, 'completed');
     });
 
-    test('a lease that is released is free, by its owner alone', async (a, b, key) => {
+    test('only the owner can release a lease, which frees the key', async (a, b, key) => {
       await a.acquire(key, 'one', 'f', HOUR);
       assert.equal(await b.release(key, 'two'), false);
       assert.equal(await a.release(key, 'one'), true);
@@ -65,7 +65,7 @@ export function recordConformance(
       assert.equal((await b.acquire(key, 'two', 'f', HOUR)).state, 'acquired');
     });
 
-    test('a lease ends unless it is extended, and its owner then changes nothing', async (a, b, key) => {
+    test('a lease expires unless it is extended, and its former owner can then change nothing', async (a, b, key) => {
       const kept = `${key} kept`;
       await a.acquire(key, 'one', 'f', 400);
       await a.acquire(kept, 'one', 'f', 1_500);
@@ -78,10 +78,10 @@ export function recordConformance(
       assert.equal(await a.release(key, 'one'), false);
       assert.equal(await b.complete(key, 'two', 2, 300), true);
       await sleep(400);
-      assert.equal((await a.acquire(key, 'one', 'f', HOUR)).state, 'acquired', 'a result ends too');
+      assert.equal((await a.acquire(key, 'one', 'f', HOUR)).state, 'acquired', 'a completed record expires too');
     });
 
-    test('one who waits is notified when the run ends, where the store can push', async (a, b, key) => {
+    test('a watcher is notified of completion or release, if the store supports watch()', async (a, b, key) => {
       for (const end of ['complete', 'release'] as const) {
         const name = `${key} ${end}`;
         await a.acquire(name, 'one', 'f', HOUR);
@@ -97,7 +97,7 @@ export function recordConformance(
       }
     });
 
-    test('of 32 callers exactly one takes a free key, and an expired one', async (a, b, key) => {
+    test('exactly one of 32 concurrent callers acquires a free or expired key', async (a, b, key) => {
       for (const name of [key, `${key} expired`]) {
         if (name !== key) {
           await a.acquire(name, 'gone', 'f', 50);
@@ -111,7 +111,7 @@ export function recordConformance(
       }
     });
 
-    test('keys are kept apart exactly, and may be long; a month is no time too long', async (a, _b, key) => {
+    test('keys are compared exactly and may be long, and the ttl may be a month', async (a, _b, key) => {
       const keys = ['k', 'K', 'k ', ' k', 'é', 'e\u0301', '__proto__', '🔑', '漢'.repeat(500)].map((end) => key + end);
       for (const each of keys) assert.equal((await a.acquire(each, 'one', 'f', MONTH)).state, 'acquired', each);
       for (const each of keys) assert.equal(await a.complete(each, 'one', each, MONTH), true);

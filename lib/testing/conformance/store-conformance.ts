@@ -13,14 +13,14 @@ import { outages } from './outages.js';
 import { ownership } from './ownership.js';
 import { waiting } from './waiting.js';
 
-const STORE_PARTS = [promises, ownership, leases, waiting, modes, fencing, keys, outages, closing, clientSettings];
+const STORE_PARTS = [declarations, ownership, leases, waiting, modes, fencing, keys, outages, closing, clientSettings];
 const ENGINE_PARTS = [engine, engineOutages];
 
 /**
- * Defines the tests that every store must pass, below a `describe(name)`: the store by itself, and under the engine
- * with two and more processes that contend.
+ * Defines the tests that every lock store must pass, inside `describe(name)`. They exercise the store directly, and
+ * through the engine with several contending processes.
  *
- * @param runner the test runner's functions, where they are not global
+ * @param runner the test runner's functions, if they are not global
  * @example
  * ```ts
  * storeConformance('my store', {
@@ -48,9 +48,8 @@ export function storeConformance(
   });
 }
 
-/** What the store says of itself. */
-function promises(suite: ConformanceSuite): void {
-  suite.test('the store promises what its conformance options say', async (context) => {
+function declarations(suite: ConformanceSuite): void {
+  suite.test('the store declares the guarantees and modes in its conformance options', async (context) => {
     const store = await context.store();
     assert.deepEqual({ ...store.guarantees }, { ...suite.guarantees });
     assert.deepEqual(store.modes, suite.options.modes ?? ['exclusive']);

@@ -1,9 +1,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { AcquireRequest, AcquireResult, LockStore } from '../../core/contract/index.js';
 
-const DEFAULT_RETRY = 50;
+const DEFAULT_RETRY_MS = 50;
 
-/** A store that waits, also where the one behind it leaves that to the engine. */
+/** Wraps a store so that `acquire()` honours `wait`, by polling if the store leaves waiting to the engine. */
 export function waitingStore(store: LockStore): LockStore {
   const closing = new AbortController();
   return withMembers(store, {
@@ -13,7 +13,7 @@ export function waitingStore(store: LockStore): LockStore {
         if (result.acquired || !request.wait) return result;
         const signal = AbortSignal.any([request.signal, closing.signal]);
         request.onStatus({ kind: 'contended', holder: result.holder });
-        await sleep(result.retryIn ?? DEFAULT_RETRY, undefined, { signal });
+        await sleep(result.retryIn ?? DEFAULT_RETRY_MS, undefined, { signal });
       }
     },
     close(): Promise<void> {
@@ -23,7 +23,7 @@ export function waitingStore(store: LockStore): LockStore {
   });
 }
 
-/** The store with some members of its own, and some replaced. */
+/** Returns a proxy of the store with `members` added or overridden. */
 function withMembers<T extends object>(store: LockStore, members: T): LockStore & T {
   return new Proxy(store, {
     get(target, name) {

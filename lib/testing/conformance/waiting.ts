@@ -24,7 +24,7 @@ export function waiting(suite: ConformanceSuite): void {
       await context.completes(context.take(store, key, { wait: true }), 'a free key');
     });
 
-    test('two waiters of one process and key are two', async (context, key, a, b) => {
+    test('two waiters of one process are granted the key one at a time', async (context, key, a, b) => {
       const hold = await context.take(a, key);
       const waiters = [await context.queue(b, key), await context.queue(b, key)];
       await hold.release();
@@ -46,7 +46,7 @@ export function waiting(suite: ConformanceSuite): void {
       await context.take(c, key);
     });
 
-    test('a request whose signal has aborted already settles', async (context, key, a, b) => {
+    test('a request with an already aborted signal settles', async (context, key, a, b) => {
       await context.take(a, key);
       const request = context.request(key, { wait: true, signal: AbortSignal.abort(new Error('too late')) });
       const settled = b.acquire(request).catch(() => ({ acquired: false }));
@@ -72,7 +72,7 @@ export function waiting(suite: ConformanceSuite): void {
       }
     });
 
-    test('a single try leaves no trace in the queue', async (context, key, a, b, c) => {
+    test('an attempt without waiting leaves nothing in the queue', async (context, key, a, b, c) => {
       const hold = await context.take(a, key);
       for (let round = 0; round < 5; round += 1) assert.equal(await context.attempt(b, key), undefined);
       assert.equal((await a.inspect(key))?.waiters ?? 0, 0);
@@ -80,14 +80,14 @@ export function waiting(suite: ConformanceSuite): void {
       await context.take(c, key);
     });
 
-    test('a waiter whose process has gone does not hold up those behind it', async (context, key, a, b, c) => {
+    test('a waiter whose store was closed does not block the waiters behind it', async (context, key, a, b, c) => {
       const hold = await context.take(a, key);
       const gone = await context.queue(b, key);
       const next = await context.queue(c, key);
       await b.close();
       await gone.settled();
       await hold.release();
-      await context.completes(next.hold(), 'the key to pass over a process that has gone');
+      await context.completes(next.hold(), 'the key to skip the closed waiter');
     });
 
     test('a hot key is never held twice', async (context, key) => {
@@ -110,7 +110,7 @@ export function waiting(suite: ConformanceSuite): void {
 
   if (!suite.guarantees.fifo) return;
   suite.stores('queue order', ({ test }) => {
-    test('waiters are served in the order in which they came', async (context, key) => {
+    test('waiters are served in arrival order', async (context, key) => {
       const [holder, ...others] = await context.stores(5);
       const hold = await context.take(holder as never, key);
       const queue = await context.queueAll([...others, ...others], key);
@@ -119,7 +119,7 @@ export function waiting(suite: ConformanceSuite): void {
     });
 
     for (const [index, position] of ['front', 'middle', 'back'].entries()) {
-      test(`giving up at the ${position} of the queue leaves the others their order`, async (context, key) => {
+      test(`a waiter that leaves the ${position} of the queue does not reorder the others`, async (context, key) => {
         const stores = await context.stores(6);
         const hold = await context.take(stores[5] as never, key);
         const queue = await context.queueAll(stores.slice(0, 5), key);
@@ -129,7 +129,7 @@ export function waiting(suite: ConformanceSuite): void {
       });
     }
 
-    test('a single try never overtakes the queue', async (context, key, a, b, c) => {
+    test('an attempt without waiting never overtakes the queue', async (context, key, a, b, c) => {
       for (let round = 0; round < 10; round += 1) {
         const hold = await context.take(a, key, { wait: true });
         const waiter = await context.queue(b, key);
@@ -139,7 +139,7 @@ export function waiting(suite: ConformanceSuite): void {
       }
     });
 
-    test('a newcomer waits behind those that wait already', async (context, key, a, b, c) => {
+    test('a new waiter queues behind existing waiters', async (context, key, a, b, c) => {
       for (let round = 0; round < 5; round += 1) {
         const hold = await context.take(a, key, { wait: true });
         const waiter = await context.queue(b, key);
@@ -175,11 +175,11 @@ export function waiting(suite: ConformanceSuite): void {
   });
 }
 
-/** Each gets the key, none before its turn. */
+/** Releases each waiter's hold in turn, and asserts that no waiter is granted early. */
 async function serveInOrder(context: ConformanceContext, queue: readonly Queued[]): Promise<void> {
   for (const [index, waiter] of queue.entries()) {
     const hold = await context.completes(waiter.hold(), `waiter ${index + 1} of ${queue.length} to be granted`);
-    assert.ok(!queue.slice(index + 1).some((later) => later.outcome === 'granted'), 'one was granted before its turn');
+    assert.ok(!queue.slice(index + 1).some((later) => later.outcome === 'granted'), 'a waiter was granted before its turn');
     assert.equal(await hold.release(), true);
   }
 }

@@ -30,10 +30,10 @@ it('exports of an error its kind and the code of its cause', () => {
     error: {
       name: 'LockUnavailableError',
       code: 'LOCK_UNAVAILABLE',
-      message: 'the store did not answer (ECONNREFUSED)',
+      message: 'the store did not respond (ECONNREFUSED)',
     },
   });
-  expect(failureOf(new LockUnavailableError('gone')).error?.message).toBe('the store did not answer');
+  expect(failureOf(new LockUnavailableError('gone')).error?.message).toBe('the store did not respond');
   for (const reason of [new LockShutdownError('order:7'), new Error('left'), undefined]) {
     expect(failureOf(reason)).toEqual({ outcome: 'refused' });
   }
