@@ -1,15 +1,15 @@
 import { LockFencedError, LockOptionsError } from '../core/errors/index.js';
 import { show } from '../core/options/duration.js';
 
-/** A lock, what {@link fencingFrom} has read from a request, or a bare token. */
+/** A source of a fencing token: a lock, the result of {@link fencingFrom}, or the token itself. */
 export type Fenced = bigint | { readonly fencingToken: bigint };
 
-const LARGEST = 2n ** 63n - 1n;
+const MAX_TOKEN = 2n ** 63n - 1n;
 
-/** @throws LockOptionsError unless it is a token, or something that has one */
+/** Returns the fencing token of `fenced`. @throws LockOptionsError when it is missing or out of range */
 export function tokenOf(fenced: Fenced, place: string): bigint {
   const token: unknown = typeof fenced === 'object' && (fenced as unknown) !== null ? fenced.fencingToken : fenced;
-  if (typeof token === 'bigint' && token > 0n && token <= LARGEST) return token;
+  if (typeof token === 'bigint' && token > 0n && token <= MAX_TOKEN) return token;
   throw new LockOptionsError(
     `${place}: the fencing token is ${show(token)}, but must be a bigint from 1 to 2^63 - 1: pass a lock, or its fencingToken.`,
   );

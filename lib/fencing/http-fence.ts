@@ -6,11 +6,13 @@ const TOKEN = 'fencing-token';
 const KEY = 'fencing-key';
 const DECIMAL = /^[1-9]\d{0,18}$/;
 
-/** Headers in any of the forms of servers and clients. */
+/**
+ * Request headers: a Fetch API `Headers` object, or a plain object with lower-case names, as in Express and Fastify.
+ */
 export type HeadersLike =
   { get(name: string): string | null } | Readonly<Record<string, string | readonly string[] | undefined>>;
 
-/** The lock that a remote caller says it holds. */
+/** The lock that a remote caller claims to hold. */
 export interface RemoteFence {
   readonly key: string;
   readonly fencingToken: bigint;
@@ -31,13 +33,13 @@ export function fencingHeaders(lock: RemoteFence): { readonly [TOKEN]: string; r
  * Call `claim()` in the handler that reads. A handler that stores a value computed by the caller must not claim: that
  * would accept a value from an unprotected read. Use it for trusted callers only, since a request can carry any token.
  *
- * @throws FencingHeaderError (HTTP 400) when a header is missing, repeated, or is not what `fencingHeaders()` makes
+ * @throws FencingHeaderError (HTTP 400) when a header is missing, repeated, or is malformed
  */
 export function fencingFrom(headers: HeadersLike): RemoteFence {
   const token = read(headers, TOKEN);
-  if (!DECIMAL.test(token)) throw wrong(TOKEN, token, 'a decimal number');
+  if (!DECIMAL.test(token)) throw invalidHeader(TOKEN, token, 'a decimal number');
   const fencingToken = BigInt(token);
-  if (fencingToken >= 2n ** 63n) throw wrong(TOKEN, token, 'below 2^63');
+  if (fencingToken >= 2n ** 63n) throw invalidHeader(TOKEN, token, 'below 2^63');
   return { key: decode(read(headers, KEY)), fencingToken };
 }
 
@@ -49,17 +51,17 @@ function read(headers: HeadersLike, name: string): string {
       `The header "${name}" is missing: the call must be made under a lock, with fencingHeaders(lock)`,
     );
   }
-  throw wrong(name, value, 'a single string');
+  throw invalidHeader(name, value, 'a single string');
 }
 
 function decode(text: string): string {
   try {
     return decodeURIComponent(text);
   } catch {
-    throw wrong(KEY, text, 'percent-encoded UTF-8');
+    throw invalidHeader(KEY, text, 'percent-encoded UTF-8');
   }
 }
 
-function wrong(name: string, value: unknown, what: string): FencingHeaderError {
+function invalidHeader(name: string, value: unknown, what: string): FencingHeaderError {
   return new FencingHeaderError(`The header "${name}" is ${show(value)}, but must be ${what}`);
 }

@@ -3,7 +3,7 @@ import { parseDuration, type Duration } from '../core/options/duration.js';
 import { methodsMissing, optionError, show } from '../core/options/index.js';
 import { fencedError, tokenOf, type Fenced } from './fence.js';
 
-/** A client of ioredis, iovalkey or node-redis, of one node or a cluster. */
+/** An ioredis, iovalkey or node-redis client, for a single server or a cluster. */
 export type FenceClient =
   | { eval(source: string, numberOfKeys: number, ...keysAndArgs: string[]): Promise<unknown> }
   | { evalSha: unknown; eval(source: string, options?: { keys?: string[]; arguments?: string[] }): Promise<unknown> };

@@ -3,16 +3,16 @@ import { IdempotencyConflictError, IdempotencyMismatchError, LockShutdownError }
 import { jitter } from '../utils/jitter.js';
 import { WakeSignal } from '../utils/wake-signal.js';
 
-/** A call that wants to run its body, or else the result of the one that has. */
+/** A call that either runs its callback or receives the result of an earlier run. */
 export interface Call {
   readonly owner: string;
   readonly fingerprint: string;
-  /** ms. */
+  /** The lease time in milliseconds. */
   readonly lockTtl: number;
-  /** ms; `0`: it does not wait for a run under way. */
+  /** How long to wait for a run in flight, in milliseconds. With `0` the call fails at once. */
   readonly wait: number;
   readonly signal?: AbortSignal | undefined;
-  /** Whether it belongs to a run under way, which a shutdown waits for. */
+  /** Whether a running callback made this call, in which case a shutdown lets it finish. */
   readonly nested: boolean;
 }
 
@@ -30,7 +30,7 @@ interface Waiter {
   reject(reason: unknown): void;
 }
 
-const FIRST_POLL_MS = 20;
+const INITIAL_POLL_MS = 20;
 const MAX_POLL_MS = 250;
 /** The poll interval with notifications: one can be lost, and a crashed process sends none. */
 const FALLBACK_POLL_MS = 1_000;
@@ -42,12 +42,12 @@ const FALLBACK_POLL_MS = 1_000;
 export class CallQueue {
   readonly #waiters = new Set<Waiter>();
   #serving = false;
-  /** The fingerprint of the run under way; `undefined`: the store is being asked. */
+  /** The fingerprint of the run in flight; `undefined` while a store request is pending. */
   #running: string | undefined;
   /** The sleep between polls. */
   readonly #wakeSignal: WakeSignal;
 
-  /** @param onEmpty called when nobody is left: later calls need a new queue */
+  /** @param onEmpty called when the last call has left; the queue must not be used afterwards */
   constructor(
     private readonly clock: Clock,
     private readonly records: RecordStore,
@@ -57,7 +57,7 @@ export class CallQueue {
     this.#wakeSignal = new WakeSignal({ clock, keepAlive: true });
   }
 
-  /** Resolves when the call may run its body, or the key has a completed record. */
+  /** Resolves when the call may run its callback, or the key has a completed record. */
   join(call: Call): Promise<Turn> {
     return new Promise((resolve, reject) => {
       const abort = (): void => this.#reject(waiter, call.signal?.reason);
@@ -73,7 +73,7 @@ export class CallQueue {
   async #serve(): Promise<void> {
     this.#serving = true;
     let watch: RecordWatch | undefined;
-    let pause = FIRST_POLL_MS;
+    let pollInterval = INITIAL_POLL_MS;
     try {
       for (let [next] = this.#waiters; next !== undefined; [next] = this.#waiters) {
         this.#wakeSignal.reset();
@@ -82,15 +82,15 @@ export class CallQueue {
         const found = await this.#acquire(next.call);
         if (found.state === 'acquired') {
           await this.#run(next);
-          pause = FIRST_POLL_MS;
+          pollInterval = INITIAL_POLL_MS;
           continue;
         }
         if (found.state === 'completed') this.#replay(found);
         this.#setRunning(found.fingerprint);
         if (this.#waiters.size === 0) break;
         watch ??= this.records.watch?.(this.key, () => this.#wakeSignal.notify());
-        await this.#wakeSignal.sleep(jitter(isPushed ? FALLBACK_POLL_MS : pause));
-        pause = Math.min(2 * pause, MAX_POLL_MS);
+        await this.#wakeSignal.sleep(jitter(isPushed ? FALLBACK_POLL_MS : pollInterval));
+        pollInterval = Math.min(2 * pollInterval, MAX_POLL_MS);
       }
       this.onEmpty();
     } catch (error) {
@@ -101,7 +101,7 @@ export class CallQueue {
     }
   }
 
-  /** Rejects all waiters except those that a running body depends on. */
+  /** Rejects all waiters except those that a running callback depends on. */
   shutDown(): void {
     for (const waiter of this.#waiters) if (!waiter.call.nested) this.#reject(waiter, new LockShutdownError(this.key));
   }
@@ -110,7 +110,7 @@ export class CallQueue {
     try {
       return await this.records.acquire(this.key, owner, fingerprint, lockTtl);
     } catch (error) {
-      // The lease may have been taken before the answer was lost.
+      // The store may have granted the lease even though its reply was lost.
       this.records.release(this.key, owner).catch(() => undefined);
       throw error;
     }
@@ -119,7 +119,7 @@ export class CallQueue {
   /** Resolves when the waiter's run has ended. */
   async #run(waiter: Waiter): Promise<void> {
     if (!this.#waiters.has(waiter)) {
-      // It has been aborted meanwhile.
+      // The call was aborted while the request was in flight.
       await this.records.release(this.key, waiter.call.owner);
       return;
     }
@@ -143,7 +143,10 @@ export class CallQueue {
     for (const waiter of this.#waiters) this.#check(waiter);
   }
 
-  /** Refuses a call that may not wait for the run under way, or not any longer. While the store is being asked, the answer may be for that call. */
+  /**
+   * Rejects a waiter whose fingerprint differs or whose wait has expired, and otherwise starts its timeout. Does
+   * nothing while a store request is pending, because that may grant the key to this waiter.
+   */
   #check(waiter: Waiter): void {
     if (this.#running === undefined) return;
     const { call, since } = waiter;
@@ -151,12 +154,12 @@ export class CallQueue {
     if (call.fingerprint !== this.#running) this.#reject(waiter, new IdempotencyMismatchError(this.key));
     else if (waited >= call.wait) this.#reject(waiter, new IdempotencyConflictError(this.key, waited));
     else {
-      const late = (): void => {
+      const onTimeout = (): void => {
         waiter.timer = undefined;
         this.#check(waiter);
       };
-      // Somebody waits for this: it keeps the process alive.
-      waiter.timer ??= this.clock.after(call.wait - waited, late, true);
+      // A caller awaits the outcome, so this timer keeps the process alive.
+      waiter.timer ??= this.clock.after(call.wait - waited, onTimeout, true);
     }
   }
 

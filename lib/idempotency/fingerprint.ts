@@ -4,7 +4,7 @@ import { hasMethod, optionError } from '../core/options/index.js';
 
 /** Returns the SHA-256 of a value, regardless of property order. @throws LockOptionsError for streams and cycles */
 export function fingerprintOf(value: unknown, place: string): string {
-  // An array, since JSON has no text for `undefined` alone.
+  // Wrapped in an array, because JSON.stringify(undefined) does not return a string.
   return digestOf(JSON.stringify([canonical(value, place, [])]));
 }
 

@@ -97,7 +97,7 @@ function routeOf({ method, route, routeOptions }: HttpRequest, context: Executio
     .join(' ');
 }
 
-/** Returns what identifies the resource of a request. */
+/** Returns the URL and host parameters, which identify the requested resource. */
 export function targetOf(context: ExecutionContext): unknown {
   const { originalUrl, url, hosts } = context.getArgByIndex<HttpRequest>(0);
   return [originalUrl ?? url, hosts];

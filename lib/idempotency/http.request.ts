@@ -7,7 +7,7 @@ import { observeResponse, replaceResponse, whenClosed, type HttpResponse } from 
 import { fingerprintOfCall, type Claim, type IdempotencyRuntime, type IdempotentCall } from './idempotency.runtime.js';
 import {
   execute,
-  invitesRetry,
+  isRetryableStatus,
   isFinalRefusal,
   notReplayable,
   replay,
@@ -112,8 +112,9 @@ async function executeAndRecord(
   // While the handler runs, the response is not delayed: the handler may be waiting for it.
   let onSent = (content: Sent['content'], status: number): Promise<void> | undefined => {
     const byHandler = isInsideHandler(response);
-    // A callback of the handler may have lost the async context. A timeout ends the scope, or invites a retry.
-    sent = byHandler || (!scope.ended && !invitesRetry(status)) ? { content, status, byHandler } : preempted;
+    // A response sent outside the handler's async context may still be the handler's, since callbacks can lose the
+    // context. It is attributed to an interceptor only if the scope has ended or the status is retryable.
+    sent = byHandler || (!scope.ended && !isRetryableStatus(status)) ? { content, status, byHandler } : preempted;
     return undefined;
   };
   observeResponse(response, settings.replayHeaders, (content, status) => onSent(content, status));
@@ -121,7 +122,7 @@ async function executeAndRecord(
   const execution = await handling.run(response, () => claim.execute());
   if (execution.state === 'skipped') sent ??= preempted;
   if (sent !== undefined) {
-    // An error after the handler has sent its whole response does not change what the client was told.
+    // An error thrown after the handler has sent its whole response does not change what the client received.
     const responded = sent.byHandler === true && sent.content.kind === 'response' && execution.state === 'failed';
     const final: Execution = responded ? { ...execution, state: 'completed' } : execution;
     await settle(claim, final, sent);
@@ -153,7 +154,7 @@ async function settle(claim: Claim, execution: Execution, sent: Sent): Promise<v
   const { content, status, byHandler } = sent;
   if (state === 'skipped' || !claim.shouldRecord({ ...outcome, status }, isFinal(execution, sent)))
     return claim.release();
-  const failedLater = state === 'completed' && !byHandler && status !== undefined && invitesRetry(status);
+  const failedLater = state === 'completed' && !byHandler && status !== undefined && isRetryableStatus(status);
   await claim.record(
     failedLater ? notReplayable(`the request failed with status ${status} after the handler had completed`) : content,
   );
@@ -161,7 +162,7 @@ async function settle(claim: Claim, execution: Execution, sent: Sent): Promise<v
 
 function isFinal({ state, outcome }: Execution, { status, byHandler }: Sent): boolean {
   if (status === undefined) return state === 'completed';
-  if (invitesRetry(status)) return state === 'completed' && !byHandler;
+  if (isRetryableStatus(status)) return state === 'completed' && !byHandler;
   if (state === 'completed' || !('error' in outcome)) return true;
   const { error } = outcome;
   // The status of an application's own error is known only from its filter.

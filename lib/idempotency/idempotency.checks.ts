@@ -7,7 +7,7 @@ import { decoratedClasses } from '../nest/discovery/decorated-classes.js';
 import type { IdempotencyRuntime } from './idempotency.runtime.js';
 import { idempotentMethodIn, idempotentMethodOf, isHeaderKey } from './idempotent.decorator.js';
 
-/** Refuses unsupported uses of `@Idempotent()` that show only once all decorators have been applied. */
+/** Rejects unsupported uses of `@Idempotent()` that can be detected only after all decorators have been applied. */
 export function checkIdempotentMethods(
   discovery: DiscoveryService,
   scanner: MetadataScanner,
@@ -49,7 +49,7 @@ export function checkIdempotentMethods(
         );
       }
 
-      // A field of the object may differ from class to class.
+      // Templates with `<this.…>` can give different keys in different classes, so they are not compared.
       if (typeof key !== 'string' || key.includes('<this.')) continue;
       const label = `${type.name}.${name}`;
       const shape = key.replace(/<[^<>]*>/g, '<>');

@@ -24,7 +24,10 @@ const definition = new ConfigurableModuleBuilder<IdempotencyModuleOptions>({ mod
   }))
   .build();
 
-/** Gives an application its idempotency records: `IdempotencyModule.forRoot({ records: redisRecords({ url }) })`, once, in the root module. */
+/**
+ * Enables `@Idempotent()` and `IdempotencyService`. Import `IdempotencyModule.forRoot({ records: redisRecords({ url })
+ * })` once, in the root module.
+ */
 @Module({
   imports: [DiscoveryModule],
   providers: [
@@ -67,7 +70,7 @@ export class IdempotencyModule
     await Promise.all(stores.map((records) => records.open()));
   }
 
-  // While the application still serves the requests whose bodies run.
+  // This hook runs before the HTTP server closes, so running handlers can still send their responses.
   beforeApplicationShutdown(): Promise<void> {
     return this.runtime.drain();
   }

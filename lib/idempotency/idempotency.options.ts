@@ -14,42 +14,54 @@ import {
 } from '../core/options/index.js';
 import { checkCodec, type ResultCodec } from '../core/options/result-codec.js';
 
-/** The outcome of a body, as `storeIf` receives it. */
+/** The outcome of a run, as passed to `storeIf`. */
 export interface IdempotencyOutcome {
-  /** What the body has returned. */
+  /** The return value, if the callback returned. */
   readonly result?: unknown;
-  /** What it has thrown. */
+  /** The error, if the callback threw. */
   readonly error?: unknown;
   /** The status of a route handler's response, unless none was sent for this outcome. */
   readonly status?: number | undefined;
 }
 
 export interface IdempotencyOptions<T = unknown> extends ResultCodec<T> {
-  /** How long a result is kept, and given to calls with the same key. @default '24h' */
+  /** How long a result is kept and replayed to calls with the same key. @default '24h' */
   readonly retain?: Duration;
-  /** How long a key stays taken when the process that runs the body has died. It is renewed while the body runs. @default '20s' */
+  /**
+   * The lease time of a running call, at least 100 ms. The lease is renewed, so this is how long a crashed process
+   * blocks the key. @default '20s'
+   */
   readonly lockTtl?: Duration;
-  /** What a call does while another one with the same key runs: wait for its result, or fail at once. @default 'wait' */
+  /**
+   * The behaviour while another call with the same key is running: wait for its result, or fail at once. @default
+   * 'wait'
+   */
   readonly inFlight?: 'wait' | 'reject';
-  /** How long it waits. @default '30s' */
+  /** How long to wait for a call in flight before failing with `IdempotencyConflictError`. @default '30s' */
   readonly wait?: Duration;
-  /** What a repeated call must have in common with the first one, such as its payload: another value is refused. */
+  /**
+   * A value, such as the payload, that must equal the first call's. Otherwise the call fails with
+   * `IdempotencyMismatchError`.
+   */
   readonly fingerprint?: unknown;
-  /** The name of the store of records, where the module has several. @default 'default' */
+  /** The name of the record store, if the module has several. @default 'default' */
   readonly store?: string;
-  /** Ends the wait when it aborts, with its own reason. */
+  /** A signal that cancels the wait. The call then rejects with the signal's reason. */
   readonly signal?: AbortSignal;
   /**
-   * Whether to record the outcome of a body that has started. If not, the next call runs the body again. Default: results, and
-   * refusals with a 4xx status other than 401, 408, 423, 425, 429 and 499.
+   * Whether to record the outcome of a callback that has started. If not, the next call runs the callback again.
+   * Default: results, and errors with a 4xx status other than 401, 408, 423, 425, 429 and 499.
    */
   readonly storeIf?: (outcome: IdempotencyOutcome) => boolean;
 }
 
 export interface IdempotencyEncryption {
-  /** By an id of your choice: 32 bytes each, as a Buffer or in base64. Old ones are needed for as long as records of theirs are kept. */
+  /**
+   * The encryption keys by ID: 32 bytes each, as a Buffer or a base64 string. Keep an old key until its records have
+   * expired.
+   */
   readonly keys: Readonly<Record<string, Buffer | string>>;
-  /** The id of the key for new records. */
+  /** The ID of the key that encrypts new records. */
   readonly current: string;
 }
 
@@ -57,29 +69,35 @@ export interface IdempotencyModuleOptions extends Omit<
   IdempotencyOptions,
   'fingerprint' | 'signal' | keyof ResultCodec
 > {
-  /** Where records are kept: `redisRecords({ url })`, `postgresRecords({ pool })`, …; or several by their names, with one that is called `default`. */
+  /**
+   * The record store, such as `redisRecords({ url })` or `postgresRecords({ pool })`, or an object of named stores that
+   * includes `default`.
+   */
   readonly records: RecordStore | Readonly<Record<string, RecordStore>>;
   /** The largest result that is stored, in bytes. A larger one is returned, and repeated calls fail with status 410. @default 1_000_000 */
   readonly maxSize?: number;
   /** Response headers to replay besides the standard ones, such as `Content-Type` and `Location`. `Set-Cookie` is refused. */
   readonly replayHeaders?: readonly string[];
-  /** How long `app.close()` lets running bodies finish, and their results be stored. @default '10s' */
+  /** How long `app.close()` waits for running callbacks to finish and their results to be stored. @default '10s' */
   readonly shutdownTimeout?: Duration;
-  /** Encrypts stored results by AES-256-GCM. */
+  /** The keys for encrypting stored results with AES-256-GCM. Default: no encryption. */
   readonly encryption?: IdempotencyEncryption;
-  /** For tests: the clock for waits and renewals. Give `memoryRecords()` the same one. Default: the process's monotonic clock. */
+  /**
+   * The clock for waits and renewals, for tests. Pass the same one to `memoryRecords()`. Default: the monotonic clock
+   * of the process.
+   */
   readonly clock?: Clock;
 }
 
 const CALL_RULES = {
   retain: rules.withDefault(24 * 3_600_000, rules.duration({ min: 1 })),
-  // Shorter than `wait`: a call that waits takes over from a process that has died.
+  // Shorter than the default `wait`, so that a waiting call can take over from a crashed process.
   lockTtl: rules.withDefault(20_000, rules.duration({ min: 100 })),
   inFlight: rules.withDefault('wait', rules.oneOf('wait', 'reject')),
   wait: rules.withDefault(30_000, rules.duration({ min: 0, infinite: true })),
   store: rules.withDefault('default', rules.storeName),
   storeIf: rules.optional(
-    rules.func<(outcome: IdempotencyOutcome) => boolean>('a function that answers true or false'),
+    rules.func<(outcome: IdempotencyOutcome) => boolean>('a function that returns true or false'),
   ),
 } satisfies RulesFor<Omit<IdempotencyOptions, 'fingerprint' | 'signal' | keyof ResultCodec>>;
 
@@ -102,13 +120,13 @@ const RULES = {
       const { name: store } = locks as { readonly name?: unknown };
       throw optionError(
         place,
-        `${name} has the lock store ${show(store)}, which keeps no records. Lock there, and keep records in your database or in Redis: ` +
+        `${name} has the lock store ${show(store)}, which keeps no records. Use a record store instead: ` +
           'postgresRecords({ pool }), redisRecords({ url })',
       );
     }
     throw optionError(
       place,
-      `${name} is ${show(value)}, but must be a store of records, such as redisRecords({ url }), or several by their names, one of them 'default'`,
+      `${name} is ${show(value)}, but must be a record store, such as redisRecords({ url }), or an object of named stores that includes 'default'`,
     );
   },
   maxSize: rules.withDefault(1_000_000, rules.count(1)),
@@ -127,7 +145,7 @@ const RULES = {
   clock: rules.withDefault(systemClock, rules.clock),
   encryption: rules.optional(
     nested('{ keys, current }', {
-      keys: rules.must<IdempotencyEncryption['keys']>('keys by their ids', () => undefined),
+      keys: rules.must<IdempotencyEncryption['keys']>('an object that maps IDs to keys', () => undefined),
       current: rules.text('the id of a key', /./),
     }),
   ),
@@ -142,7 +160,7 @@ export function readModuleOptions(options: IdempotencyModuleOptions): Idempotenc
 
 const SIGNAL = rules.optional(rules.check<AbortSignal>('an AbortSignal', (value) => value instanceof AbortSignal));
 
-/** The options of a call, over those of the module. */
+/** Validates the options of a call and merges them with the module defaults. */
 export function readCallOptions(defaults: CallSettings, given: IdempotencyOptions, place: string): CallSettings {
   const example = "{ retain: '24h' }";
   const { fingerprint, signal, serialize, deserialize, ...options } = requireOptions(
@@ -162,7 +180,7 @@ export function readCallOptions(defaults: CallSettings, given: IdempotencyOption
   return { ...defaults, ...Object.fromEntries(set.map((name) => [name, read[name as keyof CallSettings]])) };
 }
 
-/** @throws LockOptionsError for what is wrong in the options of a decorator */
+/** @throws LockOptionsError when an option of the decorator is invalid */
 export function checkCallOptions(given: IdempotencyOptions, place: string): void {
   readCallOptions({} as CallSettings, given, place);
 }

@@ -30,16 +30,16 @@ import { RecordLease } from './record.lease.js';
 export interface IdempotentCall {
   readonly key: string;
   readonly options: IdempotencyOptions;
-  /** For messages: `run()`, or the decorator and its method. */
+  /** The call site that error messages name: `run()`, or the decorator and its method. */
   readonly place: string;
   readonly execute: () => Promise<Execution>;
 }
 
-/** Returns the digest that repeats of a call must have. */
+/** Returns the digest that a repeated call must match. */
 export const fingerprintOfCall = ({ options, place }: IdempotentCall): string =>
   options.fingerprint === undefined ? '' : fingerprintOf(options.fingerprint, place);
 
-/** The right to run the body for a key. It ends with `record()` or `release()`. No method rejects. */
+/** The right to run the callback for a key. It ends with `record()` or `release()`. No method rejects. */
 export interface Claim {
   readonly kind: 'claim';
   execute(): Promise<Execution>;
@@ -54,10 +54,10 @@ export interface Claim {
 export class IdempotencyRuntime {
   private readonly logger = new Logger('IdempotencyModule');
   private readonly codec: RecordCodec;
-  /** By store and key, while a call runs or waits. */
+  /** The queues of running and waiting calls, by store and key. */
   private readonly queues = new Map<string, CallQueue>();
   private readonly leases = new Set<RecordLease>();
-  private readonly insideBody = new AsyncContext<true>();
+  private readonly insideCallback = new AsyncContext<true>();
   /** Uses the system clock, because an injected clock does not advance while its application closes. */
   private readonly drained = new WakeSignal({ clock: systemClock, keepAlive: true });
   private draining = false;
@@ -68,8 +68,8 @@ export class IdempotencyRuntime {
   }
 
   /**
-   * Makes the shutdown treat idempotent bodies and the engine's holders alike, whichever module Nest closes first: each may
-   * call the other until it has finished.
+   * Coordinates the shutdown with a lock engine. Whichever module Nest closes first, running idempotent callbacks can
+   * still acquire locks, and lock holders can still make idempotent calls.
    */
   shareShutdownWith(engine: LockEngine): void {
     this.engines.push(engine);
@@ -93,7 +93,7 @@ export class IdempotencyRuntime {
     return winner?.kind === 'result' ? replay(key, winner, options) : unwrap(execution);
   }
 
-  /** Waits until the key has a completed record, or this call may run its body. */
+  /** Waits until the key has a completed record, or this call may run its callback. */
   async claim(idempotentCall: IdempotentCall, fingerprint?: string): Promise<Claim | StoredOutcome> {
     const { key, options, place, execute } = idempotentCall;
     const { store, lockTtl, inFlight, wait, retain, storeIf } = readCallOptions(this.settings, options, place);
@@ -104,7 +104,7 @@ export class IdempotencyRuntime {
       lockTtl,
       wait: inFlight === 'reject' ? 0 : wait,
       signal: options.signal,
-      nested: this.insideBody.get() === true || this.engines.some((engine) => engine.isNested),
+      nested: this.insideCallback.get() === true || this.engines.some((engine) => engine.isNested),
     };
     call.signal?.throwIfAborted();
     const isClosing = this.draining || this.engines.some((engine) => engine.shuttingDown.aborted);
@@ -120,7 +120,7 @@ export class IdempotencyRuntime {
     this.leases.add(lease);
     return {
       kind: 'claim',
-      execute: () => this.insideBody.run(true, () => runAsTask(this.engines, execute)),
+      execute: () => this.insideCallback.run(true, () => runAsTask(this.engines, execute)),
       shouldRecord: (outcome, byDefault) => {
         try {
           return storeIf ? storeIf(outcome) : byDefault;
@@ -147,7 +147,7 @@ export class IdempotencyRuntime {
     const records = this.settings.records.get(name);
     if (records !== undefined) return records;
     const names = [...this.settings.records.keys()].join(', ');
-    throw optionError(place, `there is no record store ${show(name)}. There are: ${names}`);
+    throw optionError(place, `there is no record store ${show(name)}. The module has: ${names}`);
   }
 
   /** Refuses waiting and new calls, and gives running ones `shutdownTimeout` to finish. */
@@ -174,7 +174,7 @@ export class IdempotencyRuntime {
     return queue;
   }
 
-  /** Falls back to a record without an outcome, because the body must not run again. */
+  /** Falls back to a record without an outcome, because the callback must not run again. */
   private encode(outcome: StoredOutcome, key: string, place: string): string {
     if (outcome.kind === 'not-replayable') {
       this.logger.warn(`${place}: repeated calls will fail, because the outcome cannot be replayed: ${outcome.reason}`);

@@ -5,29 +5,29 @@ import type { IdempotencyOptions } from './idempotency.options.js';
 import { IdempotencyRuntime } from './idempotency.runtime.js';
 import { execute } from './outcome.js';
 
-/** Runs a body once per key, and replays its result to repeated calls. */
+/** Runs a callback once per key, and replays its result to repeated calls. */
 @Injectable()
 export class IdempotencyService {
   /** @internal */
   constructor(@Inject(IdempotencyRuntime) private readonly runtime: IdempotencyRuntime) {}
 
   /**
-   * Runs `body`, or returns the recorded result of an earlier call with the same key. Concurrent calls wait for the first
+   * Runs `callback`, or returns the recorded result of an earlier call with the same key. Concurrent calls wait for the first
    * one. The result must be plain data, unless `serialize` and `deserialize` are set.
    *
-   * If the process crashes between the effect and the record, the next call runs the body again. Pass the key to external
+   * If the process crashes between the effect and the record, the next call runs the callback again. Pass the key to external
    * services too, or use `onceInTransaction()` for effects in your database.
    *
    * @throws IdempotencyConflictError if the first call does not end within `wait`
    * @throws IdempotencyMismatchError if the key was used with another fingerprint
-   * @throws IdempotencyNotReplayableError if the body has completed before, but its result could not be stored
-   * @throws LockUnavailableError if the record store is unavailable; the body has not run
+   * @throws IdempotencyNotReplayableError if the callback has completed before, but its result could not be stored
+   * @throws LockUnavailableError if the record store is unavailable; the callback has not run
    */
-  run<T>(key: string, body: () => T | Promise<T>): Promise<T>;
-  run<T>(key: string, options: IdempotencyOptions<T>, body: () => T | Promise<T>): Promise<T>;
-  async run(key: string, options: IdempotencyOptions | (() => unknown), body?: () => unknown): Promise<unknown> {
+  run<T>(key: string, callback: () => T | Promise<T>): Promise<T>;
+  run<T>(key: string, options: IdempotencyOptions<T>, callback: () => T | Promise<T>): Promise<T>;
+  async run(key: string, options: IdempotencyOptions | (() => unknown), callback?: () => unknown): Promise<unknown> {
     const place = 'run()';
-    const { given = {}, run } = optionsAndBody<IdempotencyOptions, () => unknown>(options, body, 'run');
+    const { given = {}, run } = optionsAndBody<IdempotencyOptions, () => unknown>(options, callback, 'run');
     return this.runtime.run({ key: checkKey(key, place), options: given, place, execute: () => execute(run) });
   }
 }

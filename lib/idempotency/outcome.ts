@@ -4,9 +4,9 @@ import { IdempotencyNotReplayableError, isLockError, LockErrorCode } from '../co
 import { findNonData, fromData, toData, type ResultCodec } from '../core/options/result-codec.js';
 import type { BodyProbe } from '../nest/decorators/body-probe.js';
 
-/** What happened to the body of a call. */
+/** What happened to the callback of a call. */
 export interface Execution {
-  /** `skipped`: a lock or a job decorator ended the call before the body started. */
+  /** `skipped`: a lock or a job decorator ended the call before the callback started. */
   readonly state: 'skipped' | 'failed' | 'completed';
   /** What the caller receives. A skipped call can return a fallback, and a completed one can throw `LockLostError`. */
   readonly outcome: { readonly result: unknown } | { readonly error: unknown };
@@ -42,9 +42,9 @@ const NEST_EXPORTS = common as unknown as Readonly<Record<string, typeof HttpExc
 /** Unauthorized, Request Timeout, Locked, Too Early, Too Many Requests, Client Closed Request. */
 const TRANSIENT_CLIENT_ERRORS = [401, 408, 423, 425, 429, 499];
 
-export const invitesRetry = (status: number): boolean => status >= 500 || TRANSIENT_CLIENT_ERRORS.includes(status);
+export const isRetryableStatus = (status: number): boolean => status >= 500 || TRANSIENT_CLIENT_ERRORS.includes(status);
 
-export const isFinalRefusal = (status: number): boolean => status >= 400 && !invitesRetry(status);
+export const isFinalRefusal = (status: number): boolean => status >= 400 && !isRetryableStatus(status);
 
 export const notReplayable = (reason: string): NotReplayable => ({ kind: 'not-replayable', reason });
 
@@ -57,7 +57,7 @@ export function isBuiltInException(error: unknown): error is HttpException {
   );
 }
 
-/** Runs a body. Never rejects. */
+/** Runs a callback. Never rejects. */
 export async function execute(body: () => unknown, probe?: BodyProbe): Promise<Execution> {
   const progress = { withheld: false, completed: false };
   const isSkipped = (): boolean => progress.withheld && !progress.completed;

@@ -11,7 +11,7 @@ const PLAIN = 'plain';
 export class RecordCodec {
   readonly #keys: ReadonlyMap<string, Buffer>;
 
-  /** @throws LockOptionsError when a key is not of 32 bytes, or the current one is missing */
+  /** @throws LockOptionsError when a key is not 32 bytes long, or `current` names no key */
   constructor(private readonly encryption: IdempotencyEncryption | undefined) {
     const place = 'IdempotencyModule: encryption';
     const keys = Object.entries(encryption?.keys ?? {}).map(([id, key]): [string, Buffer] => {
@@ -37,7 +37,7 @@ export class RecordCodec {
     return [current, ...[iv, sealed, cipher.getAuthTag()].map((part) => part.toString('base64'))].join('.');
   }
 
-  /** An unreadable record, such as one whose encryption key was removed, still shows that the body has run. */
+  /** An unreadable record, such as one whose encryption key was removed, still shows that the callback has run. */
   decode(text: string, key: string): StoredOutcome {
     try {
       return this.#read(text, key) as StoredOutcome;
@@ -48,7 +48,7 @@ export class RecordCodec {
 
   #read(text: string, key: string): unknown {
     if (/^plain\.[^.]*$/.test(text)) return deserialize(Buffer.from(text.slice(PLAIN.length + 1), 'base64')) as unknown;
-    // The id of a key may have dots too.
+    // The key ID may itself contain dots.
     const [, id = '', ...parts] = /^(.*)\.(.*)\.(.*)\.(.*)$/s.exec(text) ?? [];
     const [iv = Buffer.alloc(0), sealed = Buffer.alloc(0), tag = Buffer.alloc(0)] = parts.map((part) =>
       Buffer.from(part, 'base64'),

@@ -2,8 +2,8 @@ import type { Clock, RecordStore, Timer } from '../core/contract/index.js';
 import { jitter } from '../utils/jitter.js';
 import type { Call } from './call.queue.js';
 
-const FIRST_RETRY_DELAY_MS = 20;
-const MAX_RETRY_DELAY_MS = 500;
+const INITIAL_BACKOFF_MS = 20;
+const MAX_BACKOFF_MS = 500;
 const TAKEN_OVER = Symbol('taken over');
 
 /** The in-flight record of one call. It is renewed until it is completed or released. */
@@ -32,7 +32,7 @@ export class RecordLease {
   async complete(content: string, retain: number): Promise<string | undefined> {
     const { lockTtl, wait } = this.call;
     const start = this.clock.now();
-    for (let delay = FIRST_RETRY_DELAY_MS; ; delay = Math.min(2 * delay, MAX_RETRY_DELAY_MS)) {
+    for (let delay = INITIAL_BACKOFF_MS; ; delay = Math.min(2 * delay, MAX_BACKOFF_MS)) {
       const elapsed = this.clock.now() - start;
       const recorded = await this.#tryComplete(content, retain).catch(() => undefined);
       const timeout = recorded === TAKEN_OVER ? Math.max(lockTtl, wait) : lockTtl;

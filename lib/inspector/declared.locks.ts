@@ -11,17 +11,17 @@ import { literalsOf, Templates } from './templates.js';
 /** Each election costs a request to the store on every refresh. */
 const MAX_ELECTIONS = 100;
 
-/** What the application's code says of its locks: templates, jobs and elections. */
+/** Collects the key templates, jobs and elections that the application declares. */
 @Injectable()
 export class DeclaredLocks implements OnModuleInit {
   /** The names that may be shown while keys are hidden. */
   readonly templates = new Templates();
-  /** By the key. */
+  /** The jobs, by lock key. */
   readonly jobs = new Map<string, Job>();
   readonly elections = new Map<string, Election>();
   /** Whether elections started by `campaign()` were left out of {@link elections}. */
   moreElections = false;
-  /** Of the locks that jobs use. */
+  /** The keys and claim templates of all jobs. */
   readonly jobKeys = new Set<string>();
 
   constructor(
@@ -39,7 +39,7 @@ export class DeclaredLocks implements OnModuleInit {
           [options.template ?? []].flat().forEach((each) => this.templates.add(each));
       }
     }
-    // Those that are not declared.
+    // Elections and templates that no decorator declares are discovered from events.
     this.locks.on('leadershipAcquired', ({ key, store }) => this.addCampaign({ key, store }));
     for (const event of ['acquired', 'contended'] as const) {
       this.locks.on(event, (about) => {

@@ -6,7 +6,7 @@ import { shownHolder, type ShownHolder } from './lock.row.js';
 
 export type NamedHolder = Pick<ShownHolder, 'holder' | 'token'>;
 
-/** What an operator wants to end: the hold that they looked at, with the key as they typed it. */
+/** An operator's request to release a lock: the key as typed, and the holders that the page showed. */
 export interface ReleaseRequest {
   readonly store: string;
   readonly key: string;
@@ -14,18 +14,18 @@ export interface ReleaseRequest {
   readonly holders: readonly NamedHolder[];
 }
 
-/** `free`: nobody holds that key. `changed`: it has a holder that the request does not name. */
-export type ReleaseAnswer = 'released' | 'free' | 'changed';
+/** `free`: the key is not held. `changed`: it has a holder that the request does not name. */
+export type ReleaseOutcome = 'released' | 'free' | 'changed';
 
-/** Releases locks by hand, and keeps account of it in the log. */
+/** Force-releases locks for operators, and logs each release for auditing. */
 @Injectable()
 export class ForcedReleases {
   private readonly logger = new Logger('LockInspector');
 
   constructor(@Inject(LockService) private readonly locks: LockService) {}
 
-  /** @param by who asks for it, for the log */
-  async release({ store, key, holders }: ReleaseRequest, by: string): Promise<ReleaseAnswer> {
+  /** @param by the operator, as named in the log */
+  async release({ store, key, holders }: ReleaseRequest, by: string): Promise<ReleaseOutcome> {
     const lock = await findLock(this.locks, store, key);
     if (lock === undefined) return 'free';
     const held = lock.holders.map(shownHolder).map(describe);
@@ -48,7 +48,7 @@ export class ForcedReleases {
 
 const describe = ({ holder, token }: NamedHolder): string => `holder ${holder ?? 'unknown'}, token ${token ?? 'none'}`;
 
-/** Who sends a request, as far as it tells: the user that a guard has put there, and the address. */
+/** Describes the sender of a request for the log: the user that a guard has attached, if any, and the IP address. */
 export function senderOf({ user, ip }: { readonly user?: unknown; readonly ip?: string | undefined }): string {
   const { username, email, name, sub, id } = Object(user) as Record<string, unknown>;
   const known = [username, email, name, sub, id, user].find((each) => ['string', 'number'].includes(typeof each));

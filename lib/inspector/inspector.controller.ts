@@ -9,10 +9,10 @@ import { InspectorService, LOCK_ORDERS, type LockOrder, type StateRequest } from
 import { jsonBody } from './json-body.js';
 import { PAGE_FILES } from './page.files.js';
 
-/** What requests of Express and Fastify have in common. */
+/** The fields common to Express and Fastify requests. */
 interface HttpRequest {
   readonly url: string;
-  /** As it came, where a router has shortened `url`. */
+  /** The full URL, if a router has stripped its mount path from `url`. */
   readonly originalUrl?: string;
   readonly headers: IncomingHttpHeaders;
   readonly ip?: string;
@@ -38,7 +38,7 @@ const TYPES = {
   svg: 'image/svg+xml',
 } as const;
 
-/** The controller of one inspector. Its path and its guards are known only when the module is defined. */
+/** Creates the controller class, because its path and guards are known only when the module is configured. */
 export function inspectorController(path: string, guards: readonly InspectorGuard[]): Type {
   @Controller({ path, version: VERSION_NEUTRAL })
   @UseGuards(...guards)
@@ -64,7 +64,7 @@ export function inspectorController(path: string, guards: readonly InspectorGuar
       else this.send(response, 404, 'json', { message: 'Not Found' });
     }
 
-    /** By POST, so that what is searched for is in no access log. */
+    /** Uses POST, so that searched keys do not appear in access logs. */
     @Post('state')
     async state(@Req() request: HttpRequest, @Res() response: unknown): Promise<void> {
       const wanted = readStateRequest(await jsonBody(request), this.inspector.stores);
@@ -83,18 +83,18 @@ export function inspectorController(path: string, guards: readonly InspectorGuar
       if (!isSameOrigin(request.headers)) {
         return [
           403,
-          { message: 'Only a page of this origin can release locks. A proxy must pass on the Host header.' },
+          { message: 'Only same-origin requests can release locks. A proxy must forward the Host header.' },
         ];
       }
       const wanted = readReleaseRequest(await jsonBody(request), this.inspector.stores);
       if (wanted === undefined)
         return [400, { message: 'Send JSON of the form { store, key, holders: [{ holder, token }] }.' }];
-      const answer = await this.releases.release(wanted, senderOf(request));
+      const outcome = await this.releases.release(wanted, senderOf(request));
       this.inspector.refresh();
-      return [{ released: 200, free: 404, changed: 409 }[answer], { answer }];
+      return [{ released: 200, free: 404, changed: 409 }[outcome], { outcome }];
     }
 
-    /** Not by returning it: interceptors of the application may change what handlers return. */
+    /** Writes the response directly, because the application's interceptors may transform return values. */
     private send(response: unknown, status: number, type: keyof typeof TYPES, body: unknown): void {
       const { httpAdapter } = this.host;
       for (const [name, value] of Object.entries(HEADERS)) httpAdapter.setHeader(response, name, value);
@@ -106,38 +106,37 @@ export function inspectorController(path: string, guards: readonly InspectorGuar
 }
 
 /**
- * Whether a request comes from a page of this very origin, so that another site cannot release locks with an operator's cookies. Browsers
- * tell by `Sec-Fetch-Site` over HTTPS and on localhost, and by `Origin` everywhere.
+ * Protects against CSRF. Browsers send `Sec-Fetch-Site` only over HTTPS and on localhost, so `Origin` is the fallback.
  */
 function isSameOrigin({ host, origin, 'sec-fetch-site': site }: IncomingHttpHeaders): boolean {
   if (site !== undefined) return site === 'same-origin';
   return origin !== undefined && URL.canParse(origin) && new URL(origin).host === host;
 }
 
-/** `undefined` for what the page does not send. */
+/** Returns `undefined` if the body is invalid. */
 function readStateRequest(body: unknown, stores: readonly StoreName[]): StateRequest | undefined {
   if (!isObject(body)) return undefined;
   const { store = stores[0]?.name, prefix = '', order = 'age', page = 0, ...unknown } = body;
   if (Object.keys(unknown).length > 0) return undefined;
-  if (!isOneOf(namesOf(stores), store) || !isText(prefix)) return undefined;
+  if (!isOneOf(namesOf(stores), store) || !isString(prefix)) return undefined;
   if (!isOneOf<LockOrder>(LOCK_ORDERS, order) || !Number.isSafeInteger(page) || Number(page) < 0) return undefined;
   return { store, prefix, order, page: Number(page) };
 }
 
-/** `undefined` for what the page does not send. */
+/** Returns `undefined` if the body is invalid. */
 function readReleaseRequest(body: unknown, stores: readonly StoreName[]): ReleaseRequest | undefined {
   if (!isObject(body)) return undefined;
   const { store, key, holders, ...unknown } = body;
   if (Object.keys(unknown).length > 0) return undefined;
-  if (!isOneOf(namesOf(stores), store) || !isText(key) || key === '') return undefined;
+  if (!isOneOf(namesOf(stores), store) || !isString(key) || key === '') return undefined;
   return Array.isArray(holders) && holders.every(isHolder) ? { store, key, holders } : undefined;
 }
 
 const isHolder = (value: unknown): value is NamedHolder =>
-  isObject(value) && [value['holder'], value['token']].every((each) => each === null || isText(each));
+  isObject(value) && [value['holder'], value['token']].every((each) => each === null || isString(each));
 
 const namesOf = (stores: readonly StoreName[]): string[] => stores.map(({ name }) => name);
 
-const isText = (value: unknown): value is string => typeof value === 'string' && value.isWellFormed();
+const isString = (value: unknown): value is string => typeof value === 'string' && value.isWellFormed();
 
 const isOneOf = <T extends string>(known: readonly T[], value: unknown): value is T => known.includes(value as T);

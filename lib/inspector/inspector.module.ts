@@ -36,7 +36,7 @@ const definition = new ConfigurableModuleBuilder<LockInspectorOptions>({
         inject: [OPTIONS],
         useFactory: (options: unknown) => {
           requireGuard(guards);
-          if (guards.length === 0) logger.warn(`/${at} has no guard: everyone who reaches it can release locks.`);
+          if (guards.length === 0) logger.warn(`/${at} has no guard: anyone who can reach it can release locks.`);
           return readInspectorOptions(options);
         },
       };
@@ -51,12 +51,17 @@ const definition = new ConfigurableModuleBuilder<LockInspectorOptions>({
   .build();
 
 /**
- * A page for operators: `LockInspectorModule.forRoot({ path: '/locks', guard: OperatorGuard })` in the root module. It shows which locks are
- * held and by whom, who leads, who runs which job, and what was contended or lost of late; and it can release a lock.
+ * Serves a page on which operators see held locks, leaders, jobs and recent contention, and can force-release a lock.
+ * Import `LockInspectorModule.forRoot({ path: '/locks', guard: OperatorGuard })` in the root module.
  */
 @Module({ providers: [InspectorService, ForcedReleases, DeclaredLocks, RecentEvents] })
 export class LockInspectorModule extends definition.ConfigurableModuleClass {
-  /** @throws LockOptionsError for a wrong `path` or `guard`; once the application starts, for a wrong option or in production without a guard */
+  /**
+   * Configures the page.
+   *
+   * @throws LockOptionsError when `path` or `guard` is invalid; at start-up, when another option is invalid or there is
+   * no guard in production
+   */
   static override forRoot(options: typeof definition.OPTIONS_TYPE): DynamicModule {
     requireOptions(options, 'LockInspectorModule.forRoot()', "{ path: '/locks', guard: OperatorGuard }");
     return super.forRoot(options);

@@ -1,21 +1,27 @@
 import type { CanActivate, ModuleMetadata, Type } from '@nestjs/common';
 import { hasMethod, optionError, readOptions, rules, show, type RulesFor, type Values } from '../core/options/index.js';
 
-/** As for `@UseGuards()`: a class that Nest creates, or an object. */
+/** A guard class or instance, as accepted by `@UseGuards()`. */
 export type InspectorGuard = Type<CanActivate> | CanActivate;
 
 export interface LockInspectorOptions {
-  /** Whether the page shows keys. By default it shows what each was made from (`order:<orderId>`): keys can hold names or numbers of people. */
+  /**
+   * Whether the page shows keys, which may contain personal data, instead of templates such as `order:<orderId>`.
+   * @default false
+   */
   readonly keys?: boolean;
 }
 
-/** What Nest must know before it asks for the options: with `forRootAsync()` these are beside `useFactory`. */
+/**
+ * The options that define the route. With `forRootAsync()`, pass them next to `useFactory` instead of returning them
+ * from it.
+ */
 export interface InspectorRoute {
-  /** Where the page is, behind the application's global prefix. @default 'locks' */
+  /** The path of the page, after the application's global prefix. @default 'locks' */
   readonly path?: string;
-  /** Who may see the page and release locks. With `NODE_ENV=production` the application does not start without one. */
+  /** The guard or guards that control access to the page. Required with `NODE_ENV=production`. */
   readonly guard?: InspectorGuard | readonly InspectorGuard[] | undefined;
-  /** Modules that export what the guard injects. */
+  /** The modules that export the guard's dependencies. */
   readonly imports?: ModuleMetadata['imports'];
 }
 
@@ -26,7 +32,7 @@ export const INSPECTOR_SETTINGS = Symbol('nestjs-distributed-lock:inspector');
 
 export type InspectorSettings = Values<typeof RULES>;
 
-/** @throws LockOptionsError that names the option, its value and what is allowed */
+/** @throws LockOptionsError when an option is unknown or invalid */
 export function readInspectorOptions(options: unknown): InspectorSettings {
   return readOptions({ place: PLACE, example: "{ path: '/locks', guard: OperatorGuard }" }, RULES, options);
 }
@@ -36,25 +42,25 @@ export function readPath(path: unknown): string {
   return name(path, 'path', PLACE).replace(/^\/|\/$/g, '');
 }
 
-/** @throws LockOptionsError for what is no guard */
+/** @throws LockOptionsError when a value is not a guard */
 export function readGuards(guard: unknown): readonly InspectorGuard[] {
-  // A guard that could not be imported must not count as none.
+  // An array may contain `undefined` after a circular import; that must fail instead of leaving the page unguarded.
   const guards = guard === undefined ? [] : Array.isArray(guard) ? (guard as unknown[]) : [guard];
   const wrong = guards.findIndex((each) => !isGuard(each));
   if (wrong < 0) return guards as InspectorGuard[];
   throw optionError(
     PLACE,
-    `guard is ${show(guards[wrong])}, but must be what @UseGuards() takes: a class with canActivate(), or an object that has it`,
+    `guard is ${show(guards[wrong])}, but must be a class or an object with canActivate(), as for @UseGuards()`,
   );
 }
 
-/** @throws LockOptionsError in production */
+/** @throws LockOptionsError when there is no guard and `NODE_ENV` is `production` */
 export function requireGuard(guards: readonly InspectorGuard[]): void {
   if (guards.length > 0 || process.env['NODE_ENV'] !== 'production') return;
   throw optionError(
     PLACE,
-    'it does not start without a guard with NODE_ENV=production, since everyone who reaches the page could release locks. ' +
-      "Give one: LockInspectorModule.forRoot({ path: '/locks', guard: OperatorGuard })",
+    'a guard is required with NODE_ENV=production, because anyone who can reach the page could release locks. ' +
+      "Add one: LockInspectorModule.forRoot({ path: '/locks', guard: OperatorGuard })",
   );
 }
 

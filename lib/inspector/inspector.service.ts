@@ -12,13 +12,13 @@ import { hashOf, shownHolder, lockRow, type ShownHolder, type LockRow, type Show
 import { MINUTES, RecentEvents, type RecentTemplate } from './recent.events.js';
 import { Snapshots } from './snapshots.js';
 
-/** As many as a store lists at once. */
-const MOST = 10_000;
-const PAGE = 100;
+/** The largest `limit` that `LockService.list()` accepts. */
+const MAX_LISTED_LOCKS = 10_000;
+const PAGE_SIZE = 100;
 
 type Compare = (a: LockInspection, b: LockInspection) => number;
 
-/** What is not known comes last. */
+/** Oldest first; locks of unknown age come last. */
 const byAge: Compare = (a, b) => (b.age ?? -1) - (a.age ?? -1);
 const ORDERS = {
   age: byAge,
@@ -29,13 +29,13 @@ const ORDERS = {
 export type LockOrder = keyof typeof ORDERS;
 export const LOCK_ORDERS = Object.keys(ORDERS) as readonly LockOrder[];
 
-/** What the page asks for. */
+/** The query that the page sends on each refresh. */
 export interface StateRequest {
   readonly store: string;
-  /** The start of a key. While keys are hidden: the start of a template, or a whole key. */
+  /** A key prefix. While keys are hidden, it is a template prefix or a whole key. */
   readonly prefix: string;
   readonly order: LockOrder;
-  /** From 0. */
+  /** The zero-based page number. */
   readonly page: number;
 }
 
@@ -44,11 +44,11 @@ export interface LocksPage {
   readonly page: number;
   readonly pages: number;
   readonly total: number;
-  /** How many processes and calls wait, over all pages. */
+  /** The number of waiters, summed over all pages. */
   readonly waiting: number;
-  /** There are more than the store was asked for. */
+  /** Whether the listing reached its limit, so that more locks may be held. */
   readonly more: boolean;
-  /** The store cannot list its keys: `prefix` was taken for a whole one. */
+  /** Whether the store cannot list its keys, so that `prefix` was looked up as a whole key. */
   readonly unlisted: boolean;
 }
 
@@ -56,21 +56,23 @@ interface SearchResult extends Pick<LocksPage, 'more' | 'unlisted'> {
   readonly found: readonly LockInspection[];
 }
 
-/** Who leads an election, or runs a job. `null`: nobody. */
+/** The leader of an election, or the instance that last claimed a job. `holder` is `null` if there is none. */
 export interface ShownRole {
   readonly name: string;
   readonly holder: ShownHolder | null;
-  /** Of a job that does not overlap: who runs it now. */
+  /** The instance that is running the job. Set only for jobs with `@WithoutOverlapping`. */
   readonly running?: ShownHolder | null;
 }
 
-/** The store does not answer. The reason is a code: a message could show an address. */
+/**
+ * Replaces data that the store failed to return. It carries an error code, because a message could reveal an address.
+ */
 export interface Unavailable {
   readonly unavailable: string;
 }
 
 export interface InspectorState {
-  /** Which process has answered. */
+  /** The instance that served the request. */
   readonly instance: string;
   readonly keys: boolean;
   readonly stores: readonly StoreName[];
@@ -95,7 +97,7 @@ export class InspectorService {
     @Inject(INSPECTOR_SETTINGS) private readonly settings: InspectorSettings,
   ) {}
 
-  /** The one that locks go to by default comes first. */
+  /** The stores, with the default store first. */
   get stores(): readonly StoreName[] {
     const first = this.locks.options().store;
     return this.locks.stores().toSorted((a, b) => Number(b.name === first) - Number(a.name === first));
@@ -115,7 +117,7 @@ export class InspectorService {
     return { instance, keys, stores, locks, leaders, moreLeaders, jobs, minutes: MINUTES, recent };
   }
 
-  /** The next state shows what has changed. */
+  /** Discards cached results, so that the next `state()` reads from the stores. */
   refresh(): void {
     this.snapshots.clear();
   }
@@ -125,9 +127,9 @@ export class InspectorService {
     const { found, more, unlisted } = await this.snapshots.get(name, () =>
       this.settings.keys ? this.findByPrefix(store, prefix) : this.findByTemplate(store, prefix),
     );
-    const pages = Math.max(1, Math.ceil(found.length / PAGE));
+    const pages = Math.max(1, Math.ceil(found.length / PAGE_SIZE));
     const shown = Math.min(page, pages - 1);
-    const rows = found.toSorted(ORDERS[order]).slice(shown * PAGE, (shown + 1) * PAGE);
+    const rows = found.toSorted(ORDERS[order]).slice(shown * PAGE_SIZE, (shown + 1) * PAGE_SIZE);
     return {
       rows: rows.map((lock) => lockRow(lock, this.nameOf(lock.key))),
       page: shown,
@@ -141,8 +143,8 @@ export class InspectorService {
 
   private async findByPrefix(store: string, prefix: string): Promise<SearchResult> {
     try {
-      const found = await this.locks.list({ store, prefix, limit: MOST });
-      return { found, more: found.length === MOST, unlisted: false };
+      const found = await this.locks.list({ store, prefix, limit: MAX_LISTED_LOCKS });
+      return { found, more: found.length === MAX_LISTED_LOCKS, unlisted: false };
     } catch (error) {
       if (!isLockError(error, LockErrorCode.Options)) throw error;
       return { ...(await this.findByKey(store, prefix)), unlisted: true };
@@ -210,11 +212,11 @@ export class InspectorService {
 
 const waiting = ({ waiters, localWaiters }: LockInspection): number => waiters ?? localWaiters;
 
-async function unlessUnavailable<T>(answer: Promise<T>): Promise<T | Unavailable> {
+async function unlessUnavailable<T>(request: Promise<T>): Promise<T | Unavailable> {
   try {
-    return await answer;
+    return await request;
   } catch (error) {
-    if (isLockError(error, LockErrorCode.Unavailable)) return { unavailable: codeOf(error) ?? 'no answer' };
+    if (isLockError(error, LockErrorCode.Unavailable)) return { unavailable: codeOf(error) ?? 'no response' };
     throw error;
   }
 }

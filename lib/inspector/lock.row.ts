@@ -2,27 +2,29 @@ import { createHmac, randomBytes } from 'node:crypto';
 import { modeOf, type LockMode } from '../core/contract/index.js';
 import type { LockHolder, LockInspection } from '../core/lock.inspection.js';
 
-/** What a lock is called on the page. */
+/** The name of a lock on the page. */
 export interface ShownName {
   readonly name: string;
-  /** `key`: the key itself. `template`: what it was made from. `hash`: neither may be shown or is known. */
+  /** What `name` is: the key, its template if keys are hidden, or a hash if the template is unknown too. */
   readonly shows: 'key' | 'template' | 'hash';
 }
 
-/** A holder as the page gets it. Times are ms; `null`: the store does not keep it. */
+/**
+ * A holder as sent to the page. Times are in milliseconds, and `null` means that the store does not record the value.
+ */
 export interface ShownHolder {
   readonly holder: string | null;
   readonly age: number | null;
   readonly remaining: number | null;
-  /** A text: it is too large for a number of JSON. */
+  /** The fencing token as a string, because JSON numbers cannot represent it exactly. */
   readonly token: string | null;
 }
 
 export interface LockRow extends ShownName, ShownHolder {
-  /** Tells this lock from others between two refreshes. */
+  /** An identifier that is stable across refreshes. */
   readonly id: string;
   readonly mode: LockMode['kind'];
-  /** How many may hold it together; `null`: any number. */
+  /** The maximum number of concurrent holders, or `null` if unlimited. */
   readonly limit: number | null;
   readonly holders: readonly ShownHolder[];
   readonly waiters: number | null;
@@ -31,7 +33,7 @@ export interface LockRow extends ShownName, ShownHolder {
 
 const SECRET = randomBytes(32);
 
-/** Not to be undone by trying keys, unlike a plain hash. Another process gives another one. */
+/** Hashes a key with a per-process secret, so that the key cannot be recovered by hashing guesses. */
 export function hashOf(key: string): string {
   return createHmac('sha256', SECRET).update(key).digest('hex').slice(0, 12);
 }

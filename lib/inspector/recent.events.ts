@@ -4,32 +4,32 @@ import { LockService } from '../lock.service.js';
 import { DeclaredLocks } from './declared.locks.js';
 import { INSPECTOR_SETTINGS, type InspectorSettings } from './inspector.options.js';
 
-/** How far back the figures go. */
+/** The length of the statistics window. */
 export const MINUTES = 15;
-/** Further templates of a minute are counted as locks without one. */
-const MOST = 200;
+/** Bounds memory. Further templates in a minute are counted together with locks that have no template. */
+const MAX_TEMPLATES_PER_MINUTE = 200;
 
 interface Counts {
   acquired: number;
-  /** Of those that were acquired, in ms. */
+  /** The longest wait of a successful acquisition, in milliseconds. */
   longestWait: number;
   contended: number;
   unavailable: number;
   lost: number;
 }
 
-/** What happened to the locks of one template. */
+/** The recent statistics of one template. */
 export interface RecentTemplate extends Readonly<Counts> {
   readonly store: string;
   /** `undefined`: all locks whose template is missing, hidden or beyond the limit. */
   readonly template: string | undefined;
-  /** Calls that gave up and locks that were lost, the present minute last. */
-  readonly troubles: readonly number[];
+  /** The number of failed acquisitions and lost locks per minute, with the current minute last. */
+  readonly failures: readonly number[];
 }
 
 type Rows = Map<string, Counts & Pick<LockEventAbout, 'store' | 'template'>>;
 
-/** Counts what the locks of this process went through in the last minutes. */
+/** Counts the lock events of this process over the last {@link MINUTES} minutes. */
 @Injectable()
 export class RecentEvents implements OnModuleInit {
   private readonly minutes = new Map<number, Rows>();
@@ -48,25 +48,25 @@ export class RecentEvents implements OnModuleInit {
     });
     for (const name of ['contended', 'unavailable', 'lost'] as const) {
       this.locks.on(name, (event) => {
-        // An instance that leaves a job to another one is no trouble.
+        // Contention on a job's key is expected: another instance is running the job.
         if (name === 'contended' && this.declared.jobKeys.has(event.key)) return;
         this.countsOf(event)[name] += 1;
       });
     }
   }
 
-  /** Those with the most trouble first. */
+  /** Returns the statistics by template, with the most failures first. */
   recent(): RecentTemplate[] {
     const last = minuteNow();
-    const found = new Map<string, RecentTemplate & { troubles: number[] }>();
+    const found = new Map<string, RecentTemplate & { failures: number[] }>();
     for (const [minute, rows] of this.minutes) {
       if (minute <= last - MINUTES) continue;
       for (const [name, { store, template, ...counts }] of rows) {
         const sum = found.get(name);
-        const troubles = sum?.troubles ?? Array.from({ length: MINUTES }, () => 0);
-        troubles[MINUTES - 1 - (last - minute)] = troublesOf(counts);
+        const failures = sum?.failures ?? Array.from({ length: MINUTES }, () => 0);
+        failures[MINUTES - 1 - (last - minute)] = failuresOf(counts);
         found.set(name, {
-          ...{ store, template, troubles },
+          ...{ store, template, failures },
           acquired: counts.acquired + (sum?.acquired ?? 0),
           longestWait: Math.max(counts.longestWait, sum?.longestWait ?? 0),
           contended: counts.contended + (sum?.contended ?? 0),
@@ -75,14 +75,14 @@ export class RecentEvents implements OnModuleInit {
         });
       }
     }
-    return [...found.values()].sort((a, b) => troublesOf(b) - troublesOf(a) || b.longestWait - a.longestWait);
+    return [...found.values()].sort((a, b) => failuresOf(b) - failuresOf(a) || b.longestWait - a.longestWait);
   }
 
   private countsOf(event: LockEventAbout): Counts {
     const { store } = event;
     const template = this.settings.keys ? event.template : this.declared.publicTemplate(event);
     const rows = this.rowsNow();
-    const shown = rows.size < MOST ? template : undefined;
+    const shown = rows.size < MAX_TEMPLATES_PER_MINUTE ? template : undefined;
     const name = JSON.stringify([store, shown]);
     let counts = rows.get(name);
     if (counts === undefined) {
@@ -105,5 +105,5 @@ export class RecentEvents implements OnModuleInit {
 
 const minuteNow = (): number => Math.floor(performance.now() / 60_000);
 
-const troublesOf = ({ contended, unavailable, lost }: Pick<Counts, 'contended' | 'unavailable' | 'lost'>): number =>
+const failuresOf = ({ contended, unavailable, lost }: Pick<Counts, 'contended' | 'unavailable' | 'lost'>): number =>
   contended + unavailable + lost;

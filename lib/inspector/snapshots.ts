@@ -1,24 +1,24 @@
 interface Snapshot {
   readonly value: Promise<unknown>;
-  /** On the clock of `performance.now()`; Infinity while it is loaded. */
+  /** The expiry time on the `performance.now()` clock; `Infinity` while loading. */
   until: number;
 }
 
 /**
- * Keeps what the stores answered for a second, or for five times as long as they needed: however many people watch the page, the stores
- * spend little of their time on it.
+ * Caches each store result for one second, or five times as long as it took to load if that is longer. This bounds the
+ * load on the stores, however many people have the page open.
  */
 export class Snapshots {
-  readonly #kept = new Map<string, Snapshot>();
+  readonly #cache = new Map<string, Snapshot>();
 
   get<T>(name: string, load: () => Promise<T>): Promise<T> {
     const now = performance.now();
-    for (const [other, { until }] of this.#kept) if (until <= now) this.#kept.delete(other);
-    const kept = this.#kept.get(name);
-    if (kept !== undefined) return kept.value as Promise<T>;
+    for (const [other, { until }] of this.#cache) if (until <= now) this.#cache.delete(other);
+    const cached = this.#cache.get(name);
+    if (cached !== undefined) return cached.value as Promise<T>;
     const value = load();
     const snapshot: Snapshot = { value, until: Infinity };
-    this.#kept.set(name, snapshot);
+    this.#cache.set(name, snapshot);
     const ended = (): void => {
       const end = performance.now();
       snapshot.until = end + Math.max(1_000, 5 * (end - now));
@@ -28,6 +28,6 @@ export class Snapshots {
   }
 
   clear(): void {
-    this.#kept.clear();
+    this.#cache.clear();
   }
 }

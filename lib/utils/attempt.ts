@@ -1,4 +1,4 @@
-/** What a call gives; where it throws at once, a rejection like any other. */
+/** Runs `call` and converts a synchronous throw into a rejected promise. */
 export function attempt<P extends Promise<unknown> | undefined>(call: () => P): P {
   try {
     return call();

@@ -5,15 +5,18 @@ const aborts = new SharedListener<AbortSignal>((signal, listener) => {
   return () => signal.removeEventListener('abort', listener);
 });
 
-/** What can end a wait. Each request of a handler has one: an `AbortSignal` takes longer to make than a free key to lock. */
+/**
+ * A lightweight `AbortSignal`. Every request needs one, and creating a real signal costs more than acquiring a free
+ * lock.
+ */
 export interface Cancellation {
   readonly aborted: boolean;
   readonly reason: unknown;
-  /** Calls back when it aborts. @returns a function that ends it */
+  /** Registers a callback for the abort, and returns a function that removes it. */
   onAbort(callback: () => void): () => void;
 }
 
-/** Calls back when the signal aborts. @returns a function that ends it */
+/** Registers a callback for the signal's abort, and returns a function that removes it. */
 export function onAbort(signal: AbortSignal | Cancellation, callback: () => void): () => void {
   return 'onAbort' in signal ? signal.onAbort(callback) : aborts.add(signal, callback);
 }

@@ -1,18 +1,20 @@
 export interface Timer {
-  /** Its callback does not run any more. Does nothing after it has. */
+  /** Cancels the timer. Has no effect after it has fired. */
   cancel(): void;
 }
 
-/** Where the engine and the memory store get the time from, in ms. */
+/** The time source of the engine and the memory store. All values are in milliseconds. */
 export interface Clock {
-  /** ms since some fixed moment. Monotonic: it never steps, whatever happens to the wall clock. */
+  /**
+   * Returns the milliseconds since an arbitrary origin. It is monotonic: changes to the wall clock do not affect it.
+   */
   now(): number;
   /** Runs `callback` once, `delay` ms from now. The timer keeps the process alive only with `keepAlive`. */
   after(delay: number, callback: () => void, keepAlive?: boolean): Timer;
 }
 
-// setTimeout() fires at once for anything above this, so that a longer delay is taken in steps.
-const LONGEST_TIMEOUT = 2 ** 31 - 1;
+// setTimeout() fires immediately for larger values, so longer delays are split into steps.
+const MAX_TIMEOUT_MS = 2 ** 31 - 1;
 
 class SystemTimer implements Timer {
   #handle: NodeJS.Timeout | undefined;
@@ -30,8 +32,8 @@ class SystemTimer implements Timer {
   }
 
   #arm(delay: number): void {
-    if (delay > LONGEST_TIMEOUT) {
-      this.#handle = setTimeout(() => this.#arm(delay - LONGEST_TIMEOUT), LONGEST_TIMEOUT);
+    if (delay > MAX_TIMEOUT_MS) {
+      this.#handle = setTimeout(() => this.#arm(delay - MAX_TIMEOUT_MS), MAX_TIMEOUT_MS);
     } else {
       this.#handle = setTimeout(this.callback, delay);
     }
@@ -39,7 +41,7 @@ class SystemTimer implements Timer {
   }
 }
 
-/** The process's own monotonic clock. */
+/** The monotonic clock of the process. */
 export const systemClock: Clock = {
   now: () => performance.now(),
   after: (delay, callback, keepAlive = false) => new SystemTimer(delay, callback, keepAlive),

@@ -1,10 +1,10 @@
-/** An item of one {@link Fifo} at a time. */
+/** The links of a {@link Fifo} item. An item can be in only one queue at a time. */
 export interface Queued<T> {
   before?: T | undefined;
   behind?: T | undefined;
 }
 
-/** First in, first out, with removal from the middle in constant time: waiters give up in any order. Its links are in the items. */
+/** An intrusive doubly linked queue. It removes any item in constant time, because waiters give up in any order. */
 export class Fifo<T extends Queued<T>> {
   #head: T | undefined;
   #tail: T | undefined;
@@ -26,7 +26,7 @@ export class Fifo<T extends Queued<T>> {
     this.#length += 1;
   }
 
-  /** @returns whether it was in here */
+  /** Removes the item, and returns whether it was queued. */
   remove(item: T): boolean {
     if (!this.#has(item)) return false;
     if (item.before === undefined) this.#head = item.behind;

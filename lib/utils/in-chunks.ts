@@ -1,4 +1,4 @@
-/** What `work` gives for `items`, in their order, asked for in parts of at most `size` at the same time. */
+/** Runs `work` concurrently on chunks of at most `size` items, and returns the results in item order. */
 export async function inChunks<T, R>(
   items: readonly T[],
   size: number,
@@ -9,7 +9,7 @@ export async function inChunks<T, R>(
   return (await Promise.all(chunks)).flat();
 }
 
-/** What `work` gives for `items`, in their order, asked for by groups at the same time. */
+/** Runs `work` concurrently on each group of items, and returns the results in item order. */
 export async function inGroups<T, R>(
   items: readonly T[],
   groupOf: (item: T) => unknown,
@@ -24,10 +24,10 @@ export async function inGroups<T, R>(
   });
   if (groups.size < 2) return work(items);
   const results = new Array<R>(items.length);
-  const answered = async (indices: readonly number[]): Promise<void> => {
-    const answers = await work(indices.map((index) => items[index] as T));
-    answers.forEach((answer, at) => (results[indices[at] as number] = answer));
+  const runGroup = async (indices: readonly number[]): Promise<void> => {
+    const groupResults = await work(indices.map((index) => items[index] as T));
+    groupResults.forEach((result, at) => (results[indices[at] as number] = result));
   };
-  await Promise.all([...groups.values()].map(answered));
+  await Promise.all([...groups.values()].map(runGroup));
   return results;
 }

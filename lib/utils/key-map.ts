@@ -1,17 +1,18 @@
-/** A smaller `Map` is rebuilt often enough by itself. */
-const LARGE = 256;
-/** How many deleted keys may keep their entries. */
-const MOST_EMPTY = 256;
+/** V8 rehashes smaller maps often enough that their entries can simply be deleted. */
+const LARGE_MAP_SIZE = 256;
+/** The number of deleted keys at which their entries are removed. */
+const MAX_EMPTY_ENTRIES = 256;
 
 /**
- * A `Map` for keys that come and go all the time, while thousands of others stay.
+ * A `Map` for keys that are added and deleted frequently while thousands of others remain.
  *
- * V8 keeps a deleted entry in its hash bucket until the table is full. So a key that is added and deleted again and again gets slower each time:
- * by about 30 µs beside 10,000 other keys. Here such a key keeps its entry for a while, and uses it again.
+ * V8 leaves a deleted entry in its hash bucket until the table is full, so adding and deleting the same key gets slower
+ * each time, costing about 30 µs among 10,000 other keys. This class keeps the entry of a deleted key for a while and
+ * reuses it.
  */
 export class KeyMap<V extends object> {
   readonly #entries = new Map<string, V | undefined>();
-  /** Keys that were deleted, and still have an entry. Some may be in use again. */
+  /** Deleted keys that still have an entry. Some may have been set again since. */
   readonly #emptied = new Set<string>();
   #size = 0;
 
@@ -35,13 +36,13 @@ export class KeyMap<V extends object> {
   delete(key: string): void {
     if (!this.has(key)) return;
     this.#size -= 1;
-    // The last entry stays too: V8 gives a `Map` a new table each time that it becomes empty.
-    if (this.#entries.size > 1 && this.#entries.size < LARGE) {
+    // The last entry is kept too, because V8 allocates a new table whenever a `Map` becomes empty.
+    if (this.#entries.size > 1 && this.#entries.size < LARGE_MAP_SIZE) {
       this.#entries.delete(key);
       return;
     }
     this.#entries.set(key, undefined);
-    if (this.#emptied.add(key).size < MOST_EMPTY) return;
+    if (this.#emptied.add(key).size < MAX_EMPTY_ENTRIES) return;
     for (const emptied of this.#emptied) if (!this.has(emptied)) this.#entries.delete(emptied);
     this.#emptied.clear();
   }

@@ -20,7 +20,7 @@ export class SharedListener<T extends object> {
   #listen(target: T) {
     const callbacks = new Set<() => void>();
     const unsubscribe = this.subscribe(target, () => {
-      // One of them may remove others.
+      // A callback may remove other callbacks.
       for (const callback of [...callbacks]) if (callbacks.has(callback)) callback();
     });
     const shared = { callbacks, unsubscribe };

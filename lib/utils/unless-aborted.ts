@@ -1,4 +1,4 @@
-/** What the promise gives, or the signal's reason as soon as that aborts; what comes after is dropped. */
+/** Settles like `promise`, or rejects with the signal's reason if it aborts first. A later outcome is ignored. */
 export function unlessAborted<T>(promise: Promise<T>, signal: AbortSignal): Promise<T> {
   return new Promise((resolve, reject) => {
     const abort = (): void => reject(signal.reason as Error);

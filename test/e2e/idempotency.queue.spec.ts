@@ -125,7 +125,7 @@ it('refuses a lock store in place of records, by its name', async () => {
   const stores = [etcdStore({ hosts: 'http://127.0.0.1:2379' }), memoryStore()];
   for (const records of stores) {
     await expect(start({ records: records as never })).rejects.toThrow(
-      new RegExp(`records has the lock store '${records.name}', which keeps no records. Lock there`),
+      new RegExp(`records has the lock store '${records.name}', which keeps no records. Use a record store`),
     );
   }
   await expect(start({ records: { default: memoryRecords(), other: memoryStore() as never } })).rejects.toThrow(

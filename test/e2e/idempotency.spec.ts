@@ -154,7 +154,7 @@ describe('IdempotencyService', () => {
     expect(await idempotency.run('k', () => 'a')).toBe('a');
     expect(await idempotency.run('k', { store: 'other' }, () => 'b')).toBe('b');
     expect(await idempotency.run('k', () => 'c')).toBe('a');
-    await expect(idempotency.run('k', { store: 'none' }, () => 'd')).rejects.toThrow(/There are: default, other/);
+    await expect(idempotency.run('k', { store: 'none' }, () => 'd')).rejects.toThrow(/The module has: default, other/);
   });
 
   it('retries a failed write of the record as the same owner', async () => {

@@ -1,7 +1,6 @@
-/** @returns the element with that id */
 export const byId = (id) => document.getElementById(id);
 
-/** Makes an element. `class` and ARIA are attributes, children are elements or texts. */
+/** Creates an element. Children are elements or strings. */
 export function make(tag, attributes = {}, ...children) {
   const element = document.createElement(tag);
   for (const [name, value] of Object.entries(attributes)) element.setAttribute(name, value);
@@ -9,12 +8,12 @@ export function make(tag, attributes = {}, ...children) {
   return element;
 }
 
-/** Changes a text only where it differs: a selection in it stays, and screen readers have nothing to say. */
+/** Sets the text only if it differs, which preserves the selection and avoids repeated screen reader announcements. */
 export function write(element, text) {
   if (element.textContent !== text) element.textContent = text;
 }
 
-/** Makes the children of `parent` show `items`. An element stays while its item does, and keeps the focus. */
+/** Renders `items` as the children of `parent`. Elements are reused by ID, so that they keep the focus. */
 export function showAll(parent, items, { idOf, create, update }) {
   const elements = new Map([...parent.children].map((child) => [child.dataset.id, child]));
   const wanted = items.map((item) => {

@@ -3,12 +3,11 @@ import { showLocks } from './locks.js';
 import { ReleaseDialog } from './release.js';
 import { showRecent, showRoles } from './side.js';
 
-/** ms between two refreshes, at least. */
-const EVERY = 2_000;
+const MIN_REFRESH_INTERVAL_MS = 2_000;
 
 const find = byId('find');
 const pause = byId('pause');
-const asked = { order: 'age', page: 0 };
+const query = { order: 'age', page: 0 };
 let timer;
 let latest = 0;
 
@@ -17,7 +16,7 @@ const send = (path, body) =>
     method: 'POST',
     headers: { 'Content-Type': 'application/json' },
     body: JSON.stringify(body),
-    // An instance that is paused never answers; the next request may go to another one.
+    // A paused instance never responds, and the next request may reach another one.
     signal: AbortSignal.timeout(10_000),
   });
 
@@ -32,37 +31,37 @@ async function refresh() {
   const number = latest;
   const since = performance.now();
   const { store, prefix } = find.elements;
-  const problem = await load({ ...asked, prefix: prefix.value, ...(store.value && { store: store.value }) }, number);
-  // Something else was asked for meanwhile.
+  const problem = await load({ ...query, prefix: prefix.value, ...(store.value && { store: store.value }) }, number);
+  // A newer request has superseded this one.
   if (number !== latest) return;
   byId('problem').hidden = problem === undefined;
   write(byId('problem'), problem ?? '');
   document.body.classList.toggle('stale', problem !== undefined);
-  // What takes long is asked for less often.
-  const wait = Math.max(EVERY, 5 * (performance.now() - since));
+  // Refresh less often when responses are slow, to limit the load on the application.
+  const wait = Math.max(MIN_REFRESH_INTERVAL_MS, 5 * (performance.now() - since));
   if (pause.ariaPressed === 'false' && !document.hidden) timer = setTimeout(refresh, wait);
 }
 
-/** @returns what is wrong, if anything is */
+/** Loads and renders the state. Returns an error message if that fails. */
 async function load(request, number) {
   try {
     const response = await send('state', request);
-    if (!response.ok) return `This page may not be read (status ${response.status}). Sign in again and reload it.`;
+    if (!response.ok) return `The request failed (status ${response.status}). Sign in again and reload the page.`;
     const state = await response.json();
     if (number === latest) show(state, request);
     const { unavailable } = state.locks;
-    return unavailable && `The store does not answer (${unavailable}). It is asked again.`;
+    return unavailable && `The store is not responding (${unavailable}). Retrying.`;
   } catch {
-    return 'The application does not answer. It is asked again.';
+    return 'The application is not responding. Retrying.';
   }
 }
 
 function show(state, { prefix }) {
   showStores(state.stores);
-  write(byId('instance'), `Answered by ${state.instance}`);
+  write(byId('instance'), `Served by ${state.instance}`);
   const store = find.elements.store.value;
   if (state.locks.rows) {
-    asked.page = state.locks.page;
+    query.page = state.locks.page;
     showLocks(state, prefix, (lock) => dialog.open({ ...lock, store }));
   }
   showRecent(state);
@@ -80,8 +79,7 @@ function showStores(stores) {
 
 function markOrder() {
   for (const button of document.querySelectorAll('[data-order]')) {
-    const chosen = button.dataset.order === asked.order;
-    // Ages and waiters go down, remaining times up.
+    const chosen = button.dataset.order === query.order;
     const sort = button.dataset.order === 'remaining' ? 'ascending' : 'descending';
     button.closest('th').ariaSort = chosen ? sort : 'none';
   }
@@ -89,20 +87,20 @@ function markOrder() {
 
 find.addEventListener('submit', (event) => event.preventDefault());
 find.addEventListener('input', () => {
-  asked.page = 0;
+  query.page = 0;
   clearTimeout(timer);
   timer = setTimeout(refresh, 200);
 });
 for (const button of document.querySelectorAll('[data-order]')) {
   button.addEventListener('click', () => {
-    Object.assign(asked, { order: button.dataset.order, page: 0 });
+    Object.assign(query, { order: button.dataset.order, page: 0 });
     markOrder();
     void refresh();
   });
 }
 for (const button of document.querySelectorAll('[data-step]')) {
   button.addEventListener('click', () => {
-    asked.page += Number(button.dataset.step);
+    query.page += Number(button.dataset.step);
     void refresh();
   });
 }

@@ -1,7 +1,7 @@
 import { byId, make, showAll, write } from './dom.js';
 import { count, duration, number } from './words.js';
 
-const MOST_HOLDERS = 4;
+const MAX_SHOWN_HOLDERS = 4;
 const COLUMNS = [
   ['key', 'Key'],
   ['holder', 'Holder'],
@@ -51,11 +51,11 @@ export function showLocks({ locks, keys }, search, onRelease) {
 
 function holdersOf({ holders }) {
   const names = holders.map(({ holder }) => holder ?? 'unknown');
-  const more = names.length - MOST_HOLDERS;
-  return [...names.slice(0, MOST_HOLDERS), ...(more > 0 ? [`and ${number(more)} more`] : [])].join('\n');
+  const more = names.length - MAX_SHOWN_HOLDERS;
+  return [...names.slice(0, MAX_SHOWN_HOLDERS), ...(more > 0 ? [`and ${number(more)} more`] : [])].join('\n');
 }
 
-/** In the store one process waits, however many of its callers do. */
+/** The store counts one waiter per process, however many of its callers are waiting. */
 function waitingFor({ waiters, localWaiters }) {
   if (waiters === null) return localWaiters > 0 ? `${number(localWaiters)} here` : '–';
   return localWaiters > waiters ? `${number(waiters)}, ${number(localWaiters)} here` : number(waiters);
@@ -84,5 +84,5 @@ function emptyText({ unlisted }, search, keys) {
     return 'This store cannot list its keys. Type a whole key to see who holds it.';
   if (unlisted) return 'Nobody holds this key.';
   if (!keys && search !== '') return 'No lock matches. Keys are hidden: type the start of a template, or a whole key.';
-  return search === '' ? 'No lock is held.' : 'No lock is held whose key begins like this.';
+  return search === '' ? 'No lock is held.' : 'No held lock has a key with this prefix.';
 }

@@ -2,18 +2,21 @@ import { byId, write } from './dom.js';
 import { duration } from './words.js';
 
 const PROBLEMS = {
-  404: 'Nobody holds a lock with this key. Compare what you typed; or it was released just now.',
-  409: 'This key has another holder than the lock that you chose. Look at the list again.',
+  404: 'Nobody holds a lock with this key. Check what you typed; the lock may also have just been released.',
+  409: 'This key has a different holder than the lock that you selected. Check the list again.',
 };
 
-/** The dialog that releases a lock once its key was typed. */
+/** The dialog in which the operator confirms a forced release by typing the key. */
 export class ReleaseDialog {
   #dialog = byId('release');
   #form = this.#dialog.querySelector('form');
   #submit = this.#form.querySelector('[type=submit]');
   #lock;
 
-  /** @param send sends a request and gives its response; @param onReleased called with the key */
+  /**
+   * @param send sends a request and resolves to its response
+   * @param onReleased called with the released key
+   */
   constructor(send, onReleased) {
     const { key } = this.#form.elements;
     this.#form.querySelector('[value=cancel]').addEventListener('click', () => this.#dialog.close());
@@ -33,7 +36,7 @@ export class ReleaseDialog {
     });
   }
 
-  /** @param lock as the page shows it, with the name of its store */
+  /** @param lock a table row, with the name of its store */
   open(lock) {
     this.#lock = lock;
     const holder = lock.holders.map((each) => each.holder ?? 'an unknown holder').join(', ');
@@ -46,7 +49,7 @@ export class ReleaseDialog {
       byId('release-risk'),
       lock.holders.length > 1
         ? `All ${lock.holders.length} holders lose the lock. Any that is still working runs alongside the next holders until its next renewal.`
-        : `The next in the queue gets it at once. If ${holder} is still at work, two run at the same time until it learns of the loss at its next renewal.`,
+        : `The next waiter acquires it at once. If ${holder} is still working, both run at the same time until it detects the loss at its next renewal.`,
     );
     write(
       byId('release-label'),
@@ -69,9 +72,9 @@ export class ReleaseDialog {
       const response = await send('release', request);
       if (response.ok) return undefined;
       const { message } = await response.json().catch(() => ({}));
-      return PROBLEMS[response.status] ?? message ?? `It was not released (status ${response.status}).`;
+      return PROBLEMS[response.status] ?? message ?? `The lock was not released (status ${response.status}).`;
     } catch {
-      return 'The application does not answer. The lock may have been released or not.';
+      return 'The application is not responding. The lock may or may not have been released.';
     }
   }
 }

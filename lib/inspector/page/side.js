@@ -5,23 +5,23 @@ const SVG = 'http://www.w3.org/2000/svg';
 const HEIGHT = 20;
 const STEP = 5;
 
-/** What happened of late, to the locks of the process that has answered. */
+/** Renders the recent lock statistics of the instance that served the request. */
 export function showRecent({ recent, minutes, instance, stores }) {
-  write(byId('recent-about'), `Calls of ${instance} alone, in the last ${minutes} minutes.`);
+  write(byId('recent-about'), `Calls on ${instance} only, in the last ${minutes} minutes.`);
   showAll(byId('recent'), recent, {
     idOf: ({ store, template }) => `${store} ${template ?? ''}`,
-    create: () => make('li', {}, make('strong'), chart(minutes), make('span', { class: 'troubles' }), make('span')),
+    create: () => make('li', {}, make('strong'), chart(minutes), make('span', { class: 'failures' }), make('span')),
     update: (item, row) => {
-      const [name, bars, troubles, waits] = item.children;
+      const [name, bars, failures, waits] = item.children;
       const place = stores.length > 1 ? ` (${row.store})` : '';
       write(name, (row.template ?? 'Other locks') + place);
-      drawBars(bars, row.troubles);
+      drawBars(bars, row.failures);
       bars.classList.toggle(
         'calm',
-        row.troubles.every((trouble) => trouble === 0),
+        row.failures.every((value) => value === 0),
       );
-      write(troubles, troublesOf(row));
-      troubles.classList.toggle('lost', row.lost > 0);
+      write(failures, failuresOf(row));
+      failures.classList.toggle('lost', row.lost > 0);
       write(
         waits,
         row.acquired === 0
@@ -33,16 +33,16 @@ export function showRecent({ recent, minutes, instance, stores }) {
   if (recent.length === 0) byId('recent').replaceChildren(make('li', { class: 'empty' }, 'Nothing was locked.'));
 }
 
-function troublesOf({ lost, contended, unavailable }) {
+function failuresOf({ lost, contended, unavailable }) {
   const parts = [
     [lost, `${number(lost)} lost`],
     [contended, `${count(contended, 'call')} gave up`],
-    [unavailable, `${count(unavailable, 'call')} without an answer of the store`],
+    [unavailable, `${count(unavailable, 'call')} found the store unavailable`],
   ].flatMap(([many, text]) => (many > 0 ? [text] : []));
   return parts.join(', ');
 }
 
-/** The text says the same. */
+/** Creates the bar chart. It is hidden from screen readers, because the text beside it gives the totals. */
 function chart(minutes) {
   const svg = document.createElementNS(SVG, 'svg');
   svg.setAttribute('viewBox', `0 0 ${minutes * STEP} ${HEIGHT}`);
@@ -56,22 +56,22 @@ function chart(minutes) {
   return svg;
 }
 
-function drawBars(svg, troubles) {
-  const most = Math.max(5, ...troubles);
-  troubles.forEach((trouble, minute) => {
-    const height = trouble === 0 ? 1 : Math.max(3, (trouble / most) * HEIGHT);
+function drawBars(svg, failures) {
+  const max = Math.max(5, ...failures);
+  failures.forEach((value, minute) => {
+    const height = value === 0 ? 1 : Math.max(3, (value / max) * HEIGHT);
     const bar = svg.children[minute];
     bar.setAttribute('height', String(height));
     bar.setAttribute('y', String(HEIGHT - height));
-    bar.classList.toggle('some', trouble > 0);
+    bar.classList.toggle('some', value > 0);
   });
 }
 
-/** Leaders or jobs, each with its instance. */
+/** Renders the list of leaders or jobs, each with its instance. */
 export function showRoles(id, roles) {
   byId(`${id}-section`).hidden = Array.isArray(roles) && roles.length === 0;
   if (!Array.isArray(roles)) {
-    byId(id).replaceChildren(make('li', { class: 'empty' }, `The store does not answer (${roles.unavailable}).`));
+    byId(id).replaceChildren(make('li', { class: 'empty' }, `The store is not responding (${roles.unavailable}).`));
     return;
   }
   showAll(byId(id), roles, {

@@ -5,7 +5,7 @@ const UNITS = [
   ['s', 1_000],
 ];
 
-/** ms as a person reads them: `850 ms`, `12 s`, `3 min 05 s`, `2 d 04 h`. */
+/** Formats milliseconds for display: `850 ms`, `12 s`, `3 min 05 s`, `2 d 04 h`. */
 export function duration(ms) {
   if (ms === null || ms === undefined) return '–';
   if (ms < 1_000) return `${Math.max(0, Math.round(ms))} ms`;
