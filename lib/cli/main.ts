@@ -17,18 +17,18 @@ import { storeOf } from './store-of.js';
 const USAGE = `Usage: nestjs-distributed-lock <command> --url URL [options]
 
 Commands:
-  list [PREFIX]   the keys that are held now, with their holders
-  inspect KEY     who holds a key
-  release KEY     takes a key from all its holders; asks first
+  list [PREFIX]   list the held keys and their holders
+  inspect KEY     show the holder of a key
+  release KEY     force-release a key, after confirmation
 
 Options:
   --url URL       the server: redis://…, postgres://…, mysql://…, sqlite:FILE, etcd://host:port, zookeeper://host:port
                   Default: the environment variable LOCK_URL
-  --options JSON  what else the application gives to its store, such as '{"prefix":"shop"}' or '{"table":"locks"}'
+  --options JSON  the application's other store options, such as '{"prefix":"shop"}' or '{"table":"locks"}'
   --limit N       list: the maximum number of keys. Default 100
-  --json          list, inspect: prints JSON, for scripts
-  --yes           release: does not ask for confirmation
-  --help          shows this`;
+  --json          list, inspect: print JSON, for scripts
+  --yes           release: skip the confirmation
+  --help          show this help`;
 
 class UsageError extends Error {}
 
@@ -47,15 +47,15 @@ const OPTIONS_BY_COMMAND = {
   release: ['url', 'options', 'yes'],
 };
 
-/** @returns the exit status: 0 done, 1 the key is free or the store failed, 2 wrong usage */
+/** Returns the exit status: 0 for success, 1 if the key is free or the store failed, 2 for a usage error. */
 async function main(args: string[]): Promise<number> {
   const { values, positionals, tokens } = parseArgs({ args, options: OPTIONS, allowPositionals: true, tokens: true });
   const [command, key = '', extra] = positionals;
   if (values.help) return print(USAGE);
   if (command !== 'list' && command !== 'inspect' && command !== 'release') {
-    throw new UsageError(command === undefined ? 'Give a command.' : `There is no command "${command}".`);
+    throw new UsageError(command === undefined ? 'Specify a command.' : `There is no command "${command}".`);
   }
-  if (command !== 'list' && key === '') throw new UsageError(`Give the key: ${command} KEY.`);
+  if (command !== 'list' && key === '') throw new UsageError(`Specify the key: ${command} KEY.`);
   if (extra !== undefined) {
     throw new UsageError(
       `${command} takes one argument, but "${extra}" follows "${key}". Run it once for each, or quote a key that has spaces.`,
@@ -67,9 +67,9 @@ async function main(args: string[]): Promise<number> {
   );
   const limit = Number(values.limit);
   if (!Number.isSafeInteger(limit) || limit < 1)
-    throw new UsageError(`--limit is ${values.limit}, but must be a whole number from 1.`);
+    throw new UsageError(`--limit is ${values.limit}, but must be a positive integer.`);
   const url = values.url ?? process.env['LOCK_URL'];
-  if (url === undefined) throw new UsageError('Give --url, or set LOCK_URL.');
+  if (url === undefined) throw new UsageError('Pass --url, or set LOCK_URL.');
   const store = await storeOf(url, optionsIn(values.options));
   try {
     await store.open();
@@ -88,7 +88,7 @@ function checkOptions(command: keyof typeof OPTIONS_BY_COMMAND, names: readonly 
   for (const [index, name] of names.entries()) {
     if (!OPTIONS_BY_COMMAND[command].includes(name))
       throw new UsageError(`--${name} does not apply to ${command}. Remove it.`);
-    if (names.indexOf(name) < index) throw new UsageError(`--${name} is repeated. Give it once.`);
+    if (names.indexOf(name) < index) throw new UsageError(`--${name} is repeated. Pass it once.`);
   }
 }
 
@@ -102,13 +102,13 @@ async function list(
   const found = await store.list({ prefix, limit: limit + 1 });
   const keys = found.sort((a, b) => (a.key < b.key ? -1 : 1)).slice(0, limit);
   if (found.length > limit)
-    console.error(`More keys are held than the ${limit} listed. Raise --limit, or give a longer prefix.`);
+    console.error(`More keys are held than the ${limit} listed. Raise --limit, or use a longer prefix.`);
   if (asJson) return print(json(keys.map(shown)));
   if (keys.length === 0) return print(`No key is held.${hintFor(prefix)}`);
   return print(tableOf(keys));
 }
 
-/** Decorators and `lockKey` escape values: a key may have another name than its values suggest. */
+/** Suggests the escaped form of a key, because decorators and `lockKey` percent-encode the values in it. */
 function hintFor(key: string): string {
   const start = key.indexOf(':') + 1;
   const escaped = key.slice(0, start) + key.slice(start).replace(/[:<{]/g, encodeURIComponent);
@@ -128,12 +128,12 @@ async function release(store: LockStore, found: ListedKey, sure: boolean): Promi
     const risk =
       holders.length > 1
         ? `All ${holders.length} holders lose the lock. Any that is still working runs alongside the next holders.`
-        : 'If that process still works, its work goes on without the lock, beside that of the next holder.';
+        : 'If that process is still working, it continues without the lock, alongside the next holder.';
     print(printable(`"${found.key}" is held by ${holders.join(', ')}. ${risk}`));
-    if ((await ask('Type the key to release it: ')) !== found.key) return print('Nothing was released.', 1);
+    if ((await prompt('Type the key to release it: ')) !== found.key) return print('Nothing was released.', 1);
     const now = await store.inspect(found.key);
     if (now !== undefined && ownersOf(now) !== ownersOf(found))
-      return print(`"${found.key}" has another holder by now. Nothing was released.`, 1);
+      return print(`"${found.key}" now has a different holder. Nothing was released.`, 1);
   }
   return (await store.forceRelease(found.key))
     ? print(`"${found.key}" was released.`)
@@ -143,8 +143,8 @@ async function release(store: LockStore, found: ListedKey, sure: boolean): Promi
 const ownersOf = ({ owner, holders }: StoreInspection): string =>
   (holders?.map((each) => each.owner) ?? [owner]).sort().join();
 
-/** @returns `undefined` when there is nobody to answer */
-async function ask(question: string): Promise<string | undefined> {
+/** Reads a line from stdin. Returns `undefined` if stdin closes first. */
+async function prompt(question: string): Promise<string | undefined> {
   const questions = createInterface({ input: process.stdin, output: process.stdout });
   try {
     return await Promise.race([questions.question(question), once(questions, 'close').then(() => undefined)]);
@@ -153,7 +153,7 @@ async function ask(question: string): Promise<string | undefined> {
   }
 }
 
-/** A line for each holder. */
+/** Returns one table row per holder. */
 function linesOf(found: ListedKey): string[][] {
   const { key, waiters, limit = 1, holders = [found] } = found;
   const { kind } = modeOf(limit);
@@ -169,7 +169,7 @@ function linesOf(found: ListedKey): string[][] {
   ]);
 }
 
-/** With the tokens that the holders have. */
+/** Converts the store's fences to the values that holders see as `lock.fencingToken`. */
 function shown(found: ListedKey): ListedKey {
   const withToken = <H extends StoreHolder>(holder: H): H =>
     holder.fence === undefined ? holder : { ...holder, fence: fencingToken(holder.fence, 0) };
@@ -180,7 +180,7 @@ function seconds(duration: number | undefined): string {
   return duration === undefined || duration === Infinity ? '-' : `${(duration / 1_000).toFixed(1)} s`;
 }
 
-/** Tokens are larger than JSON's numbers are exact. */
+/** Serializes tokens as strings, because JSON numbers cannot represent them exactly. */
 function json(value: StoreHolder | readonly StoreHolder[]): string {
   return JSON.stringify(value, (_, each: unknown) => (typeof each === 'bigint' ? String(each) : each), 2);
 }
@@ -195,7 +195,7 @@ function optionsIn(text: string): object {
     const options: unknown = JSON.parse(text);
     if (typeof options === 'object' && options !== null && !Array.isArray(options)) return options;
   } catch {
-    // Said below.
+    // Reported below, like any other invalid value.
   }
   throw new UsageError(`--options must be a JSON object such as '{"prefix":"shop"}'.`);
 }

@@ -4,7 +4,7 @@ import { LockOptionsError } from '../core/errors/index.js';
 
 type Create = (url: string, options: object) => Promise<LockStore>;
 
-/** By the protocol of the URL. Each store is imported only when it is asked for: the others' clients need not be installed. */
+/** The store factories by URL protocol. Stores are imported on demand, so that only one client has to be installed. */
 const STORES: Readonly<Record<string, Create>> = {
   redis: async (url, options) => (await import('../stores/redis/index.js')).redisStore({ url, ...options }),
   postgres: async (connection, options) =>
@@ -13,7 +13,7 @@ const STORES: Readonly<Record<string, Create>> = {
     (await import('../stores/mysql/index.js')).mysqlStore({ connection, createTable: false, ...options }),
   sqlite: async (url, options) => {
     const filename = url.replace(/^sqlite:(\/\/)?/, '');
-    // SQLite would create it.
+    // SQLite would create a missing file, which would hide a typo.
     if (!existsSync(filename)) throw new LockOptionsError(`There is no file "${filename}".`);
     return (await import('../stores/sqlite/index.js')).sqliteStore({ filename, createTable: false, ...options });
   },
@@ -41,14 +41,14 @@ const ADDRESS_OPTIONS = ['url', 'connection', 'filename', 'hosts', 'connectionSt
 export async function storeOf(url: string, options: object): Promise<LockStore> {
   const protocol = /^([a-z]+):/i.exec(url)?.[1]?.toLowerCase() ?? '';
   const create = STORES[ALIASES[protocol] ?? protocol];
-  // Nothing of the URL itself: there is a password in it.
+  // The message omits the URL, which may contain a password.
   if (create === undefined) {
     throw new LockOptionsError(`--url must begin with one of: ${Object.keys(STORES).join(':, ')}:`);
   }
   const address = ADDRESS_OPTIONS.find((name) => name in options);
   if (address !== undefined)
     throw new LockOptionsError(
-      `--options has "${address}", which would replace --url. Give the address in --url only.`,
+      `--options has "${address}", which would replace --url. Pass the address in --url only.`,
     );
   return create(url.replace(/^mariadb:/i, 'mysql:'), options);
 }

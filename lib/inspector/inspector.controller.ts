@@ -81,10 +81,7 @@ export function inspectorController(path: string, guards: readonly InspectorGuar
 
     private async tryRelease(request: HttpRequest): Promise<[status: number, body: object]> {
       if (!isSameOrigin(request.headers)) {
-        return [
-          403,
-          { message: 'Only same-origin requests can release locks. A proxy must forward the Host header.' },
-        ];
+        return [403, { message: 'Only same-origin requests can release locks. A proxy must forward the Host header.' }];
       }
       const wanted = readReleaseRequest(await jsonBody(request), this.inspector.stores);
       if (wanted === undefined)

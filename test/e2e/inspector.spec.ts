@@ -330,7 +330,9 @@ describe('LockInspectorModule', () => {
         /a guard is required with NODE_ENV=production/,
       );
       const useFactory = () => ({});
-      await expect(start(() => LockInspectorModule.forRootAsync({ useFactory }))).rejects.toThrow(/a guard is required/);
+      await expect(start(() => LockInspectorModule.forRootAsync({ useFactory }))).rejects.toThrow(
+        /a guard is required/,
+      );
       await start(() => LockInspectorModule.forRoot({ guard: OperatorGuard }));
       await start(() => LockInspectorModule.forRootAsync({ guard: new OperatorGuard(), useFactory }));
     } finally {
@@ -341,7 +343,9 @@ describe('LockInspectorModule', () => {
   it('names what is wrong with its options', async () => {
     const refused = (options: object) => expect(start(() => LockInspectorModule.forRoot(options as never))).rejects;
     await refused({ path: '/locks/:id' }).toThrow(/path is '\/locks\/:id', but must be a path of letters/);
-    await refused({ guard: 'admin' }).toThrow(/guard is 'admin', but must be a class or an object with canActivate\(\)/);
+    await refused({ guard: 'admin' }).toThrow(
+      /guard is 'admin', but must be a class or an object with canActivate\(\)/,
+    );
     await refused({ guard: [OperatorGuard, class {}] }).toThrow(/guard is/);
     await refused({ keys: 'yes' }).toThrow(/keys is 'yes', but must be true or false/);
     await refused({ key: true }).toThrow(/no option "key".*Did you mean "keys"/);

@@ -59,7 +59,7 @@ describe('the command line', () => {
     const refused = await run(['release', 'cron', '--url', url], 'yes\n');
     expect(refused).toMatchObject({
       status: 1,
-      out: expect.stringContaining('shop-3:300. If that process still works'),
+      out: expect.stringContaining('shop-3:300. If that process is still working'),
     });
     const silent = await run(['release', 'cron', '--url', url]);
     expect(silent).toMatchObject({ status: 1, out: expect.stringContaining('Nothing was released.') });
@@ -77,7 +77,7 @@ describe('the command line', () => {
       await take('late', 'shop-2:200');
       return 'late\n';
     });
-    expect([status, out]).toEqual([1, expect.stringContaining('"late" has another holder by now.')]);
+    expect([status, out]).toEqual([1, expect.stringContaining('"late" now has a different holder.')]);
     expect((await store.inspect('late'))?.label).toBe('shop-2:200');
   });
 
@@ -98,12 +98,12 @@ describe('the command line', () => {
   });
 
   it.each([
-    [[], 'Give a command.'],
+    [[], 'Specify a command.'],
     [['lsit', '--url', url], 'There is no command "lsit".'],
-    [['list'], 'Give --url, or set LOCK_URL.'],
+    [['list'], 'Pass --url, or set LOCK_URL.'],
     [['list', '--url', 'sqlite:typo.db'], 'There is no file "typo.db".'],
-    [['inspect', '--url', url], 'Give the key: inspect KEY.'],
-    [['list', '--url', url, '--limit', '0'], '--limit is 0, but must be a whole number from 1.'],
+    [['inspect', '--url', url], 'Specify the key: inspect KEY.'],
+    [['list', '--url', url, '--limit', '0'], '--limit is 0, but must be a positive integer.'],
     [['list', '--url', url, '--options', '{'], '--options must be a JSON object such as \'{"prefix":"shop"}\'.'],
     [['list', '--url', 'mongodb://host'], '--url must begin with one of: redis:, '],
     [['release', 'a', 'b', '--url', url], 'release takes one argument, but "b" follows "a".'],

@@ -100,7 +100,8 @@ export class NestjsLockStore {
       throw new LockUnavailableError(`the store did not respond to the renewal of "${key}"`);
     }
     const { outcome, cause } = await hold.lease.renew(wanted);
-    if (outcome === 'unknown') throw new LockUnavailableError(`the store did not respond to the renewal of "${key}"`, { key, cause });
+    if (outcome === 'unknown')
+      throw new LockUnavailableError(`the store did not respond to the renewal of "${key}"`, { key, cause });
     return outcome === 'renewed';
   }
 

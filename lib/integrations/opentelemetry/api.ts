@@ -13,5 +13,9 @@ const installed = optionalPackage('@opentelemetry/api', 'metrics', async (rethro
 
 /** @throws LockOptionsError when it is not installed, or cannot be loaded */
 export function loadApi(library: OptionalPackage = installed): Promise<OpenTelemetryApi> {
-  return loadPackage('openTelemetry()', library, 'install @opentelemetry/api and an OpenTelemetry SDK with an exporter.');
+  return loadPackage(
+    'openTelemetry()',
+    library,
+    'install @opentelemetry/api and an OpenTelemetry SDK with an exporter.',
+  );
 }

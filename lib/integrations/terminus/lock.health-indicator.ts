@@ -67,7 +67,9 @@ export class LockHealthIndicator {
     const result = (health: LockHealth) => ({ [key]: health }) as Record<Key, LockHealth>;
     // With locking disabled, the module does not open its stores.
     if (!this.locks.options().enabled) return result({ status: 'up', stores: {}, enabled: false });
-    const found = await Promise.all(stores.map(async (store) => [store.name, await this.check(store, timeout)] as const));
+    const found = await Promise.all(
+      stores.map(async (store) => [store.name, await this.check(store, timeout)] as const),
+    );
     const status = found.every(([, health]) => health.status === 'up') ? 'up' : 'down';
     const health = result({ status, stores: Object.fromEntries(found) });
     const failure = status === 'down' ? await failureForTerminus10(key, health) : undefined;
@@ -113,9 +115,9 @@ function reasonOf(error: unknown): string {
 }
 
 function ping(request: () => Promise<unknown>, timeout: number): Promise<PingResult> {
-return bounded(request, { timeout, late: () => 'timeout' }).then(
-() => 'ok',
-(error: unknown) => (error === 'timeout' ? error : { error }),
+  return bounded(request, { timeout, late: () => 'timeout' }).then(
+    () => 'ok',
+    (error: unknown) => (error === 'timeout' ? error : { error }),
   );
 }
 

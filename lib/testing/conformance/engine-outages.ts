@@ -69,20 +69,24 @@ export function engineOutages(suite: ConformanceSuite): void {
     }
 
     if (suite.guarantees.expiry === 'connection') {
-      faultTest('breakConnections', 'a broken session loses its lock, and waiters recover', async (context, cause, key) => {
-        const [a, b, c] = await context.processes(3);
-        const hold = await a.acquire(key);
-        const { signal } = hold;
-        const waiting = [b, c].map((process) => process.run(key, () => context.sleep(20), { wait: Infinity }));
-        await context.waiters(a.store, key, 2);
-        await cause();
-        await context.eventually(() => signal.aborted, 'the signal');
-        assert.ok(isLockError(signal.reason, LockErrorCode.Lost));
-        assert.equal(hold.held, false);
-        await context.completes(Promise.all(waiting), 'both waiters');
-        assert.equal(await hold.release(), false);
-        await (await context.completes(a.acquire(key), 'the key to be free')).release();
-      });
+      faultTest(
+        'breakConnections',
+        'a broken session loses its lock, and waiters recover',
+        async (context, cause, key) => {
+          const [a, b, c] = await context.processes(3);
+          const hold = await a.acquire(key);
+          const { signal } = hold;
+          const waiting = [b, c].map((process) => process.run(key, () => context.sleep(20), { wait: Infinity }));
+          await context.waiters(a.store, key, 2);
+          await cause();
+          await context.eventually(() => signal.aborted, 'the signal');
+          assert.ok(isLockError(signal.reason, LockErrorCode.Lost));
+          assert.equal(hold.held, false);
+          await context.completes(Promise.all(waiting), 'both waiters');
+          assert.equal(await hold.release(), false);
+          await (await context.completes(a.acquire(key), 'the key to be free')).release();
+        },
+      );
       return;
     }
 

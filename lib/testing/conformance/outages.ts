@@ -93,21 +93,25 @@ export function outages(suite: ConformanceSuite): void {
     // A session store has no renewal: the store keeps its session alive by itself.
     if (suite.guarantees.expiry !== 'lease') return;
 
-    faultTest('dropReplies', 'a renewal without a reply has the outcome "unknown"', async (context, cause, key, store) => {
-      const hold = await context.take(store, key);
-      const { validUntil } = hold;
-      const end = await cause();
-      const outcome = await context.completes(renewOnce(), 'renew() to give up');
-      assert.equal(outcome, 'unknown');
-      assert.equal(hold.validUntil, validUntil);
-      await end();
-      await context.eventually(async () => (await renewOnce()) === 'renewed', 'a renewal to get through');
+    faultTest(
+      'dropReplies',
+      'a renewal without a reply has the outcome "unknown"',
+      async (context, cause, key, store) => {
+        const hold = await context.take(store, key);
+        const { validUntil } = hold;
+        const end = await cause();
+        const outcome = await context.completes(renewOnce(), 'renew() to give up');
+        assert.equal(outcome, 'unknown');
+        assert.equal(hold.validUntil, validUntil);
+        await end();
+        await context.eventually(async () => (await renewOnce()) === 'renewed', 'a renewal to get through');
 
-      async function renewOnce(): Promise<string | undefined> {
-        const outcomes = await store.renew?.([{ hold, ttl: context.longTtl }]).catch(() => ['unknown']);
-        return outcomes?.[0];
-      }
-    });
+        async function renewOnce(): Promise<string | undefined> {
+          const outcomes = await store.renew?.([{ hold, ttl: context.longTtl }]).catch(() => ['unknown']);
+          return outcomes?.[0];
+        }
+      },
+    );
   });
 
   const create = suite.options.createRefused;

@@ -179,7 +179,10 @@ export function waiting(suite: ConformanceSuite): void {
 async function serveInOrder(context: ConformanceContext, queue: readonly Queued[]): Promise<void> {
   for (const [index, waiter] of queue.entries()) {
     const hold = await context.completes(waiter.hold(), `waiter ${index + 1} of ${queue.length} to be granted`);
-    assert.ok(!queue.slice(index + 1).some((later) => later.outcome === 'granted'), 'a waiter was granted before its turn');
+    assert.ok(
+      !queue.slice(index + 1).some((later) => later.outcome === 'granted'),
+      'a waiter was granted before its turn',
+    );
     assert.equal(await hold.release(), true);
   }
 }
