@@ -95,7 +95,7 @@ it('says where one looks that no instance was left, and finds the inspector of t
     await kill.first().click();
     await kill.nth(others).waitFor({ state: 'detached' });
   }
-  await page.getByText('No instance was left to answer').waitFor();
+  await page.getByText('All instances have exited').waitFor();
   await page.locator('#source').scrollIntoViewIfNeeded();
   expect((await problem().boundingBox())!.y).toBeGreaterThanOrEqual(0);
   await runButtons(page).nth(2).click();
@@ -119,7 +119,7 @@ it('has a column for buyers whose wait ran out, if there are any', async () => {
 it('a tab that was open goes on when the demo is started again', async () => {
   await startSlowRun();
   await demo.stop();
-  await page.getByText('The demo does not answer').waitFor();
+  await page.getByText('The demo is not responding').waitFor();
   expect(await page.locator('#rows').isVisible()).toBe(true);
   demo = await DemoPage.start(new URL(demo.url).port);
   await problem().waitFor({ state: 'hidden' });

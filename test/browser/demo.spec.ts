@@ -107,7 +107,7 @@ it('shows who takes over from a holder that is killed, and lets a visitor kill a
 it('runs pitfalls, and shows lists, numbers and booleans in their results', async () => {
   await openScenario(page, 'Five pitfalls');
   const expected = {
-    'bare-delete': ['inside\nnext, third ✗', 'inside\nnext ✓'],
+    'bare-delete': ['holders\nnext, third ✗', 'holders\nnext ✓'],
     'needless-lock': ['sold\n1,000\nper second', 'sold\n1,000\nper second'],
     failover: ['held twice\nyes\nnewer write lost\nyes ✗', 'held twice\nyes\nnewer write lost\nno ✓'],
   };
@@ -124,10 +124,10 @@ it('runs pitfalls, and shows lists, numbers and booleans in their results', asyn
 
 it('moves the locks to another store, and leads to the inspector of the application', async () => {
   await openScenario(page, 'Points');
-  await page.getByLabel('Locks in').selectOption('redis');
+  await page.getByLabel('Lock store').selectOption('redis');
   await page.getByText('Opening redis').waitFor();
   await page.getByText('Opening redis').waitFor({ state: 'detached' });
-  expect(await run(page.locator('#rows tr').nth(2))).toMatchObject({ deadlocked: '0', 'points wrong': '0' });
+  expect(await run(page.locator('#rows tr').nth(2))).toMatchObject({ deadlocked: '0', 'balance error': '0' });
   const inspector = await browser.open(await demo.inspector());
   await inspector.locator('#rows tr', { hasText: 'report:tick:' }).first().waitFor();
   // Who opens the page later sees what has run, where they want to be.

@@ -6,9 +6,9 @@ import { promisify } from 'node:util';
 jest.setTimeout(120_000);
 
 const EXPECTED = {
-  'set-then-expire': [{ lockedForEver: true }, { lockedForEver: false }],
-  'bare-delete': [{ inside: ['next', 'third'] }, { inside: ['next'] }],
-  'short-ttl': [{ insideAtOnce: 2 }, { insideAtOnce: 1 }],
+  'set-then-expire': [{ lockedForever: true }, { lockedForever: false }],
+  'bare-delete': [{ holders: ['next', 'third'] }, { holders: ['next'] }],
+  'short-ttl': [{ concurrentHolders: 2 }, { concurrentHolders: 1 }],
   failover: [
     { heldTwice: true, newerWriteLost: true },
     { heldTwice: true, newerWriteLost: false },

@@ -60,7 +60,7 @@ export class StockRepository {
     return [...rows.slice(first), ...rows.slice(0, first)].map(({ id }) => id);
   }
 
-  /** @returns `false` when there is a purchase with this id already */
+  /** Returns `false` if a purchase with this id already exists. */
   private async addPurchase(tx: Transaction<unknown>, item: string, purchaseId: string): Promise<boolean> {
     const { numAffectedRows } = await sql`INSERT INTO purchase (id, item)
       VALUES (${purchaseId}, ${item}) ON CONFLICT DO NOTHING`.execute(tx);

@@ -44,8 +44,8 @@ const options = readOptions(
     if (!STORES.includes(store)) return `There is no store "${store}" here. There are: ${STORES.join(', ')}.`;
     if (url === undefined) return undefined;
     const { protocol } = SERVERS[store] ?? {};
-    if (protocol === undefined) return `--url goes with --store ${Object.keys(SERVERS).join(', ')}.`;
-    // It is not shown: the URL may have a password in it.
+    if (protocol === undefined) return `--url requires --store ${Object.keys(SERVERS).join(', ')}.`;
+    // The message omits the URL, which may contain a password.
     return protocol.test(url) && URL.canParse(url)
       ? undefined
       : `--url must be the URL of a server for --store ${store}.`;
@@ -62,7 +62,7 @@ function build() {
     ['node_modules/typescript7/bin/tsc', '-p', 'tools/demo'],
   ]) {
     const { status } = spawnSync(process.execPath, args, { stdio: ['ignore', 2, 2] });
-    if (status !== 0) throw new Error(`node ${args.join(' ')} did not succeed.`);
+    if (status !== 0) throw new Error(`node ${args.join(' ')} failed.`);
   }
 }
 

@@ -6,7 +6,7 @@ import { binary } from '../../../test/support/servers/binaries.mjs';
 const PORT = 3210;
 const OPENERS = { darwin: ['open'], win32: ['cmd', '/c', 'start', ''] };
 
-/** Serves the page of the demo, and opens it in a browser, until the script is interrupted. */
+/** Serves the demo page and opens it in a browser. Runs until the script is interrupted. */
 export async function showPage({ store, url, quick }) {
   const { servePage } = await import('../dist/tools/demo/src/page/serve-page.js');
   const started = {};
@@ -23,19 +23,18 @@ export async function showPage({ store, url, quick }) {
   const port = Number(process.env.PORT ?? PORT);
   const page = await servePage({ stores, store, quick, port, needRedis: () => binary('redis-server') });
   onEnd(() => page.close());
-  if (page.url !== `http://127.0.0.1:${port}`) console.log(`Port ${port} is taken, so the demo has another one.`);
-  console.log(`The demo is at ${page.url} (Ctrl+C ends it).`);
+  if (page.url !== `http://127.0.0.1:${port}`) console.log(`Port ${port} is in use, so the demo uses another one.`);
+  console.log(`The demo is at ${page.url} (press Ctrl+C to stop).`);
   openBrowser(page.url);
-  // An interruption ends the script.
   await new Promise(() => undefined);
 }
 
-/** `BROWSER=none` keeps it closed. */
+/** Opens `url` in the default browser, unless `BROWSER=none` is set. */
 function openBrowser(url) {
   if (process.env.BROWSER === 'none') return;
   const [command, ...args] = OPENERS[process.platform] ?? ['xdg-open'];
   const opener = spawn(command, [...args, url], { stdio: 'ignore', detached: true });
-  // Without one, the address is in the terminal.
+  // If there is no browser, the URL is still shown in the terminal.
   opener.on('error', () => undefined);
   opener.unref();
 }

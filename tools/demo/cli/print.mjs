@@ -60,7 +60,7 @@ export function printResults({ title, lesson, settings, protections, figures, fa
     ];
   });
   console.log(`\n${title}\n\n${table(['', ...shown.map(({ title }) => title), fault], rows)}\n`);
-  for (const { title, unavailable } of protections) if (unavailable) console.log(`Left out: ${title}: ${unavailable}.`);
+  for (const { title, unavailable } of protections) if (unavailable) console.log(`Skipped: ${title}: ${unavailable}.`);
   console.log(`${wrap(lesson)}\n${wrap(settings)}`);
   for (const result of results) {
     for (const problem of problemsOf(result))
@@ -80,7 +80,7 @@ const verdict = ({ faults }) => `${faults} ${faults > 0 ? '✗' : '✓'}`;
 function problemsOf({ ok, faults, problems }) {
   if (ok) return [];
   if (problems.length > 0) return problems;
-  return [faults > 0 ? 'the fault must not happen' : 'the race did not happen'];
+  return [faults > 0 ? 'the fault occurred despite the protection' : 'the expected race did not occur'];
 }
 
 function wrap(text) {

@@ -4,12 +4,12 @@ import { fencedRow } from 'nestjs-distributed-lock/fencing';
 import { locksOn, sleep, startRedis } from './support.mjs';
 
 /**
- * Redis copies a lock to its replica after it has granted it. If the master fails before that, the replica grants the lock again. No lock on
- * Redis can prevent this; the database can, by the fencing token.
+ * Redis replicates a lock only after granting it. If the primary fails in between, the promoted replica grants the lock
+ * again. No Redis lock can prevent that, but a fencing token lets the database reject the stale write.
  */
 export default async function failover(master) {
   const replica = await startRedis();
-  await master.client.config('SET', 'repl-diskless-sync-delay', 0); // it waits for further replicas otherwise
+  await master.client.config('SET', 'repl-diskless-sync-delay', 0); // otherwise it waits for more replicas
   const before = await locksOn(master.url);
   await replica.client.replicaof('127.0.0.1', new URL(master.url).port);
   while (!/master_link_status:up/.test(await replica.client.info('replication'))) await sleep(10);
@@ -17,12 +17,13 @@ export default async function failover(master) {
   await replica.client.replicaof('127.0.0.1', 1); // the network between the two fails
   const first = await before.locks.acquire('balance');
   await master.kill();
-  await replica.client.replicaof('NO', 'ONE'); // what a sentinel does then
+  await replica.client.replicaof('NO', 'ONE'); // promote it, as Sentinel would
   const after = await locksOn(replica.url);
   const second = await after.locks.tryAcquire('balance');
   const heldTwice = second !== null && first.held;
 
-  // The second holder writes 80. The first one does not know of it, and writes 100. Tokens come from the clocks of the servers: the second is larger.
+  // The second holder writes 80, then the first overwrites it with 100. Tokens are based on the server clock, so the
+  // second holder's is larger.
   const db = new DatabaseSync(':memory:');
   db.exec(`CREATE TABLE account (id TEXT, balance INTEGER, fence INTEGER);
     INSERT INTO account VALUES ('careless', 100, 0), ('fenced', 100, 0)`);

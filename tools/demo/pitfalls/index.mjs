@@ -1,4 +1,4 @@
-// node tools/demo/pitfalls/index.mjs [NAME]: five mistakes with locks, each beside the right way, on a real Redis.
+// node tools/demo/pitfalls/index.mjs [NAME]: runs five locking mistakes, each with its fix, on a real Redis server.
 import { spawnSync } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { NAMES } from './names.mjs';

@@ -9,7 +9,7 @@ if left < 1 then return 0 end
 redis.call('SET', KEYS[1], left - 1)
 return 1`;
 
-/** A lock around a read and a write that could be one atomic step: right, and many times slower. */
+/** A lock around a read and a write that could be one atomic operation is correct, but many times slower. */
 export default async function needlessLock({ url, client }) {
   const { locks, close } = await locksOn(url);
   await client.set('stock:locked', STOCK);

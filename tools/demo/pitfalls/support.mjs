@@ -10,7 +10,7 @@ import { LockModule, LockService } from 'nestjs-distributed-lock';
 import { redisStore } from 'nestjs-distributed-lock/redis';
 import { binary } from '../../../test/support/servers/binaries.mjs';
 
-/** The locks of an application of its own, as another process would have them. */
+/** Starts a separate application, which stands for another process, and returns its `LockService`. */
 export async function locksOn(url) {
   class AppModule {}
   Module({ imports: [LockModule.forRoot({ store: redisStore({ url, waitReplicas: false }), handOff: { max: 0 } })] })(
@@ -20,27 +20,27 @@ export async function locksOn(url) {
   return { locks: app.get(LockService), close: () => app.close() };
 }
 
-/** Counts who works at the same time. */
-export class Room {
+/** Records the maximum number of concurrent callers. */
+export class CriticalSection {
   #inside = 0;
-  most = 0;
+  max = 0;
 
   async work(ms) {
     this.#inside += 1;
-    this.most = Math.max(this.most, this.#inside);
+    this.max = Math.max(this.max, this.#inside);
     await sleep(ms);
     this.#inside -= 1;
   }
 }
 
-/** Runs a function of a file in a process of its own, until that ends. */
+/** Runs an exported function of `file` in a child process, and waits for it to exit. */
 export async function inProcess(file, name, ...args) {
   const code = `import(process.argv[1]).then((file) => file[process.argv[2]](...process.argv.slice(3)))`;
   const child = spawn(process.execPath, ['--input-type=module', '-e', code, file, name, ...args], { stdio: 'inherit' });
   await once(child, 'exit');
 }
 
-/** A redis-server that keeps nothing. */
+/** Starts a redis-server without persistence. */
 export async function startRedis() {
   const probe = createServer().listen(0, '127.0.0.1');
   await once(probe, 'listening');

@@ -3,7 +3,7 @@ import { make } from './dom.js';
 const PARTS =
   /(?<comment>\/\*[^]*?\*\/|\/\/.*)|(?<text>'[^'\n]*'|`[^`]*`)|(?<decorator>@\w+)|\b(?<word>async|await|catch|const|for|function|if|import|export|let|new|of|private|return|this|throw|try|while)\b/g;
 
-/** Shows TypeScript with its comments, texts and words apart. */
+/** Renders TypeScript with syntax highlighting. */
 export function showCode(element, code) {
   const parts = [];
   let end = 0;

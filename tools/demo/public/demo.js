@@ -2,27 +2,27 @@ import { byId, make, write } from './dom.js';
 import { showPitfalls } from './pitfalls.js';
 import { send, showProblem } from './send.js';
 import { Stage } from './stage.js';
-import { Ways } from './ways.js';
+import { Strategies } from './strategies.js';
 
 const stage = new Stage();
 let state = { scenarios: [], results: [], busy: false, waiting: null };
-/** The run that goes on. */
+/** The run in progress. */
 let running;
-/** Whether a run was asked for, and nothing has come of it yet. */
-let asked = false;
+/** Whether a run was requested but has not started yet. */
+let requested = false;
 
 const chosen = () => location.hash.slice(1) || 'flash-sale';
 const scenarioNow = () => state.scenarios.find(({ name }) => name === chosen());
 
-/** Has ways of the scenario run that is open now, whatever is open when their turn comes. */
+/** Runs strategies of the selected scenario. They continue if the user selects another scenario. */
 async function run(protections) {
-  asked = true;
+  requested = true;
   show();
   if ((await send('run', { scenario: chosen(), protections })) !== undefined) return;
-  asked = false;
+  requested = false;
   show();
 }
-const ways = new Ways((protection) => run([protection]));
+const strategies = new Strategies((protection) => run([protection]));
 
 function show() {
   const scenario = scenarioNow();
@@ -31,11 +31,11 @@ function show() {
   byId('scenario').hidden = pitfalls || scenario === undefined;
   for (const link of document.querySelectorAll('nav a'))
     link.ariaCurrent = link.hash === `#${chosen()}` ? 'page' : null;
-  const busy = state.busy || asked || state.waiting !== null;
+  const busy = state.busy || requested || state.waiting !== null;
   byId('stop').disabled = !state.busy;
   byId('all').disabled = busy;
   if (pitfalls) void showPitfalls();
-  else if (scenario) ways.show(scenario, state.results, running, busy);
+  else if (scenario) strategies.show(scenario, state.results, running, busy);
   stage.open(chosen());
 }
 
@@ -48,7 +48,7 @@ function showState() {
   write(byId('waiting'), waiting ?? '');
   byId('inspector').hidden = waiting !== null;
   running = undefined;
-  asked = false;
+  requested = false;
   stage.reset(instances);
 }
 
@@ -58,19 +58,19 @@ const ON = {
     showState();
   },
   failed({ text }) {
-    showProblem(`That did not work: ${text}`);
+    showProblem(`Error: ${text}`);
   },
   busy({ busy }) {
     state.busy = busy;
-    asked = false;
+    requested = false;
   },
   started(event) {
     running = event;
     stage.started(event);
-    if (event.scenario === chosen()) queueMicrotask(() => ways.choose(event.protection));
+    if (event.scenario === chosen()) queueMicrotask(() => strategies.choose(event.protection));
     const { title, protections } = state.scenarios.find(({ name }) => name === event.scenario);
-    const way = protections.find(({ name }) => name === event.protection);
-    stage.step({ text: `${title.split(':')[0]}, ${way.title}` });
+    const strategy = protections.find(({ name }) => name === event.protection);
+    stage.step({ text: `${title.split(':')[0]}, ${strategy.title}` });
   },
   finished({ result }) {
     running = undefined;
@@ -89,7 +89,7 @@ events.addEventListener('message', ({ data }) => {
   ON[event.type](event);
   show();
 });
-events.addEventListener('error', () => showProblem('The demo does not answer. Start it again: npm start.'));
+events.addEventListener('error', () => showProblem('The demo is not responding. Restart it with npm start.'));
 events.addEventListener('open', () => showProblem(''));
 
 byId('store').addEventListener('change', ({ target }) => send('store', { name: target.value }));

@@ -3,7 +3,7 @@ import { byId, make } from './dom.js';
 import { send } from './send.js';
 import { number } from './words.js';
 
-/** Each mistake with a button that makes it. */
+/** Renders a card for each pitfall, with a button that runs it. */
 export async function showPitfalls() {
   const list = byId('mistakes');
   if (list.children.length > 0) return;
@@ -18,9 +18,9 @@ function card({ name, title, damage, cure, code }) {
   showCode(source, code);
   button.addEventListener('click', async () => {
     button.disabled = true;
-    button.textContent = 'Trying …';
-    const answer = await send(`pitfalls/${name}`);
-    if (answer !== undefined) showSides(sides, JSON.parse(answer));
+    button.textContent = 'Running …';
+    const response = await send(`pitfalls/${name}`);
+    if (response !== undefined) showSides(sides, JSON.parse(response));
     button.disabled = false;
     button.textContent = 'Try it again';
   });
@@ -35,7 +35,7 @@ function card({ name, title, damage, cure, code }) {
   );
 }
 
-/** Marks what makes the difference. A figure that is the same on both sides is neither good nor bad. */
+/** Renders both results, and marks only the values that differ. */
 function showSides(lists, { wrong, right }) {
   [wrong, right].forEach((figures, side) => {
     const rows = Object.entries(figures).flatMap(([name, value]) => {
@@ -47,7 +47,7 @@ function showSides(lists, { wrong, right }) {
   });
 }
 
-/** `lockedForEver` as `locked for ever`. */
+/** Converts `lockedForever` to `locked forever`. */
 const wordsOf = (name) => name.replace(/[A-Z]/g, (letter) => ` ${letter.toLowerCase()}`);
 
 function valueOf(value) {

@@ -5,18 +5,18 @@ export function showProblem(text) {
   write(byId('problem'), text);
 }
 
-/** Posts, and shows what went wrong. @returns the text of the answer, or `undefined` */
+/** Sends a POST request and returns the response body. On failure, shows the error and returns `undefined`. */
 export async function send(path, body = {}) {
   showProblem('');
   try {
     const headers = { 'Content-Type': 'application/json' };
     const response = await fetch(path, { method: 'POST', headers, body: JSON.stringify(body) });
     if (response.ok) return await response.text();
-    // What a refusal says is meant for people.
+    // Only these statuses carry a message that is written for the user.
     const { message } = [409, 503].includes(response.status) ? await response.json() : {};
-    showProblem(`That did not work: ${message ?? `status ${response.status}. The terminal says more.`}`);
+    showProblem(`Error: ${message ?? `status ${response.status}. See the terminal for details.`}`);
   } catch {
-    showProblem('The demo does not answer. Start it again: npm start.');
+    showProblem('The demo is not responding. Restart it with npm start.');
   }
   return undefined;
 }

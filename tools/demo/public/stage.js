@@ -4,17 +4,17 @@ import { number } from './words.js';
 
 const GONE = ['killed', 'stopped'];
 
-/** The instances, who of them has the lock, and what is in the database: one run, while it goes on. */
+/** The live view of a run: the instances, the lock holders and the database state. */
 export class Stage {
   #instances = new Map();
   #locks = new Map();
   #answeredBy = {};
-  /** Whether a run goes on. */
+  /** Whether a run is in progress. */
   #runs = false;
-  /** That of the last run. */
+  /** The scenario of the last run. */
   #scenario;
 
-  /** @param instances those that there are, and may be gone */
+  /** Clears the view, and removes the instances that have exited. */
   reset(instances = [...this.#instances.values()]) {
     this.#runs = false;
     const left = instances.filter(({ state }) => !GONE.includes(state));
@@ -39,7 +39,7 @@ export class Stage {
     this.#show();
   }
 
-  /** What is left of another scenario has no place beside this one; a run that goes on has. */
+  /** Hides the output of another scenario's run, unless that run is still in progress. */
   open(scenario) {
     byId('now').hidden = byId('steps').hidden = !this.#runs && this.#scenario !== scenario;
   }
@@ -58,7 +58,7 @@ export class Stage {
     this.#answeredBy = answeredBy;
     byId('requests').hidden = sent === 0;
     Object.assign(byId('answered'), { max: Math.max(1, sent), value: answered });
-    write(byId('answered-text'), `${number(answered)} of ${number(sent)} requests answered`);
+    write(byId('answered-text'), `${number(answered)} of ${number(sent)} requests completed`);
     this.#show();
   }
 
@@ -103,8 +103,8 @@ export class Stage {
         write(pause, state === 'paused' ? 'Resume' : 'Pause');
         pause.ariaLabel = `${pause.textContent} ${name}`;
         pause.hidden = kill.hidden = gone;
-        write(work, `${state}${answered ? `, ${number(answered)} answered` : ''}`);
-        write(holds, held.length === 0 ? '' : `${gone ? 'still ' : ''}has the lock${tokenOf(held[0])}`);
+        write(work, `${state}${answered ? `, ${number(answered)} served` : ''}`);
+        write(holds, held.length === 0 ? '' : `${gone ? 'still ' : ''}holds the lock${tokenOf(held[0])}`);
       },
     });
     showAll(byId('locks'), locks, {
@@ -116,7 +116,7 @@ export class Stage {
   }
 }
 
-/** Its end: the beginning is the same for days. */
+/** Shows only the last digits, because the leading ones stay the same for days. */
 const tokenOf = ({ fencingToken }) => (fencingToken ? `, token …${fencingToken.slice(-9)}` : '');
 
 function instanceCard(name) {

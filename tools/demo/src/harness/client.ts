@@ -4,44 +4,48 @@ import { text } from 'node:stream/consumers';
 import { setTimeout } from 'node:timers/promises';
 import { within } from './time-limit.js';
 
-const MOST_TRIES = 8;
+const MAX_ATTEMPTS = 8;
 
 interface Reply {
   readonly status: number;
   readonly body: string;
-  /** Who answered. */
+  /** The instance that responded. */
   readonly instance: string;
 }
 
-/** The last answer to a request. */
-export interface Answer extends Reply {
+/** The final response to a request, after any retries. */
+export interface FinalReply extends Reply {
   readonly tries: number;
-  /** From the first try to the answer, in ms. */
+  /** The time from the first attempt to the response, in milliseconds. */
   readonly time: number;
 }
 
 export interface RequestOptions {
-  /** How long to wait for an answer before the same request is sent again, in ms. */
-  readonly patience?: number;
+  /** How long to wait for a response before retrying, in milliseconds. */
+  readonly timeout?: number;
   readonly signal: AbortSignal;
 }
 
-/** Posts as a careful client does: without a proper answer it sends the same request, with the same id, again. */
-export async function post(url: string, body: object, { patience = 20_000, signal }: RequestOptions): Promise<Answer> {
+/** Sends a POST request, and retries with the same body after a timeout, a connection error or a 5xx status. */
+export async function post(
+  url: string,
+  body: object,
+  { timeout = 20_000, signal }: RequestOptions,
+): Promise<FinalReply> {
   const start = performance.now();
   for (let tries = 1; ; tries += 1) {
-    const answer = await within(patience, signal, (either) => tryPost(url, body, either));
+    const answer = await within(timeout, signal, (either) => tryPost(url, body, either));
     signal.throwIfAborted();
     if (answer && answer.status < 500) return { ...answer, tries, time: performance.now() - start };
-    if (tries === MOST_TRIES)
-      throw new Error(`${url} had no proper answer in ${tries} tries: ${answer?.body ?? 'no connection'}`);
+    if (tries === MAX_ATTEMPTS)
+      throw new Error(`${url} failed after ${tries} attempts: ${answer?.body ?? 'no connection'}`);
     await setTimeout(50);
   }
 }
 
 async function tryPost(url: string, body: object, signal: AbortSignal): Promise<Reply | undefined> {
   try {
-    // A connection of its own for each request (`agent: false`), so that each may go to another instance.
+    // `agent: false` opens a connection per request, so that requests are spread over the instances.
     const headers = { 'content-type': 'application/json' };
     const sent = request(url, { method: 'POST', agent: false, headers, signal });
     sent.end(JSON.stringify(body));

@@ -5,8 +5,8 @@ import { fileURLToPath } from 'node:url';
 import type { DemoEvent, Instance, InstanceState } from './demo.contract.js';
 import { withWriteLocks } from './sqlite-write-lock.js';
 
-const START_LIMIT = 120_000;
-const STOP_LIMIT = 10_000;
+const START_TIMEOUT_MS = 120_000;
+const STOP_TIMEOUT_MS = 10_000;
 /** The time that a signal is given to reach a process on another CPU. */
 const SIGNAL_DELIVERY_MS = 5;
 const MAX_TICK_REPORTS = 10_000;
@@ -49,7 +49,7 @@ export class Cluster {
     return `http://127.0.0.1:${this.#port}`;
   }
 
-  /** Those that run or are paused. */
+  /** The running and paused instances. */
   get instances(): readonly Instance[] {
     return [...this.#workers].map(([name, { worker, state }]) => ({ name, state, pid: worker.process.pid! }));
   }
@@ -66,12 +66,12 @@ export class Cluster {
     for (const output of [worker.process.stdout!, worker.process.stderr!]) {
       createInterface({ input: output }).on('line', (text) => this.report({ type: 'log', instance: name, text }));
     }
-    const listening = once(worker, 'listening', { signal: AbortSignal.timeout(START_LIMIT) }).catch(
+    const listening = once(worker, 'listening', { signal: AbortSignal.timeout(START_TIMEOUT_MS) }).catch(
       (cause: unknown) => {
-        throw new Error(`${name} did not start listening within ${START_LIMIT / 1_000} s`, { cause });
+        throw new Error(`${name} did not start listening within ${START_TIMEOUT_MS / 1_000} s`, { cause });
       },
     );
-    const exited = once(worker, 'exit').then(() => Promise.reject(new Error(`${name} ended at its start`)));
+    const exited = once(worker, 'exit').then(() => Promise.reject(new Error(`${name} exited during start-up`)));
     const [{ port }] = (await Promise.race([listening, exited])) as [{ port: number }];
     this.#port = port;
     return this.#became(name, 'running');
@@ -81,10 +81,10 @@ export class Cluster {
     await this.#end(name, 'killed', 'SIGKILL');
   }
 
-  /** Lets it end what it does. */
+  /** Stops an instance gracefully, and kills it after a timeout. */
   async stop(name: string): Promise<void> {
     this.resume(name);
-    const limit = setTimeout(() => void this.kill(name), STOP_LIMIT);
+    const limit = setTimeout(() => void this.kill(name), STOP_TIMEOUT_MS);
     await this.#end(name, 'stopping', 'SIGTERM');
     clearTimeout(limit);
   }
@@ -117,7 +117,7 @@ export class Cluster {
 
   #ended(name: string): void {
     const { state } = this.#workers.get(name)!;
-    // Nobody asked for the end of a running one: it has crashed.
+    // An instance that exits without having been stopped has crashed.
     if (state !== 'killed') this.#became(name, state === 'stopping' ? 'stopped' : 'killed');
     this.#workers.delete(name);
   }

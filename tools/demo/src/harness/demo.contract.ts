@@ -1,20 +1,20 @@
 /**
- * What the readers of the demo, its command line and its page, build on. Nothing here prints: a run reports events, and returns its figures.
- * All of it is plain data that survives `JSON.stringify()`, so that events can be sent to a browser as they are.
+ * The interface between the demo harness and its two front ends, the command line and the page. Events and results are
+ * plain JSON data, so that they can be sent to a browser unchanged.
  */
 
-/** One task, done wrong and done right. */
+/** A concurrency problem, with strategies that do and do not solve it. */
 export interface Scenario {
   /** As in `npm run demo -- flash-sale`. */
   readonly name: ScenarioName;
   readonly title: string;
   /** What goes wrong without protection, and why. */
   readonly why: string;
-  /** What it teaches, in one sentence. */
+  /** The takeaway, in a sentence or two. */
   readonly lesson: string;
-  /** Its ways to do the task, in the order in which they make sense. */
+  /** The strategies, in display order. */
   readonly protections: readonly Protection[];
-  /** What its figures depend on, and an application of your own has otherwise. */
+  /** The demo's settings that affect the results and differ from those of a typical application. */
   readonly settings: string;
   /** The columns of its table, in order. */
   readonly figures: readonly Figure[];
@@ -24,80 +24,80 @@ export interface Scenario {
 
 export type ScenarioName = 'flash-sale' | 'payment-callback' | 'cluster-cron' | 'points';
 
-/** One way to do the task of a scenario. */
+/** One strategy for the problem of a scenario. */
 export interface Protection {
   /** Unique within its scenario. */
   readonly name: string;
   readonly title: string;
-  /** Whether it is too weak, so that the run must show the fault. The others must never show it. */
+  /** Whether the strategy is flawed, so that the run must show the fault. Other strategies must never show it. */
   readonly faultExpected: boolean;
-  /** Why the present store cannot run it; it is left out then. */
+  /** The reason why the current store cannot run the strategy, in which case it is skipped. */
   readonly unavailable?: string;
 }
 
-/** What one number of a result means. */
+/** A numeric column of the result table. */
 export interface Figure {
   /** Its key in {@link RunResult.figures}. */
   readonly name: string;
   readonly title: string;
-  /** `count` unless it is given. */
+  /** The unit. Omitted for a plain count. */
   readonly unit?: 'ms' | 's' | '/s';
-  /** Whether it is in a result only if there is something to count; its column is shown then. */
+  /** Whether the column is hidden unless a result has a value for it. */
   readonly rare?: boolean;
 }
 
-/** What a run has come to. The figures are read from the database when it is over. */
+/** The result of a run. The figures are read from the database after it has finished. */
 export interface RunResult {
   readonly scenario: ScenarioName;
   readonly protection: string;
   /** A number for each {@link Figure} that applies to this protection. */
   readonly figures: Readonly<Record<string, number>>;
-  /** How often the fault has happened: see {@link Scenario.fault}. */
+  /** The number of faults: see {@link Scenario.fault}. */
   readonly faults: number;
-  /** What else was not as it should be, such as an order whose buyer got no confirmation. */
+  /** Other anomalies, such as an order whose buyer got no confirmation. */
   readonly problems: readonly string[];
   /** Whether there are no problems, and the fault was seen if, and only if, it was expected. */
   readonly ok: boolean;
   readonly seconds: number;
 }
 
-/** `starting` → `running` ⇄ `paused`; then `stopped` (it has ended what it did) or `killed` (it has not). */
+/** `starting` → `running` ⇄ `paused`, then `stopped` (gracefully) or `killed`. */
 export type InstanceState = 'starting' | 'running' | 'paused' | 'stopping' | 'stopped' | 'killed';
 
 /** One process of the application. */
 export interface Instance {
-  /** Such as `instance-2`. It is what stores show as the holder of a lock. A replacement has a name of its own. */
+  /** The name that stores report as the lock holder, such as `instance-2`. A replacement gets a new name. */
   readonly name: string;
   readonly pid: number;
   readonly state: InstanceState;
 }
 
-/** What is reported while a scenario runs. `instance` comes between the runs too. */
+/** An event of a run. `instance` events also occur between runs. */
 export type DemoEvent =
   | { readonly type: 'started'; readonly scenario: ScenarioName; readonly protection: string }
   | ({ readonly type: 'instance' } & Instance)
-  /** What happens now, for people: "instance-2 holds the lock, and is killed". */
+  /** A description of the current step, such as "instance-2 holds the lock and is killed". */
   | { readonly type: 'step'; readonly text: string }
-  /** A line of the warnings and errors that an instance has logged. A lock that is lost is one; it belongs to some scenarios. */
+  /** A warning or error that an instance logged. Some scenarios are expected to log a lost lock. */
   | { readonly type: 'log'; readonly instance: string; readonly text: string }
-  /** How many requests were sent and answered so far, and by whom. Those that only warm up the code do not count. */
+  /** The number of requests sent and completed so far, excluding warm-up requests. */
   | {
       readonly type: 'requests';
       readonly sent: number;
       readonly answered: number;
       readonly answeredBy: Readonly<Record<string, number>>;
     }
-  /** What the database has at this moment: stock, orders, shipments, points, … */
+  /** The current values in the database, such as the stock or the number of shipments. */
   | { readonly type: 'data'; readonly now: Readonly<Record<string, number>> }
-  /** Who has a lock. Comes when the holder, its token or the queue has changed; some holds are too short to be seen. */
+  /** A change of a lock's holder, token or queue. Locks are polled, so short holds may be missed. */
   | {
       readonly type: 'lock';
       readonly key: string;
       /** The name of an instance; `null` when the key is free. */
       readonly holder: string | null;
-      /** As text: JSON has no such numbers. `null` where the store has no tokens. */
+      /** A string, because JSON has no bigint. `null` if the store has no tokens. */
       readonly fencingToken: string | null;
-      /** How many instances queue for it. */
+      /** The number of waiting instances. */
       readonly waiters: number;
     }
   | { readonly type: 'finished'; readonly result: RunResult };
@@ -105,26 +105,26 @@ export type DemoEvent =
 /** The application in several processes, its database, and the scenarios that can be run on them. Made by `openDemo()`. */
 export interface Demo {
   readonly scenarios: readonly Scenario[];
-  /** Those that run or are paused now. */
+  /** The running and paused instances. */
   readonly instances: readonly Instance[];
-  /** Where the application answers, once an instance has started. */
+  /** The application's URL, once an instance has started. */
   readonly url: string;
   /** @returns a function that ends the subscription */
   listen(listener: (event: DemoEvent) => void): () => void;
   /**
-   * Runs a scenario under one of its protections. Missing instances are started first. One at a time.
+   * Runs one strategy of a scenario, after starting any missing instances.
    *
    * @param signal ends the run early, which then rejects with the signal's reason
-   * @throws Error when a run is under way, or there is no such scenario or protection
+   * @throws Error when a run is in progress, or the scenario or strategy does not exist
    */
   run(scenario: ScenarioName, protection: string, signal?: AbortSignal): Promise<RunResult>;
-  /** Ends an instance at once (SIGKILL). The next run replaces it; {@link start} does so now. */
+  /** Kills an instance (SIGKILL). The next run replaces it, or {@link start} does so immediately. */
   kill(instance: string): Promise<void>;
-  /** Lets an instance end what it does, and stops it (SIGTERM). */
+  /** Stops an instance gracefully (SIGTERM). */
   stop(instance: string): Promise<void>;
-  /** Stops its time (SIGSTOP), as a long garbage collection or a suspended machine would. */
+  /** Freezes an instance (SIGSTOP), as a long garbage collection or a suspended machine would. */
   pause(instance: string): void;
-  /** Lets a paused instance go on (SIGCONT). */
+  /** Resumes a paused instance (SIGCONT). */
   resume(instance: string): void;
   /** Starts one more instance. */
   start(): Promise<Instance>;
@@ -132,11 +132,14 @@ export interface Demo {
   close(): Promise<void>;
 }
 
-/** What `openDemo()` takes. */
+/** The options of `openDemo()`. */
 export interface DemoSettings {
-  /** Where the locks are. @default 'sqlite' */
+  /** The lock store. @default 'sqlite' */
   readonly store?: string;
-  /** The server of the store. With `postgres` the data is there too, in a schema of its own; otherwise it is in an SQLite file. */
+  /**
+   * The URL of the store's server. With `postgres` it also holds the data, in a separate schema; otherwise the data is
+   * in an SQLite file.
+   */
   readonly url?: string;
   /** Fewer buyers and shorter waits, for tests. @default false */
   readonly quick?: boolean;

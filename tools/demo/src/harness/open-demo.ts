@@ -14,7 +14,7 @@ import { PlayedDemo, type Parts } from './played-demo.js';
 /**
  * Opens the database, the locks and the partner. Instances start with the first run.
  *
- * One at a time in a process: all instances that `node:cluster` starts there are behind one port.
+ * A process can open only one demo at a time, because `node:cluster` puts all of its workers behind one port.
  */
 export async function openDemo(settings: DemoSettings = {}): Promise<Demo> {
   const undo: (() => unknown)[] = [];
@@ -29,7 +29,7 @@ export async function openDemo(settings: DemoSettings = {}): Promise<Demo> {
   }
 }
 
-/** @param onEnd gets what is to be undone at the end; what came last goes first */
+/** @param onEnd registers a clean-up; clean-ups run in reverse order */
 async function openParts(
   { store = 'sqlite', url, quick = false }: DemoSettings,
   onEnd: (work: () => unknown) => void,

@@ -2,13 +2,13 @@ import { once } from 'node:events';
 import { createServer, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 
-/** A call of an instance that waits for its answer. */
+/** A pending request from an instance. */
 export interface PartnerCall {
   readonly instance: string;
   answer(): void;
 }
 
-/** The partner of the scenario "points": a server whose answers come when a scenario says so. */
+/** The mock partner service of the "points" scenario. It responds only when the scenario tells it to. */
 export class Partner {
   readonly #calls: PartnerCall[] = [];
   readonly #server = createServer((request, response) => {
@@ -28,7 +28,7 @@ export class Partner {
     return this.#calls.shift()!;
   }
 
-  /** Answers the calls that nobody cares for any more. */
+  /** Responds to all requests that no scenario has taken. */
   reset(): void {
     for (const call of this.#calls.splice(0)) call.answer();
   }

@@ -1,11 +1,11 @@
 import type { Kysely } from 'kysely';
 import type { LockService } from 'nestjs-distributed-lock';
-import type { Answer } from './client.js';
+import type { FinalReply } from './client.js';
 import type { Cluster } from './cluster.js';
 import type { Protection, Scenario } from './demo.contract.js';
 import type { Partner } from './partner.js';
 
-/** A scenario as it is written: see `scenarios/`. */
+/** A scenario with its implementation. See `scenarios/`. */
 export interface Play extends Scenario {
   readonly protections: readonly PlayProtection[];
   play(run: Run, protection: string): Promise<Outcome>;
@@ -21,21 +21,21 @@ export interface Outcome {
   readonly problems?: readonly string[];
 }
 
-/** What a scenario works with. */
+/** The context in which a scenario runs. */
 export interface Run {
   readonly cluster: Cluster;
   readonly db: Kysely<unknown>;
-  /** Sees the locks of all instances, and takes none. */
+  /** Used only to inspect the locks of the instances. */
   readonly locks: LockService;
   readonly partner: Partner;
   readonly quick: boolean;
   readonly signal: AbortSignal;
-  /** Says what happens now. */
+  /** Reports the current step. */
   step(text: string): void;
-  /** Has these locks and figures reported while the run goes on. */
+  /** Reports changes to these locks and values during the run. */
   watch(subject: Watched): void;
-  /** @param patience how long to wait for an answer before the same request is sent again, in ms */
-  post(path: string, body: object, patience?: number): Promise<Answer>;
+  /** @param timeout how long to wait for a response before retrying, in milliseconds */
+  post(path: string, body: object, timeout?: number): Promise<FinalReply>;
 }
 
 export interface Watched {

@@ -11,10 +11,9 @@ import { paymentCallback } from '../scenarios/payment-callback.js';
 import { points } from '../scenarios/points.js';
 
 const INSTANCES = 3;
-/** How long a run may take, in ms. */
-const LIMIT = 180_000;
+const RUN_TIMEOUT_MS = 180_000;
 
-/** What the demo is made of. */
+/** The components of an open demo. */
 export interface Parts extends Pick<Run, 'db' | 'quick'> {
   readonly locks: LockService;
   readonly partner: Partner;
@@ -64,9 +63,9 @@ export class PlayedDemo implements Demo {
   async run(scenario: ScenarioName, name: string, signal?: AbortSignal): Promise<RunResult> {
     const play = this.#plays.find((each) => each.name === scenario);
     const protection = play?.protections.find((each) => each.name === name);
-    if (!play || !protection) throw new Error(`There is no scenario "${scenario}" with a protection "${name}".`);
+    if (!play || !protection) throw new Error(`There is no scenario "${scenario}" with a strategy "${name}".`);
     if (protection.unavailable !== undefined) throw new Error(`${scenario}, ${name}: ${protection.unavailable}.`);
-    if (this.#running) throw new Error('A run is under way. Wait for it, or end it by its signal.');
+    if (this.#running) throw new Error('A run is in progress. Wait for it, or abort it with its signal.');
     try {
       return await (this.#running = this.#run(play, protection, signal));
     } finally {
@@ -89,24 +88,23 @@ export class PlayedDemo implements Demo {
   async #play(play: Play, protection: string, given?: AbortSignal): Promise<Outcome> {
     const { report, cluster, locks } = this.parts;
     const end = new AbortController();
-    const tooLong = new Error(`${play.name}, ${protection}: the run did not end within ${LIMIT / 1_000} s`);
-    const limit = setTimeout(() => end.abort(tooLong), LIMIT);
+    const tooLong = new Error(`${play.name}, ${protection}: the run did not end within ${RUN_TIMEOUT_MS / 1_000} s`);
+    const limit = setTimeout(() => end.abort(tooLong), RUN_TIMEOUT_MS);
     const signal = AbortSignal.any([end.signal, this.#closed.signal, ...(given ? [given] : [])]);
     const reporter = new Reporter(locks, report);
-    // Its requests and its jobs would wait for nobody.
+    // Without instances, the run would wait forever for responses and ticks.
     const ignore = this.listen(({ type }) => {
       const gone = cluster.instances.every(({ state }) => state === 'killed' || state === 'stopped');
-      if (type === 'instance' && gone)
-        end.abort(new Error('No instance was left to answer. The next run starts new ones.'));
+      if (type === 'instance' && gone) end.abort(new Error('All instances have exited. The next run starts new ones.'));
     });
     const run: Run = {
       ...this.parts,
       signal,
       step: (text) => report({ type: 'step', text }),
       watch: (watched) => reporter.watch(watched),
-      post: (path, body, patience) => {
-        const answer = reporter.count(post(`${cluster.url}/${path}`, body, { patience, signal }));
-        // A run that ends early waits for none of them.
+      post: (path, body, timeout) => {
+        const answer = reporter.count(post(`${cluster.url}/${path}`, body, { timeout, signal }));
+        // An aborted run does not await its pending requests.
         answer.catch(() => undefined);
         return answer;
       },
@@ -119,14 +117,14 @@ export class PlayedDemo implements Demo {
     } finally {
       clearTimeout(limit);
       ignore();
-      // What still runs after an error ends too.
+      // Cancel whatever is still running after an error.
       end.abort();
       await reporter.end();
       this.parts.partner.reset();
     }
   }
 
-  /** Starts what is missing. */
+  /** Resumes paused instances and replaces missing ones. */
   async #fillCluster(): Promise<void> {
     const { cluster } = this.parts;
     for (const { name, state } of cluster.instances) if (state === 'paused') cluster.resume(name);

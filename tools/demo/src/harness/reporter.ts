@@ -1,12 +1,12 @@
 import type { LockService } from 'nestjs-distributed-lock';
 import { setInterval } from 'node:timers/promises';
-import type { Answer } from './client.js';
+import type { FinalReply } from './client.js';
 import type { DemoEvent } from './demo.contract.js';
 import type { Watched } from './play.js';
 
-const INTERVAL = 100;
+const POLL_INTERVAL_MS = 100;
 
-/** Looks at a run from time to time, and reports what has changed. */
+/** Polls the state of a run, and reports changes. */
 export class Reporter {
   readonly #last = new Map<string, string>();
   readonly #end = new AbortController();
@@ -14,23 +14,23 @@ export class Reporter {
   #sent = 0;
   #answered = 0;
   #watched: Watched | undefined;
-  readonly #looking: Promise<void>;
+  readonly #polling: Promise<void>;
 
   constructor(
     private readonly locks: LockService,
     private readonly report: (event: DemoEvent) => void,
   ) {
-    this.#looking = this.#lookOften();
-    // Its error comes out at the end.
-    this.#looking.catch(() => undefined);
+    this.#polling = this.#pollUntilEnded();
+    // The error is rethrown by end().
+    this.#polling.catch(() => undefined);
   }
 
   watch(watched: Watched): void {
     this.#watched = watched;
   }
 
-  /** Counts an answer, unless the scenario has nothing to watch yet: what is sent before warms up the code. */
-  async count(answer: Promise<Answer>): Promise<Answer> {
+  /** Counts a request and its response. Requests sent before `watch()` are warm-up, and are not counted. */
+  async count(answer: Promise<FinalReply>): Promise<FinalReply> {
     if (this.#watched === undefined) return answer;
     this.#sent += 1;
     const given = await answer;
@@ -39,42 +39,42 @@ export class Reporter {
     return given;
   }
 
-  /** Looks once more, for the last time. */
+  /** Stops polling, after one final poll. */
   async end(): Promise<void> {
     this.#end.abort();
-    await this.#looking;
-    await this.#look();
+    await this.#polling;
+    await this.#poll();
   }
 
-  async #lookOften(): Promise<void> {
+  async #pollUntilEnded(): Promise<void> {
     try {
-      for await (const _ of setInterval(INTERVAL, undefined, { signal: this.#end.signal })) await this.#look();
+      for await (const _ of setInterval(POLL_INTERVAL_MS, undefined, { signal: this.#end.signal })) await this.#poll();
     } catch (error) {
       if (!this.#end.signal.aborted) throw error;
     }
   }
 
-  async #look(): Promise<void> {
+  async #poll(): Promise<void> {
     const { locks = [], data } = this.#watched ?? {};
-    this.#tell('requests', {
+    this.#reportIfChanged('requests', {
       type: 'requests',
       sent: this.#sent,
       answered: this.#answered,
       answeredBy: { ...this.#answeredBy },
     });
-    if (data) this.#tell('data', { type: 'data', now: await data() });
-    await Promise.all(locks.map((key) => this.#lookAtLock(key)));
+    if (data) this.#reportIfChanged('data', { type: 'data', now: await data() });
+    await Promise.all(locks.map((key) => this.#pollLock(key)));
   }
 
-  async #lookAtLock(key: string): Promise<void> {
-    // A paused instance may keep the store from answering for a while.
+  async #pollLock(key: string): Promise<void> {
+    // A paused instance may block the store for a while.
     const found = await this.locks.inspect(key).catch(() => null);
     if (found === null) return;
     const { holder = null, fencingToken, waiters = 0 } = found ?? {};
-    this.#tell(key, { type: 'lock', key, holder, fencingToken: fencingToken?.toString() ?? null, waiters });
+    this.#reportIfChanged(key, { type: 'lock', key, holder, fencingToken: fencingToken?.toString() ?? null, waiters });
   }
 
-  #tell(subject: string, event: DemoEvent): void {
+  #reportIfChanged(subject: string, event: DemoEvent): void {
     const text = JSON.stringify(event);
     if (this.#last.get(subject) === text) return;
     this.#last.set(subject, text);

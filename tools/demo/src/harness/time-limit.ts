@@ -1,7 +1,8 @@
 /**
- * Does `work` with a signal that aborts after `limit` ms, or with `signal`.
+ * Runs `work` with a signal that aborts after `limit` ms, or when `signal` does.
  *
- * `AbortSignal.timeout()` is no help here: on Node 20, one that only `AbortSignal.any()` refers to may be garbage, and then never aborts.
+ * It avoids `AbortSignal.timeout()`: on Node 20, a signal referenced only by `AbortSignal.any()` can be
+ * garbage-collected and never abort.
  */
 export async function within<T>(
   limit: number,

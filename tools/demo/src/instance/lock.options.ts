@@ -36,7 +36,7 @@ function storeAt(url: string): LockStore {
   }
   if (url.startsWith('mysql:')) return mysqlStore({ connection: url });
   if (url.startsWith('http')) return etcdStore({ hosts: url });
-  // Its locks live as long as a session, whatever their ttl.
+  // ZooKeeper locks expire with the session, regardless of their ttl.
   if (url.startsWith('zookeeper:'))
     return zookeeperStore({ connectionString: new URL(url).host, sessionTimeout: LOCK_TTL_MS });
   return createStore(url);

@@ -5,9 +5,9 @@ export interface PageState {
   readonly type: 'state';
   readonly store: string;
   readonly stores: readonly string[];
-  /** What goes on instead of a run: a store that is opened. `null`: nothing. */
+  /** A status message while a store is being opened, otherwise `null`. */
   readonly waiting: string | null;
-  /** Whether something runs, so that nothing else can be started. */
+  /** Whether a run is in progress, so that no other can start. */
   readonly busy: boolean;
   readonly scenarios: readonly Scenario[];
   readonly instances: readonly Instance[];
@@ -18,18 +18,21 @@ export type PageEvent =
   | PageState
   | DemoEvent
   | (Pick<PageState, 'busy'> & { readonly type: 'busy' })
-  /** Something could not be done; the log of the script says more. */
+  /** An operation failed. The terminal has the details. */
   | { readonly type: 'failed'; readonly text: string };
 
-/** What `servePage()` takes. */
+/** The options of `servePage()`. */
 export interface PageSettings {
-  /** Starts a private server for each store, and gives its URL. `undefined`: it needs none. */
+  /**
+   * For each store, a function that starts a private server and returns its URL, or `undefined` if the store needs
+   * none.
+   */
   readonly stores: Readonly<Record<string, () => Promise<string | undefined>>>;
-  /** The one that it begins with. */
+  /** The initial store. */
   readonly store: string;
   /** Throws if `redis-server` is not installed. */
   readonly needRedis: () => void;
   readonly quick: boolean;
-  /** Where the page is if that is free: always the same, so that a tab finds it again after a restart. */
+  /** The preferred port. It is fixed, so that an open tab reconnects after a restart. */
   readonly port: number;
 }

@@ -30,7 +30,7 @@ export class PageController {
     return codeOf(scenario, protection);
   }
 
-  /** Its course is in the events. */
+  /** Starts the runs. Their progress is reported through `events`. */
   @Post('run')
   @HttpCode(202)
   run(@Body() { scenario, protections }: { scenario: ScenarioName; protections: readonly string[] }): void {
@@ -54,13 +54,13 @@ export class PageController {
     await this.stage.demo[action](name);
   }
 
-  /** That of the application, whose port is another one after all its instances had ended. */
+  /** Redirects to the application's inspector, whose port changes once all instances have exited. */
   @Get('inspector')
   @Redirect()
   inspector(): { url: string } {
     const { instances, url } = this.stage.demo;
     if (instances.length === 0) {
-      throw new ServiceUnavailableException('No instance is left that could show it. The next run starts new ones.');
+      throw new ServiceUnavailableException('No instance is running. The next run starts new ones.');
     }
     return { url: `${url}/locks` };
   }

@@ -3,7 +3,7 @@ import { readFile } from 'node:fs/promises';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import { promisify } from 'node:util';
 
-/** A mistake as docs/concepts/pitfalls.md has it. */
+/** A pitfall, as described in docs/concepts/pitfalls.md. */
 export interface Pitfall {
   readonly name: string;
   readonly title: string;
@@ -35,7 +35,7 @@ export async function readPitfalls(): Promise<readonly Pitfall[]> {
   );
 }
 
-/** Makes the mistake, and does it right, in a process of its own with a Redis of its own. */
+/** Runs a pitfall and its fix in a child process with its own Redis server. */
 export async function tryPitfall(name: string): Promise<PitfallResult> {
   const script = fileURLToPath(new URL('index.mjs', folder));
   const { stdout } = await promisify(execFile)(process.execPath, [script, name]);
@@ -43,5 +43,5 @@ export async function tryPitfall(name: string): Promise<PitfallResult> {
   return { wrong, right };
 }
 
-/** Markdown without its marks. */
+/** Strips Markdown links and backticks. */
 const plain = (text: string): string => text.replace(/\[([^\]]+)\]\([^)]+\)/g, '$1').replaceAll('`', '');

@@ -17,9 +17,9 @@ const POLICY =
 /** The page's own files, and those that it shares with the inspector. */
 const FOLDERS = ['tools/demo/public', 'lib/inspector/page'];
 
-/** Serves the page of the demo, for this machine only. */
+/** Serves the demo page on the loopback interface. */
 export async function servePage(settings: PageSettings): Promise<{ readonly url: string; close(): Promise<void> }> {
-  // Now, rather than when somebody looks at them.
+  // Fail at start-up if the documentation cannot be parsed.
   await readPitfalls();
   const stage = new Stage(settings);
 
@@ -29,7 +29,7 @@ export async function servePage(settings: PageSettings): Promise<{ readonly url:
   const app = await NestFactory.create<NestExpressApplication>(PageModule, { logger: ['error', 'warn'] });
   app.use(({ headers, method }: Request, response: Response, next: () => void) => {
     response.setHeader('Content-Security-Policy', POLICY);
-    // No other site may start something here.
+    // CSRF protection: other sites must not start runs.
     if (method !== 'GET' && headers['sec-fetch-site'] !== 'same-origin') response.sendStatus(403);
     else next();
   });
@@ -46,7 +46,7 @@ export async function servePage(settings: PageSettings): Promise<{ readonly url:
   };
 }
 
-/** @returns the wanted port, or 0, any other, when somebody has it */
+/** Returns the wanted port if it is free, otherwise 0, which selects any free port. */
 async function freePort(wanted: number): Promise<number> {
   const probe = createServer().listen(wanted, '127.0.0.1');
   try {

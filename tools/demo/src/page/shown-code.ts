@@ -50,7 +50,7 @@ export const METHODS: Readonly<Record<ScenarioName, Readonly<Record<string, read
   },
 };
 
-/** The source of the methods behind a protection, as it is now. */
+/** Reads the source code of the methods that implement a strategy. */
 export async function codeOf(scenario: ScenarioName, protection: string): Promise<string> {
   const methods = (METHODS[scenario][protection] ?? []).map(async (place) => {
     const [file, name] = place.split('#') as [string, string];
@@ -59,7 +59,7 @@ export async function codeOf(scenario: ScenarioName, protection: string): Promis
   return (await Promise.all(methods)).join('\n\n');
 }
 
-/** A method with its comment and its decorators. Prettier sees to it that members of a class begin and end two spaces from the left. */
+/** Extracts a method with its comment and decorators. It relies on Prettier indenting class members by two spaces. */
 function methodIn(source: string, name: string): string {
   const members = source.split(/\n\n(?= {2}\S)/);
   const found = members.find((member) => new RegExp(`^ {2}(private )?(async )?${name}\\(`, 'm').test(member));

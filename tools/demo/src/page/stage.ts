@@ -8,15 +8,15 @@ import { Takeovers } from './takeovers.js';
 
 const INSTANCES = 3;
 
-/** The demo that the page plays on, and what people have seen of it. */
+/** The server-side state of the page: the open demo, its events and its results. */
 export class Stage {
-  readonly #news = new Subject<PageEvent>();
-  /** Events of the last run, for those who come later. */
+  readonly #liveEvents = new Subject<PageEvent>();
+  /** The events of the last run, replayed to tabs that connect later. */
   #past: DemoEvent[] = [];
   #results: RunResult[] = [];
   #takeovers = new Takeovers();
   #demo: Demo | undefined;
-  /** Ends what runs. */
+  /** Aborts the runs in progress. */
   #end: AbortController | undefined;
   #store: string;
   #waiting: string | null = null;
@@ -25,8 +25,8 @@ export class Stage {
     this.#store = settings.store;
   }
 
-  /** All that there is to see, from the beginning. */
-  readonly events: Observable<PageEvent> = defer(() => concat(from([this.state, ...this.#past]), this.#news));
+  /** Emits the current state, the events of the last run, and then live events. */
+  readonly events: Observable<PageEvent> = defer(() => concat(from([this.state, ...this.#past]), this.#liveEvents));
 
   get state(): PageState {
     const { scenarios = [], instances = [] } = this.#demo ?? {};
@@ -43,7 +43,7 @@ export class Stage {
   }
 
   get demo(): Demo {
-    if (this.#demo === undefined) throw new Error('Nothing is open yet.');
+    if (this.#demo === undefined) throw new Error('No store is open yet.');
     return this.#demo;
   }
 
@@ -56,7 +56,7 @@ export class Stage {
     }
   }
 
-  /** Puts the locks into another store. What was seen on the last one is forgotten. */
+  /** Switches to another lock store, and discards the previous results. */
   async open(store: string): Promise<void> {
     const start = this.settings.stores[store];
     if (start === undefined) throw new Error(`There is no store "${store}".`);
@@ -72,15 +72,15 @@ export class Stage {
   }
 
   /**
-   * Starts to run ways of a scenario, one after the other, until the last is over, one fails, or {@link stop} ends them.
+   * Starts running strategies in sequence, until all have finished, one fails or {@link stop} is called.
    *
-   * @throws ConflictException while others run; these go on
+   * @throws ConflictException if a run is already in progress
    */
   start(scenario: ScenarioName, protections: readonly string[]): void {
-    if (this.#end !== undefined) throw new ConflictException('Another run goes on.');
+    if (this.#end !== undefined) throw new ConflictException('Another run is in progress.');
     if (this.#waiting !== null) throw new ConflictException(this.#waiting);
     this.#end = new AbortController();
-    this.#news.next({ type: 'busy', busy: true });
+    this.#liveEvents.next({ type: 'busy', busy: true });
     void this.#run(scenario, protections, this.#end.signal);
   }
 
@@ -88,13 +88,13 @@ export class Stage {
     try {
       for (const protection of protections) await this.demo.run(scenario, protection, signal);
       this.#end = undefined;
-      this.#news.next({ type: 'busy', busy: false });
+      this.#liveEvents.next({ type: 'busy', busy: false });
     } catch (error) {
       if (!signal.aborted) this.#fail(error);
       this.#past = [];
       this.#end = undefined;
-      // After close() there is nothing to show instead.
-      if (this.#demo !== undefined) this.#news.next(this.state);
+      // After close() there is no state to show.
+      if (this.#demo !== undefined) this.#liveEvents.next(this.state);
     }
   }
 
@@ -112,20 +112,20 @@ export class Stage {
 
   async #during(what: string, work: () => Promise<void>): Promise<void> {
     this.#waiting = what;
-    this.#news.next(this.state);
+    this.#liveEvents.next(this.state);
     try {
       await work();
     } catch (error) {
       this.#fail(error);
     } finally {
       this.#waiting = null;
-      this.#news.next(this.state);
+      this.#liveEvents.next(this.state);
     }
   }
 
   #fail(error: unknown): void {
     console.error(error);
-    this.#news.next({ type: 'failed', text: (error as Error).message });
+    this.#liveEvents.next({ type: 'failed', text: (error as Error).message });
   }
 
   #seen(happened: DemoEvent): void {
@@ -136,7 +136,7 @@ export class Stage {
   }
 
   #show(event: DemoEvent): void {
-    // A run shows itself from its beginning on; which instances there are is part of the state.
+    // Only the current run is replayed. Instance events are omitted, because the state already lists the instances.
     if (event.type === 'started') this.#past = [];
     if (event.type !== 'instance') this.#past.push(event);
     if (event.type === 'finished') {
@@ -144,6 +144,6 @@ export class Stage {
       const others = this.#results.filter((each) => each.scenario !== scenario || each.protection !== protection);
       this.#results = [...others, event.result];
     }
-    this.#news.next(event);
+    this.#liveEvents.next(event);
   }
 }

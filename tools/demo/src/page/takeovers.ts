@@ -1,11 +1,11 @@
 import type { DemoEvent, InstanceState } from '../harness/demo.contract.js';
 
-/** Tells when a lock passes on from an instance that has not released it. */
+/** Detects when a lock passes from a killed, stopped or paused instance to another. */
 export class Takeovers {
   readonly #states = new Map<string, InstanceState>();
   readonly #holders = new Map<string, string | null>();
 
-  /** Takes each event in its order. @returns what to say about it, if anything */
+  /** Processes the next event, and returns a message if it completes a takeover. */
   after(event: DemoEvent): string | undefined {
     if (event.type === 'instance') this.#states.set(event.name, event.state);
     if (event.type !== 'lock') return undefined;

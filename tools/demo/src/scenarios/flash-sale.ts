@@ -1,15 +1,15 @@
 import { sql } from 'kysely';
 import { randomUUID } from 'node:crypto';
 import { setTimeout } from 'node:timers/promises';
-import type { Answer } from '../harness/client.js';
+import type { FinalReply } from '../harness/client.js';
 import { settings } from '../instance/lock.options.js';
 import type { Play, Run } from '../harness/play.js';
 
 const BUCKETS = 10;
 const HOLDER_TIMEOUT_MS = 5_000;
 const WARM_UP = 60;
-/** How long a buyer waits before the same purchase is sent again, in ms. A connection can get lost with an instance. */
-const PATIENCE = 8_000;
+/** How long a buyer waits before retrying. A connection can be lost when its instance is killed. */
+const REQUEST_TIMEOUT_MS = 8_000;
 
 export const flashSale: Play = {
   name: 'flash-sale',
@@ -21,7 +21,7 @@ export const flashSale: Play = {
     { name: 'unprotected', title: 'no lock', faultExpected: true },
     { name: 'local-mutex', title: 'a mutex in each process', faultExpected: true },
     { name: 'lock', title: '@DistributedLock', faultExpected: false },
-    { name: 'lock-holder-killed', title: '… its holder killed', faultExpected: false },
+    { name: 'lock-holder-killed', title: '… holder killed', faultExpected: false },
     { name: 'buckets', title: `${BUCKETS} buckets, ${BUCKETS} locks`, faultExpected: false },
     { name: 'update', title: 'one UPDATE, no lock', faultExpected: false },
   ],
@@ -40,9 +40,9 @@ export const flashSale: Play = {
   async play(run, protection) {
     const [buyers, stock] = run.quick ? [90, 30] : [300, 100];
     const kills = protection === 'lock-holder-killed';
-    const way = kills ? 'lock' : protection;
+    const strategy = kills ? 'lock' : protection;
     run.step(`${WARM_UP} requests for another item warm up the code`);
-    await buy(run, await newItem(run, 0), way, purchaseIds(WARM_UP));
+    await buy(run, await newItem(run, 0), strategy, purchaseIds(WARM_UP));
 
     const item = await newItem(run, stock, protection === 'buckets' ? BUCKETS : undefined);
     run.watch({ locks: [`stock:${item}`], data: async () => ({ ...(await stateOf(run, item)) }) });
@@ -50,12 +50,12 @@ export const flashSale: Play = {
     const ids = purchaseIds(buyers);
     const start = performance.now();
     const [answers, killed] = await Promise.all([
-      buy(run, item, way, ids),
-      // The page looks ten times a second: the rest of the sale must last long enough to show the next holder.
+      buy(run, item, strategy, ids),
+      // The page polls every 100 ms, so enough of the sale must remain to show the next holder.
       kills && killInMidSale(run, item, 0.3 * stock),
     ]);
     const seconds = (performance.now() - start) / 1_000;
-    if (kills) await buy(run, item, way, idsOf(answers, ids));
+    if (kills) await buy(run, item, strategy, idsOf(answers, ids));
 
     const { sold } = await stateOf(run, item);
     const confirmed = idsOf(answers, ids).length;
@@ -76,7 +76,7 @@ export const flashSale: Play = {
       problems: [
         ...(kills && !killed ? ['nobody held the lock'] : []),
         ...(sold < stock ? [`only ${sold} of ${stock} items were sold`] : []),
-        ...(confirmed === sold ? [] : [`${confirmed} purchases were confirmed, but there are ${sold}`]),
+        ...(confirmed === sold ? [] : [`${confirmed} purchases were confirmed, but ${sold} were recorded`]),
       ],
     };
   },
@@ -93,8 +93,8 @@ async function newItem({ db }: Run, stock: number, buckets?: number): Promise<st
 
 const purchaseIds = (count: number): string[] => Array.from({ length: count }, () => randomUUID());
 
-function buy(run: Run, item: string, way: string, ids: readonly string[]): Promise<Answer[]> {
-  return Promise.all(ids.map((id) => run.post(`flash-sale/${item}/${way}`, { id }, PATIENCE)));
+function buy(run: Run, item: string, strategy: string, ids: readonly string[]): Promise<FinalReply[]> {
+  return Promise.all(ids.map((id) => run.post(`flash-sale/${item}/${strategy}`, { id }, REQUEST_TIMEOUT_MS)));
 }
 
 async function killInMidSale(run: Run, item: string, sold: number): Promise<boolean> {
@@ -102,7 +102,7 @@ async function killInMidSale(run: Run, item: string, sold: number): Promise<bool
   return killHolder(run, `stock:${item}`);
 }
 
-const idsOf = (answers: readonly Answer[], ids: readonly string[]): string[] =>
+const idsOf = (answers: readonly FinalReply[], ids: readonly string[]): string[] =>
   ids.filter((_, index) => answers[index]!.status === 201);
 
 async function stateOf({ db }: Run, item: string): Promise<{ stock: number; sold: number }> {
@@ -113,16 +113,16 @@ async function stateOf({ db }: Run, item: string): Promise<{ stock: number; sold
   return { stock: Number(rows[0]!.stock), sold: Number(rows[0]!.sold) };
 }
 
-/** Kills the instance that holds a lock, while it holds it, and starts another one. @returns whether there was one */
+/** Kills the current holder of a lock and starts a replacement. Returns whether a holder was found. */
 async function killHolder(run: Run, key: string): Promise<boolean> {
   const end = performance.now() + HOLDER_TIMEOUT_MS;
   while (performance.now() < end) {
     const holder = await holderOf(run, key);
     if (holder !== undefined) {
-      // Locks change hands within ms: a paused holder keeps its own.
+      // The lock changes holders within milliseconds, so pause the holder and check again before killing it.
       run.cluster.pause(holder);
       if ((await holderOf(run, key)) === holder) {
-        run.step(`${holder} holds the lock, and is killed`);
+        run.step(`${holder} holds the lock and is killed`);
         await run.cluster.kill(holder);
         await run.cluster.start();
         return true;
@@ -135,12 +135,12 @@ async function killHolder(run: Run, key: string): Promise<boolean> {
 }
 
 async function holderOf({ locks, cluster }: Run, key: string): Promise<string | undefined> {
-  // One that was paused in the middle of a write may keep the store from answering.
+  // An instance that was paused during a write may block the store.
   const found = await locks.inspect(key).catch(() => undefined);
   return cluster.instances.find(({ name }) => name === found?.holder)?.name;
 }
 
-/** The value that a share of all values does not exceed: `quantile(times, 0.99)`. */
+/** Returns the nearest-rank quantile: `quantile(times, 0.99)` is the 99th percentile. */
 function quantile(values: readonly number[], share: number): number {
   const sorted = [...values].sort((a, b) => a - b);
   return sorted[Math.max(0, Math.ceil(share * sorted.length) - 1)] ?? NaN;

@@ -4,8 +4,8 @@ import type { Outcome as Found } from '../../../../sample-app/src/payment-callba
 import { settings } from '../instance/lock.options.js';
 import type { Play, Run } from '../harness/play.js';
 
-/** How each protection is run: by which route, and whether the database has its unique index. */
-const WAYS: Readonly<Record<string, readonly [route: string, constraint: boolean]>> = {
+/** The route of each strategy, and whether the unique index exists. */
+const STRATEGIES: Readonly<Record<string, readonly [route: string, constraint: boolean]>> = {
   unprotected: ['unprotected', false],
   'without-lock': ['without-lock', true],
   'without-record': ['without-record', true],
@@ -15,29 +15,29 @@ const WAYS: Readonly<Record<string, readonly [route: string, constraint: boolean
 
 export const paymentCallback: Play = {
   name: 'payment-callback',
-  title: 'Payment callback: one paid order, many notices of it at once',
+  title: 'Payment callback: one paid order, many concurrent notices',
   why: 'The payment provider delivers its notice to several instances at once. Each of them finds an unshipped order and ships it.',
   lesson:
     'Use all three layers: the lock serializes the notices, the record detects a redelivery, and the constraint holds if both fail.',
   protections: [
-    { name: 'unprotected', title: 'no layer', faultExpected: true },
+    { name: 'unprotected', title: 'no protection', faultExpected: true },
     { name: 'without-lock', title: 'record, constraint', faultExpected: false },
     { name: 'without-record', title: 'lock, constraint', faultExpected: false },
     { name: 'without-constraint', title: 'lock, record', faultExpected: false },
     { name: 'all-layers', title: 'lock, record, constraint', faultExpected: false },
   ],
-  fault: 'extra',
+  fault: 'duplicates',
   settings: settings('an address check takes 100 ms'),
   figures: [
     { name: 'notices', title: 'notices' },
     { name: 'shipments', title: 'shipments' },
     { name: 'foundShipped', title: 'already shipped' },
-    { name: 'noticeKnown', title: 'duplicate' },
+    { name: 'noticeKnown', title: 'redelivered' },
     { name: 'refused', title: 'refused' },
   ],
 
   async play(run, protection) {
-    const [route, constraint] = WAYS[protection]!;
+    const [route, constraint] = STRATEGIES[protection]!;
     await setConstraint(run, constraint);
     const orderId = `order-${randomUUID().slice(0, 8)}`;
     run.watch({
@@ -45,14 +45,14 @@ export const paymentCallback: Play = {
       data: async () => ({ shipments: await shipmentsOf(run, orderId) }),
     });
 
-    run.step('The provider sends two notices of one payment, each of them six times, all at once');
+    run.step('The provider sends two notices for one payment, six times each, concurrently');
     const ids = [randomUUID(), randomUUID()];
     const send = async (id: string): Promise<Found> => {
       const { body } = await run.post(`payment-callback/${route}`, { id, orderId });
       return (JSON.parse(body) as { outcome: Found }).outcome;
     };
     const outcomes = await Promise.all(Array.from({ length: 12 }, (_, index) => send(ids[index % 2]!)));
-    run.step('… and one of them again, later');
+    run.step('… and redelivers one of them later');
     outcomes.push(await send(ids[0]!));
 
     const shipments = await shipmentsOf(run, orderId);
@@ -71,13 +71,16 @@ export const paymentCallback: Play = {
   },
 };
 
-/** A layer that does nothing would not show in the shipments: the others replace it. */
+/**
+ * Checks that each layer took effect. The shipment count alone would not show that, because the other layers
+ * compensate.
+ */
 function* problemsOf(protection: string, outcomes: readonly Found[]): Generator<string> {
   if (!outcomes.includes('shipped')) yield 'the order was not shipped';
   if (protection === 'unprotected') return;
   const met = outcomes.includes('duplicate notice') || outcomes.includes('refused by the constraint');
-  if (protection !== 'without-lock' && met) yield 'notices met although there is a lock';
-  if (protection === 'without-lock' && !outcomes.includes('duplicate notice')) yield 'the record knew no notice';
+  if (protection !== 'without-lock' && met) yield 'notices overlapped despite the lock';
+  if (protection === 'without-lock' && !outcomes.includes('duplicate notice')) yield 'the record detected no duplicate';
 }
 
 async function setConstraint({ db }: Run, wanted: boolean): Promise<void> {

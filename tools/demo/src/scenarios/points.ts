@@ -14,15 +14,15 @@ const TRANSFERS: Readonly<Record<string, string>> = {
 };
 
 const SETTLEMENTS: Readonly<Record<string, Settlement>> = {
-  'settle-fixed-ttl': { route: 'settlements/fixed-ttl', meets: true },
-  'settle-renewed': { route: 'settlements/renewed', meets: false },
-  'settle-paused': { route: 'settlements/renewed', meets: true, pause: true },
-  'settle-fenced': { route: 'settlements', meets: true, pause: true },
+  'settle-fixed-ttl': { route: 'settlements/fixed-ttl', overlaps: true },
+  'settle-renewed': { route: 'settlements/renewed', overlaps: false },
+  'settle-paused': { route: 'settlements/renewed', overlaps: true, pause: true },
+  'settle-fenced': { route: 'settlements', overlaps: true, pause: true },
 };
 
 export const points: Play = {
   name: 'points',
-  title: 'Points: transfers in both directions at once, and settlements that take long',
+  title: 'Points: concurrent transfers in both directions, and slow settlements',
   why: 'Two transfers read the same balance, and the second overwrites the first. A settlement that outlasts its lease overlaps with the next one.',
   lesson:
     'Acquire all locks in one call and let them renew. Only a fencing token stops the late write of a paused process.',
@@ -40,7 +40,7 @@ export const points: Play = {
   figures: [
     { name: 'transfers', title: 'transfers' },
     { name: 'stuck', title: 'deadlocked' },
-    { name: 'wrong', title: 'points wrong' },
+    { name: 'wrong', title: 'balance error' },
     { name: 'vouchers', title: 'vouchers' },
     { name: 'refused', title: 'refused' },
     { name: 'rate', title: 'rate', unit: '/s' },
@@ -52,7 +52,7 @@ export const points: Play = {
   },
 };
 
-/** More go from Ann to Bob than from Bob to Ann. */
+/** Sends concurrent transfers in both directions, more from Ann to Bob than back. */
 async function transfer(run: Run, route: string): Promise<Outcome> {
   const [there, back] = run.quick ? [30, 20] : [60, 40];
   const [ann, bob] = ['ann', 'bob'].map((name) => `${name}-${randomUUID().slice(0, 8)}`) as [string, string];
@@ -79,7 +79,7 @@ async function transfer(run: Run, route: string): Promise<Outcome> {
   return {
     figures: { transfers: done, stuck, wrong, rate: Math.round(done / seconds) },
     faults: stuck + wrong,
-    problems: lost === 0 ? [] : [`${lost} transfers were neither done nor refused`],
+    problems: lost === 0 ? [] : [`${lost} transfers were neither completed nor refused`],
   };
 }
 
@@ -95,44 +95,46 @@ async function transfersFrom({ db }: Run, account: string): Promise<number> {
   return rows.length;
 }
 
-/** How long the second settlement may wait until the first one has lost its lock, in ms: the longest session of all stores, and more. */
-const MEETING_LIMIT = 20_000;
-/** Sent again in good time: an instance that is paused may have the request. */
-const PATIENCE = 1_000;
+/**
+ * How long the second settlement waits for the first to lose its lock. It exceeds the session timeout of every store.
+ */
+const OVERLAP_TIMEOUT_MS = 20_000;
+/** A short timeout, because the request may have gone to the paused instance. */
+const REQUEST_TIMEOUT_MS = 1_000;
 
 interface Settlement {
   readonly route: string;
-  /** Whether the second settlement begins before the first has ended. */
-  readonly meets: boolean;
-  /** Whether the instance is paused that works on the first. */
+  /** Whether the second settlement is expected to start before the first has ended. */
+  readonly overlaps: boolean;
+  /** Whether to pause the instance that runs the first settlement. */
   readonly pause?: boolean;
 }
 
-/** Settles one account, and once more while the partner has not answered yet. */
-async function settleTwice(run: Run, { route, meets, pause = false }: Settlement): Promise<Outcome> {
+/** Settles an account, and settles it again before the partner has responded. */
+async function settleTwice(run: Run, { route, overlaps, pause = false }: Settlement): Promise<Outcome> {
   const account = `account-${randomUUID().slice(0, 8)}`;
   await sql`INSERT INTO account (id, points) VALUES (${account}, 100)`.execute(run.db);
   run.watch({
     locks: [`account:${account}`],
     data: async () => ({ vouchers: await vouchersOf(run, account) }),
   });
-  const settle = (patience?: number): ReturnType<Run['post']> => run.post(`points/${route}/${account}`, {}, patience);
+  const settle = (timeout?: number): ReturnType<Run['post']> => run.post(`points/${route}/${account}`, {}, timeout);
 
   const first = settle();
   const call = await run.partner.nextCall(run.signal);
-  run.step(`${call.instance} settles the account, and waits for the partner`);
+  run.step(`${call.instance} settles the account and waits for the partner`);
   if (pause) {
     run.cluster.pause(call.instance);
     run.step(`${call.instance} is paused`);
   }
-  const second = settle(pause ? PATIENCE : undefined);
-  const other = await secondCall(run, meets ? MEETING_LIMIT : 1.25 * LOCK_TTL_MS);
-  if (other) run.step(`${other.instance} settles it too: the lock of ${call.instance} has ended`);
+  const second = settle(pause ? REQUEST_TIMEOUT_MS : undefined);
+  const other = await secondCall(run, overlaps ? OVERLAP_TIMEOUT_MS : 1.25 * LOCK_TTL_MS);
+  if (other) run.step(`${other.instance} settles it too: the lock of ${call.instance} has expired`);
   call.answer();
   if (pause) {
     // The stale holder writes between its successor's read and write, where only a claim made at the read stops it.
     run.cluster.resume(call.instance);
-    run.step(`${call.instance} wakes up, and writes first`);
+    run.step(`${call.instance} resumes and writes first`);
     await first;
   }
   other?.answer();
@@ -143,8 +145,10 @@ async function settleTwice(run: Run, { route, meets, pause = false }: Settlement
     figures: { vouchers, refused: answers.filter(({ status }) => status === 409).length },
     faults: Math.max(0, vouchers - 1),
     problems: [
-      ...(vouchers === 0 ? ['there is no voucher'] : []),
-      ...((other !== undefined) === meets ? [] : [`the two settlements ${other ? 'met' : 'did not meet'}`]),
+      ...(vouchers === 0 ? ['no voucher was issued'] : []),
+      ...((other !== undefined) === overlaps
+        ? []
+        : [`the two settlements ${other ? 'overlapped' : 'did not overlap'}`]),
     ],
   };
 }

@@ -2,19 +2,19 @@ import { showCode } from './code.js';
 import { byId, make, showAll, write } from './dom.js';
 import { number } from './words.js';
 
-/** The ways to do the task of a scenario, each with its figures and its code. */
-export class Ways {
+/** The table of a scenario's strategies, with their results and source code. */
+export class Strategies {
   #scenario;
   #chosen;
 
-  /** @param run called with the name of a protection */
+  /** @param run called with the name of the strategy to run */
   constructor(run) {
     this.run = run;
   }
 
   /**
-   * @param running what runs now, maybe of another scenario
-   * @param busy whether nothing else can be run
+   * @param running the run in progress, which may belong to another scenario
+   * @param busy whether starting a run is disabled
    */
   show(scenario, results, running, busy) {
     if (this.#scenario?.name !== scenario.name) this.#begin(scenario);
@@ -43,15 +43,15 @@ export class Ways {
     });
   }
 
-  /** Shows the code behind a way. */
+  /** Shows the source code of a strategy. */
   async choose(name) {
     const { name: scenario, protections } = this.#scenario;
     this.#chosen = `${scenario} ${name}`;
     for (const row of byId('rows').children) {
-      if (row.dataset.id === this.#chosen) row.querySelector('.way').setAttribute('aria-current', 'true');
-      else row.querySelector('.way').removeAttribute('aria-current');
+      if (row.dataset.id === this.#chosen) row.querySelector('.strategy').setAttribute('aria-current', 'true');
+      else row.querySelector('.strategy').removeAttribute('aria-current');
     }
-    write(byId('source-title'), `The code: ${protections.find((each) => each.name === name).title}`);
+    write(byId('source-title'), `Code: ${protections.find((each) => each.name === name).title}`);
     const chosen = this.#chosen;
     const code = await (await fetch(`code/${scenario}/${name}`)).text();
     if (chosen === this.#chosen) showCode(byId('code'), code);
@@ -66,7 +66,7 @@ export class Ways {
     const titles = ['Strategy', ...scenario.figures.map(({ title }) => title), scenario.fault];
     byId('columns').replaceChildren(
       ...titles.map((title) => make('th', { scope: 'col' }, title)),
-      // Above the buttons, which say themselves what they do.
+      // The column of run buttons needs no header.
       make('td'),
     );
     byId('rows').replaceChildren();
@@ -74,14 +74,18 @@ export class Ways {
   }
 
   #row(name, title, unavailable) {
-    const way = make('button', { type: 'button', class: 'way' }, unavailable ? `${title} (${unavailable})` : title);
+    const strategy = make(
+      'button',
+      { type: 'button', class: 'strategy' },
+      unavailable ? `${title} (${unavailable})` : title,
+    );
     const run = make('button', { type: 'button', class: 'run', 'aria-label': `Run: ${title}` });
-    way.addEventListener('click', () => this.choose(name));
+    strategy.addEventListener('click', () => this.choose(name));
     run.addEventListener('click', () => this.run(name));
     const { figures, fault } = this.#scenario;
     const labels = [...figures.map(({ title }) => title), fault];
     const cells = labels.map((label) => make('td', { 'data-label': label }));
-    return make('tr', {}, make('td', {}, way), ...cells, make('td', {}, run));
+    return make('tr', {}, make('td', {}, strategy), ...cells, make('td', {}, run));
   }
 }
 
