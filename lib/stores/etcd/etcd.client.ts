@@ -2,7 +2,7 @@ import { hasMethod, show } from '../../core/options/index.js';
 
 export interface EtcdHeader {
   readonly revision: string;
-  /** The number of the leader's reign, as the member that answered knew it. */
+  /** The Raft term, as known to the member that replied. */
   readonly raft_term: string;
 }
 
@@ -41,7 +41,7 @@ export interface EtcdWatchReply {
   readonly events: readonly unknown[];
 }
 
-/** A gRPC stream in both directions. */
+/** A bidirectional gRPC stream. */
 export interface EtcdStream<Reply> {
   write(request: object): unknown;
   end(): unknown;
@@ -51,20 +51,20 @@ export interface EtcdStream<Reply> {
   on(event: 'end', listener: () => void): unknown;
 }
 
-/** A call of gRPC that is under way. */
+/** A gRPC call in flight. */
 export interface EtcdCall {
   cancel(): void;
 }
 
-/** What a call is given. */
+/** The options of a gRPC call. */
 export interface EtcdCallOptions {
-  /** ms since 1970 */
+  /** The deadline, in ms since the Unix epoch. */
   readonly deadline?: number;
-  /** Our own clients hand out each call when it starts. */
+  /** Receives the call when it starts, so that it can be cancelled. Only the store's own clients call it. */
   readonly started?: (call: EtcdCall) => void;
 }
 
-/** What is used of an `Etcd3` of etcd3 1.x. */
+/** The members of an `Etcd3` client (etcd3 1.x) that the store uses. */
 export interface EtcdClient {
   readonly kv: {
     txn(request: object, options?: EtcdCallOptions): Promise<EtcdTxnReply>;
@@ -85,11 +85,11 @@ export interface EtcdClient {
   close(): void;
 }
 
-/** What is wrong with a client, or `undefined`. */
+/** Describes a value that is not a supported client, for an error message. Returns `undefined` if it is supported. */
 export function clientProblem(client: unknown): string | undefined {
   const { kv, leaseClient, watchClient, close } = Object(client) as Record<string, unknown>;
   if (!hasMethod(kv, 'txn') || !hasMethod(leaseClient, 'leaseKeepAlive') || !hasMethod(watchClient, 'watch'))
     return show(client);
-  // A namespace of a client has no connections of its own to close, and the calls used here would pass its prefix by.
+  // A namespace has no close(). It is rejected because the raw calls used here would bypass its prefix.
   return typeof close === 'function' ? undefined : 'a namespace of a client';
 }

@@ -19,8 +19,8 @@ import { EtcdSessions, probe } from './etcd.sessions.js';
 import { EtcdWatches } from './etcd.watches.js';
 
 /**
- * The arguments of `if()` and `and()` of the etcd3 client that the store was given, or of another one without a namespace: the
- * transaction is carried out only while this entry exists.
+ * The arguments for `if()` or `and()` of an etcd3 client without a namespace. The transaction succeeds only while the
+ * lock's entry exists.
  *
  * @example
  * ```ts
@@ -30,7 +30,7 @@ import { EtcdWatches } from './etcd.watches.js';
  */
 export type EtcdClause = readonly [name: string, column: 'Create', comparator: '==', revision: string];
 
-/** Queues of entries in etcd, in the order of their create revisions. */
+/** Implements lock queues in etcd. Entries are ordered by their create revision. */
 export class EtcdDialect implements QueueDialect<EtcdSession, EtcdClause> {
   readonly name = 'etcd';
   readonly address: string;
@@ -42,7 +42,7 @@ export class EtcdDialect implements QueueDialect<EtcdSession, EtcdClause> {
   readonly #sessions: EtcdSessions;
   readonly #entries: EtcdEntries;
   readonly #holders: EtcdHolders;
-  /** From open() on: it needs the client library. */
+  /** Set in open(), after the client library has been loaded. */
   #newClient!: (host: string) => EtcdClient;
 
   constructor(private readonly settings: EtcdSettings) {
@@ -128,11 +128,11 @@ export class EtcdDialect implements QueueDialect<EtcdSession, EtcdClause> {
   }
 }
 
-// The holder may change between two requests, but not for ever.
+// Limits the retries when the holder changes between two requests.
 const MOST_TRIES = 20;
 const PAGE = 1_000;
 
-/** Who has the keys, seen from outside. */
+/** Inspects, lists and force-releases the locks of any process. */
 class EtcdHolders {
   constructor(
     private readonly requests: EtcdRequests,
@@ -143,7 +143,7 @@ class EtcdHolders {
     const { reply } = await this.requests.txn({ success: [first(queue)] });
     const holder = found(reply, 0);
     if (holder === undefined) return undefined;
-    // Of all, whatever the limit of the range was.
+    // `count` covers the whole range, regardless of the request's limit.
     const length = Number(reply.responses[0]?.response_range?.count);
     if (limitOf(holder) === 1) return { ...(await this.#shown(holder)), waiters: length - 1 };
     const [entries, limits] = await this.#holding(queue);
@@ -151,7 +151,7 @@ class EtcdHolders {
     return holders[0] && { ...holders[0], waiters: length - holders.length, holders, limit: Math.min(...limits) };
   }
 
-  /** In the order of their hashes. */
+  /** Lists held keys in the order of their hashes. */
   async list({ prefix, limit }: ListRequest): Promise<ListedKey[]> {
     const listed: ListedKey[] = [];
     const { start, end } = this.names.all;
@@ -161,7 +161,7 @@ class EtcdHolders {
       const entries = foundAll(reply, 0);
       for (const { key: name, value } of entries) {
         const queue = this.names.queueOf(name);
-        // Those of one queue follow one another.
+        // The entries of a queue are adjacent, so this skips the rest of a queue that was already listed.
         if (queue.start.compare(from) < 0) continue;
         from = queue.end;
         const { key } = makerOf(value);
@@ -179,13 +179,13 @@ class EtcdHolders {
       const [entries] = await this.#holding(queue);
       if (entries.length === 0) return false;
       const removals = await Promise.all(entries.map((entry) => this.requests.removeExactly(entry)));
-      // Without an answer to the first of several tries, that one has done it, or the holder itself.
+      // If a request was retried, its first attempt may have removed the entry.
       if (removals.some(({ reply, repeated }) => reply.succeeded || repeated)) return true;
     }
     throw new LockUnavailableError('etcd: the holder has changed at every try to remove it');
   }
 
-  /** The entries that have the key, and how many holders each allows. */
+  /** Returns the entries that hold the key, and the holder limit of each. */
   async #holding(queue: KeyRange): Promise<[readonly EtcdKeyValue[], readonly number[]]> {
     const { reply } = await this.requests.txn({ success: [all(queue)] });
     const entries = foundAll(reply, 0);

@@ -1,10 +1,10 @@
 import type { EtcdClient } from './etcd.client.js';
 
-/** The ways to etcd, of which one is in use: the next one when that fails, for all requests. */
+/** The etcd endpoints. All requests use the current one, and move to the next when it fails. */
 export class EtcdEndpoints {
-  /** Called when another one is used from now on. */
+  /** Called when the current endpoint changes. */
   onMove: (() => void) | undefined;
-  /** For messages. */
+  /** The hosts, for messages. */
   readonly address: string;
   readonly #clients = new Map<string, EtcdClient>();
   #index: number;
@@ -12,11 +12,11 @@ export class EtcdEndpoints {
   private constructor(
     readonly hosts: readonly string[],
     private readonly make: (host: string) => EtcdClient,
-    /** The client is the user's: it chooses the member, retries by itself, asks for its call options at each try, and is never closed. */
+    /** Whether the client is the user's. Such a client picks the member, retries by itself, and is never closed. */
     readonly given = false,
   ) {
     this.address = hosts.join(', ');
-    // So that the processes of a fleet do not all use the first.
+    // A random start spreads the processes over the members.
     this.#index = Math.floor(Math.random() * hosts.length);
   }
 
@@ -38,14 +38,14 @@ export class EtcdEndpoints {
     return client;
   }
 
-  /** It did not work: the next request takes another. */
+  /** Moves on to the next endpoint if `host` is still the current one. */
   failed(host: string): void {
     if (host !== this.current || this.hosts.length < 2) return;
     this.#index = (this.#index + 1) % this.hosts.length;
     this.onMove?.();
   }
 
-  /** Closes what was made here. The next use makes a new client, which logs in again. */
+  /** Closes the store's own clients. The next use creates a new client, which authenticates again. */
   close(hosts = this.hosts): void {
     for (const host of hosts) {
       if (!this.given) this.#clients.get(host)?.close();

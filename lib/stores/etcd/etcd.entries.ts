@@ -23,12 +23,12 @@ import type { EtcdSession, EtcdRecord } from './etcd.session.js';
 import { SESSION_END_NOTICE, type EtcdSessions } from './etcd.sessions.js';
 import { sleep, systemClock } from '../../utils/clock.js';
 
-// Others may come and go between two requests, but not for ever.
+// Limits the retries when the queue changes between two requests.
 const MOST_TRIES = 20;
 
 const FIRST: QueuePosition = { kind: 'first' };
 
-/** The entries of this process in the queues of keys: where all of them are made, looked at and removed. */
+/** Creates, polls and removes the queue entries of this process. */
 export class EtcdEntries {
   constructor(
     private readonly requests: EtcdRequests,
@@ -37,13 +37,14 @@ export class EtcdEntries {
   ) {}
 
   async enter(session: EtcdSession, claim: QueueClaim): Promise<Entered> {
-    // One that may share the key has to enter to know whether it has it.
+    // A shared claim must join the queue to learn whether it holds the key.
     if (claim.mode.limit > 1 && !claim.wait) claim = { ...claim, wait: true };
     const known = this.sessions.recordOf(claim.owner);
-    // Its entry cannot be used: it is of another session, or being removed.
+    // An entry that belongs to another session, or is being removed, cannot be reused.
     if (known && (known.session !== session || known.leaving)) await this.end(known);
     const record = session.add(claim.owner, claim.key, this.names);
-    // Most keys are free. A waiter comes again otherwise, as the last one; others receive the holder in the same answer.
+    // Most keys are free, so the first attempt requires an empty queue. If it fails, a waiter retries by appending its
+    // entry, and a caller that does not wait finds the holder in the same reply.
     let alone = true;
     for (let tries = MOST_TRIES; tries > 0; tries -= 1) {
       const reply = await this.#tryToEnter(claim, record, alone);
@@ -62,7 +63,7 @@ export class EtcdEntries {
     const range = this.names.queue(claim.key);
     const { limit } = claim.mode;
     const sessions = record.aheadLeases.map((lease) => get(this.names.session(lease)));
-    // As many entries as its limit keep it out, whatever is ahead of them.
+    // `limit` entries ahead are enough to block this one, so earlier entries need not be read.
     const before = lastBefore(range, fence, limit);
     const { reply } = await this.requests.txn({ success: [get(record.name), first(range), before, ...sessions] });
     const own = found(reply, 0);
@@ -72,7 +73,8 @@ export class EtcdEntries {
     const blockers = blockersOf(ahead.reverse(), limit);
     if (blockers.length === 0) {
       if (sessions.every((_, index) => found(reply, 3 + index) !== undefined)) return FIRST;
-      // It was not released, but has gone with its session: its holder is about to be notified of that.
+      // The previous entry vanished with its session instead of being released. Give its holder time to notice the
+      // loss.
       await sleep(systemClock, SESSION_END_NOTICE);
       return this.look(claim, entry);
     }
@@ -85,17 +87,20 @@ export class EtcdEntries {
     };
   }
 
-  /** Removes what an owner has, or is about to have. @returns whether there was an entry. Rejects when that is not known. */
+  /**
+   * Removes the owner's entry, including one that is still being created.
+   * @returns whether there was an entry. Rejects if the outcome is unknown.
+   */
   leave(owner: string): Promise<boolean> {
     const record = this.sessions.recordOf(owner);
-    // Nothing was ever asked for, or etcd has ended its session.
+    // No record: the owner never sent a request, or etcd has ended its session.
     return record ? this.end(record) : Promise.resolve(false);
   }
 
   async end(record: EtcdRecord): Promise<boolean> {
     const { session, entry } = record;
     if (entry === undefined && !record.maybeApplied && record.openEntries === 0) {
-      // Nothing was made. An etcd that is out of space refuses requests to enter, and would refuse a removal by name too.
+      // No entry was created. Skip the delete, which an etcd that is out of space would refuse too.
       session.remove(record);
       return false;
     }
@@ -103,7 +108,7 @@ export class EtcdEntries {
     const existed = await record.remove(async () => {
       record.openRemovals += 1;
       const removal = await (sure ? this.requests.remove(record.name) : this.#removeWithPending(record));
-      // The first of several tries may arrive yet.
+      // After a retry, the first attempt may still arrive.
       if (!removal.repeated) record.openRemovals -= 1;
       if (removal.reply || !removal.repeated || entry === undefined) return removal.reply;
       throw new LockUnavailableError('etcd did not say whether the entry that was to be removed still existed');
@@ -112,28 +117,28 @@ export class EtcdEntries {
     return existed;
   }
 
-  /** Has a hold lost whose entry somebody has removed, and removes entries that nobody here has asked for, or needs any more. */
+  /** Reconciles a session with etcd: reports holds whose entry was deleted as lost, and removes orphaned entries. */
   async check(session: EtcdSession): Promise<void> {
     const held = [...session.holds.values()];
     const { reply } = await this.requests.ask((client, options) =>
       client.leaseClient.leaseTimeToLive({ ID: session.lease, keys: true }, options),
     );
     const existing = new Set(reply.keys.map(String));
-    // The leader's answer may be a moment old: reason enough to look, no more.
+    // The lease's key list may be slightly stale, so it only selects the entries to read again.
     const suspects = held.filter(({ owner }) => {
       const record = session.records.get(owner);
-      // Where somebody has removed the hold's entry, a late request to enter may have made another.
+      // If the hold's entry was deleted, a delayed enter request may have created another with the same name.
       return record?.leaving === false && (record.maybeApplied || !existing.has(record.name));
     });
     const entries = await this.requests.each(suspects.map(({ entry }) => get(entry.id)));
     for (const [index, hold] of suspects.entries()) {
-      // It may have been released while the question was under way.
+      // The lock may have been released while the request was in flight.
       const isHeld = session.holds.get(hold.owner) === hold && session.records.get(hold.owner)?.leaving === false;
       if (!isHeld || entries[index]?.create_revision === String(hold.fence)) continue;
       hold.lose(new Error('somebody has removed its entry from etcd'));
     }
     for (const record of session.records.values()) {
-      // Its caller may have given up long ago.
+      // Retry failed removals here, because their callers may have given up.
       if (record.removalPending) await this.end(record).catch(() => undefined);
     }
     existing.delete(session.mark);
@@ -144,9 +149,9 @@ export class EtcdEntries {
     }
   }
 
-  /** A request to enter that had no answer may still arrive: a new epoch of the session has it refused. */
+  /** Removes an entry and starts a new session epoch, so that etcd refuses an enter request that is still in flight. */
   async #removeWithPending({ session, name, entry }: EtcdRecord): Promise<Omit<Answer<boolean>, 'start'>> {
-    // Also what such a request has made since the entry was removed by somebody else.
+    // Both branches delete, in case a delayed request has recreated the entry after an external deletion.
     const removal = [remove(name), put(session.mark, '', session.lease)];
     const compare = [created(name, entry ? String(entry.fence) : '0')];
     try {
@@ -155,13 +160,16 @@ export class EtcdEntries {
       return { reply: reply.succeeded === (entry !== undefined), repeated };
     } catch (error) {
       if (!isLeaseGone(error)) throw error;
-      // All its entries have gone with it.
+      // The session's entries were deleted with its lease.
       session.endByEtcd();
       return { reply: false, repeated: false };
     }
   }
 
-  /** May be carried out twice: the owner gets one entry, and none after a new epoch. @param alone only where the queue is empty */
+  /**
+   * Sends one enter request. It is idempotent: the owner gets at most one entry, and none once the epoch has changed.
+   * @param alone whether to enter only if the queue is empty
+   */
   async #tryToEnter(claim: QueueClaim, record: EtcdRecord, alone: boolean): Promise<EtcdTxnReply> {
     const { session, name } = record;
     const range = this.names.queue(claim.key);
@@ -185,7 +193,7 @@ export class EtcdEntries {
     }
   }
 
-  /** @param ahead the first of the queue; none: it is this one */
+  /** @param ahead the first entry of the queue; `undefined` if the queue was empty */
   async #entered(claim: QueueClaim, record: EtcdRecord, revision: string, ahead?: EtcdKeyValue): Promise<Entered> {
     const entry = { id: record.name, fence: BigInt(revision) };
     record.entry = entry;
@@ -193,7 +201,7 @@ export class EtcdEntries {
     return { entry, position };
   }
 
-  /** What to make of a refusal; `undefined`: try again. */
+  /** Handles an enter request whose comparison failed. Returns `undefined` if it should be retried. */
   async #refused(claim: QueueClaim, record: EtcdRecord, reply: EtcdTxnReply): Promise<Entered | undefined> {
     const { session } = record;
     const own = found(reply, 0);
@@ -201,13 +209,13 @@ export class EtcdEntries {
     const holder = found(reply, 2);
     if (own === undefined) {
       if (claim.wait || holder === undefined) return undefined;
-      // An earlier try of this request may be carried out yet.
+      // An earlier attempt of this request may still be applied.
       if (record.maybeApplied) await this.end(record);
       else session.remove(record);
       return { entry: undefined, holder: holderIn(holder.value) };
     }
     if (own.lease === session.lease) return this.#entered(claim, record, own.create_revision, holder);
-    // It may end at any moment, with its session.
+    // The entry belongs to an old session and may vanish at any moment, so it is replaced.
     await this.requests.removeExactly(own);
     return undefined;
   }

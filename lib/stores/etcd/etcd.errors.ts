@@ -1,6 +1,6 @@
 import { isLockError, LockUnavailableError, type LockError } from '../../core/errors/index.js';
 
-// gRPC's status codes, which are what etcd3's errors begin with.
+// gRPC status codes. The error messages of etcd3 start with them.
 const CANCELLED = 1;
 const UNKNOWN = 2;
 const DEADLINE_EXCEEDED = 4;
@@ -10,10 +10,10 @@ const INTERNAL = 13;
 const UNAVAILABLE = 14;
 const TRANSIENT = [CANCELLED, UNKNOWN, DEADLINE_EXCEEDED, INTERNAL, UNAVAILABLE];
 
-/** Never left this process, or was refused unread. */
+/** Errors that prove that a request was not applied: it was never sent, or was refused before processing. */
 const NOT_SENT =
   /No connection established|Name resolution failed|etcdserver: (no leader|not leader|too many requests)|circuit breaker/;
-// Trying again cannot help until somebody changes the configuration.
+// Errors that a retry cannot fix until the configuration changes.
 const PERMANENT =
   /permission denied|authentication failed|authentication is not enabled|user name (is empty|not found)|user is not|invalid auth/i;
 
@@ -23,10 +23,10 @@ const saying =
     pattern.test(textOf(error));
 export const isLeaseGone = saying(/requested lease not found|EtcdLeaseInvalidError/);
 export const isLeaseTaken = saying(/lease already exists/);
-/** The client's login is not accepted any more; a new client logs in again. */
+/** Whether the client's auth token is no longer accepted. A new client authenticates again. */
 export const isStaleLogin = saying(/revision of auth store is old|auth: revision in header is old|invalid auth token/);
 
-/** A call was not answered in time, in ms. */
+/** Creates the error for a call that got no reply within `timeout` ms. */
 export function noAnswerError(timeout: number): Error {
   return Object.assign(new Error(`no answer within ${Math.round(timeout)} ms`), { code: DEADLINE_EXCEEDED });
 }
@@ -39,7 +39,10 @@ export class NotUnderstoodError extends Error {
   }
 }
 
-/** `transient`: another member may answer, or this one later. `maybeApplied`: it may have been carried out, or still be. */
+/**
+ * Classifies a failure. `transient`: a retry may succeed. `maybeApplied`: the request may have been applied, or may
+ * still be.
+ */
 export function failureOf(error: unknown): { readonly transient: boolean; readonly maybeApplied: boolean } {
   if (error instanceof NotUnderstoodError) return { transient: false, maybeApplied: true };
   const code = codeOf(error);
@@ -56,7 +59,10 @@ export function toLockError(error: unknown, address: string): LockError {
   return new LockUnavailableError(`etcd at ${address}: ${text}`, { cause: clean(error), retryable: !permanent });
 }
 
-/** What `open()` reports when no member was reached, or none answered, within `timeout` ms; any other failure stays as it is. */
+/**
+ * Returns the error for `open()` if no member was reachable or replied within `timeout` ms. Other failures are returned
+ * unchanged.
+ */
 export function unreached(address: string, timeout: number, failure: unknown): unknown {
   const { cause } = Object(failure) as { cause?: unknown };
   const text = textOf(cause);
@@ -66,12 +72,14 @@ export function unreached(address: string, timeout: number, failure: unknown): u
   return new LockUnavailableError(`etcd at ${address} ${problem}`, { cause });
 }
 
-/** The call's time was over, which does not say why. */
+/** Whether the call timed out. */
 export function isDeadline(error: unknown): boolean {
   return codeOf(error) === DEADLINE_EXCEEDED;
 }
 
-/** A copy that can be logged: a client's own error may carry the call's metadata, and with that the login. */
+/**
+ * Returns a copy that is safe to log. The client's error may carry the call's metadata, which includes the auth token.
+ */
 function clean(error: unknown): Error {
   const copy: Error & { code?: unknown } = new Error(textOf(error));
   if (error instanceof Error) copy.name = error.name === 'Error' ? error.constructor.name : error.name;
@@ -79,7 +87,7 @@ function clean(error: unknown): Error {
   return copy;
 }
 
-/** etcd3 keeps the code in the text only. */
+/** Returns the gRPC status code. etcd3 keeps it only in the message. */
 function codeOf(error: unknown): number | undefined {
   const { code } = Object(error) as { code?: unknown };
   if (typeof code === 'number') return code;

@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import type { QueueClaim } from '../shared/queue/queue.dialect.js';
 
-/** Keys of etcd from `start` up to, but not including, `end`. */
+/** A range of etcd keys, from `start` (inclusive) to `end` (exclusive). */
 export interface KeyRange {
   readonly start: Buffer;
   readonly end: Buffer;
@@ -9,11 +9,14 @@ export interface KeyRange {
 
 const LONGEST_READABLE_KEY = 1_000;
 
-/** An entry is named `prefix/HASH/LEASE.GENERATION.NUMBER`, by the SHA-256 of its key; a session's own key `prefix/sessions/LEASE`. */
+/**
+ * Builds etcd keys: `prefix/HASH/LEASE.GENERATION.NUMBER` for an entry, where HASH is the SHA-256 of the lock key, and
+ * `prefix/sessions/LEASE` for a session's marker.
+ */
 export class EtcdNames {
   constructor(private readonly prefix: string) {}
 
-  /** @param generation, number make different names for the entries of one session in the same queue */
+  /** `generation` and `number` distinguish the entries of one session in the same queue. */
   entry(key: string, lease: string, generation: number, number: number): string {
     return `${this.#folder(key)}${lease}.${generation}.${number}`;
   }
@@ -22,12 +25,12 @@ export class EtcdNames {
     return rangeOf(this.#folder(key));
   }
 
-  /** The queue that an entry is in. */
+  /** Returns the range of the queue that contains an entry. */
   queueOf(name: Buffer): KeyRange {
     return rangeOf(String(name).slice(0, name.lastIndexOf('/') + 1));
   }
 
-  /** Of the hashes, which come before the word `sessions`. */
+  /** The range of all queues. Hexadecimal hashes sort before `sessions`, so session markers are excluded. */
   get all(): KeyRange {
     return { start: Buffer.from(`${this.prefix}/0`), end: Buffer.from(`${this.prefix}/g`) };
   }
@@ -42,13 +45,13 @@ export class EtcdNames {
 }
 
 function rangeOf(folder: string): KeyRange {
-  // What follows a slash in the order of bytes.
+  // '0' is the byte after '/'.
   return { start: Buffer.from(folder), end: Buffer.from(`${folder.slice(0, -1)}0`) };
 }
 
 /**
- * What an entry's value says: for people its key, which the name has only as a hash, and who made it; and how many holders it allows, itself
- * included, where that is not 1. 0 means any number.
+ * Serializes an entry's value: the readable lock key (the name has only its hash), the owner, the label and the holder
+ * limit. The limit is omitted if it is 1, and 0 means unlimited.
  */
 export function entryValue({ key, owner, label, mode }: Omit<QueueClaim, 'wait'>): string {
   const limit = mode.limit === 1 ? undefined : Number.isFinite(mode.limit) ? mode.limit : 0;
@@ -56,7 +59,7 @@ export function entryValue({ key, owner, label, mode }: Omit<QueueClaim, 'wait'>
 }
 
 export function limitOf({ value }: { readonly value: Buffer }): number {
-  // Most have none: they are not read as JSON.
+  // A regular expression avoids parsing the JSON of every entry, most of which have no limit.
   const [, limit = '1'] = /,"limit":(\d+)\}$/.exec(value.toString('latin1')) ?? [];
   return Number(limit) || Infinity;
 }

@@ -11,38 +11,44 @@ import {
 } from '../../core/options/index.js';
 import { clientProblem, type EtcdClient } from './etcd.client.js';
 
-/** Certificates for TLS, in PEM form. */
+/** TLS certificates, in PEM format. */
 export interface EtcdCredentials {
   readonly rootCertificate: Buffer;
   readonly privateKey?: Buffer | undefined;
   readonly certChain?: Buffer | undefined;
 }
 
-/** How to reach etcd: exactly one of `client` and `hosts`. */
+/** The options of {@link etcdStore}. Exactly one of `client` and `hosts` is required. */
 export interface EtcdStoreOptions {
   /**
-   * An `Etcd3` of etcd3 1.x of your own. It stays yours: it is never closed, and its options are never changed. It chooses the
-   * member for each call by itself, at random; prefer `hosts` where there are several.
+   * An existing `Etcd3` client (etcd3 1.x). The store never closes it or changes its options. The client picks a random
+   * member for each call, so prefer `hosts` for a cluster.
    */
   readonly client?: EtcdClient | undefined;
   /**
-   * The members' client URLs, such as `'http://localhost:2379'`, `'https://…'` for TLS. The store makes its own clients of
-   * etcd3, one a member, and closes them at shutdown.
+   * The client URLs of the members, such as `'http://localhost:2379'`, or `'https://…'` for TLS. The store creates one
+   * etcd3 client per member, and closes them at shutdown.
    */
   readonly hosts?: string | readonly string[] | undefined;
-  /** For `hosts`: user and password of etcd's own authentication. */
+  /** The credentials for etcd authentication. Only with `hosts`. */
   readonly auth?: { readonly username: string; readonly password: string } | undefined;
-  /** For `hosts`: certificates for TLS. */
+  /** The TLS certificates. Only with `hosts`. */
   readonly credentials?: EtcdCredentials | undefined;
-  /** For `hosts`: further options of etcd3, such as `grpcOptions`. */
+  /** Additional etcd3 options, such as `grpcOptions`. Only with `hosts`. */
   readonly options?: Readonly<Record<string, unknown>> | undefined;
-  /** What every name begins with, followed by a slash. Processes share locks when they share it. @default 'lock' */
+  /**
+   * The prefix of all etcd keys, without a trailing slash. Processes with the same prefix share their locks. @default
+   * 'lock'
+   */
   readonly prefix?: string | undefined;
-  /** How long one request may take, all members that were tried included, before etcd counts as unavailable. @default '2s' */
+  /** The timeout of a request, including retries on other members. After it, etcd counts as unavailable. @default '2s' */
   readonly commandTimeout?: Duration | undefined;
-  /** How often a waiting process looks by itself. It is woken by a watch; this bounds what a lost event costs. @default '5s' */
+  /**
+   * The interval at which a waiter polls. Watches wake waiters; polling limits the delay after a lost event. @default
+   * '5s'
+   */
   readonly pollInterval?: Duration | undefined;
-  /** How long the first connection may take. @default '5s' */
+  /** The timeout of the first connection. @default '5s' */
   readonly connectTimeout?: Duration | undefined;
 }
 
@@ -104,7 +110,7 @@ export function readEtcdOptions(given: EtcdStoreOptions): EtcdSettings {
   return settings;
 }
 
-/** Never shows what it was given: somebody may have put a password in it. */
+/** Validates `hosts`. Errors never include a host, because it may contain a password. */
 function hosts(value: unknown, name: string, place: string): readonly string[] {
   const all: readonly unknown[] = Array.isArray(value) ? value : [value];
   if (all.length === 0) throw optionError(place, `${name} is empty. Give at least one, such as http://localhost:2379`);

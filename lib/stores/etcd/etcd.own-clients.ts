@@ -5,10 +5,10 @@ import type { EtcdSettings } from './etcd.options.js';
 
 type Etcd3Class = new (options: object) => EtcdClient;
 
-/** etcd3's fault handling, switched off: which member is asked, and how often, is decided here. */
+/** A pass-through policy that disables the fault handling of etcd3. The store chooses members and retries by itself. */
 const ONCE = { execute: async <T>(work: () => T | Promise<T>): Promise<T> => work() };
 
-/** What gRPC passes on before a call starts. */
+/** The argument of gRPC's `callInvocationTransformer`. */
 interface Invocation {
   readonly call: EtcdCall;
   readonly callOptions: EtcdCallOptions;
@@ -25,7 +25,10 @@ const installed = optionalPackage('etcd3', 'Etcd3', async (rethrow) => {
 
 let stores = 0;
 
-/** How to make a client for one member: one for all would choose it at random for each call. @param callTimeout ms for a login */
+/**
+ * Returns a factory of single-member clients. One client for all members would pick a random member for each call.
+ * @param callTimeout the timeout of an authentication request, in ms
+ */
 export async function ownClients(
   { auth, credentials, options }: Pick<EtcdSettings, 'auth' | 'credentials' | 'options'>,
   callTimeout: number,
@@ -39,21 +42,22 @@ export async function ownClients(
   stores += 1;
   const given = options['grpcOptions'] as { readonly callInvocationTransformer?: Transform } | undefined;
   const grpcOptions = {
-    // Also a connection that swallows everything is given up before long. More often than every 5 s a server takes for abuse.
+    // Detects a connection whose packets are dropped. etcd rejects pings that are less than 5 s apart.
     'grpc.keepalive_time_ms': 10_000,
     'grpc.keepalive_timeout_ms': 3_000,
     'grpc.initial_reconnect_backoff_ms': 50,
     'grpc.max_reconnect_backoff_ms': 1_000,
-    // The names of all entries of a session come in one message.
+    // The names of all entries of a session arrive in one message.
     'grpc.max_receive_message_length': -1,
     'grpc.enable_channelz': 0,
     ...given,
-    // etcd3 keeps the calls to itself.
+    // etcd3 does not expose its calls, and the store needs them for cancellation.
     callInvocationTransformer: (invocation: Invocation): Invocation => {
       invocation.callOptions.started?.(invocation.call);
       return given?.callInvocationTransformer?.(invocation) ?? invocation;
     },
-    // The services of one store share a connection, those of different stores do not: one of them gives it up for all.
+    // gRPC shares a connection between clients with equal options. A unique value keeps one store from closing
+    // another's.
     'grpc.secondary_user_agent': `nestjs-distributed-lock/${stores}`,
   };
   return (host) => {

@@ -3,29 +3,32 @@ import type { EtcdKeyValue, EtcdTxnReply } from './etcd.client.js';
 import { NotUnderstoodError } from './etcd.errors.js';
 import type { KeyRange } from './etcd.names.js';
 
-// The parts of etcd's requests that are used here, and what the answers say. Numbers of 64 bits are texts, in both directions.
+// Builders for etcd requests and parsers for their replies. 64-bit integers are strings in both directions.
 
-/** A transaction; without comparisons `success` is carried out in any case. */
+/** A transaction. Without comparisons, `success` always runs. */
 export interface EtcdTxn {
   readonly compare?: readonly object[];
   readonly success: readonly object[];
   readonly failure?: readonly object[];
 }
 
-/** Etcd takes up to 128 in a transaction. */
+/** etcd accepts up to 128 operations in a transaction. */
 export const MOST_OPERATIONS = 100;
 
-/** The key has this create revision; `'0'`: there is no such key. */
+/** Compares the key's create revision. `'0'` means that the key does not exist. */
 export function created(key: string, revision: string): object {
   return { key: Buffer.from(key), target: 'Create', result: 'Equal', create_revision: revision };
 }
 
-/** The key was changed last in this revision; `'0'`: there is no such key. */
+/** Compares the key's modification revision. `'0'` means that the key does not exist. */
 export function modified(key: string, revision: string): object {
   return { key: Buffer.from(key), target: 'Mod', result: 'Equal', mod_revision: revision };
 }
 
-/** There is no key in the range: a comparison that is asked of all of them, or else of one that was never created. */
+/**
+ * Tests that a range is empty. etcd applies the comparison to every key in it, and no existing key has create revision
+ * 0.
+ */
 export function empty({ start, end }: KeyRange): object {
   return { key: start, range_end: end, target: 'Create', result: 'Equal', create_revision: '0' };
 }
@@ -46,12 +49,12 @@ export function first(range: KeyRange): object {
   return { request_range: { ...sorted(range, 'Ascend'), limit: 1 } };
 }
 
-/** All entries, in their order. */
+/** Reads all entries in queue order. */
 export function all(range: KeyRange): object {
   return { request_range: sorted(range, 'Ascend') };
 }
 
-/** The last `count` entries that were made before `revision`, the latest first. `count` may be `Infinity`. */
+/** Reads the last `count` entries created before `revision`, newest first. `count` may be `Infinity`. */
 export function lastBefore(range: KeyRange, revision: bigint, count: number): object {
   const limit = Number.isFinite(count) ? count : 0;
   return { request_range: { ...sorted(range, 'Descend'), limit, max_create_revision: String(revision - 1n) } };
@@ -61,7 +64,7 @@ function sorted({ start, end }: KeyRange, order: 'Ascend' | 'Descend'): object {
   return { key: start, range_end: end, sort_target: 'Create', sort_order: order };
 }
 
-/** What the range or the get with that number among a transaction's operations has found first. */
+/** Returns the first key that the transaction's operation at `index` has read. */
 export function found(reply: EtcdTxnReply, index: number): EtcdKeyValue | undefined {
   return foundAll(reply, index)[0];
 }
@@ -70,7 +73,10 @@ export function foundAll(reply: EtcdTxnReply, index: number): readonly EtcdKeyVa
   return reply.responses[index]?.response_range?.kvs ?? [];
 }
 
-/** @throws NotUnderstoodError when something is missing that decides who has a key: it must not become contention */
+/**
+ * Validates the reply to a transaction, so that a malformed one is not mistaken for contention.
+ * @throws MalformedReplyError if a field that decides who holds a key is missing
+ */
 export function txnReply({ success, failure = [] }: EtcdTxn, reply: EtcdTxnReply): EtcdTxnReply {
   const { succeeded, responses, header } = Object(reply) as Partial<Record<keyof EtcdTxnReply, unknown>>;
   const { revision } = Object(header) as { revision?: unknown };
@@ -87,7 +93,7 @@ export function txnReply({ success, failure = [] }: EtcdTxn, reply: EtcdTxnReply
   throw new NotUnderstoodError(`a transaction was answered, but ${problem}`);
 }
 
-/** A range that was asked for and is not answered would look like a free key, or like an entry that has gone. */
+/** A missing range result would be mistaken for a free key or a deleted entry. */
 function rangeProblem(operations: readonly object[], responses: readonly unknown[]): string | undefined {
   for (const [index, operation] of operations.entries()) {
     if (!('request_range' in operation)) continue;
@@ -113,7 +119,7 @@ function isNumber(value: unknown): boolean {
   return /^\d+$/.test(String(value));
 }
 
-/** The ms that a lease has. */
+/** Returns the lease's time to live, in ms. */
 export function leaseTime(reply: { readonly TTL: string }): number {
   const { TTL } = Object(reply) as { TTL?: unknown };
   if (/^-?\d+$/.test(String(TTL))) return Number(TTL) * 1_000;

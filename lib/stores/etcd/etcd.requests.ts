@@ -11,13 +11,13 @@ import { sleep } from '../../utils/clock.js';
 
 export interface Answer<T> {
   readonly reply: T;
-  /** When the request was sent for the first time, on the monotonic clock. */
+  /** The time of the first attempt, on the monotonic clock. */
   readonly start: number;
-  /** It was sent more than once, and may have been carried out more than once. */
+  /** Whether the request was sent more than once, and may therefore have been applied more than once. */
   readonly repeated: boolean;
 }
 
-/** A request as a client is given it. It may be sent again: carried out twice, it must come to the same. */
+/** Sends a request through a client. It must be idempotent, because it may be retried. */
 type Send<T> = (client: EtcdClient, options: EtcdCallOptions) => Promise<T>;
 type OnTrouble = Opening['onTrouble'];
 
@@ -25,28 +25,32 @@ const SHORTEST_TRY = 200;
 const TRIES = 3;
 const FIRST_PAUSE = 20;
 const LONGEST_PAUSE = 200;
-/** ms that a given client, which keeps to its deadlines by itself, is waited for beyond them. */
+/** The user's client enforces its own deadlines. This margin lets its error arrive before the store's timeout. */
 const GRACE = 50;
 
 const maybeApplied = new WeakSet<object>();
 
-/** Whether a request that failed so may have been carried out, or may still be. */
+/** Whether the request that failed with `error` may have been applied, or may still be. */
 export function mayStillHappen(error: unknown): boolean {
   return maybeApplied.has(error as object);
 }
 
-/** Sends requests, each bounded in time. A member that is silent costs a part of that, and the others are tried within the rest. */
+/** Sends requests with a timeout. A silent member uses up only part of it, which leaves time to try the others. */
 export class EtcdRequests {
-  /** Why nobody is to be asked any more. It may come at any time. */
+  /** Set when the store closes. Requests fail with this error from then on. */
   closed: LockUnavailableError | undefined;
 
   constructor(
     readonly endpoints: EtcdEndpoints,
-    /** ms */
+    /** The default timeout of a request, in ms. */
     readonly commandTimeout: number,
   ) {}
 
-  /** @param timeout ms @param onTrouble called with each failure after which it is sent again @throws LockUnavailableError */
+  /**
+   * Sends a request, and retries transient failures for up to `timeout` ms.
+   * @param onRetry called with each failure that is retried
+   * @throws LockUnavailableError
+   */
   ask<T>(send: Send<T>, timeout = this.commandTimeout, onTrouble?: OnTrouble): Promise<Answer<T>> {
     if (this.closed) return Promise.reject(this.closed);
     return new Request(this, send, timeout, onTrouble).answer();
@@ -56,7 +60,9 @@ export class EtcdRequests {
     return this.ask((client, options) => client.kv.txn(txn, options).then((reply) => txnReply(txn, reply)), timeout);
   }
 
-  /** Carries out any number of operations, in parts that etcd takes. @returns what each has found */
+  /**
+   * Runs any number of operations, split into transactions that etcd accepts. Returns the first key that each has read.
+   */
   each(operations: readonly object[]): Promise<(EtcdKeyValue | undefined)[]> {
     return inChunks(operations, MOST_OPERATIONS, async (success) => {
       const { reply } = await this.txn({ success });
@@ -64,19 +70,23 @@ export class EtcdRequests {
     });
   }
 
-  /** @returns whether there was an entry of that name */
+  /** Deletes an entry. The reply says whether it existed. */
   remove(name: string): Promise<Answer<boolean>> {
     const key = Buffer.from(name);
     return this.ask((client, options) => client.kv.deleteRange({ key }, options).then(hasRemoved));
   }
 
-  /** Removes the entry, but none that was made under its name since. */
+  /** Deletes the entry, unless it has been recreated under the same name. */
   removeExactly({ key, create_revision }: EtcdKeyValue): Promise<Answer<EtcdTxnReply>> {
     const name = String(key);
     return this.txn({ compare: [created(name, create_revision)], success: [remove(name)] });
   }
 
-  /** @param ID a number of the caller's own, so that a request that is sent twice makes one lease @param TTL in s */
+  /**
+   * Creates a lease.
+   * @param ID chosen by the caller, so that a retry does not create a second lease
+   * @param TTL in seconds
+   */
   grantLease(ID: string, TTL: number, timeout?: number, onTrouble?: OnTrouble): Promise<Answer<{ TTL: string }>> {
     return this.ask((client, options) => client.leaseClient.leaseGrant({ TTL, ID }, options), timeout, onTrouble);
   }
@@ -90,7 +100,7 @@ class Request<T> {
   readonly #start = systemClock.now();
   #sent = 0;
   #maybeApplied = false;
-  /** The last failure that says more than that the time was over. */
+  /** The last failure that was more specific than a timeout. */
   #reason: Error | undefined;
 
   constructor(
@@ -118,7 +128,7 @@ class Request<T> {
         if (this.requests.closed || !(failure.transient || renewable) || this.#left() <= 0) throw reported;
         this.onTrouble?.(reported);
       }
-      // No member is asked twice in a row without a pause.
+      // Back off after each round through the members.
       const pause = Math.min(FIRST_PAUSE * 2 ** Math.floor(failures / endpoints.hosts.length), LONGEST_PAUSE);
       if ((failures + 1) % endpoints.hosts.length === 0)
         await sleep(systemClock, Math.min(pause, Math.max(1, this.#left())));
@@ -132,12 +142,13 @@ class Request<T> {
     if (endpoints.given) {
       return bounded(() => this.send(client, this.#deadlines()), { timeout: this.#left() + GRACE, late });
     }
-    // gRPC's own deadline would be a timer here and another one in etcd, at every call: what it does in the end is done here.
+    // The call is cancelled manually, because a gRPC deadline would cost a timer here and another in etcd for every
+    // call.
     let call: EtcdCall | undefined;
     let over = false;
     const started = (begun: EtcdCall): void => {
       call = begun;
-      // It was held up by a login. It can be cancelled once it is under way.
+      // Authentication delayed the call past its timeout. It can be cancelled only after it has started.
       if (over) queueMicrotask(() => begun.cancel());
     };
     this.#sent += 1;
@@ -151,7 +162,7 @@ class Request<T> {
     });
   }
 
-  /** etcd3 reads the options again whenever it tries again, which it does on another member: a deadline for each. */
+  /** Gives each attempt its own deadline. etcd3 reads the options again whenever it retries on another member. */
   #deadlines(): EtcdCallOptions {
     let reading = false;
     const next = (): number => {
@@ -175,7 +186,7 @@ class Request<T> {
     return this.#start + this.timeout - systemClock.now();
   }
 
-  /** The last try may have had no time left: an earlier one says why. */
+  /** Builds the error to throw. If the last attempt only timed out, an earlier failure is the more useful reason. */
   #reported(last: unknown): LockError {
     const reason = isDeadline(last) ? (this.#reason ?? last) : last;
     const reported = this.requests.closed ?? toLockError(reason, this.requests.endpoints.address);

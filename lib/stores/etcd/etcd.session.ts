@@ -7,28 +7,28 @@ import type { EtcdNames } from './etcd.names.js';
 import { found, get, leaseTime } from './etcd.protocol.js';
 import type { EtcdRequests } from './etcd.requests.js';
 
-/** Between two keep-alives, as a part of a session's time, and in ms: its entries are checked after each. */
+/** The keep-alive interval, as a fraction of the ttl. The session's entries are checked after each keep-alive. */
 const INTERVAL = 1 / 3;
 const LONGEST_INTERVAL = 10_000;
-/** How long one may take, as a part of it. */
+/** The timeout of a keep-alive, as a fraction of the ttl. */
 const PATIENCE = 1 / 2;
-/** The pause after one that failed, as a part of it, and in ms. */
+/** The delay after a failed keep-alive, as a fraction of the ttl. */
 const RETRY = 1 / 50;
 const LONGEST_RETRY = 1_000;
-/** A session that nobody uses is kept for so long, in ms. */
+/** An unused session is ended after this time. */
 const IDLE = 60_000;
 
-/** An owner's entry under a session: it has asked for it, and has not released it yet. */
+/** Tracks an owner's entry from the enter request until its removal. */
 export class EtcdRecord extends OwnerRecord {
-  /** Its entry, once it is known. */
+  /** The entry, once etcd has confirmed it. */
   entry: Entry | undefined;
-  /** A request to enter may still be carried out: it had no answer, or not at the first try. */
+  /** Whether an enter request may still be applied, because one of its attempts got no reply. */
   maybeApplied = false;
-  /** How many requests to enter are under way. */
+  /** The number of enter requests in flight. */
   openEntries = 0;
-  /** The leases of the entries that were in its way at the last look. */
+  /** The leases of the entries that were ahead of this one at the last poll. */
   aheadLeases: readonly string[] = [];
-  /** How many removals by its name are under way, or may still be carried out. */
+  /** The number of deletes for this name that are in flight or may still be applied. */
   openRemovals = 0;
 
   constructor(
@@ -40,29 +40,29 @@ export class EtcdRecord extends OwnerRecord {
   }
 }
 
-/** A lease of etcd that is kept alive, with the entries of many locks under it. */
+/** An etcd lease that is kept alive and shared by the entries of many locks. */
 export class EtcdSession extends LiveSession {
-  /** By owner. What exists in etcd under this lease and is not among them was left there by mistake. */
+  /** The records by owner. An entry under this lease that has no record is an orphan. */
   readonly records = new Map<string, EtcdRecord>();
   readonly #names = new Set<string>();
-  /** A part of the names: a new one where a name must not be used again. */
+  /** Part of every entry name. It is incremented when a name is unsafe to reuse. */
   #generation = 0;
   usedAt = systemClock.now();
-  /** The revision of the last change of its own key. After a further change, etcd refuses requests to enter that were sent before. */
+  /** The modification revision of the marker key. When it changes, etcd refuses enter requests that were sent earlier. */
   epoch = '0';
-  /** etcd has ended it, and not this process's clock. */
+  /** Whether etcd ended the session, as opposed to a local timeout. */
   endedByEtcd = false;
   #timer: Timer | undefined;
   #checking = false;
 
-  /** @param check called after each keep-alive, where there are records */
+  /** @param check called after each keep-alive while the session has records */
   constructor(
     private readonly requests: EtcdRequests,
-    /** The number of the lease, in decimal digits. */
+    /** The lease ID, in decimal. */
     readonly lease: string,
-    /** ms, as etcd has granted it. */
+    /** The ttl that etcd granted, in ms. */
     readonly ttl: number,
-    /** The name of the session's own key, which exists for as long as it does. */
+    /** The name of the marker key, which exists as long as the session does. */
     readonly mark: string,
     private readonly check: (session: EtcdSession) => Promise<void>,
   ) {
@@ -73,7 +73,10 @@ export class EtcdSession extends LiveSession {
     if (BigInt(revision) > BigInt(this.epoch)) this.epoch = revision;
   }
 
-  /** Names are used again: etcd walks over all names of a queue since the last compaction, so that new ones would make it slower. */
+  /**
+   * Adds a record. Entry names are reused, because a range read scans every name that was used since the last
+   * compaction.
+   */
   add(owner: string, key: string, names: EtcdNames): EtcdRecord {
     const known = this.records.get(owner);
     if (known) return known;
@@ -86,22 +89,22 @@ export class EtcdSession extends LiveSession {
     return record;
   }
 
-  /** Its owner has no entry any more, and will not have one. */
+  /** Forgets a record whose entry is gone and cannot be recreated. */
   remove(record: EtcdRecord): void {
     if (this.records.get(record.owner) !== record) return;
     this.records.delete(record.owner);
     this.#names.delete(record.name);
-    // What may still be removed by that name must not be the entry of another.
+    // A delayed delete of this name must not hit another owner's entry.
     if (record.openRemovals > 0) this.#generation += 1;
   }
 
-  /** Whether it is that of a record. */
+  /** Whether a record uses this entry name. */
   uses(name: string): boolean {
     return this.#names.has(name);
   }
 
   override extend(validUntil: number): void {
-    // Its holders have lost their locks already: an answer that comes too late changes nothing.
+    // A late reply cannot revive the session, because its holders have already lost their locks.
     if (this.validUntil > -Infinity && !this.alive) this.end(this.silence());
     else super.extend(validUntil);
   }
@@ -112,15 +115,15 @@ export class EtcdSession extends LiveSession {
     this.end(new Error('etcd has ended the session'));
   }
 
-  /** Keeps it alive until it ends. */
+  /** Sends keep-alives until the session ends. */
   keep(): void {
     this.#keepAliveLater();
     this.onEnd(() => this.#timer?.cancel());
   }
 
-  /** Asks whether it still exists: something has happened to it, or may have. */
+  /** Checks that the session still exists in etcd, after a watch event for its marker. */
   async verify(): Promise<void> {
-    // Without an answer, the next keep-alive shows it.
+    // If this request fails, the next keep-alive finds out.
     const answer = await this.requests.txn({ success: [get(this.mark)] }).catch(() => undefined);
     if (answer && found(answer.reply, 0) === undefined) this.endByEtcd();
   }
@@ -134,20 +137,20 @@ export class EtcdSession extends LiveSession {
       this.end(new Error('nobody has used the session for a while'));
       return;
     }
-    // One that fails is sent again until the session's time is over.
+    // A failed keep-alive is retried until the session expires.
     const confirmed = await this.#keepAlive().catch(() => undefined);
     if (this.ended) return;
     this.#keepAliveLater(confirmed ? undefined : Math.min(this.ttl * RETRY, LONGEST_RETRY));
     if (confirmed === undefined || this.records.size === 0 || this.#checking) return;
     this.#checking = true;
-    // What has failed is left to the next one.
+    // A failed check is repeated after the next keep-alive.
     await this.check(this).catch(() => undefined);
     this.#checking = false;
   }
 
   /**
-   * A leader that was stopped for a while, and replaced, answers what has piled up as if it still were the leader. So a renewal counts
-   * only when the leader's term was still the same after it, as a read says that needs the majority's consent.
+   * Renews the lease. A leader that was paused and replaced still replies to queued keep-alives as if it were the
+   * leader. A renewal therefore counts only if a quorum read afterwards shows the same Raft term.
    */
   async #keepAlive(): Promise<boolean> {
     const { requests, lease } = this;
@@ -165,13 +168,17 @@ export class EtcdSession extends LiveSession {
   }
 }
 
-/** On a stream of its own: one for all keep-alives would have to be watched for silence, and each would wait for the one before. */
+/**
+ * Sends a keep-alive on its own stream. A shared stream would need a liveness check, and would serialize the
+ * keep-alives.
+ */
 async function keepAliveOnce(client: EtcdClient, lease: string, options: EtcdCallOptions): Promise<EtcdKeepAliveReply> {
   const stream = await client.leaseClient.leaseKeepAlive(options);
   return new Promise((resolve, reject) => {
     stream.on('data', (reply) => {
       resolve(reply);
-      // Not before: a gRPC proxy forgets a request whose stream has ended. Cancelling would have etcd3 close the member's connections.
+      // Ended only after the reply, because a gRPC proxy drops the request of an ended stream. Cancelling instead would
+      // make etcd3 close its connections to the member.
       stream.end();
     });
     stream.on('error', reject);

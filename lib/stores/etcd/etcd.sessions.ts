@@ -10,25 +10,24 @@ import type { EtcdWatches } from './etcd.watches.js';
 import { sleep } from '../../utils/clock.js';
 
 /**
- * ms. When etcd has ended a session, its locks stay taken for this long: their holder must be notified first. Before 3.5.13 a leader that
- * was stopped for a while, and replaced, ends live sessions as well. @see https://github.com/etcd-io/etcd/issues/15247
+ * After etcd ends a session, its locks stay blocked for this long, so that their holder is notified first. Before etcd
+ * 3.5.13, a leader that was paused and replaced can also end live sessions.
+ * @see https://github.com/etcd-io/etcd/issues/15247
  */
 export const SESSION_END_NOTICE = 500;
-/** ms between two tries to end what could not be ended. */
 const REVOKE_PAUSE = 1_000;
 const UNUSED_TRIES = 5;
-/** ms. */
+/** At shutdown, the time that woken waiters get to poll before the lease is revoked. */
 const LAST_LOOKS = 50;
-/** s. */
 const PROBE_TTL = 5;
 
-/** The sessions of a store: one for each whole number of seconds that somebody asks for. */
+/** The sessions of a store: one per requested ttl, rounded up to whole seconds. */
 export class EtcdSessions {
   readonly #byTime = new Map<number, Promise<EtcdSession>>();
-  /** Those that may exist in etcd: they have not ended, or etcd has not said so. */
+  /** The sessions that may still exist in etcd, including ended ones whose revocation is unconfirmed. */
   readonly #existing = new Set<EtcdSession>();
   #closed = false;
-  /** No new session before this time. */
+  /** No session is created before this time. */
   #notBefore = 0;
 
   /** @param check called after each keep-alive of a session with records */
@@ -39,7 +38,7 @@ export class EtcdSessions {
     private readonly check: (session: EtcdSession) => Promise<void>,
   ) {}
 
-  /** A session that is alive and lasts at least `ttl` ms without a keep-alive. */
+  /** Returns a live session that lasts at least `ttl` ms without a keep-alive. */
   async get(ttl: number): Promise<EtcdSession> {
     const seconds = Math.max(1, Math.ceil(ttl / 1_000));
     for (let tries = 2; tries > 0; tries -= 1) {
@@ -51,7 +50,7 @@ export class EtcdSessions {
     throw new LockUnavailableError(`etcd takes longer than ${seconds} s to grant a session of that time`);
   }
 
-  /** What an owner has, or is about to have, also in a session that has ended and may still exist. */
+  /** Finds the owner's record, including in a session that has ended locally but may still exist in etcd. */
   recordOf(owner: string): EtcdRecord | undefined {
     for (const { records } of this.#existing) {
       const record = records.get(owner);
@@ -80,16 +79,16 @@ export class EtcdSessions {
     return opening;
   }
 
-  /** It may have ended while it was made. */
+  /** Starts the keep-alives and the marker watch of a new session, which may already have ended. */
   #keep(session: EtcdSession): EtcdSession {
     this.#existing.add(session);
     session.keep();
     const stopWatching = this.watches.add(session.mark, BigInt(session.epoch), () => void session.verify());
     session.onEnd(() => {
       stopWatching();
-      // Others may be notified later than this process that etcd has ended their sessions, too.
+      // etcd may have ended the sessions of other processes too, and they may notice it later.
       if (session.endedByEtcd) this.#notBefore = systemClock.now() + SESSION_END_NOTICE;
-      // etcd may keep it for a while longer: nobody has to wait for that.
+      // Revoke the lease, so that waiters do not have to wait for it to expire.
       if (!this.#closed) void this.#revoke(session.lease).then(() => this.#existing.delete(session));
     });
     return session;
@@ -108,23 +107,23 @@ export class EtcdSessions {
       session.raiseEpoch(marked.reply.header.revision);
       return this.#keep(session);
     } catch (error) {
-      // It has no entries, and ends by itself.
+      // The lease has no entries, so it can be left to expire if this fails.
       void this.#revoke(lease, UNUSED_TRIES);
-      // etcd has created the lease, but its answer was lost, and with it the real time to live. Begin again with a new lease.
+      // etcd created the lease, but the reply with the granted ttl was lost. Start over with a new lease.
       if (isLeaseTaken(error)) return this.#grant(seconds);
       throw error;
     }
   }
 
-  /** The entries before the lease, so that nobody takes it for the end of a process. */
+  /** Deletes the entries before revoking the lease, so that waiters see a release instead of a crash. */
   async #release({ lease, records }: EtcdSession): Promise<void> {
     await this.requests.each([...records.values()].map(({ name }) => remove(name))).catch(() => undefined);
-    // Those who were woken look whose end it was: they must find that the session still exists.
+    // Woken waiters check the previous holder's session, and must find that it still exists.
     if (records.size > 0) await sleep(systemClock, LAST_LOOKS);
     await this.#revoke(lease);
   }
 
-  /** Ends it for certain. Never rejects; gives up where the store is closed, or etcd refuses: it ends by itself then. */
+  /** Revokes a lease, with retries. Never rejects: if the store closes or etcd refuses, the lease is left to expire. */
   async #revoke(lease: string, tries = Infinity): Promise<void> {
     for (let left = tries; left > 0; left -= 1) {
       try {
@@ -138,7 +137,10 @@ export class EtcdSessions {
   }
 }
 
-/** Sends once what the store will send, so that a wrong password or a missing permission is found at start. @param timeout ms for all */
+/**
+ * Sends each kind of request once, so that a wrong password or a missing permission fails at start-up.
+ * @param timeout the total timeout, in ms
+ */
 export async function probe(
   requests: EtcdRequests,
   names: EtcdNames,
@@ -154,7 +156,7 @@ export async function probe(
     await requests.txn({ success: [put(name, '', lease), get(name)] }, left());
     await checkVersion(requests, left());
   } finally {
-    // Where this fails, it ends by itself.
+    // If this fails, the lease expires.
     await requests.revokeLease(lease, left()).catch(() => undefined);
   }
 }

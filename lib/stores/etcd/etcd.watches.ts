@@ -8,38 +8,44 @@ interface Watch {
   seen: bigint;
   readonly notify: () => void;
   id?: string;
-  /** Whether an earlier stream had it. */
+  /** Whether the watch was already registered on an earlier stream. */
   reopened?: boolean;
 }
 
 interface OpenStream {
   readonly host: string;
   readonly stream: EtcdStream<EtcdWatchReply>;
-  /** Those without an id from the server yet, in the order in which it was asked. */
+  /** The watches that await their ID from the server, in request order. */
   readonly asked: Watch[];
   readonly byId: Map<string, Watch>;
   answeredAt: number;
 }
 
 export interface WatchSettings {
-  /** ms between two checks whether the stream still works. */
+  /** The interval of the stream's liveness check, in ms. */
   readonly interval: number;
-  /** ms that an answer may take. */
+  /** The timeout of the liveness check, in ms. */
   readonly timeout: number;
-  /** Called when one stream after another is refused, silent or broken, once until {@link onRestored}. */
+  /** Called when streams fail repeatedly. It is not called again until after {@link onRestored}. */
   readonly onFailing?: (reason: string) => void;
   readonly onRestored?: () => void;
 }
 
 const FIRST_PAUSE = 20;
 const LONGEST_PAUSE = 1_000;
-/** Failures in a row that are not reported: a login that has expired or a member that is silent, and a server that restarts. */
+/**
+ * Consecutive failures that are not reported: one for an expired token or a silent member, more for a restarting
+ * server.
+ */
 const USUAL = 1;
 const USUAL_WHILE_DOWN = 7;
 
 /**
- * Notifies when entries are removed. One stream for all waiters; a new one, to another host, when it ends or goes silent. A watch begins
- * with the present, because etcd serves those of the past only ten times a second: who has seen less is notified, and looks once more.
+ * Notifies waiters when entries are deleted. All watches share one stream, which is reopened when it ends or goes
+ * silent.
+ *
+ * Watches start at the current revision, because etcd serves past revisions only ten times a second. A waiter that last
+ * saw an older revision is notified, so that it polls again.
  */
 export class EtcdWatches {
   readonly #watches = new Set<Watch>();
@@ -58,7 +64,11 @@ export class EtcdWatches {
     };
   }
 
-  /** @param seen a revision in which the entry existed @returns how to stop */
+  /**
+   * Watches an entry for deletion.
+   * @param seen a revision in which the entry existed
+   * @returns a function that stops the watch
+   */
   add(name: string, seen: bigint, notify: () => void): () => void {
     const watch: Watch = { name, seen, notify };
     this.#watches.add(watch);
@@ -67,7 +77,7 @@ export class EtcdWatches {
     return () => {
       this.#watches.delete(watch);
       this.#cancel(watch);
-      // Not between two waiters: each session has a watch of its own.
+      // The stream stays open between waiters, because each session also has a watch.
       if (this.#watches.size === 0) this.#drop();
     };
   }
@@ -106,7 +116,7 @@ export class EtcdWatches {
     open.stream.write({ create_request: { key: Buffer.from(watch.name), filters: ['Noput'] } });
   }
 
-  /** One without an id is cancelled when it gets it. */
+  /** A watch that has no ID yet is cancelled when the ID arrives. */
   #cancel({ id }: Watch): void {
     if (id !== undefined && this.#open?.byId.delete(id)) this.#open.stream.write({ cancel_request: { watch_id: id } });
   }
@@ -115,7 +125,8 @@ export class EtcdWatches {
     if (open !== this.#open) return;
     open.answeredAt = systemClock.now();
     if (reply.canceled && (reply.created || open.byId.has(reply.watch_id))) {
-      // The stream's login may have expired: a new stream has a new one. Where that is refused as well, the permission is missing.
+      // The stream's auth token may have expired, and a new stream gets a new one. A second refusal means a missing
+      // permission.
       this.#reopen(open, reply.cancel_reason || 'the watch was refused', USUAL);
       return;
     }
@@ -130,7 +141,7 @@ export class EtcdWatches {
       if (!this.#watches.has(watch)) this.#cancel(watch);
     }
     const revision = BigInt(reply.header.revision);
-    // The revisions of a server that has lost its data begin again.
+    // A server that has lost its data restarts its revisions.
     const changed = revision > watch.seen || (watch.reopened === true && revision < watch.seen);
     const removed = reply.created ? changed : reply.events.length > 0;
     if (!removed || !this.#watches.has(watch)) return;
@@ -138,7 +149,7 @@ export class EtcdWatches {
     watch.notify();
   }
 
-  /** @param usual how many failures in a row are not reported */
+  /** @param tolerated the number of consecutive failures that are not reported */
   #reopen(open: OpenStream, reason: string, usual: number): void {
     if (open !== this.#open) return;
     this.#drop();
@@ -168,7 +179,7 @@ export class EtcdWatches {
     this.#timer = systemClock.after(this.settings.interval, () => this.#check());
   }
 
-  /** A server that has gone without a word leaves the stream as it is: it is asked for an answer now and then. */
+  /** Requests a progress notification, because a stream stays open when its server disappears silently. */
   #check(): void {
     const open = this.#open;
     if (open === undefined) return;
@@ -189,7 +200,7 @@ function reasonOf(error: unknown): string {
   return error instanceof Error ? error.message : String(error);
 }
 
-/** In this order: a stream that is cancelled before its end has etcd3 close all connections to the member. */
+/** Ends the stream before cancelling it. In the other order, etcd3 closes all connections to the member. */
 function hangUp(stream: EtcdStream<unknown>): void {
   stream.on('error', () => undefined);
   stream.end();

@@ -19,23 +19,24 @@ export type { ForEachKey, GuardedLock, GuardingLockStore } from '../shared/queue
 export type { EtcdCredentials, EtcdStoreOptions } from './etcd.options.js';
 export type { EtcdClause } from './etcd.dialect.js';
 
+/** The store that {@link etcdStore} returns. */
 export type EtcdLockStore = GuardingLockStore<EtcdClause>;
 
 /**
- * Locks in etcd 3.4 or later.
+ * Creates a store that keeps locks in etcd 3.4 or later.
  *
- * A lock is an entry in the queue of its key, under a lease that all locks of the same `ttl` share and that is kept alive for as long
- * as this process lives. Taking a free lock is one transaction, releasing it another. Each waiting process watches the entry
- * before its own, so that they are served in the order in which they came and a release wakes one of them.
+ * A lock is an entry in the queue of its key. Locks with the same `ttl` share a lease, which is kept alive while the
+ * process runs. Acquiring a free lock takes one transaction, and releasing it takes one request. Each waiter watches
+ * the entry ahead of its own, so waiters are served in arrival order and a release wakes only the next one.
  *
- * A lock that the majority has agreed on survives the loss of any minority. The fencing token is the revision in which the entry
- * was made; {@link GuardingLockStore.guardTxn} has etcd itself refuse what a stale holder writes.
+ * A granted lock survives the loss of any minority of members. The fencing token is the entry's create revision. {@link
+ * GuardingLockStore.guardTxn} makes etcd itself reject the writes of a stale holder.
  *
  * @example
  * ```ts
  * LockModule.forRoot({ store: etcdStore({ hosts: ['http://etcd-1:2379', 'http://etcd-2:2379', 'http://etcd-3:2379'] }) })
  * ```
- * @throws LockOptionsError when an option is missing, unknown or out of its range
+ * @throws LockOptionsError if an option is missing, unknown or out of range
  */
 export function etcdStore(options: EtcdStoreOptions): EtcdLockStore {
   const settings = readEtcdOptions(options);

@@ -1,22 +1,22 @@
-/** For a client that is the store's own, and for one of its connections that only listens. */
 
-/** ms after which a client connects again: soon, and for ever. */
+/** Returns the delay before a reconnection attempt, in ms. The store's own clients never stop reconnecting. */
 export const retryStrategy = (attempt: number): number => Math.min(attempt * 100, 2_000);
 
+/** The ioredis options for connections that the store opens itself. */
 export const OWN_CONNECTION = {
-  // Nothing is sent on some of them for a long time, so that only a probe by the kernel notices that the other side has gone.
+  // Some connections are idle for a long time, so only TCP keep-alive detects that the peer is gone.
   keepAlive: 10_000,
-  // It leaves a timer behind that keeps the process alive this long.
+  // After disconnect(), a timer of ioredis keeps the process alive for this long.
   disconnectTimeout: 200,
-  // The commands have been given up by then.
+  // By the time of a reconnect, the callers of those commands have timed out.
   autoResendUnfulfilledCommands: false,
 } as const;
 
-/** Of one that only listens, and is not bounded like requests are. */
+/** The ioredis options for a subscriber connection, which has no request timeouts. */
 export const LISTENING = {
   ...OWN_CONNECTION,
   lazyConnect: true,
-  // Its own resubscription leaves a rejection unhandled when the connection ends meanwhile.
+  // The automatic resubscription of ioredis causes an unhandled rejection if the connection closes in the meantime.
   autoResubscribe: false,
   enableOfflineQueue: true,
   maxRetriesPerRequest: null,

@@ -2,11 +2,11 @@ import type { LockMode, StoreInspection } from '../../core/contract/index.js';
 import type { LockUnavailableError } from '../../core/errors/index.js';
 import { Opened, type Opening } from '../shared/opened.js';
 
-/** Everything that exists from a successful open() to close(). */
+/** The resources that exist between a successful `open()` and `close()`. */
 export interface ClientResources {
-  /** Where it is connected to. */
+  /** The server's address, for messages. */
   readonly address: string;
-  /** What was found that locks may be lost by. */
+  /** Problems in the server's or the client's configuration that can cause locks to be lost. */
   readonly warnings: readonly string[];
   readonly locks: {
     inspect(key: string): Promise<StoreInspection | undefined>;
@@ -15,7 +15,7 @@ export interface ClientResources {
   close(reason: LockUnavailableError): Promise<void>;
 }
 
-/** What the stores on Redis have in common. */
+/** The base class of the Redis and Redlock stores. */
 export abstract class ClientStore<S extends ClientResources> {
   readonly modes: readonly LockMode['kind'][] = ['exclusive'];
 

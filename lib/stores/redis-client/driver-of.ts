@@ -15,7 +15,7 @@ import {
 import type { RedisDriver } from './redis.driver.js';
 import { ownClient, type OwnClientOptions } from './redis.own-client.js';
 
-/** A client of the user's, or what the store makes one of. */
+/** The user's client, or the URL and options from which the store creates one. */
 export type ClientSource<C extends RedisClient | RedisGroup> =
   { readonly client: C } | Pick<OwnClientOptions, 'url' | 'options'>;
 
@@ -29,7 +29,11 @@ export async function driverFor(
   return new RecoveringDriver(first, () => driverOf(client, 'apart'), settings);
 }
 
-/** @param use whether the client stays the user's, is the store's own, or only says how a connection of the store's own is set up */
+/**
+ * Wraps a client in the driver for its library.
+ * @param use `shared`: the client belongs to the user. `own`: it belongs to the store. `apart`: the store uses a
+ *   duplicate of it.
+ */
 export function driverOf(client: RedisClient | RedisGroup, use: 'shared' | 'own' | 'apart'): RedisDriver {
   if (isIoredisCluster(client)) return new IoredisClusterDriver(client);
   if (isNodeRedisGroup(client)) return new NodeRedisGroupDriver(client);

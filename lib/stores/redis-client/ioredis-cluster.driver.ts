@@ -4,13 +4,13 @@ import { explained, IoredisConnection, IoredisDriver, IoredisListener, type Addr
 import { slotOf, type Corkable, type IoredisClient, type IoredisCluster } from './redis.client.js';
 import type { ConnectionListener, ListeningConnection, Receive, RedisDriver, RedisNode } from './redis.driver.js';
 
-/** A `Cluster` of ioredis: one of our own, set up like the user's. Its library follows slots that move. */
+/** Drives a duplicate of the user's ioredis `Cluster`. ioredis follows slot migrations by itself. */
 export class IoredisClusterDriver extends IoredisConnection<IoredisCluster> implements RedisDriver {
   readonly clustered = true;
   readonly ordered = false;
   readonly advice = 'it was closed';
   #first = '';
-  /** The node that was tried last. */
+  /** The node of the latest connection attempt. */
   #tried: Address | undefined;
 
   constructor(template: IoredisCluster) {
@@ -19,7 +19,7 @@ export class IoredisClusterDriver extends IoredisConnection<IoredisCluster> impl
       lazyConnect: true,
       enableOfflineQueue: false,
       clusterRetryStrategy: retryStrategy,
-      // A command is given up after a second: it must not be carried out much later.
+      // Limits redirections, so that a command does not run long after its caller has timed out.
       maxRedirections: 6,
       redisOptions: { ...redisOptions, ...OWN_CONNECTION },
     }) as IoredisCluster;
@@ -58,8 +58,8 @@ export class IoredisClusterDriver extends IoredisConnection<IoredisCluster> impl
   }
 
   /**
-   * Listens at any one node, each of which receives what is published at the others, and at another one when that ends. A `Cluster`
-   * that is subscribed makes no pause: while no node can be reached it tries thousands of times a second.
+   * Subscribes at a random node, because every node receives all published messages. A subscribed `Cluster` is not
+   * used: while no node is reachable, it reconnects thousands of times a second.
    */
   listener(receive: Receive): ListeningConnection {
     const nodes = this.client.nodes('master');
@@ -69,7 +69,7 @@ export class IoredisClusterDriver extends IoredisConnection<IoredisCluster> impl
 }
 
 class ClusterListener extends IoredisListener {
-  // A node that has left may go on, but receives nothing any more.
+  // A node that has left the cluster may keep running, but receives no more messages.
   readonly #left = (node: unknown): void => {
     if (addressOf(node as IoredisClient) === addressOf(this.client)) this.client.disconnect();
   };
@@ -79,12 +79,12 @@ class ClusterListener extends IoredisListener {
     node: IoredisClient,
     receive: Receive,
   ) {
-    // It does not come back by itself: the next one listens elsewhere.
+    // No automatic reconnect: the next subscriber picks another node.
     super(node, receive, null);
     cluster.on('-node', this.#left);
   }
 
-  /** There are other nodes. */
+  /** Always `false`, because another node can take over. */
   override get ended(): boolean {
     return false;
   }
@@ -95,7 +95,7 @@ class ClusterListener extends IoredisListener {
   }
 }
 
-/** Ends as soon as it is listened to, so that nodes are looked for again after a pause. */
+/** A placeholder that ends immediately, so that the subscriber retries after a backoff. */
 const NO_NODE: ListeningConnection = {
   ready: false,
   ended: false,
@@ -109,7 +109,7 @@ const NO_NODE: ListeningConnection = {
   destroy: () => undefined,
 };
 
-/** `host:port`; '' where there is no node. */
+/** Returns `host:port`, or an empty string if there is no node. */
 function addressOf(node: IoredisClient | undefined): string {
   if (!node) return '';
   const { host, port } = node.options as { host?: string; port?: number };

@@ -17,9 +17,12 @@ export interface Address {
   readonly port?: number;
 }
 
-// A server that is there takes a connection sooner.
+// A reachable server accepts a connection well within this time.
 const PATIENCE = 200;
-/** With more, the server would wait while this process makes requests, and this process while the server answers them. */
+/**
+ * Larger writes would leave the server idle while this process builds requests, and the process idle while the server
+ * runs them.
+ */
 const MOST_IN_A_WRITE = 32;
 
 const NONE: readonly Corkable[] = [];
@@ -39,11 +42,11 @@ interface NestedArguments {
   evalsha(sha: string, numberOfKeys: number, keys: readonly string[], args: readonly string[]): Promise<unknown>;
 }
 
-/** What a `Redis` and a `Cluster` of ioredis have in common. */
+/** The common part of the drivers for an ioredis `Redis` and `Cluster`. */
 export class IoredisConnection<C extends Omit<IoredisClient, 'duplicate'>> {
-  /** Whether something was sent in this turn. */
+  /** Whether a request has been sent in the current tick. */
   #hasSent = false;
-  /** How many requests of this turn have been corked, and where. */
+  /** The number of requests that have been corked in the current tick. */
   #collected = 0;
   #corked = NONE;
   readonly #endTurn = (): void => {
@@ -56,7 +59,7 @@ export class IoredisConnection<C extends Omit<IoredisClient, 'duplicate'>> {
     protected readonly client: C,
     readonly owned: boolean,
   ) {
-    // Reported by the requests that fail: without a listener it would be printed, or end the process.
+    // Requests report the error. Without a listener, it would be printed or end the process.
     if (owned) client.on('error', () => undefined);
   }
 
@@ -73,7 +76,7 @@ export class IoredisConnection<C extends Omit<IoredisClient, 'duplicate'>> {
   }
 
   start(): void {
-    // Its failure is reported by the events.
+    // The `error` event reports a failure.
     if (this.client.status === 'wait') this.client.connect().catch(() => undefined);
   }
 
@@ -87,7 +90,7 @@ export class IoredisConnection<C extends Omit<IoredisClient, 'duplicate'>> {
 
   evalsha(sha: string, keys: readonly string[], args: readonly string[], atOnce = false): Promise<unknown> {
     if (!atOnce) this.#cork();
-    // Each lock makes this call twice. ioredis puts nested arrays into one by itself: to do it here too would take time and memory.
+    // Hot path: ioredis flattens nested arrays anyway, so spreading them here would be a second copy.
     return (this.client as unknown as NestedArguments).evalsha(sha, keys.length, keys, args);
   }
 
@@ -96,8 +99,8 @@ export class IoredisConnection<C extends Omit<IoredisClient, 'duplicate'>> {
   }
 
   /**
-   * The first request of a turn is written at once; the others of that turn leave together: a write for each costs more than all the
-   * rest of a request.
+   * Writes the first request of a tick immediately, and batches the rest. The socket write is the most expensive part
+   * of a request.
    */
   #cork(): void {
     if (!this.#hasSent) {
@@ -118,7 +121,7 @@ export class IoredisConnection<C extends Omit<IoredisClient, 'duplicate'>> {
     this.#corked = NONE;
   }
 
-  /** Of the connections that requests may go to. */
+  /** Returns the sockets that requests may be written to. */
   protected streams(): Corkable[] {
     const { stream } = this.client;
     return stream ? [stream] : [];
@@ -181,7 +184,7 @@ export class IoredisDriver extends IoredisConnection<IoredisClient> implements R
   }
 }
 
-/** A connection of the store's own that only listens. */
+/** A dedicated pub/sub connection. */
 export class IoredisListener extends IoredisConnection<Subscribable<IoredisClient>> implements ListeningConnection {
   constructor(node: IoredisClient, receive: Receive, retry: typeof retryStrategy | null) {
     super(node.duplicate({ ...LISTENING, retryStrategy: retry }) as Subscribable<IoredisClient>, true);
@@ -197,7 +200,10 @@ export class IoredisListener extends IoredisConnection<Subscribable<IoredisClien
   }
 }
 
-/** For several nodes ioredis does not say why none was reached: one, the `address`, is tried once more to find out. */
+/**
+ * Adds the reason to connection errors. With several nodes, ioredis does not say why none was reachable, so this probes
+ * `address` to find out.
+ */
 export function explained(listener: ConnectionListener, address: () => Address | undefined): ConnectionListener {
   const failed = (error: unknown): void => void hiddenFailure(error, address()).then(listener.failed);
   return { ...listener, failed };

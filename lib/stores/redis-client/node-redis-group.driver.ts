@@ -6,15 +6,14 @@ import { NodeRedisDriver, plainly, prefixOf, type Listening } from './node-redis
 import { isNodeRedisCluster, listenTo, type NodeRedisGroup } from './redis.client.js';
 import type { ConnectionListener, ListeningConnection, Receive, RedisDriver, RedisNode } from './redis.driver.js';
 
-// A connection that has not come about by then will not.
 const PATIENCE = 10_000;
 
-// One connection to the master: what is sent must be carried out in its order. Replicas are not used.
+// A single connection to the master keeps commands in order. Replicas are not used.
 const SENTINEL = { masterPoolSize: 1, replicaPoolSize: 0, reserveClient: false };
 
 /**
- * What node-redis makes for several nodes, a sentinel or a cluster: one of our own, set up like the user's. It is connected here,
- * and again when that fails, since the library gives up.
+ * Drives a duplicate of the user's node-redis Sentinel or Cluster client. The driver retries the first connection
+ * itself, because node-redis gives up after a failure.
  */
 export class NodeRedisGroupDriver implements RedisDriver, RedisNode {
   readonly owned = true;
@@ -82,17 +81,17 @@ export class NodeRedisGroupDriver implements RedisDriver, RedisNode {
     return clients.flatMap((client) => (client ? new NodeRedisDriver(client, false) : []));
   }
 
-  /** The library looks for the slots when a command that it routes itself is sent on, and not otherwise. */
+  /** Refreshes the slot map. node-redis does that only when a command that it has routed is redirected. */
   relocate(key: string): void {
     if (this.clustered) this.#client.sendCommand(key, false, ['GET', key]).catch(() => undefined);
   }
 
-  /** To the master behind a sentinel. */
+  /** Sends a command to the master of a Sentinel setup. */
   command(...args: readonly string[]): Promise<unknown> {
     return this.#client.sendCommand(false, [...args]);
   }
 
-  // The library keeps a connection of its own for what it subscribes to, and subscribes again where that ends.
+  // node-redis keeps a separate pub/sub connection, and resubscribes after a reconnect.
   listener(receive: Receive): ListeningConnection {
     const driver = this as RedisDriver;
     const listener = (message: string, channel: string): void => receive(channel, message);
@@ -113,7 +112,8 @@ export class NodeRedisGroupDriver implements RedisDriver, RedisNode {
         channels.delete(channel);
         return this.#client.unsubscribe(channel);
       },
-      // The connection is the client's, and ends with it: a later subscription asks the server again.
+      // The connection belongs to the client and stays open. Unsubscribing makes a later subscription reach the server
+      // again.
       destroy: () => {
         unlisten();
         for (const channel of channels) this.#client.unsubscribe(channel).catch(() => undefined);
@@ -145,7 +145,10 @@ export class NodeRedisGroupDriver implements RedisDriver, RedisNode {
     if (event === 'ready' || this.#events.listenerCount('error') > 0) this.#events.emit(event, error);
   }
 
-  /** With a new client after each failure, one that does not settle included: what becomes of a half-made one is not known. */
+  /**
+   * Connects, and retries with a new client after each failure or timeout, because the state of a half-connected client
+   * is unknown.
+   */
   async #connect(attempt: number): Promise<void> {
     const client = this.#client;
     this.#connecting = true;
@@ -153,7 +156,7 @@ export class NodeRedisGroupDriver implements RedisDriver, RedisNode {
       await bounded(() => client.connect(), {
         timeout: PATIENCE,
         late: (pending) => {
-          // A connection that comes too late would stay.
+          // Otherwise, a connection that succeeds after the timeout would leak.
           pending.then(
             () => end(client),
             () => undefined,
@@ -182,6 +185,6 @@ function end(client: Listening<NodeRedisGroup>): void {
   try {
     Promise.resolve(client.destroy()).catch(() => undefined);
   } catch {
-    // It is closed already.
+    // The client is already closed.
   }
 }

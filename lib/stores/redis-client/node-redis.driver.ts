@@ -22,17 +22,17 @@ interface NodeRedisOptions {
 
 type MessageListener = (message: string, channel: string) => void;
 
-/** One that can be subscribed. */
+/** A node-redis client with its pub/sub methods. */
 export type Listening<C = NodeRedisClient> = Subscribable<C, [MessageListener]>;
 
 const NO_MAPPING = {};
 
-/** The same client, with replies of the library's default types. */
+/** Returns a view of the client that ignores the user's type mapping. */
 export function plainly<C extends NodeRedisClient | NodeRedisGroup>(client: C): C {
   return client.withTypeMapping(NO_MAPPING) as C;
 }
 
-/** What the client puts before each key by itself, from version 6 on. */
+/** Returns the client's `keyPrefix` option, which exists from node-redis 6 on. */
 export function prefixOf(client: object): string | undefined {
   const { _keyPrefix } = client as { readonly _keyPrefix?: string | Buffer };
   return _keyPrefix?.toString();
@@ -73,7 +73,7 @@ export class NodeRedisDriver implements RedisDriver, RedisNode {
     if (!owned) return;
     const onSocketSettled = (): void => {
       this.#isOpeningSocket = false;
-      // Not within the event, after which node-redis still uses the socket.
+      // Deferred, because node-redis still uses the socket after it has emitted the event.
       if (this.#isDestroyed) queueMicrotask(() => this.destroy());
     };
     client.on('reconnecting', () => (this.#isOpeningSocket = true));
@@ -121,7 +121,7 @@ export class NodeRedisDriver implements RedisDriver, RedisNode {
   }
 
   start(): void {
-    // Connecting is the owner's: a second connect() fails, and it would be theirs.
+    // The user connects their own client. If the store did, the user's connect() would fail.
     if (!this.owned || this.client.isOpen) return;
     this.#isOpeningSocket = true;
     this.client.connect().catch(() => undefined);
@@ -156,7 +156,7 @@ export class NodeRedisDriver implements RedisDriver, RedisNode {
   }
 
   async quit(): Promise<void> {
-    // Not close(): it waits for replies without a bound, and version 5 cannot be destroyed after it.
+    // close() waits for replies without a timeout, and in version 5 the client cannot be destroyed after it.
     await this.command('PING');
     this.destroy();
   }
@@ -165,14 +165,15 @@ export class NodeRedisDriver implements RedisDriver, RedisNode {
     this.#isDestroyed = true;
     // node-redis cannot close a socket that is still connecting, and would go on using it. Its connect timeout bounds the wait.
     if (this.#isOpeningSocket) return;
-    // Before version 6 this throws when it is closed already.
+    // Before version 6, destroy() throws if the client is already closed.
     if (this.client.isOpen) this.client.destroy();
   }
 }
 
-/** A connection of the store's own that only listens. */
+/** A dedicated pub/sub connection. */
 class NodeRedisListener extends NodeRedisDriver implements ListeningConnection {
-  // The same one each time: the library keeps a set of them for each channel.
+  // One shared function, because node-redis keeps a set of listeners per channel and would otherwise deliver
+  // duplicates.
   readonly #listener: MessageListener;
 
   constructor(

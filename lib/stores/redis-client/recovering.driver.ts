@@ -25,11 +25,11 @@ export interface RecoverySettings {
 }
 
 /**
- * Replaces a connection that is open but useless: its server was demoted, or the network drops its packets. Client libraries reconnect
- * only when a socket closes, which can take minutes or never happen.
+ * Replaces a connection that is open but unusable: its server was demoted, or the network drops its packets. Client
+ * libraries reconnect only when a socket closes, which can take minutes or never happen.
  *
- * The old connection stays in use until the new one has replied, so a server that is only slow causes no replacement. A client of the user
- * is never closed: the store stops using it.
+ * The old connection stays in use until the new one has replied, so a server that is only slow causes no replacement.
+ * The user's client is never closed: the store stops using it.
  */
 export class RecoveringDriver implements RedisDriver {
   clustered: boolean;
@@ -153,9 +153,9 @@ export class RecoveringDriver implements RedisDriver {
   }
 
   reportError(error: unknown, start: number): void {
-    // It is about the previous connection.
+    // The error belongs to the previous connection.
     if (start < this.#replacedAt) return;
-    // A client of several nodes finds the new primary by itself.
+    // A Sentinel or Cluster client finds the new primary by itself.
     if (!this.ordered) return;
     // A demoted node of a cluster redirects to its successor.
     if (!isReadOnly(error) && !(this.clustered && isMoved(error))) return;
@@ -177,7 +177,7 @@ export class RecoveringDriver implements RedisDriver {
     this.destroy();
   }
 
-  /** Closes the connections that the store has opened, at once. */
+  /** Immediately closes the connections that the store has opened. */
   destroy(): void {
     this.#isDestroyed = true;
     this.#retryTimer?.cancel();

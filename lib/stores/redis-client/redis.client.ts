@@ -2,20 +2,20 @@ import keySlot from 'cluster-key-slot';
 import { hasMethod, show } from '../../core/options/index.js';
 import type { ConnectionListener } from './redis.driver.js';
 
-/** The slot of a cluster in which a key is. */
+/** Returns the cluster hash slot of a key. */
 export const slotOf: (key: string) => number = keySlot;
 
-/** What is used of a client of ioredis (5 or 6) or iovalkey. */
+/** The members of an ioredis (5 or 6) or iovalkey client that the store uses. */
 export interface IoredisClient {
   readonly status: string;
   readonly options: object;
-  /** Its connection, which ioredis does not document; a cluster has none. Without it each request is a write of its own. */
+  /** The client's socket, used to batch writes. ioredis does not document it, and a cluster has none. */
   readonly stream?: { cork?(): void; uncork?(): void } | null;
   connect(): Promise<unknown>;
   duplicate(override?: object): unknown;
   evalsha(sha: string, numberOfKeys: number, ...keysAndArgs: string[]): Promise<unknown>;
   eval(source: string, numberOfKeys: number, ...keysAndArgs: string[]): Promise<unknown>;
-  /** Any command. */
+  /** Sends an arbitrary command. */
   call(command: string, ...args: string[]): Promise<unknown>;
   on(event: string, listener: (...args: unknown[]) => void): unknown;
   off(event: string, listener: (...args: unknown[]) => void): unknown;
@@ -23,19 +23,19 @@ export interface IoredisClient {
   disconnect(reconnect?: boolean): void;
 }
 
-/** A client's connection, which may collect what is written. */
+/** A socket that can buffer writes. */
 export type Corkable = NonNullable<IoredisClient['stream']>;
 
-/** What is used of a `Cluster` of ioredis (5 or 6) or iovalkey. */
+/** The members of an ioredis (5 or 6) or iovalkey `Cluster` that the store uses. */
 export interface IoredisCluster extends Omit<IoredisClient, 'duplicate'> {
-  /** By slot the nodes that have it, the master first: `host:port`. */
+  /** The `host:port` addresses of the nodes that serve each slot, master first. */
   readonly slots: readonly (readonly string[])[];
   nodes(role: 'master'): IoredisClient[];
   duplicate(nodes?: never[], override?: object): unknown;
   refreshSlotsCache(): void;
 }
 
-/** What is used of a client of node-redis (`redis` 5 or later). */
+/** The members of a node-redis client (`redis` 5 or later) that the store uses. */
 export interface NodeRedisClient {
   readonly isOpen: boolean;
   readonly isReady: boolean;
@@ -45,7 +45,7 @@ export interface NodeRedisClient {
   evalSha(sha: string, options?: { keys?: string[]; arguments?: string[] }): Promise<unknown>;
   eval(source: string, options?: { keys?: string[]; arguments?: string[] }): Promise<unknown>;
   sendCommand(args: string[], options?: { typeMapping: object }): Promise<unknown>;
-  /** The same client, whose replies have other types. */
+  /** Returns a view of the client that maps replies to other types. */
   withTypeMapping(mapping: object): unknown;
   on(event: string, listener: (...args: unknown[]) => void): unknown;
   off(event: string, listener: (...args: unknown[]) => void): unknown;
@@ -53,28 +53,30 @@ export interface NodeRedisClient {
   destroy(): unknown;
 }
 
-/** What is used of what `createSentinel()` or `createCluster()` of node-redis (`redis` 6 or later) return. */
+/**
+ * The members of a node-redis `createSentinel()` or `createCluster()` client (`redis` 6 or later) that the store uses.
+ */
 export interface NodeRedisGroup extends Omit<NodeRedisClient, 'options' | 'sendCommand'> {
   sendCommand(...args: unknown[]): Promise<unknown>;
-  /** Clusters. */
+  /** Returns the client of the node that serves `key`. Only cluster clients have it. */
   getNodeClientForKey?(key: string): Promise<NodeRedisClient>;
   readonly masters?: readonly object[];
   nodeClient?(node: object): Promise<NodeRedisClient> | NodeRedisClient;
 }
 
-/** A connection that can be subscribed. */
+/** A client with its pub/sub methods. */
 export type Subscribable<C, Listener extends unknown[] = []> = C & {
   subscribe(channel: string, ...listener: Listener): Promise<unknown>;
   unsubscribe(channel: string): Promise<unknown>;
 };
 
-/** A client as its library made it. Its methods say which library it is. */
+/** An ioredis, iovalkey or node-redis client. The store detects the library from the client's methods. */
 export type RedisClient = IoredisClient | NodeRedisClient;
 
-/** One that knows several nodes. */
+/** An ioredis `Cluster`, or a node-redis Cluster or Sentinel client. */
 export type RedisGroup = IoredisCluster | NodeRedisGroup;
 
-/** Both families name these events alike. Returns a function that removes the listener. */
+/** Adds a connection listener to a client of either library. Returns a function that removes it. */
 export function listenTo(
   client: Pick<RedisClient, 'on' | 'off'>,
   { ready, ended, failed }: ConnectionListener,
@@ -97,7 +99,10 @@ export function isIoredisCluster(client: unknown): client is IoredisCluster {
   return has(client, 'nodes', 'evalsha', 'refreshSlotsCache', 'duplicate');
 }
 
-/** Those of version 5 do not say when they are ready, and a cluster of it does not find a new master. */
+/**
+ * Rejects node-redis 5, whose multi-node clients do not report readiness and whose cluster client does not follow a
+ * failover.
+ */
 export function isNodeRedisGroup(client: unknown): client is NodeRedisGroup {
   return isGroupWith(client, 'getMasterNode') || isNodeRedisCluster(client);
 }
@@ -117,11 +122,14 @@ export function isIoredis(client: unknown): client is IoredisClient {
 function isNodeRedis(client: unknown): client is NodeRedisClient {
   // Version 4 has no destroy().
   const looksLike = has(client, 'evalSha', 'eval', 'duplicate', 'destroy', 'on') && typeof client.isReady === 'boolean';
-  // Its clusters and sentinels have all of these, but no connection that could be subscribed.
+  // Cluster and Sentinel clients have the same methods, but no `isPubSubActive`.
   return looksLike && typeof client.isPubSubActive === 'boolean';
 }
 
-/** What is wrong with a client of one node, or of what Sentinel makes look like one; or `undefined`. */
+/**
+ * Describes a value that is not a supported single-node client, for an error message. Returns `undefined` if it is
+ * supported.
+ */
 export function clientProblem(client: unknown): string | undefined {
   if (isIoredisCluster(client)) return 'a Cluster';
   if (isIoredis(client) || isNodeRedis(client)) return undefined;
@@ -129,7 +137,7 @@ export function clientProblem(client: unknown): string | undefined {
   return show(client);
 }
 
-/** What is wrong with a client of one node or of several, or `undefined`. */
+/** Like {@link clientProblem}, but also accepts Cluster and Sentinel clients. */
 export function groupProblem(client: unknown): string | undefined {
   if (isIoredisCluster(client) || isNodeRedisGroup(client)) return undefined;
   if (has(client, 'evalSha', 'getSlotRandomNode')) return 'a cluster of redis 5, which does not find a new master';

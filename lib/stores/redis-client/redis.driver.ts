@@ -1,22 +1,22 @@
-/** What happens to a connection that is waited for. */
+/** Receives the state changes of a connection. */
 export interface ConnectionListener {
   readonly ready: () => void;
-  /** It is closed, and will not come back by itself. */
+  /** Called when the connection has closed and will not reconnect by itself. */
   readonly ended: () => void;
   readonly failed: (error: unknown) => void;
 }
 
-/** What a client library tells of its connection, and how it is made and ended. */
+/** The state and lifecycle of a client's connection. */
 export interface Connection {
   /** Whether a command would be sent now instead of being queued in the client. */
   readonly ready: boolean;
   /** Whether it is closed and will not connect by itself. */
   readonly ended: boolean;
-  /** Connects a client that waits until it is used. The events say what becomes of it. */
+  /** Connects a lazy client. The listeners receive the outcome. */
   start(): void;
   /** Returns a function that removes the listener. */
   listen(listener: ConnectionListener): () => void;
-  /** Closes at once. Called only on a client that is ours. */
+  /** Closes the connection immediately. Called only on clients that the store owns. */
   destroy(): void;
 }
 
@@ -25,51 +25,54 @@ export type Endpoint = { readonly host: string; readonly port: number } | { read
 
 export type Receive = (channel: string, message: string) => void;
 
-/** A client's connection that only listens. */
+/** A dedicated pub/sub connection. */
 export interface ListeningConnection extends Connection {
   subscribe(channel: string): Promise<unknown>;
   unsubscribe(channel: string): Promise<unknown>;
 }
 
-/** One node, on one connection at a time: what is sent is carried out in its order. */
+/** A single connection to one node. Commands run in the order in which they are sent. */
 export interface RedisNode {
-  /** @param atOnce writes it at once. Default: a driver may write what is sent in one turn together. */
+  /** @param atOnce writes the request immediately. By default, a driver may batch the requests of one tick. */
   evalsha(sha: string, keys: readonly string[], args: readonly string[], atOnce?: boolean): Promise<unknown>;
   eval(source: string, keys: readonly string[], args: readonly string[]): Promise<unknown>;
-  /** Any command that names no key. */
+  /** Sends a command that has no key. */
   command(...args: readonly string[]): Promise<unknown>;
 }
 
 /**
- * What the store needs of a client library. One implementation for each family, with nothing in it but the calls'
- * translation: bounds, errors and retries are {@link RedisConnection}'s.
+ * Adapts a client library to the store. A driver only translates calls; timeouts, errors and retries belong to {@link
+ * RedisConnection}.
  */
 export interface RedisDriver extends Connection, Pick<RedisNode, 'evalsha' | 'eval'> {
-  /** Whether its client is the store's own, to close with it. */
+  /** Whether the store owns the client and must close it. */
   readonly owned: boolean;
   /** Whether the keys of a script must be in one hash slot. For a plain client, this is detected at start-up. */
   clustered: boolean;
-  /** Whether what is sent is carried out in its order. Libraries that follow a master from node to node send again what has failed. */
+  /**
+   * Whether commands run in the order in which they are sent. Not so with clients that resend failed commands to
+   * another node.
+   */
   readonly ordered: boolean;
-  /** Where it connects to, for messages: never a user name or password. */
+  /** The server's address, for messages. It never contains credentials. */
   readonly address: string;
   /** The server's socket address, if there is only one server and no TLS. */
   readonly endpoint?: Endpoint | undefined;
-  /** The library's own word for the connection's state, for messages. */
+  /** The library's name for the connection state, for messages. */
   readonly status: string;
-  /** What to do about `ended`, for messages. */
+  /** How to fix a connection that has ended, for messages. */
   readonly advice: string;
 
-  /** What its client is set up like that locks may be lost by, and the fix. */
+  /** A client setting that can cause locks to be lost, and how to fix it. */
   readonly warning?: string | undefined;
 
-  /** The node that has `key`, as far as is known. */
+  /** Returns the node that serves `key` according to the client's slot map. */
   node(key: string): Promise<RedisNode>;
-  /** All nodes that have keys of their own. */
+  /** Returns all master nodes. */
   masters(): Promise<RedisNode[]>;
-  /** What the client puts before each key by itself. */
+  /** The prefix that the client adds to every key. */
   readonly keyPrefix?: string | undefined;
-  /** A node has said that it does not have the slot of a key: find out which one does. */
+  /** Refreshes the slot map after a node has redirected a request for `key`. */
   relocate?(key: string): void;
   /** Reports a request that got no reply in time. */
   reportTimeout?(): void;
@@ -79,8 +82,8 @@ export interface RedisDriver extends Connection, Pick<RedisNode, 'evalsha' | 'ev
   replacement?(): Promise<boolean> | undefined;
   /** Called when requests have moved to a new connection, which may lead to another server. */
   onReplaced?: (() => void) | undefined;
-  /** A connection of its own, with the same credentials. */
+  /** Creates a dedicated pub/sub connection with the same credentials. */
   listener(receive: Receive): ListeningConnection;
-  /** Closes once everything is answered. Called only on a client that is ours. */
+  /** Closes the connection after all pending replies. Called only on clients that the store owns. */
   quit(): Promise<unknown>;
 }

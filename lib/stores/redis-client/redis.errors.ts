@@ -1,9 +1,9 @@
 import { LockUnavailableError } from '../../core/errors/index.js';
 import type { RedisScript } from './redis.script.js';
 
-// Trying again cannot help until somebody changes the configuration.
+// Errors that a retry cannot fix until the configuration changes.
 const PERMANENT = [
-  // Before Redis 7 an error within a script comes behind the line at which it was raised.
+  // Before Redis 7, the code of an error in a script follows the script's line number.
   /(^|user_script:\s*\d+: )(WRONGPASS|NOAUTH|NOPERM|NOPROTO|MOVED|CROSSSLOT|WRONGTYPE|DENIED)\b/,
   /^ERR (unknown command|invalid password|invalid username|AUTH |Client sent AUTH|Error compiling script)/i,
   /^ERR Unknown Redis command called from/i,
@@ -37,19 +37,19 @@ export function isPermanent(error: unknown): boolean {
   return PERMANENT.some((pattern) => pattern.test(message));
 }
 
-/** Whether an error says only that there is no connection, and not why. */
+/** Whether an error reports a missing connection without giving the reason. */
 export function isVague(error: unknown): boolean {
   return /^(All sentinels are unreachable|Connection is closed|Failed to refresh slots cache(\.?$|: Connection is closed)|All the root nodes are unavailable)/.test(
     textOf(error),
   );
 }
 
-/** Whether a node of a cluster says that it does not have the slot, or not all of it any more. */
+/** Whether a cluster node reports that the slot has moved or is migrating. */
 export function isMoved(error: unknown): boolean {
   return /^(MOVED|ASK|TRYAGAIN)\b/.test(textOf(error));
 }
 
-/** What a client library threw, as our error. */
+/** Converts an error of a client library to a {@link LockUnavailableError}. */
 export function toLockError(
   error: unknown,
   address: string,
@@ -68,7 +68,10 @@ export function toLockError(
   });
 }
 
-/** A copy that can be logged: a client's own error carries the command it was about, and with that the password of an AUTH. */
+/**
+ * Returns a copy that is safe to log. The client's error carries the failed command, which for AUTH includes the
+ * password.
+ */
 export function clean(error: unknown): Error | undefined {
   if (error === undefined) return undefined;
   const copy: Error & { code?: unknown } = new Error(textOf(error));
@@ -78,7 +81,7 @@ export function clean(error: unknown): Error | undefined {
   return copy;
 }
 
-/** A refusal inside a script names its line, not the command. */
+/** Finds the command that failed in a script. Redis reports only the line number. */
 function commandOf(message: string, { name, source }: RedisScript): string {
   const line = /user_script:(\d+)/.exec(message)?.[1];
   const command = line && /redis\.call\('(\w+)'/.exec(source.split('\n')[Number(line) - 1] ?? '')?.[1];
@@ -90,9 +93,9 @@ function textOf(error: unknown): string {
   // A host with several addresses gives an AggregateError, which has no message of its own.
   const own =
     error.message || (error instanceof AggregateError ? error.errors.map(textOf).join('; ') : '') || error.name;
-  // A cluster of ioredis has apart what one of its nodes has answered.
+  // An ioredis cluster keeps the node's error in a separate property.
   const { lastNodeError } = error as { lastNodeError?: unknown };
   const text = lastNodeError instanceof Error ? `${own.replace(/\.$/, '')}: ${lastNodeError.message}` : own;
-  // An unknown command is answered with the arguments that it was sent with.
+  // The error for an unknown command repeats its arguments, which may be secret.
   return text.replace(/,? with args beginning with:[^]*$/, '');
 }

@@ -27,16 +27,16 @@ const installed: ClientPackages = {
 };
 
 export interface OwnClientOptions {
-  /** Whose client it is, for messages. @default 'redisStore' */
+  /** The factory that is named in error messages. @default 'redisStore' */
   readonly place?: string;
   readonly url: string;
-  /** What the user passes on to the client. */
+  /** The user's options for the client library. */
   readonly options: Readonly<Record<string, unknown>>;
-  /** ms. */
+  /** The connection timeout, in ms. */
   readonly connectTimeout: number;
 }
 
-/** Makes a client of whichever package is installed, ioredis first. It is not connected yet. */
+/** Creates an unconnected client from whichever package is installed, preferring ioredis. */
 export async function ownClient(options: OwnClientOptions, packages: ClientPackages = installed): Promise<RedisClient> {
   const { place = 'redisStore' } = options;
   let missing: unknown;

@@ -11,21 +11,21 @@ interface Waiter extends Pick<ReadinessWait, 'onTrouble'> {
 }
 
 export interface ReadinessWait {
-  /** ms. */
+  /** The maximum wait, in ms. */
   readonly timeout: number;
   readonly signal?: AbortSignal | undefined;
-  /** Wait also for a client that is closed: somebody may be about to connect it. */
+  /** Whether to wait for a closed client too, because its owner may be about to connect it. */
   readonly patient?: boolean;
-  /** Called with each failure after which the client goes on trying. */
+  /** Called with each failure that the client retries. */
   readonly onTrouble?: ((cause: unknown) => void) | undefined;
 }
 
-/** ms after which a client that has reported nothing counts as waiting for its server. */
+/** After this time without a connection, the wait is reported even if the client has emitted no error. */
 const SILENCE = 250;
 
 /**
- * Waits for a connection instead of leaving a command in the client's own queue, from which it cannot be withdrawn. However many wait,
- * the client gets one set of listeners, and only while it is waited for.
+ * Waits for a connection, so that commands never enter the client's offline queue, where they cannot be cancelled. All
+ * waiters share one set of listeners, which is attached only while there are waiters.
  */
 export class Readiness {
   readonly #waiters = new Set<Waiter>();
@@ -54,7 +54,10 @@ export class Readiness {
     }
   }
 
-  /** Why the client cannot be used now either, or `undefined`, when another connection to its server has failed. */
+  /**
+   * Records the error of another connection to the same server. Returns why this client is unusable too, or `undefined`
+   * if it is ready.
+   */
   troubleWith(error: unknown): LockUnavailableError | undefined {
     if (!this.driver.ready && error !== undefined && !isVague(error)) this.#lastError = error;
     return this.trouble;
@@ -71,7 +74,7 @@ export class Readiness {
       ready: () => this.#each((each) => each.resolve()),
       ended: () => this.#each((each) => each.reject(this.#closed())),
       failed: (error) => {
-        // An earlier one says more.
+        // Keep the earlier, more specific error.
         if (this.#lastError !== undefined && isVague(error)) return;
         this.#lastError = error;
         const failure = toLockError(error, this.driver.address);
@@ -92,7 +95,7 @@ export class Readiness {
     for (const waiter of [...this.#waiters]) settle(waiter);
   }
 
-  /** Why the client cannot be used now, or `undefined`. */
+  /** The reason why the client is unusable, or `undefined` if it is ready. */
   get trouble(): LockUnavailableError | undefined {
     return this.driver.ready ? undefined : this.#late();
   }
@@ -109,7 +112,7 @@ export class Readiness {
     );
   }
 
-  /** A server that takes connections and says nothing fails by no error of its own. */
+  /** A hint for a server that accepts connections but never replies, which causes no error in the client. */
   get #waitedFor(): string {
     return this.driver.address.endsWith('(TLS)')
       ? 'waited for the TLS handshake. If the port takes connections, it may be one without TLS (redis://)'

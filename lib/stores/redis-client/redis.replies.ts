@@ -2,36 +2,37 @@ import { LockUnavailableError } from '../../core/errors/index.js';
 import { show } from '../../core/options/duration.js';
 import type { RedisScript } from './redis.script.js';
 
-// What a client may make of a reply, and still be understood: numbers as text, and text as buffers. Anything else is refused.
+// Reply parsers. They accept numbers as strings and strings as buffers, as some client options produce them, and reject
+// anything else.
 
-/** @throws when it is not a text */
+/** @throws if the reply is not a string or a buffer */
 export function textOf(reply: unknown): string {
   if (Buffer.isBuffer(reply)) return reply.toString();
   if (typeof reply === 'string') return reply;
   throw new Error(`${show(reply)} is not a text`);
 }
 
-/** @throws when it is not a whole number */
+/** @throws if the reply is not an integer */
 export function integerOf(reply: unknown): number {
   const number = typeof reply === 'number' ? reply : Number(digitsOf(reply));
   if (Number.isSafeInteger(number)) return number;
   throw new Error(`${show(reply)} is not a whole number`);
 }
 
-/** @throws when it is neither 0 nor 1 */
+/** @throws if the reply is neither 0 nor 1 */
 export function flagOf(reply: unknown): boolean {
   const number = integerOf(reply);
   if (number === 0 || number === 1) return number === 1;
   throw new Error(`${number} is neither 0 nor 1`);
 }
 
-/** @throws when it is not a list of at least `length` */
+/** @throws if the reply is not an array of at least `length` items */
 export function listOf(reply: unknown, length: number): readonly unknown[] {
   if (Array.isArray(reply) && reply.length >= length) return reply;
   throw new Error(`${show(reply)} is not a list of ${length}`);
 }
 
-/** One flag for each key. */
+/** Parses a reply that has one flag per key. */
 export function flagsOf(reply: unknown, keys: number): boolean[] {
   const flags = listOf(reply, keys).map(flagOf);
   if (flags.length === keys) return flags;
@@ -39,9 +40,9 @@ export function flagsOf(reply: unknown, keys: number): boolean[] {
 }
 
 /**
- * What a script has answered.
+ * Parses the reply of a script.
  *
- * @throws LockUnavailableError when that is not understood: the script may have been carried out, or may be yet
+ * @throws LockUnavailableError if the reply is malformed. The script may have run, or may still run.
  */
 export function understood<T>(
   server: { readonly address: string },

@@ -1,16 +1,16 @@
 import { createHash } from 'node:crypto';
 import { flagsOf } from './redis.replies.js';
 
-/** A Lua script, sent by its digest and, where the server does not know that yet, by its source. */
+/** A Lua script. It is sent by its SHA-1 digest, or by its source if the server has not cached it. */
 export interface RedisScript<T = unknown> {
   readonly name: string;
   readonly source: string;
   readonly sha: string;
   /**
-   * What its reply means.
+   * Parses the script's reply.
    *
-   * @param keys how many keys it was sent with
-   * @throws when the reply is not one that the script gives
+   * @param keys the number of keys that were sent
+   * @throws if the script cannot have returned this reply
    */
   readonly read: (reply: unknown, keys: number) => T;
 }
@@ -20,17 +20,17 @@ export function script<T>(name: string, read: RedisScript<T>['read'], ...parts: 
   return { name, source, sha: createHash('sha1').update(source).digest('hex'), read };
 }
 
-/** Redis takes whole milliseconds only. */
+/** Rounds a duration up, because Redis accepts only whole milliseconds. */
 export function whole(ms: number): string {
   return String(Math.ceil(ms));
 }
 
 /**
- * Extends leases, or votes. Never creates one.
+ * Extends leases, or Redlock votes. Never creates one.
  *
- * KEYS: one lock each
- * ARGV: for each lock its owner and its ttl in ms
- * Returns: for each lock 1 when it was extended, 0 when it is not the owner's.
+ * KEYS: the locks
+ * ARGV: the owner and the ttl in ms of each lock
+ * Returns: for each lock, 1 if it was extended, or 0 if the owner does not hold it.
  */
 export const renewScript = script(
   'renew',
@@ -40,7 +40,7 @@ local outcomes = {}
 for i, lock in ipairs(KEYS) do
   local value = redis.pcall('GET', lock)
   if type(value) == 'table' then
-    -- One key that was overwritten with something else is that key's loss only.
+    -- A key that was overwritten with another type loses only its own lock, not the whole batch.
     if not string.find(value.err, 'WRONGTYPE', 1, true) then
       return value
     end

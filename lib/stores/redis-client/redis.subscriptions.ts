@@ -5,26 +5,26 @@ import { retryStrategy } from './client.options.js';
 import type { ListeningConnection, RedisDriver } from './redis.driver.js';
 import { isPermanent, toLockError } from './redis.errors.js';
 
-/** What is sent to oneself to find out whether messages arrive. */
+/** The message that a process publishes to itself to test its subscription. */
 const ECHO = '';
-/** A client waits without a bound for the replies to its handshake. */
+/** Client libraries have no timeout for the replies to their handshake. */
 const HANDSHAKE_TIMEOUT_MS = 5_000;
 
 /**
- * The one connection on which a process receives messages, and its channels. They are kept here, and not in the client: it would queue
- * one command for each change for as long as it is not connected.
+ * Manages the pub/sub connection of a process and its channels. The channels are tracked here because a disconnected
+ * client would queue one command for every change.
  *
- * A connection that is refused (an ACL or a password was changed), or that is silent, is replaced by a new one of the client until one
- * works: it gets the credentials that the client has by then.
+ * A connection that is silent or refused (after an ACL or password change) is replaced until one works. Each new
+ * connection gets the client's current credentials.
  */
 export class Subscriptions {
-  /** Called when the connection has failed, and with each try to connect again that fails. */
+  /** Called when the connection fails, and for each failed reconnection attempt. */
   onTrouble: ((cause: unknown) => void) | undefined;
-  /** Called when the channels are subscribed again. Messages may have been lost before. */
+  /** Called when the channels have been resubscribed. Messages may have been lost in the meantime. */
   onRestored: (() => void) | undefined;
   readonly #listeners = new Map<string, (message: string) => void>();
   readonly #sent = new Set<string>();
-  /** Those who wait for the connection. */
+  /** Callers waiting for the connection. */
   readonly #waiting: ((failure?: { readonly cause: unknown }) => void)[] = [];
   #warn: ((cause?: unknown) => void) | undefined;
   #connection: ListeningConnection;
@@ -39,9 +39,9 @@ export class Subscriptions {
 
   constructor(
     private readonly driver: RedisDriver,
-    /** ms within which a message to oneself must arrive. */
+    /** The time within which the echo message must arrive, in ms. */
     private readonly timeout: number,
-    /** ms between two polls of somebody who waits. */
+    /** The poll interval of waiters, in ms. */
     private readonly pollInterval: number,
   ) {
     this.#connection = this.#made();
@@ -49,7 +49,7 @@ export class Subscriptions {
     driver.onReplaced = () => this.#reopen();
   }
 
-  /** Reports when messages do not arrive although the server can be reached, and when they arrive again. */
+  /** Calls `warn` when messages stop arriving although the server is reachable, and again when they resume. */
   report(warn: (warning: string) => void): void {
     const { driver, pollInterval } = this;
     this.#warn = (cause) =>
@@ -61,7 +61,10 @@ export class Subscriptions {
       );
   }
 
-  /** Settles when the server has confirmed, within `timeout` ms. Subscribes again by itself after a reconnect. */
+  /**
+   * Subscribes to a channel, and waits up to `timeout` ms for the server's confirmation. The subscription is restored
+   * after a reconnect.
+   */
   confirmed(channel: string, listener: (message: string) => void, timeout: number): Promise<void> {
     const { address } = this.driver;
     return bounded(() => this.subscribe(channel, listener), {
@@ -71,7 +74,7 @@ export class Subscriptions {
     });
   }
 
-  /** The same, without a bound. */
+  /** Subscribes to a channel without a timeout. */
   async subscribe(channel: string, listener: (message: string) => void): Promise<void> {
     this.#listeners.set(channel, listener);
     if (!this.#connection.ready) {
@@ -92,8 +95,8 @@ export class Subscriptions {
   }
 
   /**
-   * Sends itself a message, unless it did so since the last poll, and reopens the connection if the message does not arrive, or arrives only
-   * by way of replication. Never rejects.
+   * Publishes an echo message, at most once per poll interval, and reopens the connection if the message does not
+   * arrive or arrives only through replication. Never rejects.
    */
   async verify(): Promise<void> {
     const { timeout, pollInterval } = this;
@@ -105,14 +108,15 @@ export class Subscriptions {
       return;
     }
     if (systemClock.now() < this.#verifiedAt + pollInterval || channel === undefined) return;
-    // Not again until this has ended.
+    // Prevents concurrent checks.
     this.#verifiedAt = Infinity;
     const echo = new Promise<void>((resolve) => (this.#onEcho = resolve));
     const late = (): Error => new Error(`a message of its own has not arrived within ${timeout} ms`);
     const publish = async (): Promise<unknown> => (await this.driver.node(channel)).command('PUBLISH', channel, ECHO);
-    // What cannot be published says nothing of what arrives.
+    // A failed PUBLISH says nothing about the subscriber connection.
     const receivers = await bounded(publish, { timeout, late }).catch(() => undefined);
-    // The primary does not count a subscriber on a replica, and takes its process for dead. A cluster counts only those of one node.
+    // The primary does not count a subscriber on a replica, so it would treat this process as dead. In a cluster, the
+    // count covers only one node and proves nothing.
     if (Number(receivers) === 0 && !this.driver.clustered) {
       if (connection === this.#connection) this.#reopen();
     } else if (receivers !== undefined) {
@@ -140,12 +144,13 @@ export class Subscriptions {
       ready: () => {
         if (isCurrent()) void this.#restore();
       },
-      // It reconnects by itself, and the poll bridges the gap.
+      // The client reconnects by itself, and polling bridges the gap.
       failed: (error) => {
         if (!isCurrent()) return;
         this.#settle({ cause: error });
         this.onTrouble?.(error);
-        // A wrong password is reported by an event only: some connections go on trying with it, others have ended then.
+        // A wrong password is reported only by this event. Some clients keep retrying with it; others have ended by the
+        // next tick.
         setImmediate(() => {
           if (isCurrent() && (connection.ended || isPermanent(error))) this.#renewLater(error);
         });
@@ -172,7 +177,7 @@ export class Subscriptions {
       await Promise.all([...sent, ...stale.map((channel) => connection.unsubscribe(channel))]);
     } catch (error) {
       this.#settle({ cause: error });
-      // One that was closed meanwhile comes back by itself.
+      // A connection that dropped in the meantime reconnects by itself.
       if (connection === this.#connection && (connection.ready || connection.ended)) this.#renewLater(error);
       return;
     }

@@ -48,7 +48,7 @@ export async function detectHashSlots(
  * Runs the start-up of a connection, and fails with the reason if the server is a proxy without pub/sub. Such a proxy closes the connection
  * at each command that it does not know, which a client cannot tell from an outage.
  *
- * @param start must call `onTrouble` when it has failed to connect and tries again
+ * @param start must call `onRetry` when a connection attempt fails and is retried
  */
 export function refusingProxies<T>(driver: RedisDriver, start: (onTrouble: () => void) => Promise<T>): Promise<T> {
   const { address, endpoint } = driver;

@@ -8,23 +8,25 @@ export type { ForEachKey, GuardedLock, GuardingLockStore } from '../shared/queue
 export type { ZookeeperAuth, ZookeeperStoreOptions } from './zookeeper.options.js';
 export type { ZookeeperCheck } from './zookeeper.dialect.js';
 
+/** The store that {@link zookeeperStore} returns. */
 export type ZookeeperLockStore = GuardingLockStore<ZookeeperCheck>;
 
 /**
- * Locks in ZooKeeper 3.5 or later.
+ * Creates a store that keeps locks in ZooKeeper 3.5 or later.
  *
- * A lock is an entry in the queue of its key: an ephemeral, sequential node. All entries of a process are in one session, which is kept alive for
- * as long as the process lives; `ttl` has no effect on it, `sessionTimeout` is how long a crashed process keeps its locks. Each waiting process
- * watches the entry before its own, so that they are served in the order in which they came and a release wakes one of them.
+ * A lock is an ephemeral sequential node in the queue of its key. All locks of a process share one session, which is
+ * kept alive while the process runs. `ttl` has no effect: a crashed process keeps its locks for `sessionTimeout`. Each
+ * waiter watches the node ahead of its own, so waiters are served in arrival order and a release wakes only the next
+ * one.
  *
- * A lock that the majority has agreed on survives the loss of any minority. The fencing token is the number of the change that made the
- * entry; {@link GuardingLockStore.guardTxn} has ZooKeeper itself refuse what a stale holder writes.
+ * A granted lock survives the loss of any minority of servers. The fencing token is the zxid that created the node.
+ * {@link GuardingLockStore.guardTxn} makes ZooKeeper itself reject the writes of a stale holder.
  *
  * @example
  * ```ts
  * LockModule.forRoot({ store: zookeeperStore({ connectionString: 'zk1:2181,zk2:2181,zk3:2181' }) })
  * ```
- * @throws LockOptionsError when an option is missing, unknown or out of its range
+ * @throws LockOptionsError if an option is missing, unknown or out of range
  */
 export function zookeeperStore(options: ZookeeperStoreOptions): ZookeeperLockStore {
   const settings = readZookeeperOptions(options);

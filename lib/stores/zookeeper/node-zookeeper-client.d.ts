@@ -1,4 +1,4 @@
-/** The package comes without types. Only what is used here and in the tests. */
+/** The package has no types. This declares only what the store and its tests use. */
 declare module 'node-zookeeper-client' {
   export class Id {
     constructor(scheme: string, id: string);

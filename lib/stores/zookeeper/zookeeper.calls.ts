@@ -7,7 +7,7 @@ import { queueOf, type EntryName } from './zookeeper.names.js';
 import type { ZookeeperSettings } from './zookeeper.options.js';
 import { creatingContainers, tellingStats, withoutRetries, type Created } from './zookeeper.protocol-extensions.js';
 
-/** Kinds of nodes. The server removes a container by itself once it has had children and has none any more. */
+/** Node creation modes. The server deletes a container after its last child is deleted. */
 export const MODE = { persistent: 0, ephemeralSequential: 3, container: 4 } as const;
 
 export interface NodeData {
@@ -16,8 +16,8 @@ export interface NodeData {
 }
 
 /**
- * The requests of a client, each bounded in time. They are sent in the order of the calls, at once: the caller makes sure that the
- * client is connected, because it would queue them without a bound, also ahead of its own credentials.
+ * Sends a client's requests immediately and in call order, each with a timeout. The caller must ensure that the client
+ * is connected. A disconnected client queues requests indefinitely, and later sends them ahead of its credentials.
  */
 export class Calls {
   readonly #client: ClientCalls;
@@ -34,7 +34,7 @@ export class Calls {
     this.#appending = tellingStats(this.#client);
   }
 
-  /** Appends an entry to a queue. Its path may be with the chroot or without it. */
+  /** Appends an entry to a queue. The returned path may or may not include the chroot. */
   async append(prefix: string, data: Buffer): Promise<Created> {
     const created = await this.#send<string | Created>((done) =>
       this.#appending.create(prefix, data, this.settings.acl, MODE.ephemeralSequential, done),
@@ -50,7 +50,9 @@ export class Calls {
     return this.#send((done) => client.create(path, Buffer.alloc(0), this.settings.acl, mode, done));
   }
 
-  /** The queue below a key's node, as the server that is asked knows it: it may lag behind, but not behind what this client has seen. */
+  /**
+   * Reads the queue under a key's node. The server may lag behind the leader, but not behind what this client has seen.
+   */
   async queue(parent: string): Promise<EntryName[]> {
     return queueOf(await this.children(parent));
   }
@@ -58,18 +60,18 @@ export class Calls {
   async children(parent: string): Promise<string[]> {
     const children = this.#send<string[]>((done) => this.#client.getChildren(parent, undefined, done));
     const names = await unlessGone<string[], string[]>(children, []);
-    // Without its names a queue that is full would look empty.
+    // A malformed reply must not be mistaken for an empty queue.
     if (Array.isArray(names) && names.every((name) => typeof name === 'string')) return names;
     throw this.#notUnderstood('getChildren()', show(names));
   }
 
-  /** The queue as it is now: behind a write of one's own, also on a new connection, to a server that lags behind the last one. */
+  /** Reads the up-to-date queue. The preceding write makes a lagging server catch up, which matters after a reconnect. */
   async freshQueue(parent: string): Promise<EntryName[]> {
     const [, queue] = await Promise.all([this.barrier(), this.queue(parent)]);
     return queue;
   }
 
-  /** Not exists(): for a node that is gone, that would set a watch for its creation, which never comes. */
+  /** Reads a node. exists() is avoided, because on a deleted node it leaves a watch that never fires. */
   async data(path: string, watcher?: () => void): Promise<NodeData> {
     const node = await this.#send<NodeData>((done) =>
       this.#client.getData(path, watcher, (error, data, stat) => done(error, { data, stat })),
@@ -79,22 +81,23 @@ export class Calls {
     throw this.#notUnderstood('getData()', `the stat ${show(node.stat)}`);
   }
 
-  /** @returns whether it existed */
+  /** Deletes a node, and returns whether it existed. */
   async remove(path: string): Promise<boolean> {
     const removed = this.#send<true>((done) => this.#client.remove(path, -1, (error) => done(error, true)));
     return unlessGone(removed, false);
   }
 
   /**
-   * A write that changes nothing. It goes through the leader and a majority, so that its answer says that this session is alive *there*,
-   * and what is read behind it on the same connection is no older than it. The library has no `sync`, which promises less.
+   * Sends a no-op write. It passes through the leader and a quorum, so its reply proves that the leader considers the
+   * session alive, and later reads on this connection are at least as recent. `sync` guarantees less, and the library
+   * does not offer it.
    */
   async barrier(timeout = this.settings.commandTimeout): Promise<void> {
     try {
       const check = this.#client.transaction().check('/', -1);
       await this.#send<unknown>((done) => check.commit((error) => done(error, undefined)), timeout);
     } catch (error) {
-      // A refusal has gone the same way.
+      // A rejected write has also passed through the leader, so it serves as a barrier.
       if (isUnknown(error) || codeOf(error) === ZK.sessionExpired) throw error;
     }
   }

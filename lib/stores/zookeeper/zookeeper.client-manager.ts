@@ -9,14 +9,13 @@ import type { ZookeeperSettings } from './zookeeper.options.js';
 import { ownClient } from './zookeeper.own-client.js';
 import { ZookeeperSessionKeeper, type SessionListener, type ZookeeperSession } from './zookeeper.session-keeper.js';
 
-/** ms between two readings. */
 const PAUSE = 20;
 
-/** The present client and its session: a session that has expired needs a new client. */
+/** Manages the current client and its session. An expired session needs a new client. */
 export class ClientManager {
   readonly address: string;
   listener!: SessionListener;
-  /** From open() on. */
+  /** Set in open(). */
   #keeper!: ZookeeperSessionKeeper;
   #connecting: Promise<ZookeeperSessionKeeper> | undefined;
   #closed: LockUnavailableError | undefined;
@@ -29,7 +28,7 @@ export class ClientManager {
     return this.#keeper.current;
   }
 
-  /** Connects and tries it out with `probe`; leaves nothing behind when one of these fails. */
+  /** Connects and runs `probe`. Closes the connection if either fails. */
   async open(probe: Using<void>, { signal, onTrouble }: Opening): Promise<void> {
     const keeper = await this.#connect();
     const { connection } = keeper;
@@ -50,14 +49,14 @@ export class ClientManager {
     return keeper.session(this.settings.commandTimeout);
   }
 
-  /** The connection, once it is connected: that of `session`, if one is given. */
+  /** Waits until the connection of `session`, or else the current one, is connected. */
   async ready(session?: ZookeeperSession): Promise<ZookeeperConnection> {
     const { connection } = session ?? (await this.#present());
     await connection.ready();
     return connection;
   }
 
-  /** Reads again when the connection has gone meanwhile, which is soon back. */
+  /** Runs a read, and retries it after a connection loss until `commandTimeout` has passed. */
   async reading<T>(session: ZookeeperSession | undefined, read: Using<T>): Promise<T> {
     const end = performance.now() + this.settings.commandTimeout;
     for (;;) {
@@ -67,12 +66,13 @@ export class ClientManager {
       } catch (error) {
         if (codeOf(error) !== ZK.connectionLoss || performance.now() > end) throw error;
       }
-      // A client may refuse at once and call itself connected: it needs a turn of the event loop to notice the end of its connection.
+      // The client can fail requests immediately while it still reports being connected. The delay lets it notice the
+      // disconnect.
       await sleep(PAUSE);
     }
   }
 
-  /** @param cleanUp removes what exists in a session that is not ours to end */
+  /** @param cleanUp removes the store's nodes if the session belongs to the user's client and stays open */
   async close(reason: LockUnavailableError, cleanUp: Using<void>): Promise<void> {
     this.#closed = reason;
     await this.#connecting?.catch(() => undefined);
@@ -85,7 +85,7 @@ export class ClientManager {
     if (this.#closed) throw this.#closed;
     const { ended } = this.#keeper.connection;
     if (!ended) return this.#keeper;
-    // A new session needs a new client: our own can be made, yours has to be connected again.
+    // A new session needs a new client. The store can replace its own, but only the user can reconnect theirs.
     const { client } = this.settings;
     if (client && !isConnected(client)) throw ended;
     return this.#connect();

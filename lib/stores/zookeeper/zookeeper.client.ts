@@ -1,6 +1,6 @@
 import { hasMethod, show } from '../../core/options/index.js';
 
-/** What is used of a client that `createClient()` of node-zookeeper-client returns. */
+/** The members of a node-zookeeper-client `createClient()` client that the store uses. */
 export interface ZookeeperClient {
   getState(): object;
   getSessionId(): Buffer;
@@ -25,7 +25,7 @@ export const CLIENT_STATE = { connected: 3, authFailed: 4, expired: -122 } as co
 /** The codes of the library's connection manager. */
 export const MANAGER_STATE = { connecting: 1, closing: -1, closed: -2 } as const;
 
-/** Numbers of 64 bits are buffers in this library, because it is older than BigInt. */
+/** The metadata of a node. The library predates BigInt, and represents 64-bit integers as buffers. */
 export interface Stat {
   readonly czxid: Buffer;
   readonly ephemeralOwner: Buffer;
@@ -34,7 +34,7 @@ export interface Stat {
 type Acls = readonly ZookeeperAcl[] | undefined;
 export type Done<T extends unknown[]> = (error: Error | null | undefined, ...values: T) => void;
 
-/** A client as it is called here. */
+/** The client's methods, with the signatures that the store calls. */
 export interface ClientCalls extends ZookeeperClient {
   readonly options?: object;
   readonly connectionManager?: ConnectionManager;
@@ -48,13 +48,13 @@ export interface ClientCalls extends ZookeeperClient {
   transaction(): { check(path: string, version: number): { commit(done: Done<[unknown]>): void } };
 }
 
-/** What is used of the library's internals. All of it may be missing in another version: then its use is left out. */
+/** The library internals that the store uses. Each may be missing in another version, and is then skipped. */
 export interface ConnectionManager {
   readonly state?: number;
   readonly socket?: { destroy(error?: Error): unknown };
   readonly chrootPath?: string;
   queue?(request: ClientRequest, done?: (error: unknown, response: unknown) => void): void;
-  /** `failure` is emitted by clients of our own only. */
+  /** Only the store's own, patched clients emit `failure`. */
   on?(event: 'state' | 'failure', listener: (value: never) => void): unknown;
   removeListener?(event: 'state' | 'failure', listener: (value: never) => void): unknown;
 }
@@ -64,7 +64,7 @@ export interface ClientRequest {
   toBuffer(): Buffer;
 }
 
-/** Whether requests can be sent. A client that is being closed calls itself connected until it is. */
+/** Whether requests can be sent. A closing client still reports the connected state. */
 export function isConnected(client: ClientCalls): boolean {
   return client.getState().code === CLIENT_STATE.connected && client.connectionManager?.state !== MANAGER_STATE.closing;
 }
@@ -72,7 +72,7 @@ export function isConnected(client: ClientCalls): boolean {
 // No other library's client has all of these.
 const METHODS = ['create', 'getData', 'getChildren', 'getSessionId', 'getSessionTimeout', 'transaction'];
 
-/** What is wrong with a client, or `undefined`. */
+/** Describes a value that is not a supported client, for an error message. Returns `undefined` if it is supported. */
 export function clientProblem(client: unknown): string | undefined {
   if (typeof client !== 'object' || client === null) return show(client);
   if (METHODS.every((method) => hasMethod(client, method))) return undefined;

@@ -9,7 +9,7 @@ import type { ZookeeperSettings } from './zookeeper.options.js';
 import { kill } from './zookeeper.own-client.js';
 
 export interface ConnectionListener {
-  /** @param since when the attempt began that has succeeded, on the monotonic clock; -Infinity where that is not known */
+  /** @param since the start of the successful connection attempt, on the monotonic clock; `-Infinity` if unknown */
   connected(since: number): void;
   disconnected(): void;
   ended(cause: LockError): void;
@@ -27,29 +27,29 @@ export class Changes extends EventEmitter {
 
 export type Using<T> = (connection: ZookeeperConnection) => Promise<T>;
 
-/** One client and its one session at the server, on one connection to a server after another. */
+/** A client and its single session, which lasts across reconnects to different servers. */
 export class ZookeeperConnection {
   readonly calls: Calls;
   readonly watches: Watches;
-  /** The client was made here, and is closed here. */
+  /** Whether the store created the client and must close it. */
   readonly owned: boolean;
   readonly chroot: string;
   listener: ConnectionListener | undefined;
   connected = false;
-  /** Why it is over for good. */
+  /** The reason why the connection has ended permanently. */
   ended: LockError | undefined;
-  /** Called with each attempt to connect that fails. */
+  /** Called for each failed connection attempt. */
   onTrouble: ((cause: unknown) => void) | undefined;
 
-  /** Since when it has been trying to connect. */
+  /** The start of the latest connection attempt. */
   #since = -Infinity;
   readonly #changes = new Changes().setMaxListeners(0);
-  /** Why the last attempt to connect has failed. Only clients of our own say so. */
+  /** The error of the last failed connection attempt. Only the store's own clients report it. */
   #failure: Error | undefined;
   readonly #onState = ({ code }: { readonly code: number }): void => this.#changed(code);
   readonly #onManagerState = (state: number): void => {
     if (state === MANAGER_STATE.connecting) this.#since = performance.now();
-    // By its user. The session ends as soon as the server receives that: holders are notified before.
+    // The user is closing the client. Notify the holders now, before the server ends the session.
     else if (state === MANAGER_STATE.closing) this.fail(`: the client was closed${this.#advice()}`);
   };
 
@@ -73,17 +73,17 @@ export class ZookeeperConnection {
     } else if (isConnected(client)) this.#changed(CLIENT_STATE.connected);
   }
 
-  /** In hexadecimal digits, as in an entry's `ephemeralOwner`. */
+  /** The session ID in hexadecimal, for comparison with a node's `ephemeralOwner`. */
   get sessionId(): string {
     return this.client.getSessionId().toString('hex');
   }
 
-  /** ms that the server has agreed to. */
+  /** The session timeout negotiated with the server, in ms. */
   get sessionTimeout(): number {
     return this.client.getSessionTimeout();
   }
 
-  /** Resolves when it is connected, if that is soon. */
+  /** Waits up to `commandTimeout` for the client to be connected. */
   async ready(): Promise<void> {
     const timeout = this.settings.commandTimeout;
     if (!this.connected && !this.ended) await this.#changes.next(timeout);
@@ -94,25 +94,28 @@ export class ZookeeperConnection {
     this.fail(`: the session has expired${this.#advice()}`);
   }
 
-  /** Gives the client up. @param problem what is to be said of the servers */
+  /**
+   * Ends the connection permanently.
+   * @param problem the part of the error message that follows the address
+   */
   fail(problem: string, retryable = true): void {
     this.#end(new LockUnavailableError(`zookeeper at ${this.address}${problem}`, { retryable }));
     if (this.owned) kill(this.client);
   }
 
-  /** Ends the connection, so that the client makes the next one, to the next server and in the same session. */
+  /** Destroys the socket, so that the client reconnects to the next server in the same session. */
   drop(reason: string): void {
-    // With an error: the library then also clears its timer for this connection, which would hit the next one.
+    // Passing an error makes the library clear this socket's timer, which would otherwise close the next socket.
     this.client.connectionManager?.socket?.destroy(new Error(reason));
   }
 
-  /** Whether it has been trying to connect for longer than `limit` ms. The library waits for ever for a server to accept the session. */
+  /** Whether the connection attempt has lasted over `limit` ms. The library has no timeout for the session handshake. */
   connectingFor(limit: number): boolean {
     const connecting = this.client.connectionManager?.state === MANAGER_STATE.connecting;
     return !this.connected && connecting && performance.now() - this.#since > limit;
   }
 
-  /** Ends the session at the server, if the client is our own, and stops listening. */
+  /** Removes the listeners and, if the store owns the client, closes the session on the server. */
   async close(reason: LockError): Promise<void> {
     const connected = this.connected;
     this.#end(reason);
@@ -124,7 +127,7 @@ export class ZookeeperConnection {
         });
         this.client.close();
       });
-      // Where the server does not confirm it, the session ends by itself.
+      // If the server does not confirm the close, the session expires.
       await within(closed, this.settings.commandTimeout, 'close()').catch(() => undefined);
     }
     kill(this.client);
@@ -177,15 +180,18 @@ interface Watch {
 }
 
 /**
- * Watches of nodes. The client cannot remove a watcher: each path has one function, shared by all listeners, which stays until its event
- * comes. An entry's does come, when the entry is removed: there are never more of them than entries.
+ * Manages node watches. The client cannot remove a watcher, so all listeners of a path share one, which stays
+ * registered until it fires. Every entry is eventually deleted, so watchers do not accumulate.
  */
 class Watches {
   readonly #watches = new Map<string, Watch>();
 
   constructor(private readonly calls: Calls) {}
 
-  /** Reads a node, and notifies once when it changes or is removed. @returns how to stop, and the node */
+  /**
+   * Reads a node, and calls `notify` once when it changes or is deleted. Returns the node and a function that stops the
+   * watch.
+   */
   async read(path: string, notify: () => void): Promise<{ readonly stop: () => void; readonly node: NodeData }> {
     const watch = this.#watches.get(path) ?? this.#add(path);
     watch.listeners.add(notify);
@@ -194,13 +200,13 @@ class Watches {
       return { stop, node: await this.calls.data(path, watch.watcher) };
     } catch (error) {
       stop();
-      // Nothing was registered. After a lost answer something may have been, and its event finds no listener.
+      // A missing node registers no watcher. After a lost reply one may be registered, but its event finds no listener.
       if (codeOf(error) === ZK.noNode || watch.listeners.size === 0) this.#remove(path, watch);
       throw error;
     }
   }
 
-  /** Session ended: wake all waiters so that they check again. */
+  /** Wakes all waiters when the session ends, so that they poll again. */
   end(): void {
     for (const { watcher } of [...this.#watches.values()]) watcher();
   }

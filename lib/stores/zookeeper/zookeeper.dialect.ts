@@ -14,8 +14,8 @@ import type { ZookeeperSettings } from './zookeeper.options.js';
 import type { ZookeeperSession } from './zookeeper.session-keeper.js';
 
 /**
- * The arguments of `check()` of a transaction, for a client with the same chroot that may read the lock's nodes: it is carried out only
- * while this node exists, which is never made again.
+ * The arguments for `check()` of a transaction. The transaction succeeds only while the lock's node exists, and that
+ * node is never recreated. The client must have the same chroot as the store, and permission to read the lock's nodes.
  *
  * @example
  * ```ts
@@ -25,10 +25,10 @@ import type { ZookeeperSession } from './zookeeper.session-keeper.js';
  */
 export type ZookeeperCheck = readonly [path: string, version: -1];
 
-// How often a node is made again that others remove at the same time.
+// Limits the retries when other processes delete nodes concurrently.
 const MOST_TRIES = 5;
 
-/** A queue in ZooKeeper: the ephemeral, sequential children of a key's node. */
+/** Implements lock queues in ZooKeeper, as the ephemeral sequential children of a key's node. */
 export class ZookeeperDialect implements QueueDialect<ZookeeperSession, ZookeeperCheck> {
   readonly name = 'zookeeper';
   readonly address: string;
@@ -128,7 +128,7 @@ export class ZookeeperDialect implements QueueDialect<ZookeeperSession, Zookeepe
     return toLockError(error, this.address);
   }
 
-  /** What to make of an entry that was appended just now, and of the queue behind that. */
+  /** Returns the position of a new entry. If the caller does not wait and the key is held, removes the entry again. */
   async #entered(calls: Calls, claim: QueueClaim, entry: EntryNode, queue: readonly EntryName[]): Promise<Entered> {
     if (!claim.wait && !holdersOf(queue).some(({ name }) => name === entry.id)) {
       const [holder] = await Promise.all([holderOf(calls, entry.parent, queue), this.leave(claim.owner)]);
@@ -138,7 +138,7 @@ export class ZookeeperDialect implements QueueDialect<ZookeeperSession, Zookeepe
   }
 }
 
-/** The entries that have the key. */
+/** Returns the entries that hold the key. */
 function holdersOf(queue: readonly EntryName[]): readonly EntryName[] {
   return queue.slice(0, holdersIn(queue.map(({ limit }) => limit)));
 }
@@ -156,7 +156,7 @@ async function positionOf(
   return { kind: 'behind', ahead, holder: await holderOf(calls, parent, queue) };
 }
 
-/** Who is first, as far as is known. */
+/** Returns the holder of the first entry, or `undefined` if it cannot be read. */
 async function holderOf(calls: Calls, parent: string, [first]: readonly EntryName[]): Promise<HolderInfo | undefined> {
   const node = first && (await unlessGone(calls.data(`${parent}/${first.name}`)).catch(() => undefined));
   return holderIn(node?.data);
@@ -178,7 +178,7 @@ async function inspect(calls: Calls, parent: string): Promise<StoreInspection | 
     const limit = Math.min(...entries.map((entry) => entry.limit));
     if (first) return limit === 1 ? { ...first, waiters } : { ...first, waiters, holders, limit };
     if (queue.length === 0) return undefined;
-    // They have gone meanwhile: the next ones have the key.
+    // The holders released the key in the meantime. Read the queue again for their successors.
   }
   return undefined;
 }

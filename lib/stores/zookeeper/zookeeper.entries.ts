@@ -9,16 +9,16 @@ import type { KeyNodes } from './zookeeper.key-nodes.js';
 import { entryData, namePrefix, type EntryName } from './zookeeper.names.js';
 import type { SessionListener, ZookeeperSession } from './zookeeper.session-keeper.js';
 
-/** ms. Most locks are not held for long enough to be worth a watch. */
+/** The delay before a holder watches its own node. Most locks are released sooner, and never need the watch. */
 const WATCH_AFTER = 50;
 
-/** The node of an entry of this process. */
+/** The node of a queue entry that this process created. */
 export interface EntryNode extends Entry {
   readonly owner: string;
   readonly parent: string;
   readonly path: string;
   readonly sessionId: string;
-  /** 0 until its node has been read. */
+  /** The node's creation zxid; 0 until the node has been read. */
   fence: bigint;
   readonly notify: () => void;
 }
@@ -28,16 +28,18 @@ type Appended = readonly [EntryNode, readonly EntryName[]];
 class ZookeeperRecord extends OwnerRecord {
   constructor(
     readonly key: string,
-    /** `undefined`: a request to make it had no answer, or it was not found. Only the queue itself shows whether there is one. */
+    /** `undefined` if the create got no reply or the node was not found. Only the queue then shows whether it exists. */
     public node: EntryNode | undefined,
   ) {
     super();
   }
 }
 
-/** The entries that this process has made, or may have made: where all of them are created, found, watched and removed. */
+/**
+ * Creates, finds, watches and removes the queue entries of this process, including those whose creation is unconfirmed.
+ */
 export class EntryRegistry implements SessionListener {
-  /** By owner, until its entry is known to be gone. */
+  /** The records by owner. Each is kept until its entry is known to be gone. */
   readonly #records = new Map<string, ZookeeperRecord>();
   readonly #unwatched: EntryNode[] = [];
 
@@ -48,12 +50,12 @@ export class EntryRegistry implements SessionListener {
     clients.listener = this;
   }
 
-  /** The node of an owner's entry, as far as it is known. */
+  /** Returns the node of the owner's entry, if it is known. */
   nodeOf(owner: string): EntryNode | undefined {
     return this.#records.get(owner)?.node;
   }
 
-  /** An entry that the owner has in this session already. Any other of the owner is removed. */
+  /** Finds the owner's existing entry in this session, and removes any other entries of that owner. */
   async find(session: ZookeeperSession, { key, owner }: QueueClaim): Promise<EntryNode | undefined> {
     const record = this.#records.get(owner);
     if (!record) return undefined;
@@ -78,16 +80,17 @@ export class EntryRegistry implements SessionListener {
   }
 
   /**
-   * Appends an entry and reads the queue, in one round trip. `undefined`: the node of the key has gone meanwhile, or the entry.
+   * Appends an entry and reads the queue in one round trip. Returns `undefined` if the key's node or the entry was
+   * deleted in the meantime.
    *
-   * The queue is read behind one's own create, on the same connection: a server that has carried that out knows everything that came
-   * before it. So no earlier entry can be missing. One that has gone since may still be listed: it is then watched, and found gone.
+   * The read follows the create on the same connection, so it includes every earlier entry. It may also include an
+   * entry that has since been deleted, which the watch on that entry then detects.
    */
   async append(connection: ZookeeperConnection, claim: QueueClaim): Promise<Appended | undefined> {
     const { key, owner, label } = claim;
     const parent = this.keyNodes.pathOf(key);
     const { calls } = connection;
-    // From the moment in which it may exist.
+    // Recorded before the request is sent, because the node may exist even if no reply arrives.
     const record = new ZookeeperRecord(key, undefined);
     this.#records.set(owner, record);
     const [made, appended, listed] = await Promise.allSettled([
@@ -107,7 +110,7 @@ export class EntryRegistry implements SessionListener {
     const { path, stat } = appended.value;
     const node = this.#node(parent, path.slice(path.lastIndexOf('/') + 1), owner, connection.sessionId);
     record.node = node;
-    // It may have been abandoned meanwhile.
+    // The record may have been removed while the request was in flight.
     this.#records.set(owner, record);
     if (listed.status === 'rejected') throw listed.reason;
     if (stat) {
@@ -117,7 +120,10 @@ export class EntryRegistry implements SessionListener {
     return [node, listed.value];
   }
 
-  /** Reads an entry and watches it. `false`: as far as this server knows it is gone, or another session's. The next look asks the leader. */
+  /**
+   * Reads and watches an entry. Returns `false` if this server finds it missing or owned by another session; the next
+   * lookup then goes through the leader.
+   */
   async read(connection: ZookeeperConnection, node: EntryNode): Promise<boolean> {
     const read = await unlessGone(connection.watches.read(node.path, node.notify));
     if (read?.node.stat.ephemeralOwner.toString('hex') === node.sessionId) {
@@ -129,17 +135,23 @@ export class EntryRegistry implements SessionListener {
     return false;
   }
 
-  /** @returns whether there was one. Rejects when that is not known: then it is tried again at the next keep-alive. */
+  /**
+   * Removes the owner's entry.
+   * @returns whether there was one. Rejects if the outcome is unknown; the removal is then retried at the next
+   *   keep-alive.
+   */
   async leave(owner: string): Promise<boolean> {
     const record = this.#records.get(owner);
-    // Nothing was ever sent for it.
+    // No request was ever sent for this owner.
     if (record === undefined) return false;
     const existed = await record.remove(() => this.#remove(record, owner));
     if (this.#records.get(owner) === record) this.#records.delete(owner);
     return existed;
   }
 
-  /** The session ended with these holds. The server may still keep it: then their entries must not block others. */
+  /**
+   * Marks the entries of lost holds for removal. The server may have kept the session, and they must not block others.
+   */
   sessionEnded(holds: readonly EntryHold[]): void {
     for (const { owner } of holds) {
       const record = this.#records.get(owner);
@@ -154,7 +166,7 @@ export class EntryRegistry implements SessionListener {
     }
   }
 
-  /** Removes all, in a session that goes on. */
+  /** Removes all entries from a session that stays open. */
   async removeAll({ calls }: ZookeeperConnection): Promise<void> {
     const records = [...this.#records.values()];
     for (const record of records) record.leaving = true;
@@ -167,7 +179,7 @@ export class EntryRegistry implements SessionListener {
     return node;
   }
 
-  /** Reads it again, and watches it: its holder loses the lock when somebody else has removed it. */
+  /** Reads and watches the node again. If it was deleted externally, its holder loses the lock. */
   #check(node: EntryNode): void {
     const record = this.#records.get(node.owner);
     const connection = this.clients.current?.connection;
@@ -199,10 +211,11 @@ export class EntryRegistry implements SessionListener {
     if (node) {
       const existed = await calls.remove(node.path);
       this.keyNodes.used(node.parent, connection);
-      // One of an earlier session counted as lost long ago.
+      // A lock from an earlier session has already been reported as lost.
       return existed && node.sessionId === connection.sessionId;
     }
-    // Behind whatever was sent for this owner: a session's requests are carried out in their order, those of an earlier connection not at all.
+    // This read sees every create sent for the owner: a session's requests run in order, and those still pending from
+    // an earlier connection never run.
     const parent = this.keyNodes.pathOf(key);
     const own = await ownEntries(connection, parent, owner);
     return (await Promise.all(own.map(({ name }) => calls.remove(`${parent}/${name}`)))).includes(true);

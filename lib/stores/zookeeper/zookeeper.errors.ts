@@ -12,7 +12,7 @@ export const ZK = {
   authFailed: -115,
 } as const;
 
-// Trying again cannot help until somebody changes the configuration.
+// Errors that a retry cannot fix until the configuration changes.
 const PERMANENT: readonly number[] = [ZK.noAuth, ZK.invalidAcl, ZK.authFailed, ZK.unimplemented, ZK.badArguments];
 
 const HINTS: Readonly<Record<number, string>> = {
@@ -21,7 +21,7 @@ const HINTS: Readonly<Record<number, string>> = {
   [ZK.invalidAcl]: ' (an ACL for its creator needs a client that has been authenticated: see auth)',
 };
 
-/** Codes above this are the library's or the connection's: it is unknown whether the server has carried the request out. */
+/** Codes above this are system or connection errors, which leave the outcome of a request unknown. */
 const FIRST_ANSWER = -100;
 
 export function codeOf(error: unknown): number | undefined {
@@ -29,13 +29,13 @@ export function codeOf(error: unknown): number | undefined {
   return typeof code === 'number' ? code : undefined;
 }
 
-/** Whether a request that failed so may have been carried out, or may still be. */
+/** Whether the request that failed with `error` may have been applied, or may still be. */
 export function isUnknown(error: unknown): boolean {
   const code = codeOf(error);
   return code === undefined || code > FIRST_ANSWER;
 }
 
-/** What a request gives; `otherwise` when its node does not exist. */
+/** Returns the result of a request, or `otherwise` if its node does not exist. */
 export async function unlessGone<T, F = undefined>(request: Promise<T>, otherwise?: F): Promise<T | F> {
   try {
     return await request;

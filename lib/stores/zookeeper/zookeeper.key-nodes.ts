@@ -6,15 +6,16 @@ import type { ZookeeperConnection } from './zookeeper.connection.js';
 import { codeOf, ZK } from './zookeeper.errors.js';
 import { keyNode } from './zookeeper.names.js';
 
-// Of the keys that are used all the time, whose nodes would only be made again.
+// The nodes of this many recently used keys are kept, so that they need not be recreated.
 const KEPT = 1_000;
 
 /**
- * The nodes of the keys, each with its queue below it. The server removes containers that have become empty, but no more than 10,000 a
- * minute. So a process also removes those that it has not used lately, which fails, as it should, while there are entries below.
+ * Manages the parent node of each key's queue. The server deletes empty containers, but at most 10,000 a minute, so
+ * each process also deletes those that it has not used recently. That delete fails harmlessly while the node has
+ * entries.
  */
 export class KeyNodes {
-  /** Those that exist as far as is known, the least recently used first. */
+  /** The nodes that are believed to exist, least recently used first. */
   readonly #known = new Set<string>();
 
   constructor(private readonly root: string) {}
@@ -23,7 +24,7 @@ export class KeyNodes {
     return `${this.root}/${keyNode(key)}`;
   }
 
-  /** Those of all keys that were used lately. */
+  /** Returns the paths of all existing key nodes. */
   async all(calls: Calls): Promise<string[]> {
     return (await calls.children(this.root)).map((name) => `${this.root}/${name}`);
   }
@@ -36,12 +37,15 @@ export class KeyNodes {
     await connection.calls.remove(`${this.root}/${posix.basename(path)}`);
   }
 
-  /** Makes the node, unless it exists as far as is known. */
+  /** Creates the node, unless it is believed to exist. */
   async make(path: string, { calls }: ZookeeperConnection): Promise<void> {
     if (!this.#known.has(path)) await calls.create(path, MODE.container);
   }
 
-  /** It was missing. @param failure why it could not be made, if so @throws it, unless the node can be made at the next try */
+  /**
+   * Handles a key node that turned out to be missing, and recreates the root if necessary.
+   * @param failure the error from creating the node, if any. It is rethrown unless a retry can succeed.
+   */
   async missing(path: string, connection: ZookeeperConnection, failure: unknown): Promise<void> {
     this.#known.delete(path);
     if (failure === undefined || codeOf(failure) === ZK.nodeExists) return;
@@ -49,14 +53,14 @@ export class KeyNodes {
     await this.#makeRoot(connection);
   }
 
-  /** An entry below it existed just now. */
+  /** Marks a node as recently used, and deletes the least recently used one if there are too many. */
   used(path: string, { connected, calls }: ZookeeperConnection): void {
     this.#known.delete(path);
     this.#known.add(path);
     const [oldest] = this.#known;
     if (this.#known.size <= KEPT || oldest === undefined) return;
     this.#known.delete(oldest);
-    // Nobody waits for it. Who is about to enter finds the node gone, and makes it again.
+    // Best effort. A process that is about to enter this queue recreates the node.
     if (connected) calls.remove(oldest).catch(() => undefined);
   }
 
@@ -73,7 +77,7 @@ export class KeyNodes {
           const problem = `zookeeper at ${address}: the chroot "${chroot}" does not exist. Make it first`;
           throw new LockUnavailableError(problem, { retryable: false });
         }
-        // Without the permission to make it, a root that exists can be used all the same.
+        // An existing root is usable even without the permission to create it.
         if (code !== ZK.nodeExists && code !== ZK.noAuth) throw error;
       }
     }

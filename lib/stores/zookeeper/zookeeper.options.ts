@@ -12,48 +12,53 @@ import { clientProblem, type ClientCalls, type ZookeeperAcl, type ZookeeperClien
 
 /** Credentials for `addAuthInfo()`. */
 export interface ZookeeperAuth {
-  /** Such as `'digest'`. */
+  /** The authentication scheme, such as `'digest'`. */
   readonly scheme: string;
-  /** For `digest`: `'user:password'`. */
+  /** The credentials. For `digest`, they have the form `'user:password'`. */
   readonly auth: string | Buffer;
 }
 
-/** How to reach ZooKeeper: exactly one of `connectionString` and `client`. */
+/** The options of {@link zookeeperStore}. Exactly one of `connectionString` and `client` is required. */
 export interface ZookeeperStoreOptions {
   /**
-   * `'host:port,host:port'`, with a chroot behind it if you like: `'zk1:2181,zk2:2181,zk3:2181/app'`. The store makes its own
-   * client of node-zookeeper-client, a new one whenever a session has expired, and closes it at shutdown.
+   * The servers, with an optional chroot: `'zk1:2181,zk2:2181,zk3:2181/app'`. The store creates its own
+   * node-zookeeper-client client, replaces it when its session expires, and closes it at shutdown.
    */
   readonly connectionString?: string | undefined;
   /**
-   * A client of your own, connected by you. It stays yours: it is never closed, and its options are never changed; a connection of it
-   * that has gone silent is cut, so that it connects again. Locks live in its session. Once that has expired, which such a client never recovers
-   * from, every call fails as unavailable: only you can make a new client.
+   * An existing client, which you must connect. The store never closes it or changes its options, but does drop a
+   * silent socket so that the client reconnects. Locks live in the client's session. A client cannot recover from an
+   * expired session: every call then fails with `LockUnavailableError` until you create a new client and store.
    */
   readonly client?: ZookeeperClient | undefined;
   /**
-   * How long the servers keep a session, and with it every lock, of a process from which they receive nothing. With a `connectionString`;
-   * the servers may change it to what they allow, 2 to 20 of their ticks unless configured otherwise. @default '10s'
+   * How long the servers keep the session and the locks of a silent process. The servers clamp it to their allowed
+   * range, by default 2 to 20 ticks. Only with `connectionString`.
+   * @default '10s'
    */
   readonly sessionTimeout?: Duration | undefined;
-  /** Credentials, with a `connectionString`. */
+  /** The credentials. Only with `connectionString`. */
   readonly auth?: readonly ZookeeperAuth[] | undefined;
   /**
-   * The ACL of every node that is made, such as `ACL.CREATOR_ALL_ACL` of node-zookeeper-client. @default anyone may do anything,
-   * which is ZooKeeper's own
+   * The ACL of every node that the store creates, such as `ACL.CREATOR_ALL_ACL` of node-zookeeper-client.
+   * @default ZooKeeper's open ACL, which allows anyone everything
    */
   readonly acl?: readonly ZookeeperAcl[] | undefined;
-  /** The path, below the chroot if there is one, that all locks are under. It is made if it is missing. @default '/locks' */
+  /** The parent path of all locks, relative to the chroot. It is created if it is missing. @default '/locks' */
   readonly root?: string | undefined;
-  /** How long one request may take before ZooKeeper counts as unavailable. @default '2s' */
+  /** The timeout of a request. After it, ZooKeeper counts as unavailable. @default '2s' */
   readonly commandTimeout?: Duration | undefined;
-  /** How long the first connection may take. @default '5s' */
+  /** The timeout of the first connection. @default '5s' */
   readonly connectTimeout?: Duration | undefined;
-  /** How often a waiting process looks by itself. It is woken by a watch; this bounds what a lost event would cost. @default '5s' */
+  /**
+   * The interval at which a waiter polls. Watches wake waiters; polling limits the delay after a lost event. @default
+   * '5s'
+   */
   readonly pollInterval?: Duration | undefined;
   /**
-   * The servers' `tickTime`. Twice a tick a follower tells its leader which sessions are alive, so that this decides
-   * how soon a sign of life counts. @default half of the session's time, at most 3 s, which is ZooKeeper's default
+   * The servers' `tickTime`. Followers report live sessions to the leader twice per tick, so this determines how soon a
+   * keep-alive counts as confirmed.
+   * @default half of the session timeout, and at most 3 s (ZooKeeper's default)
    */
   readonly tickTime?: Duration | undefined;
 }
@@ -108,10 +113,10 @@ export function readZookeeperOptions(given: ZookeeperStoreOptions): ZookeeperSet
   return settings;
 }
 
-// The library takes no IPv6 addresses, and what is behind the first slash as the chroot.
+// The library does not support IPv6 addresses, and treats everything after the first slash as the chroot.
 const HOSTS = /^[^\s,:/[\]@]+(:\d{1,5})?(,[^\s,:/[\]@]+(:\d{1,5})?)*$/;
 
-/** Never shows what cannot be read: somebody may have put a password in it. */
+/** Validates `connectionString`. Errors never include an unparsable string, because it may contain a password. */
 function readConnectionString(value: unknown, name: string, place: string): string {
   const wrong = (problem: string) => optionError(place, `${name} ${problem}`);
   const unreadable = (what: string) =>
@@ -123,7 +128,7 @@ function readConnectionString(value: unknown, name: string, place: string): stri
   const [servers = '', ...below] = value.split('/');
   const chroot = `/${below.join('/')}`;
   const portless = servers.split(',').find((server) => !server.includes(':'));
-  // What looks like a server is the beginning of a password.
+  // In `user/pass@host`, the apparent server name is part of the credentials and must not be shown.
   const cut = portless !== undefined && chroot.includes('@');
   if (!HOSTS.test(servers) || cut) throw unreadable('cannot be read');
   if (portless !== undefined) throw wrong(`has '${portless}' without a port, but must look like 'host:2181,host:2181'`);
@@ -138,7 +143,7 @@ function readConnectionString(value: unknown, name: string, place: string): stri
 
 function readAuth(value: unknown, name: string, place: string): readonly ZookeeperAuth[] {
   const wrong = (problem: string) => optionError(place, `${name}${problem}`);
-  // What it was given is not shown: it may be a password.
+  // The value is not shown, because it may be a password.
   if (!Array.isArray(value)) throw wrong(' must be an array of { scheme, auth }');
   for (const item of value as unknown[]) {
     const { scheme, auth } = Object(item) as { scheme?: unknown; auth?: unknown };
@@ -153,7 +158,7 @@ function readAuth(value: unknown, name: string, place: string): readonly Zookeep
   return value as ZookeeperAuth[];
 }
 
-/** What every server takes for a path other than `/`. */
+/** Whether `value` is a valid ZooKeeper path other than `/`. */
 function isPath(value: unknown): value is string {
   if (typeof value !== 'string' || !value.startsWith('/')) return false;
   return value

@@ -10,10 +10,13 @@ const installed = optionalPackage('node-zookeeper-client', 'createClient', async
   }
 });
 
-// After all servers have been tried; the library's own default is a second, which is long beside a session's time.
+// The delay after all servers have been tried. The library's default of one second is too long for a short session.
 const LONGEST_PAUSE = 200;
 
-/** Makes a client, not connected yet. @throws LockOptionsError when the package cannot be loaded */
+/**
+ * Creates an unconnected client.
+ * @throws LockOptionsError if the package cannot be loaded
+ */
 export async function ownClient(
   settings: Pick<ZookeeperSettings, 'connectionString' | 'sessionTimeout' | 'auth'>,
   library: OptionalPackage = installed,
@@ -49,11 +52,11 @@ const LENGTH = 4;
 const NOTHING = Buffer.alloc(0);
 
 /**
- * Fixes faults of the library, in a client of the store's own:
- * - a code that it does not know (a quota, throttling) throws and ends the process: it becomes the error of the request that it answers;
- * - each frame of a chunk is read one call deeper, so that some thousands of short answers at once overflow the stack: a loop reads them;
- * - it does not report why a connection has failed: the manager emits it as `failure`;
- * - it takes a frame that was cut off with its connection for the beginning of the next connection's first: it is dropped.
+ * Works around bugs of the library, in the store's own clients only:
+ * - An unknown error code (quota, throttling) throws and ends the process. The patch fails only that request.
+ * - Frames are read recursively, so thousands of short replies in one chunk overflow the stack. The patch uses a loop.
+ * - The reason for a connection failure is not reported. The patch emits it as `failure`.
+ * - A partial frame from a closed socket is prepended to the next socket's data. The patch discards it.
  */
 export function patch(client: ClientCalls): void {
   const manager = client.connectionManager as unknown as Manager;
@@ -93,12 +96,12 @@ function read(manager: Manager, readFrame: (chunk: Buffer) => void, chunk: Buffe
   }
 }
 
-/** Ends a client for good, whatever it is doing: closing it while it is not connected throws, or has it connect once more. */
+/** Destroys a client in any state. On a disconnected client, close() throws or causes another reconnect. */
 export function kill(client: ClientCalls): void {
   const manager = client.connectionManager as unknown as Manager;
   manager.connect = () => undefined;
   manager.onSocketConnected = () => manager.socket?.destroy();
-  // In this state the end of the connection is the end.
+  // In this state, the library does not reconnect when the socket closes.
   manager.state = MANAGER_STATE.closing;
   clearTimeout(manager.connectTimeoutHandler ?? undefined);
   manager.socket?.destroy();

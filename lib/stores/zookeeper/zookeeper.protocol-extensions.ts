@@ -2,21 +2,26 @@ import type { ClientCalls, ClientRequest, Stat } from './zookeeper.client.js';
 
 export interface Created {
   readonly path: string;
-  /** Absent where the client's internals are not as expected. */
+  /** `undefined` if the client's internals are not as expected. */
   readonly stat: Stat | undefined;
 }
 
-/** Of the protocol. The last two came with ZooKeeper 3.5; the library does not know them. */
+/** Protocol opcodes. The last two were added in ZooKeeper 3.5, and the library does not support them. */
 const OPCODE = { create: 1, getData: 4, create2: 15, createContainer: 19 } as const;
 
-/** The same client without its `retries`: they would send a create again, seconds after it was given up and its entry removed. */
+/**
+ * Returns a view of the client without `retries`, which could repeat a create seconds after the store has abandoned it.
+ */
 export function withoutRetries(client: ClientCalls): ClientCalls {
   return Object.create(client, { options: { value: { ...client.options, retries: 0 } } }) as ClientCalls;
 }
 
-/** The same client, whose create() makes containers, or persistent nodes where its internals are not as expected. */
+/**
+ * Returns a view of the client whose create() makes containers. It makes persistent nodes if the internals are not as
+ * expected.
+ */
 export function creatingContainers(client: ClientCalls): ClientCalls {
-  // The answer is that of a create with something behind it.
+  // The reply starts like the reply to a plain create.
   const extension = speaking(client, OPCODE.createContainer, OPCODE.create, (answer) => answer);
   if (extension) return extension;
   const create: ClientCalls['create'] = (path, data, acl, _mode, done) => {
@@ -25,9 +30,12 @@ export function creatingContainers(client: ClientCalls): ClientCalls {
   return Object.create(client, { create: { value: create } }) as ClientCalls;
 }
 
-/** The same client, whose create() answers with a {@link Created}, or with a path where its internals are not as expected. */
+/**
+ * Returns a view of the client whose create() yields a {@link Created}. It yields a path if the internals are not as
+ * expected.
+ */
 export function tellingStats(client: ClientCalls): ClientCalls {
-  // On the wire the answer, a text and a stat, looks like that to getData(), a buffer and a stat.
+  // On the wire, the reply (a string and a stat) has the same layout as that of getData() (a buffer and a stat).
   const extension = speaking(client, OPCODE.create2, OPCODE.getData, (answer) => {
     const { data, stat } = (answer as { payload: { data: Buffer; stat: Stat } }).payload;
     return { payload: { path: { path: data.toString(), stat } satisfies Created } };
@@ -35,7 +43,10 @@ export function tellingStats(client: ClientCalls): ClientCalls {
   return extension ?? client;
 }
 
-/** A client whose create() is sent as the request `asked`; its answer is read as one to `read`, then changed by `convert`. */
+/**
+ * Returns a view of the client whose create() is sent with `requestOpcode`. The reply is parsed as `replyOpcode`, then
+ * passed to `convert`.
+ */
 function speaking(
   client: ClientCalls,
   asked: number,

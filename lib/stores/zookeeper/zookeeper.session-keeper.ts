@@ -4,16 +4,25 @@ import { LiveSession, type EntryHold } from '../shared/queue/live.session.js';
 import { Changes, type ConnectionListener, type ZookeeperConnection } from './zookeeper.connection.js';
 import { codeOf, ZK } from './zookeeper.errors.js';
 
-/** Of a session's time: between two keep-alives, until a connection without an answer is given up, and one that is not accepted. */
+/**
+ * Fractions of the session timeout: the keep-alive interval, the timeout of a keep-alive, and the timeout of a
+ * handshake.
+ */
 const ROUND = 1 / 6;
 const SILENT = 1 / 3;
 const NOT_ACCEPTED = 1 / 6;
 
-/** A follower reports its sessions to the leader twice a tick; a little later than that, it has. */
+/**
+ * A follower reports its sessions to the leader twice per tick, so a report has been sent after this fraction of a
+ * tick.
+ */
 const REPORTED = 0.55;
 const USUAL_TICK = 3_000;
 
-/** A session while it is certain to be alive. The server may keep it for longer: another object with the same id follows then. */
+/**
+ * A period in which the session is certainly alive. If the server keeps the session beyond it, a new object with the
+ * same ID follows.
+ */
 export class ZookeeperSession extends LiveSession {
   constructor(readonly connection: ZookeeperConnection) {
     super(() => new LockUnavailableError(`zookeeper at ${connection.address} was silent for a session's time`));
@@ -21,27 +30,28 @@ export class ZookeeperSession extends LiveSession {
 }
 
 export interface SessionListener {
-  /** The session ended, or counts as ended, with these holds. */
+  /** Called with the session's holds when it has ended or is presumed expired. */
   sessionEnded(holds: readonly EntryHold[]): void;
-  /** The session is alive, and requests are answered. */
+  /** Called after each successful keep-alive. */
   sessionAlive(): void;
 }
 
 /**
- * Keeps the session of a connection alive, and knows until when it is certain to be.
+ * Keeps a connection's session alive, and tracks until when it is certainly valid.
  *
- * The library does not look for the answers to its pings. And a follower answers reads for seconds after it was cut off from its leader,
- * which is who ends sessions. So a keep-alive is a write, and it counts once the leader must know of it: followers report their sessions
- * to it twice a tick, on the connection that the writes take too. Once a write that was sent half a tick later has been answered, the report
- * has been sent, and after one more, received. Each round is two writes: the sending of the second is what the next round proves.
+ * The library ignores the replies to its pings, and a follower keeps serving reads for seconds after losing the leader,
+ * which is the server that expires sessions. A keep-alive is therefore a write, and counts only once the leader must
+ * know about it. Followers report their sessions twice per tick, on the same connection that carries writes. When a
+ * write sent half a tick later is confirmed, the report has been sent; after one more write, it has been received. Each
+ * round is thus two writes, and proves that the session was alive when the previous round sent its second write.
  */
 export class ZookeeperSessionKeeper implements ConnectionListener {
-  /** The present session, or the last one. */
+  /** The current session, or the last one if it has ended. */
   current: ZookeeperSession | undefined;
   #certainUntil = Infinity;
-  /** How often it has been connected. */
+  /** The number of successful connections, used to detect a reconnect. */
   #connections = 0;
-  /** When what the next round proves was sent. */
+  /** The send time of the keep-alive that the next round will confirm. */
   #unproven = -Infinity;
   #next: Timer | undefined;
   readonly #changes = new Changes().setMaxListeners(0);
@@ -65,7 +75,7 @@ export class ZookeeperSessionKeeper implements ConnectionListener {
   }
 
   connected(since: number): void {
-    // The server that was reached has asked the leader, which has counted from then.
+    // The server validates the session with the leader during the handshake, which restarts the session timeout.
     this.#unproven = since;
     this.#connections += 1;
     if (since > -Infinity) this.#extend(since);
@@ -78,9 +88,9 @@ export class ZookeeperSessionKeeper implements ConnectionListener {
     this.#changes.emit('change');
   }
 
-  /** From an answer to the next round. */
+  /** The delay between the end of a round and the next one, in ms. */
   get #interval(): number {
-    // Sessions are two ticks long at the least, unless a server is configured otherwise.
+    // By default, a session lasts at least two ticks.
     const { sessionTimeout } = this.connection;
     const tick = this.tickTime ?? Math.min(sessionTimeout / 2, USUAL_TICK);
     const reported = tick * REPORTED + 5;
@@ -96,7 +106,7 @@ export class ZookeeperSessionKeeper implements ConnectionListener {
       await connection.calls.barrier(connection.sessionTimeout * SILENT);
       const sent = performance.now();
       await connection.calls.barrier(connection.sessionTimeout * SILENT);
-      // Says nothing about another connection: that server's report may not have arrived.
+      // After a reconnect the round proves nothing, because the previous server's report may not have arrived.
       if (!here()) return;
       if (this.#unproven > -Infinity) this.#extend(this.#unproven);
       this.#unproven = sent;
@@ -109,12 +119,12 @@ export class ZookeeperSessionKeeper implements ConnectionListener {
     this.#plan(this.#interval, () => void this.#round());
   }
 
-  /** Until it is connected: a server that takes a connection and does not accept the session is left for the next one. */
+  /** Monitors reconnection, and moves on from a server that accepts the socket but not the session. */
   disconnected(): void {
     const { connection } = this;
     if (connection.connected || connection.ended) return;
     if (connection.owned && performance.now() > this.#certainUntil + connection.sessionTimeout) {
-      // One that has lost its data does not even say so: it refuses clients that have seen more than it has.
+      // A server that has lost its data never reports the expiry: it refuses clients that have seen a newer zxid.
       connection.fail(` has not been reached for twice the session timeout`);
       return;
     }
