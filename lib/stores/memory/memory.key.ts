@@ -13,7 +13,7 @@ interface Holder {
   readonly label: string;
   readonly since: number;
   readonly fence: bigint;
-  /** How many holders it allows, itself included. */
+  /** The maximum number of holders, including this one. */
   readonly limit: number;
   expiresAt: number;
 }
@@ -26,7 +26,7 @@ interface Waiter {
   stopListening(): void;
 }
 
-/** One key: who holds it, until when, and who queues for it. */
+/** The state of one key: its holders and its queue of waiters. */
 export class MemoryKey {
   #holders: Holder[] = [];
   #queue: Waiter[] = [];
@@ -37,21 +37,21 @@ export class MemoryKey {
     private readonly onEmpty: () => void,
   ) {}
 
-  /** The owner's hold, while its lease lasts. */
+  /** Returns the owner's hold, unless it has expired. */
   holdOf(owner: string): Holder | undefined {
     for (const holder of this.#live()) if (holder.owner === owner) return holder;
     return undefined;
   }
 
-  /** Whether an owner who asks now gets the key: it has it already, or nobody is ahead and there is room. */
+  /** Whether a request can be granted now: its owner already holds the key, or the queue is empty and there is room. */
   grantable({ owner, mode }: AcquireRequest): boolean {
     return this.holdOf(owner) !== undefined || (this.#queue.length === 0 && hasRoom(this.#live(), mode.limit));
   }
 
-  /** The owner's new hold, or the one it has already. */
+  /** Adds a holder, or extends the owner's existing hold. Returns that hold. */
   grantTo(holder: Holder): Holder {
     const held = this.holdOf(holder.owner);
-    // push() would make room for many, at each of thousands of keys. concat() is slow for the usual single holder.
+    // push() would over-allocate for each of thousands of keys, and concat() is slow for the usual single holder.
     if (held === undefined) this.#holders = this.#holders.length === 0 ? [holder] : this.#holders.concat(holder);
     else held.expiresAt = holder.expiresAt;
     return held ?? holder;
@@ -62,7 +62,7 @@ export class MemoryKey {
     const holder = this.holdOf(owner);
     if (holder === undefined) return false;
     holder.expiresAt = expiresAt;
-    // The queue's timer may now be too late.
+    // Reschedules the queue's timer, because the lease may have become shorter.
     this.#grantNext();
     return true;
   }
@@ -85,7 +85,7 @@ export class MemoryKey {
       waiter.stopListening();
       this.#queue.splice(this.#queue.indexOf(waiter), 1);
     }
-    // Those behind it may have waited for it alone.
+    // This waiter may have been all that blocked those behind it.
     this.#grantNext();
   }
 
@@ -104,7 +104,7 @@ export class MemoryKey {
     }
   }
 
-  /** Who a newcomer waits for. */
+  /** Returns the holder that is reported to a refused or waiting caller. */
   holder(): HolderInfo | undefined {
     const [first] = this.#live();
     return first && { label: first.label, remaining: first.expiresAt - this.clock.now() };
@@ -120,7 +120,7 @@ export class MemoryKey {
     return { ...holders[0], waiters: this.#queue.length, ...(limit > 1 && { limit, holders }) };
   }
 
-  /** The holders whose leases last. */
+  /** Drops expired holders, and returns the rest. */
   #live(): readonly Holder[] {
     if (this.#holders.length === 0) return this.#holders;
     const now = this.clock.now();
@@ -142,7 +142,7 @@ export class MemoryKey {
     else if (this.#live().length === 0) this.onEmpty();
   }
 
-  // Only a queue needs a timer: without one, the next request compares with the clock.
+  // Only waiters need a timer. Without them, the next request detects the expiry from the clock.
   #watchExpiry(): void {
     if (this.#expiry !== undefined || this.#queue.length === 0) return;
     const first = Math.min(...this.#holders.map(({ expiresAt }) => expiresAt));

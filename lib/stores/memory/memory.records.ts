@@ -10,18 +10,22 @@ import { readOptions, rules, type RulesFor } from '../../core/options/index.js';
 import { KeyListeners } from '../shared/key-listeners.js';
 import { recordState } from '../shared/record-state.js';
 
+/** The options of {@link memoryRecords}. */
 export interface MemoryRecordsOptions {
-  /** Whether there is one process for good: allows them with `NODE_ENV=production` too. @default false */
+  /**
+   * Declares that the application always runs as one process, which allows this store with `NODE_ENV=production`.
+   * @default false
+   */
   readonly singleProcess?: boolean;
-  /** For tests: the clock by which records expire, such as `manualClock()`. Default: the process's monotonic clock. */
+  /** The clock by which records expire, such as `manualClock()` in tests. Default: the process's monotonic clock. */
   readonly clock?: Clock;
 }
 
 interface Entry {
-  /** Of the run that is under way. */
+  /** The owner of the call in flight; `undefined` once it has completed. */
   readonly owner: string | undefined;
   readonly fingerprint: string;
-  /** As JSON, so that nobody changes what is kept. */
+  /** Stored as JSON, so that callers cannot mutate it. */
   readonly response: string;
   readonly expiresAt: number;
 }
@@ -104,7 +108,11 @@ class MemoryRecords implements RecordStore {
   }
 }
 
-/** Idempotency records of one process, for development and tests. */
+/**
+ * Creates a store that keeps idempotency records in this process's memory, for development and tests. With
+ * `NODE_ENV=production`, it fails to open unless `singleProcess` is set.
+ * @throws LockOptionsError if an option is unknown or invalid
+ */
 export function memoryRecords(options: MemoryRecordsOptions = {}): RecordStore {
   const { singleProcess, clock } = readOptions(
     { place: 'memoryRecords()', example: '{ singleProcess: true }' },

@@ -18,12 +18,14 @@ import { KeyMap } from '../../utils/key-map.js';
 import { extend, LeaseHold, type Releaser } from '../shared/lease.hold.js';
 import { MemoryKey } from './memory.key.js';
 
+/** The options of {@link memoryStore}. */
 export interface MemoryStoreOptions {
-  /** Where time comes from. Default: the process's monotonic clock. */
+  /** The clock by which leases expire, such as `manualClock()` in tests. Default: the process's monotonic clock. */
   readonly clock?: Clock;
   /**
-   * The service is a single process, now and later. Default `false`: with `NODE_ENV=production` the store does not open, since each
-   * instance of a service would take "the" lock.
+   * Declares that the application always runs as one process. Without it, the store refuses to open with
+   * `NODE_ENV=production`, because each instance would have its own locks.
+   * @default false
    */
   readonly singleProcess?: boolean;
 }
@@ -35,7 +37,8 @@ const RULES = {
 } satisfies RulesFor<MemoryStoreOptions>;
 
 /**
- * Locks of one thread of one process: for tests, for a single instance, and as the reference for every other store.
+ * Keeps locks in the memory of one thread. It serves tests and single instances, and is the reference for the other
+ * stores.
  *
  * Leases expire, holders lose their keys and waiters queue exactly as they would on a server. Engines that share one
  * `memoryStore()` contend with one another as processes do.
@@ -105,7 +108,7 @@ export class MemoryStore implements LockStore {
     return this.look(key);
   }
 
-  /** What {@link inspect} answers, at once: tests look at a key in the middle of a synchronous call. */
+  /** A synchronous {@link inspect}, for tests that check a key in the middle of a synchronous call. */
   look(key: string): StoreInspection | undefined {
     return this.#keys.get(key)?.inspect();
   }
@@ -151,14 +154,18 @@ export class MemoryStore implements LockStore {
     return this.#keys.get(key)?.release(owner) ?? false;
   }
 
-  // A hybrid clock, as on Redis: a restarted process does not begin at 1 again.
+  // A hybrid clock, as on Redis, so that tokens keep increasing after a restart.
   #nextFence(): bigint {
     this.#lastFence = Math.max(this.#lastFence + 1, Date.now() * 1000);
     return BigInt(this.#lastFence);
   }
 }
 
-/** Locks of one thread of one process, without a server. */
+/**
+ * Creates a store that keeps locks in memory. They exclude only callers in the same thread of the same process. With
+ * `NODE_ENV=production`, it fails to open unless `singleProcess` is set.
+ * @throws LockOptionsError if an option is unknown or invalid
+ */
 export function memoryStore(options?: MemoryStoreOptions): LockStore {
   return new MemoryStore(options);
 }

@@ -13,30 +13,30 @@ export type {
 export type { RedisStoreOptions } from './redis.options.js';
 
 /**
- * Locks on Redis (6.2 or later) or Valkey: one node, behind Sentinel, or a Cluster.
+ * Creates a store that keeps locks in Redis (6.2 or later) or Valkey: a single node, Sentinel, or Cluster.
  *
- * Taking a free lock is one round trip, releasing it another. Waiting processes queue on the server: a release reserves the
- * lock for the first of them and publishes that on its channel, so that they are served in the order in which they came,
- * without polling.
+ * Acquiring a free lock takes one round trip, and releasing it takes another. Waiters queue on the server. A release
+ * reserves the lock for the first waiter and wakes it through pub/sub, so waiters are served in arrival order.
  *
- * Redis replicates after it has answered: a lock may be granted twice around a failover. Give the fencing token to the
- * resource where that matters; {@link RedisStoreOptions.waitReplicas} makes it rare. Tokens increase over all keys of a prefix, in a
- * cluster over those of a slot. Set the `maxmemory-policy` noeviction: any other may delete a lock that is held.
+ * Redis replicates asynchronously, so a lock may be granted twice around a failover. {@link
+ * RedisStoreOptions.waitReplicas} makes that rare; where it matters, have the resource check the fencing token. Tokens
+ * increase across all keys of a prefix, or in a cluster across the keys of a hash slot. Set `maxmemory-policy` to
+ * `noeviction`, because any other policy may evict a held lock.
  *
- * Under ACLs its user needs, with the default prefix:
+ * With ACLs and the default prefix, the Redis user needs:
  *
  *     ACL SETUSER app on >password resetkeys resetchannels -@all ~{lock* &lock:wake:*
  *       +evalsha +eval +get +set +del +pexpire +pttl +lpop +rpush +lpos +lrem +llen +time +publish +subscribe +ping +quit
  *
- * and what its client sends to connect: `+info` for ioredis, `+hello` for RESP3, `+select` for a database other than 0,
- * `+cluster` for a cluster. `waitReplicas` needs `+wait +client|info`, the warnings at start `+info`, `list()` `+scan`,
- * shared locks and permits `+hgetall +hset +hdel +lrange +lpush`.
+ * The client also needs the commands that it sends to connect: `+info` for ioredis, `+hello` for RESP3, `+select` for a
+ * database other than 0, and `+cluster` for a cluster. `waitReplicas` needs `+wait +client|info`, the start-up warnings
+ * need `+info`, `list()` needs `+scan`, and shared locks and permits need `+hgetall +hset +hdel +lrange +lpush`.
  *
  * @example
  * ```ts
  * LockModule.forRoot({ store: redisStore({ url: 'redis://localhost:6379' }) })
  * ```
- * @throws LockOptionsError when an option is missing, unknown or out of its range
+ * @throws LockOptionsError if an option is missing, unknown or out of range
  */
 export function redisStore(options: RedisStoreOptions): LockStore {
   return new RedisStore(readRedisOptions(options));

@@ -7,7 +7,7 @@ import type { LockNames } from './redis.locks.js';
 import type { RedisResources } from './redis.resources.js';
 import { isGranted, type AcquireReply } from './redis.scripts.js';
 
-/** One `acquire()` of the store: the first try, and the wait if the key is not free. */
+/** One `acquire()` call of the store: the first attempt, and the wait if the key is held. */
 export class RedisAcquisition implements ReplyHandler<AcquireReply, AcquireResult> {
   readonly confirms = isGranted;
   readonly #names: LockNames;
@@ -28,7 +28,7 @@ export class RedisAcquisition implements ReplyHandler<AcquireReply, AcquireResul
   run(): Promise<AcquireResult> {
     const { resources, request } = this;
     const result = resources.locks.acquire(request, this, this.#names);
-    // The wake-up comes on another connection, so it may be read before the refusal.
+    // Register the waiter now, because the wake-up arrives on another connection and may overtake the refusal.
     if (request.wait) resources.wakeUps.add(request, (this.#wakeSignal = new WakeSignal()));
     return result;
   }
@@ -39,7 +39,7 @@ export class RedisAcquisition implements ReplyHandler<AcquireReply, AcquireResul
     return { acquired: true, hold: this.#hold(reply, start) };
   }
 
-  /** A wake-up only says that a try is worth while: the try confirms it. */
+  /** Waits for the key. A wake-up is only a hint; the next attempt decides who holds the lock. */
   #wait(holder: HolderInfo): Promise<AcquireResult> {
     const { resources, request, confirms, signal } = this;
     const onReply = (reply: AcquireReply, start: number) =>

@@ -6,25 +6,28 @@ import { script, type RedisScript } from '../redis-client/redis.script.js';
 import type { CallConnection, Delayed, ScriptNode } from './redis.call.js';
 import { acquireBody, acquireScript, nextFence, releaseScript } from './redis.scripts.js';
 
-/** With more, the server would wait while this process makes requests, and this process while the server answers them. */
+/**
+ * Larger batches would leave the server idle while this process builds requests, and the process idle while the server
+ * runs them.
+ */
 const MOST_IN_A_BATCH = 32;
 
-/** The one of Node, also when a test has fake timers: they would hold back every call after the first. */
+/** Captured at load time, so that fake timers in a user's tests do not hold back batched calls. */
 const atEndOfTurn = setImmediate;
 
-/** Those that many callers may need in the same turn, as they are written in a batch. */
+/** The scripts that can be batched, each with the source that is embedded in the batch script. */
 const SCRIPTS: readonly (readonly [RedisScript, source: string])[] = [
   [acquireScript, acquireBody],
   [releaseScript, releaseScript.source],
 ];
 
 /**
- * Runs scripts one after the other, each as if it had been called alone. Only the first draws a fencing token from the server's clock:
- * the others have the numbers behind it.
+ * Runs several scripts in order, each as if it had been called alone. Only the first fencing token is read from the
+ * server's clock; later ones increment it.
  *
- * KEYS: those of the first call, those of the second, …
- * ARGV: for each call three digits (which script, how many keys, how many arguments), then its arguments
- * Returns: for each call its reply or its error.
+ * KEYS: the keys of all calls, in order
+ * ARGV: for each call, three digits (script number, key count, argument count) followed by its arguments
+ * Returns: the reply or the error of each call.
  */
 const batchScript = script(
   'batch',
@@ -51,7 +54,7 @@ while ARGV[arg] do
   local next_key, next_arg = key + keys - 48, arg + 1 + args - 48
   local ok, reply = pcall(scripts[which - 48], {unpack(KEYS, key, next_key - 1)}, {unpack(ARGV, arg + 1, next_arg - 1)})
   if not ok and type(reply) == 'string' then
-    -- Before Redis 7 an error is a text that begins with its line here.
+    -- Before Redis 7, an error is a string that starts with the script's line number.
     reply = {err = string.gsub(reply, '^.-user_script:%s*%d+:%s*', '')}
   end
   replies[#replies + 1] = reply
@@ -66,7 +69,7 @@ return replies`,
 const INDEX = new Map(SCRIPTS.map(([{ sha }], index) => [sha, index]));
 
 interface Call {
-  /** Its index in {@link SCRIPTS}. */
+  /** The script's index in {@link SCRIPTS}. */
   readonly which: number;
   readonly keys: readonly string[];
   readonly args: readonly string[];
@@ -76,8 +79,9 @@ interface Call {
 }
 
 /**
- * Sends what is called in one turn of the event loop as one request, also for different HTTP requests: most of what a lock costs this process
- * is the client's work for each request. A call is sent at once when no other is in flight, so that a single one does not wait.
+ * Combines the calls of one event loop iteration into a single request, because the client's overhead per request is
+ * most of the CPU cost of a lock. A call is sent immediately if no other is in flight, so batching adds no latency to a
+ * lone call.
  */
 export class ScriptBatches implements ScriptNode {
   #calls: Call[] = [];
@@ -92,7 +96,7 @@ export class ScriptBatches implements ScriptNode {
     private readonly connection: Pick<CallConnection, 'inFlight'>,
   ) {}
 
-  /** Makes the script for a batch known to the server. */
+  /** Loads the batch script into the server's script cache. */
   load(): Promise<unknown> {
     return this.driver.eval(batchScript.source, [], []);
   }
@@ -100,7 +104,7 @@ export class ScriptBatches implements ScriptNode {
   evalsha(sha: string, keys: readonly string[], args: readonly string[], _: boolean, call: Delayed): Promise<unknown> {
     const which = this.connection.inFlight > 1 ? INDEX.get(sha) : undefined;
     if (which !== undefined) return this.#collect(which, keys, args, call);
-    // What was called before comes first.
+    // Send earlier calls first, to preserve the order.
     this.#flush();
     return this.driver.evalsha(sha, keys, args, true);
   }
@@ -130,7 +134,7 @@ export class ScriptBatches implements ScriptNode {
     const fail = (error: unknown): void => {
       for (const { reject } of calls) reject(error);
     };
-    // A client would keep it until it is connected again.
+    // A disconnected client would queue the batch and send it after the callers have timed out.
     if (!this.driver.ready) {
       fail(new Error('the connection was lost'));
       return;
@@ -147,7 +151,7 @@ export class ScriptBatches implements ScriptNode {
     attempt(() => this.driver.evalsha(batchScript.sha, keys, args, true)).then(
       (replies) => settle(calls, replies),
       (error: unknown) => {
-        // Each call is sent again alone, if anybody still waits for it.
+        // After NOSCRIPT, each call that has not timed out is retried on its own.
         if (isNoScript(error)) this.load().catch(() => undefined);
         fail(error);
       },
@@ -158,7 +162,7 @@ export class ScriptBatches implements ScriptNode {
 function settle(calls: readonly Call[], replies: unknown): void {
   const each = Array.isArray(replies) && replies.length === calls.length ? (replies as readonly unknown[]) : undefined;
   calls.forEach(({ resolve, reject }, index) => {
-    // Each caller reports a reply that it does not understand.
+    // A malformed reply is passed to every caller, whose parser reports it.
     const reply = each === undefined ? replies : each[index];
     if (reply instanceof Error) reject(reply);
     else resolve(reply);

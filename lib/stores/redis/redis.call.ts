@@ -7,10 +7,10 @@ import type { RedisScript } from '../redis-client/redis.script.js';
 import { BoundedCall } from '../shared/bounded.js';
 import { setDeadline } from '../shared/deadline.js';
 
-/** ms. A shorter delay is not worth a new deadline. */
+/** A call that was sent within this time keeps its original deadline. */
 const SHORT_DELAY = 10;
 
-/** A call that may wait in this process before it is sent. */
+/** A call that may be held back for batching before it is sent. */
 export interface Delayed {
   onSent(now: number): void;
 }
@@ -25,30 +25,30 @@ export interface ScriptNode extends Pick<RedisNode, 'eval'>, Pick<RedisDriver, '
   ): Promise<unknown>;
 }
 
-/** Turns the reply of a script into the caller's result. A `then()` would do the same, with one more promise for each lock. */
+/** Converts a script's reply to the caller's result. Unlike `then()`, it allocates no extra promise per lock. */
 export interface ReplyHandler<T, R> {
   /** @param start when the request was sent, on the monotonic clock */
   onReply(reply: T, start: number): R | Promise<R>;
-  /** Whether replicas have to confirm what a reply reports, where they are asked at all. */
+  /** Whether replicas must confirm this reply when `waitReplicas` is set. */
   confirms?(reply: T): boolean;
-  /** Ends a wait for a connection. It is read only then. */
+  /** Aborts a wait for the connection. It is read only when needed, because creating a signal is expensive. */
   readonly signal?: AbortSignal;
 }
 
-/** For a caller who needs the reply alone. */
+/** A handler that returns the reply unchanged. */
 export const AS_IT_IS = { onReply: <T>(reply: T): T => reply };
 
-/** What a call needs of its connection. */
+/** The part of the connection that a {@link ScriptCall} uses. */
 export interface CallConnection {
   readonly address: string;
   readonly driver: Pick<RedisDriver, 'reportError'>;
-  /** How many calls wait for their replies. */
+  /** The number of calls that await a reply. */
   inFlight: number;
   late(pending: Promise<unknown>, key?: string): LockUnavailableError;
   failure(error: unknown, script: RedisScript, key?: string): LockUnavailableError;
 }
 
-/** A script that is sent, and what its reply or its failure means. */
+/** One script call with a timeout, including its retry after NOSCRIPT or READONLY. */
 export class ScriptCall<T, R> extends BoundedCall<unknown, R> implements Delayed {
   readonly #start = systemClock.now();
   #isLate = false;
@@ -66,7 +66,7 @@ export class ScriptCall<T, R> extends BoundedCall<unknown, R> implements Delayed
     super();
   }
 
-  /** The server gets its whole time, also when this process was blocked before it sent the call. */
+  /** Restarts the timeout if the call was held back, so that a blocked event loop does not use up the server's time. */
   onSent(now: number): void {
     if (now - this.#start > SHORT_DELAY) setDeadline(this, this.dueAt - this.#start);
   }
@@ -84,12 +84,12 @@ export class ScriptCall<T, R> extends BoundedCall<unknown, R> implements Delayed
     );
   }
 
-  /** A replica refuses the first write of a script, so nothing has happened yet. */
+  /** Repeats the call on the new primary. This is safe, because a replica refuses a script's first write. */
   async #repeatOnPrimary(error: unknown): Promise<unknown> {
     this.#refusal = error;
     this.connection.driver.reportError?.(error, this.#start);
     const isReplaced = await this.node.replacement?.();
-    // The key of a call that was given up may have been released already.
+    // A call that timed out or was aborted must not be repeated: its key may already have been cleaned up.
     if (!isReplaced || this.#isLate || this.handler.signal?.aborted) throw error;
     return this.#eval();
   }
@@ -98,7 +98,7 @@ export class ScriptCall<T, R> extends BoundedCall<unknown, R> implements Delayed
     return this.node.eval(this.script.source, this.keys, this.args);
   }
 
-  // Each call ends with exactly one of the next three.
+  // Every call ends in exactly one of the next three methods, so each of them decrements `inFlight`.
 
   protected read(reply: unknown): R | Promise<R> {
     const { connection, script, keys } = this;

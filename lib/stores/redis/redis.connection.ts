@@ -20,21 +20,21 @@ export interface Answer<T = unknown> {
 const answerOf = <T>(reply: T, start: number): Answer<T> => ({ start, reply });
 
 export interface ConnectionSettings {
-  /** ms that one request may take, waiting for the connection included. */
+  /** The timeout of a request in ms, including any wait for the connection. */
   readonly commandTimeout: number;
   readonly waitReplicas?: WaitReplicas | undefined;
 }
 
 /**
- * Runs scripts on a client, each bounded in time, in the order in which they were sent.
+ * Runs scripts on a client in call order, each with a timeout.
  *
- * Clients queue commands without a bound while they are not connected, and some send them again after a reconnect. So
- * nothing is handed to a client that is not ready, and whatever comes back late is dropped.
+ * A disconnected client queues commands indefinitely, and some clients resend them after a reconnect. Requests are
+ * therefore passed only to a ready client, and late replies are dropped.
  */
 export class RedisConnection implements CallConnection {
   inFlight = 0;
   readonly readiness: Readiness;
-  /** Requests that were given up, by key, until their client library has settled them. */
+  /** The timed-out requests by key, until the client library settles them. */
   readonly #lateCalls = new Map<string, Promise<unknown>>();
   readonly #replicas: ReplicaConfirmations | undefined;
   readonly #batcher: ScriptBatches;
@@ -50,7 +50,10 @@ export class RedisConnection implements CallConnection {
     this.#batcher = new ScriptBatches(driver, this);
   }
 
-  /** The keys of a batch are in any slots, and what replicas confirm goes past it. */
+  /**
+   * Batching is off in a cluster, where keys are in different slots, and with `waitReplicas`, whose calls bypass the
+   * batcher.
+   */
   get #batches(): ScriptBatches | undefined {
     return this.driver.clustered || this.#replicas ? undefined : this.#batcher;
   }
@@ -68,7 +71,7 @@ export class RedisConnection implements CallConnection {
     return this.call(script, keys, args, { ...options, onReply: answerOf });
   }
 
-  /** Like {@link run}, with what `handler` makes of the reply. Every lock takes this path. */
+  /** Like {@link run}, but passes the reply to `handler`. This is the hot path of every lock. */
   call<T, R>(
     script: RedisScript<T>,
     keys: readonly string[],
@@ -82,19 +85,22 @@ export class RedisConnection implements CallConnection {
     );
   }
 
-  /** Sends what only many callers at once will need. */
+  /** Preloads the batch script, so that the first burst of calls does not fail with NOSCRIPT. */
   async prepare(): Promise<void> {
     const batches = this.#batches;
     if (batches) await this.#bounded(() => batches.load(), this.settings.commandTimeout);
   }
 
-  /** Any command that names no key, to the node that has `key`. */
+  /** Sends a keyless command to the node that serves `key`. */
   command(key: string, ...args: readonly string[]): Promise<unknown> {
     const send = async (): Promise<unknown> => (await this.driver.node(key)).command(...args);
     return this.#bounded(send, this.settings.commandTimeout);
   }
 
-  /** Reads the names that begin with `start`, node by node, some at a time, with the client's `keyPrefix`. A name may come twice. */
+  /**
+   * Scans all masters for names that start with `start`. The names include the client's `keyPrefix`, and may be
+   * repeated.
+   */
   async *scan(start: string): AsyncGenerator<string[]> {
     const { commandTimeout } = this.settings;
     await this.readiness.wait({ timeout: commandTimeout });
@@ -111,13 +117,10 @@ export class RedisConnection implements CallConnection {
     }
   }
 
-  /**
-   * Resolves when nothing that was sent for `key` and given up can be carried out any more: what is sent then comes after it.
-   * Rejects when that takes too long.
-   */
+  /** Waits until no timed-out request for `key` can still overtake a new one. Rejects after `commandTimeout`. */
   async settled(key: string): Promise<void> {
     const lateCalls = this.#lateCalls.get(key);
-    // On an ordered connection, what is sent next comes after them in any case.
+    // On an ordered connection, a new request cannot be overtaken.
     if (lateCalls === undefined || this.driver.ordered) return;
     const late = () => new LockUnavailableError(`redis at ${this.address}: an earlier request may still be executed`);
     await bounded(() => lateCalls, { timeout: this.settings.commandTimeout, late });
@@ -128,20 +131,20 @@ export class RedisConnection implements CallConnection {
   }
 
   /**
-   * Calls back when what was sent for `key` and given up is settled. It may have been carried out just then, since clients send it again after
-   * a failover.
+   * Calls `callback` when the timed-out requests for `key` have settled. They may have run only just then, because
+   * clients resend requests after a failover.
    */
   afterLateCalls(key: string, callback: () => void): void {
     void this.#lateCalls.get(key)?.then(callback);
   }
 
-  /** Rejects what waits for the connection. Commands that were sent keep their bound. */
+  /** Rejects the calls that wait for the connection. Requests in flight keep their timeout. */
   close(): void {
     this.#closed ??= closedError('redis');
     this.readiness.close(this.#closed);
   }
 
-  /** Waits for the connection before the script, and for the replicas after it. */
+  /** The slow path: waits for the connection before the script, and for the replicas after it. */
   async #callInSteps<T, R>(
     script: RedisScript<T>,
     keys: readonly string[],
@@ -155,7 +158,8 @@ export class RedisConnection implements CallConnection {
     const replicas = this.#replicas;
     if (!replicas || !handler.confirms)
       return new ScriptCall(this, this.#batches ?? this.driver, script, keys, args, handler).run(timeout);
-    // The script and the question to the replicas go to one node, past a cluster's routes: WAIT asks about its own connection.
+    // WAIT covers only the writes of its own connection, so it and the script go directly to one node, bypassing
+    // cluster routing.
     const node = await this.#bounded(() => this.driver.node(keys[0] ?? ''), timeout);
     const before = this.#bounded(() => identityOf(node), timeout);
     before.catch(() => undefined);
@@ -163,7 +167,7 @@ export class RedisConnection implements CallConnection {
       timeout,
     );
     if (handler.confirms(reply)) {
-      // Its own question may come after the one that is under way.
+      // Twice the timeout, because this WAIT may be queued behind one that is in flight.
       await this.#bounded(() => replicas.confirm(node, before), 2 * (waitReplicas?.timeout ?? 0) + commandTimeout);
     }
     return handler.onReply(reply, start);
@@ -173,10 +177,11 @@ export class RedisConnection implements CallConnection {
     return bounded(call, { timeout, late: () => this.late(), failure: (error) => this.failure(error) });
   }
 
-  /** The error of a call that got no answer in time. What is settled late has to be waited for before the key is abandoned. */
+  /** Returns the error for a call that timed out, and tracks the call so that clean-up of its key can wait for it. */
   late(pending?: Promise<unknown>, key?: string): LockUnavailableError {
     const { address, ordered, owned } = this.driver;
-    // The user's client may send it again when it reconnects, after the store has moved to another connection.
+    // The user's client may resend the request when it reconnects, even after the store has moved to another
+    // connection.
     if (pending !== undefined && key !== undefined && !(ordered && owned)) this.#remember(key, pending);
     this.driver.reportTimeout?.();
     return new LockUnavailableError(`redis at ${address} did not answer within ${this.settings.commandTimeout} ms`);
@@ -189,7 +194,7 @@ export class RedisConnection implements CallConnection {
     this.#lateCalls.set(key, settled);
   }
 
-  /** What users receive of a client's error. */
+  /** Converts a client's error to the error that callers see. */
   failure(error: unknown, script?: RedisScript, key?: string): LockUnavailableError {
     const { address, clustered } = this.driver;
     const moved = clustered && isMoved(error);

@@ -1,8 +1,9 @@
 import { slotOf } from '../redis-client/redis.client.js';
 
 /**
- * A counter for each slot of a cluster. All keys of a script must be in one slot, and which slot a name falls into cannot
- * be chosen: names are tried until one falls into the slot that is wanted, and each is kept for the slot that it fell into.
+ * Names one fence counter per cluster slot. All keys of a script must be in one slot, and a slot cannot be chosen
+ * directly, so candidate names are hashed until one falls into the wanted slot. The other candidates are cached for
+ * their own slots.
  */
 class FenceCounters {
   readonly #names = new Map<number, string>();
@@ -17,24 +18,24 @@ class FenceCounters {
       const name = `{${this.prefix}#${this.#tried}}:fence`;
       this.#tried += 1;
       const other = slotOf(name);
-      // The first name counts: every process must find the same.
+      // The first match wins, so that every process picks the same name.
       if (!this.#names.has(other)) this.#names.set(other, name);
     }
   }
 }
 
 /**
- * The physical names below one prefix.
+ * Builds the Redis key names under one prefix.
  *
- * A lock and its queue share a hash tag, so that they are in one slot of a cluster. A lock ends in `}`, a queue in
- * `}:queue`, and a counter's tag has no colon after the prefix: no key can be made to look like another's.
+ * A lock and its queue share a hash tag, so that they are in the same cluster slot. Names cannot collide: a lock ends
+ * in `}`, a queue ends in `}:queue`, and a counter's tag has no colon after the prefix.
  */
 export class RedisKeys {
-  /** What the name of each lock, queue and set of holders begins with. */
+  /** The common prefix of all locks, queues and holder hashes. */
   readonly #start: string;
   readonly #counters: FenceCounters | undefined;
   readonly #counter: string;
-  /** What the name of a process's own channel begins with. Clients do not add their `keyPrefix` to channels. */
+  /** The prefix of the per-process wake-up channels. Clients do not add their `keyPrefix` to channels. */
   readonly wake: string;
 
   constructor(prefix: string, { clustered }: { readonly clustered: boolean }) {
@@ -48,12 +49,15 @@ export class RedisKeys {
     return `${this.#start}${key}}`;
   }
 
-  /** What the names of the locks begin with whose keys begin with `start`. */
+  /** Returns the name prefix of all locks whose keys start with `start`. */
   lockStart(start: string): string {
     return this.#start + start;
   }
 
-  /** The key of a lock, or `undefined` when this is the name of something else. A client may have put its `keyPrefix` before it. */
+  /**
+   * Returns the lock key in a Redis name, or `undefined` if it does not name a lock. The name may start with the
+   * client's `keyPrefix`.
+   */
   keyOf(name: string): string | undefined {
     const at = name.indexOf(this.#start);
     return at >= 0 && name.endsWith('}') ? name.slice(at + this.#start.length, -1) : undefined;
@@ -63,20 +67,20 @@ export class RedisKeys {
     return `${this.#start}${key}}:queue`;
   }
 
-  /** Where several owners may hold the key together. */
+  /** Returns the name of the hash that lists the holders of a shared lock. */
   holders(key: string): string {
     return `${this.#start}${key}}:holders`;
   }
 
   /**
-   * The counter of fencing tokens: one for all keys, or in a cluster for all keys of a slot, so that their number does not
-   * grow with the keys.
+   * Returns the name of the key's fence counter. All keys share one counter (one per slot in a cluster), so counters do
+   * not accumulate.
    */
   fence(key: string): string {
     return this.#counters?.forSlot(slotOf(this.lock(key))) ?? this.#counter;
   }
 
-  /** Keys of one group may go into one script. */
+  /** Returns the key's group. Keys of the same group may be passed to one script. */
   group(key: string): number {
     return this.#counters ? slotOf(this.lock(key)) : 0;
   }

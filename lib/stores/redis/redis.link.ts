@@ -7,9 +7,9 @@ import type { Opening } from '../shared/opened.js';
 import { RedisConnection } from './redis.connection.js';
 import type { RedisSettings } from './redis.options.js';
 
-/** The two connections of a process, one for requests and one that listens, from a successful open() to close(). */
+/** The two connections of an open store: one for requests and one for pub/sub. */
 export class RedisLink {
-  /** Connects when something is subscribed to. */
+  /** The pub/sub connection. It connects at the first subscription. */
   readonly subscriber: Subscriptions;
 
   private constructor(
@@ -20,7 +20,7 @@ export class RedisLink {
     this.subscriber = new Subscriptions(driver, settings.commandTimeout, settings.pollInterval);
   }
 
-  /** What `setUp` makes of it. Leaves nothing behind when one of the two fails, or the opening is aborted. */
+  /** Connects, and returns the result of `setUp`. Closes the connections if either step fails or is aborted. */
   static async open<T>(
     settings: RedisSettings,
     { signal, onTrouble }: Opening,

@@ -12,13 +12,13 @@ export interface AcquireCall extends Lease {
   readonly label: string;
   /** Whether to queue when somebody else holds the key. */
   readonly wait: boolean;
-  /** Default: exclusive. */
+  /** The lock mode. Default: exclusive. */
   readonly mode?: LockMode;
 }
 
 const NOBODY = '0'.repeat(32);
 
-/** A key with several holders is not the key of an exclusive owner. */
+/** Treats the reply `several` as `false`: an exclusive owner does not hold a key that is shared. */
 const WAS_OWNER: ReplyHandler<boolean | 'several', boolean> = { onReply: (reply) => reply === true };
 
 /** A key that was overwritten with another type is not a lock, and must not hide the others. */
@@ -27,13 +27,16 @@ function skipWrongType(error: unknown): undefined {
   throw error;
 }
 
-/** The texts that the scripts get for one owner of one key. They are made once, for all its tries and for its release. */
+/** The script arguments for one owner and key, built once and reused for every attempt and for the release. */
 export class LockNames implements Releaser {
   constructor(
     private readonly locks: RedisLocks,
     readonly lock: string,
     readonly queue: string,
-    /** The owner and the settings of the queue in one argument: the client needs time and memory for each. */
+    /**
+     * The owner and the queue settings, packed into one argument because each argument costs the client time and
+     * memory.
+     */
     readonly caller: string,
   ) {}
 
@@ -42,12 +45,12 @@ export class LockNames implements Releaser {
   }
 }
 
-/** The scripts as functions: what each is sent, and what its answer means. */
+/** Typed wrappers around the lock scripts. */
 export class RedisLocks {
-  /** Whether this process has ever asked for a key that it would share: only then it may have to leave as one that did. */
+  /** Whether this process has ever requested a shared lock or a permit. If not, clean-up can skip the shared scripts. */
   #shares = false;
   readonly #afterOwner: string;
-  /** Releases keys that others may hold as well. */
+  /** Releases shared locks and permits. */
   readonly shared: Releaser = {
     release: (key, owner) => {
       this.#releaseAgain(key, owner, true);
@@ -86,43 +89,43 @@ export class RedisLocks {
       );
     }
     const { caller } = names;
-    // Not by push(), which makes room for many more.
+    // Two literals instead of push(), which would over-allocate the array.
     const args = wait ? [caller, whole(ttl), label] : [caller, whole(ttl), label, 'once'];
     return this.connection.call(acquireScript, [names.lock, names.queue, keys.fence(key)], args, handler);
   }
 
-  /** Leaves the queue, and releases the key if it is the owner's. */
+  /** Leaves the queue, and releases the key if the owner holds it. */
   release(key: string, owner: string, names = this.namesOf(key, owner)): Promise<boolean> {
     if (this.connection.hasLateCalls) this.#releaseAgain(key, owner, false);
     return this.#release(names);
   }
 
-  /** The same, for an owner of whose requests some may still be under way. */
+  /** Like {@link release}, for an owner that may still have requests in flight. */
   async abandon(key: string, owner: string): Promise<void> {
     await this.connection.settled(this.keys.lock(key));
     await this.release(key, owner);
     if (this.#shares) await this.shared.release(key, owner);
   }
 
-  /** Releases a key that others may hold as well. */
+  /** Releases a shared lock or a permit, and leaves the queue. */
   leave(key: string, owner: string, onlyQueue = false): Promise<boolean> {
     const keys = [...this.#lockAndQueue(key), this.keys.holders(key)];
     const args = [owner, this.queue, onlyQueue ? '1' : ''];
     return this.connection.call<boolean, boolean>(leaveScript, keys, args, AS_IT_IS);
   }
 
-  /** Releases a reservation. A lock that its owner has confirmed in the meantime stays. */
+  /** Releases a reservation, unless its owner has claimed the lock in the meantime. */
   async decline(key: string, owner: string): Promise<void> {
     await this.#release(this.namesOf(key, owner), `${owner}:0:`);
     if (this.#shares) await this.leave(key, owner, true);
   }
 
-  /** Leases of one group may be renewed by one call. */
+  /** Returns the key's group. Leases of the same group can be renewed in one call. */
   groupOf(key: string): number {
     return this.keys.group(key);
   }
 
-  /** For each lease, all of one group, whether it was extended. */
+  /** Renews leases of one group. The reply says for each whether it was extended. */
   renew(calls: readonly Lease[]): Promise<Answer<boolean[]>> {
     return this.connection.run(
       renewScript,
@@ -132,7 +135,7 @@ export class RedisLocks {
     );
   }
 
-  /** The same for keys that others may hold as well. */
+  /** Like {@link renew}, for shared locks and permits. */
   renewShared(calls: readonly Lease[]): Promise<Answer<boolean[]>> {
     return this.connection.run(
       renewSharedScript,
@@ -148,11 +151,11 @@ export class RedisLocks {
     return (await this.connection.run(inspectSharedScript, [this.keys.holders(key), this.keys.queue(key)], [])).reply;
   }
 
-  /** In the order in which the servers have them. */
+  /** Lists held keys in SCAN order. */
   async list({ prefix, limit }: ListRequest): Promise<ListedKey[]> {
     const listed = new Map<string, ListedKey>();
     for await (const names of this.connection.scan(this.keys.lockStart(prefix))) {
-      // A scan may give a name twice.
+      // SCAN may return a name more than once.
       const keys = new Set(names.flatMap((name) => this.keys.keyOf(name) ?? []));
       for (const key of listed.keys()) keys.delete(key);
       const found = await Promise.all(
@@ -172,13 +175,16 @@ export class RedisLocks {
     return reply === 'several' ? this.leave(key, '') : reply;
   }
 
-  /** An earlier try of the owner, without an answer in time, may take the key once more. Where that stays, the lease ends by itself. */
+  /**
+   * Releases again after timed-out attempts have settled, because one of them may reacquire the key. If this fails, the
+   * lease expires.
+   */
   #releaseAgain(key: string, owner: string, isShared: boolean): void {
     const release = () => (isShared ? this.leave(key, owner) : this.#release(this.namesOf(key, owner)));
     this.connection.afterLateCalls(this.keys.lock(key), () => void release().catch(() => undefined));
   }
 
-  /** @param expected what the lock's value must begin with, if the owner is not enough */
+  /** @param expected the required prefix of the lock's value. Default: `owner:` */
   #release({ lock, queue, caller }: LockNames, expected?: string): Promise<boolean> {
     const args = expected === undefined ? [caller] : [caller, expected];
     return this.connection.call(releaseScript, [lock, queue], args, WAS_OWNER);

@@ -21,39 +21,47 @@ import {
 import { REDIS_URL } from '../redis-client/redis.url.js';
 import type { WaitReplicas } from './redis.replicas.js';
 
-/** How to reach Redis: exactly one of `client` and `url`. */
+/** The options of {@link redisStore}. Exactly one of `client` and `url` is required. */
 export interface RedisStoreOptions {
   /**
-   * A client of your own: ioredis 5 or 6, iovalkey, or node-redis (`redis`) 5 or later; for several nodes a `Cluster` of ioredis, or
-   * what `createSentinel()` or `createCluster()` of redis 6 return. It stays yours: it is never closed, and its options
-   * are never changed. One further connection is opened with its `duplicate()`, for several nodes one client that does all.
-   * If its server is demoted or its connection falls silent, the store continues on another duplicate.
+   * An existing client: ioredis 5 or 6, iovalkey, or node-redis (`redis`) 5 or later. An ioredis `Cluster` and the
+   * `createSentinel()` and `createCluster()` clients of node-redis 6 are also accepted.
+   *
+   * The store never closes the client or changes its options. It opens a `duplicate()` for pub/sub; a multi-node client
+   * is duplicated once and used for everything. If the server is demoted or the connection goes silent, the store
+   * continues on another duplicate.
    */
   readonly client?: RedisClient | RedisGroup | undefined;
-  /** `redis://` or `rediss://`. The store makes its own client of ioredis or redis, and closes it at shutdown. */
+  /**
+   * A `redis://` or `rediss://` URL. The store creates its own ioredis or node-redis client, and closes it at shutdown.
+   */
   readonly url?: string | URL | undefined;
-  /** Further options for the client that is made for `url`, in its library's own form, such as `tls`. */
+  /** Additional options for the client library, such as `tls`. Only with `url`. */
   readonly options?: Readonly<Record<string, unknown>> | undefined;
   /**
-   * What every key and channel begins with. Processes share locks when they share it. No prefix may begin with another
-   * and a colon: `lock` and `lock:jobs` would meet. @default 'lock'
+   * The prefix of all keys and channels. Processes with the same prefix share their locks. A prefix must not start with
+   * another prefix and a colon: the keys of `lock` and `lock:jobs` would collide.
+   * @default 'lock'
    */
   readonly prefix?: string | undefined;
-  /** How long one request may take before Redis counts as unavailable. @default '1s' */
+  /** The timeout of a request. After it, Redis counts as unavailable. @default '1s' */
   readonly commandTimeout?: Duration | undefined;
-  /** How often a waiting process looks by itself. It is woken by a message; this bounds what a lost message costs. @default '1s' */
+  /**
+   * The interval at which a waiter polls. Messages wake waiters; polling limits the delay after a lost message.
+   * @default '1s'
+   */
   readonly pollInterval?: Duration | undefined;
-  /** How long a lock stays reserved for a waiting process that was woken and has not answered yet. @default '1s' */
+  /** How long a lock stays reserved for a waiter that has been woken but has not claimed it yet. @default '1s' */
   readonly claimTtl?: Duration | undefined;
-  /** How long the first connection may take. @default '5s' */
+  /** The timeout of the first connection. @default '5s' */
   readonly connectTimeout?: Duration | undefined;
   /**
-   * A lock counts once so many replicas have it, and a renewal likewise: they are asked with WAIT, for `timeout` (default '100ms')
-   * at most. Where fewer answer, acquiring fails with `LockUnavailableError`. It makes it rare that a failover forgets a
-   * lock, not impossible: Redis may promote a replica that did not confirm. It costs a round trip between the servers for each lock, and the store
-   * takes a connection of its own for it, on which locks are confirmed one after the other.
+   * Requires `count` replicas to confirm each acquisition and renewal, using WAIT with `timeout` (default `'100ms'`).
+   * If fewer confirm, the acquisition fails with `LockUnavailableError`. This makes it rare that a failover loses a
+   * lock, but not impossible: Redis may promote a replica that did not confirm. Each lock costs a round trip to the
+   * replicas, and the store opens a dedicated connection, on which one WAIT runs at a time.
    *
-   * `false`: say that it is known what a failover may cost, so that nobody is warned of it at start.
+   * `false` accepts the risk of a failover, and turns off the start-up warning about it.
    * @default undefined
    */
   readonly waitReplicas?: { readonly count: number; readonly timeout?: Duration | undefined } | false | undefined;
@@ -88,7 +96,7 @@ const RULES = {
 export interface RedisSettings extends Omit<Values<typeof RULES>, 'client' | 'url' | 'options' | 'waitReplicas'> {
   readonly source: ClientSource<RedisClient | RedisGroup>;
   readonly waitReplicas: WaitReplicas | undefined;
-  /** Whether it was said what a failover may cost. */
+  /** Whether `waitReplicas` was set, even to `false`. If so, there is no warning about replicas. */
   readonly asked: boolean;
 }
 

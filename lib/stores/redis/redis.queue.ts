@@ -1,16 +1,18 @@
 import { whole } from '../redis-client/redis.script.js';
 
-/** What only a key with a queue needs of a store's settings, as one argument: few arguments make a free key cheap. */
+/**
+ * The settings that only a contended key needs. They are sent as one argument, which keeps the uncontended path cheap.
+ */
 export interface QueueSettings {
-  /** Of this process, for its reservations. */
+  /** The ID of this process's wake-up channel. */
   readonly channelId: string;
-  /** ms that a reservation lasts. */
+  /** The lifetime of a reservation, in ms. */
   readonly claimTtl: number;
-  /** ms after which a queue that nobody polls expires. */
+  /** The time after which a queue expires if nobody polls it, in ms. */
   readonly queueTtl: number;
-  /** Whether PUBLISH counts all subscribers, and not only those at one node. */
+  /** Whether the reply to PUBLISH counts all subscribers. In a cluster, it counts only those of one node. */
   readonly counted: boolean;
-  /** What the names of the wake-up channels begin with. */
+  /** The prefix of the wake-up channels. */
   readonly wake: string;
 }
 
@@ -23,16 +25,19 @@ export function queueArgument({ channelId, claimTtl, queueTtl, counted, wake }: 
  *
  * grant_next(lock, queue, settings, me, holders, least, my_limit)
  *
- * Admits waiters from the front of the queue, as many as fit together. The lock must be free, the caller's to give away, or held by `holders`
- * owners whose smallest limit is `least`. Limit 0 is any number.
- * - An exclusive waiter, `owner:channel id`, is popped. The lock is reserved for it for the claim ttl, and it gets a message.
- * - A waiter that may share the key, `owner:channel id:limit:claimed until`, gets a message and stays in the queue until it joins the holders
- *   by a script of its own. Until its claim expires it counts as a holder, so those behind it need not wait for it to join.
- * - `me`, where given, is admitted if it fits at its position, or at the end if it has none. It takes the lock itself.
- * - A waiter whose process does not listen any more (PUBLISH reaches nobody) is dropped. In a cluster PUBLISH counts only the subscribers of
- *   one node, so nothing is counted ('0'), and a waiter that is gone costs the time of its claim.
+ * Admits as many waiters from the front of the queue as can hold the key together. The lock must be free, in the
+ * process of being released by the caller, or held by `holders` owners whose smallest limit is `least`. Limit 0 means
+ * unlimited.
+ * - An exclusive waiter, `owner:channel id`, is popped and woken. The lock is reserved for it for the claim ttl.
+ * - A shared waiter, `owner:channel id:limit:claimed until`, is woken and stays in the queue until its own script call
+ *   joins the holders. Until its claim expires it counts as a holder, so those behind it need not wait for it to join.
+ * - `me`, if given, is admitted if it fits at its position, or at the end if it is not queued. The caller then takes
+ *   the lock.
+ * - A waiter whose process is no longer subscribed (PUBLISH reaches nobody) is dropped. In a cluster, PUBLISH counts
+ *   only the subscribers of one node, so `counted` is '0' and a dead waiter delays the queue until its claim expires.
  *
- * A waiter that does not fit, and whose process does not listen, may only have lost its connection: others pass it, and it keeps its position.
+ * An unsubscribed waiter that does not fit may only have lost its connection. It keeps its position, but others may
+ * pass it.
  *
  * Returns `me` if it is admitted, otherwise the first admitted owner, otherwise nil.
  */
@@ -81,7 +86,7 @@ local function grant_next(lock, queue, settings, me, holders, least, my_limit)
     elseif owner == me then
       granted = me
       admit(limit)
-      -- Those that fit behind a claim were woken together with it.
+      -- The waiters that fit behind a claim were woken together with it.
       blocked = limit == 1 or claimed_to > now
     elseif claimed_to == 0 or claimed_to > now then
       if claimed_to > 0 or redis.call('PUBLISH', channel, owner .. ':' .. lock) > 0 or counted == '0' then
@@ -103,7 +108,7 @@ local function grant_next(lock, queue, settings, me, holders, least, my_limit)
   for i = #kept, 1, -1 do
     redis.call('LPUSH', queue, kept[i])
   end
-  -- A list that became empty has lost its expiry.
+  -- Redis deletes an empty list, so the recreated one needs its expiry again.
   if #kept > 0 and redis.call('PTTL', queue) < 0 then
     redis.call('PEXPIRE', queue, queue_ttl)
   end

@@ -10,13 +10,15 @@ import { RedisLink } from './redis.link.js';
 import { readRedisOptions, type RedisSettings, type RedisStoreOptions } from './redis.options.js';
 import { warningsOf } from './redis.server-info.js';
 
+/** The options of {@link redisRecords}. They are those of `redisStore()`, but `prefix` defaults to `'idempotency'`. */
 export type RedisRecordsOptions = Pick<
   RedisStoreOptions,
   'client' | 'url' | 'options' | 'prefix' | 'commandTimeout' | 'connectTimeout'
 >;
 
 /**
- * A record is a hash with `owner` while its run is under way, and with `response` after that; `awaited`: somebody waits for its end.
+ * Acquires a record. A record is a hash that has `owner` while its call is in flight and `response` afterwards.
+ * `awaited` is set if another caller is waiting for the result.
  *
  * KEYS: 1 record · ARGV: 1 owner · 2 fingerprint · 3 ttl in ms
  * Returns: {0, '', ''} acquired · {1, fingerprint, ''} in flight · {2, fingerprint, response} completed.
@@ -56,10 +58,10 @@ return {0, '', ''}
 );
 
 /**
- * Changes the lease of an owner.
+ * Builds a script that changes a record only if the owner still holds its lease.
  *
- * KEYS: 1 record · ARGV: 1 owner · 2 ttl in ms · 3 channel · 4 key, for the announcement · 5 response
- * Returns: 1 when there was a lease, otherwise 0.
+ * KEYS: 1 record · ARGV: 1 owner · 2 ttl in ms · 3 channel · 4 key to publish · 5 response
+ * Returns: 1 if the owner held the lease, otherwise 0.
  */
 const change = (name: string, ...what: string[]) =>
   script(
@@ -73,7 +75,7 @@ end`,
     ...what,
     'return 1',
   );
-// A user who may not publish has stored the result all the same.
+// pcall, so that the script still succeeds if the Redis user may not publish.
 const announce = `
 if found[2] then
   redis.pcall('PUBLISH', ARGV[3], ARGV[4])
@@ -157,23 +159,27 @@ class RedisRecords implements RecordStore {
 }
 
 /**
- * Idempotency records in Redis: one round trip for each call, in any topology, since each record is one key. A process
- * that waits for the end of a run is notified by a message; the connection for that is opened at the first wait.
+ * Creates a store for idempotency records in Redis. Each record is one key, so every operation takes one round trip in
+ * any topology. A process that waits for a call in flight is notified through pub/sub, on a connection that opens at
+ * the first wait.
  *
- * Under ACLs its user needs, with the default prefix:
+ * With ACLs and the default prefix, the Redis user needs:
  *
  *     ACL SETUSER app on >password resetkeys resetchannels -@all ~idempotency:record:* &idempotency:record
  *       +evalsha +eval +hmget +hset +hdel +del +pexpire +publish +subscribe +ping +quit
  *
- * and what its client sends to connect, as for `redisStore()`.
+ * The client also needs the commands that it sends to connect; see `redisStore()`.
  *
- * @throws LockOptionsError when an option is missing, unknown or out of its range
+ * @throws LockOptionsError if an option is missing, unknown or out of range
  */
 export function redisRecords(options: RedisRecordsOptions): RecordStore {
   return new RedisRecords(readRedisOptions({ prefix: 'idempotency', ...options }, 'redisRecords'));
 }
 
-/** The runs that have ended: their keys are published on one channel, to which a process listens from its first wait on. */
+/**
+ * Notifies waiters when a record is completed or released. All keys share one channel, which is subscribed at the first
+ * wait.
+ */
 class RedisRecordEvents {
   readonly #listeners = new KeyListeners();
   #state: 'silent' | 'subscribing' | 'live' = 'silent';
@@ -205,7 +211,7 @@ class RedisRecordEvents {
       .subscribe(this.channel, (key) => this.#listeners.notify(key))
       .then(
         () => (this.#state = 'live'),
-        // The next who asks tries again.
+        // The next watch or poll retries the subscription.
         () => (this.#state = 'silent'),
       );
   }

@@ -2,30 +2,30 @@ import { LockUnavailableError } from '../../core/errors/index.js';
 import type { RedisNode } from '../redis-client/redis.driver.js';
 import { integerOf, textOf } from '../redis-client/redis.replies.js';
 
-/** How many replicas must have a lock before it counts. */
+/** The number of replicas that must confirm a lock, and the time that they have. */
 export interface WaitReplicas {
   readonly count: number;
-  /** ms. */
+  /** The timeout of WAIT, in ms. */
   readonly timeout: number;
 }
 
-/** Which connection to which server this is: a server's number for it, and both ends. */
+/** Identifies a connection by its client ID and the addresses of both ends. */
 export async function identityOf(node: RedisNode): Promise<string> {
   const text = textOf(await node.command('CLIENT', 'INFO'));
   return /^id=\d+ addr=\S+ laddr=\S+/.exec(text)?.[0] ?? text;
 }
 
 /**
- * Asks replicas for what was written on a connection.
+ * Waits for replicas to confirm the writes of a connection.
  *
- * WAIT asks about the writes of its own connection, and a new one has none: it would be answered at once that all is well. So the
- * connection must be the same before the script and after the question. And WAIT holds up its connection: there is one at a
- * time, and all that was written meanwhile shares the next.
+ * WAIT covers only the writes of its own connection, so it would succeed immediately after a reconnect. The
+ * connection's identity must therefore be the same before the script and after WAIT. WAIT also blocks its connection,
+ * so only one runs at a time, and all writes made in the meantime share the next one.
  *
  * @see https://redis.io/docs/latest/commands/wait/
  */
 export class ReplicaConfirmations {
-  /** By connection the question that is under way, and the one that comes after it. */
+  /** By connection: the WAIT in flight, and the one that is queued behind it. */
   readonly #asked = new Map<string, Promise<number>>();
   readonly #next = new Map<string, Promise<number>>();
 
@@ -35,9 +35,9 @@ export class ReplicaConfirmations {
   ) {}
 
   /**
-   * Rejects unless so many replicas have what was written.
+   * Rejects unless `count` replicas have confirmed the connection's writes.
    *
-   * @param before which connection it was when the script was sent
+   * @param before the connection's identity when the script was sent
    */
   async confirm(node: RedisNode, before: Promise<string>): Promise<void> {
     const { count, timeout } = this.settings;

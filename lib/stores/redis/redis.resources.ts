@@ -14,14 +14,14 @@ import { isGranted } from './redis.scripts.js';
 import { RedisWakeUps } from './redis.wake-ups.js';
 import { requireVersion, warningsOf } from './redis.server-info.js';
 
-// A queue outlives this many polls that did not come.
+// A queue expires after this many poll intervals without a poll.
 const POLLS_UNTIL_FORGOTTEN = 5;
 
 const PROBE_TTL = 5_000;
-// A message that takes longer costs a process no more than its next poll.
+// How long the start-up probe waits for its wake-up. A missing message is not an error, because waiters also poll.
 const WAKE_UP_PATIENCE = 250;
 
-/** Everything that exists from a successful open() to close(). */
+/** The resources that exist between a successful `open()` and `close()`. */
 export class RedisResources implements ClientResources {
   readonly locks: RedisLocks;
   readonly wakeUps: RedisWakeUps;
@@ -37,7 +37,7 @@ export class RedisResources implements ClientResources {
     this.subscriber = subscriber;
     const decline = (lock: string, owner: string): void => {
       const key = keys.keyOf(lock);
-      // Unless this arrives, the reservation runs out by itself.
+      // If this fails, the reservation expires.
       if (key !== undefined) this.locks.decline(key, owner).catch(() => undefined);
     };
     this.wakeUps = new RedisWakeUps(subscriber, decline, (cause) => connection.readiness.troubleWith(cause));
@@ -55,7 +55,7 @@ export class RedisResources implements ClientResources {
     return this.link.driver.clustered;
   }
 
-  /** Connects, subscribes and tries everything out; leaves nothing behind when one of these fails. */
+  /** Connects, subscribes and probes the server. Closes the connections if any step fails. */
   static open(settings: RedisSettings, opening: Opening, warn: (warning: string) => void): Promise<RedisResources> {
     const deadline = systemClock.now() + settings.connectTimeout;
     return RedisLink.open(settings, opening, async (link) => {
@@ -75,7 +75,7 @@ export class RedisResources implements ClientResources {
     await this.wakeUps.subscribe(keys.wake, remaining);
     await probe(this.locks, this.wakeUps, `${hostname()}:${process.pid}`);
     await connection.prepare();
-    // Replicas that confirm refuse what an old master grants.
+    // With `waitReplicas` the warning does not apply, because no replica confirms the locks of a demoted master.
     const warning = settings.waitReplicas ? undefined : driver.warning;
     const found = await warningsOf(connection, keys.lock('probe'), settings);
     this.warnings = warning === undefined ? found : [warning, ...found];
@@ -88,9 +88,8 @@ export class RedisResources implements ClientResources {
 }
 
 /**
- * Goes once through everything that the store will ever send, on a key of its own, so that a missing permission or a
- * replica that cannot be written to is found when the application starts. Two owners: the first holds, the second
- * queues and is handed the lock.
+ * Runs a full lock cycle on a random key, so that a missing permission or a read-only replica is detected at start-up.
+ * One owner acquires the lock; a second one queues and receives it.
  */
 async function probe(locks: RedisLocks, wakeUps: RedisWakeUps, label: string): Promise<void> {
   const key = `probe:${randomBytes(16).toString('hex')}`;

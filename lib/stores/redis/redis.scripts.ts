@@ -4,11 +4,11 @@ import { script } from '../redis-client/redis.script.js';
 import { grantNext } from './redis.queue.js';
 
 /**
- * A hybrid clock: the server's time in µs, or one more than the last token where that is larger. It grows with every
- * call while the counter lasts, and does not fall back to 1 when the data set is lost. All keys depend on the counter, so one that
- * holds anything but a token counts as lost.
+ * Generates a fencing token with a hybrid clock: the server's time in µs, or the last token plus one if that is larger.
+ * Tokens always increase while the counter exists, and do not restart at 1 after a data loss. All keys depend on the
+ * counter, so an invalid value is treated as a lost counter instead of an error.
  *
- * Returns it as text and as a number: Lua would print a number of this size in exponential form.
+ * Returns the token as a string and as a number, because Lua would format a number of this size with an exponent.
  */
 export const nextFence = `
 local function next_fence(counter)
@@ -32,7 +32,7 @@ local function next_fence(counter)
 end
 `;
 
-/** A token counts µs. A smaller number is the answer to something else, such as `1` or `0`. */
+/** Tokens are timestamps in µs. A smaller number, such as `1` or `0`, must be the reply to another command. */
 const SMALLEST_FENCE = 1_000_000;
 
 export function acquireReply(reply: unknown): AcquireReply {
@@ -47,22 +47,22 @@ export function acquireReply(reply: unknown): AcquireReply {
   return { ...(label ? { label } : {}), ...(remaining >= 0 ? { remaining } : {}) };
 }
 
-/** The fencing token of a win, or who has the key. */
+/** The fencing token if the lock was granted, otherwise the current holder. */
 export type AcquireReply = bigint | HolderInfo;
 
 export const isGranted = (reply: AcquireReply): reply is bigint => typeof reply === 'bigint';
 
 /**
- * Takes the lock, confirms a claim, finds an earlier win whose answer was lost, or queues.
+ * Takes the lock, claims a reservation, recovers an earlier grant whose reply was lost, or joins the queue.
  *
  * KEYS: 1 lock · 2 queue · 3 fence counter
- * ARGV: 1 `owner:settings of the queue` · 2 ttl in ms · 3 label · 4 only for a single try, which does not queue
- * Returns: the fence when it is held, as a number, since a list or a text costs more;
- *          {0, the holder's remaining ms, the holder's label} when it is contended.
+ * ARGV: 1 `owner:queue settings` · 2 ttl in ms · 3 label · 4 present only if the caller does not wait
+ * Returns: the fencing token if granted (a number, which is the cheapest reply to parse); otherwise {0, the holder's
+ * remaining ms, the holder's label}.
  */
 export const acquireBody = `
 local me = string.sub(ARGV[1], 1, 32)
--- A single try reads first, so that a refusal writes nothing.
+-- A caller that does not wait reads first, so that a refusal writes nothing.
 local taken = ARGV[4] and redis.call('GET', KEYS[1])
 if not taken and redis.call('LLEN', KEYS[2]) == 0 then
   local text, fence = next_fence(KEYS[3])
@@ -95,12 +95,12 @@ return {0, redis.call('PTTL', KEYS[1]), value and string.match(value, '^%x+:%d+:
 export const acquireScript = script('acquire', acquireReply, nextFence, acquireBody);
 
 /**
- * Leaves the queue, and hands the lock to the next in it, or deletes it, if it is the owner's.
+ * Leaves the queue. If the owner holds the lock, passes it to the next waiter or deletes it.
  *
  * KEYS: 1 lock · 2 queue
- * ARGV: 1 `owner:settings of the queue` · 2 what the lock's value must begin with, if not `owner:`. That is `owner:0:` to release only a
- *       claim, or '' for any owner's
- * Returns: 1 when it was held by that owner, 2 when it is held in a mode that allows several holders, otherwise 0.
+ * ARGV: 1 `owner:queue settings` · 2 the required prefix of the lock's value. Default: `owner:`. Use `owner:0:` to
+ * release only a reservation, or '' to release any owner's lock.
+ * Returns: 1 if the owner held the lock, 2 if it is held in a shared mode, otherwise 0.
  */
 export const releaseScript = script(
   'release',
@@ -144,16 +144,16 @@ function inspectReply(reply: unknown): StoreInspection | 'several' | undefined {
   const remaining = integerOf(second);
   const common = { remaining: remaining >= 0 ? remaining : undefined, waiters: integerOf(waiters) };
   const parsed = VALUE.exec(textOf(value));
-  // Something else was written over it.
+  // The key was overwritten with a foreign value.
   if (!parsed) return { owner: textOf(value), ...common };
   const [, owner = '', fence = '0', label = ''] = parsed;
-  // Reserved, but not confirmed by its owner yet.
+  // The lock is reserved, but its owner has not claimed it yet.
   if (fence === '0') return { owner, ...common };
   const now = integerOf(seconds) * 1_000_000 + integerOf(micros);
   return {
     owner,
     label: label || undefined,
-    // A token is the time at which it was given, unless the server's clock has been set back.
+    // A token is the time of its grant, unless the server's clock has been set back.
     age: Math.max(0, (now - Number(fence)) / 1_000),
     fence: BigInt(fence),
     ...common,
@@ -161,10 +161,10 @@ function inspectReply(reply: unknown): StoreInspection | 'several' | undefined {
 }
 
 /**
- * Who holds the lock. Reads only.
+ * Reads the holder of a lock. It does not write.
  *
  * KEYS: 1 lock · 2 queue
- * Returns: {value, remaining ms, length of the queue, seconds, µs} with the server's time last; nil when it is free.
+ * Returns: {value, remaining ms, queue length, server time in seconds, µs}, or nil if the lock is free.
  */
 export const inspectScript = script(
   'inspect',

@@ -4,7 +4,7 @@ import type { RedisConnection } from './redis.connection.js';
 /**
  * Checks the server's version, if its user may read it.
  *
- * @param key names the node
+ * @param key selects the cluster node
  * @throws LockUnavailableError if it is older than 6.2, which added SET with GET and CLIENT INFO
  */
 export async function requireVersion(connection: RedisConnection, key: string): Promise<void> {
@@ -18,9 +18,10 @@ export async function requireVersion(connection: RedisConnection, key: string): 
 }
 
 /**
- * Server settings under which locks or records can be lost, as far as the server's user may ask.
+ * Returns warnings about server settings that can cause locks or records to be lost. Empty if the user may not run
+ * INFO.
  *
- * @param key names the node
+ * @param key selects the cluster node
  */
 export async function warningsOf(
   connection: RedisConnection,
@@ -32,7 +33,7 @@ export async function warningsOf(
     const sections = ['memory', 'replication'].map((section) => connection.command(key, 'INFO', section));
     info = (await Promise.all(sections)).map(String).join('\n');
   } catch {
-    // An ACL without +info: nobody needs it otherwise.
+    // INFO is optional, so an ACL without +info is not an error.
     return [];
   }
   const field = (name: string): string => new RegExp(`^${name}:(.*?)\\r?$`, 'm').exec(info)?.[1] ?? '';

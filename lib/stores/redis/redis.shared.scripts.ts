@@ -5,17 +5,17 @@ import { grantNext } from './redis.queue.js';
 import { acquireReply, nextFence } from './redis.scripts.js';
 
 /**
- * Locks that several owners may hold together, by the rule of the contract's `LockMode`. The lock's own value is then `*`, which every other
- * script takes for another owner, and lasts as long as the last lease. The holders are in a hash: owner → `expiry:limit:fence:label`, with the
- * server's time in ms, and limit 0 for any number.
+ * Lua helpers for shared locks and permits, which follow the admission rule of `LockMode`. The lock's value is `*`,
+ * which the exclusive scripts treat as another owner, and it expires with the last lease. A hash maps each holder to
+ * `expiry:limit:fence:label`. The expiry is server time in ms, and limit 0 means unlimited.
  *
- * look_at(hash, now, me): what those say whose leases last, but for `me`: their number, the smallest limit, the first and the last expiry, a
- * label; and the entry of `me`. Expired and malformed entries are removed.
+ * read_holders(hash, now, me) returns a summary of the live holders other than `me` (count, smallest limit, first and
+ * last expiry, one label), and the entry of `me`. It removes expired and malformed entries.
  *
  * At `maxmemory`, Redis refuses SET and HSET only as the first write of a script. Renewal and release must work then, so they write with
  * PEXPIRE first.
  *
- * Each script reads all holders: its cost grows with their number.
+ * Each script reads all holders, so its cost grows with their number.
  */
 const lookAt = `
 local function look_at(hash, now, me)
@@ -50,11 +50,11 @@ end
 `;
 
 /**
- * Joins the holders, finds an earlier win whose answer was lost, or queues.
+ * Joins the holders, recovers an earlier grant whose reply was lost, or joins the queue.
  *
  * KEYS: 1 lock · 2 queue · 3 fence counter · 4 holders
- * ARGV: as those of the acquire script, with 5 whether to queue: 1 or '' · 6 limit
- * Returns: as the acquire script.
+ * ARGV: 1 owner · 2 ttl in ms · 3 label · 4 queue settings · 5 whether to queue: 1 or '' · 6 limit
+ * Returns: the same replies as the acquire script.
  */
 export const joinScript = script(
   'join',
@@ -63,7 +63,7 @@ export const joinScript = script(
   nextFence,
   lookAt,
   `
--- Not by LPOS: the entry changes when it gets a claim.
+-- LPOS cannot be used, because an entry changes when it gets a claim.
 local function is_queued(queue, me)
   for _, entry in ipairs(redis.call('LRANGE', queue, 0, -1)) do
     if string.sub(entry, 1, 32) == me then
@@ -112,8 +112,8 @@ return {0, others.first and others.first - now or redis.call('PTTL', KEYS[1]), o
  * Leaves the queue and the holders, and admits the next waiters.
  *
  * KEYS: 1 lock · 2 queue · 3 holders
- * ARGV: 1 owner, or '' for all holders · 2 settings of the queue · 3 whether to leave only the queue: 1 or ''
- * Returns: 1 when the owner was a holder, otherwise 0.
+ * ARGV: 1 owner, or '' for all holders · 2 queue settings · 3 whether to leave only the queue: 1 or ''
+ * Returns: 1 if the owner was a holder, otherwise 0.
  */
 export const leaveScript = script(
   'leave',
@@ -155,9 +155,9 @@ return held and 1 or 0
 /**
  * Extends the leases of holders. Never creates one.
  *
- * KEYS: for each lease its lock and its holders
- * ARGV: for each lease its owner and its ttl in ms
- * Returns: for each lease 1 when it was extended, otherwise 0.
+ * KEYS: the lock and the holder hash of each lease
+ * ARGV: the owner and the ttl in ms of each lease
+ * Returns: for each lease, 1 if it was extended, otherwise 0.
  */
 export const renewSharedScript = script(
   'renew shared',
@@ -195,10 +195,10 @@ return outcomes
 );
 
 /**
- * All holders of a key. Reads only.
+ * Reads all holders of a key. It does not write.
  *
  * KEYS: 1 holders · 2 queue
- * Returns: {seconds, µs, length of the queue, owner, entry, owner, entry, …} with the server's time.
+ * Returns: {server time in seconds, µs, queue length, owner, entry, owner, entry, …}.
  */
 export const inspectSharedScript = script(
   'inspect shared',

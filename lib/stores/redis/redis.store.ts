@@ -26,10 +26,10 @@ const ONE_NODE: StoreGuarantees = Object.freeze({
   wakeUp: 'push',
 });
 
-// The counters of a cluster are its slots'.
+// A cluster has one fence counter per slot, so tokens of different keys are not comparable.
 const CLUSTER: StoreGuarantees = Object.freeze({ ...ONE_NODE, fencing: 'per-key' });
 
-// A script holds the server up for as long as it runs.
+// Keeps each call short, because a script blocks the server while it runs.
 const RENEWALS_PER_SCRIPT = 100;
 
 /** @see redisStore */
@@ -40,7 +40,7 @@ export class RedisStore extends ClientStore<RedisResources> implements LockStore
     super('redis', (opening, warn) => RedisResources.open(settings, opening, warn));
   }
 
-  /** Behind a plain client, hash slots are known only once the store is open. */
+  /** With a plain client, a cluster is detected only when the store opens. */
   get guarantees(): StoreGuarantees {
     const { source } = this.settings;
     const clustered =
@@ -50,7 +50,7 @@ export class RedisStore extends ClientStore<RedisResources> implements LockStore
   }
 
   acquire(request: AcquireRequest): Promise<AcquireResult> {
-    // Not by opened.use(), which makes two functions for each lock.
+    // Hot path: opened.use() would allocate two closures per lock.
     try {
       return new RedisAcquisition(this.opened.get(), request, this.settings.pollInterval).run();
     } catch (error) {

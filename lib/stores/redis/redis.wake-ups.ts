@@ -7,7 +7,7 @@ import type { Waiters } from '../shared/wait-loop.js';
 
 const OWNER_LENGTH = 32;
 
-/** What is needed of a request that waits. */
+/** The part of a waiting request that wake-ups use. */
 type Waiter = Pick<AcquireRequest, 'owner' | 'onStatus'>;
 
 interface Wait {
@@ -15,23 +15,24 @@ interface Wait {
   readonly waiter: Waiter;
 }
 
-/** The wake-up messages of one process: each names the owner that a lock was reserved for, and the lock as Redis knows it. */
+/** Dispatches this process's wake-up messages. Each names an owner, and the Redis key that has been reserved for it. */
 export class RedisWakeUps implements Waiters {
-  /** Where this process listens. Its entries in the queues carry it. */
+  /** The ID of this process's channel. Its queue entries contain it. */
   readonly channelId = randomBytes(16).toString('hex');
   /**
-   * By owner. One whose try has failed stays until it tries again or is abandoned: what is reserved for it meanwhile is its own.
+   * The waits by owner. After a failed attempt, an owner stays here until it retries or is abandoned, so that its
+   * reservation is not declined in the meantime.
    */
   readonly #waits = new KeyMap<Wait>();
 
   constructor(
     private readonly subscriber: Subscriptions,
-    /** Called with a reservation for an owner that does not wait here any more. */
+    /** Called with a reservation whose owner is no longer waiting. */
     private readonly onUnclaimed: (lock: string, owner: string) => void,
-    /** Called when messages cannot arrive. Returns why the connection for requests cannot be used either, if so. */
+    /** Called when the subscriber fails. Returns the error of the request connection if that is down too. */
     onTrouble: (cause: unknown) => unknown,
   ) {
-    // Everybody who waits tries at once: a server that is gone must not be taken for a lock that is held.
+    // Make all waiters retry immediately, so that an outage is not mistaken for contention.
     subscriber.onTrouble = (problem) => {
       const cause = onTrouble(problem);
       for (const { wakeSignal, waiter } of this.#waits.values()) {
@@ -39,13 +40,13 @@ export class RedisWakeUps implements Waiters {
         wakeSignal.notify();
       }
     };
-    // A waiter whose turn came while nobody listened was removed from the queue.
+    // A waiter whose turn came while this process was unsubscribed has been dropped from the queue, and must rejoin it.
     subscriber.onRestored = () => {
       for (const { wakeSignal } of this.#waits.values()) wakeSignal.notify();
     };
   }
 
-  /** @param timeout ms */
+  /** Subscribes to this process's channel, within `timeout` ms. */
   subscribe(prefix: string, timeout: number): Promise<void> {
     return this.subscriber.confirmed(prefix + this.channelId, (message) => this.#receive(message), timeout);
   }
@@ -58,7 +59,7 @@ export class RedisWakeUps implements Waiters {
     if (!failed) this.forget(owner);
   }
 
-  /** Nothing more is asked for the owner. */
+  /** Stops tracking an owner that will make no further attempts. */
   forget(owner: string): void {
     this.#waits.delete(owner);
   }
@@ -70,7 +71,7 @@ export class RedisWakeUps implements Waiters {
   }
 
   #receive(message: string): void {
-    // Only asks whether somebody listens.
+    // An empty message only tests whether this process is subscribed.
     if (message === '') return;
     const owner = message.slice(0, OWNER_LENGTH);
     const wait = this.#waits.get(owner);

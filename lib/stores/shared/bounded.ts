@@ -3,30 +3,36 @@ import { attempt } from '../../utils/attempt.js';
 import { clearDeadline, setDeadline, type Limited } from './deadline.js';
 
 export interface Bound<T, R = T> {
-  /** ms. */
+  /** The timeout, in ms. */
   readonly timeout: number;
-  /** What to try where the first call failed. Not asked once the time is up: it must not overtake what was sent since then. */
+  /**
+   * Starts one retry after the call has failed. It is not called after the timeout, when a retry could overtake newer
+   * requests.
+   */
   readonly second?: ((error: unknown) => Promise<T> | undefined) | undefined;
-  /** What the answer means. An error that it throws is reported as it is. Default: the answer itself. */
+  /** Converts the reply to the result. Its errors bypass `failure`. Default: the reply itself. */
   readonly read?: ((answer: T) => R) | undefined;
-  /** The error when there was no answer in time. It is handed the call, which may still be executed. */
+  /** Creates the timeout error. It receives the pending call, which may still be executed. */
   readonly late: (call: Promise<T>) => unknown;
-  /** The error to report; default: as it is. */
+  /** Converts the call's error. Default: the error itself. */
   readonly failure?: (error: unknown) => unknown;
 }
 
-/** A call that must be answered in time; what comes later is dropped. One object, since every lock makes two of them. */
+/**
+ * A call with a timeout; a late reply is dropped. It is a class instead of closures to save allocations on the hot
+ * path.
+ */
 export abstract class BoundedCall<T, R = T> implements Limited {
   dueAt = Infinity;
   slot = 0;
-  /** What is waited for; `undefined` once it is settled. */
+  /** The pending request; `undefined` once the call has settled. */
   #sent: Promise<T> | undefined;
   #isSecond = false;
   #resolve!: (result: R | Promise<R>) => void;
   #reject!: (error: unknown) => void;
 
   protected abstract send(): Promise<T>;
-  /** @see Bound.second */
+  /** @see Bound.retry */
   protected abstract second(error: unknown): Promise<T> | undefined;
   /** @see Bound.read */
   protected abstract read(answer: T): R | Promise<R>;
@@ -35,15 +41,15 @@ export abstract class BoundedCall<T, R = T> implements Limited {
   /** @see Bound.failure */
   protected abstract failure(error: unknown): unknown;
 
-  /** @param timeout ms */
+  /** Sends the call, and rejects if it has not settled within `timeout` ms. */
   run(timeout: number): Promise<R> {
-    // An error that is thrown at once is a rejection like any other.
+    // A synchronous error is handled like a rejection.
     try {
       this.#follow(this.send());
     } catch (error) {
       this.#follow(Promise.reject(error));
     }
-    // The rest is done while the server works.
+    // The request is sent first, so that this bookkeeping overlaps with the server's work.
     setDeadline(this, timeout);
     return new Promise(this.#keepResolvers.bind(this));
   }
@@ -119,12 +125,12 @@ class BoundedFunction<T, R> extends BoundedCall<T, R> {
   }
 }
 
-/** What a call gives, or an error once its time is up; what comes after that is dropped. */
+/** Runs `call` with a timeout. A late result is dropped. */
 export function bounded<T, R = T>(call: () => Promise<T>, bound: Bound<T, R>): Promise<R> {
   return new BoundedFunction(call, bound).run(bound.timeout);
 }
 
-/** What `promise` gives, or a rejection after `timeout` ms. What becomes of it later is for its maker to see to. */
+/** Rejects if `promise` has not settled within `timeout` ms. The caller must clean up a late result. */
 export function within<T>(promise: Promise<T>, timeout: number, what: string): Promise<T> {
   return bounded(() => promise, {
     timeout,

@@ -1,27 +1,27 @@
 import { systemClock } from '../../core/contract/index.js';
 import { DueQueue, type Due } from '../../utils/due-queue.js';
 
-/** Something that has to happen within a time. `dueAt` is Infinity, and `slot` 0, while it has no deadline. */
+/** An operation with a deadline. While it has none, `dueAt` is `Infinity` and `slot` is 0. */
 export interface Limited extends Due {
-  /** The time is up. */
+  /** Called when the deadline has passed. */
   onLate(): void;
 }
 
-/** One timer for all: almost no deadline is ever reached. */
+/** All deadlines share one timer, because almost none of them is ever reached. */
 const deadlines = new DueQueue<Limited>(systemClock, (now) => {
   for (const late of deadlines.takeDue(now)) expire(late);
 });
 
 /**
- * A process that was blocked runs its timers before it reads: what has come in by then is read first, also by a client that passes it on a
- * turn later.
+ * Defers the timeout by two event loop iterations. After a stall, Node runs timers before I/O, so a reply that has
+ * already arrived must be read first. Some clients deliver it one iteration later.
  */
 function expire(late: Limited): void {
   const { dueAt } = late;
   setImmediate(() => setImmediate(() => late.dueAt === dueAt && late.onLate()));
 }
 
-/** Calls `onLate()` after `timeout` ms, unless another deadline is set before, or {@link clearDeadline} is called. */
+/** Calls `onLate()` after `timeout` ms, unless the deadline is replaced or {@link clearDeadline} is called first. */
 export function setDeadline(limited: Limited, timeout: number): void {
   deadlines.set(limited, performance.now() + timeout);
 }

@@ -20,8 +20,9 @@ export function hasRoom(holders: readonly { readonly limit: number }[], limit: n
 }
 
 /**
- * Returns the entries ahead in a queue of which at least one must go before a request with `limit` can be admitted. These are the nearest
- * ones that suffice to keep it out, so that a release concerns few waiters however long the queue is. Empty if it is admitted.
+ * Returns the entries ahead of a request with `limit`, at least one of which must leave before it can be admitted;
+ * empty if it is admitted. Only the nearest entries that suffice to block it are returned, so that a release wakes few
+ * waiters.
  */
 export function blockersOf<T extends { readonly limit: number }>(ahead: readonly T[], limit: number): T[] {
   let smallest = limit;

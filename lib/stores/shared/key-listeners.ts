@@ -1,6 +1,6 @@
 import { EventEmitter } from 'node:events';
 
-/** Who is notified when something happens to a key. */
+/** A registry of listeners by key. */
 export class KeyListeners {
   readonly #events = new EventEmitter().setMaxListeners(0);
 
@@ -16,5 +16,5 @@ export class KeyListeners {
   }
 }
 
-// Some names have a meaning of their own, such as `error`.
+// The prefix avoids event names that EventEmitter treats specially, such as `error`.
 const eventOf = (key: string): string => `key ${key}`;

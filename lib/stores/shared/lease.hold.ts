@@ -1,7 +1,7 @@
 import { leaseDeadline, type RenewOutcome, type RenewRequest, type StoreHold } from '../../core/contract/index.js';
 import { inChunks } from '../../utils/in-chunks.js';
 
-/** What releases the locks of a store: one object for all of them, since thousands may be held. */
+/** Releases a store's locks. Holds share this object instead of each having a closure, because there may be thousands. */
 export interface Releaser {
   release(key: string, owner: string): Promise<boolean>;
 }
@@ -23,16 +23,16 @@ export class LeaseHold implements StoreHold {
   }
 }
 
-/** One of several holders of a key. */
+/** A hold of a shared lock or a permit. */
 export class SharedHold extends LeaseHold {}
 
 export const isShared = ({ hold }: RenewRequest): boolean => hold instanceof SharedHold;
 
-/** What a store renews of a hold. */
+/** The parameters of one renewal. */
 export interface Lease {
   readonly key: string;
   readonly owner: string;
-  /** ms. */
+  /** The new lease duration, in ms. */
   readonly ttl: number;
 }
 
@@ -40,7 +40,10 @@ export function leasesOf(requests: readonly RenewRequest[]): Lease[] {
   return requests.map(({ hold: { key, owner }, ttl }) => ({ key, owner, ttl }));
 }
 
-/** Renews leases by parts of at most `size`. `send` says of each whether it was extended, and when the request was sent. */
+/**
+ * Renews leases in chunks of at most `size`. `send` returns when the request was sent, and whether each lease was
+ * extended.
+ */
 export function renewLeases(
   requests: readonly RenewRequest[],
   size: number,
@@ -60,7 +63,7 @@ export function renewLeases(
   });
 }
 
-/** Moves the end of a hold whose renewal was sent at `start` and granted. */
+/** Updates a hold's `validUntil` after a successful renewal that was sent at `start`. */
 export function extend(hold: StoreHold, start: number, ttl: number): void {
   if (hold instanceof LeaseHold) hold.validUntil = leaseDeadline(start, ttl);
 }

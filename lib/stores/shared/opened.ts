@@ -2,11 +2,11 @@ import type { LockUnavailableError } from '../../core/errors/index.js';
 import { attempt } from '../../utils/attempt.js';
 import { closedError, notOpenError } from './store-state.js';
 
-/** When an opening is to end, and where it reports its failures. */
+/** The context of an attempt to open a store. */
 export interface Opening {
-  /** Aborted when the store is closed: the opening fails at once. */
+  /** Aborted when the store is closed. The attempt must then fail immediately. */
   readonly signal: AbortSignal;
-  /** Called with each failure after which it goes on trying. */
+  /** Called with each failure that is retried. */
   readonly onTrouble: (cause: unknown) => void;
 }
 
@@ -17,7 +17,7 @@ export interface Openable<T> {
   end(opened: T, closed: LockUnavailableError): Promise<void>;
 }
 
-/** What a store opens once, and has until it is closed. An opening that has failed may be tried again. */
+/** Manages the resources that a store opens once and keeps until it is closed. A failed `open()` may be retried. */
 export class Opened<T> {
   #opening: Promise<T> | undefined;
   #current: T | undefined;
@@ -26,19 +26,19 @@ export class Opened<T> {
 
   constructor(private readonly way: Openable<T>) {}
 
-  /** Also after it was closed; `undefined` until it is open. */
+  /** The resources, or `undefined` until the store is open. They remain readable after `close()`. */
   get current(): T | undefined {
     return this.#current;
   }
 
-  /** @throws LockUnavailableError when it is closed, or not open yet */
+  /** @throws LockUnavailableError if the store is closed or not open yet */
   get(): T {
     if (this.#closing) throw closedError(this.way.name);
     if (this.#current === undefined) throw notOpenError(this.way.name);
     return this.#current;
   }
 
-  /** What `work` gives; rejects when it is closed, or not open yet. */
+  /** Runs `work` with the resources. Rejects if the store is closed or not open yet. */
   use<R>(work: (opened: T) => Promise<R>): Promise<R> {
     return attempt(() => work(this.get()));
   }

@@ -1,6 +1,6 @@
 import { LockUnavailableError } from '../../core/errors/index.js';
 
-/** What is asked of a store after it was closed, or waits for it then. */
+/** Creates the error for calls that are made, or still waiting, after a store has been closed. */
 export function closedError(name: string): LockUnavailableError {
   return new LockUnavailableError(`the ${name} store is closed`, { retryable: false });
 }

@@ -2,16 +2,16 @@ import type { AcquireRequest, AcquireResult, HolderInfo, StoreHold } from '../..
 import { jitter } from '../../utils/jitter.js';
 import { WakeSignal } from '../../utils/wake-signal.js';
 
-/** Somebody else has the key: try again when notified, and after `retryIn` ms at the latest. */
+/** The key is held. The waiter retries when it is notified, or after `retryIn` ms at the latest. */
 export interface Refusal {
   readonly holder: HolderInfo | undefined;
   readonly retryIn: number;
 }
 
-/** One try against the store. A rejection ends the loop. */
+/** One attempt to acquire the key. A rejection ends the loop. */
 export type Attempt = () => Promise<StoreHold | Refusal>;
 
-/** Those of one process who wait. The store notifies them; one that only polls notifies nobody. */
+/** The waiters of one process, registered so that the store can wake them. A polling store never does. */
 export interface Waiters {
   add(request: AcquireRequest, wakeSignal: WakeSignal): void;
   /** @param failed whether the wait ended with an error */
@@ -19,9 +19,9 @@ export interface Waiters {
 }
 
 /**
- * Tries until the key is granted: try, sleep until notified or until the poll is due, try again. Rejects when the request is aborted.
- * @param refused the answer to a first try, where there was one before it was known that anybody waits
- * @param wakeSignal that of the first try, which may have been notified already
+ * Retries until the key is granted, sleeping until a wake-up or the next poll. Rejects when the request is aborted.
+ * @param refused the result of the first attempt, if the caller has already made it
+ * @param wakeSignal the signal of that attempt, which may already have been notified
  */
 export async function waitLoop(
   request: AcquireRequest,
@@ -36,7 +36,7 @@ export async function waitLoop(
     let outcome = refused ?? (await attempt());
     while (!('release' in outcome)) {
       request.onStatus({ kind: 'contended', holder: outcome.holder });
-      // The signal is asked for only here: making one costs about as much as a local acquisition.
+      // `request.signal` is created lazily and read only here, because it costs about as much as a local acquisition.
       await wakeSignal.sleep(outcome.retryIn, request.signal);
       outcome = await attempt();
     }
@@ -47,12 +47,15 @@ export async function waitLoop(
   }
 }
 
-/** The answer to a single try. */
+/** Converts the outcome of a single attempt to the store's result. */
 export function answered(outcome: StoreHold | Refusal): AcquireResult {
   return 'release' in outcome ? { acquired: true, hold: outcome } : { acquired: false, holder: outcome.holder };
 }
 
-/** ms until the next poll of a store that pushes: soon after the lease has run out, and now and then before, for a message that was lost. */
+/**
+ * Returns the delay in ms until the next poll: just after the holder's lease expires, or after `pollInterval` in case a
+ * wake-up is lost.
+ */
 export function untilNextPoll(pollInterval: number, remaining = Infinity): number {
   return Math.min(jitter(pollInterval), remaining + 1 + Math.random() * 10);
 }

@@ -1,6 +1,6 @@
 import type { HolderInfo } from '../../../core/contract/index.js';
 
-/** Who made an entry, as far as its value says, which is JSON for people. */
+/** Parses the JSON value of an entry. Missing or malformed fields are `undefined`. */
 export function makerOf(value: Buffer | undefined): {
   readonly owner?: string | undefined;
   readonly label?: string | undefined;
@@ -14,7 +14,7 @@ export function makerOf(value: Buffer | undefined): {
   }
 }
 
-/** What a waiter learns about the owner of this entry. */
+/** Returns the holder information that waiters are given about an entry. */
 export function holderIn(value: Buffer | undefined): HolderInfo | undefined {
   const { label } = makerOf(value);
   return label === undefined ? undefined : { label };

@@ -10,7 +10,7 @@ interface Watch {
   hasFired: boolean;
 }
 
-/** The watches of one session. Waiters that are kept out by the same entry share one watch on the server. */
+/** The watches of one session. Waiters that are blocked by the same entry share one watch on the server. */
 export class EntryWatches {
   readonly #byId = new Map<string, Watch>();
   readonly #byListener = new Map<Listener, Set<Watch>>();

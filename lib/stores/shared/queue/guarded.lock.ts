@@ -1,25 +1,25 @@
 import type { LockStore } from '../../../core/contract/index.js';
 
-/** A lock, as bodies are handed it. */
+/** The part of a lock that `guardTxn()` reads. The lock that a callback receives satisfies it. */
 export interface GuardedLock {
   readonly keys: readonly string[];
   readonly fencingToken: bigint;
   throwIfLost(): void;
 }
 
-/** One for each key of a lock. */
+/** A non-empty array with one item for each key of a lock. */
 export type ForEachKey<T> = readonly [T, ...T[]];
 
-/** A store whose service itself refuses what a stale holder writes. */
+/** A store whose server can itself reject the writes of a stale holder. */
 export interface GuardingLockStore<Clause> extends LockStore {
   /**
-   * What to add to a transaction of the service so that it is carried out only while the lock is held: a client that has lost it
-   * meanwhile, knowingly or not, changes nothing.
+   * Returns the conditions that make a transaction on the store's server succeed only while the lock is held. A client
+   * that has lost the lock then changes nothing, even if it has not noticed the loss.
    *
-   * @param lock of this store, as the body receives it
-   * @returns a clause for each of its keys
-   * @throws LockLostError when it is known to be lost
-   * @throws LockOptionsError when the lock is of another store, or no lock
+   * @param lock a lock of this store, as the callback receives it
+   * @returns one clause for each of the lock's keys
+   * @throws LockLostError if the lock is known to be lost
+   * @throws LockOptionsError if `lock` is not a lock of this store
    */
   guardTxn(lock: GuardedLock): ForEachKey<Clause>;
 }

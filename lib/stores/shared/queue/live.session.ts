@@ -3,17 +3,20 @@ import type { Entry } from './queue.dialect.js';
 
 /** A session of a coordination service. The server removes its entries when it is not kept alive. */
 export class LiveSession {
-  /** By owner. */
+  /** The session's holds, by owner. */
   readonly holds = new Map<string, EntryHold>();
   readonly #endListeners = new Set<(holds: readonly EntryHold[]) => void>();
   ended = false;
   #validUntil = -Infinity;
   #expiry: Timer | undefined;
 
-  /** @param silence the error with which it ends when its time is over */
+  /** @param expiryError creates the error with which the session ends when it expires */
   constructor(protected readonly silence: () => Error) {}
 
-  /** Until when the server certainly keeps it, on the monotonic clock: counted from *sending* the last request that it has answered. */
+  /**
+   * The time until which the server certainly keeps the session, on the monotonic clock. It counts from when the last
+   * confirmed request was *sent*.
+   */
   get validUntil(): number {
     return this.ended ? -Infinity : this.#validUntil;
   }
@@ -28,7 +31,7 @@ export class LiveSession {
     this.#expiry ??= this.#watchExpiry();
   }
 
-  /** It is gone, or counts as gone: holders lose their locks, and waiters start again. */
+  /** Ends the session locally. Its holders lose their locks, and its waiters start over. */
   end(cause: unknown): void {
     if (this.ended) return;
     this.ended = true;
@@ -39,7 +42,10 @@ export class LiveSession {
     this.#endListeners.clear();
   }
 
-  /** Calls back at its end, with what was held, or at once when it has ended already. @returns how to stop listening */
+  /**
+   * Calls `listener` with the session's holds when it ends, or immediately if it has ended. Returns a function that
+   * removes the listener.
+   */
   onEnd(listener: (holds: readonly EntryHold[]) => void): () => void {
     if (this.ended) listener([]);
     else this.#endListeners.add(listener);
@@ -48,7 +54,7 @@ export class LiveSession {
 
   #watchExpiry(): Timer {
     return systemClock.after(Math.max(1, this.validUntil - systemClock.now()), () => {
-      // What arrived while the process was blocked is read first.
+      // After a stall, read the replies that have already arrived before declaring the session expired.
       setImmediate(() => {
         this.#expiry = undefined;
         if (this.alive) this.#expiry = this.#watchExpiry();
@@ -58,7 +64,7 @@ export class LiveSession {
   }
 }
 
-/** A lock, held for as long as its session lives and its entry exists. */
+/** A lock that is held as long as its session is alive and its entry exists. */
 export class EntryHold implements StoreHold {
   onLost?: ((cause: unknown) => void) | undefined;
   readonly fence: bigint;
@@ -79,7 +85,7 @@ export class EntryHold implements StoreHold {
     return this.#lost ? -Infinity : this.session.validUntil;
   }
 
-  /** Its entry is gone, or its session. */
+  /** Reports the lock as lost, because its entry or its session is gone. */
   lose(cause: unknown): void {
     if (this.#lost) return;
     this.#lost = true;

@@ -1,15 +1,15 @@
-/** What this process has in a queue for one owner, or may have. */
+/** Tracks the queue entry that one owner in this process has, or may have. */
 export class OwnerRecord {
-  /** It is to be removed: it is not used any more, and that its entry goes is no news. */
+  /** Whether the entry is being removed. It is then not reused, and its deletion is not a lost lock. */
   leaving = false;
   #removals = 0;
 
-  /** It is to be removed, and nobody is doing it: the last removal has failed. */
+  /** Whether the last removal has failed and must be retried. */
   get removalPending(): boolean {
     return this.leaving && this.#removals === 0;
   }
 
-  /** Runs a removal. Several may run at the same time: an earlier one may not have seen what was sent since. */
+  /** Runs a removal. Removals may overlap, because an earlier one may miss an entry that was requested after it. */
   async remove(removal: () => Promise<boolean>): Promise<boolean> {
     this.leaving = true;
     this.#removals += 1;

@@ -9,73 +9,91 @@ import type { LockError, LockUnavailableError } from '../../../core/errors/index
 import type { Opening } from '../opened.js';
 import type { LiveSession } from './live.session.js';
 
-/** With `wait: false` it leaves no entry behind unless that is the first. Its entry is found by its owner after a lost answer. */
+/**
+ * A request to join a queue. With `wait: false`, an entry remains only if it holds the key. `owner` identifies the
+ * entry after a lost reply.
+ */
 export type QueueClaim = Pick<AcquireRequest, 'key' | 'owner' | 'label' | 'wait' | 'mode'>;
 
 /** An entry in a key's queue. */
 export interface Entry {
-  /** Its name on the server, which no other has at the same time. */
+  /** The entry's name on the server, unique among the existing entries. */
   readonly id: string;
-  /** The server's number for the change that made it: larger than that of all entries before it. */
+  /** The server revision that created the entry. It is greater than that of every earlier entry. */
   readonly fence: bigint;
 }
 
 export type QueuePosition =
-  /** Its owner has the key, perhaps with others. */
+  /** The entry holds the key, possibly together with others. */
   | { readonly kind: 'first' }
-  /** `ahead` are the entries to watch: it cannot be admitted before one of them is removed. See `blockersOf()`. */
+  /** The entry is blocked until one of the entries in `ahead` is removed. See `blockersOf()`. */
   | {
       readonly kind: 'behind';
       readonly ahead: readonly string[];
       readonly holder: HolderInfo | undefined;
-      /** The server's revision at which that was so, where it can be watched from then on. */
+      /** The server revision of this reading, if the server can watch from a revision. */
       readonly seen?: bigint;
     }
-  /** It does not exist any more, or not under this session. */
+  /** The entry no longer exists, or belongs to another session. */
   | { readonly kind: 'gone' };
 
 export type Entered =
   | { readonly entry: Entry; readonly position: QueuePosition }
-  /** Only for a claim that does not wait. */
+  /** The key is held, and the claim does not wait. */
   | { readonly entry: undefined; readonly holder: HolderInfo | undefined };
 
 /**
- * What differs between services in which a lock is a queue of entries, each bound to a session, and the first entry has the key; in a
- * mode that allows several holders, so do the next ones.
- * Every method settles within a bound of its own, whatever the client library does. A rejection means that the outcome is unknown.
- * @typeParam C a clause of the service's transactions
+ * The server-specific part of a {@link QueueStore}. A lock is a queue of entries that are bound to sessions. The first
+ * entry holds the key, and in a shared mode the following ones may too.
+ *
+ * Every method has its own timeout, independent of the client library. A rejection means that the outcome is unknown.
+ * @typeParam C a condition in the server's transactions
  */
 export interface QueueDialect<S extends LiveSession = LiveSession, C = unknown> {
   /** The store's name: `etcd`, `zookeeper`. */
   readonly name: string;
-  /** The servers, for a log; without secrets. */
+  /** The servers' addresses, for logs. It never contains credentials. */
   readonly address: string;
-  /** Set by the store: called with what is found after open() that costs waiters their speed, and with its end. */
+  /** Set by the store. Called when wake-ups stop working after `open()`, and when they work again. */
   onWarning?: ((warning: string) => void) | undefined;
 
-  /** Connects and checks what can be checked. Nothing is left behind when it fails; then it may be called again. */
+  /** Connects and probes the server. After a failure, it leaves nothing open and may be called again. */
   open(opening: Opening): Promise<void>;
 
-  /** A live session that lasts `ttl` ms without a keep-alive. */
+  /** Returns a live session that lasts `ttl` ms without a keep-alive. */
   session(ttl: number): Promise<S>;
-  /** Appends an entry to the key's queue, or finds the owner's. One of an earlier session of this process is removed, never used. */
+  /**
+   * Appends an entry to the key's queue, or finds the owner's existing one. An entry from an earlier session is
+   * removed, never reused.
+   */
   enter(session: S, claim: QueueClaim): Promise<Entered>;
-  /** Where an entry is now. `first` only when the server itself has said so after the entry before it was gone. */
+  /**
+   * Reads an entry's current position. Returns `first` only if the server has confirmed that no blocking entry remains.
+   */
   look(session: S, claim: QueueClaim, entry: Entry): Promise<QueuePosition>;
-  /** Notifies when the entry `ahead` is removed, or has been already; it may do so too often. @returns how to stop */
+  /**
+   * Calls `notify` when the entry `ahead` is, or has already been, removed. Spurious calls are allowed.
+   * @returns a function that stops the watch
+   */
   watch(session: S, key: string, ahead: string, notify: () => void, seen?: bigint): Promise<() => void>;
 
-  /** Removes the owner's entry, also one that is made later, by a request without an answer. @returns whether a live session had one */
+  /**
+   * Removes the owner's entry, including one that an unconfirmed request may still create.
+   * @returns whether a live session had an entry
+   */
   leave(owner: string): Promise<boolean>;
 
   inspect(key: string): Promise<StoreInspection | undefined>;
   list(request: ListRequest): Promise<ListedKey[]>;
-  /** Removes the entries that have the key. */
+  /** Removes the entries that hold the key. */
   forceRelease(key: string): Promise<boolean>;
-  /** With which a transaction is carried out only while the entry exists. */
+  /** Returns a transaction condition that is true only while the entry exists. */
   clauseOf(key: string, entry: Entry): C;
 
-  /** Ends the sessions, which frees what they hold, and closes what was opened here. @param keepHolds see `LockStore.close()` */
+  /**
+   * Ends the sessions, which releases their locks, and closes the clients that the dialect created.
+   * @param keepHolds see `LockStore.close()`
+   */
   close(reason: LockUnavailableError, keepHolds?: boolean): Promise<void>;
   toLockError(error: unknown): LockError;
 }

@@ -20,7 +20,7 @@ import type { Entry, QueuePosition, QueueDialect } from './queue.dialect.js';
 
 const GUARANTEES: StoreGuarantees = Object.freeze({
   ownership: true,
-  // The number of the change that made the entry: who waited long for another key may have the smaller one.
+  // The token is assigned when an entry joins its queue, so a later grant of another key may have a smaller token.
   fencing: 'per-key',
   survivesFailover: true,
   fifo: true,
@@ -30,8 +30,8 @@ const GUARANTEES: StoreGuarantees = Object.freeze({
 });
 
 /**
- * Locks as queues of entries: the first entry has the key, and each waiter watches only the entries that keep it out, so that a
- * release wakes few processes. For an exclusive lock that is the entry before it.
+ * Implements locks as queues of entries. The first entry holds the key. Each waiter watches only the entries that block
+ * it (for an exclusive lock, its predecessor), so that a release wakes few processes.
  * @see https://zookeeper.apache.org/doc/current/recipes.html#sc_recipes_Locks
  */
 export class QueueStore<S extends LiveSession, C = unknown> implements GuardingLockStore<C> {
@@ -41,7 +41,7 @@ export class QueueStore<S extends LiveSession, C = unknown> implements GuardingL
   readonly modes = ['exclusive', 'shared', 'permits'] as const;
   onWarning?: ((warning: string) => void) | undefined;
 
-  /** Those that have not ended. */
+  /** The sessions that have not ended. */
   readonly #sessions = new Set<S>();
   readonly #watches = new WeakMap<S, EntryWatches>();
   readonly #wakeSignals = new Set<WakeSignal>();
@@ -50,7 +50,7 @@ export class QueueStore<S extends LiveSession, C = unknown> implements GuardingL
 
   constructor(
     private readonly dialect: QueueDialect<S, C>,
-    /** `pollInterval`: ms between two looks of a waiter that was not woken, which is the most that a lost event costs. */
+    /** `pollInterval` is in ms. It limits how long a lost event can delay a waiter. */
     private readonly settings: { readonly pollInterval: number },
   ) {
     this.name = dialect.name;
@@ -127,7 +127,7 @@ export class QueueStore<S extends LiveSession, C = unknown> implements GuardingL
         }
         position = await this.#wait(request, session, entry, position);
       }
-      // An entry that has gone, or a session, costs the position in the queue: a new one is made.
+      // If the entry or the session is gone, the loop starts over at the end of the queue.
       if (position.kind === 'first' && session.alive) {
         const hold: EntryHold = new EntryHold(key, owner, entry, session, () => this.#release(hold));
         return { acquired: true, hold };
@@ -171,7 +171,7 @@ export class QueueStore<S extends LiveSession, C = unknown> implements GuardingL
 
   #release(hold: EntryHold): Promise<boolean> {
     return this.#ask(async () => {
-      // The holder of a lost one knows already; that its entry may still exist makes no difference.
+      // A lost hold counts as not released, even if its entry still existed.
       const live = performance.now() < hold.validUntil;
       return (await this.#leave(hold.owner)) && live;
     });
@@ -183,10 +183,13 @@ export class QueueStore<S extends LiveSession, C = unknown> implements GuardingL
     return existed;
   }
 
-  /** A lock that is not lost has a hold here, or is of another store. */
+  /**
+   * Returns the clause for one key. The lock is not lost, so if this store has no hold for it, it belongs to another
+   * store.
+   */
   #clauseOf(key: string, lock: GuardedLock): C {
     const holds = [...this.#sessions].flatMap((session) => [...session.holds.values()]);
-    // Several keys have no common token: it must not be read then.
+    // Reading `fencingToken` throws for a lock with several keys.
     const ofLock = ({ fence }: EntryHold): boolean =>
       lock.keys.length > 1 || fence === lock.fencingToken >> HAND_OFF_BITS;
     const own = holds.filter((hold) => hold.key === key && ofLock(hold));
@@ -194,7 +197,7 @@ export class QueueStore<S extends LiveSession, C = unknown> implements GuardingL
       throw new LockOptionsError(`guardTxn(): the lock on "${key}" is of another store, or locking is switched off.`);
     }
     const live = own.filter(({ validUntil }) => performance.now() < validUntil);
-    // Where an earlier hold has not been released yet, the last one counts.
+    // If an earlier hold has not been released yet, use the newest one.
     const [latest] = live.sort((a, b) => (a.fence < b.fence ? 1 : -1));
     if (latest === undefined) throw new LockLostError(key, 'its store no longer has it');
     return this.dialect.clauseOf(key, latest.entry);
