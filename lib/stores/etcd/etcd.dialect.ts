@@ -3,7 +3,7 @@ import { LockUnavailableError, type LockError } from '../../core/errors/index.js
 import { unlessAborted } from '../../utils/unless-aborted.js';
 import { holdersIn } from '../shared/holder-limit.js';
 import type { Opening } from '../shared/opened.js';
-import { makerOf } from '../shared/queue/entry.value.js';
+import { parseEntryValue } from '../shared/queue/entry.value.js';
 import type { Entered, Entry, QueuePosition, QueueClaim, QueueDialect } from '../shared/queue/queue.dialect.js';
 import type { EtcdClient, EtcdKeyValue } from './etcd.client.js';
 import { EtcdEndpoints } from './etcd.endpoints.js';
@@ -56,8 +56,8 @@ export class EtcdDialect implements QueueDialect<EtcdSession, EtcdClause> {
       timeout: commandTimeout,
       onFailing: (reason) =>
         this.onWarning?.(
-          `etcd at ${this.address}: keys cannot be watched: ${reason}. The stream for wake-ups is opened again; until it works, a process ` +
-            `that waits finds a free key by itself, after ${pollInterval} ms. A user that is refused needs to read all keys of the prefix.`,
+          `etcd at ${this.address}: keys cannot be watched: ${reason}. The watch stream is being reopened. Until then, waiters poll ` +
+            `every ${pollInterval} ms. If permission was denied, grant the etcd user read access to all keys under the prefix.`,
         ),
       onRestored: () => this.onWarning?.(`etcd at ${this.address}: wake-ups arrive again.`),
     });
@@ -68,11 +68,11 @@ export class EtcdDialect implements QueueDialect<EtcdSession, EtcdClause> {
     this.#holders = new EtcdHolders(this.#requests, this.#names);
   }
 
-  async open({ signal, onTrouble }: Opening): Promise<void> {
+  async open({ signal, onRetry }: Opening): Promise<void> {
     const { client, commandTimeout, connectTimeout } = this.settings;
     if (!client) this.#newClient = await ownClients(this.settings, commandTimeout);
     try {
-      await unlessAborted(probe(this.#requests, this.#names, connectTimeout, onTrouble), signal);
+      await unlessAborted(probe(this.#requests, this.#names, connectTimeout, onRetry), signal);
     } catch (error) {
       if (signal.aborted) this.#requests.closed = signal.reason as LockUnavailableError;
       this.#endpoints.close();
@@ -95,8 +95,8 @@ export class EtcdDialect implements QueueDialect<EtcdSession, EtcdClause> {
     return this.#entries.enter(session, claim);
   }
 
-  look(_session: EtcdSession, claim: QueueClaim, entry: Entry): Promise<QueuePosition> {
-    return this.#entries.look(claim, entry);
+  poll(_session: EtcdSession, claim: QueueClaim, entry: Entry): Promise<QueuePosition> {
+    return this.#entries.poll(claim, entry);
   }
 
   watch(_session: EtcdSession, _key: string, ahead: string, notify: () => void, seen = 0n): Promise<() => void> {
@@ -129,8 +129,8 @@ export class EtcdDialect implements QueueDialect<EtcdSession, EtcdClause> {
 }
 
 // Limits the retries when the holder changes between two requests.
-const MOST_TRIES = 20;
-const PAGE = 1_000;
+const MAX_ATTEMPTS = 20;
+const PAGE_SIZE = 1_000;
 
 /** Inspects, lists and force-releases the locks of any process. */
 class EtcdHolders {
@@ -145,9 +145,9 @@ class EtcdHolders {
     if (holder === undefined) return undefined;
     // `count` covers the whole range, regardless of the request's limit.
     const length = Number(reply.responses[0]?.response_range?.count);
-    if (limitOf(holder) === 1) return { ...(await this.#shown(holder)), waiters: length - 1 };
+    if (limitOf(holder) === 1) return { ...(await this.#describe(holder)), waiters: length - 1 };
     const [entries, limits] = await this.#holding(queue);
-    const holders = await Promise.all(entries.map((entry) => this.#shown(entry)));
+    const holders = await Promise.all(entries.map((entry) => this.#describe(entry)));
     return holders[0] && { ...holders[0], waiters: length - holders.length, holders, limit: Math.min(...limits) };
   }
 
@@ -156,7 +156,7 @@ class EtcdHolders {
     const listed: ListedKey[] = [];
     const { start, end } = this.names.all;
     for (let from = start; ;) {
-      const page = { key: from, range_end: end, limit: PAGE, sort_target: 'Key', sort_order: 'Ascend' };
+      const page = { key: from, range_end: end, limit: PAGE_SIZE, sort_target: 'Key', sort_order: 'Ascend' };
       const { reply } = await this.requests.txn({ success: [{ request_range: page }] });
       const entries = foundAll(reply, 0);
       for (const { key: name, value } of entries) {
@@ -164,25 +164,25 @@ class EtcdHolders {
         // The entries of a queue are adjacent, so this skips the rest of a queue that was already listed.
         if (queue.start.compare(from) < 0) continue;
         from = queue.end;
-        const { key } = makerOf(value);
+        const { key } = parseEntryValue(value);
         const seen = key?.startsWith(prefix) ? await this.inspect(queue) : undefined;
         if (seen !== undefined && key !== undefined) listed.push({ ...seen, key });
         if (listed.length === limit) return listed;
       }
-      if (entries.length < PAGE) return listed;
+      if (entries.length < PAGE_SIZE) return listed;
     }
   }
 
   /** Removes the entries of all holders. */
   async remove(queue: KeyRange): Promise<boolean> {
-    for (let tries = MOST_TRIES; tries > 0; tries -= 1) {
+    for (let attempts = MAX_ATTEMPTS; attempts > 0; attempts -= 1) {
       const [entries] = await this.#holding(queue);
       if (entries.length === 0) return false;
       const removals = await Promise.all(entries.map((entry) => this.requests.removeExactly(entry)));
       // If a request was retried, its first attempt may have removed the entry.
       if (removals.some(({ reply, repeated }) => reply.succeeded || repeated)) return true;
     }
-    throw new LockUnavailableError('etcd: the holder has changed at every try to remove it');
+    throw new LockUnavailableError(`etcd: the holder changed during each of ${MAX_ATTEMPTS} attempts to remove it`);
   }
 
   /** Returns the entries that hold the key, and the holder limit of each. */
@@ -194,12 +194,12 @@ class EtcdHolders {
     return [entries.slice(0, count), limits.slice(0, count)];
   }
 
-  async #shown(entry: EtcdKeyValue): Promise<StoreHolder> {
-    const { reply: lease } = await this.requests.ask((client, options) =>
+  async #describe(entry: EtcdKeyValue): Promise<StoreHolder> {
+    const { reply: lease } = await this.requests.request((client, options) =>
       client.leaseClient.leaseTimeToLive({ ID: entry.lease, keys: false }, options),
     );
     const remaining = leaseTime(lease);
-    const { owner, label } = makerOf(entry.value);
+    const { owner, label } = parseEntryValue(entry.value);
     return {
       owner: owner ?? String(entry.key),
       label,

@@ -14,17 +14,17 @@ import {
   get,
   lastBefore,
   modified,
-  MOST_OPERATIONS,
+  MAX_TXN_OPERATIONS,
   put,
   remove,
 } from './etcd.protocol.js';
-import { mayStillHappen, type Answer, type EtcdRequests } from './etcd.requests.js';
+import { mayHaveBeenApplied, type TimedReply, type EtcdRequests } from './etcd.requests.js';
 import type { EtcdSession, EtcdRecord } from './etcd.session.js';
-import { SESSION_END_NOTICE, type EtcdSessions } from './etcd.sessions.js';
+import { SESSION_END_NOTICE_MS, type EtcdSessions } from './etcd.sessions.js';
 import { sleep, systemClock } from '../../utils/clock.js';
 
 // Limits the retries when the queue changes between two requests.
-const MOST_TRIES = 20;
+const MAX_ATTEMPTS = 20;
 
 const FIRST: QueuePosition = { kind: 'first' };
 
@@ -46,17 +46,17 @@ export class EtcdEntries {
     // Most keys are free, so the first attempt requires an empty queue. If it fails, a waiter retries by appending its
     // entry, and a caller that does not wait finds the holder in the same reply.
     let alone = true;
-    for (let tries = MOST_TRIES; tries > 0; tries -= 1) {
+    for (let attempts = MAX_ATTEMPTS; attempts > 0; attempts -= 1) {
       const reply = await this.#tryToEnter(claim, record, alone);
       if (reply.succeeded) return this.#entered(claim, record, reply.header.revision, found(reply, 1));
       const entered = alone && claim.wait ? undefined : await this.#refused(claim, record, reply);
       if (entered) return entered;
       alone = !claim.wait;
     }
-    throw new LockUnavailableError('etcd: the queue has changed at every try to enter it');
+    throw new LockUnavailableError(`etcd: the queue changed during each of ${MAX_ATTEMPTS} attempts to join it`);
   }
 
-  async look(claim: QueueClaim, entry: Entry): Promise<QueuePosition> {
+  async poll(claim: QueueClaim, entry: Entry): Promise<QueuePosition> {
     const { fence } = entry;
     const record = this.sessions.recordOf(claim.owner);
     if (record?.entry?.fence !== fence) return { kind: 'gone' };
@@ -69,14 +69,14 @@ export class EtcdEntries {
     const own = found(reply, 0);
     if (own?.create_revision !== String(fence) || own.lease !== record.session.lease) return { kind: 'gone' };
     const ahead = foundAll(reply, 2).map((each) => ({ ...each, limit: limitOf(each) }));
-    record.aheadLeases = [...new Set(ahead.map(({ lease }) => lease))].slice(0, MOST_OPERATIONS / 2);
+    record.aheadLeases = [...new Set(ahead.map(({ lease }) => lease))].slice(0, MAX_TXN_OPERATIONS / 2);
     const blockers = blockersOf(ahead.reverse(), limit);
     if (blockers.length === 0) {
       if (sessions.every((_, index) => found(reply, 3 + index) !== undefined)) return FIRST;
       // The previous entry vanished with its session instead of being released. Give its holder time to notice the
       // loss.
-      await sleep(systemClock, SESSION_END_NOTICE);
-      return this.look(claim, entry);
+      await sleep(systemClock, SESSION_END_NOTICE_MS);
+      return this.poll(claim, entry);
     }
     const holder = holderIn(found(reply, 1)?.value);
     return {
@@ -111,7 +111,9 @@ export class EtcdEntries {
       // After a retry, the first attempt may still arrive.
       if (!removal.repeated) record.openRemovals -= 1;
       if (removal.reply || !removal.repeated || entry === undefined) return removal.reply;
-      throw new LockUnavailableError('etcd did not say whether the entry that was to be removed still existed');
+      throw new LockUnavailableError(
+        'etcd: a reply was lost, so it is unknown whether the lock was still held at its release',
+      );
     });
     session.remove(record);
     return existed;
@@ -120,7 +122,7 @@ export class EtcdEntries {
   /** Reconciles a session with etcd: reports holds whose entry was deleted as lost, and removes orphaned entries. */
   async check(session: EtcdSession): Promise<void> {
     const held = [...session.holds.values()];
-    const { reply } = await this.requests.ask((client, options) =>
+    const { reply } = await this.requests.request((client, options) =>
       client.leaseClient.leaseTimeToLive({ ID: session.lease, keys: true }, options),
     );
     const existing = new Set(reply.keys.map(String));
@@ -135,7 +137,7 @@ export class EtcdEntries {
       // The lock may have been released while the request was in flight.
       const isHeld = session.holds.get(hold.owner) === hold && session.records.get(hold.owner)?.leaving === false;
       if (!isHeld || entries[index]?.create_revision === String(hold.fence)) continue;
-      hold.lose(new Error('somebody has removed its entry from etcd'));
+      hold.lose(new Error('its entry was deleted from etcd by another client'));
     }
     for (const record of session.records.values()) {
       // Retry failed removals here, because their callers may have given up.
@@ -150,7 +152,7 @@ export class EtcdEntries {
   }
 
   /** Removes an entry and starts a new session epoch, so that etcd refuses an enter request that is still in flight. */
-  async #removeWithPending({ session, name, entry }: EtcdRecord): Promise<Omit<Answer<boolean>, 'start'>> {
+  async #removeWithPending({ session, name, entry }: EtcdRecord): Promise<Omit<TimedReply<boolean>, 'start'>> {
     // Both branches delete, in case a delayed request has recreated the entry after an external deletion.
     const removal = [remove(name), put(session.mark, '', session.lease)];
     const compare = [created(name, entry ? String(entry.fence) : '0')];
@@ -185,7 +187,7 @@ export class EtcdEntries {
       record.maybeApplied ||= repeated;
       return reply;
     } catch (error) {
-      record.maybeApplied ||= mayStillHappen(error);
+      record.maybeApplied ||= mayHaveBeenApplied(error);
       if (isLeaseGone(error)) session.endByEtcd();
       throw error;
     } finally {
@@ -197,7 +199,7 @@ export class EtcdEntries {
   async #entered(claim: QueueClaim, record: EtcdRecord, revision: string, ahead?: EtcdKeyValue): Promise<Entered> {
     const entry = { id: record.name, fence: BigInt(revision) };
     record.entry = entry;
-    const position = !ahead || ahead.create_revision === revision ? FIRST : await this.look(claim, entry);
+    const position = !ahead || ahead.create_revision === revision ? FIRST : await this.poll(claim, entry);
     return { entry, position };
   }
 

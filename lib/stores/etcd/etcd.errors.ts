@@ -17,25 +17,27 @@ const NOT_SENT =
 const PERMANENT =
   /permission denied|authentication failed|authentication is not enabled|user name (is empty|not found)|user is not|invalid auth/i;
 
-const saying =
+const matching =
   (pattern: RegExp) =>
   (error: unknown): boolean =>
     pattern.test(textOf(error));
-export const isLeaseGone = saying(/requested lease not found|EtcdLeaseInvalidError/);
-export const isLeaseTaken = saying(/lease already exists/);
+export const isLeaseGone = matching(/requested lease not found|EtcdLeaseInvalidError/);
+export const isLeaseTaken = matching(/lease already exists/);
 /** Whether the client's auth token is no longer accepted. A new client authenticates again. */
-export const isStaleLogin = saying(/revision of auth store is old|auth: revision in header is old|invalid auth token/);
+export const isStaleLogin = matching(
+  /revision of auth store is old|auth: revision in header is old|invalid auth token/,
+);
 
 /** Creates the error for a call that got no reply within `timeout` ms. */
-export function noAnswerError(timeout: number): Error {
-  return Object.assign(new Error(`no answer within ${Math.round(timeout)} ms`), { code: DEADLINE_EXCEEDED });
+export function timeoutError(timeout: number): Error {
+  return Object.assign(new Error(`no reply within ${Math.round(timeout)} ms`), { code: DEADLINE_EXCEEDED });
 }
 
-export class NotUnderstoodError extends Error {
-  override readonly name = 'NotUnderstoodError';
+export class MalformedReplyError extends Error {
+  override readonly name = 'MalformedReplyError';
 
-  constructor(what: string) {
-    super(`${what}, which is not understood. Its client changes answers`);
+  constructor(problem: string) {
+    super(`unexpected reply to ${problem}. Check the client for an interceptor or a patch that changes replies`);
   }
 }
 
@@ -44,7 +46,7 @@ export class NotUnderstoodError extends Error {
  * still be.
  */
 export function failureOf(error: unknown): { readonly transient: boolean; readonly maybeApplied: boolean } {
-  if (error instanceof NotUnderstoodError) return { transient: false, maybeApplied: true };
+  if (error instanceof MalformedReplyError) return { transient: false, maybeApplied: true };
   const code = codeOf(error);
   const text = textOf(error);
   const transient = code === undefined ? /circuit breaker|Broken/i.test(text) : TRANSIENT.includes(code);
@@ -68,7 +70,7 @@ export function unreached(address: string, timeout: number, failure: unknown): u
   const text = textOf(cause);
   const late = isDeadline(cause);
   if (!(late || codeOf(cause) === UNAVAILABLE) || text.includes('etcdserver:')) return failure;
-  const problem = late ? `gave no answer within ${timeout} ms` : `cannot be reached within ${timeout} ms: ${text}`;
+  const problem = late ? `did not reply within ${timeout} ms` : `cannot be reached within ${timeout} ms: ${text}`;
   return new LockUnavailableError(`etcd at ${address} ${problem}`, { cause });
 }
 

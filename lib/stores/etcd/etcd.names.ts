@@ -7,7 +7,7 @@ export interface KeyRange {
   readonly end: Buffer;
 }
 
-const LONGEST_READABLE_KEY = 1_000;
+const MAX_STORED_KEY_LENGTH = 1_000;
 
 /**
  * Builds etcd keys: `prefix/HASH/LEASE.GENERATION.NUMBER` for an entry, where HASH is the SHA-256 of the lock key, and
@@ -55,7 +55,7 @@ function rangeOf(folder: string): KeyRange {
  */
 export function entryValue({ key, owner, label, mode }: Omit<QueueClaim, 'wait'>): string {
   const limit = mode.limit === 1 ? undefined : Number.isFinite(mode.limit) ? mode.limit : 0;
-  return JSON.stringify({ key: key.slice(0, LONGEST_READABLE_KEY), owner, label, limit });
+  return JSON.stringify({ key: key.slice(0, MAX_STORED_KEY_LENGTH), owner, label, limit });
 }
 
 export function limitOf({ value }: { readonly value: Buffer }): number {

@@ -63,17 +63,14 @@ const SHAPE = {
   },
 } as const;
 
-const LONGEST_PREFIX = 200;
-const secretText = rules.secret<string>(
-  'a text that is not empty',
-  (value) => typeof value === 'string' && value !== '',
-);
+const MAX_PREFIX_LENGTH = 200;
+const secretString = rules.secret<string>('a non-empty string', (value) => typeof value === 'string' && value !== '');
 const buffer = rules.secret<Buffer>('a Buffer', (value) => Buffer.isBuffer(value));
 
 const RULES = {
   client: rules.optional(rules.must<EtcdClient>('an `Etcd3` of etcd3 1.x', clientProblem)),
   hosts: rules.optional(hosts),
-  auth: rules.optional(nested('an object { username, password }', { username: secretText, password: secretText })),
+  auth: rules.optional(nested('an object { username, password }', { username: secretString, password: secretString })),
   credentials: rules.optional(
     nested('an object { rootCertificate, privateKey, certChain }', {
       rootCertificate: buffer,
@@ -85,10 +82,10 @@ const RULES = {
   prefix: rules.withDefault(
     'lock',
     rules.check<string>(
-      `a text of 1 to ${LONGEST_PREFIX} characters that neither begins nor ends with a slash or a space`,
+      `a string of 1 to ${MAX_PREFIX_LENGTH} characters that neither begins nor ends with a slash or a space`,
       (value) =>
         typeof value === 'string' &&
-        value.length <= LONGEST_PREFIX &&
+        value.length <= MAX_PREFIX_LENGTH &&
         /^[^/\s](.*[^/\s])?$/s.test(value) &&
         value.isWellFormed(),
     ),
@@ -125,7 +122,7 @@ function hosts(value: unknown, name: string, place: string): readonly string[] {
     return host.replace(/\/$/, '');
   });
   if (checked.some(isTls) && !checked.every(isTls)) {
-    throw optionError(place, `${name} mixes https: with others. Use it for all or for none`);
+    throw optionError(place, `${name} mixes https: with other schemes. Use https: for all hosts or for none`);
   }
   return [...new Set(checked)];
 }

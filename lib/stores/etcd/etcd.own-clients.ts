@@ -71,7 +71,7 @@ export async function ownClients(
         ...(auth && { auth: { ...auth, callOptions: () => ({ deadline: Date.now() + callTimeout }) } }),
       });
     } catch (error) {
-      throw new LockOptionsError(`etcdStore: etcd3 refuses the options: ${(error as Error).message}`);
+      throw new LockOptionsError(`etcdStore: etcd3 rejected the options: ${(error as Error).message}`);
     }
   };
 }

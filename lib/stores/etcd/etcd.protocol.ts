@@ -1,6 +1,6 @@
 import { show } from '../../core/options/duration.js';
 import type { EtcdKeyValue, EtcdTxnReply } from './etcd.client.js';
-import { NotUnderstoodError } from './etcd.errors.js';
+import { MalformedReplyError } from './etcd.errors.js';
 import type { KeyRange } from './etcd.names.js';
 
 // Builders for etcd requests and parsers for their replies. 64-bit integers are strings in both directions.
@@ -13,7 +13,7 @@ export interface EtcdTxn {
 }
 
 /** etcd accepts up to 128 operations in a transaction. */
-export const MOST_OPERATIONS = 100;
+export const MAX_TXN_OPERATIONS = 100;
 
 /** Compares the key's create revision. `'0'` means that the key does not exist. */
 export function created(key: string, revision: string): object {
@@ -90,7 +90,7 @@ export function txnReply({ success, failure = [] }: EtcdTxn, reply: EtcdTxnReply
           ? `the revision is ${show(revision)}`
           : rangeProblem(operations, responses as readonly unknown[]);
   if (problem === undefined) return reply;
-  throw new NotUnderstoodError(`a transaction was answered, but ${problem}`);
+  throw new MalformedReplyError(`a transaction: ${problem}`);
 }
 
 /** A missing range result would be mistaken for a free key or a deleted entry. */
@@ -112,7 +112,7 @@ function isEntry(entry: unknown): boolean {
 export function hasRemoved(reply: { readonly deleted: string }): boolean {
   const { deleted } = Object(reply) as { deleted?: unknown };
   if (isNumber(deleted)) return String(deleted) !== '0';
-  throw new NotUnderstoodError(`a removal was answered, but deleted is ${show(deleted)}`);
+  throw new MalformedReplyError(`a delete request: deleted is ${show(deleted)}`);
 }
 
 function isNumber(value: unknown): boolean {
@@ -123,5 +123,5 @@ function isNumber(value: unknown): boolean {
 export function leaseTime(reply: { readonly TTL: string }): number {
   const { TTL } = Object(reply) as { TTL?: unknown };
   if (/^-?\d+$/.test(String(TTL))) return Number(TTL) * 1_000;
-  throw new NotUnderstoodError(`a request for a lease was answered, but its TTL is ${show(TTL)}`);
+  throw new MalformedReplyError(`a lease request: its TTL is ${show(TTL)}`);
 }

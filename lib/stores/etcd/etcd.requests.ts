@@ -5,11 +5,11 @@ import { bounded } from '../shared/bounded.js';
 import type { Opening } from '../shared/opened.js';
 import type { EtcdCall, EtcdCallOptions, EtcdClient, EtcdKeyValue, EtcdTxnReply } from './etcd.client.js';
 import type { EtcdEndpoints } from './etcd.endpoints.js';
-import { failureOf, isDeadline, isStaleLogin, noAnswerError, toLockError } from './etcd.errors.js';
-import { created, found, hasRemoved, MOST_OPERATIONS, remove, txnReply, type EtcdTxn } from './etcd.protocol.js';
+import { failureOf, isDeadline, isStaleLogin, timeoutError, toLockError } from './etcd.errors.js';
+import { created, found, hasRemoved, MAX_TXN_OPERATIONS, remove, txnReply, type EtcdTxn } from './etcd.protocol.js';
 import { sleep } from '../../utils/clock.js';
 
-export interface Answer<T> {
+export interface TimedReply<T> {
   readonly reply: T;
   /** The time of the first attempt, on the monotonic clock. */
   readonly start: number;
@@ -19,19 +19,19 @@ export interface Answer<T> {
 
 /** Sends a request through a client. It must be idempotent, because it may be retried. */
 type Send<T> = (client: EtcdClient, options: EtcdCallOptions) => Promise<T>;
-type OnTrouble = Opening['onTrouble'];
+type OnRetry = Opening['onRetry'];
 
-const SHORTEST_TRY = 200;
-const TRIES = 3;
-const FIRST_PAUSE = 20;
-const LONGEST_PAUSE = 200;
+const MIN_ATTEMPT_TIMEOUT_MS = 200;
+const ATTEMPTS_PER_TIMEOUT = 3;
+const INITIAL_BACKOFF_MS = 20;
+const MAX_BACKOFF_MS = 200;
 /** The user's client enforces its own deadlines. This margin lets its error arrive before the store's timeout. */
-const GRACE = 50;
+const DEADLINE_GRACE_MS = 50;
 
 const maybeApplied = new WeakSet<object>();
 
 /** Whether the request that failed with `error` may have been applied, or may still be. */
-export function mayStillHappen(error: unknown): boolean {
+export function mayHaveBeenApplied(error: unknown): boolean {
   return maybeApplied.has(error as object);
 }
 
@@ -51,33 +51,36 @@ export class EtcdRequests {
    * @param onRetry called with each failure that is retried
    * @throws LockUnavailableError
    */
-  ask<T>(send: Send<T>, timeout = this.commandTimeout, onTrouble?: OnTrouble): Promise<Answer<T>> {
+  request<T>(send: Send<T>, timeout = this.commandTimeout, onRetry?: OnRetry): Promise<TimedReply<T>> {
     if (this.closed) return Promise.reject(this.closed);
-    return new Request(this, send, timeout, onTrouble).answer();
+    return new Request(this, send, timeout, onRetry).run();
   }
 
-  txn(txn: EtcdTxn, timeout?: number): Promise<Answer<EtcdTxnReply>> {
-    return this.ask((client, options) => client.kv.txn(txn, options).then((reply) => txnReply(txn, reply)), timeout);
+  txn(txn: EtcdTxn, timeout?: number): Promise<TimedReply<EtcdTxnReply>> {
+    return this.request(
+      (client, options) => client.kv.txn(txn, options).then((reply) => txnReply(txn, reply)),
+      timeout,
+    );
   }
 
   /**
    * Runs any number of operations, split into transactions that etcd accepts. Returns the first key that each has read.
    */
   each(operations: readonly object[]): Promise<(EtcdKeyValue | undefined)[]> {
-    return inChunks(operations, MOST_OPERATIONS, async (success) => {
+    return inChunks(operations, MAX_TXN_OPERATIONS, async (success) => {
       const { reply } = await this.txn({ success });
       return success.map((_, index) => found(reply, index));
     });
   }
 
   /** Deletes an entry. The reply says whether it existed. */
-  remove(name: string): Promise<Answer<boolean>> {
+  remove(name: string): Promise<TimedReply<boolean>> {
     const key = Buffer.from(name);
-    return this.ask((client, options) => client.kv.deleteRange({ key }, options).then(hasRemoved));
+    return this.request((client, options) => client.kv.deleteRange({ key }, options).then(hasRemoved));
   }
 
   /** Deletes the entry, unless it has been recreated under the same name. */
-  removeExactly({ key, create_revision }: EtcdKeyValue): Promise<Answer<EtcdTxnReply>> {
+  removeExactly({ key, create_revision }: EtcdKeyValue): Promise<TimedReply<EtcdTxnReply>> {
     const name = String(key);
     return this.txn({ compare: [created(name, create_revision)], success: [remove(name)] });
   }
@@ -87,12 +90,12 @@ export class EtcdRequests {
    * @param ID chosen by the caller, so that a retry does not create a second lease
    * @param TTL in seconds
    */
-  grantLease(ID: string, TTL: number, timeout?: number, onTrouble?: OnTrouble): Promise<Answer<{ TTL: string }>> {
-    return this.ask((client, options) => client.leaseClient.leaseGrant({ TTL, ID }, options), timeout, onTrouble);
+  grantLease(ID: string, TTL: number, timeout?: number, onRetry?: OnRetry): Promise<TimedReply<{ TTL: string }>> {
+    return this.request((client, options) => client.leaseClient.leaseGrant({ TTL, ID }, options), timeout, onRetry);
   }
 
   revokeLease(ID: string, timeout?: number): Promise<unknown> {
-    return this.ask((client, options) => client.leaseClient.leaseRevoke({ ID }, options), timeout);
+    return this.request((client, options) => client.leaseClient.leaseRevoke({ ID }, options), timeout);
   }
 }
 
@@ -107,10 +110,10 @@ class Request<T> {
     private readonly requests: EtcdRequests,
     private readonly send: Send<T>,
     private readonly timeout: number,
-    private readonly onTrouble?: OnTrouble,
+    private readonly onRetry?: OnRetry,
   ) {}
 
-  async answer(): Promise<Answer<T>> {
+  async run(): Promise<TimedReply<T>> {
     const { endpoints } = this.requests;
     for (let failures = 0; ; failures += 1) {
       const host = endpoints.current;
@@ -126,10 +129,10 @@ class Request<T> {
         if (failure.transient && !isDeadline(error)) this.#reason = error as Error;
         const reported = this.#reported(error);
         if (this.requests.closed || !(failure.transient || renewable) || this.#left() <= 0) throw reported;
-        this.onTrouble?.(reported);
+        this.onRetry?.(reported);
       }
       // Back off after each round through the members.
-      const pause = Math.min(FIRST_PAUSE * 2 ** Math.floor(failures / endpoints.hosts.length), LONGEST_PAUSE);
+      const pause = Math.min(INITIAL_BACKOFF_MS * 2 ** Math.floor(failures / endpoints.hosts.length), MAX_BACKOFF_MS);
       if ((failures + 1) % endpoints.hosts.length === 0)
         await sleep(systemClock, Math.min(pause, Math.max(1, this.#left())));
     }
@@ -138,24 +141,24 @@ class Request<T> {
   #once(host: string): Promise<T> {
     const { endpoints } = this.requests;
     const client = endpoints.clientOf(host);
-    const late = (): Error => noAnswerError(this.timeout);
+    const late = (): Error => timeoutError(this.timeout);
     if (endpoints.given) {
-      return bounded(() => this.send(client, this.#deadlines()), { timeout: this.#left() + GRACE, late });
+      return bounded(() => this.send(client, this.#deadlines()), { timeout: this.#left() + DEADLINE_GRACE_MS, late });
     }
     // The call is cancelled manually, because a gRPC deadline would cost a timer here and another in etcd for every
     // call.
     let call: EtcdCall | undefined;
-    let over = false;
+    let isTimedOut = false;
     const started = (begun: EtcdCall): void => {
       call = begun;
       // Authentication delayed the call past its timeout. It can be cancelled only after it has started.
-      if (over) queueMicrotask(() => begun.cancel());
+      if (isTimedOut) queueMicrotask(() => begun.cancel());
     };
     this.#sent += 1;
     return bounded(() => this.send(client, { started }), {
-      timeout: this.#timeForOne(Math.min(TRIES, endpoints.hosts.length)),
+      timeout: this.#attemptTimeout(Math.min(ATTEMPTS_PER_TIMEOUT, endpoints.hosts.length)),
       late: () => {
-        over = true;
+        isTimedOut = true;
         call?.cancel();
         return late();
       },
@@ -169,7 +172,7 @@ class Request<T> {
       if (!reading) this.#sent += 1;
       reading = true;
       queueMicrotask(() => (reading = false));
-      return Date.now() + this.#timeForOne(TRIES);
+      return Date.now() + this.#attemptTimeout(ATTEMPTS_PER_TIMEOUT);
     };
     return {
       get deadline() {
@@ -178,8 +181,8 @@ class Request<T> {
     };
   }
 
-  #timeForOne(tries: number): number {
-    return Math.max(1, Math.min(Math.max(SHORTEST_TRY, this.timeout / tries), this.#left()));
+  #attemptTimeout(attempts: number): number {
+    return Math.max(1, Math.min(Math.max(MIN_ATTEMPT_TIMEOUT_MS, this.timeout / attempts), this.#left()));
   }
 
   #left(): number {

@@ -8,15 +8,15 @@ import { found, get, leaseTime } from './etcd.protocol.js';
 import type { EtcdRequests } from './etcd.requests.js';
 
 /** The keep-alive interval, as a fraction of the ttl. The session's entries are checked after each keep-alive. */
-const INTERVAL = 1 / 3;
-const LONGEST_INTERVAL = 10_000;
+const KEEP_ALIVE_INTERVAL = 1 / 3;
+const MAX_KEEP_ALIVE_INTERVAL_MS = 10_000;
 /** The timeout of a keep-alive, as a fraction of the ttl. */
-const PATIENCE = 1 / 2;
+const KEEP_ALIVE_TIMEOUT = 1 / 2;
 /** The delay after a failed keep-alive, as a fraction of the ttl. */
-const RETRY = 1 / 50;
-const LONGEST_RETRY = 1_000;
+const RETRY_DELAY = 1 / 50;
+const MAX_RETRY_DELAY_MS = 1_000;
 /** An unused session is ended after this time. */
-const IDLE = 60_000;
+const IDLE_TIMEOUT_MS = 60_000;
 
 /** Tracks an owner's entry from the enter request until its removal. */
 export class EtcdRecord extends OwnerRecord {
@@ -105,7 +105,7 @@ export class EtcdSession extends LiveSession {
 
   override extend(validUntil: number): void {
     // A late reply cannot revive the session, because its holders have already lost their locks.
-    if (this.validUntil > -Infinity && !this.alive) this.end(this.silence());
+    if (this.validUntil > -Infinity && !this.alive) this.end(this.expiryError());
     else super.extend(validUntil);
   }
 
@@ -124,23 +124,23 @@ export class EtcdSession extends LiveSession {
   /** Checks that the session still exists in etcd, after a watch event for its marker. */
   async verify(): Promise<void> {
     // If this request fails, the next keep-alive finds out.
-    const answer = await this.requests.txn({ success: [get(this.mark)] }).catch(() => undefined);
-    if (answer && found(answer.reply, 0) === undefined) this.endByEtcd();
+    const result = await this.requests.txn({ success: [get(this.mark)] }).catch(() => undefined);
+    if (result && found(result.reply, 0) === undefined) this.endByEtcd();
   }
 
-  #keepAliveLater(delay = Math.min(this.ttl * INTERVAL, LONGEST_INTERVAL)): void {
+  #keepAliveLater(delay = Math.min(this.ttl * KEEP_ALIVE_INTERVAL, MAX_KEEP_ALIVE_INTERVAL_MS)): void {
     this.#timer = systemClock.after(delay, () => void this.#beat());
   }
 
   async #beat(): Promise<void> {
-    if (this.records.size === 0 && systemClock.now() - this.usedAt > Math.max(IDLE, this.ttl)) {
-      this.end(new Error('nobody has used the session for a while'));
+    if (this.records.size === 0 && systemClock.now() - this.usedAt > Math.max(IDLE_TIMEOUT_MS, this.ttl)) {
+      this.end(new Error('the session was idle'));
       return;
     }
     // A failed keep-alive is retried until the session expires.
     const confirmed = await this.#keepAlive().catch(() => undefined);
     if (this.ended) return;
-    this.#keepAliveLater(confirmed ? undefined : Math.min(this.ttl * RETRY, LONGEST_RETRY));
+    this.#keepAliveLater(confirmed ? undefined : Math.min(this.ttl * RETRY_DELAY, MAX_RETRY_DELAY_MS));
     if (confirmed === undefined || this.records.size === 0 || this.#checking) return;
     this.#checking = true;
     // A failed check is repeated after the next keep-alive.
@@ -154,8 +154,11 @@ export class EtcdSession extends LiveSession {
    */
   async #keepAlive(): Promise<boolean> {
     const { requests, lease } = this;
-    const timeout = Math.min(requests.commandTimeout, this.ttl * PATIENCE);
-    const { reply, start } = await requests.ask((client, options) => keepAliveOnce(client, lease, options), timeout);
+    const timeout = Math.min(requests.commandTimeout, this.ttl * KEEP_ALIVE_TIMEOUT);
+    const { reply, start } = await requests.request(
+      (client, options) => keepAliveOnce(client, lease, options),
+      timeout,
+    );
     const ttl = leaseTime(reply);
     if (ttl <= 0) {
       this.endByEtcd();
@@ -182,7 +185,7 @@ async function keepAliveOnce(client: EtcdClient, lease: string, options: EtcdCal
       stream.end();
     });
     stream.on('error', reject);
-    stream.on('end', () => reject(new Error('14 UNAVAILABLE: the stream ended without an answer')));
+    stream.on('end', () => reject(new Error('14 UNAVAILABLE: the stream ended without a reply')));
     stream.write({ ID: lease });
   });
 }

@@ -14,12 +14,12 @@ import { sleep } from '../../utils/clock.js';
  * 3.5.13, a leader that was paused and replaced can also end live sessions.
  * @see https://github.com/etcd-io/etcd/issues/15247
  */
-export const SESSION_END_NOTICE = 500;
-const REVOKE_PAUSE = 1_000;
-const UNUSED_TRIES = 5;
+export const SESSION_END_NOTICE_MS = 500;
+const REVOKE_RETRY_DELAY_MS = 1_000;
+const MAX_UNUSED_REVOKE_ATTEMPTS = 5;
 /** At shutdown, the time that woken waiters get to poll before the lease is revoked. */
-const LAST_LOOKS = 50;
-const PROBE_TTL = 5;
+const REVOKE_DELAY_MS = 50;
+const PROBE_TTL_SECONDS = 5;
 
 /** The sessions of a store: one per requested ttl, rounded up to whole seconds. */
 export class EtcdSessions {
@@ -41,13 +41,15 @@ export class EtcdSessions {
   /** Returns a live session that lasts at least `ttl` ms without a keep-alive. */
   async get(ttl: number): Promise<EtcdSession> {
     const seconds = Math.max(1, Math.ceil(ttl / 1_000));
-    for (let tries = 2; tries > 0; tries -= 1) {
+    for (let attempts = 2; attempts > 0; attempts -= 1) {
       const session = await (this.#byTime.get(seconds) ?? this.#open(seconds));
       session.usedAt = systemClock.now();
       if (session.alive) return session;
       session.end(new Error('etcd has not confirmed the session in time'));
     }
-    throw new LockUnavailableError(`etcd takes longer than ${seconds} s to grant a session of that time`);
+    throw new LockUnavailableError(
+      `etcd: a lease of ${seconds} s expired before its creation was confirmed. Use a longer ttl`,
+    );
   }
 
   /** Finds the owner's record, including in a session that has ended locally but may still exist in etcd. */
@@ -87,7 +89,7 @@ export class EtcdSessions {
     session.onEnd(() => {
       stopWatching();
       // etcd may have ended the sessions of other processes too, and they may notice it later.
-      if (session.endedByEtcd) this.#notBefore = systemClock.now() + SESSION_END_NOTICE;
+      if (session.endedByEtcd) this.#notBefore = systemClock.now() + SESSION_END_NOTICE_MS;
       // Revoke the lease, so that waiters do not have to wait for it to expire.
       if (!this.#closed) void this.#revoke(session.lease).then(() => this.#existing.delete(session));
     });
@@ -108,7 +110,7 @@ export class EtcdSessions {
       return this.#keep(session);
     } catch (error) {
       // The lease has no entries, so it can be left to expire if this fails.
-      void this.#revoke(lease, UNUSED_TRIES);
+      void this.#revoke(lease, MAX_UNUSED_REVOKE_ATTEMPTS);
       // etcd created the lease, but the reply with the granted ttl was lost. Start over with a new lease.
       if (isLeaseTaken(error)) return this.#grant(seconds);
       throw error;
@@ -119,20 +121,20 @@ export class EtcdSessions {
   async #release({ lease, records }: EtcdSession): Promise<void> {
     await this.requests.each([...records.values()].map(({ name }) => remove(name))).catch(() => undefined);
     // Woken waiters check the previous holder's session, and must find that it still exists.
-    if (records.size > 0) await sleep(systemClock, LAST_LOOKS);
+    if (records.size > 0) await sleep(systemClock, REVOKE_DELAY_MS);
     await this.#revoke(lease);
   }
 
   /** Revokes a lease, with retries. Never rejects: if the store closes or etcd refuses, the lease is left to expire. */
-  async #revoke(lease: string, tries = Infinity): Promise<void> {
-    for (let left = tries; left > 0; left -= 1) {
+  async #revoke(lease: string, attempts = Infinity): Promise<void> {
+    for (let left = attempts; left > 0; left -= 1) {
       try {
         await this.requests.revokeLease(lease);
         return;
       } catch (error) {
         if (this.#closed || !(error as LockUnavailableError).retryable || isLeaseGone(error)) return;
       }
-      await sleep(systemClock, REVOKE_PAUSE, { keepAlive: false });
+      await sleep(systemClock, REVOKE_RETRY_DELAY_MS, { keepAlive: false });
     }
   }
 }
@@ -145,12 +147,12 @@ export async function probe(
   requests: EtcdRequests,
   names: EtcdNames,
   timeout: number,
-  onTrouble: (cause: unknown) => void,
+  onRetry: (cause: unknown) => void,
 ): Promise<void> {
   const until = performance.now() + timeout;
   const left = (): number => Math.max(1, until - performance.now());
   const lease = newLease();
-  await requests.grantLease(lease, PROBE_TTL, timeout, onTrouble);
+  await requests.grantLease(lease, PROBE_TTL_SECONDS, timeout, onRetry);
   try {
     const name = names.session(lease);
     await requests.txn({ success: [put(name, '', lease), get(name)] }, left());
@@ -165,7 +167,7 @@ export async function probe(
 async function checkVersion(requests: EtcdRequests, timeout: number): Promise<void> {
   let version: string;
   try {
-    ({ version } = (await requests.ask((client, options) => client.maintenance.status(options), timeout)).reply);
+    ({ version } = (await requests.request((client, options) => client.maintenance.status(options), timeout)).reply);
   } catch (error) {
     // Only newer versions restrict the status to administrators.
     if ((error as LockUnavailableError).retryable) throw error;

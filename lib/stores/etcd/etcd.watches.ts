@@ -16,9 +16,9 @@ interface OpenStream {
   readonly host: string;
   readonly stream: EtcdStream<EtcdWatchReply>;
   /** The watches that await their ID from the server, in request order. */
-  readonly asked: Watch[];
+  readonly pending: Watch[];
   readonly byId: Map<string, Watch>;
-  answeredAt: number;
+  repliedAt: number;
 }
 
 export interface WatchSettings {
@@ -31,14 +31,14 @@ export interface WatchSettings {
   readonly onRestored?: () => void;
 }
 
-const FIRST_PAUSE = 20;
-const LONGEST_PAUSE = 1_000;
+const INITIAL_BACKOFF_MS = 20;
+const MAX_BACKOFF_MS = 1_000;
 /**
  * Consecutive failures that are not reported: one for an expired token or a silent member, more for a restarting
  * server.
  */
-const USUAL = 1;
-const USUAL_WHILE_DOWN = 7;
+const TOLERATED_FAILURES = 1;
+const TOLERATED_FAILURES_WHILE_DOWN = 7;
 
 /**
  * Notifies waiters when entries are deleted. All watches share one stream, which is reopened when it ends or goes
@@ -60,7 +60,7 @@ export class EtcdWatches {
     private readonly settings: WatchSettings,
   ) {
     endpoints.onMove = () => {
-      if (this.#open) this.#reopen(this.#open, 'its member is not used any more', Infinity);
+      if (this.#open) this.#reopen(this.#open, 'the store has switched to another member', Infinity);
     };
   }
 
@@ -72,7 +72,7 @@ export class EtcdWatches {
   add(name: string, seen: bigint, notify: () => void): () => void {
     const watch: Watch = { name, seen, notify };
     this.#watches.add(watch);
-    if (this.#open) this.#ask(this.#open, watch);
+    if (this.#open) this.#register(this.#open, watch);
     else void this.#connect();
     return () => {
       this.#watches.delete(watch);
@@ -95,24 +95,24 @@ export class EtcdWatches {
     try {
       const stream = await this.endpoints.clientOf(host).watchClient.watch();
       this.#opening = false;
-      const open: OpenStream = { host, stream, asked: [], byId: new Map(), answeredAt: systemClock.now() };
+      const open: OpenStream = { host, stream, pending: [], byId: new Map(), repliedAt: systemClock.now() };
       this.#open = open;
       stream.on('data', (reply) => this.#received(open, reply));
-      stream.on('error', (error) => this.#reopen(open, reasonOf(error), USUAL_WHILE_DOWN));
-      stream.on('end', () => this.#reopen(open, 'its stream has ended', USUAL_WHILE_DOWN));
-      for (const watch of this.#watches) this.#ask(open, watch);
+      stream.on('error', (error) => this.#reopen(open, reasonOf(error), TOLERATED_FAILURES_WHILE_DOWN));
+      stream.on('end', () => this.#reopen(open, 'its stream has ended', TOLERATED_FAILURES_WHILE_DOWN));
+      for (const watch of this.#watches) this.#register(open, watch);
       if (this.#watches.size === 0) this.#drop();
       else this.#checkLater();
     } catch (error) {
       this.#opening = false;
-      this.#retry(reasonOf(error), USUAL_WHILE_DOWN);
+      this.#retry(reasonOf(error), TOLERATED_FAILURES_WHILE_DOWN);
     }
   }
 
-  #ask(open: OpenStream, watch: Watch): void {
+  #register(open: OpenStream, watch: Watch): void {
     watch.reopened ||= watch.id !== undefined;
     delete watch.id;
-    open.asked.push(watch);
+    open.pending.push(watch);
     open.stream.write({ create_request: { key: Buffer.from(watch.name), filters: ['Noput'] } });
   }
 
@@ -123,17 +123,17 @@ export class EtcdWatches {
 
   #received(open: OpenStream, reply: EtcdWatchReply): void {
     if (open !== this.#open) return;
-    open.answeredAt = systemClock.now();
+    open.repliedAt = systemClock.now();
     if (reply.canceled && (reply.created || open.byId.has(reply.watch_id))) {
       // The stream's auth token may have expired, and a new stream gets a new one. A second refusal means a missing
       // permission.
-      this.#reopen(open, reply.cancel_reason || 'the watch was refused', USUAL);
+      this.#reopen(open, reply.cancel_reason || 'the watch was refused', TOLERATED_FAILURES);
       return;
     }
     this.#failures = 0;
     if (this.#reported) this.settings.onRestored?.();
     this.#reported = false;
-    const watch = reply.created ? open.asked.shift() : open.byId.get(reply.watch_id);
+    const watch = reply.created ? open.pending.shift() : open.byId.get(reply.watch_id);
     if (watch === undefined) return;
     if (reply.created) {
       watch.id = reply.watch_id;
@@ -150,20 +150,20 @@ export class EtcdWatches {
   }
 
   /** @param tolerated the number of consecutive failures that are not reported */
-  #reopen(open: OpenStream, reason: string, usual: number): void {
+  #reopen(open: OpenStream, reason: string, tolerated: number): void {
     if (open !== this.#open) return;
     this.#drop();
-    this.#retry(reason, usual);
+    this.#retry(reason, tolerated);
   }
 
-  #retry(reason: string, usual: number): void {
+  #retry(reason: string, tolerated: number): void {
     if (this.#watches.size === 0) return;
-    if (this.#failures >= usual && !this.#reported) {
+    if (this.#failures >= tolerated && !this.#reported) {
       this.#reported = true;
       this.settings.onFailing?.(reason);
     }
     this.#failures += 1;
-    const pause = Math.min(FIRST_PAUSE * 2 ** (this.#failures - 1), LONGEST_PAUSE);
+    const pause = Math.min(INITIAL_BACKOFF_MS * 2 ** (this.#failures - 1), MAX_BACKOFF_MS);
     this.#timer?.cancel();
     this.#timer = systemClock.after(pause, () => void this.#connect());
   }
@@ -183,15 +183,15 @@ export class EtcdWatches {
   #check(): void {
     const open = this.#open;
     if (open === undefined) return;
-    const asked = systemClock.now();
+    const sentAt = systemClock.now();
     open.stream.write({ progress_request: {} });
     this.#timer = systemClock.after(this.settings.timeout, () => {
-      if (open.answeredAt >= asked) {
+      if (open.repliedAt >= sentAt) {
         this.#checkLater();
         return;
       }
       this.endpoints.failed(open.host);
-      this.#reopen(open, `there was no answer within ${this.settings.timeout} ms`, USUAL);
+      this.#reopen(open, `there was no reply within ${this.settings.timeout} ms`, TOLERATED_FAILURES);
     });
   }
 }

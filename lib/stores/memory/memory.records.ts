@@ -34,7 +34,7 @@ const RULES = {
   singleProcess: rules.withDefault(false, rules.bool),
   clock: rules.withDefault(systemClock, rules.clock),
 } satisfies RulesFor<MemoryRecordsOptions>;
-const SWEEP_INTERVAL = 60_000;
+const SWEEP_INTERVAL_MS = 60_000;
 
 class MemoryRecords implements RecordStore {
   readonly name = 'memory';
@@ -50,8 +50,8 @@ class MemoryRecords implements RecordStore {
   async open(): Promise<void> {
     if (this.singleProcess || process.env['NODE_ENV'] !== 'production') return;
     throw new LockOptionsError(
-      'memoryRecords(): with NODE_ENV=production each instance would run a repeated call again. Use redisRecords() or the like, or say that ' +
-        'there is one process for good: memoryRecords({ singleProcess: true }).',
+      'memoryRecords(): with NODE_ENV=production each instance would keep its own records and run a repeated call again. Use a shared store such as redisRecords(), or ' +
+        'set memoryRecords({ singleProcess: true }) if there is only ever one process.',
     );
   }
 
@@ -103,7 +103,7 @@ class MemoryRecords implements RecordStore {
   #sweep(): void {
     const now = this.clock.now();
     if (now < this.#sweepAt) return;
-    this.#sweepAt = now + SWEEP_INTERVAL;
+    this.#sweepAt = now + SWEEP_INTERVAL_MS;
     for (const [key, { expiresAt }] of this.#entries) if (expiresAt <= now) this.#entries.delete(key);
   }
 }

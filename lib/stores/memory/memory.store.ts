@@ -71,8 +71,8 @@ export class MemoryStore implements LockStore {
   async open(): Promise<void> {
     if (this.#singleProcess || process.env['NODE_ENV'] !== 'production') return;
     throw new LockOptionsError(
-      'memoryStore: it does not open with NODE_ENV=production, since it locks within this thread only: each instance of ' +
-        'a service would take "the" lock. Use a store that all instances share, such as redisStore() or postgresStore(); or ' +
+      'memoryStore: it does not open with NODE_ENV=production, because its locks are local to one thread: each instance of ' +
+        'a service could hold the same lock. Use a store that all instances share, such as redisStore() or postgresStore(); or ' +
         'set memoryStore({ singleProcess: true }) if there is only ever one process.',
     );
   }

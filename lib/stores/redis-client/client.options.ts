@@ -1,9 +1,8 @@
-
 /** Returns the delay before a reconnection attempt, in ms. The store's own clients never stop reconnecting. */
 export const retryStrategy = (attempt: number): number => Math.min(attempt * 100, 2_000);
 
 /** The ioredis options for connections that the store opens itself. */
-export const OWN_CONNECTION = {
+export const OWN_CONNECTION_OPTIONS = {
   // Some connections are idle for a long time, so only TCP keep-alive detects that the peer is gone.
   keepAlive: 10_000,
   // After disconnect(), a timer of ioredis keeps the process alive for this long.
@@ -13,8 +12,8 @@ export const OWN_CONNECTION = {
 } as const;
 
 /** The ioredis options for a subscriber connection, which has no request timeouts. */
-export const LISTENING = {
-  ...OWN_CONNECTION,
+export const SUBSCRIBER_OPTIONS = {
+  ...OWN_CONNECTION_OPTIONS,
   lazyConnect: true,
   // The automatic resubscription of ioredis causes an unhandled rejection if the connection closes in the meantime.
   autoResubscribe: false,

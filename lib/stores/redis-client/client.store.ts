@@ -42,8 +42,8 @@ export abstract class ClientStore<S extends ClientResources> {
     return this.opened.current?.warnings ?? [];
   }
 
-  open(onTrouble?: (cause: unknown) => void): Promise<void> {
-    return this.opened.open(onTrouble);
+  open(onRetry?: (cause: unknown) => void): Promise<void> {
+    return this.opened.open(onRetry);
   }
 
   inspect(key: string): Promise<StoreInspection | undefined> {

@@ -1,4 +1,4 @@
-import { OWN_CONNECTION, retryStrategy } from './client.options.js';
+import { OWN_CONNECTION_OPTIONS, retryStrategy } from './client.options.js';
 import { IoredisClusterDriver } from './ioredis-cluster.driver.js';
 import { IoredisDriver } from './ioredis.driver.js';
 import { NodeRedisGroupDriver } from './node-redis-group.driver.js';
@@ -38,7 +38,7 @@ export function driverOf(client: RedisClient | RedisGroup, use: 'shared' | 'own'
   if (isIoredisCluster(client)) return new IoredisClusterDriver(client);
   if (isNodeRedisGroup(client)) return new NodeRedisGroupDriver(client);
   if (isIoredis(client)) {
-    const own = { ...OWN_CONNECTION, lazyConnect: true, retryStrategy };
+    const own = { ...OWN_CONNECTION_OPTIONS, lazyConnect: true, retryStrategy };
     return new IoredisDriver(use === 'apart' ? (client.duplicate(own) as IoredisClient) : client, use !== 'shared');
   }
   return new NodeRedisDriver(use === 'apart' ? duplicate(client) : client, use !== 'shared');

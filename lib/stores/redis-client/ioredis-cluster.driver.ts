@@ -1,6 +1,12 @@
 import { LockUnavailableError } from '../../core/errors/index.js';
-import { OWN_CONNECTION, retryStrategy } from './client.options.js';
-import { explained, IoredisConnection, IoredisDriver, IoredisListener, type Address } from './ioredis.driver.js';
+import { OWN_CONNECTION_OPTIONS, retryStrategy } from './client.options.js';
+import {
+  withFailureReason,
+  IoredisConnection,
+  IoredisDriver,
+  IoredisListener,
+  type Address,
+} from './ioredis.driver.js';
 import { slotOf, type Corkable, type IoredisClient, type IoredisCluster } from './redis.client.js';
 import type { ConnectionListener, ListeningConnection, Receive, RedisDriver, RedisNode } from './redis.driver.js';
 
@@ -11,7 +17,7 @@ export class IoredisClusterDriver extends IoredisConnection<IoredisCluster> impl
   readonly advice = 'it was closed';
   #first = '';
   /** The node of the latest connection attempt. */
-  #tried: Address | undefined;
+  #lastTriedNode: Address | undefined;
 
   constructor(template: IoredisCluster) {
     const { redisOptions } = template.options as { redisOptions?: object };
@@ -21,10 +27,10 @@ export class IoredisClusterDriver extends IoredisConnection<IoredisCluster> impl
       clusterRetryStrategy: retryStrategy,
       // Limits redirections, so that a command does not run long after its caller has timed out.
       maxRedirections: 6,
-      redisOptions: { ...redisOptions, ...OWN_CONNECTION },
+      redisOptions: { ...redisOptions, ...OWN_CONNECTION_OPTIONS },
     }) as IoredisCluster;
     super(own, true);
-    this.client.on('+node', (node) => (this.#tried = (node as IoredisClient).options));
+    this.client.on('+node', (node) => (this.#lastTriedNode = (node as IoredisClient).options));
   }
 
   get address(): string {
@@ -33,7 +39,7 @@ export class IoredisClusterDriver extends IoredisConnection<IoredisCluster> impl
   }
 
   override listen(listener: ConnectionListener): () => void {
-    return super.listen(explained(listener, () => this.#tried));
+    return super.listen(withFailureReason(listener, () => this.#lastTriedNode));
   }
 
   node(key: string): Promise<RedisNode> {
@@ -70,7 +76,7 @@ export class IoredisClusterDriver extends IoredisConnection<IoredisCluster> impl
 
 class ClusterListener extends IoredisListener {
   // A node that has left the cluster may keep running, but receives no more messages.
-  readonly #left = (node: unknown): void => {
+  readonly #onNodeRemoved = (node: unknown): void => {
     if (addressOf(node as IoredisClient) === addressOf(this.client)) this.client.disconnect();
   };
 
@@ -81,7 +87,7 @@ class ClusterListener extends IoredisListener {
   ) {
     // No automatic reconnect: the next subscriber picks another node.
     super(node, receive, null);
-    cluster.on('-node', this.#left);
+    cluster.on('-node', this.#onNodeRemoved);
   }
 
   /** Always `false`, because another node can take over. */
@@ -90,7 +96,7 @@ class ClusterListener extends IoredisListener {
   }
 
   override destroy(): void {
-    this.cluster.off('-node', this.#left);
+    this.cluster.off('-node', this.#onNodeRemoved);
     super.destroy();
   }
 }

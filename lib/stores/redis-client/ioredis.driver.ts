@@ -1,6 +1,6 @@
 import { once } from 'node:events';
 import { connect } from 'node:net';
-import { LISTENING, retryStrategy } from './client.options.js';
+import { SUBSCRIBER_OPTIONS, retryStrategy } from './client.options.js';
 import { listenTo, type Corkable, type IoredisClient, type Subscribable } from './redis.client.js';
 import type {
   ConnectionListener,
@@ -18,12 +18,12 @@ export interface Address {
 }
 
 // A reachable server accepts a connection well within this time.
-const PATIENCE = 200;
+const PROBE_TIMEOUT_MS = 200;
 /**
  * Larger writes would leave the server idle while this process builds requests, and the process idle while the server
  * runs them.
  */
-const MOST_IN_A_WRITE = 32;
+const MAX_REQUESTS_PER_WRITE = 32;
 
 const NONE: readonly Corkable[] = [];
 
@@ -49,7 +49,7 @@ export class IoredisConnection<C extends Omit<IoredisClient, 'duplicate'>> {
   /** The number of requests that have been corked in the current tick. */
   #collected = 0;
   #corked = NONE;
-  readonly #endTurn = (): void => {
+  readonly #endTick = (): void => {
     this.#hasSent = false;
     this.#collected = 0;
     this.#uncork();
@@ -105,10 +105,10 @@ export class IoredisConnection<C extends Omit<IoredisClient, 'duplicate'>> {
   #cork(): void {
     if (!this.#hasSent) {
       this.#hasSent = true;
-      process.nextTick(this.#endTurn);
+      process.nextTick(this.#endTick);
       return;
     }
-    if (this.#collected % MOST_IN_A_WRITE === 0) {
+    if (this.#collected % MAX_REQUESTS_PER_WRITE === 0) {
       this.#uncork();
       this.#corked = this.streams();
       for (const stream of this.#corked) stream.cork?.();
@@ -157,14 +157,14 @@ export class IoredisDriver extends IoredisConnection<IoredisClient> implements R
     const { sentinels, failoverDetector } = this.client.options as IoredisOptions;
     if (!sentinels || failoverDetector) return undefined;
     return (
-      'the client of ioredis has no failoverDetector: when sentinels replace a master that is alive, it goes on locking there until the ' +
-      'old master closes its connections, for seconds. Set failoverDetector: true beside sentinels.'
+      'the ioredis client has no failoverDetector: after Sentinel replaces a running master, the client keeps acquiring locks on the ' +
+      'old master for several seconds. Set failoverDetector: true in the client options.'
     );
   }
 
   override listen(listener: ConnectionListener): () => void {
     const { sentinels } = this.client.options as IoredisOptions;
-    return super.listen(sentinels ? explained(listener, () => sentinels[0]) : listener);
+    return super.listen(sentinels ? withFailureReason(listener, () => sentinels[0]) : listener);
   }
 
   node(): Promise<RedisNode> {
@@ -187,7 +187,7 @@ export class IoredisDriver extends IoredisConnection<IoredisClient> implements R
 /** A dedicated pub/sub connection. */
 export class IoredisListener extends IoredisConnection<Subscribable<IoredisClient>> implements ListeningConnection {
   constructor(node: IoredisClient, receive: Receive, retry: typeof retryStrategy | null) {
-    super(node.duplicate({ ...LISTENING, retryStrategy: retry }) as Subscribable<IoredisClient>, true);
+    super(node.duplicate({ ...SUBSCRIBER_OPTIONS, retryStrategy: retry }) as Subscribable<IoredisClient>, true);
     this.client.on('message', (channel, message) => receive(String(channel), String(message)));
   }
 
@@ -204,16 +204,19 @@ export class IoredisListener extends IoredisConnection<Subscribable<IoredisClien
  * Adds the reason to connection errors. With several nodes, ioredis does not say why none was reachable, so this probes
  * `address` to find out.
  */
-export function explained(listener: ConnectionListener, address: () => Address | undefined): ConnectionListener {
-  const failed = (error: unknown): void => void hiddenFailure(error, address()).then(listener.failed);
+export function withFailureReason(
+  listener: ConnectionListener,
+  address: () => Address | undefined,
+): ConnectionListener {
+  const failed = (error: unknown): void => void diagnoseFailure(error, address()).then(listener.failed);
   return { ...listener, failed };
 }
 
-async function hiddenFailure(error: unknown, address: Address | undefined): Promise<unknown> {
+async function diagnoseFailure(error: unknown, address: Address | undefined): Promise<unknown> {
   if (!isVague(error) || address?.port === undefined) return error;
   const socket = connect({ host: address.host ?? '127.0.0.1', port: address.port });
   try {
-    await once(socket, 'connect', { signal: AbortSignal.timeout(PATIENCE) });
+    await once(socket, 'connect', { signal: AbortSignal.timeout(PROBE_TIMEOUT_MS) });
     return error;
   } catch (reason) {
     const { code, message } = reason as NodeJS.ErrnoException;

@@ -2,11 +2,11 @@ import { EventEmitter } from 'node:events';
 import { systemClock, type Timer } from '../../core/contract/index.js';
 import { bounded } from '../shared/bounded.js';
 import { retryStrategy } from './client.options.js';
-import { NodeRedisDriver, plainly, prefixOf, type Listening } from './node-redis.driver.js';
+import { NodeRedisDriver, withDefaultTypes, prefixOf, type Listening } from './node-redis.driver.js';
 import { isNodeRedisCluster, listenTo, type NodeRedisGroup } from './redis.client.js';
 import type { ConnectionListener, ListeningConnection, Receive, RedisDriver, RedisNode } from './redis.driver.js';
 
-const PATIENCE = 10_000;
+const CONNECT_TIMEOUT_MS = 10_000;
 
 // A single connection to the master keeps commands in order. Replicas are not used.
 const SENTINEL = { masterPoolSize: 1, replicaPoolSize: 0, reserveClient: false };
@@ -24,7 +24,7 @@ export class NodeRedisGroupDriver implements RedisDriver, RedisNode {
   #client: Listening<NodeRedisGroup>;
   #connecting = false;
   #destroyed = false;
-  #pause: Timer | undefined;
+  #retryTimer: Timer | undefined;
 
   constructor(private readonly template: NodeRedisGroup) {
     this.clustered = isNodeRedisCluster(template);
@@ -62,11 +62,11 @@ export class NodeRedisGroupDriver implements RedisDriver, RedisNode {
   }
 
   evalsha(sha: string, keys: readonly string[], args: readonly string[]): Promise<unknown> {
-    return plainly(this.#client).evalSha(sha, { keys: [...keys], arguments: [...args] });
+    return withDefaultTypes(this.#client).evalSha(sha, { keys: [...keys], arguments: [...args] });
   }
 
   eval(source: string, keys: readonly string[], args: readonly string[]): Promise<unknown> {
-    return plainly(this.#client).eval(source, { keys: [...keys], arguments: [...args] });
+    return withDefaultTypes(this.#client).eval(source, { keys: [...keys], arguments: [...args] });
   }
 
   async node(key: string): Promise<RedisNode> {
@@ -128,7 +128,7 @@ export class NodeRedisGroupDriver implements RedisDriver, RedisNode {
   destroy(): void {
     if (this.#destroyed) return;
     this.#destroyed = true;
-    this.#pause?.cancel();
+    this.#retryTimer?.cancel();
     this.#events.emit('end');
     end(this.#client);
   }
@@ -154,14 +154,14 @@ export class NodeRedisGroupDriver implements RedisDriver, RedisNode {
     this.#connecting = true;
     try {
       await bounded(() => client.connect(), {
-        timeout: PATIENCE,
+        timeout: CONNECT_TIMEOUT_MS,
         late: (pending) => {
           // Otherwise, a connection that succeeds after the timeout would leak.
           pending.then(
             () => end(client),
             () => undefined,
           );
-          return new Error(`it has not connected within ${PATIENCE} ms`);
+          return new Error(`the client did not connect within ${CONNECT_TIMEOUT_MS} ms`);
         },
       });
     } catch (error) {
@@ -169,7 +169,7 @@ export class NodeRedisGroupDriver implements RedisDriver, RedisNode {
       end(client);
       if (this.#destroyed) return;
       this.#client = this.#make();
-      this.#pause = systemClock.after(retryStrategy(attempt), () => void this.#connect(attempt + 1));
+      this.#retryTimer = systemClock.after(retryStrategy(attempt), () => void this.#connect(attempt + 1));
       return;
     }
     if (this.#destroyed) {

@@ -28,7 +28,7 @@ export type Listening<C = NodeRedisClient> = Subscribable<C, [MessageListener]>;
 const NO_MAPPING = {};
 
 /** Returns a view of the client that ignores the user's type mapping. */
-export function plainly<C extends NodeRedisClient | NodeRedisGroup>(client: C): C {
+export function withDefaultTypes<C extends NodeRedisClient | NodeRedisGroup>(client: C): C {
   return client.withTypeMapping(NO_MAPPING) as C;
 }
 
@@ -69,7 +69,7 @@ export class NodeRedisDriver implements RedisDriver, RedisNode {
     private readonly client: NodeRedisClient,
     readonly owned: boolean,
   ) {
-    this.#commands = plainly(client);
+    this.#commands = withDefaultTypes(client);
     if (!owned) return;
     const onSocketSettled = (): void => {
       this.#isOpeningSocket = false;
@@ -98,8 +98,8 @@ export class NodeRedisDriver implements RedisDriver, RedisNode {
     const { socketTimeout, reconnectStrategy } = (this.client.options as NodeRedisOptions | undefined)?.socket ?? {};
     if (this.owned || !socketTimeout || reconnectStrategy !== undefined) return undefined;
     return (
-      `the client of node-redis has a socketTimeout: after ${socketTimeout} ms without traffic it closes for good, and no lock can be ` +
-      'taken or renewed. Remove socketTimeout, or set a reconnectStrategy.'
+      `the node-redis client has a socketTimeout: after ${socketTimeout} ms without traffic it closes permanently, and no lock can be ` +
+      'acquired or renewed. Remove socketTimeout, or set a reconnectStrategy.'
     );
   }
 

@@ -13,7 +13,7 @@ const PERMANENT = [
 ];
 
 const ADVICE: readonly (readonly [RegExp, string])[] = [
-  [/^NOAUTH/, ' (it wants a password, and the client has none)'],
+  [/^NOAUTH/, ' (the server requires a password; set it in the url or the client options)'],
   [/\bREADONLY\b/, ' (the server is a replica; the address must lead to the primary)'],
   // The reply of Redis 6.0 to SET with GET, for users who may not read the version.
   [/ERR syntax error/, ' (the store needs Redis 6.2 or later; upgrade the server)'],

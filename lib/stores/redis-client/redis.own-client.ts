@@ -1,6 +1,6 @@
 import { LockOptionsError } from '../../core/errors/index.js';
 import { findPackage, optionalPackage, type OptionalPackage } from '../../core/load-package.js';
-import { OWN_CONNECTION } from './client.options.js';
+import { OWN_CONNECTION_OPTIONS } from './client.options.js';
 import type { IoredisClient, RedisClient } from './redis.client.js';
 
 /** The client packages, in the order of preference. */
@@ -53,7 +53,7 @@ export async function ownClient(options: OwnClientOptions, packages: ClientPacka
       return make(found.names, options);
     } catch (error) {
       const reason = (error as Error).message.replaceAll(options.url, 'the url');
-      throw new LockOptionsError(`${place}: ${name} refuses the url or the options: ${reason}`);
+      throw new LockOptionsError(`${place}: ${name} rejected the url or the options: ${reason}`);
     }
   }
   throw new LockOptionsError(`${place}: a url needs a client. Install ioredis or redis, or pass a client.`, missing);
@@ -61,7 +61,7 @@ export async function ownClient(options: OwnClientOptions, packages: ClientPacka
 
 function makeIoredis(names: object, { url, options, connectTimeout }: OwnClientOptions): RedisClient {
   const { Redis } = names as { Redis: new (url: string, options: object) => IoredisClient };
-  return new Redis(url, { ...OWN_CONNECTION, lazyConnect: true, connectTimeout, ...options });
+  return new Redis(url, { ...OWN_CONNECTION_OPTIONS, lazyConnect: true, connectTimeout, ...options });
 }
 
 function makeNodeRedis(names: object, { url, options, connectTimeout }: OwnClientOptions): RedisClient {

@@ -5,7 +5,7 @@ import { bounded } from '../shared/bounded.js';
 import type { RedisDriver } from './redis.driver.js';
 import { clean, isVague, toLockError } from './redis.errors.js';
 
-interface Waiter extends Pick<ReadinessWait, 'onTrouble'> {
+interface Waiter extends Pick<ReadinessWait, 'onRetry'> {
   resolve(): void;
   reject(error: unknown): void;
 }
@@ -15,13 +15,13 @@ export interface ReadinessWait {
   readonly timeout: number;
   readonly signal?: AbortSignal | undefined;
   /** Whether to wait for a closed client too, because its owner may be about to connect it. */
-  readonly patient?: boolean;
+  readonly waitIfClosed?: boolean;
   /** Called with each failure that the client retries. */
-  readonly onTrouble?: ((cause: unknown) => void) | undefined;
+  readonly onRetry?: ((cause: unknown) => void) | undefined;
 }
 
 /** After this time without a connection, the wait is reported even if the client has emitted no error. */
-const SILENCE = 250;
+const SILENCE_REPORT_DELAY_MS = 250;
 
 /**
  * Waits for a connection, so that commands never enter the client's offline queue, where they cannot be cancelled. All
@@ -34,20 +34,25 @@ export class Readiness {
 
   constructor(private readonly driver: RedisDriver) {}
 
-  async wait({ timeout, signal, patient = false, onTrouble }: ReadinessWait): Promise<void> {
+  async wait({ timeout, signal, waitIfClosed = false, onRetry }: ReadinessWait): Promise<void> {
     signal?.throwIfAborted();
     if (this.driver.ready) return;
     this.driver.start();
-    if (this.driver.ended && !patient) throw this.#closed();
+    if (this.driver.ended && !waitIfClosed) throw this.#closed();
 
     let waiter: Waiter | undefined;
     const ready = new Promise<void>((resolve, reject) => {
-      waiter = { resolve, reject, onTrouble };
+      waiter = { resolve, reject, onRetry };
       this.#add(waiter);
     });
-    const early = systemClock.after(Math.min(SILENCE, timeout / 2), () => onTrouble?.(this.#late()));
+    const early = systemClock.after(Math.min(SILENCE_REPORT_DELAY_MS, timeout / 2), () =>
+      onRetry?.(this.#unreachableError()),
+    );
     try {
-      await bounded(() => (signal ? unlessAborted(ready, signal) : ready), { timeout, late: () => this.#late() });
+      await bounded(() => (signal ? unlessAborted(ready, signal) : ready), {
+        timeout,
+        late: () => this.#unreachableError(),
+      });
     } finally {
       early.cancel();
       if (waiter) this.#remove(waiter);
@@ -58,9 +63,9 @@ export class Readiness {
    * Records the error of another connection to the same server. Returns why this client is unusable too, or `undefined`
    * if it is ready.
    */
-  troubleWith(error: unknown): LockUnavailableError | undefined {
+  recordError(error: unknown): LockUnavailableError | undefined {
     if (!this.driver.ready && error !== undefined && !isVague(error)) this.#lastError = error;
-    return this.trouble;
+    return this.unavailability;
   }
 
   /** Rejects all waits. */
@@ -78,7 +83,7 @@ export class Readiness {
         if (this.#lastError !== undefined && isVague(error)) return;
         this.#lastError = error;
         const failure = toLockError(error, this.driver.address);
-        this.#each((each) => (failure.retryable ? each.onTrouble?.(failure) : each.reject(failure)));
+        this.#each((each) => (failure.retryable ? each.onRetry?.(failure) : each.reject(failure)));
       },
     });
   }
@@ -96,16 +101,16 @@ export class Readiness {
   }
 
   /** The reason why the client is unusable, or `undefined` if it is ready. */
-  get trouble(): LockUnavailableError | undefined {
-    return this.driver.ready ? undefined : this.#late();
+  get unavailability(): LockUnavailableError | undefined {
+    return this.driver.ready ? undefined : this.#unreachableError();
   }
 
-  #late(): LockUnavailableError {
+  #unreachableError(): LockUnavailableError {
     if (this.driver.ended) return this.#closed();
     const cause = clean(this.#lastError);
     const why = cause === undefined ? '' : `: ${cause.message}`;
     const silent = cause === undefined || /time-?d?\s?out|ETIMEDOUT/i.test(cause.message);
-    const waited = silent ? `; ${this.#waitedFor}` : '';
+    const waited = silent ? `; ${this.#silenceHint}` : '';
     return new LockUnavailableError(
       `redis at ${this.driver.address} is not reachable (status ${this.driver.status})${why}${waited}`,
       { cause },
@@ -113,10 +118,10 @@ export class Readiness {
   }
 
   /** A hint for a server that accepts connections but never replies, which causes no error in the client. */
-  get #waitedFor(): string {
+  get #silenceHint(): string {
     return this.driver.address.endsWith('(TLS)')
-      ? 'waited for the TLS handshake. If the port takes connections, it may be one without TLS (redis://)'
-      : 'waited for its first answer. If the port takes connections, it may be one with TLS (rediss://), or not a Redis port';
+      ? 'waited for the TLS handshake. If the port accepts connections, it may not use TLS (try redis://)'
+      : 'waited for the first reply. If the port accepts connections, it may require TLS (try rediss://), or may not be a Redis port';
   }
 
   #closed(): LockUnavailableError {

@@ -9,14 +9,14 @@ import type { RedisScript } from './redis.script.js';
 export function textOf(reply: unknown): string {
   if (Buffer.isBuffer(reply)) return reply.toString();
   if (typeof reply === 'string') return reply;
-  throw new Error(`${show(reply)} is not a text`);
+  throw new Error(`${show(reply)} is not a string`);
 }
 
 /** @throws if the reply is not an integer */
 export function integerOf(reply: unknown): number {
   const number = typeof reply === 'number' ? reply : Number(digitsOf(reply));
   if (Number.isSafeInteger(number)) return number;
-  throw new Error(`${show(reply)} is not a whole number`);
+  throw new Error(`${show(reply)} is not an integer`);
 }
 
 /** @throws if the reply is neither 0 nor 1 */
@@ -29,14 +29,14 @@ export function flagOf(reply: unknown): boolean {
 /** @throws if the reply is not an array of at least `length` items */
 export function listOf(reply: unknown, length: number): readonly unknown[] {
   if (Array.isArray(reply) && reply.length >= length) return reply;
-  throw new Error(`${show(reply)} is not a list of ${length}`);
+  throw new Error(`${show(reply)} is not an array of at least ${length} items`);
 }
 
 /** Parses a reply that has one flag per key. */
 export function flagsOf(reply: unknown, keys: number): boolean[] {
   const flags = listOf(reply, keys).map(flagOf);
   if (flags.length === keys) return flags;
-  throw new Error(`${flags.length} answers for ${keys} keys`);
+  throw new Error(`${flags.length} results for ${keys} keys`);
 }
 
 /**
@@ -44,7 +44,7 @@ export function flagsOf(reply: unknown, keys: number): boolean[] {
  *
  * @throws LockUnavailableError if the reply is malformed. The script may have run, or may still run.
  */
-export function understood<T>(
+export function parseReply<T>(
   server: { readonly address: string },
   { name, read }: RedisScript<T>,
   reply: unknown,
@@ -55,10 +55,10 @@ export function understood<T>(
   } catch (cause) {
     const queued = String(reply) === 'QUEUED';
     const why = queued
-      ? 'its client has an open MULTI. Give the store a client of its own'
-      : `${(cause as Error).message}. Its client changes replies: look for a reply transformer, a type mapping or a patched command`;
+      ? 'the client has an open MULTI. Give the store a dedicated client'
+      : `${(cause as Error).message}. Check the client for a reply transformer, a type mapping or a patched command`;
     const shown = show(typeof reply === 'string' ? reply.slice(0, 60) : reply);
-    const message = `redis at ${server.address} answered ${shown} to the ${name} script, which is not understood: ${why}.`;
+    const message = `redis at ${server.address} returned an unexpected reply to the ${name} script (${shown}): ${why}.`;
     throw new LockUnavailableError(message, { cause, retryable: queued });
   }
 }
@@ -66,5 +66,5 @@ export function understood<T>(
 function digitsOf(reply: unknown): string {
   const digits = typeof reply === 'bigint' ? String(reply) : textOf(reply);
   if (/^-?\d+$/.test(digits)) return digits;
-  throw new Error(`${show(digits)} is not a whole number`);
+  throw new Error(`${show(digits)} is not an integer`);
 }

@@ -19,7 +19,7 @@ const HANDSHAKE_TIMEOUT_MS = 5_000;
  */
 export class Subscriptions {
   /** Called when the connection fails, and for each failed reconnection attempt. */
-  onTrouble: ((cause: unknown) => void) | undefined;
+  onFailure: ((cause: unknown) => void) | undefined;
   /** Called when the channels have been resubscribed. Messages may have been lost in the meantime. */
   onRestored: (() => void) | undefined;
   readonly #listeners = new Map<string, (message: string) => void>();
@@ -28,7 +28,7 @@ export class Subscriptions {
   readonly #waiting: ((failure?: { readonly cause: unknown }) => void)[] = [];
   #warn: ((cause?: unknown) => void) | undefined;
   #connection: ListeningConnection;
-  #renewal: Timer | undefined;
+  #reopenTimer: Timer | undefined;
   #attempt = 0;
   #refused = false;
   #destroyed = false;
@@ -44,7 +44,7 @@ export class Subscriptions {
     /** The poll interval of waiters, in ms. */
     private readonly pollInterval: number,
   ) {
-    this.#connection = this.#made();
+    this.#connection = this.#createConnection();
     // This connection has probably failed in the same way.
     driver.onReplaced = () => this.#reopen();
   }
@@ -56,8 +56,8 @@ export class Subscriptions {
       warn(
         cause === undefined
           ? `redis at ${driver.address}: wake-ups arrive again.`
-          : `${toLockError(cause, driver.address).message}. So the connection for wake-ups is opened again; until it is there, a process that ` +
-              `waits finds a free key by itself, after ${pollInterval} ms. After a change of an ACL or a password, the client needs the new credentials.`,
+          : `${toLockError(cause, driver.address).message}. The connection for wake-ups is being reopened. Until then, waiters poll ` +
+              `every ${pollInterval} ms. If an ACL or a password has changed, give the client the new credentials.`,
       );
   }
 
@@ -84,7 +84,7 @@ export class Subscriptions {
       });
     }
     await this.#send(channel).catch((error: unknown) => {
-      if (this.#connection.ready) this.#renewLater(error);
+      if (this.#connection.ready) this.#reopenLater(error);
       throw error;
     });
   }
@@ -111,7 +111,7 @@ export class Subscriptions {
     // Prevents concurrent checks.
     this.#verifiedAt = Infinity;
     const echo = new Promise<void>((resolve) => (this.#onEcho = resolve));
-    const late = (): Error => new Error(`a message of its own has not arrived within ${timeout} ms`);
+    const late = (): Error => new Error(`a pub/sub test message did not arrive within ${timeout} ms`);
     const publish = async (): Promise<unknown> => (await this.driver.node(channel)).command('PUBLISH', channel, ECHO);
     // A failed PUBLISH says nothing about the subscriber connection.
     const receivers = await bounded(publish, { timeout, late }).catch(() => undefined);
@@ -121,7 +121,7 @@ export class Subscriptions {
       if (connection === this.#connection) this.#reopen();
     } else if (receivers !== undefined) {
       await bounded(() => echo, { timeout, late }).catch((error: unknown) => {
-        if (connection === this.#connection) this.#renewLater(error);
+        if (connection === this.#connection) this.#reopenLater(error);
       });
     }
     this.#verifiedAt = systemClock.now();
@@ -129,12 +129,12 @@ export class Subscriptions {
 
   destroy(): void {
     this.#destroyed = true;
-    this.#renewal?.cancel();
+    this.#reopenTimer?.cancel();
     this.#listeners.clear();
     this.#connection.destroy();
   }
 
-  #made(): ListeningConnection {
+  #createConnection(): ListeningConnection {
     const connection = this.driver.listener((channel, message) => {
       if (message === ECHO) this.#onEcho?.();
       else this.#listeners.get(channel)?.(message);
@@ -148,15 +148,15 @@ export class Subscriptions {
       failed: (error) => {
         if (!isCurrent()) return;
         this.#settle({ cause: error });
-        this.onTrouble?.(error);
+        this.onFailure?.(error);
         // A wrong password is reported only by this event. Some clients keep retrying with it; others have ended by the
         // next tick.
         setImmediate(() => {
-          if (isCurrent() && (connection.ended || isPermanent(error))) this.#renewLater(error);
+          if (isCurrent() && (connection.ended || isPermanent(error))) this.#reopenLater(error);
         });
       },
       ended: () => {
-        if (isCurrent()) this.#renewLater(undefined);
+        if (isCurrent()) this.#reopenLater(undefined);
       },
     });
     return connection;
@@ -178,7 +178,7 @@ export class Subscriptions {
     } catch (error) {
       this.#settle({ cause: error });
       // A connection that dropped in the meantime reconnects by itself.
-      if (connection === this.#connection && (connection.ready || connection.ended)) this.#renewLater(error);
+      if (connection === this.#connection && (connection.ready || connection.ended)) this.#reopenLater(error);
       return;
     }
     this.#attempt = 0;
@@ -193,26 +193,26 @@ export class Subscriptions {
     for (const settle of this.#waiting.splice(0)) settle(failure);
   }
 
-  #renewLater(cause: unknown): void {
-    if (this.#destroyed || this.#renewal !== undefined) return;
-    this.onTrouble?.(cause);
+  #reopenLater(cause: unknown): void {
+    if (this.#destroyed || this.#reopenTimer !== undefined) return;
+    this.onFailure?.(cause);
     if (cause !== undefined && !this.#refused) {
       this.#refused = true;
       this.#warn?.(cause);
     }
     this.#attempt += 1;
-    this.#renewal = systemClock.after(retryStrategy(this.#attempt), () => this.#reopen(true));
+    this.#reopenTimer = systemClock.after(retryStrategy(this.#attempt), () => this.#reopen(true));
   }
 
   /** @param connects whether to connect now. Otherwise, the next subscription does. */
   #reopen(connects = this.#listeners.size > 0): void {
     if (this.#destroyed) return;
-    this.#renewal?.cancel();
-    this.#renewal = undefined;
+    this.#reopenTimer?.cancel();
+    this.#reopenTimer = undefined;
     this.#unreadySince = undefined;
     const old = this.#connection;
     this.#sent.clear();
-    this.#connection = this.#made();
+    this.#connection = this.#createConnection();
     old.destroy();
     if (this.#connection.ready) void this.#restore();
     else if (connects) this.#connection.start();

@@ -6,5 +6,5 @@ export const REDIS_URL: ServerUrl = {
   example: 'redis://user:password@host:6379/0, or rediss:// for TLS',
   // Otherwise, the client would send `SELECT NaN` and continue in the wrong database.
   problem: ({ pathname }) =>
-    /^(\/\d*)?$/.test(pathname) ? undefined : 'must name the database by its number, or none',
+    /^(\/\d*)?$/.test(pathname) ? undefined : 'must name the database by its number, such as /0, or omit it',
 };

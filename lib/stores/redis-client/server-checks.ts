@@ -50,7 +50,7 @@ export async function detectHashSlots(
  *
  * @param start must call `onRetry` when a connection attempt fails and is retried
  */
-export function refusingProxies<T>(driver: RedisDriver, start: (onTrouble: () => void) => Promise<T>): Promise<T> {
+export function refusingProxies<T>(driver: RedisDriver, start: (onRetry: () => void) => Promise<T>): Promise<T> {
   const { address, endpoint } = driver;
   return new Promise((resolve, reject) => {
     let firstCheck: Promise<void> | undefined;

@@ -10,7 +10,7 @@ import { acquireBody, acquireScript, nextFence, releaseScript } from './redis.sc
  * Larger batches would leave the server idle while this process builds requests, and the process idle while the server
  * runs them.
  */
-const MOST_IN_A_BATCH = 32;
+const MAX_BATCH_SIZE = 32;
 
 /** Captured at load time, so that fake timers in a user's tests do not hold back batched calls. */
 const atEndOfTurn = setImmediate;
@@ -123,7 +123,7 @@ export class ScriptBatches implements ScriptNode {
     this.#isCollecting = true;
     return new Promise((resolve, reject) => {
       this.#calls.push({ which, keys, args, delayed, resolve, reject });
-      if (this.#calls.length === MOST_IN_A_BATCH) this.#flush();
+      if (this.#calls.length === MAX_BATCH_SIZE) this.#flush();
     });
   }
 

@@ -2,13 +2,13 @@ import { systemClock } from '../../core/contract/index.js';
 import type { LockUnavailableError } from '../../core/errors/index.js';
 import type { RedisDriver, RedisNode } from '../redis-client/redis.driver.js';
 import { isNoScript, isReadOnly } from '../redis-client/redis.errors.js';
-import { understood } from '../redis-client/redis.replies.js';
+import { parseReply } from '../redis-client/redis.replies.js';
 import type { RedisScript } from '../redis-client/redis.script.js';
 import { BoundedCall } from '../shared/bounded.js';
 import { setDeadline } from '../shared/deadline.js';
 
 /** A call that was sent within this time keeps its original deadline. */
-const SHORT_DELAY = 10;
+const NEGLIGIBLE_DELAY_MS = 10;
 
 /** A call that may be held back for batching before it is sent. */
 export interface Delayed {
@@ -36,7 +36,7 @@ export interface ReplyHandler<T, R> {
 }
 
 /** A handler that returns the reply unchanged. */
-export const AS_IT_IS = { onReply: <T>(reply: T): T => reply };
+export const RAW_REPLY = { onReply: <T>(reply: T): T => reply };
 
 /** The part of the connection that a {@link ScriptCall} uses. */
 export interface CallConnection {
@@ -68,7 +68,7 @@ export class ScriptCall<T, R> extends BoundedCall<unknown, R> implements Delayed
 
   /** Restarts the timeout if the call was held back, so that a blocked event loop does not use up the server's time. */
   onSent(now: number): void {
-    if (now - this.#start > SHORT_DELAY) setDeadline(this, this.dueAt - this.#start);
+    if (now - this.#start > NEGLIGIBLE_DELAY_MS) setDeadline(this, this.dueAt - this.#start);
   }
 
   protected send(): Promise<unknown> {
@@ -76,7 +76,7 @@ export class ScriptCall<T, R> extends BoundedCall<unknown, R> implements Delayed
     return this.node.evalsha(this.script.sha, this.keys, this.args, false, this);
   }
 
-  protected second(error: unknown): Promise<unknown> | undefined {
+  protected retry(error: unknown): Promise<unknown> | undefined {
     if (isReadOnly(error)) return this.#repeatOnPrimary(error);
     if (!isNoScript(error)) return undefined;
     return this.#eval().catch((next: unknown) =>
@@ -103,7 +103,7 @@ export class ScriptCall<T, R> extends BoundedCall<unknown, R> implements Delayed
   protected read(reply: unknown): R | Promise<R> {
     const { connection, script, keys } = this;
     connection.inFlight -= 1;
-    return this.handler.onReply(understood(connection, script, reply, keys.length), this.#start);
+    return this.handler.onReply(parseReply(connection, script, reply, keys.length), this.#start);
   }
 
   protected late(pending: Promise<unknown>): LockUnavailableError {

@@ -11,13 +11,13 @@ import { ScriptBatches } from './redis.batches.js';
 import { ScriptCall, type CallConnection, type ReplyHandler } from './redis.call.js';
 import { identityOf, ReplicaConfirmations, type WaitReplicas } from './redis.replicas.js';
 
-export interface Answer<T = unknown> {
+export interface TimedReply<T = unknown> {
   /** When the request was sent, on the monotonic clock. */
   readonly start: number;
   readonly reply: T;
 }
 
-const answerOf = <T>(reply: T, start: number): Answer<T> => ({ start, reply });
+const timedReply = <T>(reply: T, start: number): TimedReply<T> => ({ start, reply });
 
 export interface ConnectionSettings {
   /** The timeout of a request in ms, including any wait for the connection. */
@@ -67,8 +67,8 @@ export class RedisConnection implements CallConnection {
     keys: readonly string[],
     args: readonly string[],
     options?: Pick<ReplyHandler<T, unknown>, 'confirms'>,
-  ): Promise<Answer<T>> {
-    return this.call(script, keys, args, { ...options, onReply: answerOf });
+  ): Promise<TimedReply<T>> {
+    return this.call(script, keys, args, { ...options, onReply: timedReply });
   }
 
   /** Like {@link run}, but passes the reply to `handler`. This is the hot path of every lock. */
@@ -163,7 +163,7 @@ export class RedisConnection implements CallConnection {
     const node = await this.#bounded(() => this.driver.node(keys[0] ?? ''), timeout);
     const before = this.#bounded(() => identityOf(node), timeout);
     before.catch(() => undefined);
-    const { reply, start } = await new ScriptCall(this, node, script, keys, args, { onReply: answerOf<T> }).run(
+    const { reply, start } = await new ScriptCall(this, node, script, keys, args, { onReply: timedReply<T> }).run(
       timeout,
     );
     if (handler.confirms(reply)) {
@@ -184,7 +184,7 @@ export class RedisConnection implements CallConnection {
     // connection.
     if (pending !== undefined && key !== undefined && !(ordered && owned)) this.#remember(key, pending);
     this.driver.reportTimeout?.();
-    return new LockUnavailableError(`redis at ${address} did not answer within ${this.settings.commandTimeout} ms`);
+    return new LockUnavailableError(`redis at ${address} did not reply within ${this.settings.commandTimeout} ms`);
   }
 
   #remember(key: string, lateCall: Promise<unknown>): void {

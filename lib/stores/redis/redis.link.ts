@@ -23,7 +23,7 @@ export class RedisLink {
   /** Connects, and returns the result of `setUp`. Closes the connections if either step fails or is aborted. */
   static async open<T>(
     settings: RedisSettings,
-    { signal, onTrouble }: Opening,
+    { signal, onRetry }: Opening,
     setUp: (link: RedisLink) => T | Promise<T>,
   ): Promise<T> {
     const { source, connectTimeout, waitReplicas } = settings;
@@ -33,9 +33,9 @@ export class RedisLink {
     const connected = async (checkForProxy: () => void): Promise<T> => {
       const report = (cause: unknown): void => {
         checkForProxy();
-        onTrouble(cause);
+        onRetry(cause);
       };
-      await connection.readiness.wait({ timeout: connectTimeout, patient: true, onTrouble: report });
+      await connection.readiness.wait({ timeout: connectTimeout, waitIfClosed: true, onRetry: report });
       link = new RedisLink(driver, connection, settings);
       return setUp(link);
     };

@@ -2,8 +2,8 @@ import type { ListedKey, ListRequest, LockMode, StoreInspection } from '../../co
 import { isWrongType } from '../redis-client/redis.errors.js';
 import { renewScript, whole } from '../redis-client/redis.script.js';
 import type { Lease, Releaser } from '../shared/lease.hold.js';
-import { AS_IT_IS, type ReplyHandler } from './redis.call.js';
-import type { Answer, RedisConnection } from './redis.connection.js';
+import { RAW_REPLY, type ReplyHandler } from './redis.call.js';
+import type { TimedReply, RedisConnection } from './redis.connection.js';
 import type { RedisKeys } from './redis.keys.js';
 import { acquireScript, inspectScript, releaseScript, type AcquireReply } from './redis.scripts.js';
 import { inspectSharedScript, joinScript, leaveScript, renewSharedScript } from './redis.shared.scripts.js';
@@ -111,7 +111,7 @@ export class RedisLocks {
   leave(key: string, owner: string, onlyQueue = false): Promise<boolean> {
     const keys = [...this.#lockAndQueue(key), this.keys.holders(key)];
     const args = [owner, this.queue, onlyQueue ? '1' : ''];
-    return this.connection.call<boolean, boolean>(leaveScript, keys, args, AS_IT_IS);
+    return this.connection.call<boolean, boolean>(leaveScript, keys, args, RAW_REPLY);
   }
 
   /** Releases a reservation, unless its owner has claimed the lock in the meantime. */
@@ -126,7 +126,7 @@ export class RedisLocks {
   }
 
   /** Renews leases of one group. The reply says for each whether it was extended. */
-  renew(calls: readonly Lease[]): Promise<Answer<boolean[]>> {
+  renew(calls: readonly Lease[]): Promise<TimedReply<boolean[]>> {
     return this.connection.run(
       renewScript,
       calls.map(({ key }) => this.keys.lock(key)),
@@ -136,7 +136,7 @@ export class RedisLocks {
   }
 
   /** Like {@link renew}, for shared locks and permits. */
-  renewShared(calls: readonly Lease[]): Promise<Answer<boolean[]>> {
+  renewShared(calls: readonly Lease[]): Promise<TimedReply<boolean[]>> {
     return this.connection.run(
       renewSharedScript,
       calls.flatMap(({ key }) => [this.keys.lock(key), this.keys.holders(key)]),

@@ -75,17 +75,14 @@ const SHAPE = {
 } as const;
 
 const replicas = nested('{ count, timeout } or false', {
-  count: rules.count(1, Infinity, ': how many replicas must have a lock'),
+  count: rules.count(1, Infinity, ': the number of replicas that must confirm a lock'),
   timeout: rules.durationOr(100, 1),
 });
 const RULES = {
   client: rules.optional(rules.must<RedisClient | RedisGroup>(ACCEPTED_GROUPS, groupProblem)),
   url: rules.optional(serverUrl(REDIS_URL)),
   options: rules.withDefault({}, rules.object),
-  prefix: rules.withDefault(
-    'lock',
-    rules.text('a text that is not empty and has no braces and no spaces', /^[^{}\s\p{Cs}]+$/u),
-  ),
+  prefix: rules.withDefault('lock', rules.text('a non-empty string without braces or spaces', /^[^{}\s\p{Cs}]+$/u)),
   commandTimeout: rules.durationOr(1_000),
   pollInterval: rules.durationOr(1_000),
   claimTtl: rules.durationOr(1_000),
@@ -97,7 +94,7 @@ export interface RedisSettings extends Omit<Values<typeof RULES>, 'client' | 'ur
   readonly source: ClientSource<RedisClient | RedisGroup>;
   readonly waitReplicas: WaitReplicas | undefined;
   /** Whether `waitReplicas` was set, even to `false`. If so, there is no warning about replicas. */
-  readonly asked: boolean;
+  readonly isFailoverAcknowledged: boolean;
 }
 
 /** @throws LockOptionsError */
@@ -108,7 +105,7 @@ export function readRedisOptions(given: RedisStoreOptions, place: string = SHAPE
     ...settings,
     source: client === undefined ? { url: url as string, options } : { client },
     waitReplicas: waitReplicas || undefined,
-    asked: waitReplicas !== undefined,
+    isFailoverAcknowledged: waitReplicas !== undefined,
   };
 }
 
@@ -119,7 +116,7 @@ function refuseKeyPrefix(client: object | undefined): void {
   if (!keyPrefix) return;
   throw optionError(
     SHAPE.place,
-    `waitReplicas does not go with the keyPrefix ${show(keyPrefix)} of a cluster's client: the prefix is known to the cluster alone, and ` +
-      'replicas are asked at the node. Use the option prefix of the store, and a client without keyPrefix',
+    `waitReplicas cannot be combined with the keyPrefix ${show(keyPrefix)} of a cluster client: waitReplicas sends commands directly ` +
+      'to a node, which bypasses keyPrefix. Use the prefix option of the store, and a client without keyPrefix',
   );
 }

@@ -5,7 +5,7 @@ import { script, whole, type RedisScript } from '../redis-client/redis.script.js
 import type { Subscriptions } from '../redis-client/redis.subscriptions.js';
 import { KeyListeners } from '../shared/key-listeners.js';
 import { Opened } from '../shared/opened.js';
-import { AS_IT_IS } from './redis.call.js';
+import { RAW_REPLY } from './redis.call.js';
 import { RedisLink } from './redis.link.js';
 import { readRedisOptions, type RedisSettings, type RedisStoreOptions } from './redis.options.js';
 import { warningsOf } from './redis.server-info.js';
@@ -106,7 +106,7 @@ class RedisRecords implements RecordStore {
         RedisLink.open(settings, opening, async (link) => {
           await link.detectHashSlots((key) => `${this.#channel}:${key}`);
           await this.#probe(link);
-          const about = { asked: true, what: 'records' } as const;
+          const about = { isFailoverAcknowledged: true, what: 'records' } as const;
           for (const warning of await warningsOf(link.connection, this.#channel, about)) this.onWarning?.(warning);
           link.subscriber.report((warning) => this.onWarning?.(warning));
           return { link, recordEvents: new RedisRecordEvents(link.subscriber, this.#channel) };
@@ -153,7 +153,7 @@ class RedisRecords implements RecordStore {
 
   #run<T>(what: RedisScript<T>, key: string, args: string[]): Promise<T> {
     return this.#opened.use(({ link }) =>
-      link.connection.call<T, T>(what, [`${this.#channel}:${key}`], args, AS_IT_IS),
+      link.connection.call<T, T>(what, [`${this.#channel}:${key}`], args, RAW_REPLY),
     );
   }
 }

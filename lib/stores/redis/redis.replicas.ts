@@ -26,7 +26,7 @@ export async function identityOf(node: RedisNode): Promise<string> {
  */
 export class ReplicaConfirmations {
   /** By connection: the WAIT in flight, and the one that is queued behind it. */
-  readonly #asked = new Map<string, Promise<number>>();
+  readonly #inFlight = new Map<string, Promise<number>>();
   readonly #next = new Map<string, Promise<number>>();
 
   constructor(
@@ -41,23 +41,23 @@ export class ReplicaConfirmations {
    */
   async confirm(node: RedisNode, before: Promise<string>): Promise<void> {
     const { count, timeout } = this.settings;
-    const acknowledged = await this.#ask(node, await before);
+    const acknowledged = await this.#enqueue(node, await before);
     if (acknowledged >= count) return;
     throw new LockUnavailableError(
       `redis at ${this.server.address}: ${acknowledged} of ${count} replicas confirmed the lock within ${timeout} ms (waitReplicas)`,
     );
   }
 
-  #ask(node: RedisNode, connection: string): Promise<number> {
+  #enqueue(node: RedisNode, connection: string): Promise<number> {
     const start = (): Promise<number> => {
       this.#next.delete(connection);
-      const answer = this.#wait(node, connection).finally(() => this.#asked.delete(connection));
-      this.#asked.set(connection, answer);
-      return answer;
+      const reply = this.#wait(node, connection).finally(() => this.#inFlight.delete(connection));
+      this.#inFlight.set(connection, reply);
+      return reply;
     };
-    const asked = this.#asked.get(connection);
-    if (asked === undefined) return this.#next.get(connection) ?? start();
-    const next = this.#next.get(connection) ?? asked.then(start, start);
+    const inFlight = this.#inFlight.get(connection);
+    if (inFlight === undefined) return this.#next.get(connection) ?? start();
+    const next = this.#next.get(connection) ?? inFlight.then(start, start);
     this.#next.set(connection, next);
     return next;
   }

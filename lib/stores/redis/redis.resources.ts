@@ -15,11 +15,11 @@ import { RedisWakeUps } from './redis.wake-ups.js';
 import { requireVersion, warningsOf } from './redis.server-info.js';
 
 // A queue expires after this many poll intervals without a poll.
-const POLLS_UNTIL_FORGOTTEN = 5;
+const QUEUE_TTL_IN_POLLS = 5;
 
-const PROBE_TTL = 5_000;
+const PROBE_TTL_MS = 5_000;
 // How long the start-up probe waits for its wake-up. A missing message is not an error, because waiters also poll.
-const WAKE_UP_PATIENCE = 250;
+const PROBE_WAKE_UP_TIMEOUT_MS = 250;
 
 /** The resources that exist between a successful `open()` and `close()`. */
 export class RedisResources implements ClientResources {
@@ -40,9 +40,9 @@ export class RedisResources implements ClientResources {
       // If this fails, the reservation expires.
       if (key !== undefined) this.locks.decline(key, owner).catch(() => undefined);
     };
-    this.wakeUps = new RedisWakeUps(subscriber, decline, (cause) => connection.readiness.troubleWith(cause));
+    this.wakeUps = new RedisWakeUps(subscriber, decline, (cause) => connection.readiness.recordError(cause));
     const { channelId } = this.wakeUps;
-    const queueTtl = POLLS_UNTIL_FORGOTTEN * settings.pollInterval;
+    const queueTtl = QUEUE_TTL_IN_POLLS * settings.pollInterval;
     const queue = { channelId, queueTtl, claimTtl: settings.claimTtl, counted: !driver.clustered, wake: keys.wake };
     this.locks = new RedisLocks(connection, keys, queueArgument(queue));
   }
@@ -63,13 +63,13 @@ export class RedisResources implements ClientResources {
       await link.detectHashSlots((key) => names.lock(key));
       await requireVersion(link.connection, names.lock('probe'));
       const resources = new RedisResources(link, settings, new RedisKeys(settings.prefix, link.driver));
-      await resources.#tryOut(Math.max(1, deadline - systemClock.now()));
+      await resources.#probe(Math.max(1, deadline - systemClock.now()));
       resources.subscriber.report(warn);
       return resources;
     });
   }
 
-  async #tryOut(remaining: number): Promise<void> {
+  async #probe(remaining: number): Promise<void> {
     const { keys, settings } = this;
     const { connection, driver } = this.link;
     await this.wakeUps.subscribe(keys.wake, remaining);
@@ -96,15 +96,15 @@ async function probe(locks: RedisLocks, wakeUps: RedisWakeUps, label: string): P
   const holder = randomBytes(16).toString('hex');
   const waiter = randomBytes(16).toString('hex');
   const handler = { onReply: () => undefined, confirms: isGranted };
-  await locks.acquire({ key, owner: holder, label, ttl: PROBE_TTL, wait: false }, handler);
-  await locks.renew([{ key, owner: holder, ttl: PROBE_TTL }]);
+  await locks.acquire({ key, owner: holder, label, ttl: PROBE_TTL_MS, wait: false }, handler);
+  await locks.renew([{ key, owner: holder, ttl: PROBE_TTL_MS }]);
   const wakeSignal = new WakeSignal();
   const waiting = { owner: waiter, onStatus: () => undefined };
   wakeUps.add(waiting, wakeSignal);
-  await locks.acquire({ key, owner: waiter, label, ttl: PROBE_TTL, wait: true }, handler);
+  await locks.acquire({ key, owner: waiter, label, ttl: PROBE_TTL_MS, wait: true }, handler);
   await locks.inspect(key);
   await locks.release(key, holder);
-  await wakeSignal.sleep(WAKE_UP_PATIENCE);
+  await wakeSignal.sleep(PROBE_WAKE_UP_TIMEOUT_MS);
   wakeUps.delete(waiting, wakeSignal, false);
   await locks.release(key, waiter);
 }

@@ -33,12 +33,12 @@ end
 `;
 
 /** Tokens are timestamps in µs. A smaller number, such as `1` or `0`, must be the reply to another command. */
-const SMALLEST_FENCE = 1_000_000;
+const MIN_FENCE = 1_000_000;
 
 export function acquireReply(reply: unknown): AcquireReply {
   if (!Array.isArray(reply)) {
     const fence = integerOf(reply);
-    if (fence >= SMALLEST_FENCE) return BigInt(fence);
+    if (fence >= MIN_FENCE) return BigInt(fence);
     throw new Error(`${fence} is not a fencing token`);
   }
   const [won, second, third] = listOf(reply, 3);

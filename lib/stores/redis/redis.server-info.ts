@@ -26,7 +26,10 @@ export async function requireVersion(connection: RedisConnection, key: string): 
 export async function warningsOf(
   connection: RedisConnection,
   key: string,
-  { asked, what = 'locks' }: { readonly asked: boolean; readonly what?: 'locks' | 'records' },
+  {
+    isFailoverAcknowledged,
+    what = 'locks',
+  }: { readonly isFailoverAcknowledged: boolean; readonly what?: 'locks' | 'records' },
 ): Promise<string[]> {
   let info: string;
   try {
@@ -41,16 +44,16 @@ export async function warningsOf(
   const policy = field('maxmemory_policy');
   if (Number(field('maxmemory')) > 0 && policy !== '' && policy !== 'noeviction') {
     warnings.push(
-      `redis at ${connection.address} has the maxmemory-policy ${policy}, by which it deletes ${what} when its memory is full, and ` +
-        `${what === 'locks' ? 'others get them while they are held' : 'what was done is done again'}. Set noeviction, or keep ${what} on a Redis of their own.`,
+      `redis at ${connection.address} has the maxmemory-policy ${policy}, which evicts ${what} when memory is full, so ` +
+        `${what === 'locks' ? 'a held lock can be granted again' : 'a completed call can run again'}. Set noeviction, or keep ${what} on a dedicated Redis server.`,
     );
   }
   const replicas = Number(field('connected_slaves'));
-  if (replicas > 0 && !asked) {
+  if (replicas > 0 && !isFailoverAcknowledged) {
     warnings.push(
-      `redis at ${connection.address} has ${replicas} ${replicas === 1 ? 'replica' : 'replicas'}, to which it copies a lock after it has granted it: a failover ` +
-        'may forget the lock. Set waitReplicas: { count: 1 } to have a replica confirm each lock, or waitReplicas: false to say that ' +
-        'this is known.',
+      `redis at ${connection.address} has ${replicas} ${replicas === 1 ? 'replica' : 'replicas'} and replicates asynchronously, so a failover ` +
+        'may lose a granted lock. Set waitReplicas: { count: 1 } to have a replica confirm each lock, or waitReplicas: false to accept ' +
+        'this risk.',
     );
   }
   return warnings;

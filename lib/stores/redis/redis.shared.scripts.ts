@@ -17,8 +17,8 @@ import { acquireReply, nextFence } from './redis.scripts.js';
  *
  * Each script reads all holders, so its cost grows with their number.
  */
-const lookAt = `
-local function look_at(hash, now, me)
+const holderHelpers = `
+local function read_holders(hash, now, me)
   local others = { count = 0, least = 0, first = nil, last = now, label = '' }
   local mine
   local all = redis.call('HGETALL', hash)
@@ -61,7 +61,7 @@ export const joinScript = script(
   acquireReply,
   grantNext,
   nextFence,
-  lookAt,
+  holderHelpers,
   `
 -- LPOS cannot be used, because an entry changes when it gets a claim.
 local function is_queued(queue, me)
@@ -75,7 +75,7 @@ end
 
 local me, limit, now = ARGV[1], tonumber(ARGV[6]), now_ms()
 local value = redis.call('GET', KEYS[1])
-local others, mine = look_at(KEYS[4], now, me)
+local others, mine = read_holders(KEYS[4], now, me)
 local free = mine
 if not mine and (not value or value == '*') and has_room(others.count, others.least, limit) then
   -- Callers that waited before this one go first.
@@ -119,7 +119,7 @@ export const leaveScript = script(
   'leave',
   flagOf,
   grantNext,
-  lookAt,
+  holderHelpers,
   `
 local me, now = ARGV[1], now_ms()
 for _, entry in ipairs(redis.call('LRANGE', KEYS[2], 0, -1)) do
@@ -127,7 +127,7 @@ for _, entry in ipairs(redis.call('LRANGE', KEYS[2], 0, -1)) do
     redis.call('LREM', KEYS[2], 1, entry)
   end
 end
-local others, mine = look_at(KEYS[3], now, me)
+local others, mine = read_holders(KEYS[3], now, me)
 local held = mine ~= nil
 if me == '' then
   held = others.count > 0
@@ -162,13 +162,13 @@ return held and 1 or 0
 export const renewSharedScript = script(
   'renew shared',
   (reply, keys) => flagsOf(reply, keys / 2),
-  lookAt,
+  holderHelpers,
   `
 local time = redis.call('TIME')
 local now = time[1] * 1000 + math.floor(time[2] / 1000)
 
 local function renew(lock, hash, me, ttl)
-  local others, mine = look_at(hash, now, me)
+  local others, mine = read_holders(hash, now, me)
   if not mine or redis.call('GET', lock) ~= '*' then
     return 0
   end

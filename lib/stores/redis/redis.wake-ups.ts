@@ -30,11 +30,11 @@ export class RedisWakeUps implements Waiters {
     /** Called with a reservation whose owner is no longer waiting. */
     private readonly onUnclaimed: (lock: string, owner: string) => void,
     /** Called when the subscriber fails. Returns the error of the request connection if that is down too. */
-    onTrouble: (cause: unknown) => unknown,
+    onFailure: (cause: unknown) => unknown,
   ) {
     // Make all waiters retry immediately, so that an outage is not mistaken for contention.
-    subscriber.onTrouble = (problem) => {
-      const cause = onTrouble(problem);
+    subscriber.onFailure = (problem) => {
+      const cause = onFailure(problem);
       for (const { wakeSignal, waiter } of this.#waits.values()) {
         if (cause !== undefined) waiter.onStatus({ kind: 'unreachable', cause });
         wakeSignal.notify();

@@ -4,7 +4,7 @@ import { attempt } from '../../utils/attempt.js';
 import type { RedisDriver } from '../redis-client/redis.driver.js';
 import { isNoScript, toLockError } from '../redis-client/redis.errors.js';
 import { Readiness, type ReadinessWait } from '../redis-client/redis.readiness.js';
-import { understood } from '../redis-client/redis.replies.js';
+import { parseReply } from '../redis-client/redis.replies.js';
 import type { RedisScript } from '../redis-client/redis.script.js';
 import { bounded } from '../shared/bounded.js';
 import { identityScript } from './redlock.scripts.js';
@@ -75,7 +75,7 @@ export class NodeLink {
 
   /** Why nothing can be sent now, or `undefined`. */
   get trouble(): LockUnavailableError | undefined {
-    return this.#readiness.trouble;
+    return this.#readiness.unavailability;
   }
 
   /** Waits until the client is connected. */
@@ -115,11 +115,11 @@ export class NodeLink {
     };
     return bounded(() => driver.evalsha(script.sha, keys, args), {
       timeout,
-      second: (error) => (isNoScript(error) && wanted() ? driver.eval(script.source, keys, args) : undefined),
+      retry: (error) => (isNoScript(error) && wanted() ? driver.eval(script.source, keys, args) : undefined),
       read: (reply) => {
         this.#endSilence?.();
         try {
-          return understood(this, script, reply, keys.length);
+          return parseReply(this, script, reply, keys.length);
         } catch (error) {
           throw failure(error);
         }

@@ -67,14 +67,14 @@ export class RedlockNode {
   }
 
   /** Waits for the connection, and for what has to be so before it votes. */
-  async start(timeout: number, onTrouble: (cause: unknown) => void): Promise<void> {
+  async start(timeout: number, onRetry: (cause: unknown) => void): Promise<void> {
     const deadline = systemClock.now() + timeout;
     await refusingProxies(this.driver, async (checkForProxy) => {
       const report = (cause: unknown): void => {
         checkForProxy();
-        onTrouble(cause);
+        onRetry(cause);
       };
-      await this.link.connect({ timeout, patient: true, onTrouble: report });
+      await this.link.connect({ timeout, waitIfClosed: true, onRetry: report });
       await this.#check(Math.max(1, deadline - systemClock.now()));
     });
   }

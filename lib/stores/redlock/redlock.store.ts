@@ -17,7 +17,7 @@ import { driverFor } from '../redis-client/driver-of.js';
 import { within } from '../shared/bounded.js';
 import { LeaseHold, leasesOf } from '../shared/lease.hold.js';
 import type { Opening } from '../shared/opened.js';
-import { answered, untilNextPoll, waitLoop, type Refusal } from '../shared/wait-loop.js';
+import { toAcquireResult, untilNextPoll, waitLoop, type Refusal } from '../shared/wait-loop.js';
 import { poll } from './quorum-call.js';
 import { pause, RedlockLocks, type QuorumGrant } from './redlock.locks.js';
 import { RedlockNode } from './redlock.node.js';
@@ -80,7 +80,9 @@ export class RedlockStore extends ClientStore<RedlockResources> implements LockS
       return { holder, retryIn: Math.min(nextPoll, backoff) };
     };
     const first = await attempt();
-    return request.wait && 'retryIn' in first ? waitLoop(request, resources.wakeUps, attempt, first) : answered(first);
+    return request.wait && 'retryIn' in first
+      ? waitLoop(request, resources.wakeUps, attempt, first)
+      : toAcquireResult(first);
   }
 
   abandon(key: string, owner: string): Promise<void> {
@@ -149,7 +151,7 @@ class RedlockResources implements ClientResources {
   /** Connects to a majority and tries everything out; leaves nothing behind when that fails. */
   static async open(
     settings: RedlockSettings,
-    { signal, onTrouble }: Opening,
+    { signal, onRetry }: Opening,
     warn: (warning: string) => void,
   ): Promise<RedlockResources> {
     const { sources, prefix, nodeTimeout, pollInterval, connectTimeout } = settings;
@@ -160,7 +162,7 @@ class RedlockResources implements ClientResources {
     const nodes = drivers.map((driver) => new RedlockNode(driver, nodeSettings));
     const resources = new RedlockResources(nodes, settings, names);
     try {
-      await unlessAborted(resources.#connect(onTrouble), signal);
+      await unlessAborted(resources.#connect(onRetry), signal);
       for (const { subscriber } of nodes) subscriber.report(warn);
       return resources;
     } catch (error) {
@@ -184,8 +186,8 @@ class RedlockResources implements ClientResources {
     await Promise.all(this.nodes.map((node) => node.disconnect(this.settings.nodeTimeout)));
   }
 
-  async #connect(onTrouble: Opening['onTrouble']): Promise<void> {
-    const started = this.nodes.map((node) => node.start(this.settings.connectTimeout, onTrouble));
+  async #connect(onRetry: Opening['onRetry']): Promise<void> {
+    const started = this.nodes.map((node) => node.start(this.settings.connectTimeout, onRetry));
     const quorum = await poll(this.nodes, {
       ask: (_, index) => started[index] as Promise<void>,
       decided: ({ answered, failures }) => answered || failures.some(({ permanent }) => permanent),

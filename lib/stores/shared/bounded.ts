@@ -1,6 +1,6 @@
 import { LockUnavailableError } from '../../core/errors/index.js';
 import { attempt } from '../../utils/attempt.js';
-import { clearDeadline, setDeadline, type Limited } from './deadline.js';
+import { clearDeadline, setDeadline, type Expirable } from './deadline.js';
 
 export interface Bound<T, R = T> {
   /** The timeout, in ms. */
@@ -9,9 +9,9 @@ export interface Bound<T, R = T> {
    * Starts one retry after the call has failed. It is not called after the timeout, when a retry could overtake newer
    * requests.
    */
-  readonly second?: ((error: unknown) => Promise<T> | undefined) | undefined;
+  readonly retry?: ((error: unknown) => Promise<T> | undefined) | undefined;
   /** Converts the reply to the result. Its errors bypass `failure`. Default: the reply itself. */
-  readonly read?: ((answer: T) => R) | undefined;
+  readonly read?: ((reply: T) => R) | undefined;
   /** Creates the timeout error. It receives the pending call, which may still be executed. */
   readonly late: (call: Promise<T>) => unknown;
   /** Converts the call's error. Default: the error itself. */
@@ -22,20 +22,20 @@ export interface Bound<T, R = T> {
  * A call with a timeout; a late reply is dropped. It is a class instead of closures to save allocations on the hot
  * path.
  */
-export abstract class BoundedCall<T, R = T> implements Limited {
+export abstract class BoundedCall<T, R = T> implements Expirable {
   dueAt = Infinity;
   slot = 0;
   /** The pending request; `undefined` once the call has settled. */
   #sent: Promise<T> | undefined;
-  #isSecond = false;
+  #hasRetried = false;
   #resolve!: (result: R | Promise<R>) => void;
   #reject!: (error: unknown) => void;
 
   protected abstract send(): Promise<T>;
   /** @see Bound.retry */
-  protected abstract second(error: unknown): Promise<T> | undefined;
+  protected abstract retry(error: unknown): Promise<T> | undefined;
   /** @see Bound.read */
-  protected abstract read(answer: T): R | Promise<R>;
+  protected abstract read(reply: T): R | Promise<R>;
   /** @see Bound.late */
   protected abstract late(call: Promise<T>): unknown;
   /** @see Bound.failure */
@@ -72,11 +72,11 @@ export abstract class BoundedCall<T, R = T> implements Limited {
     sent.then(this.#succeed.bind(this), this.#fail.bind(this));
   }
 
-  #succeed(answer: T): void {
+  #succeed(reply: T): void {
     if (this.#sent === undefined) return;
     this.#end();
     try {
-      this.#resolve(this.read(answer));
+      this.#resolve(this.read(reply));
     } catch (error) {
       this.#reject(error);
     }
@@ -84,13 +84,13 @@ export abstract class BoundedCall<T, R = T> implements Limited {
 
   #fail(error: unknown): void {
     if (this.#sent === undefined) return;
-    const second = this.#isSecond ? undefined : attempt(() => this.second(error));
-    if (second === undefined) {
+    const retry = this.#hasRetried ? undefined : attempt(() => this.retry(error));
+    if (retry === undefined) {
       this.#end();
       this.#reject(this.failure(error));
     } else {
-      this.#isSecond = true;
-      this.#follow(second);
+      this.#hasRetried = true;
+      this.#follow(retry);
     }
   }
 
@@ -108,12 +108,12 @@ class BoundedFunction<T, R> extends BoundedCall<T, R> {
     super();
   }
 
-  protected second(error: unknown): Promise<T> | undefined {
-    return this.bound.second?.(error);
+  protected retry(error: unknown): Promise<T> | undefined {
+    return this.bound.retry?.(error);
   }
 
-  protected read(answer: T): R {
-    return this.bound.read ? this.bound.read(answer) : (answer as unknown as R);
+  protected read(reply: T): R {
+    return this.bound.read ? this.bound.read(reply) : (reply as unknown as R);
   }
 
   protected late(call: Promise<T>): unknown {
@@ -134,6 +134,6 @@ export function bounded<T, R = T>(call: () => Promise<T>, bound: Bound<T, R>): P
 export function within<T>(promise: Promise<T>, timeout: number, what: string): Promise<T> {
   return bounded(() => promise, {
     timeout,
-    late: () => new LockUnavailableError(`${what} got no answer within ${Math.round(timeout)} ms`),
+    late: () => new LockUnavailableError(`${what} got no reply within ${Math.round(timeout)} ms`),
   });
 }

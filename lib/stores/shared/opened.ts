@@ -7,7 +7,7 @@ export interface Opening {
   /** Aborted when the store is closed. The attempt must then fail immediately. */
   readonly signal: AbortSignal;
   /** Called with each failure that is retried. */
-  readonly onTrouble: (cause: unknown) => void;
+  readonly onRetry: (cause: unknown) => void;
 }
 
 export interface Openable<T> {
@@ -24,7 +24,7 @@ export class Opened<T> {
   #closing: Promise<void> | undefined;
   readonly #ending = new AbortController();
 
-  constructor(private readonly way: Openable<T>) {}
+  constructor(private readonly lifecycle: Openable<T>) {}
 
   /** The resources, or `undefined` until the store is open. They remain readable after `close()`. */
   get current(): T | undefined {
@@ -33,8 +33,8 @@ export class Opened<T> {
 
   /** @throws LockUnavailableError if the store is closed or not open yet */
   get(): T {
-    if (this.#closing) throw closedError(this.way.name);
-    if (this.#current === undefined) throw notOpenError(this.way.name);
+    if (this.#closing) throw closedError(this.lifecycle.name);
+    if (this.#current === undefined) throw notOpenError(this.lifecycle.name);
     return this.#current;
   }
 
@@ -43,9 +43,9 @@ export class Opened<T> {
     return attempt(() => work(this.get()));
   }
 
-  async open(onTrouble: Opening['onTrouble'] = () => undefined): Promise<void> {
-    if (this.#closing) throw closedError(this.way.name);
-    this.#opening ??= this.way.make({ signal: this.#ending.signal, onTrouble });
+  async open(onRetry: Opening['onRetry'] = () => undefined): Promise<void> {
+    if (this.#closing) throw closedError(this.lifecycle.name);
+    this.#opening ??= this.lifecycle.make({ signal: this.#ending.signal, onRetry });
     const opening = this.#opening;
     try {
       this.#current = await opening;
@@ -61,8 +61,8 @@ export class Opened<T> {
   }
 
   async #close(): Promise<void> {
-    this.#ending.abort(closedError(this.way.name));
+    this.#ending.abort(closedError(this.lifecycle.name));
     const opened = await this.#opening?.catch(() => undefined);
-    if (opened !== undefined) await this.way.end(opened, closedError(this.way.name));
+    if (opened !== undefined) await this.lifecycle.end(opened, closedError(this.lifecycle.name));
   }
 }

@@ -48,7 +48,7 @@ export async function waitLoop(
 }
 
 /** Converts the outcome of a single attempt to the store's result. */
-export function answered(outcome: StoreHold | Refusal): AcquireResult {
+export function toAcquireResult(outcome: StoreHold | Refusal): AcquireResult {
   return 'release' in outcome ? { acquired: true, hold: outcome } : { acquired: false, holder: outcome.holder };
 }
 

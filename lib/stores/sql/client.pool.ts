@@ -1,7 +1,7 @@
 import { isPromise } from 'node:util/types';
 import { LockUnavailableError } from '../../core/errors/index.js';
 import { within } from '../shared/bounded.js';
-import { clearDeadline, setDeadline, type Limited } from '../shared/deadline.js';
+import { clearDeadline, setDeadline, type Expirable } from '../shared/deadline.js';
 import { connectListeners, type PoolEvents } from './pool-template.js';
 import type { Asker } from './pooled.connection.js';
 import {
@@ -24,7 +24,7 @@ interface TakenConnection extends SqlConnection {
 }
 
 /** Who waits for a session. */
-interface Taker<Connection> extends Limited {
+interface Taker<Connection> extends Expirable {
   /** Whether the pool has called back. */
   called: boolean;
   /** Whether the session is taken for the first time, or is not initialized yet. */

@@ -1,5 +1,5 @@
 import { LockUnavailableError } from '../../core/errors/index.js';
-import { clearDeadline, setDeadline, type Limited } from '../shared/deadline.js';
+import { clearDeadline, setDeadline, type Expirable } from '../shared/deadline.js';
 import { readBoolean } from './read-value.js';
 import { NotPrimaryError, type SqlConnection, type SqlResult } from './sql.connection.js';
 
@@ -11,7 +11,7 @@ export interface PooledClient {
 }
 
 /** Who has sent a statement. */
-export interface Asker extends Limited {
+export interface Asker extends Expirable {
   /** Called once, with the result or the error. */
   answer(error: unknown, result?: SqlResult): void;
 }

@@ -5,7 +5,7 @@ import type { ClientCalls, Done, Stat } from './zookeeper.client.js';
 import { codeOf, isUnknown, unlessGone, ZK } from './zookeeper.errors.js';
 import { queueOf, type EntryName } from './zookeeper.names.js';
 import type { ZookeeperSettings } from './zookeeper.options.js';
-import { creatingContainers, tellingStats, withoutRetries, type Created } from './zookeeper.protocol-extensions.js';
+import { creatingContainers, returningStats, withoutRetries, type Created } from './zookeeper.protocol-extensions.js';
 
 /** Node creation modes. The server deletes a container after its last child is deleted. */
 export const MODE = { persistent: 0, ephemeralSequential: 3, container: 4 } as const;
@@ -31,7 +31,7 @@ export class Calls {
   ) {
     this.#client = withoutRetries(client);
     this.#containers = creatingContainers(this.#client);
-    this.#appending = tellingStats(this.#client);
+    this.#appending = returningStats(this.#client);
   }
 
   /** Appends an entry to a queue. The returned path may or may not include the chroot. */
@@ -41,7 +41,7 @@ export class Calls {
     );
     const { path, stat } =
       typeof created === 'string' ? { path: created, stat: undefined } : (Object(created) as Partial<Created>);
-    if (typeof path !== 'string') throw this.#notUnderstood('create()', `the path ${show(path)}`);
+    if (typeof path !== 'string') throw this.#malformedReply('create()', `the path ${show(path)}`);
     return { path, stat };
   }
 
@@ -62,7 +62,7 @@ export class Calls {
     const names = await unlessGone<string[], string[]>(children, []);
     // A malformed reply must not be mistaken for an empty queue.
     if (Array.isArray(names) && names.every((name) => typeof name === 'string')) return names;
-    throw this.#notUnderstood('getChildren()', show(names));
+    throw this.#malformedReply('getChildren()', show(names));
   }
 
   /** Reads the up-to-date queue. The preceding write makes a lagging server catch up, which matters after a reconnect. */
@@ -78,7 +78,7 @@ export class Calls {
     );
     const { czxid, ephemeralOwner } = Object(node.stat) as Partial<Record<keyof Stat, unknown>>;
     if (Buffer.isBuffer(czxid) && Buffer.isBuffer(ephemeralOwner)) return node;
-    throw this.#notUnderstood('getData()', `the stat ${show(node.stat)}`);
+    throw this.#malformedReply('getData()', `the stat ${show(node.stat)}`);
   }
 
   /** Deletes a node, and returns whether it existed. */
@@ -108,13 +108,13 @@ export class Calls {
         start((error, value) => (error ? reject(error) : resolve(value)));
       });
     const late = (): Error =>
-      new LockUnavailableError(`zookeeper at ${this.address} gave no answer within ${timeout} ms`);
+      new LockUnavailableError(`zookeeper at ${this.address} did not reply within ${timeout} ms`);
     return bounded(call, { timeout, late });
   }
 
-  #notUnderstood(call: string, answer: string): LockUnavailableError {
+  #malformedReply(call: string, reply: string): LockUnavailableError {
     return new LockUnavailableError(
-      `zookeeper at ${this.address}: ${call} answered with ${answer}, which is not understood. Its client changes answers`,
+      `zookeeper at ${this.address}: unexpected reply to ${call}: ${reply}. Check the client for a wrapper or a patch that changes replies`,
       { retryable: false },
     );
   }

@@ -9,7 +9,7 @@ import type { ZookeeperSettings } from './zookeeper.options.js';
 import { ownClient } from './zookeeper.own-client.js';
 import { ZookeeperSessionKeeper, type SessionListener, type ZookeeperSession } from './zookeeper.session-keeper.js';
 
-const PAUSE = 20;
+const READ_RETRY_DELAY_MS = 20;
 
 /** Manages the current client and its session. An expired session needs a new client. */
 export class ClientManager {
@@ -29,10 +29,10 @@ export class ClientManager {
   }
 
   /** Connects and runs `probe`. Closes the connection if either fails. */
-  async open(probe: Using<void>, { signal, onTrouble }: Opening): Promise<void> {
+  async open(probe: Using<void>, { signal, onRetry }: Opening): Promise<void> {
     const keeper = await this.#connect();
     const { connection } = keeper;
-    connection.onTrouble = onTrouble;
+    connection.onRetry = onRetry;
     try {
       await unlessAborted(keeper.session(this.settings.connectTimeout), signal);
       await unlessAborted(probe(connection), signal);
@@ -40,7 +40,7 @@ export class ClientManager {
       await connection.close(new LockUnavailableError(`zookeeper at ${this.address} could not be opened`));
       throw toLockError(error, this.address);
     } finally {
-      connection.onTrouble = undefined;
+      connection.onRetry = undefined;
     }
   }
 
@@ -68,7 +68,7 @@ export class ClientManager {
       }
       // The client can fail requests immediately while it still reports being connected. The delay lets it notice the
       // disconnect.
-      await sleep(PAUSE);
+      await sleep(READ_RETRY_DELAY_MS);
     }
   }
 

@@ -39,7 +39,7 @@ export class ZookeeperConnection {
   /** The reason why the connection has ended permanently. */
   ended: LockError | undefined;
   /** Called for each failed connection attempt. */
-  onTrouble: ((cause: unknown) => void) | undefined;
+  onRetry: ((cause: unknown) => void) | undefined;
 
   /** The start of the latest connection attempt. */
   #since = -Infinity;
@@ -67,7 +67,7 @@ export class ZookeeperConnection {
     if (this.owned) {
       client.connectionManager?.on?.('failure', (failure: Error) => {
         this.#failure = failure;
-        this.onTrouble?.(this.unreachable());
+        this.onRetry?.(this.unreachable());
       });
       client.connect();
     } else if (isConnected(client)) this.#changed(CLIENT_STATE.connected);
@@ -164,13 +164,13 @@ export class ZookeeperConnection {
     const cause = this.#failure;
     const inTime = timeout === undefined ? '' : ` within ${timeout} ms`;
     const why = cause === undefined ? '' : `: ${cause.message}`;
-    const advice = this.owned ? '' : '. Connecting it is yours: client.connect()';
+    const advice = this.owned ? '' : '. The store does not connect a client that you pass in: call client.connect()';
     const problem = `zookeeper at ${this.address} cannot be reached${inTime}${why}${advice}`;
     return new LockUnavailableError(problem, { cause });
   }
 
   #advice(): string {
-    return this.owned ? '' : ', and a client does not come back from that: make a new one, and a store with it';
+    return this.owned ? '' : '. The client cannot recover: create a new client and a new store';
   }
 }
 

@@ -2,7 +2,7 @@ import type { HolderInfo, ListedKey, ListRequest, StoreHolder, StoreInspection }
 import { LockUnavailableError, type LockError } from '../../core/errors/index.js';
 import { blockersOf, holdersIn } from '../shared/holder-limit.js';
 import type { Opening } from '../shared/opened.js';
-import { holderIn, makerOf } from '../shared/queue/entry.value.js';
+import { holderIn, parseEntryValue } from '../shared/queue/entry.value.js';
 import type { Entered, Entry, QueuePosition, QueueClaim, QueueDialect } from '../shared/queue/queue.dialect.js';
 import type { Calls } from './zookeeper.calls.js';
 import { ClientManager } from './zookeeper.client-manager.js';
@@ -26,7 +26,7 @@ import type { ZookeeperSession } from './zookeeper.session-keeper.js';
 export type ZookeeperCheck = readonly [path: string, version: -1];
 
 // Limits the retries when other processes delete nodes concurrently.
-const MOST_TRIES = 5;
+const MAX_ATTEMPTS = 5;
 
 /** Implements lock queues in ZooKeeper, as the ephemeral sequential children of a key's node. */
 export class ZookeeperDialect implements QueueDialect<ZookeeperSession, ZookeeperCheck> {
@@ -53,20 +53,22 @@ export class ZookeeperDialect implements QueueDialect<ZookeeperSession, Zookeepe
 
   async enter(session: ZookeeperSession, claim: QueueClaim): Promise<Entered> {
     const connection = await this.#clients.ready(session);
-    for (let tries = 0; tries < MOST_TRIES; tries += 1) {
+    for (let attempts = 0; attempts < MAX_ATTEMPTS; attempts += 1) {
       const entry = await this.#entries.find(session, claim);
       if (entry) {
-        const position = await this.look(session, claim, entry);
+        const position = await this.poll(session, claim, entry);
         if (position.kind !== 'gone') return { entry, position };
       } else {
         const appended = await this.#entries.append(connection, claim);
         if (appended) return this.#entered(connection.calls, claim, ...appended);
       }
     }
-    throw new LockUnavailableError(`zookeeper at ${this.address}: nodes that were made vanish`);
+    throw new LockUnavailableError(
+      `zookeeper at ${this.address}: the lock's node was deleted during each of ${MAX_ATTEMPTS} attempts to create it`,
+    );
   }
 
-  async look(session: ZookeeperSession, { owner }: QueueClaim, { id }: Entry): Promise<QueuePosition> {
+  async poll(session: ZookeeperSession, { owner }: QueueClaim, { id }: Entry): Promise<QueuePosition> {
     const node = this.#entries.nodeOf(owner);
     if (node?.id !== id) return { kind: 'gone' };
     return this.#clients.reading(session, async (connection) => {
@@ -99,7 +101,7 @@ export class ZookeeperDialect implements QueueDialect<ZookeeperSession, Zookeepe
       for (const parent of await this.#keyNodes.all(calls)) {
         const [first] = await calls.queue(parent);
         const node = first && (await unlessGone(calls.data(`${parent}/${first.name}`)));
-        const { key } = makerOf(node?.data);
+        const { key } = parseEntryValue(node?.data);
         const seen = key?.startsWith(prefix) ? await inspect(calls, parent) : undefined;
         if (seen !== undefined && key !== undefined) listed.push({ ...seen, key });
         if (listed.length === limit) break;
@@ -163,14 +165,18 @@ async function holderOf(calls: Calls, parent: string, [first]: readonly EntryNam
 }
 
 async function inspect(calls: Calls, parent: string): Promise<StoreInspection | undefined> {
-  for (let tries = MOST_TRIES; tries > 0; tries -= 1) {
+  for (let attempts = MAX_ATTEMPTS; attempts > 0; attempts -= 1) {
     const queue = await calls.freshQueue(parent);
     const entries = holdersOf(queue);
     const nodes = await Promise.all(entries.map(({ name }) => unlessGone(calls.data(`${parent}/${name}`))));
     const holders = nodes.flatMap((node, index): StoreHolder[] => {
       if (!node) return [];
       return [
-        { owner: entries[index]?.owner, label: makerOf(node.data).label, fence: node.stat.czxid.readBigInt64BE() },
+        {
+          owner: entries[index]?.owner,
+          label: parseEntryValue(node.data).label,
+          fence: node.stat.czxid.readBigInt64BE(),
+        },
       ];
     });
     const [first] = holders;

@@ -10,7 +10,7 @@ import { entryData, namePrefix, type EntryName } from './zookeeper.names.js';
 import type { SessionListener, ZookeeperSession } from './zookeeper.session-keeper.js';
 
 /** The delay before a holder watches its own node. Most locks are released sooner, and never need the watch. */
-const WATCH_AFTER = 50;
+const WATCH_DELAY_MS = 50;
 
 /** The node of a queue entry that this process created. */
 export interface EntryNode extends Entry {
@@ -191,7 +191,7 @@ export class EntryRegistry implements SessionListener {
         (exists) => {
           if (exists || record.leaving) return;
           const hold = this.clients.current?.holds.get(node.owner);
-          if (hold?.entry === node) hold.lose(new Error('its entry was removed, by force or by hand'));
+          if (hold?.entry === node) hold.lose(new Error('its node was deleted by forceRelease() or by another client'));
         },
         () => this.#watchLater(node),
       );
@@ -200,7 +200,7 @@ export class EntryRegistry implements SessionListener {
   #watchLater(node: EntryNode): void {
     this.#unwatched.push(node);
     if (this.#unwatched.length > 1) return;
-    systemClock.after(WATCH_AFTER, () => {
+    systemClock.after(WATCH_DELAY_MS, () => {
       for (const { notify } of this.#unwatched.splice(0)) notify();
     });
   }

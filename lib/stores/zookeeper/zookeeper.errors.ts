@@ -17,12 +17,12 @@ const PERMANENT: readonly number[] = [ZK.noAuth, ZK.invalidAcl, ZK.authFailed, Z
 
 const HINTS: Readonly<Record<number, string>> = {
   [ZK.unimplemented]: ' (locks need ZooKeeper 3.5 or later: upgrade the server)',
-  [ZK.noAuth]: ' (its user may not do this below the root of the locks: see the options acl and auth)',
-  [ZK.invalidAcl]: ' (an ACL for its creator needs a client that has been authenticated: see auth)',
+  [ZK.noAuth]: ' (the client lacks permission under the root path: check the acl and auth options)',
+  [ZK.invalidAcl]: ' (a creator ACL needs an authenticated client: set the auth option)',
 };
 
 /** Codes above this are system or connection errors, which leave the outcome of a request unknown. */
-const FIRST_ANSWER = -100;
+const API_ERROR = -100;
 
 export function codeOf(error: unknown): number | undefined {
   const { code } = Object(error) as { code?: unknown };
@@ -32,7 +32,7 @@ export function codeOf(error: unknown): number | undefined {
 /** Whether the request that failed with `error` may have been applied, or may still be. */
 export function isUnknown(error: unknown): boolean {
   const code = codeOf(error);
-  return code === undefined || code > FIRST_ANSWER;
+  return code === undefined || code > API_ERROR;
 }
 
 /** Returns the result of a request, or `otherwise` if its node does not exist. */

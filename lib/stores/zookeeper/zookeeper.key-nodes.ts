@@ -7,7 +7,7 @@ import { codeOf, ZK } from './zookeeper.errors.js';
 import { keyNode } from './zookeeper.names.js';
 
 // The nodes of this many recently used keys are kept, so that they need not be recreated.
-const KEPT = 1_000;
+const MAX_KEPT_NODES = 1_000;
 
 /**
  * Manages the parent node of each key's queue. The server deletes empty containers, but at most 10,000 a minute, so
@@ -58,7 +58,7 @@ export class KeyNodes {
     this.#known.delete(path);
     this.#known.add(path);
     const [oldest] = this.#known;
-    if (this.#known.size <= KEPT || oldest === undefined) return;
+    if (this.#known.size <= MAX_KEPT_NODES || oldest === undefined) return;
     this.#known.delete(oldest);
     // Best effort. A process that is about to enter this queue recreates the node.
     if (connected) calls.remove(oldest).catch(() => undefined);
@@ -74,7 +74,7 @@ export class KeyNodes {
       } catch (error) {
         const code = codeOf(error);
         if (code === ZK.noNode && top && chroot) {
-          const problem = `zookeeper at ${address}: the chroot "${chroot}" does not exist. Make it first`;
+          const problem = `zookeeper at ${address}: the chroot "${chroot}" does not exist. Create it first`;
           throw new LockUnavailableError(problem, { retryable: false });
         }
         // An existing root is usable even without the permission to create it.

@@ -13,7 +13,7 @@ export interface EntryName {
   readonly sequence: number;
 }
 
-const KEY_SHOWN = 1_000;
+const MAX_STORED_KEY_LENGTH = 1_000;
 
 /** Returns the node name of a key: its SHA-256 in 43 base64url characters, so that any key is a valid name. */
 export function keyNode(key: string): string {
@@ -22,7 +22,7 @@ export function keyNode(key: string): string {
 
 /** Serializes an entry's data, which is read by operators and by `inspect()`. */
 export function entryData(label: string, key: string): Buffer {
-  return Buffer.from(JSON.stringify({ label, key: key.slice(0, KEY_SHOWN) }));
+  return Buffer.from(JSON.stringify({ label, key: key.slice(0, MAX_STORED_KEY_LENGTH) }));
 }
 
 /** Returns the entries among a node's children in arrival order, and ignores other nodes. */

@@ -81,7 +81,7 @@ const RULES = {
   auth: rules.withDefault([], readAuth),
   acl: rules.optional(
     rules.check<readonly ZookeeperAcl[]>(
-      'an array of ACLs of node-zookeeper-client that is not empty',
+      'a non-empty array of node-zookeeper-client ACLs',
       (value) => Array.isArray(value) && value.length > 0 && value.every(isAcl),
     ),
   ),
@@ -147,9 +147,9 @@ function readAuth(value: unknown, name: string, place: string): readonly Zookeep
   if (!Array.isArray(value)) throw wrong(' must be an array of { scheme, auth }');
   for (const item of value as unknown[]) {
     const { scheme, auth } = Object(item) as { scheme?: unknown; auth?: unknown };
-    if (typeof scheme !== 'string' || scheme === '') throw wrong(`: a scheme is ${show(scheme)}, but must be a text`);
+    if (typeof scheme !== 'string' || scheme === '') throw wrong(`: a scheme is ${show(scheme)}, but must be a string`);
     if (typeof auth !== 'string' && !Buffer.isBuffer(auth)) {
-      throw wrong(`: the credentials of '${scheme}' must be a text, such as 'user:password', or a Buffer`);
+      throw wrong(`: the credentials of '${scheme}' must be a string, such as 'user:password', or a Buffer`);
     }
     if (scheme === 'digest' && !auth.toString().includes(':')) {
       throw wrong(`: the credentials of 'digest' have no password. They must look like 'user:password'`);

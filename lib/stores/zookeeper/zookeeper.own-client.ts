@@ -11,7 +11,7 @@ const installed = optionalPackage('node-zookeeper-client', 'createClient', async
 });
 
 // The delay after all servers have been tried. The library's default of one second is too long for a short session.
-const LONGEST_PAUSE = 200;
+const MAX_BACKOFF_MS = 200;
 
 /**
  * Creates an unconnected client.
@@ -27,7 +27,7 @@ export async function ownClient(
     library,
     'connectionString needs a client. Install node-zookeeper-client, or pass a client.',
   );
-  const client = createClient(connectionString, { sessionTimeout, spinDelay: LONGEST_PAUSE, retries: 0 });
+  const client = createClient(connectionString, { sessionTimeout, spinDelay: MAX_BACKOFF_MS, retries: 0 });
   patch(client);
   for (const { scheme, auth: secret } of auth) {
     client.addAuthInfo(scheme, typeof secret === 'string' ? Buffer.from(secret) : secret);
@@ -48,7 +48,7 @@ interface Manager extends ConnectionManager {
   connect(): void;
 }
 
-const LENGTH = 4;
+const FRAME_HEADER_BYTES = 4;
 const NOTHING = Buffer.alloc(0);
 
 /**
@@ -91,8 +91,8 @@ function read(manager: Manager, readFrame: (chunk: Buffer) => void, chunk: Buffe
       else request.callback?.(error);
     }
     const { pendingBuffer } = manager;
-    if (!pendingBuffer || pendingBuffer.length < LENGTH) return;
-    if (pendingBuffer.length < LENGTH + pendingBuffer.readInt32BE(0)) return;
+    if (!pendingBuffer || pendingBuffer.length < FRAME_HEADER_BYTES) return;
+    if (pendingBuffer.length < FRAME_HEADER_BYTES + pendingBuffer.readInt32BE(0)) return;
   }
 }
 

@@ -22,7 +22,7 @@ export function withoutRetries(client: ClientCalls): ClientCalls {
  */
 export function creatingContainers(client: ClientCalls): ClientCalls {
   // The reply starts like the reply to a plain create.
-  const extension = speaking(client, OPCODE.createContainer, OPCODE.create, (answer) => answer);
+  const extension = withOpcode(client, OPCODE.createContainer, OPCODE.create, (reply) => reply);
   if (extension) return extension;
   const create: ClientCalls['create'] = (path, data, acl, _mode, done) => {
     client.create(path, data, acl, 0, done);
@@ -34,10 +34,10 @@ export function creatingContainers(client: ClientCalls): ClientCalls {
  * Returns a view of the client whose create() yields a {@link Created}. It yields a path if the internals are not as
  * expected.
  */
-export function tellingStats(client: ClientCalls): ClientCalls {
+export function returningStats(client: ClientCalls): ClientCalls {
   // On the wire, the reply (a string and a stat) has the same layout as that of getData() (a buffer and a stat).
-  const extension = speaking(client, OPCODE.create2, OPCODE.getData, (answer) => {
-    const { data, stat } = (answer as { payload: { data: Buffer; stat: Stat } }).payload;
+  const extension = withOpcode(client, OPCODE.create2, OPCODE.getData, (reply) => {
+    const { data, stat } = (reply as { payload: { data: Buffer; stat: Stat } }).payload;
     return { payload: { path: { path: data.toString(), stat } satisfies Created } };
   });
   return extension ?? client;
@@ -47,26 +47,26 @@ export function tellingStats(client: ClientCalls): ClientCalls {
  * Returns a view of the client whose create() is sent with `requestOpcode`. The reply is parsed as `replyOpcode`, then
  * passed to `convert`.
  */
-function speaking(
+function withOpcode(
   client: ClientCalls,
-  asked: number,
-  read: number,
-  convert: (answer: unknown) => unknown,
+  requestOpcode: number,
+  replyOpcode: number,
+  convert: (reply: unknown) => unknown,
 ): ClientCalls | undefined {
   const manager = client.connectionManager;
   const send = manager?.queue?.bind(manager);
   if (send === undefined) return undefined;
-  const queue = (request: ClientRequest, done: (error: unknown, answer: unknown) => void): void => {
+  const queue = (request: ClientRequest, done: (error: unknown, reply: unknown) => void): void => {
     const toBuffer = request.toBuffer.bind(request);
     request.toBuffer = () => {
-      request.header.type = asked;
+      request.header.type = requestOpcode;
       const buffer = toBuffer();
-      request.header.type = read;
+      request.header.type = replyOpcode;
       return buffer;
     };
-    send(request, (error, answer) => {
-      if (error) done(error, answer);
-      else done(error, convert(answer));
+    send(request, (error, reply) => {
+      if (error) done(error, reply);
+      else done(error, convert(reply));
     });
   };
   return Object.create(client, { connectionManager: { value: { queue } } }) as ClientCalls;

@@ -8,16 +8,16 @@ import { codeOf, ZK } from './zookeeper.errors.js';
  * Fractions of the session timeout: the keep-alive interval, the timeout of a keep-alive, and the timeout of a
  * handshake.
  */
-const ROUND = 1 / 6;
-const SILENT = 1 / 3;
-const NOT_ACCEPTED = 1 / 6;
+const KEEP_ALIVE_INTERVAL = 1 / 6;
+const KEEP_ALIVE_TIMEOUT = 1 / 3;
+const HANDSHAKE_TIMEOUT = 1 / 6;
 
 /**
  * A follower reports its sessions to the leader twice per tick, so a report has been sent after this fraction of a
  * tick.
  */
-const REPORTED = 0.55;
-const USUAL_TICK = 3_000;
+const REPORT_DELAY_TICKS = 0.55;
+const DEFAULT_TICK_MS = 3_000;
 
 /**
  * A period in which the session is certainly alive. If the server keeps the session beyond it, a new object with the
@@ -25,7 +25,12 @@ const USUAL_TICK = 3_000;
  */
 export class ZookeeperSession extends LiveSession {
   constructor(readonly connection: ZookeeperConnection) {
-    super(() => new LockUnavailableError(`zookeeper at ${connection.address} was silent for a session's time`));
+    super(
+      () =>
+        new LockUnavailableError(
+          `zookeeper at ${connection.address} did not confirm the session within the session timeout`,
+        ),
+    );
   }
 }
 
@@ -79,7 +84,7 @@ export class ZookeeperSessionKeeper implements ConnectionListener {
     this.#unproven = since;
     this.#connections += 1;
     if (since > -Infinity) this.#extend(since);
-    this.#plan(since > -Infinity ? this.#interval : 0, () => void this.#round());
+    this.#schedule(since > -Infinity ? this.#interval : 0, () => void this.#round());
   }
 
   ended(cause: LockError): void {
@@ -92,9 +97,9 @@ export class ZookeeperSessionKeeper implements ConnectionListener {
   get #interval(): number {
     // By default, a session lasts at least two ticks.
     const { sessionTimeout } = this.connection;
-    const tick = this.tickTime ?? Math.min(sessionTimeout / 2, USUAL_TICK);
-    const reported = tick * REPORTED + 5;
-    return this.current?.alive ? Math.max(reported, sessionTimeout * ROUND) : reported;
+    const tick = this.tickTime ?? Math.min(sessionTimeout / 2, DEFAULT_TICK_MS);
+    const reported = tick * REPORT_DELAY_TICKS + 5;
+    return this.current?.alive ? Math.max(reported, sessionTimeout * KEEP_ALIVE_INTERVAL) : reported;
   }
 
   async #round(): Promise<void> {
@@ -103,9 +108,9 @@ export class ZookeeperSessionKeeper implements ConnectionListener {
     const here = (): boolean => connection.connected && this.#connections === number;
     if (!here()) return;
     try {
-      await connection.calls.barrier(connection.sessionTimeout * SILENT);
+      await connection.calls.barrier(connection.sessionTimeout * KEEP_ALIVE_TIMEOUT);
       const sent = performance.now();
-      await connection.calls.barrier(connection.sessionTimeout * SILENT);
+      await connection.calls.barrier(connection.sessionTimeout * KEEP_ALIVE_TIMEOUT);
       // After a reconnect the round proves nothing, because the previous server's report may not have arrived.
       if (!here()) return;
       if (this.#unproven > -Infinity) this.#extend(this.#unproven);
@@ -114,9 +119,9 @@ export class ZookeeperSessionKeeper implements ConnectionListener {
     } catch (error) {
       if (codeOf(error) === ZK.sessionExpired) connection.expire();
       if (!here()) return;
-      connection.drop('the server does not answer');
+      connection.drop('the server did not reply');
     }
-    this.#plan(this.#interval, () => void this.#round());
+    this.#schedule(this.#interval, () => void this.#round());
   }
 
   /** Monitors reconnection, and moves on from a server that accepts the socket but not the session. */
@@ -128,12 +133,12 @@ export class ZookeeperSessionKeeper implements ConnectionListener {
       connection.fail(` has not been reached for twice the session timeout`);
       return;
     }
-    const limit = Math.max(connection.sessionTimeout * NOT_ACCEPTED, 100);
+    const limit = Math.max(connection.sessionTimeout * HANDSHAKE_TIMEOUT, 100);
     if (connection.connectingFor(limit)) connection.drop('the server does not accept the session');
-    this.#plan(limit / 2, () => this.disconnected());
+    this.#schedule(limit / 2, () => this.disconnected());
   }
 
-  #plan(delay: number, then: () => void): void {
+  #schedule(delay: number, then: () => void): void {
     this.#next?.cancel();
     this.#next = systemClock.after(delay, then);
   }

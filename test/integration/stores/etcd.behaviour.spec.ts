@@ -549,7 +549,7 @@ describe('a client of one’s own', () => {
       change = (reply) => ({ ...reply, ...changed });
       await expect(locks.acquire(key, { wait: 0 })).rejects.toMatchObject({
         code: 'LOCK_UNAVAILABLE',
-        message: expect.stringContaining('not understood'),
+        message: expect.stringContaining('unexpected reply'),
       });
       change = (reply) => reply;
       await until(async () => (await other.inspect(key)) === undefined);
@@ -574,7 +574,7 @@ describe('a client of one’s own', () => {
       return changed ? { ...reply, deleted: undefined } : reply;
     }) as never;
     const store = await open({ client });
-    const outage = { code: 'LOCK_UNAVAILABLE', message: expect.stringContaining('not understood') };
+    const outage = { code: 'LOCK_UNAVAILABLE', message: expect.stringContaining('unexpected reply') };
     const hold = await take(store, key, { ttl: SHORT_TTL });
     const lost: unknown[] = [];
     hold.onLost = (cause) => lost.push(cause);
@@ -632,7 +632,7 @@ describe('open()', () => {
   it('says that of a server of another kind, and that one gives no answer', async () => {
     for (const [answer, said] of [
       ['HTTP/1.1 400 Bad Request\r\n\r\n', ' cannot be reached within 1500 ms'],
-      [undefined, ' gave no answer within 1500 ms'],
+      [undefined, ' did not reply within 1500 ms'],
     ] as const) {
       const server = createServer((socket) => {
         socket.on('error', () => undefined);

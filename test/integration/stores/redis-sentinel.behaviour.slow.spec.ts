@@ -187,7 +187,7 @@ describe.each(families)('%s: a master that is replaced while it lives', (family)
         code: 'LOCK_UNAVAILABLE',
         retryable: true,
         // node-redis tries again by itself, for longer than we wait for it.
-        cause: { retryable: true, message: expect.stringMatching(/READONLY|did not answer/) },
+        cause: { retryable: true, message: expect.stringMatching(/READONLY|did not reply/) },
       });
       await expect(process.acquire(key, { wait: 300 })).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE' });
       await set.alert();

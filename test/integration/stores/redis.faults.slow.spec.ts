@@ -129,7 +129,7 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
       outcomeOf(hold.release()),
     ]);
     expect(results[0].error).toMatchObject({ code: 'LOCK_UNAVAILABLE', retryable: true });
-    expect(results[0].error?.message).toMatch(/did not answer within 1500 ms/);
+    expect(results[0].error?.message).toMatch(/did not reply within 1500 ms/);
     expect(results[3].value).toEqual(['unknown']);
     const abandoned = outcomeOf(store.abandon('b', owner));
     server.resume();

@@ -27,7 +27,7 @@ describe('a server whose memory may run full', () => {
   test.each(['allkeys-lru', 'volatile-ttl'])('deletes locks by %s, which the store warns of', async (policy) => {
     const { url } = await start('--maxmemory', '100mb', '--maxmemory-policy', policy);
     expect(await warningsOf({ url })).toEqual([
-      expect.stringMatching(new RegExp(`maxmemory-policy ${policy}, by which it deletes locks .* Set noeviction`)),
+      expect.stringMatching(new RegExp(`maxmemory-policy ${policy}, which evicts locks .* Set noeviction`)),
     ]);
   });
 

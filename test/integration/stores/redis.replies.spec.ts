@@ -178,7 +178,7 @@ describe.each(transformers)('with a reply transformer of %s', (name, Command, _,
   afterEach(() => setReplyTransformer.call(Command, 'evalsha', (result) => result));
   const foreign = {
     code: 'LOCK_UNAVAILABLE',
-    message: expect.stringMatching(/not understood.*a reply transformer/),
+    message: expect.stringMatching(/unexpected reply.*a reply transformer/),
     retryable: false,
   };
 

@@ -108,7 +108,7 @@ describe.each(cases)('%s', (_, make, family) => {
     await tell('CLIENT', 'KILL', 'TYPE', 'pubsub');
     await until(() => other.warnings.length > 0);
     expect(other.warnings[0]).toMatch(
-      /^redis at 127\.0\.0\.1:\d+: .*NOPERM.*the connection for wake-ups is opened again/,
+      /^redis at 127\.0\.0\.1:\d+: .*NOPERM.*the connection for wake-ups is being reopened/,
     );
     await tell('ACL', 'SETUSER', 'app', '+subscribe');
     await until(() => other.warnings.some((warning) => warning.includes('wake-ups arrive again')));

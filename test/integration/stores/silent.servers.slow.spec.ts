@@ -26,8 +26,8 @@ afterAll(() => {
 
 const host = (): string => `127.0.0.1:${(server.address() as AddressInfo).port}`;
 const NOT_MADE = /its first connection was not made within \d+ ms/;
-const ANSWER = /waited for its first answer. If the port takes connections, it may be one with TLS/;
-const TLS = /\(TLS\).*waited for the TLS handshake. If the port takes connections, it may be one without TLS/;
+const ANSWER = /waited for the first reply. If the port accepts connections, it may require TLS/;
+const TLS = /\(TLS\).*waited for the TLS handshake. If the port accepts connections, it may not use TLS/;
 
 interface Silent {
   readonly make: (connectTimeout: number) => LockStore;
@@ -78,7 +78,7 @@ const stores: Record<string, Silent> = {
   etcd: {
     make: (connectTimeout: number) => etcdStore({ hosts: `http://${host()}`, connectTimeout }),
     call: NOT_MADE,
-    open: /etcd at http:\/\/127.0.0.1:\d+ gave no answer within 1500 ms/,
+    open: /etcd at http:\/\/127.0.0.1:\d+ did not reply within 1500 ms/,
   },
   zookeeper: {
     make: (connectTimeout: number) => zookeeperStore({ connectionString: host(), connectTimeout }),

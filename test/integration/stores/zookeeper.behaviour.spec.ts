@@ -609,7 +609,7 @@ describe('a client of yours', () => {
     const refused = acquire(key, { wait: 300 });
     await expect(refused).rejects.toMatchObject({
       code: LockErrorCode.Unavailable,
-      message: expect.stringContaining('make a new one'),
+      message: expect.stringContaining('create a new client'),
     });
     await expect(refused).rejects.toMatchObject({ retryable: true });
   });
@@ -668,7 +668,7 @@ describe('a client of yours', () => {
     const key = newKey();
     await (await locks.acquire(key)).release();
     const { getChildren, getData } = yours;
-    const outage = { code: LockErrorCode.Unavailable, message: expect.stringContaining('not understood') };
+    const outage = { code: LockErrorCode.Unavailable, message: expect.stringContaining('unexpected reply') };
 
     yours.getChildren = ((path: string, watcher: never, done: (error: null, names: unknown) => void) =>
       getChildren.call(yours, path, watcher, (error) => done(error as null, undefined))) as never;

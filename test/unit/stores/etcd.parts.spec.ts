@@ -5,13 +5,13 @@ import { LockUnavailableError } from '../../../lib/core/errors/index.js';
 import { failureOf, toLockError, unreached } from '../../../lib/stores/etcd/etcd.errors.js';
 import { EtcdEntries } from '../../../lib/stores/etcd/etcd.entries.js';
 import { EtcdNames, entryValue } from '../../../lib/stores/etcd/etcd.names.js';
-import { EtcdRequests, mayStillHappen } from '../../../lib/stores/etcd/etcd.requests.js';
+import { EtcdRequests, mayHaveBeenApplied } from '../../../lib/stores/etcd/etcd.requests.js';
 import { EtcdEndpoints } from '../../../lib/stores/etcd/etcd.endpoints.js';
 import type { EtcdSession } from '../../../lib/stores/etcd/etcd.session.js';
 import { EtcdSessions } from '../../../lib/stores/etcd/etcd.sessions.js';
 import { EtcdWatches } from '../../../lib/stores/etcd/etcd.watches.js';
 import type { EtcdClient } from '../../../lib/stores/etcd/etcd.client.js';
-import { makerOf } from '../../../lib/stores/shared/queue/entry.value.js';
+import { parseEntryValue } from '../../../lib/stores/shared/queue/entry.value.js';
 import { FakeEtcd } from '../../support/fakes/fake-etcd.js';
 import { elapse, until } from '../../support/time.js';
 import { afterBlocking, inRealTime, useVirtualTime } from '../../support/virtual-time.js';
@@ -332,10 +332,10 @@ describe('requests', () => {
 
   it('end in time whatever the client does', async () => {
     const start = performance.now();
-    const failing = requestsOf(etcd).ask(() => new Promise(() => undefined));
+    const failing = requestsOf(etcd).request(() => new Promise(() => undefined));
     const error: unknown = await failing.catch((reason: unknown) => reason);
     expect(error).toMatchObject({ code: 'LOCK_UNAVAILABLE', retryable: true });
-    expect(mayStillHappen(error)).toBe(true);
+    expect(mayHaveBeenApplied(error)).toBe(true);
     expect(performance.now() - start).toBeLessThan(1_200);
   });
 
@@ -344,7 +344,7 @@ describe('requests', () => {
     const asked: EtcdClient[] = [];
     const cancelled: number[] = [];
     const start = performance.now();
-    const answer = await requestsOf(...clients).ask((client, { started }) => {
+    const answer = await requestsOf(...clients).request((client, { started }) => {
       const number = asked.push(client);
       started?.({ cancel: () => cancelled.push(number) });
       return number < 3 ? new Promise<string>(() => undefined) : Promise.resolve('answer');
@@ -357,7 +357,7 @@ describe('requests', () => {
 
   it('end a call that a login held up for longer than it may take', async () => {
     let [sent, cancelled] = [0, 0];
-    const late = requestsOf(etcd).ask(async (_client, { started }) => {
+    const late = requestsOf(etcd).request(async (_client, { started }) => {
       sent += 1;
       await elapse(300);
       started?.({ cancel: () => (cancelled += 1) });
@@ -371,7 +371,10 @@ describe('requests', () => {
   it(
     'receive what came in while the process was blocked past their time',
     inRealTime(async () => {
-      const answer = requestsOf(etcd).ask(() => new Promise((resolve) => setImmediate(() => resolve('answer'))), 100);
+      const answer = requestsOf(etcd).request(
+        () => new Promise((resolve) => setImmediate(() => resolve('answer'))),
+        100,
+      );
       Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 300);
       expect(await answer).toMatchObject({ reply: 'answer', repeated: false });
     }),
@@ -387,9 +390,9 @@ describe('requests', () => {
       ['14 UNAVAILABLE: etcdserver: request timed out', true],
     ] as const) {
       const error: unknown = await requestsOf(etcd)
-        .ask(() => Promise.reject(new Error(message)), 100)
+        .request(() => Promise.reject(new Error(message)), 100)
         .catch((reason: unknown) => reason);
-      expect([message, mayStillHappen(error)]).toEqual([message, maybeApplied]);
+      expect([message, mayHaveBeenApplied(error)]).toEqual([message, maybeApplied]);
     }
   });
 
@@ -401,7 +404,7 @@ describe('requests', () => {
       ['16 UNAUTHENTICATED: etcdserver: invalid auth token', late],
     ] as const) {
       let tries = 0;
-      const failing = requestsOf(etcd).ask(() => {
+      const failing = requestsOf(etcd).request(() => {
         tries += 1;
         return Promise.reject(new Error(tries === 1 ? first : late));
       }, 100);
@@ -413,7 +416,7 @@ describe('requests', () => {
   it('are refused after the end', async () => {
     const requests = requestsOf(etcd);
     requests.closed = closed;
-    await expect(requests.ask(() => Promise.resolve())).rejects.toBe(closed);
+    await expect(requests.request(() => Promise.resolve())).rejects.toBe(closed);
   });
 });
 
@@ -433,7 +436,7 @@ describe('errors', () => {
 
   it.each([
     ['14 UNAVAILABLE: No connection established', 'etcd at a cannot be reached within 50 ms: 14 UNAVAILABLE: No conn'],
-    ['4 DEADLINE_EXCEEDED: Deadline exceeded after 0.1s,remote_addr=127.0.0.1:2379', 'a gave no answer within 50 ms'],
+    ['4 DEADLINE_EXCEEDED: Deadline exceeded after 0.1s,remote_addr=127.0.0.1:2379', 'a did not reply within 50 ms'],
     ['14 UNAVAILABLE: etcdserver: no leader', 'etcd at a: 14 UNAVAILABLE: etcdserver: no leader'],
     ['7 PERMISSION_DENIED: etcdserver: permission denied', 'etcd at a: 7 PERMISSION_DENIED'],
   ])('of open(): %s', (message, said) => {
@@ -469,9 +472,9 @@ describe('names', () => {
   it('have values that tell an owner and a label, or nothing', () => {
     const value = entryValue({ key: 'x'.repeat(5_000), owner: 'me', label: 'hôst:1', mode: EXCLUSIVE });
     expect(value.length).toBeLessThan(1_100);
-    expect(makerOf(Buffer.from(value))).toEqual({ owner: 'me', label: 'hôst:1', key: 'x'.repeat(1_000) });
+    expect(parseEntryValue(Buffer.from(value))).toEqual({ owner: 'me', label: 'hôst:1', key: 'x'.repeat(1_000) });
     for (const other of ['', '{', 'null', '7', '{"label":""}', '{"label":{},"owner":7}']) {
-      expect(makerOf(Buffer.from(other))).toEqual({ owner: undefined, label: undefined });
+      expect(parseEntryValue(Buffer.from(other))).toEqual({ owner: undefined, label: undefined });
     }
   });
 });

@@ -95,7 +95,7 @@ describe('a request', () => {
     const driver = new FakeDriver();
     driver.answer = (call) => later(400, () => (call === 'evalsha' ? noScript() : 'late'));
     await expect(new RedisConnection(driver, { commandTimeout: 600 }).run(echoScript, [], [])).rejects.toThrow(
-      /did not answer within 600 ms/,
+      /did not reply within 600 ms/,
     );
   });
 
@@ -228,7 +228,7 @@ describe('a library that sends again what has failed', () => {
     driver.answer = () => new Promise<void>((resolve) => (answer = resolve));
     const connection = new RedisConnection(driver, { commandTimeout: 500 });
     await connection.settled('key');
-    await expect(connection.run(echoScript, ['key'], [])).rejects.toThrow(/did not answer/);
+    await expect(connection.run(echoScript, ['key'], [])).rejects.toThrow(/did not reply/);
     await expect(connection.settled('another')).resolves.toBeUndefined();
     let settled = false;
     const wait = connection.settled('key').then(() => (settled = true));
@@ -244,7 +244,7 @@ describe('a library that sends again what has failed', () => {
     driver.ordered = false;
     driver.answer = () => new Promise(() => undefined);
     const connection = new RedisConnection(driver, { commandTimeout: 20 });
-    await expect(connection.run(echoScript, ['key'], [])).rejects.toThrow(/did not answer/);
+    await expect(connection.run(echoScript, ['key'], [])).rejects.toThrow(/did not reply/);
     await expect(connection.settled('key')).rejects.toThrow(/an earlier request may still be executed/);
   });
 });
@@ -257,7 +257,7 @@ it('a key is released once more when an earlier try of its owner may have taken 
   const call = { key: 'k', owner: newOwner(), label: '', ttl: 10_000, wait: true };
   let resend!: () => void;
   driver.answer = () => new Promise((resolve) => (resend = () => resolve([1, '1'])));
-  await expect(locks.acquire(call, { onReply: (reply) => reply })).rejects.toThrow('did not answer');
+  await expect(locks.acquire(call, { onReply: (reply) => reply })).rejects.toThrow('did not reply');
   driver.answer = () => Promise.resolve(1);
   await expect(locks.release('k', call.owner)).resolves.toBe(true);
   const sent = driver.sent.length;

@@ -26,7 +26,7 @@ describe('the options of redisStore', () => {
     expect(readRedisOptions({ url })).toEqual({
       source: { url, options: {} },
       waitReplicas: undefined,
-      asked: false,
+      isFailoverAcknowledged: false,
       prefix: 'lock',
       commandTimeout: 1_000,
       pollInterval: 1_000,
@@ -126,7 +126,7 @@ describe('a client of our own', () => {
 
 it('warns of a socketTimeout after which node-redis does not reconnect', () => {
   const warningOf = (socket: object) => driverOf(createClient({ socket }), 'shared').warning;
-  expect(warningOf({ socketTimeout: 5_000 })).toMatch(/after 5000 ms without traffic it closes for good/);
+  expect(warningOf({ socketTimeout: 5_000 })).toMatch(/after 5000 ms without traffic it closes permanently/);
   expect(warningOf({ socketTimeout: 5_000, reconnectStrategy: 100 })).toBeUndefined();
   expect(warningOf({})).toBeUndefined();
 });
@@ -160,7 +160,7 @@ describe('clients of several nodes', () => {
 
   it('cannot have a keyPrefix of their own where replicas are asked at the node', () => {
     expect(refusal({ client: cluster({ keyPrefix: 'app:' }), waitReplicas: { count: 1 } }).message).toMatch(
-      /waitReplicas does not go with the keyPrefix 'app:' of a cluster's client: .*Use the option prefix of the store/,
+      /waitReplicas cannot be combined with the keyPrefix 'app:' of a cluster client: .*Use the prefix option of the store/,
     );
   });
 });
@@ -169,8 +169,11 @@ describe('waitReplicas', () => {
   it('has a time of its own', () => {
     expect(readRedisOptions({ url, waitReplicas: { count: 2 } }).waitReplicas).toEqual({ count: 2, timeout: 100 });
     const given = readRedisOptions({ url, waitReplicas: { count: 1, timeout: '1s' } });
-    expect(given).toMatchObject({ waitReplicas: { count: 1, timeout: 1_000 }, asked: true });
-    expect(readRedisOptions({ url, waitReplicas: false })).toMatchObject({ waitReplicas: undefined, asked: true });
+    expect(given).toMatchObject({ waitReplicas: { count: 1, timeout: 1_000 }, isFailoverAcknowledged: true });
+    expect(readRedisOptions({ url, waitReplicas: false })).toMatchObject({
+      waitReplicas: undefined,
+      isFailoverAcknowledged: true,
+    });
   });
 
   it.each([

@@ -1,7 +1,7 @@
 import type { HolderInfo } from '../../../core/contract/index.js';
 
 /** Parses the JSON value of an entry. Missing or malformed fields are `undefined`. */
-export function makerOf(value: Buffer | undefined): {
+export function parseEntryValue(value: Buffer | undefined): {
   readonly owner?: string | undefined;
   readonly label?: string | undefined;
   readonly key?: string | undefined;
@@ -16,7 +16,7 @@ export function makerOf(value: Buffer | undefined): {
 
 /** Returns the holder information that waiters are given about an entry. */
 export function holderIn(value: Buffer | undefined): HolderInfo | undefined {
-  const { label } = makerOf(value);
+  const { label } = parseEntryValue(value);
   return label === undefined ? undefined : { label };
 }
 

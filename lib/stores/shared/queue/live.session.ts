@@ -11,7 +11,7 @@ export class LiveSession {
   #expiry: Timer | undefined;
 
   /** @param expiryError creates the error with which the session ends when it expires */
-  constructor(protected readonly silence: () => Error) {}
+  constructor(protected readonly expiryError: () => Error) {}
 
   /**
    * The time until which the server certainly keeps the session, on the monotonic clock. It counts from when the last
@@ -58,7 +58,7 @@ export class LiveSession {
       setImmediate(() => {
         this.#expiry = undefined;
         if (this.alive) this.#expiry = this.#watchExpiry();
-        else this.end(this.silence());
+        else this.end(this.expiryError());
       });
     });
   }

@@ -70,7 +70,7 @@ export interface QueueDialect<S extends LiveSession = LiveSession, C = unknown> 
   /**
    * Reads an entry's current position. Returns `first` only if the server has confirmed that no blocking entry remains.
    */
-  look(session: S, claim: QueueClaim, entry: Entry): Promise<QueuePosition>;
+  poll(session: S, claim: QueueClaim, entry: Entry): Promise<QueuePosition>;
   /**
    * Calls `notify` when the entry `ahead` is, or has already been, removed. Spurious calls are allowed.
    * @returns a function that stops the watch

@@ -63,34 +63,36 @@ export class QueueStore<S extends LiveSession, C = unknown> implements GuardingL
     });
   }
 
-  open(onTrouble?: (cause: unknown) => void): Promise<void> {
-    return this.#opened.open(onTrouble);
+  open(onRetry?: (cause: unknown) => void): Promise<void> {
+    return this.#opened.open(onRetry);
   }
 
   acquire(request: AcquireRequest): Promise<AcquireResult> {
-    return this.#ask(() => this.#acquire(request));
+    return this.#request(() => this.#acquire(request));
   }
 
   abandon(_key: string, owner: string): Promise<void> {
-    return this.#ask(() => this.#leave(owner).then(() => undefined));
+    return this.#request(() => this.#leave(owner).then(() => undefined));
   }
 
   inspect(key: string): Promise<StoreInspection | undefined> {
-    return this.#ask((dialect) => dialect.inspect(key));
+    return this.#request((dialect) => dialect.inspect(key));
   }
 
   list(request: ListRequest): Promise<ListedKey[]> {
-    return this.#ask((dialect) => dialect.list(request));
+    return this.#request((dialect) => dialect.list(request));
   }
 
   forceRelease(key: string): Promise<boolean> {
-    return this.#ask((dialect) => dialect.forceRelease(key));
+    return this.#request((dialect) => dialect.forceRelease(key));
   }
 
   guardTxn(lock: GuardedLock): ForEachKey<C> {
     const { keys, throwIfLost } = Object(lock) as Partial<Record<keyof GuardedLock, unknown>>;
     if (!Array.isArray(keys) || typeof throwIfLost !== 'function') {
-      throw new LockOptionsError(`guardTxn(): the lock is ${show(lock)}, but must be the lock that the body receives.`);
+      throw new LockOptionsError(
+        `guardTxn(): the lock is ${show(lock)}, but must be the lock that the callback receives.`,
+      );
     }
     lock.throwIfLost();
     const [first, ...rest] = lock.keys.map((key) => this.#clauseOf(key, lock));
@@ -148,7 +150,7 @@ export class QueueStore<S extends LiveSession, C = unknown> implements GuardingL
     this.#wakeSignals.add(wakeSignal);
     const watches = this.#watchesOf(session);
     try {
-      for (let position: QueuePosition = start; ; position = await this.#opened.get().look(session, request, entry)) {
+      for (let position: QueuePosition = start; ; position = await this.#opened.get().poll(session, request, entry)) {
         if (position.kind !== 'behind') return position;
         if (!session.alive) return { kind: 'gone' };
         request.onStatus({ kind: 'contended', holder: position.holder });
@@ -170,7 +172,7 @@ export class QueueStore<S extends LiveSession, C = unknown> implements GuardingL
   }
 
   #release(hold: EntryHold): Promise<boolean> {
-    return this.#ask(async () => {
+    return this.#request(async () => {
       // A lost hold counts as not released, even if its entry still existed.
       const live = performance.now() < hold.validUntil;
       return (await this.#leave(hold.owner)) && live;
@@ -194,7 +196,7 @@ export class QueueStore<S extends LiveSession, C = unknown> implements GuardingL
       lock.keys.length > 1 || fence === lock.fencingToken >> HAND_OFF_BITS;
     const own = holds.filter((hold) => hold.key === key && ofLock(hold));
     if (own.length === 0) {
-      throw new LockOptionsError(`guardTxn(): the lock on "${key}" is of another store, or locking is switched off.`);
+      throw new LockOptionsError(`guardTxn(): the lock on "${key}" belongs to another store, or locking is disabled.`);
     }
     const live = own.filter(({ validUntil }) => performance.now() < validUntil);
     // If an earlier hold has not been released yet, use the newest one.
@@ -203,7 +205,7 @@ export class QueueStore<S extends LiveSession, C = unknown> implements GuardingL
     return this.dialect.clauseOf(key, latest.entry);
   }
 
-  async #ask<T>(work: (dialect: QueueDialect<S, C>) => Promise<T>): Promise<T> {
+  async #request<T>(work: (dialect: QueueDialect<S, C>) => Promise<T>): Promise<T> {
     const dialect = this.#opened.get();
     try {
       return await work(dialect);
