@@ -54,7 +54,7 @@ async function open(options: Partial<EtcdStoreOptions> = {}): Promise<EtcdLockSt
   return store;
 }
 
-/** What is in etcd, in the order in which it was made. */
+/** Returns the keys in etcd, in creation order. */
 async function entries(): Promise<IKeyValue[]> {
   const { kvs } = await admin.getAll().prefix(`${prefix}/`).sort('Create', 'Ascend').exec();
   return kvs.filter((kv) => !String(kv.key).includes('/sessions/'));
@@ -93,8 +93,8 @@ async function failureOf(failing: Promise<unknown>): Promise<Error & { retryable
   );
 }
 
-describe('what is in etcd', () => {
-  it('is one key for each lock, named by hashes, that tells people what it is', async () => {
+describe('the data in etcd', () => {
+  it('is one key per lock, with a hashed name and a readable value', async () => {
     const store = await open();
     const hold = await take(store, 'order:7/ß', { label: 'host:17' });
     const [entry, ...others] = await entries();
@@ -106,7 +106,7 @@ describe('what is in etcd', () => {
     expect(await entries()).toEqual([]);
   });
 
-  it('has a name that was there before: etcd walks over all that there ever were since it was compacted', async () => {
+  it('reuses entry names, which keeps range reads fast between compactions', async () => {
     const [a, b] = [await open(), await open()];
     const used = new Set<string>();
     for (let round = 0; round < 4; round += 1) {
@@ -120,7 +120,7 @@ describe('what is in etcd', () => {
     expect(used.size).toBe(2);
   });
 
-  it('is under one lease for all locks of a ttl, in whole seconds', async () => {
+  it('shares one lease among locks with the same ttl in whole seconds', async () => {
     const store = await open();
     const before = await leases();
     for (const ttl of [4_001, 4_500, 5_000, 9_000]) await take(store, `key:${ttl}`, { ttl });
@@ -133,8 +133,8 @@ describe('what is in etcd', () => {
     expect(await leases()).toBe(before);
   });
 
-  it('is nothing after hundreds of keys that were used once, with and without waiting', async () => {
-    // Nothing is wrong with the server: however long a hundred answers take, they come.
+  it('is cleaned up after hundreds of single-use keys, with and without waiting', async () => {
+    // The server is healthy, so the test waits however long the replies take.
     const patient = { commandTimeout: '20s' } as const;
     const settings = readEtcdOptions({ hosts: backend.url, prefix, pollInterval: '1h', ...patient });
     const dialect = new EtcdDialect(settings);
@@ -163,14 +163,14 @@ describe('what is in etcd', () => {
     const session = await dialect.session(10_000);
     expect([session.records.size, session.holds.size]).toEqual([0, 0]);
     expect(counted.watchesCreated).toBeGreaterThan(10);
-    // That of its session stays.
+    // The session's marker key remains.
     await until(() => counted.watchesCancelled === counted.watchesCreated - 1);
     expect(counted.streams).toBeLessThanOrEqual(2);
   }, 60_000);
 });
 
 describe('when the session ends', () => {
-  it('tells a holder that is cut off before etcd frees the key, and takes it again after that', async () => {
+  it('notifies a partitioned holder before etcd frees the key, and can reacquire it afterwards', async () => {
     const engine = new TestEngine(await open(SHORT_TIMEOUT));
     ends.push(() => engine.close());
     const direct = await open({ hosts: backend.directUrl });
@@ -194,7 +194,7 @@ describe('when the session ends', () => {
     expect(await (await again).release()).toBe(true);
   });
 
-  it('never makes a waiter a holder whose own entry has gone with its session', async () => {
+  it('never grants the lock to a waiter whose entry vanished with its session', async () => {
     const [a, b, c] = [await open(), await open(), await open()];
     const hold = await take(a, key);
     const gone = await queue(b, { ttl: 20_000 });
@@ -202,18 +202,18 @@ describe('when the session ends', () => {
     const [, entry] = await entries();
     await admin.leaseClient.leaseRevoke({ ID: entry!.lease });
     await hold.release();
-    // The one behind it moves up, and it has to queue again.
+    // The next waiter moves up, and this one must queue again.
     const next = await granted(behind.waiting);
     expect((await a.inspect(key))?.owner).toBe(next.owner);
     expect(await next.release()).toBe(true);
-    // Found by the next sign of life, at the latest: until then its session counts as alive.
+    // The session counts as alive until the next keep-alive at the latest.
     gone.abort();
     await gone.waiting.catch(() => undefined);
     await b.abandon(key, gone.asked.owner);
     expect(await entries()).toEqual([]);
   });
 
-  it('has a waiter whose entry somebody has removed queue again, at the end', async () => {
+  it('requeues a waiter at the end if its entry was deleted', async () => {
     const [a, b, c] = [await open(), await open(), await open()];
     const hold = await take(a, key);
     const removed = await queue(b);
@@ -223,7 +223,7 @@ describe('when the session ends', () => {
     await until(async () => (await entries()).length === 2);
     await hold.release();
     const next = await granted(behind.waiting);
-    // Nobody has notified it: it looks when its poll is due, or when what it waits for has gone.
+    // The waiter is not notified. It finds out at its next poll, or when the entry ahead is deleted.
     await until(async () => (await entries()).length === 2);
     expect((await a.inspect(key))?.owner).toBe(next.owner);
     expect(await next.release()).toBe(true);
@@ -232,7 +232,7 @@ describe('when the session ends', () => {
     expect(await last.release()).toBe(true);
   });
 
-  it('trusts no entry of an owner that is in another session', async () => {
+  it('does not reuse an entry that the owner has in another session', async () => {
     const store = await open();
     const hold = await take(store, key);
     const [{ key: name } = { key: Buffer.from('') }] = await entries();
@@ -251,7 +251,7 @@ describe('when the session ends', () => {
     expect(await entries()).toEqual([]);
   });
 
-  it('tells a holder at once that etcd has ended its session, before anybody else takes over', async () => {
+  it('notifies a holder that etcd has ended its session before another process takes over', async () => {
     const [a, b] = [await open(), await open()];
     const hold = await take(a, key, { ttl: 60_000 });
     const waiter = await queue(b, { ttl: 50_000 });
@@ -272,7 +272,7 @@ describe('when the session ends', () => {
     expect(await taken.release()).toBe(true);
   });
 
-  it('leaves those who hold nothing of it alone: a waiter that is cut off loses its place, and nobody else theirs', async () => {
+  it('costs a partitioned waiter its position, without affecting the others', async () => {
     const [a, c, d] = [
       await open({ hosts: backend.directUrl }),
       await open({ hosts: backend.directUrl }),
@@ -296,8 +296,8 @@ describe('when the session ends', () => {
   });
 });
 
-describe('when an entry is not what it should be', () => {
-  it('tells a holder whose entry somebody has removed', async () => {
+describe('when an entry is changed externally', () => {
+  it('notifies a holder whose entry was deleted', async () => {
     const store = await open();
     const hold = await take(store, key, { ttl: SHORT_TTL });
     const kept = await take(store, 'another', { ttl: SHORT_TTL });
@@ -310,7 +310,7 @@ describe('when an entry is not what it should be', () => {
     expect(await kept.release()).toBe(true);
   });
 
-  it('removes an entry under its lease that nobody has asked for', async () => {
+  it('removes an orphaned entry under its lease', async () => {
     const store = await open();
     const hold = await take(store, key, { ttl: SHORT_TTL });
     const [entry] = await entries();
@@ -322,7 +322,7 @@ describe('when an entry is not what it should be', () => {
     await until(async () => (await entries()).length === 0);
   });
 
-  it('shows a name of somebody else as it is', async () => {
+  it('shows a foreign entry by its name', async () => {
     const store = await open();
     const hold = await take(store, key);
     const name = String((await entries())[0]!.key).replace(/[^/]+$/, 'by hand');
@@ -335,26 +335,26 @@ describe('when an entry is not what it should be', () => {
   });
 });
 
-describe('when answers are lost', () => {
-  it('refuses a request to enter that arrives after it was given up', async () => {
+describe('when replies are lost', () => {
+  it('refuses an enter request that arrives after its timeout', async () => {
     const client = new CountedEtcd(ownClient());
     const [store, other] = [await open({ client, ...SHORT_TIMEOUT }), await open()];
     await (await take(store, 'warm up')).release();
     for (const wait of [true, false]) {
       const late = client.holdBack();
       const asked = request(key, { wait });
-      // Its first try is under way for longer than it waits; the second one is answered.
+      // The first attempt is delayed past its timeout; the second one gets a reply.
       const hold = await granted(store.acquire(asked));
       expect(await hold.release()).toBe(true);
       expect((await late()).succeeded).toBe(false);
       expect(await entries()).toEqual([]);
       expect(await (await take(other, key)).release()).toBe(true);
-      // What is asked for after that is not refused.
+      // Later requests are accepted.
       expect(await (await take(store, key)).release()).toBe(true);
     }
   });
 
-  it('refuses a request to enter that arrives after its owner was abandoned', async () => {
+  it('refuses an enter request that arrives after its owner was abandoned', async () => {
     const client = new CountedEtcd(ownClient());
     const [store, other] = [await open({ client, ...SHORT_TIMEOUT }), await open()];
     const hold = await take(store, 'another key');
@@ -369,7 +369,7 @@ describe('when answers are lost', () => {
     expect(await hold.release()).toBe(true);
   });
 
-  it('tells a holder whose entry was removed, also where a late request has made another in its place', async () => {
+  it('notifies a holder whose entry was deleted, even if a late request has recreated it', async () => {
     const client = new CountedEtcd(ownClient());
     const [store, other] = [await open({ client, ...SHORT_TIMEOUT }), await open()];
     for (const told of [true, false]) {
@@ -389,7 +389,7 @@ describe('when answers are lost', () => {
     }
   });
 
-  it('removes what had no answer for many at once', async () => {
+  it('removes many unconfirmed entries at once', async () => {
     const settings = readEtcdOptions({ hosts: backend.url, prefix });
     const dialect = new EtcdDialect(settings);
     const store = new QueueStore(dialect, settings);
@@ -403,7 +403,7 @@ describe('when answers are lost', () => {
     expect(await entries()).toEqual([]);
   });
 
-  it('goes on trying to remove an entry that nobody asks for any more', async () => {
+  it('keeps retrying the removal of an abandoned entry', async () => {
     const client = new CountedEtcd(ownClient());
     const [store, other] = [await open({ client, ...SHORT_TIMEOUT }), await open()];
     const hold = await take(store, key, { ttl: SHORT_TTL });
@@ -418,7 +418,7 @@ describe('when answers are lost', () => {
     expect(await kept.release()).toBe(true);
   });
 
-  it('frees a key that was won without hearing of it', async () => {
+  it('frees a key whose grant was never received', async () => {
     const engine = new TestEngine(await open(SHORT_TIMEOUT));
     ends.push(() => engine.close());
     const direct = await open({ hosts: backend.directUrl });
@@ -431,7 +431,7 @@ describe('when answers are lost', () => {
     expect(await (await granted(direct.acquire(request(key, { wait: true })))).release()).toBe(true);
   });
 
-  it('ends each call that nobody answers, also where the application transforms calls itself', async () => {
+  it('cancels each call that gets no reply, even with a custom call transformer', async () => {
     const under = new Set<EventEmitter>();
     const callInvocationTransformer = <T extends { call: EventEmitter }>(invocation: T): T => {
       under.add(invocation.call);
@@ -441,7 +441,7 @@ describe('when answers are lost', () => {
     const store = await open({ ...SHORT_TIMEOUT, options: { grpcOptions: { callInvocationTransformer } } });
     const hold = await take(store, key);
     await until(() => under.size === 1);
-    // The stream of watches stays.
+    // The watch stream stays open.
     backend.proxy.blackHole();
     const failing = [store.acquire(request('another')), hold.release(), store.inspect(key)].map(failureOf);
     await until(() => under.size >= 4);
@@ -486,7 +486,7 @@ describe('when answers are lost', () => {
 });
 
 describe('waiting', () => {
-  it('wakes one process for each release, and none for who gives up elsewhere in the queue', async () => {
+  it('wakes one process per release, and none when an unrelated waiter gives up', async () => {
     const holder = await open();
     let hold = await take(holder, key);
     const join = async () => {
@@ -510,7 +510,7 @@ describe('waiting', () => {
     expect(await hold.release()).toBe(true);
   });
 
-  it('goes on over a watch that ends, without a poll', async () => {
+  it('survives the end of a watch stream without polling', async () => {
     const direct = await open({ hosts: backend.directUrl });
     const hold = await take(direct, key);
     const { waiting } = await queue(await open());
@@ -520,8 +520,8 @@ describe('waiting', () => {
   });
 });
 
-describe('a client of one’s own', () => {
-  it('stays open, and is not asked to close anything', async () => {
+describe('a supplied client', () => {
+  it('is not closed by the store', async () => {
     const client = ownClient();
     const store = await open({ client });
     const hold = await take(store, key);
@@ -535,7 +535,7 @@ describe('a client of one’s own', () => {
     await client.delete().key(`${prefix}/afterwards`).exec();
   });
 
-  it('that changes answers makes an outage of them, never contention, and what they took is released', async () => {
+  it('causes an outage instead of contention if it alters replies, and the key is released', async () => {
     const client = new Etcd3({ hosts: backend.directUrl });
     ends.push(() => client.close());
     let change = (reply: object): object => reply;
@@ -558,7 +558,7 @@ describe('a client of one’s own', () => {
     }
   });
 
-  it('that leaves out what a range or a removal has found grants nothing, loses nothing and releases nothing', async () => {
+  it('causes no grant, loss or release if it omits range or delete results', async () => {
     const client = new Etcd3({ hosts: backend.directUrl });
     ends.push(() => client.close());
     let changed = false;
@@ -592,7 +592,7 @@ describe('a client of one’s own', () => {
     expect(await entries()).toEqual([]);
   });
 
-  it('is given a deadline for each of its tries, so that a silent member costs a part of the time', async () => {
+  it('gets a deadline per attempt, so that a silent member uses only part of the timeout', async () => {
     const silent = await TcpProxy.start(portOf(backend));
     ends.push(() => silent.stop());
     silent.blackHole();
@@ -607,7 +607,7 @@ describe('a client of one’s own', () => {
 describe('open()', () => {
   const opened = (hosts: string | string[]) => failureOf(open({ hosts, connectTimeout: '1500ms' }));
 
-  it('says that nobody listens, in words of its own, and why', async () => {
+  it('reports an unreachable server with the reason', async () => {
     const free = await portOfNobody();
     for (const hosts of [`http://127.0.0.1:${free}`, [`http://127.0.0.1:${free}`, `http://localhost:${free}`]]) {
       const error = await opened(hosts);
@@ -629,7 +629,7 @@ describe('open()', () => {
     });
   });
 
-  it('says that of a server of another kind, and that one gives no answer', async () => {
+  it('reports a server that is not etcd, and one that does not reply', async () => {
     for (const [answer, said] of [
       ['HTTP/1.1 400 Bad Request\r\n\r\n', ' cannot be reached within 1500 ms'],
       [undefined, ' did not reply within 1500 ms'],
@@ -648,7 +648,7 @@ describe('open()', () => {
 });
 
 describe('permissions and TLS', () => {
-  it('logs in, and says what is wrong with a password or a permission without telling secrets', async () => {
+  it('authenticates, and reports a wrong password or a missing permission without revealing secrets', async () => {
     const server = await EtcdServer.start({ args: ['--bcrypt-cost', '4'] });
     ends.push(() => server.stop());
     const root = new Etcd3({ hosts: server.url });
@@ -671,7 +671,7 @@ describe('permissions and TLS', () => {
     await untilKeptAlive(hold);
     expect(await hold.release()).toBe(true);
     const next = await granted(waiting);
-    // A change of the users invalidates some kinds of logins.
+    // Changing the users invalidates some kinds of auth tokens.
     const admin = new Etcd3({ hosts: server.url, auth: { username: 'root', password: 'correct-horse' } });
     ends.push(() => admin.close());
     await admin.user('other').create('x');
@@ -689,7 +689,7 @@ describe('permissions and TLS', () => {
     }
   });
 
-  it('speaks TLS, and trusts nobody without a reason', async () => {
+  it('connects over TLS, and rejects an untrusted certificate', async () => {
     const folder = mkdtempSync(join(tmpdir(), 'etcd-tls-'));
     ends.push(() => rmSync(folder, { recursive: true }));
     const tls = { key: join(folder, 'key.pem'), cert: join(folder, 'cert.pem') };
@@ -707,7 +707,7 @@ describe('permissions and TLS', () => {
 });
 
 describe('guardTxn()', () => {
-  it('has etcd refuse what a stale holder writes, and nothing else', async () => {
+  it('makes etcd reject the writes of a stale holder only', async () => {
     const balance = `${prefix}/balance`;
     const store = await open();
     const other = await open();
@@ -717,7 +717,7 @@ describe('guardTxn()', () => {
     await locks.withLock(key, async (lock) => {
       const write = async (value: string): Promise<boolean> => {
         const [clause] = store.guardTxn(lock);
-        // A process that was paused right here would go on with this clause.
+        // A process that paused here would continue with this clause.
         return (
           await admin
             .if(...clause)
@@ -741,7 +741,7 @@ describe('guardTxn()', () => {
     await admin.delete().key(balance).exec();
   });
 
-  it('has a clause for each key, and refuses a lock that was lost, and in other words one that is not its own', async () => {
+  it('returns a clause per key, and throws different errors for a lost lock and a foreign one', async () => {
     const store = await open();
     const other = await open();
     const module = await Test.createTestingModule({ imports: [LockModule.forRoot({ store })] }).compile();
@@ -767,13 +767,13 @@ describe('guardTxn()', () => {
     );
     const own = { ...foreign, fencingToken: (hold.fence! << 10n) | 3n };
     expect(() => store.guardTxn(own)).not.toThrow();
-    // Of this store, whatever the lock itself says.
+    // The store's own state decides, whatever the lock reports.
     Object.defineProperty(hold, 'validUntil', { value: -Infinity });
     expect(() => store.guardTxn(own)).toThrow(expect.objectContaining({ code: 'LOCK_LOST' }));
     await module.close();
   });
 
-  it('tells a lock of another kind of store from one that was lost, and what is no lock at all', async () => {
+  it('distinguishes a lost lock from a lock of another store type and from a value that is no lock', async () => {
     const store = await open();
     const memory = new TestEngine(memoryStore());
     ends.push(() => memory.close());

@@ -20,7 +20,7 @@ afterEach(async () => {
   for (const end of ends.splice(0).reverse()) await end();
 });
 
-/** Stores stand for processes. */
+/** Each store represents a process. */
 async function open(options: EtcdStoreOptions): Promise<EtcdLockStore & { readonly heard: string[] }> {
   const store = etcdStore({ pollInterval: '1h', commandTimeout: '10s', ...options });
   const heard: string[] = [];
@@ -30,7 +30,7 @@ async function open(options: EtcdStoreOptions): Promise<EtcdLockStore & { readon
   return Object.assign(store, { heard });
 }
 
-/** A server on which `USER` may do everything, and whose logins last 3 s. */
+/** Starts a server on which `USER` has all permissions, and whose auth tokens last 3 s. */
 async function startWithLogins(): Promise<{ server: EtcdServer; root: Etcd3 }> {
   const folder = mkdtempSync(join(tmpdir(), 'etcd-jwt-'));
   ends.push(() => rmSync(folder, { recursive: true }));
@@ -68,16 +68,16 @@ async function handOver(from: EtcdLockStore, to: EtcdLockStore): Promise<void> {
   expect(await (await waiting).release()).toBe(true);
 }
 
-it('wakes waiters after the login with which its watch stream was opened has expired', async () => {
+it('wakes waiters after the auth token of the watch stream has expired', async () => {
   const { server } = await startWithLogins();
   const [a, b] = [await open({ hosts: server.url, auth: USER }), await open({ hosts: server.url, auth: USER })];
-  // Somebody waits all the time, so that the stream stays open.
+  // A permanent waiter keeps the stream open.
   const hold = await take(a, 'another key', { ttl: 60_000 });
   const controller = new AbortController();
   b.acquire(request('another key', { wait: true, ttl: 60_000, signal: controller.signal })).catch(() => undefined);
   await until(async () => (await a.inspect('another key'))?.waiters === 1);
   await handOver(a, b);
-  // Lets the login expire.
+  // Lets the auth token expire.
   await sleep(4_500);
   await handOver(a, b);
   expect([...a.heard, ...b.heard]).toEqual([]);

@@ -14,11 +14,11 @@ afterAll(() => cluster.stop());
 
 const families: ClusterFamily[] = ['ioredis6', 'redis6'];
 
-describe.each(families)('a cluster, by %s', (family) => {
+describe.each(families)('a cluster with %s', (family) => {
   const fixture = new RedisClusterFixture(cluster, family);
   afterEach(() => fixture.end());
 
-  it('goes on when all nodes forget their scripts', async () => {
+  it('keeps working after all nodes flush their scripts', async () => {
     const store = await fixture.open({ pollInterval: NEVER });
     const flush = () => cluster.onMasters('SCRIPT', 'FLUSH');
     await flush();
@@ -37,7 +37,7 @@ describe.each(families)('a cluster, by %s', (family) => {
     expect(await waiter.settled.hold!.release()).toBe(false);
   });
 
-  it('has a key’s lock, queue and counter in one slot', async () => {
+  it('keeps the lock, queue and counter of a key in one slot', async () => {
     const store = await fixture.open();
     const hold = await take(store, fixture.key);
     const waiter = await fixture.queue(store, fixture.key);
@@ -52,10 +52,10 @@ describe.each(families)('a cluster, by %s', (family) => {
     await waiter.settled.hold!.release();
   });
 
-  it('has no more counters than slots, however many keys there were, and leaves nothing else', async () => {
+  it('leaves at most one counter per slot and nothing else, however many keys were used', async () => {
     const stores = [await fixture.open(), await fixture.open()];
     const slots = [100, 8_000, 16_000];
-    // Starting tries the store out, on a key of its own.
+    // The start-up probe uses a key of its own.
     const atStart = (await cluster.keys(`*${fixture.prefix}*`)).filter((name) => !slots.includes(cluster.slotOf(name)));
     for (const round of [0, 400_000]) {
       const keys = slots.flatMap((slot) => fixture.keysInSlot(slot, 10, round));
@@ -67,7 +67,7 @@ describe.each(families)('a cluster, by %s', (family) => {
     }
   });
 
-  it('counts a slot’s tokens with one counter, whichever process asks', async () => {
+  it('uses the same counter for a slot in every process', async () => {
     const stores = await Promise.all([fixture.open(), fixture.open(), fixture.open()]);
     let last = 0n;
     for (const [index, key] of fixture.keysInSlot(4_321, 12).entries()) {
@@ -78,7 +78,7 @@ describe.each(families)('a cluster, by %s', (family) => {
     }
   });
 
-  it('renews all holds of a slot by one request, and 200 over all slots by no more than one for each slot', async () => {
+  it('renews holds with at most one request per slot', async () => {
     const store = await fixture.open();
     const sameSlot: StoreHold[] = [];
     for (const key of fixture.keysInSlot(12_345, 20)) sameSlot.push(await take(store, key));
@@ -86,7 +86,7 @@ describe.each(families)('a cluster, by %s', (family) => {
 
     const keys = Array.from({ length: 200 }, (_, index) => `${fixture.key}-${index}`);
     const holds = await Promise.all(keys.map((key) => take(store, key)));
-    // A node that does not know the script yet is sent it once more for each request that is under way.
+    // A node that has not cached the script receives it again for each request in flight.
     await renewAll(holds);
     const slots = new Set(keys.map((key) => fixture.slotOf(key))).size;
     expect(await countScripts(() => renewAll(holds))).toBeLessThanOrEqual(slots);
@@ -103,7 +103,7 @@ describe.each(families)('a cluster, by %s', (family) => {
     }
   });
 
-  it('tells apart by slot what was renewed, what was lost and what is unknown', async () => {
+  it('reports renewed, lost and unknown outcomes per slot', async () => {
     const store = await fixture.open();
     const keys = Array.from({ length: 60 }, (_, index) => `${fixture.key}-${index}`);
     const holds = await Promise.all(keys.map((key) => take(store, key)));
@@ -116,7 +116,7 @@ describe.each(families)('a cluster, by %s', (family) => {
     await Promise.all(holds.map((hold) => hold.release()));
   });
 
-  it('takes keys of different slots all or none', async () => {
+  it('acquires keys in different slots all or none', async () => {
     const [holder, other] = [await fixture.engine(), await fixture.engine()];
     // In the order of their names, one on each master.
     const keys = ['a', 'b', 'c'].map((name, index) => {
@@ -135,7 +135,7 @@ describe.each(families)('a cluster, by %s', (family) => {
     for (const key of keys) expect(await holder.store.inspect(key)).toBeUndefined();
   });
 
-  it('hands over in order, by messages and not by polls', async () => {
+  it('hands the lock over in order, through messages instead of polls', async () => {
     const stores = await Promise.all(
       Array.from({ length: 4 }, () => fixture.open({ pollInterval: NEVER, claimTtl: NEVER })),
     );
@@ -154,7 +154,7 @@ describe.each(families)('a cluster, by %s', (family) => {
     }
   });
 
-  it('passes over a waiting process that has died', async () => {
+  it('skips a waiting process that has died', async () => {
     const claimTtl = 1_500;
     const options = { claimTtl, pollInterval: '100ms' };
     const [holding, dead, alive] = [
@@ -173,7 +173,7 @@ describe.each(families)('a cluster, by %s', (family) => {
     expect(await waiter.settled.hold!.release()).toBe(true);
   });
 
-  it('does not storm a cluster that refuses connections, and receives messages again after it', async () => {
+  it('backs off while the cluster refuses connections, and receives messages again afterwards', async () => {
     const [a, b] = [await fixture.open({ pollInterval: NEVER }), await fixture.open({ pollInterval: NEVER })];
     let attempts = 0;
     const count = () => void (attempts += 1);
@@ -197,7 +197,7 @@ describe.each(families)('a cluster, by %s', (family) => {
     await waiter.settled.hold!.release();
   });
 
-  it('holds one key for many owners in many processes one after the other', async () => {
+  it('grants one key in turn to many owners in many processes', async () => {
     const stores = await Promise.all(Array.from({ length: 3 }, () => fixture.open()));
     let inside = 0;
     const fences: bigint[] = [];
@@ -224,7 +224,7 @@ function isFence(name: string | undefined): boolean {
   return name?.endsWith(':fence') ?? false;
 }
 
-/** How many scripts all masters were asked for meanwhile. */
+/** Counts the script calls that all masters receive in the meantime. */
 async function countScripts(run: () => Promise<unknown>): Promise<number> {
   await cluster.onMasters('CONFIG', 'RESETSTAT');
   await run();

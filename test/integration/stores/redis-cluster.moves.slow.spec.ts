@@ -13,14 +13,14 @@ afterAll(() => cluster.stop());
 
 const families: ClusterFamily[] = ['ioredis6', 'redis6'];
 
-describe.each(families)('a cluster that changes, by %s', (family) => {
+describe.each(families)('a changing cluster with %s', (family) => {
   const fixture = new RedisClusterFixture(cluster, family);
   afterEach(async () => {
     await fixture.end();
     await cluster.waitUntilHealthy();
   });
 
-  it('gives larger tokens after a release, an expiry, a move of the slot and a failover', async () => {
+  it('issues larger tokens after a release, an expiry, a slot migration and a failover', async () => {
     const [a, b] = [await fixture.open(), await fixture.open()];
     const fences: bigint[] = [];
     for (const happens of [
@@ -57,7 +57,7 @@ describe.each(families)('a cluster that changes, by %s', (family) => {
     }
   });
 
-  it('renews and releases a hold whose slot moves in its middle, and wakes who waits for it', async () => {
+  it('renews and releases a lock whose slot moves while it is held, and wakes its waiter', async () => {
     const options = { pollInterval: NEVER, claimTtl: '10s' };
     const [holder, waiter] = [await fixture.engine(options), await fixture.engine(options)];
     const hold = await holder.acquire(fixture.key, { ttl: 3_000 });
@@ -73,7 +73,7 @@ describe.each(families)('a cluster that changes, by %s', (family) => {
     expect(await next.release()).toBe(true);
   });
 
-  it('finds a slot that was moved also where replicas have to confirm', async () => {
+  it('follows a moved slot with waitReplicas', async () => {
     const store = await fixture.open({ waitReplicas: { count: 1 } });
     const hold = await take(store, fixture.key);
     for (let round = 0; round < 3; round += 1) {
@@ -84,7 +84,7 @@ describe.each(families)('a cluster that changes, by %s', (family) => {
     expect(await patiently(() => hold.release())).toBe(true);
   });
 
-  it('finds a new master also where replicas have to confirm', async () => {
+  it('follows a new master with waitReplicas', async () => {
     const store = await fixture.open({ waitReplicas: { count: 1 } });
     const hold = await take(store, fixture.key, { ttl: 30_000 });
     await cluster.failover(fixture.lockName());
@@ -128,7 +128,7 @@ describe.each(families)('a cluster that changes, by %s', (family) => {
       }
       await sleep(50);
     }
-    // As the engine does: what has no certain outcome is abandoned.
+    // Like the engine, abandon an attempt whose outcome is unknown.
     async function takeAndLeave(key: string): Promise<void> {
       const owner = newOwner();
       try {
@@ -151,11 +151,11 @@ describe.each(families)('a cluster that changes, by %s', (family) => {
     }
   });
 
-  it('keeps a hold over an ordered failover, and serves who waits for it', async () => {
+  it('keeps a hold through a manual failover, and serves its waiters', async () => {
     await goesOn(() => cluster.failover(fixture.lockName()));
   }, 60_000);
 
-  it('keeps a hold over the death of a master whose replica had it, and serves who waits for it', async () => {
+  it('keeps a replicated hold through the crash of its master, and serves its waiters', async () => {
     let dead: RedisClusterNode | undefined;
     try {
       await goesOn(async () => {
@@ -186,7 +186,7 @@ describe.each(families)('a cluster that changes, by %s', (family) => {
     expect(hold.held).toBe(true);
     expect(await hold.release()).toBe(true);
     const fences = [hold.fencingToken];
-    // In any order: a queue that nobody could look at for a while is forgotten, and they line up again.
+    // In any order: a queue expires while nobody can poll it, and its waiters then queue again.
     const served = waiting.map(async (next) => {
       const granted = await next;
       fences.push(granted.fencingToken);
@@ -208,7 +208,7 @@ function contended(error: Error): void {
   if (!/is held by/.test(error.message)) throw error;
 }
 
-/** Asks again, as the engine would, while the cluster cannot be reached. */
+/** Retries while the cluster is unreachable, as the engine does. */
 async function patiently<T>(ask: () => Promise<T>): Promise<T> {
   const end = performance.now() + 10_000;
   for (;;) {

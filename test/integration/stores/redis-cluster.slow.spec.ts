@@ -20,7 +20,7 @@ interface Variant {
 
 const variants: Record<string, Variant> = {
   ioredis: { family: 'ioredis6' },
-  // A prefix of the client's own, below which each lock must still be in one slot with its queue and its counter.
+  // With the client's keyPrefix, each lock must still share a slot with its queue and its counter.
   ioredis5: { family: 'ioredis5', keyPrefix: 'app:' },
   redis: { family: 'redis6', options: ALL_MAPPED },
 };
@@ -30,7 +30,7 @@ afterAll(() => backend.stop());
 
 describe.each(Object.entries(variants))('%s', (name, { family, keyPrefix, options }) => {
   const clients: TestClusterClient[] = [];
-  // Each of them would connect again at each fault.
+  // Otherwise, each of them would reconnect at every fault.
   afterEach(() => clients.splice(0).forEach((client) => client.close()));
 
   async function createStore(nodes: readonly Address[] = backend.cluster.nodes): Promise<LockStore> {
@@ -68,8 +68,8 @@ describe.each(Object.entries(variants))('%s', (name, { family, keyPrefix, option
   });
 });
 
-// It does not say when it is ready.
-test('a cluster of redis 5 is refused when the store is made', async () => {
+// That version does not report readiness.
+test('a node-redis 5 cluster client is refused when the store is created', async () => {
   const { client, close } = await clusterClients.redis5({ nodes: backend.cluster.nodes });
   try {
     expect(() => redisStore({ client })).toThrow(/client is .*cluster.*createCluster\(\)` of redis 6/);

@@ -6,7 +6,7 @@ import { ask } from '../../support/servers/redis/redis-sentinel-ask.js';
 import { SentinelFixture } from '../../support/servers/redis/redis-sentinel-fixture.js';
 import { RedisSentinel, type RedisSentinelNode } from '../../support/servers/redis/redis-sentinel.js';
 
-// From a master's death to the first lock on the promoted replica: what a loaded machine may need at most.
+// The longest time from a master's crash to the first lock on the promoted replica, on a loaded machine.
 const FAILOVER = 20_000;
 
 const set = await RedisSentinel.start();
@@ -28,15 +28,15 @@ afterEach(async () => {
 });
 afterAll(() => set.stop());
 
-// Not last: it takes a second to let go of what it had begun, and Jest would complain.
+// Not last, because this client takes a second to close its handles, and Jest would warn about them.
 const families = ['redis6', 'ioredis6', 'ioredis5'];
 
-/** What ioredis needs to leave a master that has become a replica and has not closed its connections. */
+/** The options that make ioredis leave a demoted master that has not closed its connections. */
 const isReadOnly = (error: Error): boolean => error.message.includes('READONLY');
 
 describe.each(families)('%s: a master that is killed', (family) => {
   it(
-    'leaves a hold to the promoted replica, which renews and frees it',
+    'passes a hold to the promoted replica, which renews and releases it',
     async () => {
       const [a, b] = [await fixture.start(family), await fixture.start(family)];
       const hold = await a.acquire(key, { ttl: 15_000 });
@@ -58,7 +58,7 @@ describe.each(families)('%s: a master that is killed', (family) => {
   );
 
   it(
-    'does not lose those who wait: they are served in their order, and by push once they have subscribed again',
+    'keeps its waiters in order, and wakes them once they have resubscribed',
     async () => {
       const [a, b, c] = [
         await fixture.start(family),
@@ -74,13 +74,14 @@ describe.each(families)('%s: a master that is killed', (family) => {
       await until(async () => (await fixture.listening(promoted)) === 3, FAILOVER);
       for (const process of [a, b, c])
         await until(async () => (await fixture.tryOnce(process, 'x')).token !== undefined, FAILOVER);
-      // Who has asked in vain pauses for half a second before it asks again, and would be passed over meanwhile.
+      // After a failed attempt, a waiter pauses for half a second, and would be skipped in the meantime.
       await sleep(2_000);
       expect(await hold.release()).toBe(true);
       const first = await Promise.race([waiting, last]);
       expect(await first.release()).toBe(true);
       const [second, third] = await Promise.all([waiting, last]);
-      // node-redis may move its message connection once more: who is not listening at that moment is passed over, and queues again.
+      // node-redis may move its pub/sub connection again. A waiter that is unsubscribed then is skipped, and queues
+      // again.
       if (family !== 'redis6') {
         expect(first).toBe(second);
       }
@@ -92,7 +93,7 @@ describe.each(families)('%s: a master that is killed', (family) => {
   );
 
   it(
-    'does not keep a lock from who waits although the holder released it while there was no master',
+    'does not block a waiter if the holder released the lock while there was no master',
     async () => {
       const [a, b] = [await fixture.start(family), await fixture.start(family)];
       const hold = await a.acquire(key, { ttl: 60_000 });
@@ -102,7 +103,7 @@ describe.each(families)('%s: a master that is killed', (family) => {
       // The sentinels are alerted only after the call, so that the failover cannot overtake it.
       const old = await set.master();
       await old.server.kill();
-      // Nobody can tell what became of it: the engine goes on until it is free.
+      // The outcome of the release is unknown, so the engine retries until the key is free.
       expect(await hold.release()).toBe(false);
       await set.alert();
       await set.promoted(old);
@@ -114,7 +115,7 @@ describe.each(families)('%s: a master that is killed', (family) => {
   );
 
   it(
-    'is an outage for a while, and each call ends; then all goes on, with larger tokens',
+    'causes a temporary outage in which every call settles, after which tokens keep increasing',
     async () => {
       const process = await fixture.start(family);
       await (await process.acquire(key)).release();
@@ -149,7 +150,7 @@ describe.each(families)('%s: a master that is killed', (family) => {
   );
 });
 
-describe.each(families)('%s: a master that is replaced while it lives', (family) => {
+describe.each(families)('%s: a running master that is replaced', (family) => {
   it(
     'becomes a replica, and its clients follow to the new one',
     async () => {
@@ -174,19 +175,19 @@ describe.each(families)('%s: a master that is replaced while it lives', (family)
   );
 
   it(
-    'is an outage that passes for who still asks it as it takes no writes any more',
+    'causes a retryable outage for clients that still write to it',
     async () => {
       const process = await fixture.start(family, {}, { options: { reconnectOnError: isReadOnly } });
       await (await process.acquire(key)).release();
       const old = await set.master();
       const other = set.nodes.find((node) => node !== old)!;
-      // As by an administrator's hand: no connection is closed.
+      // A manual switchover, which closes no connection.
       await ask(old.server.port, 'REPLICAOF', '127.0.0.1', String(other.proxy.port));
       const { error } = await fixture.tryOnce(process, key);
       expect(error).toMatchObject({
         code: 'LOCK_UNAVAILABLE',
         retryable: true,
-        // node-redis tries again by itself, for longer than we wait for it.
+        // node-redis keeps retrying beyond the store's timeout.
         cause: { retryable: true, message: expect.stringMatching(/READONLY|did not reply/) },
       });
       await expect(process.acquire(key, { wait: 300 })).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE' });
@@ -198,9 +199,9 @@ describe.each(families)('%s: a master that is replaced while it lives', (family)
   );
 });
 
-describe.each(families)('%s: the whole set', (family) => {
+describe.each(families)('%s: the whole Sentinel deployment', (family) => {
   it(
-    'may be away: each call ends, and all goes on when it is back',
+    'settles every call while it is down, and recovers afterwards',
     async () => {
       const process = await fixture.start(family);
       await (await process.acquire(key)).release();
@@ -219,7 +220,7 @@ describe.each(families)('%s: the whole set', (family) => {
   );
 
   it(
-    'has no more connections after two failovers than before, and tokens that have only grown',
+    'leaks no connections in two failovers, and keeps tokens increasing',
     async () => {
       const process = await fixture.start(family);
       let last = 0n;

@@ -19,7 +19,7 @@ interface Variant {
 
 const variants: Record<string, Variant> = {
   ioredis: { family: 'ioredis6' },
-  // A prefix of the client's own, below which each lock must still be one key throughout.
+  // With the client's keyPrefix, each lock must still map to a single Redis key.
   ioredis5: { family: 'ioredis5', keyPrefix: 'app:' },
   redis: { family: 'redis6', options: ALL_MAPPED },
 };
@@ -29,7 +29,7 @@ afterAll(() => backend.stop());
 
 describe.each(Object.entries(variants))('%s', (name, { family, keyPrefix, options }) => {
   const clients: TestClient[] = [];
-  // Each of them would connect again at each fault.
+  // Otherwise, each of them would reconnect at every fault.
   afterEach(() => clients.splice(0).forEach((client) => client.close()));
 
   async function createStore(set: SentinelSet = backend.set): Promise<LockStore> {

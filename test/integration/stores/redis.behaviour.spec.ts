@@ -24,7 +24,7 @@ afterEach(async () => {
   await Promise.all(stores.splice(0).map((store) => store.close()));
 });
 
-/** Stores stand for processes: each has its own channel. */
+/** Each store represents a process, and has its own channel. */
 async function open(options: Partial<RedisStoreOptions> = {}): Promise<LockStore> {
   const store = redisStore({
     url: server.url,
@@ -68,7 +68,7 @@ async function queue(store: LockStore, changes: Parameters<typeof request>[1] = 
 }
 
 describe('names in Redis', () => {
-  it('keeps a data key of another kind at the bare name apart', async () => {
+  it('do not collide with an application key of the same name', async () => {
     fresh();
     const store = await open();
     await redis.hset(key, 'field', 'value');
@@ -105,7 +105,7 @@ describe('names in Redis', () => {
     expect(await hold.release()).toBe(true);
   });
 
-  it('says so when something else exists at the lock’s own name', async () => {
+  it('reports a value of another type under the name of the lock', async () => {
     fresh();
     const store = await open();
     await redis.rpush(`{${prefix}:${key}}`, 'x');
@@ -118,7 +118,7 @@ describe('names in Redis', () => {
 });
 
 describe('fencing tokens', () => {
-  it('increase over all keys, and are about the time in µs', async () => {
+  it('increase across all keys, and approximate the time in µs', async () => {
     fresh();
     const store = await open();
     let last = BigInt(Date.now() - 60_000) * 1_000n;
@@ -131,7 +131,7 @@ describe('fencing tokens', () => {
     expect(last < BigInt(Date.now() + 60_000) * 1_000n).toBe(true);
   });
 
-  it('go on increasing when the server’s clock has been set back', async () => {
+  it('keep increasing after the server clock is set back', async () => {
     fresh();
     const store = await open();
     const future = BigInt(Date.now() + 3_600_000) * 1_000n;
@@ -153,7 +153,7 @@ describe('fencing tokens', () => {
 });
 
 describe('the hand-off', () => {
-  it('goes to the waiting processes in the order in which they came, by push', async () => {
+  it('serves waiting processes in arrival order, through messages', async () => {
     fresh();
     const all = await Promise.all([open(), open(), open()]);
     const held = await take(all[0], key, { ttl: NEVER });
@@ -174,7 +174,7 @@ describe('the hand-off', () => {
     expect(await all[0].inspect(key)).toBeUndefined();
   });
 
-  it('tells the waiter who holds it', async () => {
+  it('reports the holder to the waiter', async () => {
     fresh();
     const store = await open();
     const hold = await take(store, key, { label: 'a:b:c 1' });
@@ -192,9 +192,9 @@ describe('the hand-off', () => {
     fresh();
     const [a, b] = await Promise.all([open(), open()]);
     const hold = await take(a, key, { ttl: NEVER });
-    // Its process is alive, but receives and polls nothing before long.
+    // The waiter's process is alive, but will not receive a message or poll for a long time.
     const waiter = await queue(b, { ttl: 10_000 });
-    // The lease runs out and nobody has looked yet.
+    // The lease expires before anyone polls.
     await redis.del(`{${prefix}:${key}}`);
     const newcomer = await a.acquire(request(key));
     expect(newcomer.acquired).toBe(false);
@@ -203,7 +203,7 @@ describe('the hand-off', () => {
     expect(await hold.release()).toBe(false);
   });
 
-  it('writes nothing for a single try that is refused', async () => {
+  it('writes nothing for a refused attempt that does not wait', async () => {
     fresh();
     const store = await open();
     const hold = await take(store, key);
@@ -211,7 +211,7 @@ describe('the hand-off', () => {
     expect(await redis.get(`{${prefix}}:fence`)).toBe(String(hold.fence));
   });
 
-  it('passes over a waiting process that has died', async () => {
+  it('skips a waiting process that has died', async () => {
     fresh();
     const [a, dead, alive] = await Promise.all([open(), open(), open()]);
     const hold = await take(a, key, { ttl: NEVER });
@@ -221,14 +221,14 @@ describe('the hand-off', () => {
     await lost.done;
     await unsubscribed();
     expect(lost.settled.error).toMatchObject({ code: 'LOCK_UNAVAILABLE', retryable: false });
-    // Its entry is still there: nobody was left to take it away.
+    // The dead process could not remove its queue entry.
     expect(await redis.llen(`{${prefix}:${key}}:queue`)).toBe(2);
     await hold.release();
     await waiter.done;
     expect(await waiter.settled.hold!.release()).toBe(true);
   });
 
-  it('lets further shared holders in when an exclusive waiter has died, and not before', async () => {
+  it('admits more shared holders only after an exclusive waiter has died', async () => {
     fresh();
     const mode = { kind: 'shared', limit: Infinity } as const;
     const [a, writer] = await Promise.all([open(), open()]);
@@ -248,7 +248,7 @@ describe('the hand-off', () => {
     expect(await redis.keys(`{${prefix}:${key}}*`)).toEqual([]);
   });
 
-  it('keeps the place of an exclusive waiter whose connection was lost for a while', async () => {
+  it('keeps the position of an exclusive waiter that was briefly disconnected', async () => {
     fresh();
     const mode = { kind: 'shared', limit: Infinity } as const;
     const [a, writer] = await Promise.all([open(), open()]);
@@ -266,10 +266,10 @@ describe('the hand-off', () => {
     expect(await waiting.settled.hold!.release()).toBe(true);
   });
 
-  it('moves on when a reservation is not answered: it runs out, and the next poll advances the queue', async () => {
+  it('advances the queue at the next poll after an unclaimed reservation expires', async () => {
     fresh();
     const [a, b] = await Promise.all([open(), open({ pollInterval: '500ms' })]);
-    // A process that is stopped: it listens, but does not answer.
+    // A paused process: it is subscribed, but does not react.
     const stopped = newOwner();
     const subscriber = new Redis(server.url);
     const channel = newOwner();
@@ -287,13 +287,13 @@ describe('the hand-off', () => {
     subscriber.disconnect();
   });
 
-  it('costs only the poll interval when its message is lost', async () => {
+  it('is delayed by only one poll interval if its message is lost', async () => {
     fresh();
     const a = await open();
     const b = await open({ pollInterval: '300ms', claimTtl: '5s' });
     const hold = await take(a, key, { ttl: NEVER });
     const waiter = await queue(b);
-    // What a releasing script does, without the message.
+    // Does what the release script does, but without the message.
     await redis.set(`{${prefix}:${key}}`, `${waiter.asked.owner}:0:`, 'PX', 5_000);
     await redis.del(`{${prefix}:${key}}:queue`);
     await waiter.done;
@@ -302,7 +302,7 @@ describe('the hand-off', () => {
     expect(await redis.pttl(`{${prefix}:${key}}`)).toBeGreaterThan(5_000);
   });
 
-  it('takes over from a holder that crashed, once its lease has run out', async () => {
+  it('takes over from a crashed holder once its lease has expired', async () => {
     fresh();
     const [a, b] = await Promise.all([open(), open()]);
     const taken = performance.now();
@@ -312,7 +312,7 @@ describe('the hand-off', () => {
     expect(waiter.settled.at! - taken).toBeGreaterThanOrEqual(1_500);
   });
 
-  it('releases a reservation that nobody here waits for any more', async () => {
+  it('releases a reservation whose owner is no longer waiting', async () => {
     fresh();
     const [a, b, c] = await Promise.all([open(), open(), open()]);
     const hold = await take(a, key, { ttl: NEVER });
@@ -327,7 +327,7 @@ describe('the hand-off', () => {
     expect(waiter.settled.hold).toBeDefined();
   });
 
-  it('never releases a lock that its owner has confirmed, however late the message comes', async () => {
+  it('never releases a claimed lock, however late the wake-up arrives', async () => {
     fresh();
     const [a, b] = await Promise.all([open(), open()]);
     const hold = await take(a, key);
@@ -337,7 +337,7 @@ describe('the hand-off', () => {
     expect((await b.inspect(key))?.owner).toBe(hold.owner);
   });
 
-  it('keeps one place in the queue, however often it looks', async () => {
+  it('keeps one queue entry per waiter, however often it polls', async () => {
     fresh();
     const store = await open({ pollInterval: '500ms' });
     await take(store, key);
@@ -349,7 +349,7 @@ describe('the hand-off', () => {
     await waiter.done;
   });
 
-  it('does not shorten the life of a queue that a slower process waits in', async () => {
+  it('does not shorten the expiry of a queue in which a slower process waits', async () => {
     fresh();
     const [slow, fast] = await Promise.all([open({ pollInterval: NEVER }), open({ pollInterval: '20ms' })]);
     await take(slow, key);
@@ -361,7 +361,7 @@ describe('the hand-off', () => {
     await Promise.all(waiters.map(({ done }) => done));
   });
 
-  it('forgets a queue that nobody looks at', async () => {
+  it('lets a queue expire if nobody polls it', async () => {
     fresh();
     const store = await open({ pollInterval: '300ms' });
     await take(store, key);
@@ -374,7 +374,7 @@ describe('the hand-off', () => {
 });
 
 describe('one acquisition', () => {
-  it('finds an earlier win whose answer was lost: same token, full lease', async () => {
+  it('recovers a grant whose reply was lost, with the same token and a full lease', async () => {
     fresh();
     const store = await open();
     const owner = newOwner();
@@ -396,7 +396,7 @@ describe('one acquisition', () => {
     expect(await redis.pttl(`{${prefix}:${key}}`)).toBeGreaterThan(5_000);
   });
 
-  it('counts its validity from the start of the request that won', async () => {
+  it('counts its validity from the start of the successful request', async () => {
     fresh();
     const store = await open();
     const start = performance.now();
@@ -407,7 +407,7 @@ describe('one acquisition', () => {
 });
 
 describe('ownership', () => {
-  it('never creates a lock by renewing, and answers in order over several batches', async () => {
+  it('never creates a lock by renewing, and returns outcomes in order across batches', async () => {
     fresh();
     const store = await open();
     const holds: StoreHold[] = [];
@@ -425,7 +425,7 @@ describe('ownership', () => {
     await redis.del(...holds.map((_, index) => `{${prefix}:${key}-${index}}`));
   });
 
-  it('takes what a stranger wrote over the lock for a holder', async () => {
+  it('treats a foreign value in the lock key as another holder', async () => {
     fresh();
     const store = await open();
     const hold = await take(store, key);
@@ -451,7 +451,7 @@ describe('an administrator', () => {
     await waiter.done;
   });
 
-  it('takes a key from its holder, and the next in the queue gets it', async () => {
+  it('force-releases a key, which passes to the next waiter', async () => {
     fresh();
     const [a, b] = await Promise.all([open(), open()]);
     const hold = await take(a, key, { ttl: NEVER });
@@ -466,7 +466,7 @@ describe('an administrator', () => {
 });
 
 describe('the store', () => {
-  it('runs on when the server forgets its scripts', async () => {
+  it('keeps working after the server flushes its scripts', async () => {
     fresh();
     const store = await open();
     const hold = await take(store, key);

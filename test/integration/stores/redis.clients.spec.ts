@@ -58,7 +58,7 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
   });
   afterAll(() => server.stop());
 
-  it('takes, hands on, renews and releases, and leaves the client open', async () => {
+  it('acquires, hands over, renews and releases, and leaves the client open', async () => {
     const user = await connect(family, { url: server.url });
     const [store, other] = [storeOf(user), storeOf(await connect(family, { url: server.url }))];
     await Promise.all([store.open(), other.open()]);
@@ -75,16 +75,16 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
     await Promise.all([store.close(), other.close()]);
     expect(await user.send('PING')).toBe('PONG');
     expect(await user.send('KEYS', '*')).toEqual(['{lock}:fence']);
-    // Nothing of ours listens any more, and the second connection is gone.
+    // The store has removed its listeners and closed its second connection.
     await until(async () => !String(await user.send('CLIENT', 'LIST')).includes('sub=1'));
     await user.send('FLUSHALL');
   });
 
   it.each([
     ['one callback', <T>(call: () => Promise<T>) => call()],
-    // As requests do that come by different connections.
+    // Like HTTP requests that arrive on different connections.
     ['callbacks of one turn', <T>(call: () => Promise<T>) => nextTurn().then(call)],
-  ])('sends what %s asked for in one write', async (_, from) => {
+  ])('sends the requests of %s in one write', async (_, from) => {
     const store = storeOf(await connect(family, { url: server.url, db: 4 }));
     await store.open();
     const keys = Array.from({ length: 20 }, (_, index) => `one-write-${index}`);
@@ -136,10 +136,10 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
     await until(async () => (await store.inspect('a'))?.waiters === 1);
     expect(await plain.send('EXISTS', 'app:{lock:a}:queue')).toBe(1);
     const [entry] = (await plain.send('LRANGE', 'app:{lock:a}:queue', '0', '-1')) as string[];
-    // An owner before it whom nobody knows any more: this process receives its reservation, and releases it.
+    // An abandoned owner is ahead in the queue. This process receives its reservation, and releases it.
     await plain.send('LPUSH', 'app:{lock:a}:queue', newOwner() + entry!.slice(32));
     expect(await hold.release()).toBe(true);
-    // By push: channels are not prefixed.
+    // The wake-up arrives, because channels are not prefixed.
     expect((await waiting).acquired).toBe(true);
     expect(await store.forceRelease('a')).toBe(true);
     expect(await plain.send('KEYS', '*')).toEqual(['app:{lock}:fence']);
@@ -147,7 +147,7 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
   };
   if (family.prefixes) it('uses one physical key throughout under a keyPrefix of the client', prefixed);
 
-  it('answers each of many callers at once as if it had called alone', async () => {
+  it('gives each batched caller the reply that it would get alone', async () => {
     const user = await connect(family, { url: server.url });
     const store = storeOf(user);
     await store.open();
@@ -169,14 +169,14 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
     expect(await takeAll()).toEqual([]);
     expect(await Promise.all(holds.map((hold) => hold.release()))).toEqual(holds.map(() => true));
     expect(await Promise.all(holds.map((hold) => hold.release()))).toEqual(holds.map(() => false));
-    // The server forgets its scripts, and learns them again.
+    // The server's script cache is flushed and refilled.
     await user.send('SCRIPT', 'FLUSH');
     expect(await takeAll()).toHaveLength(79);
     expect(await user.send('KEYS', '*:queue')).toEqual([]);
     await user.send('FLUSHALL');
   });
 
-  it('does not notice that the server forgets its scripts', async () => {
+  it('is unaffected by a flush of the script cache', async () => {
     const user = await connect(family, { url: server.url });
     const store = storeOf(user);
     await store.open();
@@ -188,7 +188,7 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
     expect(await hold.release()).toBe(true);
   });
 
-  it('says what is wrong when the password is, without telling it', async () => {
+  it('reports a wrong password without revealing it', async () => {
     const guarded = await RedisServer.start({ args: ['--requirepass', 'correct-horse'] });
     cleanUps.push(() => guarded.stop());
     const user = await connect(family, { url: guarded.url, password: 'hunter2-secret' });
@@ -199,7 +199,7 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
     expect(inspect(error, { depth: 20, showHidden: true })).not.toMatch(/hunter2|correct-horse/);
   });
 
-  it('says what is wrong when there is no password, and does not try again', async () => {
+  it('reports a missing password, and does not retry', async () => {
     const guarded = await RedisServer.start({ args: ['--requirepass', 'correct-horse'] });
     cleanUps.push(() => guarded.stop());
     const user = await connect(family, { url: guarded.url });
@@ -256,7 +256,7 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
     'time',
     'publish',
     'subscribe',
-  ])('finds at the start that %s is not permitted, and names it', async (command) => {
+  ])('detects at start-up that %s is not permitted, and names it', async (command) => {
     const admin = await connect(family, { url: server.url });
     await admin.send(...aclOf('poor'), `-${command}`);
     const user = await connect(family, { url: server.url, username: 'poor', password: 'password' });
@@ -267,7 +267,7 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
     await admin.send('FLUSHALL');
   });
 
-  it('finds at the start that keys or channels are out of bounds', async () => {
+  it('detects at start-up that keys or channels are not permitted', async () => {
     const admin = await connect(family, { url: server.url });
     for (const [index, rule] of [['resetkeys'], ['resetchannels']].entries()) {
       await admin.send(...aclOf(`bound${index}`), ...rule);
@@ -277,7 +277,7 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
     }
   });
 
-  it('finds at the start that the server is a replica', async () => {
+  it('detects at start-up that the server is a replica', async () => {
     const replica = await RedisServer.start({ args: ['--replicaof', '127.0.0.1', String(server.port)] });
     cleanUps.push(() => replica.stop());
     const user = await connect(family, { url: replica.url });
@@ -309,7 +309,7 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
   });
 });
 
-it('names TLS where a server does not speak it', async () => {
+it('mentions TLS if the server does not use it', async () => {
   const plain = await RedisServer.start();
   cleanUps.push(() => plain.stop());
   const store = redisStore({ url: plain.url.replace('redis:', 'rediss:'), connectTimeout: '300ms' });
@@ -317,7 +317,7 @@ it('names TLS where a server does not speak it', async () => {
   expect((await failureOf(store.open())).message).toMatch(/^redis at 127\.0\.0\.1:\d+ \(TLS\) is not reachable/);
 });
 
-/** What the documentation of `redisStore` says, and what clients send to connect. */
+/** The permissions that `redisStore` documents, plus the commands that clients send to connect. */
 function aclOf(user: string): string[] {
   const documented = readFileSync('lib/stores/redis/index.ts', 'utf8');
   const rules = /ACL SETUSER app ([^]*?)\n \*\n/.exec(documented)![1]!.replace(/\n \*/g, ' ').trim().split(/\s+/);

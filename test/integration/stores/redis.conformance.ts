@@ -16,7 +16,7 @@ interface Variant {
 /** Defines the conformance tests of one client library. */
 export function redisConformance(backend: RedisBackend, { family, keyPrefix, groups }: Variant): void {
   const clients: TestClient[] = [];
-  // Each of them would connect again at each fault.
+  // Otherwise, each of them would reconnect at every fault.
   afterEach(() => clients.splice(0).forEach((client) => client.close()));
 
   async function createStore(options: object = {}, url = backend.url): Promise<LockStore> {

@@ -61,11 +61,11 @@ function listeners({ client }: TestClient): Record<string, number> {
   return Object.fromEntries(['ready', 'end', 'error', 'close'].map((name) => [name, emitter.listenerCount(name)]));
 }
 
-/** The acquire script's answer, and not a message or an answer on the other connection. */
+/** Matches a grant by the acquire script, but no message or reply on the other connection. */
 const isWin = (reply: Buffer) => /^:\d{16}\r\n/.test(reply.toString());
 
 describe.each(clientFamilies.map((family) => [family.name, family] as const))('with %s', (_, family) => {
-  it('takes a server that has gone in the middle of a wait for an outage, and not for a lock that is held', async () => {
+  it('reports an outage instead of contention if the server goes down during a wait', async () => {
     const server = await startServer();
     const options = { pollInterval: NEVER, commandTimeout: '2s' };
     const { store: holder } = await openWith(family, server.port, options);
@@ -104,7 +104,7 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
     await until(async () => Boolean((await outcomeOf(store.acquire(request('c')))).value));
     // Nothing was kept in a queue and sent later.
     expect(await user.send('EXISTS', '{lock:a}', '{lock:b}')).toBe(0);
-    // Woken by push again: it has subscribed again.
+    // Woken by a message, so the store has resubscribed.
     const next = await take(store, 'd', { ttl: NEVER });
     const asked = request('d', { wait: true });
     const waiting = outcomeOf(store.acquire(asked));
@@ -114,7 +114,7 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
     expect((await waiting).value).toMatchObject({ acquired: true });
   });
 
-  it('times out while the server is frozen, and what comes late does no harm', async () => {
+  it('times out while the server is frozen, and tolerates the late requests', async () => {
     const server = await startServer();
     const { user, store } = await openWith(family, server.port);
     const hold = await take(store, 'a');
@@ -133,13 +133,13 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
     expect(results[3].value).toEqual(['unknown']);
     const abandoned = outcomeOf(store.abandon('b', owner));
     server.resume();
-    // The acquisition that was given up won in the meantime; the abandonment came after it.
+    // The timed-out acquisition succeeded in the meantime, and the abandonment ran after it.
     expect((await abandoned).error).toBeUndefined();
     expect(await user.send('EXISTS', '{lock:b}')).toBe(0);
     expect(await user.send('EXISTS', '{lock:a}')).toBe(0);
   });
 
-  it('finds a win whose answer was lost when asked again, with its token', async () => {
+  it('recovers a grant and its token by retrying after a lost reply', async () => {
     const server = await startServer();
     const proxy = await startProxy(server);
     const { store } = await openWith(family, proxy.port);
@@ -154,7 +154,7 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
     expect(again!.fence).toBe(fence);
   });
 
-  it('is not out of time only because the process was blocked', async () => {
+  it('does not time out merely because the event loop was blocked', async () => {
     const server = await startServer();
     const { store } = await openWith(family, server.port);
     const answer = take(store, 'a');
@@ -164,7 +164,7 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
     expect((await answer).fence).toBeDefined();
   });
 
-  it('is not open when it cannot connect in time, and opens when asked again', async () => {
+  it('fails to open if it cannot connect in time, and opens on a retry', async () => {
     const port = await freePort();
     const user = await family.connect({ url: `redis://127.0.0.1:${port}` });
     cleanUps.push(() => user.close());
@@ -176,7 +176,7 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
 });
 
 describe('a waiting process', () => {
-  it('keeps its place when it asks again after the connection was gone', async () => {
+  it('keeps its position when it retries after a disconnect', async () => {
     const server = await startServer();
     const proxy = await startProxy(server);
     const direct = await openUrl(server.url, { claimTtl: NEVER });
@@ -191,7 +191,7 @@ describe('a waiting process', () => {
     proxy.cut();
     expect((await waiting).error).toMatchObject({ code: 'LOCK_UNAVAILABLE', retryable: true });
     proxy.heal();
-    // As the engine does: the same owner.
+    // Retries with the same owner, as the engine does.
     let again = request('a', { wait: true, owner: asked.owner });
     const retry = (async () => {
       for (;;) {
@@ -212,7 +212,7 @@ describe('a waiting process', () => {
     const server = await startServer();
     const store = await openUrl(server.url, { commandTimeout: NEVER });
     await server.kill();
-    // Until the client knows.
+    // Waits until the client has noticed the disconnect.
     await new Promise((resolve) => setTimeout(resolve, 50));
     const abort = new AbortController();
     const waiting = outcomeOf(store.acquire(request('a', { wait: true, signal: abort.signal })));
@@ -237,7 +237,7 @@ describe('a waiting process', () => {
     }
   });
 
-  it('survives that its process cannot be notified: the poll finds the grant', async () => {
+  it('gets the lock by polling if it cannot be notified', async () => {
     const server = await startServer();
     const proxy = await startProxy(server);
     const holder = await openUrl(server.url);
@@ -269,8 +269,8 @@ describe('fencing tokens', () => {
   });
 });
 
-describe('a client of our own', () => {
-  it('connects again when a network swallows everything', async () => {
+describe('a client created by the store', () => {
+  it('reconnects when the network drops all packets', async () => {
     const server = await startServer();
     const proxy = await startProxy(server);
     const store = await openUrl(`redis://127.0.0.1:${proxy.port}`, { commandTimeout: '1200ms' });
@@ -285,7 +285,7 @@ describe('a client of our own', () => {
     await until(async () => Boolean((await outcomeOf(store.acquire(request('b')))).value));
   });
 
-  it('connects again when its server is no master any more: the name may lead to another one', async () => {
+  it('reconnects when its server is demoted, because the address may lead to a new master', async () => {
     const server = await startServer();
     const proxy = await startProxy(server);
     const store = await openUrl(`redis://127.0.0.1:${proxy.port}`);
@@ -328,7 +328,7 @@ describe('a client of our own', () => {
 /** Lets one script of a user's client fail before it is sent. Resolves when it has. */
 function failNextScript({ client }: TestClient): Promise<void> {
   const name = 'evalSha' in client ? 'evalSha' : 'evalsha';
-  // Those of node-redis are hands of one client.
+  // The views of a node-redis client share one underlying client.
   const target = (Reflect.get(client, '_self') ?? client) as object;
   return new Promise((resolve) => {
     const fail = (): Promise<never> => {
@@ -341,7 +341,7 @@ function failNextScript({ client }: TestClient): Promise<void> {
 }
 
 it.each(clientFamilies.map((family) => [family.name, family] as const))(
-  'a waiter that pauses after a failed try keeps its place: %s',
+  'a waiter that pauses after a failed attempt keeps its position: %s',
   async (_, family) => {
     const server = await startServer();
     const { store: holder } = await openWith(family, server.port, { claimTtl: NEVER });
@@ -356,7 +356,7 @@ it.each(clientFamilies.map((family) => [family.name, family] as const))(
     await until(() => second.statuses.length > 0);
     await failNextScript(user);
     expect(await failing).toMatchObject({ code: 'LOCK_UNAVAILABLE' });
-    // The turn comes while it pauses, as the engine does between two tries.
+    // The lock is released while the waiter pauses between attempts, as it does in the engine.
     await hold.release();
     await new Promise((resolve) => setTimeout(resolve, 200));
     const { value: result } = await outcomeOf(paused.acquire(first));
@@ -366,7 +366,7 @@ it.each(clientFamilies.map((family) => [family.name, family] as const))(
   },
 );
 
-it('a waiter that gives up after a failed try gives up its turn', async () => {
+it('a waiter that gives up after a failed attempt releases its reservation', async () => {
   const server = await startServer();
   const [family] = clientFamilies;
   const { store: holder } = await openWith(family!, server.port, { claimTtl: NEVER });
@@ -383,7 +383,7 @@ it('a waiter that gives up after a failed try gives up its turn', async () => {
   expect(await behind).toMatchObject({ acquired: true });
 });
 
-it('says in the log where it is when it opens, and that it is back after an outage, without its password', async () => {
+it('logs its address at start-up and its recovery after an outage, without the password', async () => {
   const server = await startServer({ args: ['--requirepass', 's3cret'] });
   const store = redisStore({ url: `redis://:s3cret@127.0.0.1:${server.port}`, commandTimeout: 1_500 });
   const lines: string[] = [];

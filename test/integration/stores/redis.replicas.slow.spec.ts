@@ -23,22 +23,22 @@ async function warningsOf(options: RedisStoreOptions): Promise<readonly string[]
   return warnings;
 }
 
-describe('a server whose memory may run full', () => {
-  test.each(['allkeys-lru', 'volatile-ttl'])('deletes locks by %s, which the store warns of', async (policy) => {
+describe('a server with a memory limit', () => {
+  test.each(['allkeys-lru', 'volatile-ttl'])('causes a warning with the eviction policy %s', async (policy) => {
     const { url } = await start('--maxmemory', '100mb', '--maxmemory-policy', policy);
     expect(await warningsOf({ url })).toEqual([
       expect.stringMatching(new RegExp(`maxmemory-policy ${policy}, which evicts locks .* Set noeviction`)),
     ]);
   });
 
-  test('may refuse to store more, or have no limit at all', async () => {
+  test('causes no warning with noeviction or without a limit', async () => {
     const refusing = await start('--maxmemory', '100mb', '--maxmemory-policy', 'noeviction');
     expect(await warningsOf({ url: refusing.url })).toEqual([]);
     const boundless = await start('--maxmemory-policy', 'allkeys-lru');
     expect(await warningsOf({ url: boundless.url })).toEqual([]);
   });
 
-  test('is not asked where its user may not ask', async () => {
+  test('causes no warning if the user may not run INFO', async () => {
     const { url } = await start('--maxmemory', '100mb', '--maxmemory-policy', 'allkeys-lru');
     const admin = await (clientFamilies[0] as ClientFamily).connect({ url });
     await admin.send('ACL', 'SETUSER', 'app', 'on', '>secret', '~*', '&*', '+@all', '-info');
@@ -63,7 +63,7 @@ describe('a master with a replica', () => {
     admin.close();
   });
 
-  test('may forget a lock in a failover, which the store warns of unless something was said of it', async () => {
+  test('causes a failover warning unless waitReplicas is set', async () => {
     const { url } = master;
     expect(await warningsOf({ url })).toEqual([
       expect.stringMatching(/has 1 replica, .* Set waitReplicas: \{ count: 1 \}/),
@@ -84,18 +84,18 @@ describe('a master with a replica', () => {
         ...options,
       });
 
-    test('has locks confirmed by it, and renewals', async () => {
+    test('confirms acquisitions and renewals on the replica', async () => {
       const store = storeOf();
       await store.open();
       const hold = await take(store, `confirmed ${family.name}`);
       expect(await store.renew?.([{ hold, ttl: 10_000 }])).toEqual(['renewed']);
       expect(await hold.release()).toBe(true);
       await store.close();
-      // It is the user's, and not closed with the store.
+      // The user's client is not closed with the store.
       expect(await connected.send('PING')).toBe('PONG');
     });
 
-    test('grants nothing that the replica does not have, and does not hold the client up meanwhile', async () => {
+    test('grants nothing that the replica has not confirmed, and does not block the client meanwhile', async () => {
       const store = storeOf();
       await store.open();
       const key = `unconfirmed ${family.name}`;
@@ -108,7 +108,7 @@ describe('a master with a replica', () => {
           message: expect.stringMatching(/0 of 1 replicas confirmed the lock within 1500 ms \(waitReplicas\)/),
           retryable: true,
         });
-        // The user's connection answers while another one is blocked in WAIT.
+        // The user's connection replies while another one is blocked in WAIT.
         await until(async () => String(await connected.send('INFO', 'clients')).includes('blocked_clients:1'));
         await refused;
         expect(await store.renew?.([{ hold: held, ttl: 60_000 }])).toEqual(['unknown']);
@@ -119,7 +119,7 @@ describe('a master with a replica', () => {
       await store.close();
     });
 
-    test('with fewer replicas than are asked for nothing starts', async () => {
+    test('fails to open with fewer replicas than required', async () => {
       const store = storeOf({ waitReplicas: { count: 2, timeout: '1s' } });
       await expect(store.open()).rejects.toThrow(/[01] of 2 replicas confirmed the lock within 1000 ms/);
       await store.close();

@@ -64,7 +64,7 @@ const cases = clientFamilies.flatMap((family) => [
 ]);
 
 describe.each(cases)('%s, in an open transaction of its client', (_, make) => {
-  it('is unavailable, for whatever it is asked, and cleans up once it can', async () => {
+  it('rejects every operation as unavailable, and cleans up when it can', async () => {
     const fixture = await make();
     const { store } = fixture;
     const hold = await take(store, 'held');
@@ -82,7 +82,7 @@ describe.each(cases)('%s, in an open transaction of its client', (_, make) => {
     expect(await store.inspect('free')).toBeUndefined();
   });
 
-  it('tells a caller that it is unavailable, and leaves the key free', async () => {
+  it('reports an outage to the caller, and leaves the key free', async () => {
     const fixture = await make();
     const engine = new TestEngine(fixture.store);
     cleanUps.push(() => engine.close());
@@ -185,7 +185,7 @@ describe.each(transformers)('with a reply transformer of %s', (name, Command, _,
   it.each([
     ['redis', redisWith],
     ['redlock', redlockWith],
-  ] as const)('%s refuses to start, and is unavailable where it was set later', async (_name, make) => {
+  ] as const)('%s refuses to start, and is unavailable if the transformer is set later', async (_name, make) => {
     const { store } = await make(family);
     const hold = await take(store, 'a');
     setReplyTransformer.call(Command, 'evalsha', transform);
@@ -196,7 +196,7 @@ describe.each(transformers)('with a reply transformer of %s', (name, Command, _,
   });
 });
 
-it('a fenced write whose reply is not understood is unavailable, not refused', async () => {
+it('a fenced write with an unexpected reply is unavailable, not refused', async () => {
   const [family] = clientFamilies;
   const user = await connect(family!, servers[0]!.url);
   await user.send('MULTI');

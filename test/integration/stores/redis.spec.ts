@@ -10,7 +10,7 @@ afterAll(() => backend.stop());
 
 redisConformance(backend, { family: 'ioredis6', groups: 'all' });
 
-test('a lease counts from when it was asked for, however late the answer comes', async () => {
+test('a lease counts from its request, however late the reply arrives', async () => {
   const store = redisStore({ url: backend.url, commandTimeout: '5s' });
   const ttl = 10_000;
   const slowly = async <T>(ask: () => Promise<T>): Promise<{ asked: number; answer: T }> => {

@@ -95,14 +95,14 @@ describe.each(cases)('%s', (_, make, family) => {
     return processes;
   }
 
-  it('wakes again after the connections for messages were killed', async () => {
+  it('wakes waiters again after the pub/sub connections were killed', async () => {
     const [one, other] = await pair();
     await tell('CLIENT', 'KILL', 'TYPE', 'pubsub');
     await handOver(one, other);
     expect([...one.warnings, ...other.warnings]).toEqual([]);
   });
 
-  it('reports that it must not subscribe any more, and wakes again once it may', async () => {
+  it('warns when SUBSCRIBE is denied, and wakes waiters again once it is allowed', async () => {
     const [one, other] = await pair();
     await tell('ACL', 'SETUSER', 'app', '-subscribe');
     await tell('CLIENT', 'KILL', 'TYPE', 'pubsub');
@@ -144,6 +144,6 @@ describe.each(cases)('%s', (_, make, family) => {
     });
     expect(other.warnings[0]).toMatch(/has not arrived within/);
   };
-  // What arrives is the same for all of a kind.
-  if (family.name.endsWith('6')) it('notices that messages do not arrive, and makes the connection again', silent);
+  // The behaviour is the same for all versions of a library.
+  if (family.name.endsWith('6')) it('detects that messages do not arrive, and reconnects', silent);
 });

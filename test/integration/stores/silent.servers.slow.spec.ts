@@ -10,7 +10,7 @@ import { redlockStore } from '../../../lib/stores/redlock/index.js';
 import { zookeeperStore } from '../../../lib/stores/zookeeper/index.js';
 import { TestEngine } from '../../support/test-engine.js';
 
-// Takes connections, and never says a word.
+// Accepts connections, and never replies.
 const sockets = new Set<Socket>();
 const server = createServer((socket) => {
   sockets.add(socket.on('error', () => undefined).on('close', () => sockets.delete(socket)));
@@ -31,7 +31,7 @@ const TLS = /\(TLS\).*waited for the TLS handshake. If the port accepts connecti
 
 interface Silent {
   readonly make: (connectTimeout: number) => LockStore;
-  /** What a call says whose wait is over, and what `open()` says. */
+  /** The expected errors of a call whose wait has expired, and of `open()`. */
   readonly call: RegExp;
   readonly open: RegExp;
 }
@@ -88,7 +88,7 @@ const stores: Record<string, Silent> = {
 };
 
 describe.each(Object.entries(stores))(
-  'a server that takes connections and is silent: %s',
+  'a server that accepts connections but never replies: %s',
   (_, { make, call, open }) => {
     // Runs first, so that the client library is loaded before a call has to meet its `wait`.
     it('is reported by open()', async () => {

@@ -103,10 +103,10 @@ async function queue(store: LockStore, root: string, key: string) {
   return { asked, result, abort: () => controller.abort(new Error('nobody waits')) };
 }
 
-/** Ends a client's session at the server, behind its back. */
+/** Ends a client's session on the server, without the client's knowledge. */
 async function endSession(of: Client): Promise<void> {
   let over = false;
-  // A request in the moment of the end is answered by a code (-12) that the library does not know, which would end this process.
+  // A request at that moment gets error code -12, which the library does not know and which would end this process.
   patch(of as never);
   of.once('expired', () => (over = true));
   const options = { sessionId: of.getSessionId(), sessionPassword: (of as unknown as Secret).getSessionPassword() };
@@ -129,7 +129,7 @@ function block(duration: number): void {
 }
 
 describe('a session', () => {
-  test('that is cut off from the servers is reported lost before they end it, and a new one takes the key again', async () => {
+  test('that is partitioned is reported lost before the servers expire it, and a new one reacquires the key', async () => {
     const root = newRoot();
     const key = newKey();
     const { acquire } = bound(await engine({ connectionString: backend.url, root, ...SHORT }));
@@ -152,7 +152,7 @@ describe('a session', () => {
     await expect(store.abandon(newKey(), 'f'.repeat(32))).resolves.toBeUndefined();
   });
 
-  test('is certain for its time from what was sent, however late the answers come', async () => {
+  test('is valid from when a keep-alive was sent, however late the reply arrives', async () => {
     const hold = await take(await open({ connectionString: backend.url, root: newRoot() }), newKey());
     const initial = hold.validUntil;
     await until(() => hold.validUntil > initial);
@@ -166,7 +166,7 @@ describe('a session', () => {
     expect(await hold.release()).toBe(true);
   });
 
-  test('goes on by way of another server when its own is silent', async () => {
+  test('continues on another server when the current one is silent', async () => {
     const root = newRoot();
     const key = newKey();
     const ways = [await proxy(), await proxy()];
@@ -178,7 +178,7 @@ describe('a session', () => {
     expect(await hold.release()).toBe(true);
   });
 
-  test('does not wait for a server that takes connections and says nothing', async () => {
+  test('skips a server that accepts connections but never replies', async () => {
     const silent = await proxy();
     silent.blackHole();
     // The client shuffles the servers: repeat until it has started with the silent one.
@@ -189,7 +189,7 @@ describe('a session', () => {
     }
   });
 
-  test('outlives a frame that is cut off with its connection', async () => {
+  test('survives a frame that is truncated by a disconnect', async () => {
     const way = await proxy();
     const connectionString = `127.0.0.1:${way.port}`;
     const own = await ownClient({ connectionString, sessionTimeout: SESSION, auth: [] });
@@ -197,7 +197,7 @@ describe('a session', () => {
     own.connect();
     await once(own as never, 'connected');
     const session = own.getSessionId();
-    // As of a long list of children, of which only the beginning arrives.
+    // Like a long list of children of which only the start arrives.
     Object.assign(own.connectionManager ?? {}, { pendingBuffer: Buffer.from([0, 0, 1, 0, 0, 0]) });
     way.cut({ refuse: false });
     await once(own as never, 'connected');
@@ -207,7 +207,7 @@ describe('a session', () => {
     );
   });
 
-  test('finds itself over on the next line after the process was blocked for longer', async () => {
+  test('has expired as soon as a process that was blocked past the timeout resumes', async () => {
     const root = newRoot();
     const key = newKey();
     const { acquire } = bound(await engine({ root, ...SHORT }));
@@ -220,11 +220,11 @@ describe('a session', () => {
     expect(next.held).toBe(true);
   });
 
-  test('that counted as over leaves nothing held when the server has kept it', async () => {
+  test('that was presumed expired releases its locks if the server has kept it', async () => {
     const root = newRoot();
     const key = newKey();
     const owner = newOwner();
-    // Ten seconds at the server; here it counts as over much sooner.
+    // The server keeps the session for ten seconds; the store presumes it expired much sooner.
     const own = await client({ sessionTimeout: 10_000 });
     const getSessionTimeout = (): number => SHORT.sessionTimeout;
     const impatient = Object.create(own, { getSessionTimeout: { value: getSessionTimeout } }) as Client;
@@ -238,7 +238,7 @@ describe('a session', () => {
     await take(store, key);
   });
 
-  test('is made again after the servers have lost all data', async () => {
+  test('is recreated after the servers have lost all data', async () => {
     const server = await ZookeeperServer.start();
     cleanUps.push(() => server.stop());
     const options = { connectionString: server.url, ...SHORT };
@@ -251,7 +251,7 @@ describe('a session', () => {
 });
 
 describe('the queue', () => {
-  test('wakes one waiter for each release, and those behind it not at all', async () => {
+  test('wakes only the next waiter at each release', async () => {
     const root = newRoot();
     const key = newKey();
     const looks: string[] = [];
@@ -278,7 +278,7 @@ describe('the queue', () => {
     await hold.release();
   });
 
-  test('closes up when a waiter in the middle goes, by giving up or with its session', async () => {
+  test('closes the gap when a waiter in the middle gives up or loses its session', async () => {
     const root = newRoot();
     const key = newKey();
     const doomed = await client();
@@ -344,7 +344,7 @@ describe('the queue', () => {
     expect(`${root}/${keyNode(key)}/${own}`).not.toBe(planted);
   });
 
-  test('keeps its order where the numbers wrap around', async () => {
+  test('keeps its order when the sequence numbers wrap around', async () => {
     const root = newRoot();
     const key = newKey();
     const store = await open({ root });
@@ -358,7 +358,7 @@ describe('the queue', () => {
     expect(await entries(root, key)).toEqual([expect.stringMatching(/--2147483648$/)]);
   });
 
-  test('tells a holder at once when its entry is removed by hand', async () => {
+  test('notifies a holder immediately when its entry is deleted manually', async () => {
     const root = newRoot();
     const key = newKey();
     const { acquire } = bound(await engine({ root }));
@@ -370,7 +370,7 @@ describe('the queue', () => {
     expect(await hold.release()).toBe(false);
   });
 
-  test('shows an operator whose entry is which', async () => {
+  test('shows an operator who owns each entry', async () => {
     const root = newRoot();
     const store = await open({ root });
     const key = 'a/b ключ\u0000'.repeat(1_000);
@@ -386,8 +386,8 @@ describe('the queue', () => {
   });
 });
 
-describe('who may do what', () => {
-  test('locks for their creator only', async () => {
+describe('permissions', () => {
+  test('a creator ACL restricts locks to their creator', async () => {
     const root = newRoot();
     const secret = { acl: ACL.CREATOR_ALL_ACL, auth: [{ scheme: 'digest', auth: 'app:secret' }] };
     const store = await open({ root, ...secret });
@@ -401,7 +401,7 @@ describe('who may do what', () => {
     expect(await hold.release()).toBe(true);
   });
 
-  test('an ACL for the creator needs one that is known', async () => {
+  test('a creator ACL requires an authenticated client', async () => {
     const opened = made({ root: newRoot(), acl: ACL.CREATOR_ALL_ACL }).open();
     await expect(opened).rejects.toMatchObject({ code: LockErrorCode.Unavailable, retryable: false });
   });
@@ -454,7 +454,7 @@ describe('who may do what', () => {
     expect((await waiting).acquired).toBe(true);
   });
 
-  test('a chroot', async () => {
+  test('a chroot contains all lock nodes', async () => {
     const chroot = newRoot();
     const store = made({ connectionString: `${backend.directUrl}${chroot}`, root: '/deep/locks' });
     await expect(store.open()).rejects.toMatchObject({
@@ -473,7 +473,7 @@ describe('who may do what', () => {
     expect((await waiter.result).acquired).toBe(true);
   });
 
-  test('a refusal that the library has no name for ends a request, not the process', async () => {
+  test('an error code that the library does not know fails the request, not the process', async () => {
     const root = newRoot();
     const store = await open({ root });
     const limited = `/zookeeper/quota${root}`;
@@ -502,7 +502,7 @@ describe('a guarded transaction', () => {
         .commit((error) => resolve(error ? `refused (${error.code})` : 'done'));
     });
 
-  test('of a holder is carried out, of one who has lost the lock unknowingly is not', async () => {
+  test('succeeds for a holder, and fails for one that has lost the lock without noticing', async () => {
     await create(balance, '0');
     const root = newRoot();
     const key = newKey();
@@ -510,7 +510,7 @@ describe('a guarded transaction', () => {
     const hold = await acquire(key);
     const guard = store.guardTxn(hold);
     expect(await write(guard, '1')).toBe('done');
-    // Taken away behind its back; this process has had no turn to notice it.
+    // The node is deleted before this process can notice it.
     await second.store.forceRelease(key);
     const next = await second.acquire(key);
     expect(await write(guard, '2')).toBe('refused (-101)');
@@ -521,7 +521,7 @@ describe('a guarded transaction', () => {
     expect(() => second.store.guardTxn(next)).toThrow(expect.objectContaining({ code: LockErrorCode.Lost }));
   });
 
-  test('knows the locks of its own store, also after a hand-off within the process', async () => {
+  test('recognizes the locks of its own store, even after a local hand-off', async () => {
     const root = newRoot();
     const key = newKey();
     const [one, other] = [bound(await engine({ root })), bound(await engine({ root: newRoot() }))];
@@ -576,8 +576,8 @@ describe('a guarded transaction of several keys', () => {
   });
 });
 
-describe('a client of yours', () => {
-  test('stays as it was: open, with its own listeners, options and nodes', async () => {
+describe('a supplied client', () => {
+  test('stays open, and keeps its listeners, options and nodes', async () => {
     const root = newRoot();
     const key = newKey();
     const own = await client({ retries: 3 });
@@ -597,7 +597,7 @@ describe('a client of yours', () => {
     );
   });
 
-  test('whose session has ended reports that until there is another one', async () => {
+  test('reports an expired session until it has a new one', async () => {
     const root = newRoot();
     const key = newKey();
     const own = await client();
@@ -614,7 +614,7 @@ describe('a client of yours', () => {
     await expect(refused).rejects.toMatchObject({ retryable: true });
   });
 
-  test('that you close while a lock is held tells the holder why', async () => {
+  test('that is closed during a hold gives the holder the reason', async () => {
     const root = newRoot();
     const own = await connectedClient(backend.directUrl);
     const { acquire } = bound(await engine({ client: own, root }));
@@ -636,7 +636,7 @@ describe('a client of yours', () => {
     expect(await hold.release()).toBe(false);
   });
 
-  test('that refuses every read at once is not asked again without a pause', async () => {
+  test('that fails every read immediately is retried with a delay', async () => {
     const own = await client();
     let failing = false;
     let reads = 0;
@@ -660,7 +660,7 @@ describe('a client of yours', () => {
     expect(await hold.release()).toBe(true);
   });
 
-  test('that changes answers makes an outage of them, never contention, and what they took is released', async () => {
+  test('causes an outage instead of contention if it alters replies, and the key is released', async () => {
     const root = newRoot();
     const yours = await client();
     const locks = await engine({ client: yours, root });
@@ -685,7 +685,7 @@ describe('a client of yours', () => {
     expect(await hold.release()).toBe(true);
   });
 
-  test('that is not connected is named as the reason', async () => {
+  test('that is not connected is named in the error', async () => {
     const unconnected = createClient(backend.directUrl);
     const opened = made({ client: unconnected, connectTimeout: 100 }).open();
     await expect(opened).rejects.toMatchObject({
@@ -697,8 +697,8 @@ describe('a client of yours', () => {
   });
 });
 
-describe('nothing is left behind', () => {
-  test('of a store that is closed, or could not be opened', async () => {
+describe('clean-up', () => {
+  test('leaves nothing behind after close() or a failed open()', async () => {
     const way = await proxy();
     const store = await open({ connectionString: `127.0.0.1:${way.port}`, root: newRoot() });
     await take(store, newKey());

@@ -56,11 +56,11 @@ describe('etcdStore()', () => {
     [{ hosts, auth: { username: 'app', password: 'hunter2' }, options: { grpcOptions: {} } }],
     [{ hosts, prefix: 'prod/ключ lock', commandTimeout: '1s', pollInterval: 1_000, connectTimeout: '1m' }],
     [{ client }],
-  ])('takes %p without connecting', (options) => {
+  ])('accepts %p without connecting', (options) => {
     expect(problem(options)).toBe('');
   });
 
-  it('says what it promises', () => {
+  it('declares its guarantees', () => {
     expect(etcdStore({ hosts }).guarantees).toEqual({
       ownership: true,
       fencing: 'per-key',

@@ -40,8 +40,8 @@ function sessionsOf(client: EtcdClient, commandTimeout?: number): EtcdSessions {
   return partsOf(client, commandTimeout).sessions;
 }
 
-describe('how long a session is certain', () => {
-  it('counts from when its lease was asked for, not from the answer', async () => {
+describe('the validity of a session', () => {
+  it('counts from when the lease was requested, not from the reply', async () => {
     const etcd = new FakeEtcd();
     etcd.held = elapse(800);
     const asked = performance.now();
@@ -52,21 +52,21 @@ describe('how long a session is certain', () => {
     expect(session.validUntil).toBeGreaterThan(asked + 9_800);
   });
 
-  it('counts from when a keep-alive was sent, not from the answer', async () => {
+  it('counts from when a keep-alive was sent, not from the reply', async () => {
     const etcd = new FakeEtcd();
     etcd.ttl = 2;
     const session = await sessionsOf(etcd).get(2_000);
     const before = session.validUntil;
     const granted = performance.now();
     etcd.held = elapse(1_000);
-    // Sent after a third of the time, answered after half of it.
+    // Sent after a third of the ttl; the reply arrives after half of it.
     await until(() => session.validUntil !== before);
     const answered = performance.now();
     expect(answered - granted).toBeGreaterThan(900);
     expect(session.validUntil).toBeLessThan(answered + 2_000 - 250);
   });
 
-  it('is what etcd has granted, where that is more than was asked for', async () => {
+  it('uses the granted ttl if it is longer than the requested one', async () => {
     const etcd = new FakeEtcd();
     etcd.ttl = 5;
     const session = await sessionsOf(etcd).get(1);
@@ -74,7 +74,7 @@ describe('how long a session is certain', () => {
     expect(session.validUntil - performance.now()).toBeGreaterThan(4_500);
   });
 
-  it('is not moved on by a leader that has been replaced', async () => {
+  it('is not extended by a leader that has been replaced', async () => {
     const etcd = new FakeEtcd();
     etcd.ttl = 1;
     const session = await sessionsOf(etcd).get(1_000);
@@ -88,7 +88,7 @@ describe('how long a session is certain', () => {
     expect(session.validUntil).toBeGreaterThan(before);
   });
 
-  it('is over at its time, and no later answer brings it back', async () => {
+  it('ends on time, and is not revived by a late reply', async () => {
     const etcd = new FakeEtcd();
     etcd.ttl = 1;
     const sessions = sessionsOf(etcd);
@@ -105,12 +105,12 @@ describe('how long a session is certain', () => {
     etcd.failure = undefined;
     const next = await sessions.get(1_000);
     expect(next.lease).not.toBe(session.lease);
-    // What may still exist of the first is taken back, however late.
+    // The first session's lease is revoked, however late.
     await until(() => etcd.revoked !== 0);
     expect(etcd.revoked).toBe(1);
   });
 
-  it('is over for code that was blocked past it, on its next line', async () => {
+  it('has ended as soon as code that was blocked past the expiry resumes', async () => {
     const etcd = new FakeEtcd();
     etcd.ttl = 1;
     const session = await sessionsOf(etcd).get(1_000);
@@ -119,7 +119,7 @@ describe('how long a session is certain', () => {
 });
 
 describe('sessions', () => {
-  it('are made once for everybody who asks for the same number of seconds', async () => {
+  it('are shared by callers whose ttl rounds to the same number of seconds', async () => {
     const etcd = new FakeEtcd();
     const sessions = sessionsOf(etcd);
     const [a, b, c] = await Promise.all([sessions.get(9_500), sessions.get(10_000), sessions.get(10_001)]);
@@ -128,7 +128,7 @@ describe('sessions', () => {
     expect(etcd.granted).toBe(2);
   });
 
-  it('that end while they are made are not kept', async () => {
+  it('are not kept if they end during their creation', async () => {
     const etcd = new FakeEtcd();
     etcd.ttl = 1;
     const sessions = sessionsOf(etcd, 5_000);
@@ -137,7 +137,7 @@ describe('sessions', () => {
     expect([etcd.granted, etcd.revoked]).toEqual([2, 1]);
   });
 
-  it('end when nobody has used them for a while', async () => {
+  it('end after an idle period', async () => {
     const etcd = new FakeEtcd();
     const sessions = sessionsOf(etcd);
     const [used, idle] = [await sessions.get(10_000), await sessions.get(20_000)];
@@ -151,7 +151,7 @@ describe('sessions', () => {
 describe('the entries of an owner', () => {
   const claim = { key: 'key', owner: '0'.repeat(32), label: 'me', wait: true, mode: EXCLUSIVE };
 
-  it('have the names of others before them, but none that is still in use', async () => {
+  it('reuse earlier names, but not one that is still in use', async () => {
     const etcd = new FakeEtcd();
     const { sessions, entries } = partsOf(etcd);
     const session = await sessions.get(10_000);
@@ -173,7 +173,7 @@ describe('the entries of an owner', () => {
     expect(nameOf(a)).toBe(first);
   });
 
-  it('do not have the name of one that may still be removed by it', async () => {
+  it('do not reuse a name that a delayed delete may still hit', async () => {
     const etcd = new FakeEtcd();
     const { sessions, entries } = partsOf(etcd);
     const session = await sessions.get(10_000);
@@ -185,11 +185,11 @@ describe('the entries of an owner', () => {
       etcd.removalTries = tries;
       await entries.leave(claim.owner);
     }
-    // The third was removed in two tries, of which the first may arrive yet.
+    // The third was deleted in two attempts, and the first attempt may still arrive.
     expect(names.map((name) => name.replace(/.*[.](?=.+[.])/, ''))).toEqual(['0.0', '0.0', '0.0', '1.0', '1.0']);
   });
 
-  it('are freed once: who leaves twice at a time does not give away the name of another', async () => {
+  it('free their name once, even if the owner leaves twice concurrently', async () => {
     const etcd = new FakeEtcd();
     const { sessions, entries } = partsOf(etcd);
     const session = await sessions.get(10_000);
@@ -212,7 +212,7 @@ describe('the entries of an owner', () => {
     expect(session.records.get(b)?.name).not.toBe(again);
   });
 
-  it('do not wait for each other: one in a session that has ended, and may still exist, is removed before the next', async () => {
+  it('are removed from an ended session before a new one is created', async () => {
     const etcd = new FakeEtcd();
     const { sessions, entries } = partsOf(etcd);
     const old = await sessions.get(10_000);
@@ -230,7 +230,7 @@ describe('the entries of an owner', () => {
     expect(etcd.removed).toEqual([name, next]);
   });
 
-  it('need no removal when etcd has refused to make them, as when it is out of space', async () => {
+  it('need no delete if etcd refused to create them, as when it is out of space', async () => {
     const etcd = new FakeEtcd();
     const { sessions, entries } = partsOf(etcd);
     const session = await sessions.get(10_000);
@@ -241,14 +241,14 @@ describe('the entries of an owner', () => {
     expect([etcd.reads - reads, session.records.size]).toEqual([0, 0]);
   });
 
-  it('are asked for no more when etcd has ended their session', async () => {
+  it('cause no further requests after etcd has ended their session', async () => {
     const etcd = new FakeEtcd();
     const { sessions, entries } = partsOf(etcd);
     const session = await sessions.get(10_000);
     await entries.enter(session, claim);
     etcd.failure = new Error('14 UNAVAILABLE: No connection established');
     session.end(new Error('not confirmed'));
-    // Longer than a request may take.
+    // Longer than the request timeout.
     await elapse(1_200);
     expect(sessions.recordOf(claim.owner)).toBeDefined();
     etcd.failure = undefined;
@@ -271,7 +271,7 @@ describe('the check of a session', () => {
     return { check: () => check(session), name: record.name, leave: () => entries.leave(owner) };
   }
 
-  it('leaves a removal that is under way to whoever asked for it: a second one would have it find nothing', async () => {
+  it('does not repeat a removal that is in flight', async () => {
     const etcd = new FakeEtcd();
     const { check, leave, name } = await leaving(etcd);
     let answer: (existed: boolean) => void = () => undefined;
@@ -283,7 +283,7 @@ describe('the check of a session', () => {
     expect(etcd.removed).toEqual([name]);
   });
 
-  it('leaves alone what an owner has under another session by now', async () => {
+  it('leaves the entry that an owner now has in another session', async () => {
     const etcd = new FakeEtcd();
     const { sessions, entries, check } = partsOf(etcd);
     const claim = { key: 'key', owner, label: 'me', wait: true, mode: EXCLUSIVE };
@@ -307,7 +307,7 @@ describe('the check of a session', () => {
     expect(etcd.removed).not.toContain(name);
   });
 
-  it('makes up for a removal that has failed, until it is done', async () => {
+  it('retries a failed removal until it succeeds', async () => {
     const etcd = new FakeEtcd();
     const { check, leave, name } = await leaving(etcd);
     etcd.removal = () => Promise.reject(Object.assign(new Error('7 PERMISSION_DENIED: no')));
@@ -330,7 +330,7 @@ describe('requests', () => {
   };
   const etcd = new FakeEtcd();
 
-  it('end in time whatever the client does', async () => {
+  it('time out even if the client never settles', async () => {
     const start = performance.now();
     const failing = requestsOf(etcd).request(() => new Promise(() => undefined));
     const error: unknown = await failing.catch((reason: unknown) => reason);
@@ -339,7 +339,7 @@ describe('requests', () => {
     expect(performance.now() - start).toBeLessThan(1_200);
   });
 
-  it('go to each member in turn, each with a part of the time, and end what was silent', async () => {
+  it('try each member for part of the timeout, and cancel calls that get no reply', async () => {
     const clients = [new FakeEtcd(), new FakeEtcd(), new FakeEtcd()];
     const asked: EtcdClient[] = [];
     const cancelled: number[] = [];
@@ -355,7 +355,7 @@ describe('requests', () => {
     expect(performance.now() - start).toBeGreaterThan(390);
   });
 
-  it('end a call that a login held up for longer than it may take', async () => {
+  it('cancel a call that authentication delayed past its timeout', async () => {
     let [sent, cancelled] = [0, 0];
     const late = requestsOf(etcd).request(async (_client, { started }) => {
       sent += 1;
@@ -369,7 +369,7 @@ describe('requests', () => {
   });
 
   it(
-    'receive what came in while the process was blocked past their time',
+    'accept a reply that arrived while the process was blocked past their timeout',
     inRealTime(async () => {
       const answer = requestsOf(etcd).request(
         () => new Promise((resolve) => setImmediate(() => resolve('answer'))),
@@ -380,7 +380,7 @@ describe('requests', () => {
     }),
   );
 
-  it('know what cannot have been carried out', async () => {
+  it('report whether a failed request may have been applied', async () => {
     for (const [message, maybeApplied] of [
       ['14 UNAVAILABLE: No connection established. Last error: connect ECONNREFUSED', false],
       ['14 UNAVAILABLE: Connection dropped', true],
@@ -396,11 +396,11 @@ describe('requests', () => {
     }
   });
 
-  it('say why the first tries have failed when there was no time left for the last', async () => {
+  it('report an earlier failure if the last attempt only timed out', async () => {
     const late = '4 DEADLINE_EXCEEDED: Deadline exceeded after 0.000s';
     for (const [first, said] of [
       ['14 UNAVAILABLE: No connection established', 'No connection established'],
-      // Of a login that has been renewed since.
+      // An error about an auth token that has since been renewed.
       ['16 UNAUTHENTICATED: etcdserver: invalid auth token', late],
     ] as const) {
       let tries = 0;
@@ -413,7 +413,7 @@ describe('requests', () => {
     }
   });
 
-  it('are refused after the end', async () => {
+  it('are rejected after close', async () => {
     const requests = requestsOf(etcd);
     requests.closed = closed;
     await expect(requests.request(() => Promise.resolve())).rejects.toBe(closed);
@@ -439,7 +439,7 @@ describe('errors', () => {
     ['4 DEADLINE_EXCEEDED: Deadline exceeded after 0.1s,remote_addr=127.0.0.1:2379', 'a did not reply within 50 ms'],
     ['14 UNAVAILABLE: etcdserver: no leader', 'etcd at a: 14 UNAVAILABLE: etcdserver: no leader'],
     ['7 PERMISSION_DENIED: etcdserver: permission denied', 'etcd at a: 7 PERMISSION_DENIED'],
-  ])('of open(): %s', (message, said) => {
+  ])('from open(): %s', (message, said) => {
     const failure = toLockError(new Error(message), 'a');
     const reported = unreached('a', 50, failure) as Error;
     expect(reported.message).toContain(said);
@@ -447,7 +447,7 @@ describe('errors', () => {
     expect(reported.cause).toBe(failure.cause);
   });
 
-  it('keep nothing of the call', () => {
+  it('do not retain the metadata of the call', () => {
     const original = Object.assign(new Error('14 UNAVAILABLE: gone'), { metadata: { token: 'secret' } });
     const error = toLockError(original, 'http://etcd:2379');
     expect(error.message).toBe('etcd at http://etcd:2379: 14 UNAVAILABLE: gone');
@@ -457,7 +457,7 @@ describe('errors', () => {
 });
 
 describe('names', () => {
-  it('are safe and different, whatever the keys are', () => {
+  it('are valid and distinct for any keys', () => {
     const keys = ['a/b', 'a', '', '../x', 'a\u0000b', 'ü', 'u\u0308', 'x'.repeat(10_000), 'sessions'];
     const made = keys.map((key) => names.entry(key, '77', 0, 1));
     expect(new Set(made).size).toBe(keys.length);
@@ -469,7 +469,7 @@ describe('names', () => {
     }
   });
 
-  it('have values that tell an owner and a label, or nothing', () => {
+  it('have values that yield an owner and a label, or nothing if malformed', () => {
     const value = entryValue({ key: 'x'.repeat(5_000), owner: 'me', label: 'hôst:1', mode: EXCLUSIVE });
     expect(value.length).toBeLessThan(1_100);
     expect(parseEntryValue(Buffer.from(value))).toEqual({ owner: 'me', label: 'hôst:1', key: 'x'.repeat(1_000) });
@@ -480,7 +480,7 @@ describe('names', () => {
 });
 
 describe('watches that are refused', () => {
-  it('are asked for on a new stream, reported once, and reported when they are accepted again', async () => {
+  it('are retried on a new stream, with one warning and one recovery notice', async () => {
     let refuse = true;
     let streams = 0;
     const watch = async () => {
@@ -516,8 +516,8 @@ describe('watches that are refused', () => {
 });
 
 describe('a watch on an etcd that has lost its data', () => {
-  it('notifies its waiter, also when a stream broke before it had the watch', async () => {
-    // The revision that each stream reports. The second one breaks without an answer.
+  it('notifies its waiter, even if a stream broke before confirming the watch', async () => {
+    // The revision that each stream reports. The second one breaks without a reply.
     const revisions = ['50', undefined, '1'];
     const watch = async () => {
       const stream = new EventEmitter();
@@ -541,8 +541,8 @@ describe('a watch on an etcd that has lost its data', () => {
   });
 });
 
-describe('a stream for wake-ups', () => {
-  it.each(['silent', 'refused at the door', 'broken', 'broken once'])('that is %s', async (kind) => {
+describe('a watch stream', () => {
+  it.each(['silent', 'refused at the door', 'broken', 'broken once'])('is reopened if it is %s', async (kind) => {
     let streams = 0;
     const watch = async () => {
       streams += 1;
@@ -561,7 +561,7 @@ describe('a stream for wake-ups', () => {
     watches.add('name', 1n, () => undefined);
     await elapse(3_500);
     expect(streams).toBeGreaterThan(1);
-    // Each is opened again; only what keeps failing is reported, once.
+    // Only repeated failures are reported, and only once.
     expect(said).toHaveLength(kind === 'broken once' ? 0 : 1);
   });
 });

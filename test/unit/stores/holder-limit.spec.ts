@@ -20,7 +20,7 @@ describe('blockersOf', () => {
     expect(positionsOfBlockers(ahead, limit)).toEqual(expected);
   });
 
-  it('agrees with the admission rule, and returns entries that suffice to keep the request out', () => {
+  it('agrees with the admission rule, and returns enough entries to block the request', () => {
     const limits = fc.constantFrom(1, 2, 3, 5, SHARED);
     const isAdmitted = (ahead: readonly number[], limit: number): boolean =>
       holdersIn([...ahead, limit]) > ahead.length;

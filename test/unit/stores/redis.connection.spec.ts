@@ -72,7 +72,7 @@ async function later<T>(ms: number, settle: () => T | Promise<T>): Promise<T> {
 const noScript = () => Promise.reject(new Error('NOSCRIPT No matching script'));
 
 describe('a request', () => {
-  it('is sent by digest, and by source where the server does not know it', async () => {
+  it('is sent by digest, and by source if the server has not cached the script', async () => {
     const driver = new FakeDriver();
     const connection = new RedisConnection(driver, { commandTimeout: 100 });
     expect(await connection.run(echoScript, [], [])).toMatchObject({ reply: 'done' });
@@ -81,7 +81,7 @@ describe('a request', () => {
     expect(driver.sent).toEqual(['evalsha', 'evalsha', 'eval']);
   });
 
-  it('is not sent again once it was given up, since what came after it must not be overtaken', async () => {
+  it('is not retried after its timeout, when it could overtake newer requests', async () => {
     const driver = new FakeDriver();
     driver.answer = () => later(200, noScript);
     await expect(new RedisConnection(driver, { commandTimeout: 30 }).run(echoScript, [], [])).rejects.toMatchObject({
@@ -91,7 +91,7 @@ describe('a request', () => {
     expect(driver.sent).toEqual(['evalsha']);
   });
 
-  it('has one bound for both tries', async () => {
+  it('has one timeout for both attempts', async () => {
     const driver = new FakeDriver();
     driver.answer = (call) => later(400, () => (call === 'evalsha' ? noScript() : 'late'));
     await expect(new RedisConnection(driver, { commandTimeout: 600 }).run(echoScript, [], [])).rejects.toThrow(
@@ -99,7 +99,7 @@ describe('a request', () => {
     );
   });
 
-  it('fails like any other when the client throws', async () => {
+  it('rejects if the client throws synchronously', async () => {
     const driver = new FakeDriver();
     driver.answer = () => {
       throw new Error('the client is closed');
@@ -112,7 +112,7 @@ describe('a request', () => {
 });
 
 describe('a connection that is down', () => {
-  it('is never handed a command; those who wait share one set of listeners', async () => {
+  it('receives no commands, and has one set of listeners for all waiting callers', async () => {
     const driver = new FakeDriver();
     driver.status = 'reconnecting';
     const connection = new RedisConnection(driver, { commandTimeout: 50 });
@@ -127,7 +127,7 @@ describe('a connection that is down', () => {
     expect(driver.listeners.size).toBe(0);
   });
 
-  it('tells why, where it knows why', async () => {
+  it('reports the reason if it is known', async () => {
     const driver = new FakeDriver();
     driver.status = 'reconnecting';
     const waiting = new RedisConnection(driver, { commandTimeout: 30 }).run(echoScript, [], []);
@@ -139,7 +139,7 @@ describe('a connection that is down', () => {
     });
   });
 
-  it('fails at once when it is refused for good, or will not come back', async () => {
+  it('fails immediately if it is permanently refused or closed', async () => {
     const driver = new FakeDriver();
     driver.status = 'reconnecting';
     const connection = new RedisConnection(driver, { commandTimeout: 10_000 });
@@ -154,25 +154,25 @@ describe('a connection that is down', () => {
   });
 });
 
-describe('replicas that must confirm', () => {
+describe('replica confirmation', () => {
   const waitReplicas = { count: 2, timeout: 50 };
   const confirms = (): boolean => true;
   const connectionOf = (driver: FakeDriver) => new RedisConnection(driver, { commandTimeout: 100, waitReplicas });
 
-  it('are asked on the connection that the script was sent on', async () => {
+  it('sends WAIT on the connection that ran the script', async () => {
     const driver = new FakeDriver();
     driver.answer = async (call) => (call === 'WAIT' ? 2 : 'id=7 addr=a:1 laddr=b:2 age=1');
     expect(await connectionOf(driver).run(echoScript, ['key'], [], { confirms })).toHaveProperty('reply');
     expect(driver.sent).toEqual(['CLIENT', 'evalsha', 'WAIT', 'CLIENT']);
   });
 
-  it('are not asked about what changed nothing', async () => {
+  it('is skipped if the script changed nothing', async () => {
     const driver = new FakeDriver();
     await connectionOf(driver).run(echoScript, ['key'], [], { confirms: () => false });
     expect(driver.sent).toEqual(['CLIENT', 'evalsha']);
   });
 
-  it('must be as many as were asked for', async () => {
+  it('fails if too few replicas confirm', async () => {
     const driver = new FakeDriver();
     driver.answer = async (call) => (call === 'WAIT' ? 1 : 'id=7 addr=a:1 laddr=b:2');
     await expect(connectionOf(driver).run(echoScript, ['key'], [], { confirms })).rejects.toMatchObject({
@@ -181,7 +181,7 @@ describe('replicas that must confirm', () => {
     });
   });
 
-  it('are asked once for all that was written while they were being asked', async () => {
+  it('shares one WAIT among the writes made during the previous one', async () => {
     const driver = new FakeDriver();
     const confirm: (() => void)[] = [];
     driver.answer = async (call) => {
@@ -210,7 +210,7 @@ describe('replicas that must confirm', () => {
     await last;
   });
 
-  it('say nothing on a new connection, which has written nothing', async () => {
+  it('fails if the connection changed after the write', async () => {
     const driver = new FakeDriver();
     let connection = 7;
     driver.answer = async (call) => (call === 'WAIT' ? 2 : `id=${connection++} addr=a:1 laddr=b:2`);
@@ -220,8 +220,8 @@ describe('replicas that must confirm', () => {
   });
 });
 
-describe('a library that sends again what has failed', () => {
-  it('has settled what was given up before anything counts as done after it', async () => {
+describe('a client that resends failed commands', () => {
+  it('must settle timed-out requests before a clean-up counts as done', async () => {
     const driver = new FakeDriver();
     driver.ordered = false;
     let answer: (() => void) | undefined;
@@ -239,7 +239,7 @@ describe('a library that sends again what has failed', () => {
     await expect(connection.settled('key')).resolves.toBeUndefined();
   });
 
-  it('is not waited for without a bound', async () => {
+  it('is waited for only until a timeout', async () => {
     const driver = new FakeDriver();
     driver.ordered = false;
     driver.answer = () => new Promise(() => undefined);
@@ -249,7 +249,7 @@ describe('a library that sends again what has failed', () => {
   });
 });
 
-it('a key is released once more when an earlier try of its owner may have taken it again', async () => {
+it('a key is released again if a timed-out attempt may have reacquired it', async () => {
   const driver = new FakeDriver();
   driver.ordered = false;
   const connection = new RedisConnection(driver, { commandTimeout: 20 });
@@ -272,7 +272,7 @@ it.each<[string, FakeDriver['answer']]>([
   ['an error', () => Promise.reject(new Error('ERR'))],
   ['a script that was not known', (call) => (call === 'evalsha' ? noScript() : Promise.resolve(1))],
   ['no answer', () => new Promise(() => undefined)],
-])('a call alone is sent at once and the next one later, also after %s', async (_, answer) => {
+])('a lone call is sent immediately and the next is batched, even after %s', async (_, answer) => {
   const driver = new FakeDriver();
   const locks = new RedisLocks(new RedisConnection(driver, { commandTimeout: 20 }), new RedisKeys('lock', driver), '');
   driver.answer = answer;
@@ -312,7 +312,7 @@ it('a wake-up that is read before the first refusal is not lost', async () => {
 });
 
 it(
-  'the time of a call counts from when it is sent, also after the process was blocked',
+  'the timeout of a call counts from when it is sent, even after the process was blocked',
   inRealTime(async () => {
     const driver = new FakeDriver();
     const locks = new RedisLocks(

@@ -3,7 +3,7 @@ import { describe, expect, it } from '@jest/globals';
 import { toLockError } from '../../../lib/stores/redis-client/redis.errors.js';
 import { releaseScript } from '../../../lib/stores/redis/redis.scripts.js';
 
-describe('an error of a client', () => {
+describe('a client error', () => {
   it('is copied without the command that it carries', () => {
     const error = Object.assign(new Error('WRONGPASS invalid username-password pair'), {
       name: 'ReplyError',
@@ -19,7 +19,7 @@ describe('an error of a client', () => {
     expect(inspect(ours, { depth: 20, showHidden: true })).not.toContain('hunter2');
   });
 
-  it('does not show the arguments of a command that the server does not know', () => {
+  it('does not show the arguments of an unknown command', () => {
     const error = new Error("ERR unknown command 'AUTH', with args beginning with: 'hunter2' \n");
     expect(toLockError(error, 'host:1')).toMatchObject({
       retryable: false,
@@ -27,7 +27,7 @@ describe('an error of a client', () => {
     });
   });
 
-  it('keeps its code, and says something when there is no message', () => {
+  it('keeps its code, and gets a message if it has none', () => {
     const refused = Object.assign(new Error('connect ECONNREFUSED ::1:1'), { code: 'ECONNREFUSED' });
     const both = Object.assign(new AggregateError([refused, new Error('connect ECONNREFUSED 127.0.0.1:1')]), {
       code: 'ECONNREFUSED',
@@ -39,7 +39,7 @@ describe('an error of a client', () => {
     });
   });
 
-  it('tells what a node of a cluster has said, and that a password is missing', () => {
+  it('includes the error of a cluster node, and a hint for a missing password', () => {
     const lastNodeError = new Error('ERR This instance has cluster support disabled');
     const cluster = Object.assign(new Error('Failed to refresh slots cache.'), { lastNodeError });
     expect(toLockError(cluster, 'host:1').message).toBe(
@@ -57,7 +57,7 @@ describe('an error of a client', () => {
     'OOM command not allowed',
     'MASTERDOWN',
     'Connection is closed.',
-  ])('may go away: %s', (message) => {
+  ])('is retryable: %s', (message) => {
     expect(toLockError(new Error(message), 'host:1').retryable).toBe(true);
   });
 
@@ -66,11 +66,11 @@ describe('an error of a client', () => {
     'NOPERM x',
     'MOVED 1 host:2',
     'Connection in subscriber mode, only subscriber commands may be used',
-  ])('stays until somebody changes something: %s', (message) => {
+  ])('is permanent: %s', (message) => {
     expect(toLockError(new Error(message), 'host:1').retryable).toBe(false);
   });
 
-  it('names the command where the server names only a line', () => {
+  it('names the failed command if the server reports only a line number', () => {
     const line = releaseScript.source.split('\n').findIndex((each) => each.includes("'LREM'")) + 1;
     const refused = new Error(
       `ERR The user executing the script can't run this command script: abc, on @user_script:${line}.`,

@@ -70,7 +70,7 @@ describe('the options of redisStore', () => {
     }
   });
 
-  it('refuse options for a client, which has its own', () => {
+  it('refuse client options together with an existing client', () => {
     expect(refusal({ client: createClient(), options: {} }).message).toMatch(
       /options is for url\. A client has its own/,
     );
@@ -82,13 +82,13 @@ describe('the options of redisStore', () => {
     }
   });
 
-  it('take the clients that they name', () => {
+  it('accept every supported client', () => {
     const ioredis = new Redis({ lazyConnect: true });
     expect(redisStore({ client: ioredis }).name).toBe('redis');
     expect(redisStore({ client: createClient() }).name).toBe('redis');
   });
 
-  it('refuse what looks like a client, and say what it is', () => {
+  it('refuse an unsupported client, and say what it is', () => {
     expect(refusal({ client: createCluster5({ rootNodes: [{ url }] }) as never }).message).toMatch(
       /client is a cluster of redis 5, which/,
     );
@@ -96,24 +96,24 @@ describe('the options of redisStore', () => {
   });
 });
 
-describe('a client of our own', () => {
+describe('a client created by the store', () => {
   const loaded = (name: string, exports: string, imported: Imported) => ({ name, exports, load: async () => imported });
   const missing = Object.assign(new Error("Cannot find package 'ioredis'"), { code: 'ERR_MODULE_NOT_FOUND' });
   const ioredis = loaded('ioredis', 'Redis', { failure: missing });
   const redis = loaded('redis', 'createClient', { names: { createClient } });
   const settings = { url, options: {}, connectTimeout: 100 };
 
-  it('is one of ioredis where that is installed', async () => {
+  it('uses ioredis if it is installed', async () => {
     expect(await ownClient(settings)).toBeInstanceOf(Redis);
   });
 
-  it('is one of redis otherwise', async () => {
+  it('falls back to node-redis', async () => {
     const client = await ownClient(settings, { ioredis, redis });
     expect(client).toMatchObject({ isReady: false });
     (client as { destroy(): void }).destroy();
   });
 
-  it('does not tell the password when its library refuses the options', async () => {
+  it('does not reveal the password if its library rejects the options', async () => {
     const made = ownClient(
       { ...settings, url: 'redis://user:hunter2@localhost', options: { socket: { tls: true } } },
       { ioredis, redis },
@@ -131,7 +131,7 @@ it('warns of a socketTimeout after which node-redis does not reconnect', () => {
   expect(warningOf({})).toBeUndefined();
 });
 
-describe('clients of several nodes', () => {
+describe('multi-node clients', () => {
   const cluster = (options = {}) => new Cluster([{ host: 'localhost', port: 1 }], { lazyConnect: true, ...options });
 
   it('are accepted', () => {
@@ -140,7 +140,7 @@ describe('clients of several nodes', () => {
     for (const client of clients) expect(readRedisOptions({ client }).source).toEqual({ client });
   });
 
-  it('promise tokens for each key where the counters are those of slots', () => {
+  it('guarantee only per-key tokens in a cluster', () => {
     const guarantees = (client: RedisStoreOptions['client']) => redisStore({ client }).guarantees;
     expect(guarantees(cluster())).toMatchObject({ fencing: 'per-key', survivesFailover: false });
     expect(guarantees(createCluster({ rootNodes: [{ url }] }))).toMatchObject({ fencing: 'per-key' });
@@ -148,7 +148,7 @@ describe('clients of several nodes', () => {
     expect(guarantees(sentinel)).toMatchObject({ fencing: 'global' });
   });
 
-  it('are warned of where they leave an old master too late', () => {
+  it('cause a warning if they are slow to leave a demoted master', () => {
     const warning = (failoverDetector?: boolean) => {
       const sentinel = { sentinels: [{ host: 'localhost', port: 1 }], name: 'main', lazyConnect: true };
       return driverOf(new Redis(failoverDetector ? { ...sentinel, failoverDetector } : sentinel), 'shared').warning;
@@ -158,7 +158,7 @@ describe('clients of several nodes', () => {
     expect(driverOf(new Redis({ lazyConnect: true }), 'shared').warning).toBeUndefined();
   });
 
-  it('cannot have a keyPrefix of their own where replicas are asked at the node', () => {
+  it('cannot combine a keyPrefix with waitReplicas in a cluster', () => {
     expect(refusal({ client: cluster({ keyPrefix: 'app:' }), waitReplicas: { count: 1 } }).message).toMatch(
       /waitReplicas cannot be combined with the keyPrefix 'app:' of a cluster client: .*Use the prefix option of the store/,
     );
@@ -166,7 +166,7 @@ describe('clients of several nodes', () => {
 });
 
 describe('waitReplicas', () => {
-  it('has a time of its own', () => {
+  it('has its own timeout', () => {
     expect(readRedisOptions({ url, waitReplicas: { count: 2 } }).waitReplicas).toEqual({ count: 2, timeout: 100 });
     const given = readRedisOptions({ url, waitReplicas: { count: 1, timeout: '1s' } });
     expect(given).toMatchObject({ waitReplicas: { count: 1, timeout: 1_000 }, isFailoverAcknowledged: true });

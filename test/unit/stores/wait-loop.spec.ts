@@ -12,7 +12,7 @@ const hold = { owner: 'me', release: async () => true } as StoreHold;
 const won = { acquired: true, hold };
 const refused = (retryIn: number) => ({ holder: { label: 'other' }, retryIn });
 
-/** One wait, and what was reported about it. */
+/** Starts a wait, and records its status reports. */
 class Wait {
   readonly heard: unknown[] = [];
   readonly deleted: boolean[] = [];
@@ -30,7 +30,7 @@ class Wait {
 }
 
 describe('the wait loop', () => {
-  it('tries again when the poll is due, and says who has the key until then', async () => {
+  it('retries when the poll is due, and reports the holder in the meantime', async () => {
     let tries = 0;
     const start = performance.now();
     const wait = new Wait(async () => ((tries += 1) < 3 ? refused(20) : hold));
@@ -42,7 +42,7 @@ describe('the wait loop', () => {
     expect(wait.deleted).toEqual([false]);
   });
 
-  it('tries again at once when notified, also during the try', async () => {
+  it('retries immediately when notified, even during an attempt', async () => {
     const start = performance.now();
     let tries = 0;
     const wait: Wait = new Wait(async () => {
@@ -56,7 +56,7 @@ describe('the wait loop', () => {
     expect(performance.now() - start).toBe(20);
   });
 
-  it('does not try while a first try has been refused just now', async () => {
+  it('waits before retrying if the first attempt was already refused', async () => {
     let tries = 0;
     const request = { signal: never, onStatus: () => undefined } as unknown as AcquireRequest;
     const waiters = { add: () => undefined, delete: () => undefined };
@@ -67,7 +67,7 @@ describe('the wait loop', () => {
     expect(tries).toBe(1);
   });
 
-  it('ends with the reason of an abort or of a signal that has failed, and with the error of a try', async () => {
+  it('rejects on an abort, a failed wake signal or a failed attempt', async () => {
     const start = performance.now();
     const attempt = async () => refused(60_000);
     const abort = new AbortController();
@@ -84,7 +84,7 @@ describe('the wait loop', () => {
     expect(performance.now() - start).toBe(20);
   });
 
-  it('does not ask for a signal when the first try succeeds', async () => {
+  it('does not read the abort signal if the first attempt succeeds', async () => {
     const request = {
       get signal(): AbortSignal {
         throw new Error('asked for');
@@ -93,7 +93,7 @@ describe('the wait loop', () => {
     expect(await new Wait(async () => hold, request).result).toEqual(won);
   });
 
-  it('tries once when aborted already', async () => {
+  it('makes one attempt if already aborted', async () => {
     let tries = 0;
     const wait = new Wait(async () => refused((tries += 1)), { signal: AbortSignal.abort('late') });
     await expect(wait.result).rejects.toBe('late');

@@ -79,7 +79,7 @@ describe('the options of zookeeperStore', () => {
     expect(refusal(options).message).toMatch(message);
   });
 
-  it('refuse what a client has of its own', () => {
+  it('refuse connection options together with an existing client', () => {
     const client = createClient('localhost:2181');
     expect(refusal({ client, sessionTimeout: '5s' }).message).toMatch(/sessionTimeout is for connectionString/);
     expect(refusal({ client, auth: [] }).message).toMatch(/Call addAuthInfo\(\)/);
@@ -92,7 +92,7 @@ describe('the options of zookeeperStore', () => {
     }
   });
 
-  it('take what they name', () => {
+  it('accept valid values', () => {
     expect(zookeeperStore({ client: createClient('localhost:2181'), acl: ACL.CREATOR_ALL_ACL }).name).toBe('zookeeper');
     for (const text of [
       'localhost:2181',
@@ -108,13 +108,13 @@ describe('the options of zookeeperStore', () => {
 });
 
 describe('names in ZooKeeper', () => {
-  it('are safe and short for keys of any text', () => {
+  it('are valid and short for any key', () => {
     const names = ['a/b', '/', '..', '', 'ключ 🔑\u0000', 'x'.repeat(100_000)].map(keyNode);
     for (const name of names) expect(name).toMatch(/^[\w-]{43}$/);
     expect(new Set(names).size).toBe(names.length);
   });
 
-  it('are in the order in which the server gave them, also where its counter wraps around', () => {
+  it('sort by sequence number, even when the counter wraps around', () => {
     const owner = 'a'.repeat(32);
     const inOrder = ['2147483646', '2147483647', '-2147483648', '-2147483647'].map((number) => `${owner}-${number}`);
     for (const shuffled of [inOrder, [...inOrder].reverse(), [inOrder[2]!, inOrder[0]!, inOrder[3]!, inOrder[1]!]]) {
@@ -124,7 +124,7 @@ describe('names in ZooKeeper', () => {
     expect(queueOf([...aroundZero].reverse()).map(({ name }) => name)).toEqual(aroundZero);
   });
 
-  it('of others are passed over', () => {
+  it('are ignored if they are not queue entries', () => {
     expect(queueOf(['x', 'lock-0000000001', `${'A'.repeat(32)}-0000000001`, `${'a'.repeat(32)}-1`])).toEqual([]);
   });
 });
