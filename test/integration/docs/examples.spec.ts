@@ -30,7 +30,7 @@ const NOT_HERE: Readonly<Record<string, string>> = {
   'docs/reference/contract.md': 'test/integration/conformance/key-value-store.redis.slow.spec.ts',
   'docs/guides/migrating.md': 'test/integration/docs/redis.migrating.slow.spec.ts',
   'docs/safety.md': 'test/integration/docs/sql.spec.ts',
-  'docs/guides/scheduling.md': 'test/integration/docs/sql.spec.ts',
+  'INSERT INTO job': 'test/integration/docs/sql.spec.ts',
   'docs/guides/testing.md': 'test/e2e/testing.spec.ts',
   'docs/guides/transactions.md': 'test/integration/transaction',
   'docs/stores': 'test/integration/stores and test/integration/pools: they have clients of all kinds',

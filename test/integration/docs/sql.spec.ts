@@ -233,9 +233,9 @@ if (hasServer('postgres')) {
       expect(await rows('SELECT balance, fence FROM account')).toEqual([{ balance: 110, fence: '5' }]);
     });
 
-    it('docs/guides/scheduling.md: runs each tick once, also the first', async () => {
+    it('docs/guides/jobs.md: runs each tick once, also the first', async () => {
       const none = () => () => undefined;
-      const Job = runnable(example('docs/guides/scheduling.md', 'INSERT INTO job'), {
+      const Job = runnable(example('docs/guides/jobs.md', 'INSERT INTO job'), {
         // The real clock may reach the next tick between two calls.
         Date: { now: () => 60_000 },
         Cron: none,
