@@ -11,7 +11,7 @@ export {
 export type { ContendedCall, DistributedLockOptions, ReturnShape } from './nest/decorators/distributed-lock.options.js';
 export { LockKey } from './nest/decorators/lock-key.decorator.js';
 export { LockInterceptor } from './nest/interceptors/lock.interceptor.js';
-export type { LockErrorAnswer, LockHandling } from './nest/interceptors/lock.handling.js';
+export type { LockErrorMapper, LockHandling } from './nest/interceptors/lock.handling.js';
 export { OnOneInstance, WithoutOverlapping } from './nest/jobs/job.decorators.js';
 export type { JobOptions, OnOneInstanceOptions, RunJobOptions, WithoutOverlappingOptions } from './core/job.js';
 export type { CronJobLike } from './core/job.tick.js';
@@ -23,7 +23,7 @@ export {
 } from './nest/leaders/leader-election.decorator.js';
 export { lockKey, type KeyValue } from './core/keys/index.js';
 export type { Lock, LockBody, LockJson } from './core/engine/lock.js';
-export type { LockEventAbout, LockEventListener, LockEventName, LockEvents } from './core/engine/lock.events.js';
+export type { LockEventSubject, LockEventListener, LockEventName, LockEvents } from './core/engine/lock.events.js';
 export type { LockTelemetry, LockTelemetrySource, StoreName } from './core/engine/lock.telemetry.js';
 export type { HoldTrace, LockTracer, TracedLock, WaitTrace } from './core/engine/lock.telemetry.js';
 export type {

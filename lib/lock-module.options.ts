@@ -5,7 +5,7 @@ import { DEFAULT_HAND_OFF } from './core/engine/hand-off.js';
 import type { LockTelemetry } from './core/engine/lock.telemetry.js';
 import {
   DEFAULT_LOCK_OPTIONS,
-  lockRulesBut,
+  lockRulesExcept,
   nested,
   optionError,
   readOptions,
@@ -24,52 +24,73 @@ import {
 import { storeRule } from './core/options/store.rule.js';
 import type { LockModuleExtras } from './lock.module.js';
 import type { ContendedCall } from './nest/decorators/distributed-lock.options.js';
-import type { LockErrorAnswer, LockHandling } from './nest/interceptors/lock.handling.js';
+import type { LockErrorMapper, LockHandling } from './nest/interceptors/lock.handling.js';
 
-/** How long a lock may be passed on within one process before other processes get their turn. */
+/**
+ * Limits on local hand-off: passing a released lock directly to a waiter in the same process, without a request to the
+ * store. When a limit is reached, the lock returns to the store so that other processes get their turn.
+ */
 export interface HandOffOptions {
-  /** How many further callers one lease may serve, in turn or as a group of readers: from 0 (none) to 1023. Default 100. */
+  /**
+   * The maximum number of additional callers that one lease may serve, in sequence or as a group of readers. From 0 (no
+   * hand-off) to 1023. Default 100.
+   */
   readonly max?: number;
-  /** For how long after the store granted it. Default 25 ms. */
+  /** The period after the store granted a lease during which it may be handed off. Default 25 ms. */
   readonly time?: Duration;
 }
 
-/** What `LockModule.forRoot()` takes: where locks are kept, and the defaults for every lock. */
+/** Options for `LockModule.forRoot()`: the stores, and the default options for every lock. */
 export interface LockModuleOptions extends Omit<
   LockOptions,
   'signal' | 'store' | 'template' | 'onContended' | 'mode' | 'permits'
 > {
   /**
-   * As {@link OnContended}; for a method with `@DistributedLock` a function also receives its ExecutionContext, if any, and its
-   * arguments. Default `throw`.
+   * The default action when a key does not become free within `wait`: see {@link OnContended}. For a method with
+   * `@DistributedLock`, a function also receives the `ExecutionContext`, if any, and the method's arguments. Default
+   * `throw`.
    */
   readonly onContended?:
     'throw' | 'skip' | ((info: ContendedInfo & Partial<ContendedCall>, ...args: unknown[]) => unknown);
-  /** The store, when there is one. With `enabled: false` it may be left out. */
+  /**
+   * The store that keeps the locks, such as `redisStore({ url })`. Set either `store` or `stores`, unless `enabled` is
+   * `false`.
+   */
   readonly store?: LockStore;
-  /** Several stores by name; `default`, or the one that `defaultStore` names, serves those who name none. */
+  /** Several stores, by name. A lock selects one with its `store` option, and otherwise uses `defaultStore`. */
   readonly stores?: Readonly<Record<string, LockStore>>;
+  /** The name of the store for locks that select none. Default: the store named `default`, or the only store. */
   readonly defaultStore?: string;
-  /** `true` opens a store at its first use instead of at bootstrap, so that an unreachable one is no start-up error. Default `false`. */
+  /**
+   * Whether to open each store on first use instead of at bootstrap, so that the application starts even if a store is
+   * unreachable. Default `false`.
+   */
   readonly lazyConnect?: boolean;
-  /** How long `app.close()` lets running bodies finish under their locks. Default 10 s. */
+  /** How long `app.close()` waits for running callbacks to finish before it releases their locks. Default 10 s. */
   readonly shutdownTimeout?: Duration;
+  /** Limits on passing a lock directly between callers in this process. Default `{ max: 100, time: '25ms' }`. */
   readonly handOff?: HandOffOptions;
   /**
-   * Whether `signal` of a decorated method's lock aborts too when the client of its request disconnects. The lock itself
-   * stays until the method has ended. Default `false`.
+   * Whether `lock.signal` of a decorated method also aborts when the client of its request disconnects. The lock is
+   * still held until the method ends. Default `false`.
    */
   readonly abortOnDisconnect?: boolean;
   /**
-   * What a lock error becomes on its way out of a handler: what this answers is raised instead; `undefined` leaves
-   * it to the default of the transport. Default: the transport's own exception, with our code and no key in it.
+   * A function that maps a lock error thrown by a handler to the exception that Nest receives. If it returns
+   * `undefined`, the default applies: the transport's own exception, which reveals no key.
    */
-  readonly errors?: LockErrorAnswer;
-  /** What stores and errors show as the holder. Default: host name and process id. */
+  readonly errors?: LockErrorMapper;
+  /**
+   * The label that identifies this process as a holder in stores and errors. 1 to 200 characters. Default
+   * `<hostname>:<pid>`.
+   */
   readonly instance?: string;
-  /** For tests: the clock that the store has too, such as `manualClock()`. Default: the process's monotonic clock. */
+  /**
+   * A clock for tests, such as `manualClock()`. The store must use the same one. Default: the process's monotonic
+   * clock.
+   */
   readonly clock?: Clock;
-  /** What makes metrics and traces of the locks, such as `openTelemetry()`. Default: none. */
+  /** An integration that records metrics and traces, such as `openTelemetry()`. Default: none. */
   readonly telemetry?: LockTelemetry;
 }
 
@@ -83,13 +104,13 @@ const severalStores: Rule<ReadonlyMap<string, LockStore>> = (value, name, place)
   return new Map(stores.map(([key, store]) => [key, storeRule(store, `${name}.${key}`, place)]));
 };
 
-/** What Nest must know before it asks for the options: see {@link LockModuleExtras}. */
+/** Rejects a {@link LockModuleExtras} option in a factory's result: Nest needs its value before the factory runs. */
 const extra: Rule<undefined> = (value, name, place) => {
   if (value === undefined) return undefined;
-  throw optionError(place, `${name} belongs beside useFactory, not in what it returns`);
+  throw optionError(place, `${name} must be set next to useFactory, not in the options that it returns`);
 };
 
-const LOCK_DEFAULTS = lockRulesBut('store', 'signal', 'template', 'mode', 'permits');
+const LOCK_DEFAULTS = lockRulesExcept('store', 'signal', 'template', 'mode', 'permits');
 
 const RULES = {
   store: rules.optional(storeRule),
@@ -105,13 +126,15 @@ const RULES = {
     }),
   ),
   abortOnDisconnect: rules.withDefault(false, rules.bool),
-  errors: rules.optional(rules.func<LockErrorAnswer>('a function: (error, context) => what to raise instead')),
+  errors: rules.optional(rules.func<LockErrorMapper>('a function: (error, context) => exception')),
   instance: rules.withDefault(
     `${hostname()}:${process.pid}`,
-    rules.text('a text of 1 to 200 characters', /^.{1,200}$/s),
+    rules.text('a string of 1 to 200 characters', /^.{1,200}$/s),
   ),
   clock: rules.optional(rules.clock),
-  telemetry: rules.optional(rules.having<LockTelemetry>('what openTelemetry() returns, with attach()', 'attach')),
+  telemetry: rules.optional(
+    rules.having<LockTelemetry>('an object with attach(), such as the result of openTelemetry()', 'attach'),
+  ),
   isGlobal: extra,
   interceptor: extra,
   ...LOCK_DEFAULTS,
@@ -121,7 +144,7 @@ type Own = 'lazyConnect' | 'shutdownTimeout' | 'handOff' | 'instance' | 'clock' 
 
 export interface ResolvedModuleOptions extends Pick<Values<typeof RULES>, Own> {
   readonly stores: ReadonlyMap<string, LockStore>;
-  /** With the default store's name filled in. */
+  /** The default lock options, including the name of the default store. */
   readonly defaults: ResolvedLockOptions & { readonly store: string };
   readonly handling: LockHandling;
 }
@@ -142,18 +165,21 @@ export function resolveModuleOptions(options: LockModuleOptions): ResolvedModule
     ...values,
     stores,
     defaults,
-    // Where locking is switched off, a store that is out of reach must not keep the application from starting.
+    // With locking disabled, an unreachable store must not prevent the application from starting.
     lazyConnect: values.lazyConnect || !defaults.enabled,
     handling: { abortOnDisconnect, errors },
   };
 }
 
 async function refuse(): Promise<never> {
-  const problem = 'there is no store, since locking is switched off (enabled: false)';
-  throw optionError(SHAPE.place, `${problem}. To lock, inspect or release keys, give one: store: redisStore({ … })`);
+  const problem = 'there is no store, because locking is disabled (enabled: false)';
+  throw optionError(
+    SHAPE.place,
+    `${problem}. To lock, inspect or release keys, configure one: store: redisStore({ … })`,
+  );
 }
 
-/** Replaces the store where locking is switched off and none is given. */
+/** A placeholder for when locking is disabled and no store is configured. */
 const noStore: LockStore = {
   name: 'none',
   guarantees: {
@@ -195,6 +221,6 @@ function defaultStoreOf(stores: ReadonlyMap<string, LockStore>, given: string | 
   if (names.length === 1) return names[0] as string;
   throw optionError(
     SHAPE.place,
-    `which of the stores ${known} is the default? Name it in defaultStore, or call one "default"`,
+    `none of the stores ${known} is the default. Set defaultStore, or name one of them "default"`,
   );
 }

@@ -10,7 +10,7 @@ import {
 import { DiscoveryModule, HttpAdapterHost, ModulesContainer } from '@nestjs/core';
 import { LockEngine } from './core/engine/lock.engine.js';
 import { LockRuntime } from './core/lock.runtime.js';
-import { optionError, requireOptions, rules, show, unitSlips } from './core/options/index.js';
+import { optionError, requireOptions, rules, show, durationUnitWarnings } from './core/options/index.js';
 import { resolveModuleOptions, type LockModuleOptions, type ResolvedModuleOptions } from './lock-module.options.js';
 import { LockService } from './lock.service.js';
 import { LockExplorer } from './nest/discovery/lock.explorer.js';
@@ -27,8 +27,9 @@ import { otherCopies } from './nest/other-copies.js';
 const logger = new Logger('LockModule');
 const RESOLVED_OPTIONS = Symbol('nestjs-distributed-lock:options');
 
+/** Options that shape the module itself. With `forRootAsync()`, set them next to `useFactory`. */
 export interface LockModuleExtras {
-  /** Whether every module sees the service without importing the lock module. Default `true`. */
+  /** Whether the module is global, so that other modules can use locks without importing it. Default `true`. */
   readonly isGlobal?: boolean;
   /**
    * Whether {@link LockInterceptor} wraps every handler, so that services can use `<ctx.…>` keys and `abortOnDisconnect`. This slows
@@ -37,7 +38,7 @@ export interface LockModuleExtras {
   readonly interceptor?: boolean | undefined;
 }
 
-/** What a class that is given as `useClass` or `useExisting` must have. */
+/** The interface of a class passed as `useClass` or `useExisting` to `LockModule.forRootAsync()`. */
 export interface LockOptionsFactory {
   createLockOptions(): LockModuleOptions | Promise<LockModuleOptions>;
 }
@@ -72,9 +73,11 @@ const definition = new ConfigurableModuleBuilder<LockModuleOptions>({ moduleName
 export const LOCK_MODULE_OPTIONS: string | symbol = definition.MODULE_OPTIONS_TOKEN;
 
 /**
- * Gives an application its locks: `LockModule.forRoot({ store })`, once, in the root module. Opens the stores before
- * anything that uses them starts, and closes them when the application shuts down, after the bodies that hold locks
- * have had `shutdownTimeout` to finish.
+ * Provides `LockService` and enables the lock decorators. Import `LockModule.forRoot({ store })` once, in the root
+ * module.
+ *
+ * The module opens its stores before any provider that uses them starts. On shutdown, it waits up to `shutdownTimeout`
+ * for running callbacks, releases their locks, and closes the stores.
  */
 @Module({
   imports: [DiscoveryModule, LockShutdownModule],
@@ -84,7 +87,7 @@ export const LOCK_MODULE_OPTIONS: string | symbol = definition.MODULE_OPTIONS_TO
       inject: [definition.MODULE_OPTIONS_TOKEN],
       useFactory: (options: LockModuleOptions) => {
         const resolved = resolveModuleOptions(options);
-        for (const slip of unitSlips(options, 'LockModule')) logger.warn(slip);
+        for (const warning of durationUnitWarnings(options, 'LockModule')) logger.warn(warning);
         return resolved;
       },
     },
@@ -110,7 +113,7 @@ export const LOCK_MODULE_OPTIONS: string | symbol = definition.MODULE_OPTIONS_TO
       provide: LOCK_HANDLING,
       inject: [RESOLVED_OPTIONS],
       useFactory: ({ handling, defaults }: ResolvedModuleOptions) => {
-        // Both read the request, also for a method that continues after the response.
+        // Both options read the request, even for a method that continues after the response has been sent.
         if (typeof defaults.onContended === 'function' || handling.abortOnDisconnect) LockScope.retainContexts();
         return handling;
       },
@@ -132,13 +135,21 @@ export class LockModule
     super();
   }
 
-  /** @throws LockOptionsError when the options are no object, or hold a wrong value: the latter once the application starts */
+  /**
+   * Configures the module with static options. Their values are validated when the application starts.
+   *
+   * @throws LockOptionsError if `options` is not an object
+   */
   static override forRoot(options: typeof definition.OPTIONS_TYPE): DynamicModule {
     requireOptions(options, 'LockModule.forRoot()', '{ store: memoryStore() }');
     return super.forRoot(options);
   }
 
-  /** @throws LockOptionsError when there is no `useFactory`, `useClass` or `useExisting` */
+  /**
+   * Configures the module with options from a factory, which can inject providers such as `ConfigService`.
+   *
+   * @throws LockOptionsError if none of `useFactory`, `useClass` and `useExisting` is set
+   */
   static override forRootAsync(options: typeof definition.ASYNC_OPTIONS_TYPE): DynamicModule {
     requireOptions(options, 'LockModule.forRootAsync()', '{ useFactory: () => ({ store: memoryStore() }) }');
     const { useFactory, useClass, useExisting } = options;
@@ -152,7 +163,7 @@ export class LockModule
     return super.forRootAsync(options);
   }
 
-  // While the application still serves the requests that hold locks.
+  // Drains in this hook, because the application is still serving the requests that hold locks.
   beforeApplicationShutdown(): Promise<void> {
     return this.runtime.engine.drain(this.options.shutdownTimeout);
   }

@@ -20,7 +20,7 @@ import {
 import { registerCopy } from './nest/other-copies.js';
 import { attempt } from './utils/attempt.js';
 
-const SEVERAL_KEYS = 'withLock([key, …], body) takes several, all or none of them.';
+const SEVERAL_KEYS = 'To lock several keys together, use withLock([key, …], callback).';
 
 /** Acquires, inspects and releases distributed locks. */
 @Injectable()
@@ -100,23 +100,27 @@ export class LockService {
   }
 
   /**
-   * The innermost lock that the present call chain runs under, of `key` if one is given. Only bodies of {@link withLock}
-   * and of decorated methods count; a lock from {@link acquire} belongs to no chain. A lock that is lost stays its body's
-   * current one: `current()?.throwIfLost()` throws.
+   * Returns the innermost lock that the current async call chain holds, or its lock on `key` if one is given. Returns
+   * `undefined` if there is none.
+   *
+   * Only locks from {@link withLock} and decorated methods count; a lock from {@link acquire} belongs to no call chain.
+   * A lost lock is still returned, so `current()?.throwIfLost()` detects the loss.
    */
   current(key?: string): Lock | undefined {
     return this.runtime.engine.chain.current(key);
   }
 
   /**
-   * Waits until this process leads, then runs `body` and returns its result. The term ends, and `lock.signal` aborts, when `body` ends or calls
-   * `lock.release()`, when the lock is lost, and when the application begins to shut down.
+   * Waits until this process is elected leader, then runs `body` and returns its result. The term ends, and
+   * `lock.signal` aborts, when `body` finishes or calls `lock.release()`, when the lock is lost, or when shutdown
+   * begins.
    *
-   * For a provider that leads for as long as the application lives there is `@LeaderElection()`.
+   * For a provider that campaigns for the lifetime of the application, use `@LeaderElection()`.
    *
-   * @param key the name of the election. It is the key of a lock: use another one for other locks
-   * @param options as of {@link acquire}; `wait` is `Infinity` unless it is set
-   * @throws LockShutdownError when the application shuts down while it waits; the reason of `options.signal` when that aborts
+   * @param key the name of the election. It is also the lock key, so do not use it for other locks.
+   * @param options as for {@link acquire}, except that `wait` defaults to `Infinity`
+   * @throws LockShutdownError if the application shuts down during the wait
+   * @throws the `reason` of `options.signal` if it aborts during the wait
    */
   campaign<T>(key: string, options: CampaignOptions, body: LockBody<T>): Promise<T>;
   campaign<T>(key: string, body: LockBody<T>): Promise<T>;
@@ -125,20 +129,30 @@ export class LockService {
     return new Campaign(this.runtime, key, given, 'campaign()').run((lock) => run(lock));
   }
 
-  /** Who leads, in whichever process, or `undefined` when nobody does. @throws LockUnavailableError when the store did not answer */
+  /**
+   * Returns the current leader of an election, in any process, or `undefined` if there is none.
+   *
+   * @throws LockUnavailableError if the store fails or does not reply
+   */
   leader(key: string, options?: { readonly store?: string }): Promise<LockInspection | undefined> {
     return inspectKey(this.runtime, key, options, 'leader()');
   }
 
-  /** Who holds a key, or `undefined` when it is free. @throws LockUnavailableError when the store did not answer */
+  /**
+   * Returns the holders and waiters of a key, or `undefined` if the key is free.
+   *
+   * @throws LockUnavailableError if the store fails or does not reply
+   */
   inspect(key: string, options?: { readonly store?: string }): Promise<LockInspection | undefined> {
     return inspectKey(this.runtime, key, options, 'inspect()');
   }
 
   /**
-   * The keys that are held now, in any order: with `prefix`, those that begin with it. Some stores cut keys after 1,000 characters.
+   * Lists the keys that are currently held, in no particular order, and at most `limit` of them (default 100). Some
+   * stores truncate keys to 1,000 characters.
    *
-   * @throws LockOptionsError when the store cannot list its keys; LockUnavailableError when it did not answer
+   * @throws LockOptionsError if the store cannot list its keys
+   * @throws LockUnavailableError if the store fails or does not reply
    */
   async list(options: ListOptions = {}): Promise<LockInspection[]> {
     const { store, ...request } = readListOptions(options);
@@ -146,11 +160,11 @@ export class LockService {
   }
 
   /**
-   * Takes a key away from its holder, for an operator who knows that the holder is gone. A holder that is not
-   * gone is notified at its next renewal.
+   * Releases a key regardless of who holds it. This is for an operator who knows that the holder is gone. A holder that
+   * is still running learns of the loss by its next renewal.
    *
-   * @returns whether anybody held it
-   * @throws LockUnavailableError when the store did not answer
+   * @returns whether the key was held
+   * @throws LockUnavailableError if the store fails or does not reply
    */
   async forceRelease(key: string, options?: { readonly store?: string }): Promise<boolean> {
     const checked = checkKey(key, 'forceRelease()');
@@ -164,25 +178,26 @@ export class LockService {
     return { ...resolved, store: resolved.store ?? this.runtime.defaults.store };
   }
 
-  /** What this process is called as a holder: the module's option `instance`, or host name and process id. */
+  /** The label of this process as a holder: the module's `instance` option, or the host name and process id. */
   get instance(): string {
     return this.runtime.engine.label;
   }
 
-  /** The stores of the module. */
+  /** Returns the names of the module's stores and of their backends. */
   stores(): readonly StoreName[] {
     return this.runtime.engine.stores;
   }
 
-  /** What a store promises. */
+  /** Returns the guarantees of the named store, or of the default store. */
   guarantees(options?: { readonly store?: string }): StoreGuarantees {
     return this.runtime.backend(options, 'guarantees()').store.guarantees;
   }
 
   /**
-   * Listens to what happens to locks. A listener that throws breaks nothing.
+   * Subscribes to a lock event. An error thrown by the listener is logged, and does not affect the lock.
    *
-   * @returns a function that ends the subscription
+   * @returns a function that unsubscribes
+   * @throws LockOptionsError if the event is unknown, or `listener` is not a function
    */
   on<E extends LockEventName>(event: E, listener: LockEventListener<E>): () => void {
     checkListener(event, listener);

@@ -9,7 +9,7 @@ import { checkKey } from './keys/index.js';
 import type { LockRuntime } from './lock.runtime.js';
 import { ACQUIRE_OPTION_NAMES, resolveOptions, UNTIL_RELEASED, type AcquireOptions } from './options/index.js';
 
-/** The options of a leader's lock: all but the mode, since only one can lead. */
+/** Options for a leader's lock. `mode` and `permits` are not available, because an election has one leader. */
 export type CampaignOptions = Omit<AcquireOptions, 'mode' | 'permits'>;
 
 /** The work of one term. `stepDown` aborts the lock's signal, but keeps the key until the work has ended. */

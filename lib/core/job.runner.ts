@@ -1,6 +1,6 @@
 import { AsyncContext } from '../utils/async-context.js';
 import type { Backend } from './engine/backend.js';
-import type { LockEventAbout, LockEvents } from './engine/lock.events.js';
+import type { LockEventSubject, LockEvents } from './engine/lock.events.js';
 import { claimKey, type JobSettings } from './job.js';
 import type { Tick } from './job.tick.js';
 import type { LockRuntime } from './lock.runtime.js';
@@ -14,13 +14,17 @@ export class JobRunner {
   readonly trigger = new AsyncContext<(() => Tick) | undefined>();
   readonly #warned = new Set<Backend>();
 
-  /** @param wallClock returns ms since the epoch, as the scheduler sees them */
+  /** @param wallClock returns the scheduler's current time, in milliseconds since the epoch */
   constructor(
     private readonly runtime: LockRuntime,
     readonly wallClock: () => number,
   ) {}
 
-  /** Returns the job's store, and warns once if it cannot keep claims. @throws LockOptionsError if it is missing or unsuitable */
+  /**
+   * Returns the job's store, and warns once if its claims can end early.
+   *
+   * @throws LockOptionsError if the store is missing or unsuitable
+   */
   check(job: JobSettings): Backend {
     const { runtime } = this;
     const backend = runtime.backendFor(runtime.resolve(lockOptions(job), job.name), job.name);
@@ -52,7 +56,7 @@ export class JobRunner {
   async run<T>(job: JobSettings, tick: Tick | undefined, body: () => T | Promise<T>): Promise<T | undefined> {
     const { engine } = this.runtime;
     const backend = this.check(job);
-    const about: LockEventAbout = { key: job.key, store: backend.name, template: job.template };
+    const about: LockEventSubject = { key: job.key, store: backend.name, template: job.template };
     const skip = (why: Skip): T | undefined => {
       engine.events.emit('jobSkipped', { ...about, scheduledAt: tick?.time, ...why });
       return undefined;
@@ -62,11 +66,13 @@ export class JobRunner {
       // Only this instance runs the body of a claimed tick, so the jobs that it calls need no claim.
       return tick === undefined ? body() : this.trigger.run(undefined, body);
     };
-    // Once providers are being destroyed, a run is likely to fail, and its claim would keep healthy instances from the tick.
+    // Once providers are being destroyed, a run is likely to fail, and its claim would stop healthy instances from
+    // running the tick.
     const closing = tick === undefined ? engine.shuttingDown : engine.shutdownAnnounced;
     if (closing.aborted && !engine.isNested) return skip({ reason: 'shutdown' });
 
-    // No other instance runs a tick that this one has claimed, so a shutdown must not come between the claim and the body.
+    // No other instance runs a tick that this one has claimed, so shutdown must not interrupt between the claim and the
+    // run.
     return engine.runTask(async () => {
       if (tick !== undefined) {
         const refusal = await this.#claim(backend, job, tick);

@@ -1,6 +1,6 @@
 /** One scheduled run of a job. */
 export interface Tick {
-  /** The same on every instance. */
+  /** An identifier that is the same on every instance. */
   readonly id: string;
   /** When the tick becomes due, in ms since the epoch. */
   readonly time: number;
@@ -37,12 +37,15 @@ export function punctualTick(now: number): Tick {
   return tickAt(now - (now % CRON_RESOLUTION_MS));
 }
 
-/** Each instance's interval starts with its process, so they agree on periods that count from the epoch. */
+/**
+ * Returns the tick of an interval. Timers start with their process, so instances agree on periods counted from the
+ * epoch.
+ */
 export function intervalTick(now: number, period: number): Tick {
   return { ...tickAt(now - (now % period)), window: period };
 }
 
-/** A timeout has no time in common between instances, so all of them compete for one claim. */
+/** Returns the tick of a timeout. Instances share no scheduled time for it, so all of them compete for one claim. */
 export function startupTick(now: number): Tick {
   return { id: 'startup', time: now, window: 0 };
 }
@@ -54,12 +57,12 @@ export function startupTick(now: number): Tick {
 export function cronTick(job: Pick<CronJobLike, 'cronTime'>, firedAt: Date): Tick {
   const schedule = job.cronTime as CronTime;
   if (typeof schedule.source !== 'string') return tickAt(schedule.source.toMillis());
-  // Times derived from this one have the job's time zone or UTC offset.
+  // Times derived from `upcoming` keep the job's time zone or UTC offset.
   const upcoming = schedule.sendAt();
   const nextAfter = (time: number): number =>
     schedule.getNextDateFrom(upcoming.plus(time - upcoming.toMillis())).toMillis();
 
-  // `cron` only searches forward.
+  // `cron` only searches forward, so this steps back until it passes a scheduled time.
   const now = firedAt.getTime();
   let lookBack = CRON_RESOLUTION_MS;
   while (nextAfter(now - lookBack) > now) lookBack *= 2;

@@ -3,7 +3,7 @@ import { cronTick, tickAt, type CronJobLike, type Tick } from './job.tick.js';
 import { checkKey, checkText } from './keys/index.js';
 import { optionError, readOptions, rules, type Duration, type RulesFor } from './options/index.js';
 
-/** The options of both job decorators. On a method that has both, set each on either. */
+/** Options common to both job decorators. On a method that has both, they can be set on either one. */
 export interface JobOptions {
   /**
    * The job's key. Default: `Class.method`. Set it for a job that must not run twice: renaming or minifying the class changes the default,
@@ -14,15 +14,17 @@ export interface JobOptions {
   readonly store?: string;
 }
 
+/** Options for `@OnOneInstance()`. */
 export interface OnOneInstanceOptions extends JobOptions {
-  /** The largest difference between the clocks of two instances for which a tick starts only once. Default: `'1m'`. */
+  /** The maximum clock skew between instances at which a tick still starts only once. Default: `'1m'`. */
   readonly maxClockSkew?: Duration;
   /** How long after its scheduled time a tick may still start, after a pause or a store outage. At least 1 s. Default: `'1m'`. */
   readonly maxDelay?: Duration;
 }
 
+/** Options for `@WithoutOverlapping()`. */
 export interface WithoutOverlappingOptions extends JobOptions {
-  /** How long a run whose process has died blocks other runs. Default: the module's `ttl`. */
+  /** The lease time: how long a run blocks other runs after its process crashes. Default: the module's `ttl`. */
   readonly ttl?: Duration;
   /** How long a run may block other runs. After that its `lock.signal` aborts. Default: no limit. */
   readonly maxHold?: Duration;
@@ -73,7 +75,11 @@ export function claimKey(jobKey: string, tickId: string): string {
   return `${jobKey}:tick:${tickId}`;
 }
 
-/** Validates the arguments of `LockService.runJob()`. @throws LockKeyError, LockOptionsError */
+/**
+ * Validates the arguments of `LockService.runJob()`.
+ *
+ * @throws LockKeyError, LockOptionsError for invalid input
+ */
 export function readJobCall(givenKey: string, given: unknown): { job: JobSettings; tick: Tick } {
   const place = 'runJob()';
   const key = checkKey(givenKey, place);
@@ -107,7 +113,7 @@ function checkJobKey(value: unknown, name: string, place: string): string {
   if (!/<[^<>]+>/.test(key)) return key;
   throw optionError(
     place,
-    `the key is "${key}", but a job's key is no template. Use LockService.runJob() for a job that is named at run time, ` +
+    `the key is "${key}", but a job's key cannot be a template. Use LockService.runJob() for a job that is named at run time, ` +
       `or @DistributedLock("${key}", { wait: 0, onContended: 'skip' }) for one lock per argument`,
   );
 }
@@ -144,12 +150,18 @@ export class Job implements JobSettings {
     return claimKey(this.key, '<time>');
   }
 
-  /** Marks the class, because another decorator may replace the function without copying its metadata. */
+  /**
+   * Stores the job on the prototype, because another decorator may replace the function without copying its metadata.
+   */
   markOn(prototype: object, method: string | symbol): void {
     Reflect.defineMetadata(JOB, this, prototype, method);
   }
 
-  /** Adds the options of one decorator. @throws LockOptionsError, LockKeyError */
+  /**
+   * Adds the options of one decorator.
+   *
+   * @throws LockOptionsError, LockKeyError if they are invalid, or conflict with those of the other decorator
+   */
   configure(kind: JobKind, given: unknown, place: string): void {
     if (this[kind] !== undefined) throw optionError(place, 'the method has this decorator twice');
     const shape = { place, example: "{ key: 'nightly-export' }" };

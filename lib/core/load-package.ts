@@ -1,19 +1,21 @@
 import { LockOptionsError } from './errors/index.js';
 
-/** What the import of a package gave. */
+/** The outcome of importing a package: its exports, or the error. */
 export type Imported = { readonly names: object } | { readonly failure: unknown };
 
-/** A package that only those install who use it. */
+/** An optional peer dependency, which is loaded on demand. */
 export interface OptionalPackage {
   readonly name: string;
-  /** One name that it exports. */
+  /** The name of one export, used to check that the right module was loaded. */
   readonly exports: string;
   readonly load: () => Promise<Imported>;
 }
 
 /**
- * @param exports one name that it exports
- * @param load imports it inside a `try`: a bundler that does not find the package then goes on without it
+ * Declares an optional peer dependency.
+ *
+ * @param exports the name of one export of the package
+ * @param load imports the package inside a `try`, so that a bundler ignores it if it is missing
  */
 export function optionalPackage(
   name: string,
@@ -28,21 +30,29 @@ export function optionalPackage(
   return { name, exports, load: imported };
 }
 
-/** Loads a package where it is installed. @throws LockOptionsError when it is installed and cannot be loaded */
+/**
+ * Loads a package if it is installed.
+ *
+ * @throws LockOptionsError if it is installed but fails to load
+ */
 export async function findPackage(place: string, { name, exports, load }: OptionalPackage): Promise<Imported> {
   const imported = await load();
   if ('failure' in imported) {
     if (isMissing(name, imported.failure)) return imported;
     throw notLoaded(place, name, reasonOf(imported.failure), imported.failure);
   }
-  // A CommonJS package has its names on the default export where the loader did not find them.
+  // If Node cannot detect the named exports of a CommonJS package, they are on its default export.
   const { default: inner } = imported.names as { default?: object };
   const names = [imported.names, inner].find((each) => each && exports in each);
   if (!names) throw notLoaded(place, name, `it exports no ${exports}`);
   return { names };
 }
 
-/** Loads a package that is needed. @param advice what the error says where it is not installed */
+/**
+ * Loads a required package.
+ *
+ * @param advice the error message for when the package is not installed
+ */
 export async function loadPackage<Names extends object>(
   place: string,
   wanted: OptionalPackage,
@@ -53,7 +63,7 @@ export async function loadPackage<Names extends object>(
   return found.names as Names;
 }
 
-/** Not installed, as opposed to installed without something that it needs itself. */
+/** Returns whether the package itself is missing, as opposed to one of its dependencies. */
 function isMissing(name: string, error: unknown): boolean {
   const { code } = Object(error) as { code?: unknown };
   return (code === 'ERR_MODULE_NOT_FOUND' || code === 'MODULE_NOT_FOUND') && reasonOf(error).includes(`'${name}'`);

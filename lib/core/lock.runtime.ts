@@ -10,7 +10,7 @@ import { checkTemplates, resolveOptions, type LockOptions, type ResolvedLockOpti
 /** The module's defaults for every lock. */
 export type LockDefaults = ResolvedLockOptions & { readonly store: string };
 
-/** Controls of a call that only this package uses. `signal` replaces that of the options. */
+/** Internal controls of a call. `signal` overrides the `signal` option. */
 export type CallControls = Pick<BodyCall<unknown>, 'signal' | 'bodySignal' | 'deferRelease'>;
 
 /**
@@ -31,7 +31,11 @@ export class LockRuntime {
     this.jobs = new JobRunner(this, wallClock);
   }
 
-  /** Runs `body` under the keys. @throws LockKeyError, LockOptionsError synchronously, for invalid input */
+  /**
+   * Runs `body` while holding the keys.
+   *
+   * @throws LockKeyError, LockOptionsError synchronously, for invalid input
+   */
   withLock<T>(
     givenKeys: string | readonly string[],
     givenOptions: LockOptions | undefined,
@@ -54,7 +58,7 @@ export class LockRuntime {
     return this.engine.run(call, body);
   }
 
-  /** Describes the acquisition of a lock that is released manually. Such a lock never enters an ancestor's. */
+  /** Builds the call for a lock that is released manually. Such a lock is never reentrant. */
   manualCall(key: string, options: ResolvedLockOptions, place: string): LockCall {
     return {
       backend: this.backendFor(options, place),
@@ -65,7 +69,11 @@ export class LockRuntime {
     };
   }
 
-  /** Validates options and merges them with the module's defaults. @param allowed the option names that are valid at `place`; default: all */
+  /**
+   * Validates options and merges them with the module's defaults.
+   *
+   * @param allowed the option names that are valid at `place`; default: all
+   */
   resolve(given: LockOptions | undefined, place: string, allowed?: readonly string[]): ResolvedLockOptions {
     if (given === undefined) return this.defaults;
     if (allowed !== undefined || !Object.isFrozen(given)) return resolveOptions(this.defaults, given, place, allowed);
@@ -80,7 +88,11 @@ export class LockRuntime {
     return this.engine.backend(store, place);
   }
 
-  /** Returns the store for a lock. @throws LockOptionsError if it does not exist, or does not support the options */
+  /**
+   * Returns the store for a lock.
+   *
+   * @throws LockOptionsError if it does not exist, or does not support the options
+   */
   backendFor(options: ResolvedLockOptions, place: string): Backend {
     const backend = this.engine.backend(options.store ?? this.defaults.store, place);
     if (options.enabled) requireSupport(backend, options, place);

@@ -1,6 +1,6 @@
 import { Inject, Injectable, type OnModuleInit } from '@nestjs/common';
 import { DiscoveryService, MetadataScanner } from '@nestjs/core';
-import type { LockEventAbout } from '../core/engine/lock.events.js';
+import type { LockEventSubject } from '../core/engine/lock.events.js';
 import type { Job } from '../core/job.js';
 import { LockService } from '../lock.service.js';
 import { locksOf } from '../nest/decorators/lock.metadata.js';
@@ -50,7 +50,7 @@ export class DeclaredLocks implements OnModuleInit {
   }
 
   /** Returns the template of an event unless it may contain data: `campaign()`, for example, reports its key as the template. */
-  publicTemplate({ key, template }: LockEventAbout): string | undefined {
+  publicTemplate({ key, template }: LockEventSubject): string | undefined {
     if (template === undefined || this.templates.has(template)) return template;
     return literalsOf(template).length > 1 && !key.includes(template) ? template : undefined;
   }

@@ -1,5 +1,5 @@
 import { Inject, Injectable, type OnModuleInit } from '@nestjs/common';
-import type { LockEventAbout } from '../core/engine/lock.events.js';
+import type { LockEventSubject } from '../core/engine/lock.events.js';
 import { LockService } from '../lock.service.js';
 import { DeclaredLocks } from './declared.locks.js';
 import { INSPECTOR_SETTINGS, type InspectorSettings } from './inspector.options.js';
@@ -27,7 +27,7 @@ export interface RecentTemplate extends Readonly<Counts> {
   readonly failures: readonly number[];
 }
 
-type Rows = Map<string, Counts & Pick<LockEventAbout, 'store' | 'template'>>;
+type Rows = Map<string, Counts & Pick<LockEventSubject, 'store' | 'template'>>;
 
 /** Counts the lock events of this process over the last {@link MINUTES} minutes. */
 @Injectable()
@@ -78,7 +78,7 @@ export class RecentEvents implements OnModuleInit {
     return [...found.values()].sort((a, b) => failuresOf(b) - failuresOf(a) || b.longestWait - a.longestWait);
   }
 
-  private countsOf(event: LockEventAbout): Counts {
+  private countsOf(event: LockEventSubject): Counts {
     const { store } = event;
     const template = this.settings.keys ? event.template : this.declared.publicTemplate(event);
     const rows = this.rowsNow();

@@ -18,7 +18,7 @@ import { isEvent, isUnconverted, toTransportError } from './interceptors/transpo
 /*
  * Adds an exception filter, and where necessary `LockInterceptor`, to the handlers of an application.
  *
- * Nest's public means do not suffice. `APP_INTERCEPTOR` costs an empty Fastify route more than half of its throughput, and must be
+ * Nest's public APIs do not suffice. `APP_INTERCEPTOR` costs an empty Fastify route more than half of its throughput, and must be
  * declared before the application's methods are known. `APP_FILTER` loses to the application's catch-all filter, hides that filter
  * if it wins, and reaches neither gateways nor the microservices of a hybrid application.
  *
@@ -30,7 +30,7 @@ const FILTERS = '__exceptionFilters__';
 const INTERCEPTORS = '__interceptors__';
 const SSE = '__sse__';
 
-/** An exception filter in the form that Nest keeps. */
+/** An exception filter in Nest's internal representation. */
 interface Filter {
   readonly exceptionMetatypes: readonly object[];
   func(error: unknown, host: ArgumentsHost): unknown;
@@ -94,7 +94,7 @@ export function enhanceHandlers(modules: ModulesContainer, http: HttpAdapterHost
   };
 }
 
-/** Matches like a class in `@Catch()`, but also the errors of another copy of the package. */
+/** Acts as the class in `@Catch()`, but also matches errors from another copy of this package. */
 const UNCONVERTED_LOCK_ERRORS = [{ [Symbol.hasInstance]: isUnconverted }];
 
 class HandlerEnhancers {
@@ -140,7 +140,7 @@ class HandlerEnhancers {
     switch (context.getType<string>()) {
       case 'rpc':
         return from(handled).pipe(mergeMap((result) => (isObservable(result) ? result : of(result))));
-      // These two do not await a filter, so a rejection would end the process.
+      // HTTP and WebSocket handlers do not await a filter, so a rejection would crash the process.
       case 'http':
         return handled
           .catch((error: unknown) => new BaseExceptionFilter(this.http.httpAdapter).catch(error, context))
@@ -165,7 +165,7 @@ class HandlerEnhancers {
   }
 }
 
-/** Returns the place of the first method that depends on the scope of its caller. */
+/** Returns the location of the first method that needs its caller to open a {@link LockScope}. */
 function findScopeRequirement(modules: ModulesContainer): string | undefined {
   for (const { type, methods } of decoratedClasses(new DiscoveryService(modules), new MetadataScanner())) {
     for (const { name, method } of methods) {

@@ -2,16 +2,19 @@ import { Scope, type FactoryProvider, type InjectionToken } from '@nestjs/common
 import { INQUIRER } from '@nestjs/core';
 import { LockOptionsError } from '../core/errors/index.js';
 
-// One list for all copies of the package that a process has loaded.
+// One list, shared by all copies of this package in the process.
 const COPIES = Symbol.for('nestjs-distributed-lock:services');
 const list = ((globalThis as Record<symbol, unknown>)[COPIES] ??= []) as InjectionToken[];
 
-/** Makes a provider of this copy of the package known to all other copies. */
+/** Registers a provider token of this copy of the package, so that other copies can recognise it. */
 export function registerCopy(service: InjectionToken): void {
   list.push(service);
 }
 
-/** Providers that say why a provider of another copy of the package cannot be injected. Transient: only made if somebody asks. */
+/**
+ * Creates providers that throw an explanatory error when a class injects a service from another copy of this package.
+ * They are transient, so Nest instantiates them only on injection.
+ */
 export function otherCopies(...own: InjectionToken[]): FactoryProvider[] {
   return list
     .filter((service) => !own.includes(service))

@@ -377,7 +377,7 @@ describe('@DistributedLock on a service', () => {
       async key(): Promise<void> {}
     }
     const { it: service } = await start(Service);
-    await expect(service.condition()).rejects.toThrow(/condition answered an object \(Promise\)/);
+    await expect(service.condition()).rejects.toThrow(/condition returned an object \(Promise\)/);
     await expect(service.key()).rejects.toMatchObject({ code: 'LOCK_KEY' });
   });
 
@@ -675,7 +675,7 @@ describe('@DistributedLock where it cannot work', () => {
         }
         return A;
       }),
-      /on A\.x: template is a list of 1, but the keys are 2/,
+      /on A\.x: template is an array of length 1, but the number of keys is 2/,
     ],
     [
       '@LockKey on a constructor',
@@ -685,7 +685,7 @@ describe('@DistributedLock where it cannot work', () => {
         }
         return A;
       }),
-      /constructor's parameter/,
+      /constructor parameter/,
     ],
     [
       '@LockKey with a bad name',

@@ -22,10 +22,14 @@ const start = (...imports: NonNullable<Parameters<typeof Test.createTestingModul
 
 describe('guarantee: correctness', () => {
   it.each<[string, LockStore, RegExp]>([
-    ['memory', memoryStore(), /"default" \(memory\).*nobody outside of this thread/],
-    ['a store of one process', promising({ reach: 'process' }), /nobody outside of this process/],
+    ['memory', memoryStore(), /"default" \(memory\).*no effect outside this thread/],
+    ['a store of one process', promising({ reach: 'process' }), /no effect outside this process/],
     ['sqlite', sqliteStore({ filename: 'never-opened.db' }), /one host only/],
-    ['redis', redisStore({ url: 'redis://localhost' }), /a failover may forget a lock.*etcdStore\(\).*fencing token/],
+    [
+      'redis',
+      redisStore({ url: 'redis://localhost' }),
+      /a granted lock may be lost in a failover.*etcdStore\(\).*fencing token/,
+    ],
     ['a quorum without tokens', promising({ fencing: 'none' }), /no fencing tokens/],
   ])('is refused at start of %s, with the reason and the choices', async (_, store, message) => {
     const module = LockModule.forRoot({ store, guarantee: 'correctness', lazyConnect: true });

@@ -116,8 +116,10 @@ it('refuses options behind the body', async () => {
   const { idempotency } = await start();
   const run = idempotency.run.bind(idempotency) as (...args: unknown[]) => Promise<unknown>;
   const body = () => 1;
-  await expect(run('k', body, {})).rejects.toThrow('run(): the options come before the body: run(key, options, body).');
-  await expect(run('k', {})).rejects.toThrow('run(): the body is undefined');
+  await expect(run('k', body, {})).rejects.toThrow(
+    'run(): the options must come before the callback: run(key, options, callback).',
+  );
+  await expect(run('k', {})).rejects.toThrow('run(): the callback is undefined');
   await expect(run('k', { signal: 'x' }, body)).rejects.toThrow(/signal is 'x'/);
 });
 

@@ -490,7 +490,7 @@ describe('the keys of jobs', () => {
     class One extends Base {}
     @Injectable()
     class Two extends Base {}
-    expect(await start(One, Two)).toMatch(/One\.run and Two\.run both use the lock key "Base\.run".*key of its own/);
+    expect(await start(One, Two)).toMatch(/One\.run and Two\.run both use the lock key "Base\.run".*its own key/);
     expect(await start(One)).toHaveProperty('get');
 
     const [mail, billing] = [0, 0].map(() => {
@@ -527,7 +527,7 @@ describe('the keys of jobs', () => {
     [() => OnOneInstance({ maxClockSkew: 'soon' } as never), /maxClockSkew is 'soon'/],
     [() => OnOneInstance as never, /without parentheses. Write @OnOneInstance\(\)/],
     [() => DistributedLock as never, /without parentheses. Write @DistributedLock\('order:<orderId>'\)/],
-    [() => WithoutOverlapping('sync:<tenant>'), /a job's key is no template.*@DistributedLock\("sync:<tenant>"/],
+    [() => WithoutOverlapping('sync:<tenant>'), /a job's key cannot be a template.*@DistributedLock\("sync:<tenant>"/],
     [() => WithoutOverlapping({ keys: 'x' } as never), /there is no option "keys".*Did you mean "key"/],
   ])('wrong options are refused when the class is defined: %s', (decorator, message) => {
     expect(() => {

@@ -148,7 +148,7 @@ describe('@LeaderElection', () => {
     @Injectable()
     @LeaderElection('feed', { ttl: '5s' })
     class Differs extends Feed {}
-    expect(await start(Feed, Differs)).toMatch(/another ttl or store/);
+    expect(await start(Feed, Differs)).toMatch(/a different ttl or store/);
   });
 });
 

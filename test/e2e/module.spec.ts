@@ -207,9 +207,7 @@ describe('LockModule', () => {
     const [locks, jobs] = [app.get(LockService), app.get(Jobs)];
     expect(await jobs.run()).toBe('run');
     expect(await locks.withLock('k', async (lock) => lock.held)).toBe(true);
-    await expect(jobs.runLocked()).rejects.toThrow(
-      /there is no store, since locking is switched off \(enabled: false\)/,
-    );
+    await expect(jobs.runLocked()).rejects.toThrow(/there is no store, because locking is disabled \(enabled: false\)/);
     await expect(locks.inspect('k')).rejects.toThrow(/there is no store/);
     await app.close();
   });
@@ -259,7 +257,7 @@ describe('LockModule', () => {
     const app = await Test.createTestingModule({ imports }).setLogger(logger).compile();
     await app.close();
     expect(lines.filter((line) => line.startsWith('The store'))).toEqual([
-      expect.stringMatching(/^The store "default" is open: memory\. Its locks are known to this thread only\.$/),
+      expect.stringMatching(/^The store "default" is open: memory\. Its locks are visible to this thread only\.$/),
     ]);
   });
 
@@ -280,9 +278,9 @@ describe('LockModule', () => {
       warn.mockRestore();
     }
     expect(lines).toEqual([
-      "@DistributedLock('job') on Jobs.run: ttl is 30, which is 30 ms. Write '30s' for seconds, or '30ms' if that is meant.",
-      "LockModule: wait is 5, which is 5 ms. Write '5s' for seconds, or '5ms' if that is meant.",
-      "LockModule: maxHold is 30, which is 30 ms. Write '30s' for seconds, or '30ms' if that is meant.",
+      "@DistributedLock('job') on Jobs.run: ttl is 30, which is 30 ms. Write '30s' for seconds, or '30ms' for milliseconds.",
+      "LockModule: wait is 5, which is 5 ms. Write '5s' for seconds, or '5ms' for milliseconds.",
+      "LockModule: maxHold is 30, which is 30 ms. Write '30s' for seconds, or '30ms' for milliseconds.",
     ]);
   });
 
@@ -418,7 +416,7 @@ describe('LockModule', () => {
           false,
           true,
         ]);
-        expect(() => locks.current()?.throwIfLost()).toThrow(/is not held any more/);
+        expect(() => locks.current()?.throwIfLost()).toThrow(/is no longer held/);
         await locks.withLock('innermost', () => expect(locks.current('inner')?.held).toBe(false));
       }),
     );
@@ -475,7 +473,7 @@ describe('LockService with bad input', () => {
       'several keys for one handle',
       (locks) => locks.acquire(['a', 'b'] as never),
       'LOCK_KEY',
-      /acquire\(\) takes one key, and was given an array\. withLock\(\[key, …\], body\) takes several/,
+      /acquire\(\) takes one key, and was given an array\. To lock several keys together, use withLock\(\[key, …\], callback\)/,
     ],
     [
       'several keys to try',
@@ -496,9 +494,9 @@ describe('LockService with bad input', () => {
       'options after the body',
       (locks) => locks.withLock('k', (() => 1) as never, { wait: 0 } as never),
       'LOCK_OPTIONS',
-      /before the body/,
+      /before the callback/,
     ],
-    ['no body', (locks) => locks.withLock('k', {}, undefined as never), 'LOCK_OPTIONS', /the body is undefined/],
+    ['no body', (locks) => locks.withLock('k', {}, undefined as never), 'LOCK_OPTIONS', /the callback is undefined/],
     ['a wrong option', (locks) => locks.acquire('k', { wait: -1 }), 'LOCK_OPTIONS', /acquire\(\): wait is -1/],
     [
       'an unknown option',

@@ -342,12 +342,14 @@ describe('openTelemetry()', () => {
 
   it('refuses what is no telemetry, and options that it does not know', async () => {
     await start();
-    expect(() => openTelemetry({ meter: 1 } as never)).toThrow(/no option "meter". There are: spans, metrics/);
+    expect(() => openTelemetry({ meter: 1 } as never)).toThrow(/no option "meter". Valid options: spans, metrics/);
     const compile = Test.createTestingModule({
       imports: [LockModule.forRoot({ store: memoryStore(), telemetry: openTelemetry as never })],
     })
       .setLogger(silent)
       .compile();
-    await expect(compile).rejects.toThrow(/telemetry is a function, but must be what openTelemetry\(\) returns/);
+    await expect(compile).rejects.toThrow(
+      /telemetry is a function, but must be an object with attach\(\), such as the result of openTelemetry\(\)/,
+    );
   });
 });

@@ -64,7 +64,7 @@ export class Orders {
     return '';
   }
 
-  // @ts-expect-error with skip a call may answer undefined
+  // @ts-expect-error with skip a call may return undefined
   @DistributedLock('skipped', { onContended: 'skip' })
   async skipped(): Promise<number> {
     return 1;

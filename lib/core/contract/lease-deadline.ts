@@ -1,8 +1,9 @@
 /**
- * Until when a lease is certain, on the clock of `start`: what the Redlock algorithm allows for clocks that run at
- * slightly different speeds (1 % of the lease time) and for timers' granularity (2 ms).
+ * Returns the time until which a lease is certainly valid, on the same clock as `start`. As in the Redlock algorithm,
+ * it subtracts 1% of the ttl for clock drift and 2 ms for timer resolution.
  *
- * @param start when the request that won or renewed it was sent, not when its answer came
+ * @param start the time at which the request that acquired or renewed the lease was sent, not when its reply arrived
+ * @param ttl the lease time in milliseconds
  * @see https://redis.io/docs/latest/develop/use/patterns/distributed-locks/
  */
 export function leaseDeadline(start: number, ttl: number): number {

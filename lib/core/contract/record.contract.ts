@@ -1,44 +1,57 @@
-/** What {@link RecordStore.acquire} has found. */
+/** The result of {@link RecordStore.acquire}. */
 export type RecordState =
-  /** Nothing: the key is the caller's now. */
+  /** No record existed, and the caller now holds the key. */
   | { readonly state: 'acquired' }
-  /** Another run, which is not over. */
+  /** Another run holds the key and has not completed. */
   | { readonly state: 'in-flight'; readonly fingerprint: string }
-  /** The result of a run that is over. */
+  /** An earlier run has completed, and `response` is its stored result. */
   | { readonly state: 'completed'; readonly fingerprint: string; readonly response: unknown };
 
-/** One who waits for the run of a key to end. */
+/** A subscription to the end of a key's run. */
 export interface RecordWatch {
-  /** Whether it is notified at present. Where not, it has to ask often. Read before each {@link RecordStore.acquire}. */
+  /**
+   * Whether notifications are currently being delivered. If not, the caller polls frequently. Read before each
+   * {@link RecordStore.acquire}.
+   */
   readonly live: boolean;
   stop(): void;
 }
 
 /**
- * Where idempotency records are kept. A record is either a lease of a run that is under way, or the result of one that is over. An expired
- * record does not exist, whether or not it was deleted yet. Each method is one atomic operation and rejects when its outcome is not known.
+ * Stores idempotency records. A record is either the lease of a run in flight, or the result of a completed run. An
+ * expired record counts as absent, even if it has not been deleted yet. Each method is one atomic operation, and
+ * rejects if its outcome is unknown.
  *
- * Times are whole ms, from 1 up to weeks. Keys are any text, and are kept apart by every code unit.
+ * Durations are whole milliseconds, from 1 ms to several weeks. Keys are arbitrary strings, compared exactly by code
+ * unit.
  */
 export interface RecordStore {
   /** The backend's name, for messages. */
   readonly name: string;
-  /** Connects, and creates what is missing. */
+  /** Connects, and creates any missing tables or other objects. */
   open(): Promise<void>;
-  /** Takes the key for `owner`, for `lockTtl` ms, unless there is a record. The same owner may ask again: an answer may be lost. */
+  /**
+   * Acquires the key for `owner` for `lockTtl` ms, unless a record exists. Must be idempotent for one owner, who
+   * retries if a reply is lost.
+   */
   acquire(key: string, owner: string, fingerprint: string, lockTtl: number): Promise<RecordState>;
-  /** Replaces the owner's live lease by a result, which is kept for `ttl` ms. @returns whether there was such a lease */
+  /**
+   * Replaces the owner's unexpired lease with a result that is kept for `ttl` ms. Returns whether that lease existed.
+   */
   complete(key: string, owner: string, response: unknown, ttl: number): Promise<boolean>;
-  /** Removes the owner's live lease, so that another run may begin. @returns whether there was one */
+  /** Removes the owner's unexpired lease, so that another run can start. Returns whether that lease existed. */
   release(key: string, owner: string): Promise<boolean>;
-  /** Makes the owner's live lease last for `lockTtl` ms from now. @returns whether there was one */
+  /** Sets the owner's unexpired lease to expire `lockTtl` ms from now. Returns whether that lease existed. */
   extend(key: string, owner: string, lockTtl: number): Promise<boolean>;
   /**
-   * Calls `notify` when a run has ended, in any process, whose key {@link acquire} has found in flight since. A message may be lost, and
-   * nobody announces that a lease ran out: those who wait ask now and then. A store without this method is asked often.
+   * Calls `notify` when a run of `key` ends in any process, provided that {@link acquire} found it in flight after this
+   * subscription began. Notifications can be lost, and none is sent when a lease expires, so waiters still poll slowly.
+   * Without this method, they poll frequently.
    */
   watch?(key: string, notify: () => void): RecordWatch;
-  /** Set by the module: called when `notify` cannot be called although the server answers, and when it can again. */
+  /**
+   * Set by the module. Call it when notifications stop working although the server is reachable, and when they recover.
+   */
   onWarning?: ((warning: string) => void) | undefined;
   close(): Promise<void>;
 }

@@ -16,15 +16,15 @@ import type { LockRequest } from './lock.request.js';
 import { ownerToken } from './owner-token.js';
 
 const MIN_POLL_MS = 1;
-const FIRST_POLL_MS = 50;
-const FIRST_RETRY_MS = 20;
+const INITIAL_POLL_MS = 50;
+const INITIAL_BACKOFF_MS = 20;
 const MAX_BACKOFF_MS = 500;
 /** How long a call with `wait: 0` waits for the store's first connection. */
 const SINGLE_ATTEMPT_CONNECT_MS = 1_000;
 /** A store that has not replied for this long counts as unavailable when a wait ends. */
 export const MAX_SILENCE_MS = 250;
 
-/** The local side of an acquisition. */
+/** The in-process queue on whose behalf an {@link Acquirer} runs. */
 export interface AcquirerListener {
   /** Returns the request of the waiter that would get the key now. Not called after {@link Acquirer.stop}. */
   nextRequest(): LockRequest;
@@ -38,7 +38,7 @@ export interface AcquirerListener {
 /** An identity in the store. Retries reuse it, to keep its place in the queue and to find a grant whose reply was lost. */
 interface Owner {
   readonly token: string;
-  /** The same in all of its requests, so that it does not matter which of them arrives last. */
+  /** The ttl of all of this owner's requests. It is fixed, so that their order of arrival does not matter. */
   readonly ttl: number;
   /** Whether the store may have a queue entry or a lease for it. */
   needsCleanup: boolean;
@@ -113,7 +113,8 @@ export class Acquirer {
         if (!result.acquired) {
           failures = 0;
           this.#report({ kind: 'contended', holder: result.holder });
-          // After a single attempt, callers that have arrived meanwhile join the store's queue at once.
+          // After a single attempt there is no pause, so that callers that arrived meanwhile join the store's queue
+          // immediately.
           if (request.wait > 0) await this.#wakeSignal.sleep(pollDelay(result, refusals++));
           continue;
         }
@@ -132,7 +133,7 @@ export class Acquirer {
         else granted = requireValid(lease, ttl);
       } catch (cause) {
         this.#report({ kind: 'unreachable', cause });
-        await this.#wakeSignal.sleep(backoff(FIRST_RETRY_MS, failures++));
+        await this.#wakeSignal.sleep(backoff(INITIAL_BACKOFF_MS, failures++));
       }
     }
 
@@ -144,7 +145,7 @@ export class Acquirer {
     this.context.pending.done();
   }
 
-  /** Cancels the acquisition. Whatever it has taken in the store is given back. */
+  /** Cancels the acquisition, and releases any queue entry or lease that it has in the store. */
   stop(): void {
     this.#stopped = true;
     this.#controller.abort();
@@ -158,7 +159,10 @@ export class Acquirer {
     return isSleeping;
   }
 
-  /** Verifies the last status: a store that pushes is silent both while the key is held and while it is down. */
+  /**
+   * Verifies the last status. A store with push notifications is silent both while the key is held and while it is
+   * down.
+   */
   refreshStatus(): void {
     const last = this.#status;
     if (last === undefined || this.#refreshingSince !== undefined) return;
@@ -200,7 +204,7 @@ export class Acquirer {
     let giveUp!: (error: Error) => void;
     const givenUp = new Promise<never>((_, reject) => (giveUp = reject));
     const onTimeout = (): void => {
-      const { trouble: cause } = backend;
+      const { lastOpenError: cause } = backend;
       const detail = cause instanceof Error ? `: ${cause.message}` : '';
       giveUp(new Error(`it was not open within ${SINGLE_ATTEMPT_CONNECT_MS} ms${detail}`, { cause }));
     };
@@ -218,7 +222,7 @@ export class Acquirer {
     try {
       const holder = await inspected(this.backend.store, this.key);
       if (holder === undefined) return last;
-      // A grant whose reply was lost is no sign of contention.
+      // The holder may be this acquirer, if the reply to its grant was lost. That is not contention.
       const mayBeOwn =
         holder.owner === undefined ? holder.label === this.context.label : holder.owner === this.#owner?.token;
       return mayBeOwn ? last : { kind: 'contended', holder };
@@ -274,11 +278,11 @@ async function changeTtl(lease: Lease, ttl: number): Promise<void> {
 function requireValid(lease: Lease, ttl: number): Lease {
   if (lease.check()) return lease;
   lease.abandon();
-  throw new Error(`the store took longer than the ttl (${ttl} ms) to answer, or lost the key at once`);
+  throw new Error(`the store took longer than the ttl (${ttl} ms) to respond, or lost the key immediately`);
 }
 
 function pollDelay({ retryIn, holder }: Extract<AcquireResult, { acquired: false }>, refusals: number): number {
-  const delay = Number.isFinite(retryIn) ? (retryIn as number) : backoff(FIRST_POLL_MS, refusals);
+  const delay = Number.isFinite(retryIn) ? (retryIn as number) : backoff(INITIAL_POLL_MS, refusals);
   const { remaining = Infinity } = holder ?? {};
   return Math.max(MIN_POLL_MS, Math.min(delay, remaining > 0 ? remaining : Infinity));
 }

@@ -11,7 +11,10 @@ interface Candidate extends Queued<Candidate> {
   refuse(reason: unknown): void;
 }
 
-/** Lets a call for several keys begin when the store has room for all: calls with a part of theirs would wait for one another's connections. */
+/**
+ * Admits a multi-key call only when the store has connections for all of its keys. Otherwise, calls that each hold some
+ * of their keys could deadlock on the connection pool.
+ */
 export class Admission {
   readonly #queue = new Fifo<Candidate>();
   #free: number;
@@ -24,11 +27,16 @@ export class Admission {
     this.#free = capacity;
   }
 
-  /** @returns a function that ends the call's part. @throws LockUnavailableError where there is no room within `wait` ms, or never */
+  /**
+   * Reserves one connection for each key.
+   *
+   * @returns a function that frees the reservation
+   * @throws LockUnavailableError if the keys exceed the capacity, or the connections are not free within `wait` ms
+   */
   enter(keys: readonly string[], wait: number, signal: LockRequest['signal']): Promise<() => void> {
     const weight = keys.length;
     if (weight > this.capacity) {
-      return Promise.reject(this.#error(keys, `${weight} keys at once are more than that`, false));
+      return Promise.reject(this.#error(keys, `${weight} keys exceed that limit`, false));
     }
     if (signal?.aborted) return Promise.reject(signal.reason as Error);
     return new Promise((resolve, reject) => {
@@ -53,19 +61,19 @@ export class Admission {
           reject(reason);
         },
       };
-      const why = `other calls for several keys had them for ${Math.round(wait)} ms`;
-      const late = (): void => candidate.refuse(this.#error(keys, why, true));
+      const why = `other multi-key calls occupied the connections for ${Math.round(wait)} ms`;
+      const onTimeout = (): void => candidate.refuse(this.#error(keys, why, true));
       const stopListening = signal && onAbort(signal, () => candidate.refuse(signal.reason));
-      // Callers wait for this: it keeps the process alive.
-      const timer = wait === Infinity ? undefined : this.clock.after(wait, late, true);
+      // This timer keeps the process alive, because a caller is waiting on it.
+      const timer = wait === Infinity ? undefined : this.clock.after(wait, onTimeout, true);
       this.#queue.push(candidate);
       this.#admitNext();
     });
   }
 
-  /** Refuses all that wait. */
+  /** Rejects all waiting calls with `LockShutdownError`. */
   close(): void {
-    // Each refusal may let others in, which removes them from the queue.
+    // Re-reads the head each time, because a refusal can admit other calls and so remove them from the queue.
     for (let next = this.#queue.head; next; next = this.#queue.head) next.refuse(new LockShutdownError(next.keys[0]));
   }
 

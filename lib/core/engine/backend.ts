@@ -7,11 +7,11 @@ import { LockEventHub } from './lock.events.js';
 /** Stores of applications that have ended. */
 const closed = new WeakSet<LockStore>();
 
-/** One store under its name in the module, opened once, and again after an opening that failed. */
+/** A store with its name in the module. Opens the store once, and retries on the next use if opening fails. */
 export class Backend {
   isOpen = false;
-  /** Why it could not be opened so far, as reported by the store. */
-  trouble: unknown;
+  /** The last error that the store reported while trying to open. */
+  lastOpenError: unknown;
   #hasWarnedOfMinHold = false;
   #opening: Promise<void> | undefined;
 
@@ -26,13 +26,13 @@ export class Backend {
     store.onWarning = (warning) => this.events.emit('storeWarning', { store: name, warning });
   }
 
-  /** The message that the store failed, and why. */
+  /** Formats a store failure for an error message. */
   failure(cause: unknown): string {
     const reason = cause instanceof Error ? cause.message : String(cause);
     return `the store "${this.name}" (${this.store.name}) failed: ${reason}`;
   }
 
-  /** Warns, once, if the store cannot keep a key for `minHold` after this process has ended. */
+  /** Warns once if the store cannot keep a key for `minHold` after this process has exited. */
   checkMinHold({ minHold, enabled }: ResolvedLockOptions, place: string): void {
     if (minHold === 0 || !enabled || this.#hasWarnedOfMinHold) return;
     const { expiry } = this.store.guarantees;
@@ -45,10 +45,10 @@ export class Backend {
   }
 
   open(): Promise<void> {
-    this.#opening ??= keepAliveUntil(this.store.open((cause) => (this.trouble = cause))).then(
+    this.#opening ??= keepAliveUntil(this.store.open((cause) => (this.lastOpenError = cause))).then(
       () => {
         this.isOpen = true;
-        this.trouble = undefined;
+        this.lastOpenError = undefined;
         const { name: backend, description, guarantees, warnings = [] } = this.store;
         this.events.emit('storeOpened', { store: this.name, backend, description, guarantees });
         for (const warning of warnings) this.events.emit('storeWarning', { store: this.name, warning });
@@ -73,20 +73,24 @@ export class Backend {
 }
 
 const OR_FENCING =
-  "; or let the resource check the lock's fencing token (nestjs-distributed-lock/fencing), and say " +
+  "; or let the resource check the lock's fencing token (nestjs-distributed-lock/fencing), and set " +
   "guarantee: 'efficiency' here";
 
-/** @throws LockOptionsError when the store does not have the mode, or cannot give `correctness` alone: with the reasons and the choices */
+/**
+ * Checks that a store supports the requested mode and guarantee.
+ *
+ * @throws LockOptionsError with the reasons and the alternatives if it does not
+ */
 export function requireSupport(
   { name, store }: { readonly name: string; readonly store: LockStore },
   { guarantee, mode }: Pick<ResolvedLockOptions, 'guarantee' | 'mode'>,
   place: string,
 ): void {
   if (!store.modes.includes(mode.kind)) {
-    const asked = mode.kind === 'permits' ? `permits is ${mode.limit}` : `mode is '${mode.kind}'`;
+    const requested = mode.kind === 'permits' ? `permits is ${mode.limit}` : `mode is '${mode.kind}'`;
     throw new LockOptionsError(
-      `${place}: ${asked}, but the store "${name}" (${store.name}) has only: ${store.modes.join(', ')}. ` +
-        "Use a store that has it, such as redisStore(), or postgresStore() in mode 'table'; or an exclusive lock.",
+      `${place}: ${requested}, but the store "${name}" (${store.name}) supports only: ${store.modes.join(', ')}. ` +
+        "Use an exclusive lock, or a store that supports this mode, such as redisStore() or postgresStore() in mode 'table'.",
     );
   }
   if (guarantee === 'efficiency') return;
@@ -94,17 +98,17 @@ export function requireSupport(
   if (reasons.length === 0) return;
   const fencing = store.guarantees.fencing === 'none' ? '' : OR_FENCING;
   throw new LockOptionsError(
-    `${place}: guarantee is 'correctness', which the store "${name}" (${store.name}) cannot give alone: ${reasons.join('; ')}. ` +
+    `${place}: guarantee is 'correctness', which the store "${name}" (${store.name}) cannot provide on its own: ${reasons.join('; ')}. ` +
       `Use a store that can, such as etcdStore() or zookeeperStore()${fencing}.`,
   );
 }
 
 function shortcomings({ reach, ownership, survivesFailover, fencing }: StoreGuarantees): string[] {
   const reasons: string[] = [];
-  if (reach === 'host') reasons.push('it excludes the processes of one host only');
-  else if (reach !== 'network') reasons.push(`it excludes nobody outside of this ${reach}`);
-  if (!ownership) reasons.push('it does not compare owners');
-  if (reach === 'network' && !survivesFailover) reasons.push('a failover may forget a lock that it has granted');
-  if (fencing === 'none') reasons.push('it gives no fencing tokens, so nothing stops a holder that was paused');
+  if (reach === 'host') reasons.push('its locks apply to one host only');
+  else if (reach !== 'network') reasons.push(`its locks have no effect outside this ${reach}`);
+  if (!ownership) reasons.push('it does not verify ownership');
+  if (reach === 'network' && !survivesFailover) reasons.push('a granted lock may be lost in a failover');
+  if (fencing === 'none') reasons.push('it issues no fencing tokens, so nothing stops a paused holder');
   return reasons;
 }

@@ -11,20 +11,23 @@ interface Entry {
 }
 
 interface Link {
-  /** Cleared when the call ends. Work that the body has started can outlive it, and must not keep it in memory. */
+  /** Cleared when the call ends, so that background work started by the callback does not retain the lock in memory. */
   entry: Entry | undefined;
   outer: Link | undefined;
 }
 
-/** A body's place in the call chain. */
+/** A callback's position in the call chain. */
 export interface ChainScope {
-  /** Runs the body, and everything that it starts, under the lock. */
+  /** Runs the callback, and all async work that it starts, under the lock. */
   run<T>(body: LockBody<T>): Promise<T>;
   /** Removes the lock from the chain of any work that is still running. */
   end(): void;
 }
 
-/** The locks that the current async call chain runs under. A lost lock stays in the chain, so that its body can find out. */
+/**
+ * Tracks the locks that the current async call chain holds. A lost lock stays in the chain, so that its callback can
+ * detect the loss.
+ */
 export class CallChain {
   readonly #links = new AsyncContext<Link>();
 

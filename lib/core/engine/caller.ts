@@ -6,9 +6,9 @@ import type { LockEventName, LockEvents } from './lock.events.js';
 export class Caller {
   /** The start of the call, from which `wait` counts. */
   readonly since: number;
-  /** The time that the call has waited behind other holders of the keys that it now has, in ms. */
+  /** The time that the call spent waiting behind other holders for the keys that it has acquired so far, in ms. */
   contendedFor = 0;
-  /** The last of those keys. */
+  /** The most recent key for which the call had to wait. */
   contendedKey: string | undefined;
   acquiredKeys = 0;
   readonly #asyncContext = new AsyncResource('DistributedLock');

@@ -7,8 +7,8 @@ import { checkAcquired, inspected } from './check-answers.js';
 import type { EngineContext } from './engine.context.js';
 import { ownerToken } from './owner-token.js';
 
-const FIRST_RETRY_MS = 50;
-const MAX_RETRY_MS = 1_000;
+const INITIAL_BACKOFF_MS = 50;
+const MAX_BACKOFF_MS = 1_000;
 
 export interface ClaimRequest {
   readonly key: string;
@@ -22,9 +22,11 @@ export interface ClaimRequest {
 export type ClaimResult = { readonly won: true } | { readonly won: false; readonly holder: string | undefined };
 
 /**
- * Decides which process was the first to request a key. Unlike a lock, a claim is neither renewed nor released at shutdown.
+ * Decides which process was the first to request a key. Unlike a lock, a claim is neither renewed nor released at
+ * shutdown.
  *
- * The losers do not come back, so a request with an unknown outcome is repeated with the same owner token instead of being withdrawn.
+ * Processes that lose do not retry. A request with an unknown outcome is therefore repeated with the same owner token,
+ * because withdrawing it could leave no winner.
  */
 export class Claims {
   readonly #expiries = new Set<Timer>();
@@ -56,7 +58,7 @@ export class Claims {
           });
         }
       }
-      await sleep(clock, jitter(Math.min(FIRST_RETRY_MS * 2 ** failures, MAX_RETRY_MS)));
+      await sleep(clock, jitter(Math.min(INITIAL_BACKOFF_MS * 2 ** failures, MAX_BACKOFF_MS)));
     }
     throw new LockShutdownError(key);
   }
@@ -77,7 +79,8 @@ export class Claims {
       this.#expireAfter(request.ttl, backend, result.hold);
       return { won: true };
     }
-    // A refusal does not prove that there is a winner: the rival may have withdrawn, for example with too few votes of a quorum.
+    // A refusal does not prove that there is a winner: the competitor may have withdrawn, for example after missing a
+    // quorum.
     const winner = await inspected(store, request.key);
     if (winner === undefined || winner.owner === request.owner) {
       throw new Error('it refused a key that no other owner holds');
@@ -85,7 +88,10 @@ export class Claims {
     return { won: false, holder: winner.label };
   }
 
-  /** A session would keep the key forever, and a lease store may keep state for it in this process. */
+  /**
+   * Releases a claim when its ttl has elapsed. A session store would keep the key indefinitely, and a lease store may
+   * keep local state for it.
+   */
   #expireAfter(ttl: number, backend: Backend, hold: StoreHold): void {
     const timer = this.context.clock.after(ttl, () => {
       this.#expiries.delete(timer);

@@ -4,9 +4,9 @@ import { limitOf, type LockRequest } from './lock.request.js';
 
 /** Limits on passing a lease between local callers before other processes get their turn. */
 export interface HandOffLimits {
-  /** The number of further callers that one grant of the store may serve; 0 disables hand-offs and groups of readers. */
+  /** The number of additional callers that one lease may serve. 0 disables hand-offs and groups of readers. */
   readonly max: number;
-  /** The time after the store's grant, in ms. */
+  /** The period after the store's grant during which hand-offs are allowed, in ms. */
   readonly time: number;
 }
 
@@ -35,12 +35,12 @@ export function canHandOff(hold: Hold, next: LockRequest, { max, time }: HandOff
   );
 }
 
-/** Whether a reader can join a group of `size` readers that wait for one lease, of which `first` is the first. */
+/** Whether `reader` can share one lease with a waiting group of `size` readers, led by `first`. */
 export function canJoinGroup(first: LockRequest, size: number, reader: LockRequest, { max }: HandOffLimits): boolean {
   return (
     limitOf(reader) === Infinity &&
     canUseSameLease(first, reader) &&
-    // `minHold` takes over the lease at the release.
+    // With `minHold`, one holder retains the lease after its release, so the lease cannot be shared.
     first.minHold === 0 &&
     reader.minHold === 0 &&
     // A single attempt does not enter the store's queue.

@@ -6,7 +6,7 @@ import type { Caller } from './caller.js';
 import type { EngineContext } from './engine.context.js';
 import { fencingToken } from './hand-off.js';
 import type { Lease, LeaseListener, Renewal } from './lease.js';
-import { about, type LockEventAbout } from './lock.events.js';
+import { about, type LockEventSubject } from './lock.events.js';
 import type { LockRequest } from './lock.request.js';
 import type { HoldTrace } from './lock.telemetry.js';
 
@@ -223,7 +223,7 @@ export class Hold implements LeaseListener {
     return Math.min(this.#maxHoldEnd, this.#ttlEnd);
   }
 
-  get #about(): LockEventAbout {
+  get #about(): LockEventSubject {
     return about(this.backend, this.request);
   }
 

@@ -35,13 +35,13 @@ export interface LockCall {
   readonly signal?: LockRequest['signal'];
 }
 
-/** A call that runs a body under its keys. */
+/** A call that runs a callback while holding its keys. */
 export interface BodyCall<T> extends LockCall {
   /** Returns the fallback result for a contended call. Default: the error is thrown. */
   readonly onContended?: ((error: LockContendedError) => T | Promise<T>) | undefined;
   /** Aborts `lock.signal` without ending the lock, for example when the client disconnects. */
   readonly bodySignal?: AbortSignal | undefined;
-  /** Called before the keys are released, by the body or after it. Must be idempotent. */
+  /** Called before the keys are released, whether by the callback or after it. Must be idempotent. */
   readonly beforeRelease?: (() => void) | undefined;
   /**
    * Takes over the release after the body has succeeded, to hold the keys for longer. With `onLost: 'throw'`, `release` rejects if the lock

@@ -1,63 +1,87 @@
 import type { LockEventListener, LockEventName } from './lock.events.js';
 
-/** The `telemetry` option of the module, made by `openTelemetry()`. */
+/** A telemetry integration for the module's `telemetry` option, such as the result of `openTelemetry()`. */
 export interface LockTelemetry {
-  /** Called once, before the stores are opened. What it throws fails the start; what its listeners and its tracer throw is logged. */
+  /**
+   * Subscribes to the module's locks. Called once, before the stores are opened. An error from this method fails the
+   * start-up; errors from its listeners and its tracer are only logged.
+   */
   attach(source: LockTelemetrySource): void | Promise<void>;
 }
 
+/** The events and tracing hooks that a {@link LockTelemetry} can use. */
 export interface LockTelemetrySource {
   readonly stores: readonly StoreName[];
-  /** @returns a function that ends the subscription */
+  /** Subscribes to a lock event, and returns a function that unsubscribes. */
   on<E extends LockEventName>(event: E, listener: LockEventListener<E>): () => void;
-  /** Follows every call from now on. */
+  /** Installs a tracer for all subsequent calls. */
   trace(tracer: LockTracer): void;
 }
 
-/** A store of the module. */
+/** The identity of one of the module's stores. */
 export interface StoreName {
-  /** Its name in the module: `default`. */
+  /** The name of the store in the module, such as `default`. */
   readonly name: string;
-  /** What it is: `redis`, `postgres`. */
+  /** The kind of store, such as `redis` or `postgres`. */
   readonly backend: string;
 }
 
-/** What a trace may show of a lock. Not its key: keys are private and too many. */
+/**
+ * The attributes of a lock that a trace may record. The key is omitted, because it may be sensitive and has unbounded
+ * cardinality.
+ */
 export interface TracedLock {
-  /** The name the store has in the module. */
+  /** The name of the store in the module. */
   readonly store: string;
-  /** What the key was made from: `order:<orderId>`. */
+  /** The template that the key was built from, such as `order:<orderId>`. */
   readonly template: string | undefined;
 }
 
 /**
- * Follows single calls from their wait to their release, which events cannot: {@link wait} and {@link HoldTrace.run} are called in the
- * caller's own async context.
+ * Traces individual calls from the start of the wait to the release. {@link wait} and {@link HoldTrace.run} are called
+ * in the caller's async context, so spans can have the right parent.
  */
 export interface LockTracer {
-  /** A call queues for a key. Exactly one of the trace's methods is called, once, when its wait is over. */
+  /**
+   * Called when a call starts to wait for a key. When the wait ends, exactly one method of the returned trace is
+   * called, once.
+   */
   wait(lock: TracedLock): WaitTrace;
 }
 
+/** The trace of one call's wait for a key. */
 export interface WaitTrace {
-  /** @param handedOff whether the lease was passed on within the process */
+  /**
+   * Called when the lock is acquired.
+   *
+   * @param handedOff whether it was passed on by another holder in this process
+   */
   granted(handedOff: boolean): HoldTrace;
-  /** @param reason the error that the call fails with; it may name the key */
+  /**
+   * Called when the wait fails.
+   *
+   * @param reason the error that the call fails with. Its message may contain the key.
+   */
   refused(reason: unknown): void;
 }
 
+/** The trace of one lock, from acquisition to release or loss. */
 export interface HoldTrace {
-  /** Runs the body of the lock, if there is one. Must call it, and return its result. */
+  /** Wraps the callback that runs under the lock, if there is one. Must call `body` and return its result. */
   run<T>(body: () => T): T;
-  /** @param reason in plain words, without the key */
+  /**
+   * Called when the lock is lost.
+   *
+   * @param reason a description that does not contain the key
+   */
   lost(reason: string): void;
-  /** Called once, as the last: at a loss, or when the store has answered the release. */
+  /** Called once, after all other methods: when the lock is lost, or when the store has replied to the release. */
   ended(): void;
 }
 
 type Attempt = <T>(action: () => T) => T | undefined;
 
-/** A tracer that never breaks a lock: whatever the given one throws is handed to `onError`. */
+/** Wraps a tracer so that its errors go to `onError` and cannot affect a lock. */
 export function guardedTracer(tracer: LockTracer, onError: (error: unknown) => void): LockTracer {
   const attempt: Attempt = (action) => {
     try {
@@ -79,7 +103,7 @@ export function guardedTracer(tracer: LockTracer, onError: (error: unknown) => v
   return { wait: (lock) => guardWait(attempt(() => tracer.wait(lock))) };
 }
 
-/** The body runs exactly once, and its own result or error comes out. */
+/** Runs `body` exactly once and returns or throws its outcome, even if the tracer skips it, repeats it or throws. */
 function runOnce<T>(trace: HoldTrace | undefined, body: () => T, attempt: Attempt): T {
   const outcomes: (() => T)[] = [];
   const run = () => {

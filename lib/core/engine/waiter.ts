@@ -10,12 +10,15 @@ import { about } from './lock.events.js';
 import { limitOf, type LockRequest } from './lock.request.js';
 import type { WaitTrace } from './lock.telemetry.js';
 
-/** In a shorter wait, the store's last status is recent enough to tell contention from an outage. */
+/**
+ * Shorter waits skip the status refresh, because the store's last status is recent enough to distinguish contention
+ * from an outage.
+ */
 const MIN_REFRESHED_WAIT_MS = 600;
 const MAX_REFRESH_LEAD_MS = 1_000;
 const NESTED_WAIT_WARNING_MS = 1_000;
 
-/** The reason why a waiter does not get its key. */
+/** The reason why a wait ends without the key. */
 export type Refusal =
   | {
       readonly kind: 'contended';
@@ -33,7 +36,7 @@ export type Refusal =
 export interface WaiterQueue {
   /** Called shortly before the timeout. */
   refreshStatus(waiter: Waiter): void;
-  /** Ends the wait. The default refusal follows from the store's last status. */
+  /** Ends the wait. By default, the refusal is derived from the store's last status. */
   refuse(waiter: Waiter, refusal?: Refusal): void;
 }
 
@@ -180,7 +183,7 @@ export class Waiter implements Queued<Waiter> {
         return new LockContendedError({ key: refusal.key ?? key, holder, waited, maxWaiters, retryIn });
       }
       case 'unavailable': {
-        const cause = refusal.cause ?? this.#backend.trouble;
+        const cause = refusal.cause ?? this.#backend.lastOpenError;
         this.caller.emit('unavailable', () => ({ ...this.#about, waited, cause }));
         const failure = this.#backend.failure(cause ?? this.#describeSilence(refusal.silentFor));
         return new LockUnavailableError(`"${key}" was not locked: ${failure}`, { key, cause });
@@ -193,7 +196,7 @@ export class Waiter implements Queued<Waiter> {
     if (acquiredKeys > 0) {
       return `it granted only ${acquiredKeys} of the keys within wait (${this.request.wait} ms); each key takes a round trip`;
     }
-    const problem = this.#backend.isOpen ? 'it gave no answer' : 'its first connection was not made';
+    const problem = this.#backend.isOpen ? 'it did not respond' : 'its first connection was not established';
     return `${problem} within ${Math.round(silentFor)} ms`;
   }
 

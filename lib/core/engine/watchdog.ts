@@ -3,7 +3,7 @@ import type { Clock } from '../contract/index.js';
 import type { Backend } from './backend.js';
 import { Lease } from './lease.js';
 
-/** Further leases follow in a later turn, so that thousands of them do not block the event loop. */
+/** The batch size per event-loop turn, so that thousands of due leases do not block the event loop. */
 const MAX_LEASES_PER_TURN = 1_000;
 
 /** Watches all leases with one timer: reports those that have expired, and renews the others in one batch per store. */

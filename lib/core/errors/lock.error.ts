@@ -1,4 +1,4 @@
-/** Stable codes: recognise an error by these, since `instanceof` fails when a tree holds two copies of the package. */
+/** The stable error codes. Prefer them to `instanceof`, which fails when two copies of this package are installed. */
 export const LockErrorCode = {
   Contended: 'LOCK_CONTENDED',
   Unavailable: 'LOCK_UNAVAILABLE',
@@ -16,17 +16,20 @@ export const LockErrorCode = {
 
 export type LockErrorCode = (typeof LockErrorCode)[keyof typeof LockErrorCode];
 
-/** Marks an exception of a transport that replaces a lock error. Registered, so that another copy of the package sees it too. */
+/**
+ * The property of a transport exception that refers to the lock error it replaces. The symbol is global, so that other
+ * copies of this package recognise it.
+ */
 export const REPLACES = Symbol.for('nestjs-distributed-lock:stands-for');
 
-/** What every error of this package has in common. */
+/** The base class of all errors that this package throws. */
 export abstract class LockError extends Error {
   abstract readonly code: LockErrorCode;
-  /** The HTTP status that Nest answers with when no filter says otherwise. */
+  /** The HTTP status that Nest responds with, unless an exception filter handles the error. */
   abstract readonly statusCode: number;
-  /** Keys and causes are nothing for a client: Nest 12 sends the status's own text instead of the message. */
+  /** Makes Nest 12 send the standard status text instead of the message, which may contain keys and causes. */
   readonly expose = false;
-  /** The key it is about, where there is one. */
+  /** The key that the error concerns, if any. */
   readonly key: string | undefined;
 
   constructor(message: string, key?: string, cause?: unknown) {
@@ -35,19 +38,19 @@ export abstract class LockError extends Error {
     this.key = key;
   }
 
-  // Filters and `catch` accept an exception of a transport for the lock error that it replaces.
+  // Lets `@Catch()` and `instanceof` match a transport exception as the lock error that it replaces.
   static override [Symbol.hasInstance](value: unknown): boolean {
-    const stoodFor = (value as { [REPLACES]?: unknown } | null | undefined)?.[REPLACES];
+    const replaced = (value as { [REPLACES]?: unknown } | null | undefined)?.[REPLACES];
     const isInstance = Function.prototype[Symbol.hasInstance];
-    return isInstance.call(this, value) || isInstance.call(this, stoodFor);
+    return isInstance.call(this, value) || isInstance.call(this, replaced);
   }
 
-  /** The same as {@link statusCode}: together they are how Nest 12 knows an error that has an HTTP status. */
+  /** An alias of {@link statusCode}. Nest 12 requires both to recognise an error with an HTTP status. */
   get status(): number {
     return this.statusCode;
   }
 
-  /** What graphql sends with the message of an error that no interceptor has seen, as from a guard. */
+  /** The GraphQL error extensions. They are used for errors that bypass the interceptor, such as those from a guard. */
   get extensions(): { readonly code: LockErrorCode } {
     return { code: this.code };
   }

@@ -1,6 +1,6 @@
 import { LockError, LockErrorCode } from './lock.error.js';
 
-/** Another owner holds the key, and it did not become free within `wait`. */
+/** Another owner holds the key, and it did not become free within `wait`. HTTP status 423. */
 export class LockContendedError extends LockError {
   readonly code = LockErrorCode.Contended;
   readonly statusCode = 423;
@@ -9,9 +9,9 @@ export class LockContendedError extends LockError {
    * time. Otherwise it is 1, because the holder may release at any moment.
    */
   readonly retryAfter: number;
-  /** The label of the holding process, where the store knows it. */
+  /** The label of the process that holds the lock, if the store reports it. */
   readonly holder: string | undefined;
-  /** ms spent waiting. */
+  /** The time spent waiting, in milliseconds. */
   readonly waited: number;
 
   constructor({
@@ -24,16 +24,16 @@ export class LockContendedError extends LockError {
     readonly key: string;
     readonly holder?: string | undefined;
     readonly waited: number;
-    /** Set when the local queue was full, so that the call did not wait. */
+    /** The `maxWaiters` limit, if the call was rejected without waiting because the local queue was full. */
     readonly maxWaiters?: number | undefined;
     /** The time for which the key is expected to stay taken, in ms. */
     readonly retryIn?: number | undefined;
   }) {
-    // The holder stays out of the message, which Nest 10 and 11 send to HTTP clients.
+    // The message omits the holder, because Nest 10 and 11 send it to HTTP clients.
     super(
       maxWaiters === undefined
         ? `"${key}" is locked by another owner; gave up after ${Math.round(waited)} ms`
-        : `"${key}" is locked by another owner, and ${maxWaiters} callers of this process wait for it already (maxWaiters)`,
+        : `"${key}" is locked by another owner, and ${maxWaiters} callers in this process are already waiting for it (maxWaiters)`,
       key,
     );
     this.holder = holder;
@@ -42,11 +42,14 @@ export class LockContendedError extends LockError {
   }
 }
 
-/** The store did not answer, or answered with an error: whether the key is free is unknown. `cause` has the reason. */
+/**
+ * The store did not respond or returned an error, so the state of the key is unknown. `cause` holds the underlying
+ * error. HTTP status 503.
+ */
 export class LockUnavailableError extends LockError {
   readonly code = LockErrorCode.Unavailable;
   readonly statusCode = 503;
-  /** Seconds after which a new try makes sense; sent as `Retry-After`. */
+  /** The number of seconds to wait before a retry. Sent as the `Retry-After` header. */
   readonly retryAfter = 1;
 
   constructor(
@@ -54,7 +57,7 @@ export class LockUnavailableError extends LockError {
     options: {
       readonly key?: string | undefined;
       readonly cause?: unknown;
-      /** `false`: trying again cannot help until the configuration is changed. */
+      /** `false` if a retry cannot succeed until the configuration is changed. Default `true`. */
       readonly retryable?: boolean;
     } = {},
   ) {
@@ -62,14 +65,15 @@ export class LockUnavailableError extends LockError {
     this.retryable = options.retryable ?? true;
   }
 
+  /** Whether a retry can succeed without a change to the configuration. */
   readonly retryable: boolean;
 }
 
-/** The lock ended before its holder released it. From here on another owner may hold the key. */
+/** The lock ended before its holder released it, so another owner may now hold the key. HTTP status 500. */
 export class LockLostError extends LockError {
   readonly code = LockErrorCode.Lost;
   readonly statusCode = 500;
-  /** What the body had returned when `onLost: 'throw'` turned the loss into this error. */
+  /** The callback's return value, if `onLost: 'throw'` replaced it with this error. */
   declare readonly result: unknown;
 
   constructor(
@@ -78,40 +82,49 @@ export class LockLostError extends LockError {
     cause?: unknown,
     result?: unknown,
   ) {
-    super(`The lock on "${key}" is not held any more: ${reason}`, key, cause);
-    // Not enumerable, so that a logged error does not spill business data.
+    super(`The lock on "${key}" is no longer held: ${reason}`, key, cause);
+    // Not enumerable, so that logging the error does not leak business data.
     Object.defineProperty(this, 'result', { value: result, enumerable: false });
   }
 }
 
-/** No key could be derived from the arguments. Nothing was locked, and no body has run. */
+/**
+ * The key is invalid or could not be derived from the arguments. Nothing was locked, and the callback did not run. HTTP
+ * status 500.
+ */
 export class LockKeyError extends LockError {
   readonly code = LockErrorCode.Key;
   readonly statusCode = 500;
 }
 
-/** The wait ended while the call's own async chain still held the key, or a reentrant call tried to upgrade a shared lock. */
+/**
+ * A call waited for a key that its own async call chain holds until `wait` expired, or a reentrant call tried to
+ * upgrade a shared lock. HTTP status 500.
+ */
 export class LockReentrancyError extends LockError {
   readonly code = LockErrorCode.Reentrancy;
   readonly statusCode = 500;
 
-  /** @param shared whether the chain has it together with others, and asks to have it alone */
+  /** @param shared whether the call chain holds a shared lock and requested an exclusive one */
   constructor(key: string, shared = false) {
     super(
-      `"${key}" is held by this call chain itself. ` +
+      `"${key}" is already held by this call chain. ` +
         (shared
-          ? 'It shares the key with others, and cannot have it alone before it has released its part: ask for the exclusive lock further out.'
-          : 'Lock once, further out, or lock with `reentrant: true` by `@DistributedLock` or `withLock()`, to run under the lock that is held.'),
+          ? 'A shared lock cannot be upgraded: acquire the exclusive lock in the outer call.'
+          : 'Lock only in the outer call, or set `reentrant: true` on `@DistributedLock` or `withLock()` to run under the existing lock.'),
       key,
     );
   }
 }
 
-/** Something was configured or used wrongly. The message names the value, the place and the fix. */
+/**
+ * An option or an argument is invalid, or an API was misused. The message names the value, the place and the fix. HTTP
+ * status 500.
+ */
 export class LockOptionsError extends LockError {
   readonly code = LockErrorCode.Options;
   readonly statusCode = 500;
-  /** Waiting does not fix a configuration: a store that fails with this ends every wait at once. */
+  /** Always `false`. When a store throws this error, all waiting callers fail immediately. */
   readonly retryable = false;
 
   constructor(message: string, cause?: unknown) {
@@ -119,11 +132,11 @@ export class LockOptionsError extends LockError {
   }
 }
 
-/** The application is shutting down and takes no new locks. */
+/** The application is shutting down and accepts no new lock requests. HTTP status 503. */
 export class LockShutdownError extends LockError {
   readonly code = LockErrorCode.Shutdown;
   readonly statusCode = 503;
-  /** Seconds after which a new try makes sense; sent as `Retry-After`. */
+  /** The number of seconds to wait before a retry. Sent as the `Retry-After` header. */
   readonly retryAfter = 1;
 
   constructor(key?: string) {
@@ -134,29 +147,32 @@ export class LockShutdownError extends LockError {
   }
 }
 
-/** The resource is not claimed with this fencing token, usually because a later holder has claimed it. Nothing was written. */
+/**
+ * The resource rejected the fencing token, usually because a later holder has claimed the resource. Nothing was
+ * written. HTTP status 409.
+ */
 export class LockFencedError extends LockError {
   readonly code = LockErrorCode.Fenced;
   readonly statusCode = 409;
 
   constructor(
     reason: string,
-    /** The token that was refused. */
+    /** The rejected fencing token. */
     readonly fencingToken: bigint,
   ) {
     super(reason);
-    // JSON has no such numbers: a logged error must not throw.
+    // Not enumerable, because `JSON.stringify()` throws on a bigint, which would break the logging of this error.
     Object.defineProperty(this, 'fencingToken', { value: fencingToken, enumerable: false });
   }
 }
 
-/** A request came without the headers that carry its fencing token, or with headers that hold none. */
+/** The fencing headers of a request are missing or do not contain a valid token. HTTP status 400. */
 export class FencingHeaderError extends LockError {
   readonly code = LockErrorCode.FencingHeader;
   readonly statusCode = 400;
 }
 
-/** The class behind each code. */
+/** Maps each error code to its error class. */
 export interface LockErrorsByCode {
   readonly LOCK_CONTENDED: LockContendedError;
   readonly LOCK_UNAVAILABLE: LockUnavailableError;
@@ -172,7 +188,10 @@ export interface LockErrorsByCode {
   readonly [LockErrorCode.IdempotencyNotReplayable]: IdempotencyNotReplayableError;
 }
 
-/** Whether `error` is one of ours, from whichever copy of the package, optionally with one certain code. */
+/**
+ * Returns whether `error` is a {@link LockError} and, if `code` is given, whether it has that code. Unlike
+ * `instanceof`, it also recognises errors from another copy of this package.
+ */
 export function isLockError(error: unknown): error is LockError;
 export function isLockError<C extends LockErrorCode>(error: unknown, code: C): error is LockErrorsByCode[C];
 export function isLockError(error: unknown, code?: LockErrorCode): error is LockError {
@@ -181,29 +200,32 @@ export function isLockError(error: unknown, code?: LockErrorCode): error is Lock
   return known && error instanceof Error && (code === undefined || found === code);
 }
 
-/** Another call with the same key is under way, and did not end in time. */
+/** Another call with the same idempotency key is in flight, and did not complete within `wait`. HTTP status 409. */
 export class IdempotencyConflictError extends LockError {
   readonly code = LockErrorCode.IdempotencyConflict;
   readonly statusCode = 409;
-  /** Seconds after which a new try makes sense; sent as `Retry-After`. */
+  /** The number of seconds to wait before a retry. Sent as the `Retry-After` header. */
   readonly retryAfter = 1;
 
   constructor(key: string, waited: number) {
-    super(`another call with the idempotency key "${key}" is under way; gave up after ${Math.round(waited)} ms`, key);
+    super(`another call with the idempotency key "${key}" is in flight; gave up after ${Math.round(waited)} ms`, key);
   }
 }
 
-/** The same key was used before for a call with another payload. */
+/** The idempotency key was already used with a different payload. HTTP status 422. */
 export class IdempotencyMismatchError extends LockError {
   readonly code = LockErrorCode.IdempotencyMismatch;
   readonly statusCode = 422;
 
   constructor(key: string) {
-    super(`the idempotency key "${key}" was used before for a call with another payload`, key);
+    super(`the idempotency key "${key}" was already used with a different payload`, key);
   }
 }
 
-/** A call with this key has completed, but its outcome cannot be replayed. The body does not run again, so do not retry. */
+/**
+ * A call with this idempotency key has completed, but its outcome cannot be replayed. The operation does not run again,
+ * so do not retry. HTTP status 410.
+ */
 export class IdempotencyNotReplayableError extends LockError {
   readonly code = LockErrorCode.IdempotencyNotReplayable;
   readonly statusCode = 410;

@@ -8,34 +8,41 @@ import { parseTemplate, type Placeholder } from './template.js';
 
 type AnyFunction = (...args: never[]) => unknown;
 
-/** One call of a method, as far as its keys may depend on it. */
+/** The parts of a method call that a key can be derived from. */
 export interface Call {
   readonly self: unknown;
   readonly args: readonly unknown[];
-  /** The request that it serves, if any. */
+  /** Returns the request that the call serves, if any. */
   readonly request: () => unknown;
 }
 
 export type ResolveKeys = (call: Call) => readonly string[];
 
-/** How the key of a method is given: a template, several, or a function of the method's arguments. */
+/** The key of a decorated method: a template, an array of templates, or a function of the method's arguments. */
 export type KeySource = string | readonly string[] | ((...args: never[]) => string | readonly string[]);
 
 export interface MethodInfo {
   readonly method: AnyFunction;
-  /** Positions by the names that `@LockKey` gave them. */
+  /** The parameter positions, by the names assigned with `@LockKey`. */
   readonly named: ReadonlyMap<string, number>;
-  /** Where the method is, for messages. */
+  /** The location of the method, for error messages. */
   readonly place: string;
 }
 
 const PATH = String.raw`(?:\.[\p{ID_Continue}$-]+)*`;
 const NAME = String.raw`[\p{ID_Start}$_][\p{ID_Continue}$]*${PATH}`;
-/** How SpEL, Express, shells and formatters write a placeholder. A `:` within a word only separates. */
-const ELSEWHERE = new RegExp(String.raw`(\{(?:${NAME}|\d+${PATH})\}|(?:[#$]|(?<![\p{ID_Continue}$]):)${NAME})`, 'u');
+/** Placeholder syntax of SpEL, Express, shells and format strings. A `:` within a word is only a separator. */
+const FOREIGN_PLACEHOLDER = new RegExp(
+  String.raw`(\{(?:${NAME}|\d+${PATH})\}|(?:[#$]|(?<![\p{ID_Continue}$]):)${NAME})`,
+  'u',
+);
 const SEGMENT = new RegExp(`(:${NAME})`, 'u');
 
-/** Makes the function that tells a method's keys from a call. @throws LockKeyError for all mistakes that show without a call */
+/**
+ * Creates the function that derives a method's keys from a call.
+ *
+ * @throws LockKeyError for every mistake that can be detected without a call
+ */
 export function keyResolver(source: KeySource, info: MethodInfo): ResolveKeys {
   if (typeof source === 'function') {
     return ({ self, args }) => checkKeys(source.apply(self, args as never[]), info.place);
@@ -59,9 +66,9 @@ function templateResolver(template: unknown, info: MethodInfo, parameters: () =>
     );
   }
   const { start, placeholders } = parseTemplate(template, info.place);
-  const texts = [start, ...placeholders.map(({ next }) => next)];
-  refuseSlips(texts, info.place, (root) => isParameter(root, info, parameters));
-  refuseEmptySegment(texts, info.place);
+  const literals = [start, ...placeholders.map(({ next }) => next)];
+  refuseForeignPlaceholders(literals, info.place, (root) => isParameter(root, info, parameters));
+  refuseEmptySegment(literals, info.place);
   const values = placeholders.map((placeholder) => {
     const read = reader(placeholder, info, parameters);
     const encode = valueEncoder(placeholder.next);
@@ -80,7 +87,7 @@ function isParameter(root: string, { method, named }: MethodInfo, parameters: ()
   return named.has(root) || (!isOneLetter(root) && parameters().has(root));
 }
 
-/** What minifiers call parameters: a name of one letter in the source may have been another parameter's. */
+/** Minifiers assign one-letter names, so such a name in the compiled source may belong to a different parameter. */
 function isOneLetter(name: string): boolean {
   return /^.$/u.test(name);
 }
@@ -94,7 +101,7 @@ function reader(placeholder: Placeholder, info: MethodInfo, parameters: () => Pa
   const read = parameters().get(root);
   if (read === undefined && root === 'ctx' && path.length > 0)
     return ({ request }) => follow(request() ?? refuseMissingRequest(placeholder, info));
-  const parameter = known(read, placeholder, info, parameters());
+  const parameter = requireReadable(read, placeholder, info, parameters());
   return ({ args }) => follow(parameter(args));
 }
 
@@ -105,47 +112,55 @@ function refuseMissingRequest({ text }: Placeholder, { place }: MethodInfo): nev
   );
 }
 
-function known(
+function requireReadable(
   read: ReadArgument | 'computed' | undefined,
   { text, root }: Placeholder,
   { method, place }: MethodInfo,
   parameters: Parameters,
 ): ReadArgument {
   if (typeof read === 'function' && !isOneLetter(root)) return read;
-  const fixes = `Use a position (<0>), mark the parameter with @LockKey('${root}'), or give a function as the key: (…args) => string.`;
+  const fixes = `Use a position (<0>), mark the parameter with @LockKey('${root}'), or pass a function as the key: (…args) => string.`;
   if (read === 'computed') {
-    throw new LockKeyError(`${place}: <${text}> has a value that only the method itself can work out. ${fixes}`);
+    throw new LockKeyError(
+      `${place}: <${text}> cannot be read from the arguments, because its value is computed when the method runs. ${fixes}`,
+    );
   }
   if (read !== undefined) {
     throw new LockKeyError(
-      `${place}: <${text}> has one letter, and a minifier gives such names to any parameter, so it may read another one. ` +
+      `${place}: <${text}> is a one-letter name, which a minifier may assign to a different parameter. ` +
         `Give the parameter a longer name. ${fixes}`,
     );
   }
   const names = [...parameters.keys()].map((name) => `<${name}>`).join(', ');
   throw new LockKeyError(
     `${place}: the method has no parameter "${root}" for <${text}>` +
-      (names === '' ? `, and no parameter name could be read (it takes ${method.length})` : `; there is ${names}`) +
-      `. A minifier, an old compile target or another decorator may have taken the names away. ${fixes}`,
+      (names === '' ? `, and no parameter name could be read (it takes ${method.length})` : `; available: ${names}`) +
+      `. A minifier, an old compile target or another decorator may have removed the names. ${fixes}`,
   );
 }
 
 /**
- * Refuses a parameter that is written as other libraries write it: here that is plain text, and every call would have one key. In a key
- * without any placeholder, a segment that is called like a parameter is hardly meant otherwise. @param texts those between placeholders
+ * Rejects a parameter written in another library's placeholder syntax: it would be literal text, and all calls would
+ * share one key. In a key without placeholders, it also rejects a segment that is named like a parameter.
+ *
+ * @param literals the text between the placeholders
  */
-function refuseSlips(texts: readonly string[], place: string, isParameter: (name: string) => boolean): void {
-  const [only = ''] = texts;
-  const forms = texts.length === 1 ? [ELSEWHERE, SEGMENT] : [ELSEWHERE];
-  // What comes before a text matters: after a placeholder a ':' separates.
-  const found = texts
+function refuseForeignPlaceholders(
+  literals: readonly string[],
+  place: string,
+  isParameter: (name: string) => boolean,
+): void {
+  const [only = ''] = literals;
+  const forms = literals.length === 1 ? [FOREIGN_PLACEHOLDER, SEGMENT] : [FOREIGN_PLACEHOLDER];
+  // The 'x' stands for the preceding placeholder, so that a ':' after it counts as a separator.
+  const found = literals
     .map((text, index) => (index === 0 ? text : `x${text}`))
-    .flatMap((text) => forms.flatMap((form) => [...text.matchAll(new RegExp(form, 'gu'))].map(([slip]) => slip)))
-    .find((slip) => isParameter((/[^{}#$:.]+/.exec(slip) ?? [''])[0]));
+    .flatMap((text) => forms.flatMap((form) => [...text.matchAll(new RegExp(form, 'gu'))].map(([match]) => match)))
+    .find((match) => isParameter((/[^{}#$:.]+/.exec(match) ?? [''])[0]));
   if (found === undefined) return;
   const name = found.replace(/^[{#$:]|\}$/g, '');
   throw new LockKeyError(
     `${place}: ${found} is plain text in a key. Write <${name}> for the parameter's value` +
-      (forms.length === 1 ? '.' : `, or give a function where the word is meant: () => '${only}'.`),
+      (forms.length === 1 ? '.' : `, or pass a function to keep the literal text: () => '${only}'.`),
   );
 }

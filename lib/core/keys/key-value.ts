@@ -1,25 +1,27 @@
 import { LockKeyError } from '../errors/index.js';
 import { show } from '../options/duration.js';
 
-/** What a variable part of a key may be. */
+/** The types of value that can be interpolated into a key. */
 export type KeyValue = string | number | bigint | boolean;
 
-/** Writes one variable part of a key. */
+/** Validates and escapes one value for use in a key. */
 export type EncodeValue = (value: unknown, name: string, place: string) => string;
 
 const COLON = 0x3a;
 
 /**
- * An encoder for values before `next`. Where a value ends must be plain from the key, or `('x:y', 'z')` and `('x', 'y:z')` would be one:
- * within the value, the first character of what follows becomes a percent escape, as do `:`, `%` and control characters. So do `<` and `{`:
- * in a key they are signs of a placeholder that was not filled in.
+ * Creates an encoder for values that are followed by the literal `next`.
+ *
+ * The end of a value must be unambiguous, or `('x:y', 'z')` and `('x', 'y:z')` would produce the same key. The encoder
+ * therefore percent-escapes `:`, `%`, control characters and the first character of `next`. It also escapes `<` and
+ * `{`, which would look like an unsubstituted placeholder.
  */
 export function valueEncoder(next: string): EncodeValue {
   const stop = (next.codePointAt(0) ?? COLON).toString(16);
   const special = new RegExp(`[%:<{\\u0000-\\u001f\\u007f\\u{${stop}}]`, 'gu');
   return (value, name, place) => {
     const text = textOf(value, name, place);
-    // Most values have none, and search() costs less than replace() with a function.
+    // Most values need no escaping, and search() is cheaper than replace() with a function.
     return text.search(special) === -1 ? text : text.replace(special, percentEscape);
   };
 }

@@ -4,23 +4,23 @@ import { LockKeyError } from '../errors/index.js';
 /** Reads one parameter, or a part of one, from the arguments of a call. */
 export type ReadArgument = (args: readonly unknown[]) => unknown;
 
-/** `computed`: it has a default value that only the function itself can work out. */
-type Reading = ReadArgument | 'computed';
-export type Parameters = ReadonlyMap<string, Reading>;
+/** `computed` marks a parameter whose value is known only when the function runs, such as a non-constant default. */
+type ParameterReader = ReadArgument | 'computed';
+export type Parameters = ReadonlyMap<string, ParameterReader>;
 
 type AnyFunction = (...args: never[]) => unknown;
-/** A parameter's position, and where its function is, for messages. */
-type Where = readonly [index: number, place: string];
+/** A parameter's position and the location of its function, for error messages. */
+type ParameterLocation = readonly [index: number, place: string];
 
-/** The original methods that decorators of ours have replaced. */
+/** Maps each wrapper installed by this package's decorators to the original method. */
 const wrapped = new WeakMap<AnyFunction, AnyFunction>();
 
-/** Another decorator finds the parameters of `method` by their names on `wrapper` too. */
+/** Records that `wrapper` replaces `method`, so that later decorators can still read the original parameter names. */
 export function keepParameters(wrapper: AnyFunction, method: AnyFunction): void {
   wrapped.set(wrapper, wrapped.get(method) ?? method);
 }
 
-/** What a function's parameters are called, by its own source text; empty when the names cannot be read. */
+/** Parses the parameter names from a function's source. The result is empty if the source cannot be parsed. */
 export function parametersOf(method: AnyFunction, place: string): Parameters {
   const { params = [] } = parseFunction(String(wrapped.get(method) ?? method)) ?? {};
   return new Map(params.flatMap((pattern, index) => namesIn(pattern, (args) => args[index], [index, place])));
@@ -30,14 +30,14 @@ export function property(value: unknown, name: string): unknown {
   return value === undefined || value === null ? undefined : (value as Record<string, unknown>)[name];
 }
 
-// A method's text is an expression only within an object; an arrow function's only outside of one.
+// A method's source parses only inside an object literal, and an arrow function's only outside one.
 function parseFunction(source: string): FunctionNode | undefined {
   for (const text of [`({${source}})`, `(${source})`]) {
     try {
       const program = parse(text, { ecmaVersion: 'latest', checkPrivateFields: false });
       return findFunction(program);
     } catch {
-      // Not of this form.
+      // Tries the next form.
     }
   }
   return undefined;
@@ -53,8 +53,12 @@ function findFunction(program: AnyNode): FunctionNode | undefined {
   return node?.type === 'FunctionExpression' || node?.type === 'ArrowFunctionExpression' ? node : undefined;
 }
 
-function namesIn(node: Pattern | null, read: Reading, where: Where): (readonly [name: string, Reading])[] {
-  const part = (take: (value: unknown) => unknown): Reading =>
+function namesIn(
+  node: Pattern | null,
+  read: ParameterReader,
+  where: ParameterLocation,
+): (readonly [name: string, ParameterReader])[] {
+  const part = (take: (value: unknown) => unknown): ParameterReader =>
     read === 'computed' ? read : (args) => take(read(args));
   switch (node?.type) {
     case 'Identifier':
@@ -79,25 +83,25 @@ function namesIn(node: Pattern | null, read: Reading, where: Where): (readonly [
         return namesIn(entry.value, entry.computed ? 'computed' : part((value) => property(value, name)), where);
       });
     default:
-      // An element that is left out. A MemberExpression occurs in assignments only.
+      // A hole in an array pattern. A MemberExpression occurs only in assignments.
       return [];
   }
 }
 
-/** One element as an array pattern gets it: by iterating, which differs from an index with a text or a set. */
+/** Reads an element by iterating, as destructuring does. Indexing gives different results for strings and sets. */
 function itemAt(position: number, items: Iterable<unknown>): unknown {
   let index = 0;
   for (const item of items) if (index++ === position) return item;
   return undefined;
 }
 
-/** @throws LockKeyError for an iterator: what the key reads of it, the method would not get any more */
-function iterable(value: unknown, [index, place]: Where): Iterable<unknown> {
+/** @throws LockKeyError for an iterator, because reading the key would consume items that the method needs */
+function iterable(value: unknown, [index, place]: ParameterLocation): Iterable<unknown> {
   const found = value as Iterable<unknown> | null | undefined;
   if (typeof found?.[Symbol.iterator] !== 'function') return [];
   if (typeof found === 'object' && 'next' in found) {
     throw new LockKeyError(
-      `${place}: parameter ${index} is an iterator, which can be read only once: the method would miss what the key has read. ` +
+      `${place}: parameter ${index} is an iterator, which can be read only once: deriving the key would consume items that the method needs. ` +
         'Pass an array. Nothing was locked.',
     );
   }
@@ -108,7 +112,7 @@ function nameOf(key: AnyNode): string {
   return key.type === 'Identifier' ? key.name : String((key as { value?: unknown }).value);
 }
 
-function withDefault(read: Reading, fallback: AnyNode): Reading {
+function withDefault(read: ParameterReader, fallback: AnyNode): ParameterReader {
   const constant = constantOf(fallback);
   if (read === 'computed' || constant === undefined) return 'computed';
   return (args) => {
@@ -117,7 +121,7 @@ function withDefault(read: Reading, fallback: AnyNode): Reading {
   };
 }
 
-/** The value of an expression that is the same at every call. */
+/** Returns the value of a constant expression, or `undefined` if the expression is not constant. */
 function constantOf(node: AnyNode): { readonly value: unknown } | undefined {
   if (node.type === 'Literal') return { value: node.bigint ? BigInt(node.bigint) : node.value };
   if (node.type === 'ObjectExpression' && node.properties.length === 0) return { value: {} };

@@ -1,13 +1,13 @@
 import { LockKeyError } from '../errors/index.js';
-import { touching } from './lock-key.js';
+import { missingSeparatorError } from './lock-key.js';
 
 export interface Placeholder {
   /** The text between the angle brackets: `dto.items.0.id`. */
   readonly text: string;
-  /** Its first part: a parameter's name, a position, `this` or `ctx`. */
+  /** The first segment: a parameter name, a position, `this` or `ctx`. */
   readonly root: string;
   readonly path: readonly string[];
-  /** The fixed text behind it. */
+  /** The literal text that follows the placeholder. */
   readonly next: string;
 }
 
@@ -18,13 +18,17 @@ export interface Template {
 
 const PLACEHOLDER = /<([\p{ID_Start}$_\d][\p{ID_Continue}$]*(?:\.[\p{ID_Continue}$-]+)*)>/u;
 
-/** Takes a key template apart: `order:<orderId>:<dto.items.0.id>`. @throws LockKeyError when it is malformed */
+/**
+ * Parses a key template such as `order:<orderId>:<dto.items.0.id>`.
+ *
+ * @throws LockKeyError if the template is malformed
+ */
 export function parseTemplate(template: string, place: string): Template {
   if (template === '')
     throw new LockKeyError(`${place}: the key is empty. Name what must be exclusive, as in 'order:<orderId>'.`);
   if (/[$#]\{/.test(template)) {
     throw new LockKeyError(
-      `${place}: '${template}' has a '\${' or '#{', which is plain text here, so every call would have one key. ` +
+      `${place}: '${template}' has a '\${' or '#{', which is plain text here, so all calls would share one key. ` +
         "A placeholder is written <parameter>, as in 'order:<orderId>'.",
     );
   }
@@ -38,10 +42,10 @@ export function parseTemplate(template: string, place: string): Template {
   const literals = parts.filter((_, index) => index % 2 === 0);
   if (literals.some((literal) => /[<>]/.test(literal))) {
     throw new LockKeyError(
-      `${place}: '${template}' has a '<' or '>' that belongs to no placeholder. A placeholder is <parameter>, ` +
+      `${place}: '${template}' has a '<' or '>' that is not part of a placeholder. A placeholder is <parameter>, ` +
         '<parameter.path>, <0>, <this.property> or <ctx.path>; for anything else use a function as the key.',
     );
   }
-  if (placeholders.slice(0, -1).some(({ next }) => next === '')) throw touching(place);
+  if (placeholders.slice(0, -1).some(({ next }) => next === '')) throw missingSeparatorError(place);
   return { start: literals[0] as string, placeholders };
 }

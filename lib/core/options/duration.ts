@@ -1,11 +1,11 @@
 import ms from 'ms';
 import { LockOptionsError } from '../errors/index.js';
 
-/** Milliseconds, or a text in the form of the `ms` package: `'500ms'`, `'30s'`, `'5m'`, `'1.5h'`. */
+/** A number of milliseconds, or a string in the format of the `ms` package: `'500ms'`, `'30s'`, `'5m'`, `'1.5h'`. */
 export type Duration = number | (string & {}) | `${number}${'ms' | 's' | 'm' | 'h' | 'd'}`;
 
-/** Longer than any lock lives, and within what every server and timer can count. */
-const LONGEST = 365 * 24 * 60 * 60 * 1000;
+/** One year: longer than any practical lock, and within the range that every store supports. */
+const MAX_DURATION_MS = 365 * 24 * 60 * 60 * 1000;
 
 export interface DurationRule {
   /** The smallest value allowed, in ms. */
@@ -14,14 +14,22 @@ export interface DurationRule {
   readonly infinite?: boolean;
 }
 
-/** ms. @throws LockOptionsError, with the option's `name` and its `place`, when it is no duration, or outside of `rule` */
+/**
+ * Parses a duration into milliseconds.
+ *
+ * @throws LockOptionsError if `value` is not a duration, or is outside the limits of `rule`
+ */
 export function parseDuration(value: unknown, rule: DurationRule, name: string, place: string): number {
   const parsed = toMilliseconds(value);
-  if (parsed !== undefined && parsed >= rule.min && (parsed <= LONGEST || (rule.infinite && parsed === Infinity)))
+  if (
+    parsed !== undefined &&
+    parsed >= rule.min &&
+    (parsed <= MAX_DURATION_MS || (rule.infinite && parsed === Infinity))
+  )
     return parsed;
   throw new LockOptionsError(
     `${place}: ${name} is ${show(value)}, but must be a duration from ${rule.min} ms to 365 days` +
-      `${rule.infinite ? ', or Infinity' : ''}: a number of milliseconds, or a text such as '500ms', '30s' or '5m'.`,
+      `${rule.infinite ? ', or Infinity' : ''}: a number of milliseconds, or a string such as '500ms', '30s' or '5m'.`,
   );
 }
 
@@ -32,7 +40,7 @@ function toMilliseconds(value: unknown): number | undefined {
   return parsed;
 }
 
-/** A value as it would be written in source code, for messages; of a URL without its user and password. */
+/** Formats a value for an error message, as it would appear in source code. Removes the credentials from a URL. */
 export function show(value: unknown): string {
   if (typeof value === 'string') return `'${withoutCredentials(value)}'`;
   if (typeof value === 'function') return 'a function';
@@ -43,7 +51,10 @@ export function show(value: unknown): string {
   return String(value);
 }
 
-/** Uses no regular expression: the text may come from a request, and a search from each `://` would take quadratic time. */
+/**
+ * Avoids a regular expression: the input may come from a request, and a search from each `://` would take quadratic
+ * time.
+ */
 function withoutCredentials(text: string): string {
   const start = text.indexOf('://');
   const end = text.lastIndexOf('@');

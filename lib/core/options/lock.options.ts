@@ -2,80 +2,118 @@ import type { LockMode } from '../contract/index.js';
 import type { LockContendedError } from '../errors/index.js';
 import type { Duration } from './duration.js';
 
-/** The options of one acquisition. Each is independent: setting one never changes another. */
+/**
+ * Options for one acquisition. They are independent: setting one never changes another. Durations are milliseconds or
+ * strings such as `'30s'`. Options set on `LockModule` replace the defaults stated here.
+ */
 export interface AcquireOptions {
   /**
-   * `exclusive`: one holder at a time. `shared`: any number of shared holders together, and none beside an exclusive one, as readers and
-   * writers. Waiters get their turn in the order in which they came. Default `exclusive`.
+   * The lock mode. `exclusive` admits one holder at a time. `shared` admits any number of shared holders but no
+   * exclusive one, as in a read-write lock. Waiters are served in arrival order. Cannot be combined with `permits`.
+   * Default `exclusive`.
    */
   readonly mode?: 'exclusive' | 'shared';
-  /** How many may hold the key at the same time: a semaphore. All who use the key should name the same number. Default 1. */
+  /**
+   * The maximum number of concurrent holders, which makes the key a semaphore. All users of the key should set the same
+   * number. Default 1.
+   */
   readonly permits?: number;
-  /** The lease time: how long the lock outlives a process that dies. At least 10 ms. Default 30 s. */
+  /** The lease time: how long the lock remains after its process crashes. At least 10 ms. Default 30 s. */
   readonly ttl?: Duration;
-  /** Whether the lease is renewed while the lock is held. `false`: it ends after `ttl`, on every store. Default `true`. */
+  /**
+   * Whether the lease is renewed automatically while the lock is held. If `false`, the lock expires after `ttl`, on
+   * every store. Default `true`.
+   */
   readonly renew?: boolean;
-  /** How long to queue, all included. `0`: exactly one try; `Infinity`: for ever. Default 5 s. */
+  /**
+   * The maximum time to wait for the lock, including requests to the store. `0` makes exactly one attempt, and
+   * `Infinity` waits indefinitely. Default 5 s.
+   */
   readonly wait?: Duration;
-  /** The longest time the lock is kept by renewal, so that a body that hangs cannot hold it for ever. Default `Infinity`. */
+  /**
+   * The maximum time that renewal keeps the lock, so that a hung callback cannot hold it indefinitely. Default
+   * `Infinity`.
+   */
   readonly maxHold?: Duration;
-  /** The shortest time the key stays taken, however early it is released: for cron jobs on skewed clocks. Default 0. */
+  /**
+   * The minimum time that the key stays locked after acquisition, even if it is released earlier. Useful for cron jobs
+   * on hosts with clock skew. Must not exceed `maxHold`. Default 0.
+   */
   readonly minHold?: Duration;
-  /** How many callers of this process may queue behind the one whose turn it is; more are refused. Default `Infinity`. */
+  /**
+   * The maximum number of callers in this process that may queue for the key behind the first one. Further calls are
+   * treated as contended without waiting. Default `Infinity`.
+   */
   readonly maxWaiters?: number;
-  /** The name of the store, where the module has several. */
+  /** The name of the store to use, if the module has several. Default: the module's default store. */
   readonly store?: string;
   /**
-   * What the lock is for. `efficiency`: it saves work, and a rare double run is bearable or caught by the resource. `correctness`: what it
-   * guards must not happen twice at once; a store that may forget a lock in a failover is then refused. Default `efficiency`.
+   * The purpose of the lock. Default `efficiency`.
+   *
+   * - `efficiency`: the lock avoids duplicate work. A rare overlap is acceptable, or is rejected by the resource.
+   * - `correctness`: holders must never overlap. A store that can lose a lock in a failover is refused.
    */
   readonly guarantee?: 'efficiency' | 'correctness';
   /**
-   * What the key is made from, such as `'order:<id>'`: by this, events, metrics and traces tell one kind of lock from another. A constant,
-   * never the key itself. Default: none; a decorator has its own.
+   * The pattern that the key was built from, such as `'order:<id>'`. Events, metrics and traces group locks by it, so
+   * it must be a constant and never the key itself. Default: none; a decorator uses its key template.
    */
   readonly template?: string;
-  /** Ends the wait when it aborts, with its own reason. */
+  /** A signal that cancels the wait. The call then rejects with the signal's `reason`. */
   readonly signal?: AbortSignal;
 }
 
-/** What `onContended` receives. */
+/** The argument of an `onContended` function. */
 export interface ContendedInfo {
+  /** The keys that the call requested. */
   readonly keys: readonly string[];
-  /** The label of the holding process, where the store tells. */
+  /** The label of the process that holds the lock, if the store reports it. */
   readonly holder: string | undefined;
-  /** ms spent waiting. */
+  /** The time spent waiting, in milliseconds. */
   readonly waited: number;
+  /** The error that `onContended: 'throw'` would have thrown. */
   readonly error: LockContendedError;
 }
 
 /**
- * What to do when somebody else keeps the key for longer than `wait`. `throw`: a `LockContendedError`. `skip`: the body
- * does not run and the call answers `undefined` (an Observable completes, an async iterable ends, at once). A function
- * answers instead of the body. An outage is never contention: it throws whatever this says.
+ * The action to take when the key does not become free within `wait`.
+ *
+ * - `throw`: the call fails with `LockContendedError`.
+ * - `skip`: the callback does not run, and the call returns `undefined`. An Observable or an async iterable completes
+ *   without a value.
+ * - A function: its result is returned in place of the callback's.
+ *
+ * A store outage is not contention: it throws `LockUnavailableError` regardless of this option.
  */
 export type OnContended = 'throw' | 'skip' | ((info: ContendedInfo) => unknown);
 
-/** What decides over a body that runs under a lock. */
+/** Options for running a callback or a decorated method under a lock. */
 export interface LockOptions extends Omit<AcquireOptions, 'template'> {
-  /** As in {@link AcquireOptions}; of several keys one for all, or one for each in their order. */
+  /** See {@link AcquireOptions.template}. With several keys: one template for all, or one per key in the same order. */
   readonly template?: string | readonly string[];
-  /** Default `throw`. */
+  /** The action to take when the key does not become free within `wait`. Default `throw`. */
   readonly onContended?: OnContended;
   /**
-   * What a lost lock does beyond aborting `lock.signal` and being reported. `report`: nothing. `throw`: a body that
-   * succeeded all the same fails with `LockLostError`, which carries its result. Default `report`.
+   * The effect of a lost lock on the call. In both cases `lock.signal` aborts and the loss is reported. Default
+   * `report`.
+   *
+   * - `report`: the callback's result is returned unchanged.
+   * - `throw`: a call whose callback succeeded fails with `LockLostError`, which carries the `result`.
    */
   readonly onLost?: 'report' | 'throw';
-  /** Whether a call chain that holds the key may run a further body under it, instead of `LockReentrancyError`. Default `false`. */
+  /**
+   * Whether a nested call runs under the lock that its async call chain already holds. If `false`, it queues like any
+   * other call, and fails with `LockReentrancyError` if the outer call still holds the key after `wait`. Default
+   * `false`.
+   */
   readonly reentrant?: boolean;
-  /** `false` runs the body without any lock: for tests and emergencies. Default `true`. */
+  /** Whether to lock at all. `false` runs the callback without a lock, for tests and emergencies. Default `true`. */
   readonly enabled?: boolean;
 }
 
-/** {@link LockOptions} with every default filled in, checked, and in milliseconds. */
+/** Validated {@link LockOptions}, with all defaults applied and durations in milliseconds. */
 export interface ResolvedLockOptions {
-  /** What `mode` and `permits` say together. */
+  /** The combination of the `mode` and `permits` options. */
   readonly mode: LockMode;
   readonly permits: number | undefined;
   readonly ttl: number;

@@ -2,10 +2,10 @@ import { LockOptionsError } from '../errors/index.js';
 import { show } from './duration.js';
 
 /**
- * The arguments of `withLock()` and the like behind the key.
+ * Separates the `(options?, callback)` arguments of `withLock()` and similar methods.
  *
- * @param call the name of the function, for messages
- * @throws LockOptionsError when there is no body, or when it comes before the options
+ * @param call the name of the method, for error messages
+ * @throws LockOptionsError if the callback is missing or comes before the options
  */
 export function optionsAndBody<O extends object, B extends (...args: never[]) => unknown>(
   options: O | B,
@@ -16,11 +16,13 @@ export function optionsAndBody<O extends object, B extends (...args: never[]) =>
   const run = typeof options === 'function' ? options : body;
   if (typeof run !== 'function') {
     throw new LockOptionsError(
-      `${call}(): the body is ${show(run)}, but must be a function: ${call}(key, options?, body).`,
+      `${call}(): the callback is ${show(run)}, but must be a function: ${call}(key, options?, callback).`,
     );
   }
   if (given === undefined && body !== undefined) {
-    throw new LockOptionsError(`${call}(): the options come before the body: ${call}(key, options, body).`);
+    throw new LockOptionsError(
+      `${call}(): the options must come before the callback: ${call}(key, options, callback).`,
+    );
   }
   return { given, run };
 }

@@ -2,25 +2,29 @@ import { LockOptionsError } from '../errors/index.js';
 import { show } from './duration.js';
 import { isObject, optionError, secret, type Rule, type Rules, type Values } from './rules.js';
 
-/** What options as a whole must be like. */
+/** Constraints on an options object as a whole, and the context for its error messages. */
 export interface OptionsShape {
-  /** What the options are given to, for messages. */
+  /** The function that receives the options, as named in error messages. */
   readonly place: string;
-  /** Options that are right, for messages. */
+  /** An example of valid options, shown in error messages. */
   readonly example: string;
-  /** Exactly one of the two: something of the user's own, or the address of the server. */
+  /** Two options of which exactly one must be set: the application's own client, or the server address. */
   readonly either?: readonly [own: string, address: string];
-  /** Options for the address only, each with what to do instead. */
+  /** Options that are valid only with the address, each mapped to advice for users who pass their own client. */
   readonly onlyWithAddress?: Readonly<Record<string, string>>;
 }
 
 type Given = Readonly<Record<string, unknown>>;
 
-/** What other libraries call the address of a server, or its parts. */
+/** Option names that other libraries use for a server address or its parts. */
 const ADDRESS =
   /^(host(name)?|port|ur[il]|endpoint|server|node|address|path|file|database|db|connection(string)?|user(name)?)s?$/i;
 
-/** The options with their defaults. @throws LockOptionsError that names the first one that is wrong, its value and what is allowed */
+/**
+ * Validates an options object and applies the defaults.
+ *
+ * @throws LockOptionsError that names the first invalid option, its value and the allowed values
+ */
 export function readOptions<R extends Rules>(shape: OptionsShape, rules: R, options: unknown): Values<R> {
   const { place, example, either, onlyWithAddress = {} } = shape;
   const given = requireOptions(options, place, example);
@@ -35,7 +39,7 @@ export function readOptions<R extends Rules>(shape: OptionsShape, rules: R, opti
   return applyRules(rules, given, place);
 }
 
-/** A rule for options within an option. */
+/** Creates a rule for an option that is itself an options object. */
 export function nested<R extends Rules>(allowed: string, rules: R): Rule<Values<R>> {
   const known = Object.keys(rules);
   return (value, name, place) => {
@@ -56,7 +60,7 @@ export function requireOptions(options: unknown, place: string, example: string)
   throw optionError(place, `the options are ${show(options)}, but must be an object such as ${example}`);
 }
 
-/** @throws LockOptionsError unless exactly one of the two is set */
+/** @throws LockOptionsError unless exactly one of the two options is set */
 export function requireOne(given: Given, [first, second]: readonly [string, string], shape: OptionsShape): void {
   if ((given[first] === undefined) !== (given[second] === undefined)) return;
   if (given[first] === undefined) refuseInstance(given, shape);
@@ -64,15 +68,17 @@ export function requireOne(given: Given, [first, second]: readonly [string, stri
   throw optionError(shape.place, `${problem} given. Give one: ${shape.example}`);
 }
 
-/** Refuses a misspelt option, which would otherwise do nothing. */
+/** Rejects unknown options, so that a misspelt one is not silently ignored. */
 export function refuseUnknown(given: Given, shape: OptionsShape, known: readonly string[]): void {
   const unknown = Object.keys(given).find((name) => !known.includes(name));
   if (unknown === undefined) return;
   refuseInstance(given, shape);
-  throw unknownOption(unknown, shape.place, known, { meant: ADDRESS.test(unknown) ? shape.either?.[1] : undefined });
+  throw unknownOption(unknown, shape.place, known, {
+    suggestion: ADDRESS.test(unknown) ? shape.either?.[1] : undefined,
+  });
 }
 
-/** Refuses a client, a pool or the like that was given instead of options that name it. */
+/** Rejects a class instance, such as a client or a pool, that was passed in place of the options object. */
 function refuseInstance(given: Given, { place, example }: OptionsShape): void {
   const { name = 'Object' } = Object(given.constructor) as { readonly name?: string };
   if (name === 'Object') return;
@@ -83,19 +89,25 @@ function unknownOption(
   name: string,
   place: string,
   known: readonly string[],
-  { prefix = '', meant = nearest(name, known) }: { readonly prefix?: string; readonly meant?: string | undefined } = {},
+  {
+    prefix = '',
+    suggestion = nearest(name, known),
+  }: { readonly prefix?: string; readonly suggestion?: string | undefined } = {},
 ): LockOptionsError {
   const names = known.map((each) => prefix + each).join(', ');
-  const hint = meant === undefined ? '' : ` Did you mean "${prefix}${meant}"?`;
-  return new LockOptionsError(`${place}: there is no option "${prefix}${name}". There are: ${names}.${hint}`);
+  const hint = suggestion === undefined ? '' : ` Did you mean "${prefix}${suggestion}"?`;
+  return new LockOptionsError(`${place}: there is no option "${prefix}${name}". Valid options: ${names}.${hint}`);
 }
 
-/** The known name with the fewest letters changed, a third of them at most, or one that is part of the other. */
+/**
+ * Suggests the known name with the smallest edit distance (at most a third of its length), or else a substring match.
+ */
 function nearest(name: string, known: readonly string[]): string | undefined {
   const given = name.toLowerCase();
   for (let changes = 0; changes <= given.length / 2; changes += 1) {
     const found = known.find(
-      (candidate) => changes <= Math.max(1, candidate.length / 3) && isWithin(changes, given, candidate.toLowerCase()),
+      (candidate) =>
+        changes <= Math.max(1, candidate.length / 3) && isWithinEditDistance(changes, given, candidate.toLowerCase()),
     );
     if (found !== undefined) return found;
   }
@@ -105,12 +117,16 @@ function nearest(name: string, known: readonly string[]): string | undefined {
   );
 }
 
-/** Whether so many letters that are put in, left out, exchanged or swapped make one text of the other. */
-function isWithin(changes: number, a: string, b: string): boolean {
+/** Returns whether at most `changes` insertions, deletions, substitutions or transpositions turn `a` into `b`. */
+function isWithinEditDistance(changes: number, a: string, b: string): boolean {
   if (changes < 0) return false;
   if (a === '' || b === '') return a.length + b.length <= changes;
   const [a1, b1] = [a.slice(1), b.slice(1)];
-  if (a[0] === b[0]) return isWithin(changes, a1, b1);
-  if (a[0] === b1[0] && a1[0] === b[0] && isWithin(changes - 1, a1.slice(1), b1.slice(1))) return true;
-  return isWithin(changes - 1, a1, b) || isWithin(changes - 1, a, b1) || isWithin(changes - 1, a1, b1);
+  if (a[0] === b[0]) return isWithinEditDistance(changes, a1, b1);
+  if (a[0] === b1[0] && a1[0] === b[0] && isWithinEditDistance(changes - 1, a1.slice(1), b1.slice(1))) return true;
+  return (
+    isWithinEditDistance(changes - 1, a1, b) ||
+    isWithinEditDistance(changes - 1, a, b1) ||
+    isWithinEditDistance(changes - 1, a1, b1)
+  );
 }

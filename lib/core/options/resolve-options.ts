@@ -23,15 +23,15 @@ export const DEFAULT_LOCK_OPTIONS: ResolvedLockOptions = {
   enabled: true,
 };
 
-/** For jobs and leaders: what the module says of locks in general must not change how long they are kept. */
+/** Overrides for jobs and leaders, so that the module's defaults cannot change how long their locks are held. */
 export const UNTIL_RELEASED = { renew: true, maxHold: Infinity, minHold: 0 } as const;
 
 const isTemplate = (value: unknown): boolean => typeof value === 'string' && value !== '';
 
-const isShared = rules.oneOf('exclusive', 'shared');
+const modeRule = rules.oneOf('exclusive', 'shared');
 
 const LOCK_RULES = {
-  mode: ((value, name, place) => (isShared(value, name, place) === 'shared' ? SHARED : EXCLUSIVE)) as Rule<LockMode>,
+  mode: ((value, name, place) => (modeRule(value, name, place) === 'shared' ? SHARED : EXCLUSIVE)) as Rule<LockMode>,
   permits: rules.count(1),
   ttl: rules.duration({ min: 10 }),
   renew: rules.bool,
@@ -45,7 +45,7 @@ const LOCK_RULES = {
   store: rules.storeName,
   guarantee: rules.oneOf('efficiency', 'correctness'),
   template: rules.check<string | readonly string[]>(
-    "a text such as 'order:<id>', or a list of them",
+    "a string such as 'order:<id>', or an array of such strings",
     (value) => isTemplate(value) || (Array.isArray(value) && value.length > 0 && value.every(isTemplate)),
   ),
   signal: rules.check<AbortSignal>('an AbortSignal', (value) => value instanceof AbortSignal),
@@ -58,23 +58,29 @@ const LOCK_RULES = {
   enabled: rules.bool,
 } satisfies RulesFor<ResolvedLockOptions>;
 
-/** The rules for what may be left out, but for these options. */
-export function lockRulesBut<Name extends keyof ResolvedLockOptions>(...not: readonly Name[]): LockRulesBut<Name> {
-  const others = Object.entries<Rule<unknown>>(LOCK_RULES).filter(([name]) => !not.includes(name as Name));
-  return Object.fromEntries(others.map(([name, rule]) => [name, rules.optional(rule)])) as LockRulesBut<Name>;
+/** Returns the rules for all lock options except the named ones. Every option is optional. */
+export function lockRulesExcept<Name extends keyof ResolvedLockOptions>(
+  ...excluded: readonly Name[]
+): LockRulesExcept<Name> {
+  const others = Object.entries<Rule<unknown>>(LOCK_RULES).filter(([name]) => !excluded.includes(name as Name));
+  return Object.fromEntries(others.map(([name, rule]) => [name, rules.optional(rule)])) as LockRulesExcept<Name>;
 }
 
-type LockRulesBut<Name> = {
+type LockRulesExcept<Name> = {
   readonly [Each in Exclude<keyof ResolvedLockOptions, Name>]: Rule<ResolvedLockOptions[Each] | undefined>;
 };
 
 export const LOCK_OPTION_NAMES = Object.keys(LOCK_RULES) as (keyof ResolvedLockOptions)[];
 
-const OF_BODIES: readonly string[] = ['onContended', 'onLost', 'reentrant', 'enabled'];
-/** What {@link AcquireOptions} has. */
-export const ACQUIRE_OPTION_NAMES = LOCK_OPTION_NAMES.filter((name) => !OF_BODIES.includes(name));
+const CALLBACK_OPTION_NAMES: readonly string[] = ['onContended', 'onLost', 'reentrant', 'enabled'];
+/** The option names of {@link AcquireOptions}. */
+export const ACQUIRE_OPTION_NAMES = LOCK_OPTION_NAMES.filter((name) => !CALLBACK_OPTION_NAMES.includes(name));
 
-/** `base` with what `given` sets laid over it. @param allowed the names of the options that are known at that place */
+/**
+ * Validates `given` and merges it over `base`.
+ *
+ * @param allowed the option names that are valid at `place`
+ */
 export function resolveOptions(
   base: ResolvedLockOptions,
   given: LockOptions | undefined,
@@ -104,7 +110,7 @@ export function resolveOptions(
   return resolved;
 }
 
-/** @throws LockOptionsError when there are several templates, but not one for each key */
+/** @throws LockOptionsError if `template` is an array whose length differs from the number of keys */
 export function checkTemplates(
   template: ResolvedLockOptions['template'],
   keys: readonly string[],
@@ -113,6 +119,6 @@ export function checkTemplates(
   if (typeof template !== 'object' || template.length === keys.length) return template;
   throw optionError(
     place,
-    `template is a list of ${template.length}, but the keys are ${keys.length}. Give one text for all keys, or one for each`,
+    `template is an array of length ${template.length}, but the number of keys is ${keys.length}. Pass one template for all keys, or one per key`,
   );
 }

@@ -21,7 +21,11 @@ export function checkCodec({ serialize, deserialize }: ResultCodec, place: strin
   converter(deserialize, 'deserialize', place);
 }
 
-/** Returns the data to store for a result. @throws LockOptionsError if it is not plain data */
+/**
+ * Returns the data to store for a result.
+ *
+ * @throws LockOptionsError if it is not plain data
+ */
 export async function toData(result: unknown, { serialize }: ResultCodec, place: string): Promise<unknown> {
   const data = serialize ? await serialize(result) : result;
   const problem = findNonData(data, serialize ? 'serialize(result)' : 'result');

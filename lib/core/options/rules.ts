@@ -2,12 +2,15 @@ import type { Clock } from '../contract/index.js';
 import { LockOptionsError } from '../errors/index.js';
 import { parseDuration, show, type Duration, type DurationRule } from './duration.js';
 
-/** Checks one option, which is not set where it is `undefined`, and gives the value for the code. @param place for the message of its error */
+/**
+ * Validates one option and returns its parsed value. `value` is `undefined` if the option is not set; `name` and
+ * `place` appear in the error message.
+ */
 export type Rule<T> = (value: unknown, name: string, place: string) => T;
 
 export type Rules = Readonly<Record<string, Rule<unknown>>>;
 
-/** What the rules make of the options. */
+/** The parsed option values that a set of rules returns. */
 export type Values<R extends Rules> = { readonly [Name in keyof R]: ReturnType<R[Name]> };
 
 /** A rule for every option of an interface. */
@@ -17,7 +20,7 @@ export function optionError(place: string, problem: string, cause?: unknown): Lo
   return new LockOptionsError(`${place}: ${problem}.`, cause);
 }
 
-/** @param problemOf what the value is instead, or `undefined` when it is right */
+/** Creates a rule from a function that describes an invalid value, and returns `undefined` for a valid one. */
 export function must<T>(allowed: string, problemOf: (value: unknown) => string | undefined): Rule<T> {
   return (value, name, place) => {
     const problem = problemOf(value);
@@ -30,9 +33,9 @@ export function check<T>(allowed: string, test: (value: unknown) => boolean): Ru
   return must(allowed, (value) => (test(value) ? undefined : show(value)));
 }
 
-/** A rule for what may have a secret in it: texts are not shown. */
+/** Creates a rule for an option that may contain a secret. Errors do not quote string values. */
 export function secret<T>(allowed: string, test: (value: unknown) => boolean): Rule<T> {
-  return must(allowed, (value) => (test(value) ? undefined : typeof value === 'string' ? 'a text' : show(value)));
+  return must(allowed, (value) => (test(value) ? undefined : typeof value === 'string' ? 'a string' : show(value)));
 }
 
 export function optional<T>(rule: Rule<T>): Rule<T | undefined> {
@@ -43,12 +46,12 @@ export function withDefault<T>(fallback: unknown, rule: Rule<T>): Rule<T> {
   return (value = fallback, name, place) => rule(value, name, place);
 }
 
-/** ms. */
+/** Creates a rule that parses a duration into milliseconds. */
 export function duration(limits: DurationRule): Rule<number> {
   return (value, name, place) => parseDuration(value, limits, name, place);
 }
 
-/** ms: `fallback` where it is not set. */
+/** Creates a rule that parses a duration into milliseconds, with `fallback` as its default. */
 export function durationOr(fallback: Duration, min = 10): Rule<number> {
   return withDefault(fallback, duration({ min }));
 }
@@ -60,11 +63,11 @@ export function func<T>(allowed: string): Rule<T> {
 }
 
 export function oneOf<T extends string>(...allowed: readonly T[]): Rule<T> {
-  const texts = allowed.map((each) => `'${each}'`);
-  return check(`${texts.slice(0, -1).join(', ')} or ${texts.at(-1)}`, (value) => allowed.includes(value as T));
+  const quoted = allowed.map((each) => `'${each}'`);
+  return check(`${quoted.slice(0, -1).join(', ')} or ${quoted.at(-1)}`, (value) => allowed.includes(value as T));
 }
 
-/** A text that `pattern` matches. */
+/** Creates a rule for a string that matches `pattern`. */
 export function text(allowed: string, pattern: RegExp): Rule<string> {
   return check(allowed, (value) => typeof value === 'string' && pattern.test(value));
 }
@@ -81,7 +84,7 @@ export function isObject(value: unknown): value is Readonly<Record<string, unkno
   return typeof value === 'object' && value !== null;
 }
 
-/** Something with these methods. */
+/** Creates a rule for an object that has all of `methods`. */
 export function having<T>(allowed: string, ...methods: readonly string[]): Rule<T> {
   return check(allowed, (value) => methodsMissing(value, methods).length === 0);
 }

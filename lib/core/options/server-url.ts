@@ -2,21 +2,23 @@ import { show } from './duration.js';
 import { optionError, type Rule } from './rules.js';
 
 export interface ServerUrl {
-  /** Such as `redis:`. */
+  /** The accepted protocols, such as `redis:`. */
   readonly protocols: readonly string[];
-  /** For messages. */
+  /** A valid URL, shown in error messages. */
   readonly example: string;
-  /** What else is wrong with it, if anything. Must not show anything of it either. */
+  /** An additional check that returns a description of the problem, if any. It must not quote any part of the URL. */
   readonly problem?: (url: URL) => string | undefined;
 }
 
-export const LARGEST_PORT = 65_535;
+export const MAX_PORT = 65_535;
 
-/** A server's URL, as text. Errors show nothing of it: it has a password in it, and a wrong URL may have it anywhere. */
+/**
+ * Creates a rule for a server URL. Errors never quote the URL, because a malformed one may have its password anywhere.
+ */
 export function serverUrl(allowed: ServerUrl): Rule<string> {
   return (value, name, place) => {
     const isUrl = typeof value === 'string' || value instanceof URL;
-    const problem = isUrl ? problemOf(String(value), allowed) : `is ${show(value)}, but must be a text or a URL`;
+    const problem = isUrl ? problemOf(String(value), allowed) : `is ${show(value)}, but must be a string or a URL`;
     if (problem === undefined) return String(value);
     throw optionError(place, `${name} ${problem}. It must look like ${allowed.example}`);
   };
@@ -28,11 +30,11 @@ function problemOf(text: string, { protocols, problem }: ServerUrl): string | un
   if (!protocols.includes(protocol.toLowerCase())) {
     return `must begin with ${protocols.map((each) => `'${each}//'`).join(' or ')}`;
   }
-  if (Number(/:(\d+)$/.exec(authority)?.[1] ?? 0) > LARGEST_PORT) return `has a port above ${LARGEST_PORT}`;
-  // What comes before it ended too early.
-  const cut = /^[^?]*@|^[^#]*#.*@/s.test(rest);
-  if (cut || !URL.canParse(text)) {
-    return "cannot be read as a URL. In a user name and a password, write %40 for '@', %2F for '/', %3F for '?', %23 for '#' and %25 for '%'";
+  if (Number(/:(\d+)$/.exec(authority)?.[1] ?? 0) > MAX_PORT) return `has a port above ${MAX_PORT}`;
+  // An '@' after the authority means that an unescaped character in the credentials ended the authority early.
+  const isAuthorityTruncated = /^[^?]*@|^[^#]*#.*@/s.test(rest);
+  if (isAuthorityTruncated || !URL.canParse(text)) {
+    return "cannot be parsed as a URL. In a user name and a password, write %40 for '@', %2F for '/', %3F for '?', %23 for '#' and %25 for '%'";
   }
   return problem?.(new URL(text));
 }

@@ -3,16 +3,16 @@ import { methodsMissing, optionError, show, type Rule } from './index.js';
 
 const STORE_METHODS = ['open', 'acquire', 'abandon', 'inspect', 'forceRelease', 'close'] as const;
 
-/** What `redisStore()` and the like return. */
+/** Accepts a store, as returned by `redisStore()` and the other store factories. */
 export const storeRule: Rule<LockStore> = (value, name, place) => {
   const missing = methodsMissing(value, STORE_METHODS);
   if (missing.length === 0) return value as LockStore;
   const fix =
     value instanceof Promise
-      ? 'Await it, in the useFactory of forRootAsync()'
-      : "Give what redisStore(), postgresStore() or another store's function returns";
+      ? 'Await it in the useFactory of forRootAsync()'
+      : 'Pass the result of redisStore(), postgresStore() or another store factory';
   throw optionError(
     place,
-    `${name} is ${show(value)}, which is no store (it has no ${missing.join('(), no ')}()). ${fix}`,
+    `${name} is ${show(value)}, which is not a store (it has no ${missing.join('(), no ')}()). ${fix}`,
   );
 };

@@ -11,10 +11,11 @@ export interface BodyProgress {
 }
 
 /**
- * Tells an outer decorator how far the body below a lock or a job got. The outcome of the call does not show that.
+ * Tells an outer decorator whether the method inside a lock or job decorator has started and completed. The call's
+ * result does not show that.
  *
- * A probe belongs to the class, because another decorator may replace the function without copying its metadata. If such a
- * decorator loses the async context, nothing is reported, and the body counts as started.
+ * A probe is stored on the class, because another decorator may replace the function without copying its metadata. If
+ * such a decorator loses the async context, nothing is reported, and the method counts as started.
  */
 export class BodyProbe {
   /** Created on demand, so that unobserved methods skip the lookup. */
@@ -27,7 +28,7 @@ export class BodyProbe {
     return probe;
   }
 
-  /** Returns the probe of the decorators that have been applied so far. Those above the caller get another one. */
+  /** Removes and returns the probe of the decorators applied so far. Decorators applied later get a new one. */
   static take(prototype: object, name: string | symbol): BodyProbe | undefined {
     const probe = Reflect.getOwnMetadata(PROBE, prototype, name) as BodyProbe | undefined;
     Reflect.deleteMetadata(PROBE, prototype, name);
@@ -48,7 +49,7 @@ export class BodyProbe {
       if (progress === undefined) return method.apply(this, args);
       progress.withheld = false;
       return Promise.resolve(method.apply(this, args)).then((result) => {
-        // The method may be a further lock, which has skipped the body.
+        // `method` may be another lock wrapper that skipped the call.
         progress.completed ||= !progress.withheld;
         return result;
       });

@@ -1,16 +1,19 @@
 import { LockOptionsError } from '../../core/errors/index.js';
-import { lockRulesBut, readOptions, rules, type RulesFor } from '../../core/options/index.js';
+import { lockRulesExcept, readOptions, rules, type RulesFor } from '../../core/options/index.js';
 import type { DistributedLockOptions } from './distributed-lock.options.js';
 import type { Method } from './locked-method.js';
 
 const RULES = {
-  ...lockRulesBut('signal'),
+  ...lockRulesExcept('signal'),
   condition: rules.optional(rules.func("a function of the method's arguments")),
   returns: rules.optional(rules.oneOf('promise', 'observable', 'asyncIterable')),
   abortOnDisconnect: rules.optional(rules.bool),
 } satisfies RulesFor<DistributedLockOptions>;
 
-/** Without its parentheses a decorator is given the class's prototype instead of its first argument, and would do nothing. */
+/**
+ * Rejects a decorator written without parentheses. It would receive the class prototype as its first argument, and do
+ * nothing.
+ */
 export function refuseBareUse(use: string, first: unknown): void {
   if (typeof first !== 'object' || first === null || !Object.hasOwn(first, 'constructor')) return;
   throw new LockOptionsError(
@@ -18,7 +21,12 @@ export function refuseBareUse(use: string, first: unknown): void {
   );
 }
 
-/** @param use the decorator as written in the source. @throws LockOptionsError when anything but a method is decorated */
+/**
+ * Returns the method that a decorator is applied to.
+ *
+ * @param use the decorator as written in the source
+ * @throws LockOptionsError if the target is not an instance method
+ */
 export function decoratedMethod(
   use: string,
   target: object,
@@ -39,7 +47,7 @@ export function decoratedMethod(
   if (descriptor === undefined) throw new LockOptionsError(`${where}, which is a property. ${fix}`);
   const { get, set, value } = descriptor as { get?: unknown; set?: unknown; value?: unknown };
   if (get !== undefined || set !== undefined) throw new LockOptionsError(`${where}, which is an accessor. ${fix}`);
-  if (typeof value !== 'function') throw new LockOptionsError(`${where}, which is no method. ${fix}`);
+  if (typeof value !== 'function') throw new LockOptionsError(`${where}, which is not a method. ${fix}`);
   return value as Method;
 }
 

@@ -4,7 +4,7 @@ import type { Observable } from 'rxjs';
 import { LockOptionsError } from '../../core/errors/index.js';
 import { keepParameters, keyResolver, type KeySource } from '../../core/keys/index.js';
 import { LockRuntime } from '../../core/lock.runtime.js';
-import { checkTemplates, show, unitSlips } from '../../core/options/index.js';
+import { checkTemplates, show, durationUnitWarnings } from '../../core/options/index.js';
 import { LockInterceptor } from '../interceptors/lock.interceptor.js';
 import { LockScope } from '../interceptors/lock.scope.js';
 import { readsRequest, requireScope } from '../interceptors/scope.requirements.js';
@@ -18,25 +18,30 @@ import { LOCK_RUNTIME, type Method } from './locked-method.js';
 import { lockedObservable } from './locked-observable.js';
 import { lockedPromise } from './locked-promise.js';
 
-/** What a locked method may return: a lock takes time, so that nothing can be answered at once. */
-// eslint-disable-next-line @typescript-eslint/no-invalid-void-type -- a job that answers nothing may stay as it is
+/**
+ * The return types that a locked method may have. Locking is asynchronous, so it cannot return a value synchronously.
+ */
+// eslint-disable-next-line @typescript-eslint/no-invalid-void-type -- a method without a result needs no change
 export type Lockable = PromiseLike<unknown> | Observable<unknown> | AsyncIterable<unknown> | void;
 
-/** The arguments of a method whose first arguments are `A`. */
+/** An argument list that starts with `A`. */
 type StartingWith<A extends readonly unknown[]> = readonly [...A, ...unknown[]];
 
-/** With `skip`, a call may answer `undefined`: the method has to say so. */
+/** Requires a return type that includes `undefined`, which a call returns with `onContended: 'skip'`. */
 type Skippable<M extends (...args: never[]) => Lockable> =
   ReturnType<M> extends PromiseLike<infer R>
     ? undefined extends R
       ? unknown
-      : // eslint-disable-next-line @typescript-eslint/no-invalid-void-type -- a promise of nothing
+      : // eslint-disable-next-line @typescript-eslint/no-invalid-void-type -- matches Promise<void>
         void extends R
         ? unknown
-        : "with onContended: 'skip' a call may answer undefined: declare Promise<… | undefined>"
+        : "with onContended: 'skip' a call may return undefined: declare Promise<… | undefined>"
     : unknown;
 
-/** A decorator for methods that can be called with what the key function takes, and may answer what `onContended` does. */
+/**
+ * The decorator that {@link DistributedLock} returns. It type-checks the method's parameters against the key function,
+ * and its return type against `onContended`.
+ */
 export type LockedMethodDecorator<A extends readonly unknown[], C = 'throw'> = <
   M extends (...args: never[]) => Lockable,
 >(
@@ -50,14 +55,31 @@ const logger = new Logger('DistributedLock');
 const LOCKED = { promise: lockedPromise, observable: lockedObservable, asyncIterable: lockedAsyncIterable } as const;
 
 /**
- * Runs the method under a lock: no two calls with one key run at the same time, in whichever process.
+ * Runs a method under a distributed lock, so that calls with the same key do not overlap, in any process.
  *
- * The key is a template (`'order:<orderId>'`), several (taken together, all or none), or a function of the method's
- * arguments. `<…>` is a parameter's name and path (`<dto.items.0.id>`), a position (`<0.id>`), `<this.tenant>`, or, in a
- * request, `<ctx.user.id>`. Values are read from the arguments that the method really gets, after pipes. The lock is
- * held until the returned promise has settled, the Observable or the async iterable has ended, or the handler's stream has.
+ * The lock is held until the returned promise settles, or until the returned Observable or async iterable ends. On a
+ * handler, it is held until the handler's stream ends, and is released before the response is sent.
  *
- * @throws LockKeyError, LockOptionsError when the class is defined, for whatever can be known then
+ * Placeholders are resolved from the arguments that the method receives, after pipes:
+ *
+ * - `<orderId>` or `<dto.items.0.id>`: a parameter name, with an optional property path
+ * - `<0.id>`: a parameter position
+ * - `<this.tenant>`: a property of the instance
+ * - `<ctx.user.id>`: a property of the current request
+ *
+ * A call fails with `LockContendedError` if the key is not free within `wait` (default 5 s), with
+ * `LockUnavailableError` if the store cannot be reached, and with `LockKeyError` if a placeholder has no valid value.
+ * The method does not run in these cases.
+ *
+ * @param key a template such as `'order:<orderId>'`, an array of templates (all are acquired, or none), or a function
+ *   that returns the key or keys for the method's arguments
+ * @param options overrides for the module's defaults
+ * @throws LockKeyError, LockOptionsError when the class is defined, if the key or the options are invalid
+ * @example
+ * ```ts
+ * @DistributedLock('order:<orderId>', { wait: '10s' })
+ * async pay(orderId: string) {}
+ * ```
  */
 export function DistributedLock<A extends readonly unknown[], C extends 'throw' | 'skip' = 'throw'>(
   key: string | readonly string[] | ((...args: A) => string | readonly string[]),
@@ -81,7 +103,7 @@ function lockedBy(key: KeySource, options: object) {
       ...(typeof onContended === 'string' && { onContended }),
     };
     if (typeof key !== 'function') checkTemplates(given.template, [key].flat(), place);
-    for (const slip of unitSlips(given, place)) logger.warn(slip);
+    for (const warning of durationUnitWarnings(given, place)) logger.warn(warning);
     const shape = returns ?? returnShape(target, name, method, place);
     refuseAsync(method, shape, place);
     if (abortOnDisconnect || readsRequest(key, info)) requireScope(target, name, place);
@@ -107,22 +129,27 @@ function lockedBy(key: KeySource, options: object) {
   };
 }
 
-/** An async function gives a promise of it, which nobody would subscribe to or iterate over: the body would never run. */
+/**
+ * Rejects an async method that is declared to return a stream. It returns a promise, which cannot be subscribed to or
+ * iterated.
+ */
 function refuseAsync(method: Method, shape: ReturnShape, place: string): void {
   if (shape === 'promise' || Object.prototype.toString.call(method) !== '[object AsyncFunction]') return;
   throw new LockOptionsError(
-    `${place}: returns is '${shape}', but the method is async and returns a promise. Leave one out.`,
+    `${place}: returns is '${shape}', but the method is async and returns a promise. Remove async or the returns option.`,
   );
 }
 
-/** Returns what a method is declared to return. @throws LockOptionsError for a synchronous generator */
+/**
+ * Returns the declared return shape of a method.
+ *
+ * @throws LockOptionsError for a synchronous generator
+ */
 export function returnShape(target: object, name: string | symbol, method: Method, place: string): ReturnShape {
   const kind = Object.prototype.toString.call(method);
   if (kind === '[object AsyncGeneratorFunction]') return 'asyncIterable';
   if (kind === '[object GeneratorFunction]') {
-    throw new LockOptionsError(
-      `${place}: a generator answers at once, but a lock takes time. Make it an async generator.`,
-    );
+    throw new LockOptionsError(`${place}: a synchronous generator cannot wait for a lock. Make it an async generator.`);
   }
   const declared = Reflect.getMetadata('design:returntype', target, name) as
     { prototype?: { subscribe?: unknown } } | undefined;
@@ -131,13 +158,13 @@ export function returnShape(target: object, name: string | symbol, method: Metho
 
 const wrappedMethods = new WeakMap<object, Method>();
 
-/** Returns a method and the functions below it, outermost first, as far as this package's decorators wrapped them. */
+/** Returns a method and the functions that this package's decorators wrapped inside it, outermost first. */
 export function layersOf(method: object): object[] {
   const inner = wrappedMethods.get(method);
   return inner ? [method, ...layersOf(inner)] : [method];
 }
 
-/** Name, length and metadata stay those of the method, whichever side of this decorator the others are on. */
+/** Copies a method's name, length and metadata to its wrapper, so that the order of decorators does not matter. */
 export function keepIdentity(locked: Method, method: Method): Method {
   keepParameters(locked, method);
   wrappedMethods.set(locked, method);
@@ -152,7 +179,7 @@ export function keepIdentity(locked: Method, method: Method): Method {
 
 const injected = new WeakMap<object, Set<symbol>>();
 
-/** Lets Nest inject a service into the class of a method that needs it, under a property; once, however many methods do. */
+/** Makes Nest inject a service into a property of the class. Repeated calls for the same property have no effect. */
 export function injectService(target: object, service: Type = LockRuntime, property = LOCK_RUNTIME): void {
   const properties = injected.get(target) ?? new Set();
   if (properties.has(property)) return;

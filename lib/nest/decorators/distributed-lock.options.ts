@@ -1,31 +1,42 @@
 import type { ExecutionContext } from '@nestjs/common';
 import type { ContendedInfo, LockOptions } from '../../core/options/index.js';
 
-/** What a method answers with, where its declaration does not show it. */
+/** The kind of value that a locked method returns. */
 export type ReturnShape = 'promise' | 'observable' | 'asyncIterable';
 
-/** What `onContended` of a method receives. */
+/** The first argument of a decorated method's `onContended` function. */
 export interface ContendedCall extends ContendedInfo {
-  /** The context of the current handler, if `LockInterceptor` wraps it: it has a lock itself, or the module has `interceptor: true`. */
+  /**
+   * The execution context of the current handler. It is available if `LockInterceptor` wraps the handler: the handler
+   * itself is locked, or the module sets `interceptor: true`.
+   */
   readonly context: ExecutionContext | undefined;
 }
 
+/** Options for `@DistributedLock()`. Options that are not set fall back to the module's defaults. */
 export interface DistributedLockOptions<
   A extends readonly unknown[] = readonly never[],
   C extends 'throw' | 'skip' = 'throw' | 'skip',
 > extends Omit<LockOptions, 'signal' | 'onContended'> {
-  /** As {@link OnContended}; a function also gets the arguments of the method, and answers instead of it. Default `throw`. */
+  /**
+   * The action to take when the key does not become free within `wait`: see {@link OnContended}. A function also
+   * receives the method's arguments, and its result replaces the method's. Default `throw`.
+   */
   readonly onContended?: C | ((info: ContendedCall, ...args: A) => unknown);
-  /** Looks at the arguments and says whether this call needs the lock. Default: every call does. */
+  /**
+   * A predicate on the method's arguments. If it returns `false`, the call runs without a lock. It must return a
+   * boolean synchronously. Default: every call is locked.
+   */
   readonly condition?: (...args: A) => boolean;
   /**
-   * Whether `signal` of the method's lock aborts too when the client disconnects while the method runs, so that it can
-   * stop working. The lock itself stays until the method has ended. Default: the module's `abortOnDisconnect`.
+   * Whether `lock.signal` also aborts when the client disconnects, so that the method can stop early. The lock is still
+   * held until the method ends. Default: the module's `abortOnDisconnect`.
    */
   readonly abortOnDisconnect?: boolean;
   /**
-   * What the method answers with. Derived from the declared return type where that is emitted (`emitDecoratorMetadata`);
-   * needed for a method that returns an Observable or an async iterable without saying so in its signature.
+   * The kind of value that the method returns. By default it is inferred from the declared return type, which requires
+   * `emitDecoratorMetadata`. Set it if the method returns an Observable that its signature does not declare, or returns
+   * an async iterable without being an async generator.
    */
   readonly returns?: ReturnShape;
 }

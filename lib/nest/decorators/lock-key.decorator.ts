@@ -4,10 +4,11 @@ import { show } from '../../core/options/index.js';
 const NAMED = Symbol('nestjs-distributed-lock:named-parameters');
 
 /**
- * Names a parameter for the key of `@DistributedLock`: needed where the names in the source are lost to a minifier, an
- * old compile target or another decorator. `pay(@LockKey('orderId') orderId: string)` serves `<orderId>`.
+ * Names a parameter for use in a key template: `pay(@LockKey('orderId') orderId: string)` provides `<orderId>`. Use it
+ * when a minifier, an old compile target or another decorator removes the parameter names.
  *
- * @throws LockOptionsError when the name is no identifier, or it is not on a method's parameter
+ * @throws LockOptionsError if `name` is not an identifier, is used twice in one method, or is on a constructor
+ *   parameter
  */
 export function LockKey(name: string): ParameterDecorator {
   if (typeof name !== 'string' || !/^[\p{ID_Start}$_][\p{ID_Continue}$]*$/u.test(name) || name === 'this') {
@@ -15,7 +16,7 @@ export function LockKey(name: string): ParameterDecorator {
   }
   return (target, method, position) => {
     if (method === undefined) {
-      throw new LockOptionsError(`@LockKey('${name}') is on a constructor's parameter; it belongs on a method's.`);
+      throw new LockOptionsError(`@LockKey('${name}') is on a constructor parameter. Put it on a method parameter.`);
     }
     const names = new Map(namedParameters(target, method));
     if (names.has(name)) {
@@ -25,7 +26,7 @@ export function LockKey(name: string): ParameterDecorator {
   };
 }
 
-/** The positions of the parameters that `@LockKey` has named. */
+/** Returns the positions of the parameters named with `@LockKey`. */
 export function namedParameters(target: object, method: string | symbol): ReadonlyMap<string, number> {
   const named = Reflect.getOwnMetadata(NAMED, target, method) as ReadonlyMap<string, number> | undefined;
   return named ?? new Map<string, number>();

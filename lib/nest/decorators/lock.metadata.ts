@@ -9,7 +9,7 @@ export interface LockMetadata {
   readonly id: symbol;
   readonly place: string;
   readonly shape: ReturnShape;
-  /** Without those that only a decorator has. */
+  /** The lock options, excluding those that only the decorator accepts. */
   readonly options: LockOptions;
 }
 
@@ -17,7 +17,7 @@ export function addLockMetadata(method: object, lock: LockMetadata): void {
   Reflect.defineMetadata(LOCKS, [...locksOf(method), lock], method);
 }
 
-/** The locks that a method runs under, the outermost last. */
+/** Returns the locks that a method runs under, outermost last. */
 export function locksOf(method: object): readonly LockMetadata[] {
   return (Reflect.getOwnMetadata(LOCKS, method) as readonly LockMetadata[] | undefined) ?? [];
 }

@@ -1,7 +1,9 @@
 import { AsyncResource } from 'node:async_hooks';
 import { lockedCall, type LockedMethod, type Method } from './locked-method.js';
 
-/** Takes the lock when the first value is asked for and holds it until the iteration ends, however it does. */
+/**
+ * Wraps a method so that it acquires the lock when the first value is requested, and holds it until the iteration ends.
+ */
 export function lockedAsyncIterable(locked: LockedMethod): Method {
   return async function* (this: unknown, ...args: never[]): AsyncGenerator {
     const call = lockedCall(locked, this, args);
@@ -12,10 +14,10 @@ export function lockedAsyncIterable(locked: LockedMethod): Method {
     }
     let finish!: () => void;
     const finished = new Promise<void>((resolve) => (finish = resolve));
-    // Inside the lock, so that what the method calls knows that its chain holds it.
+    // The async context of the lock. The iterator runs in it, so that nested calls see the lock in their call chain.
     let inside: AsyncResource | undefined;
     let held!: Promise<unknown>;
-    const answer = await new Promise((resolve, reject) => {
+    const fallback = await new Promise((resolve, reject) => {
       held = call.withLock(async () => {
         inside = new AsyncResource('LockedIteration');
         resolve(undefined);
@@ -24,7 +26,7 @@ export function lockedAsyncIterable(locked: LockedMethod): Method {
       held.then(resolve, reject);
     });
     if (inside === undefined) {
-      if (answer !== undefined) yield answer;
+      if (fallback !== undefined) yield fallback;
       return;
     }
     const resource = inside;

@@ -42,14 +42,14 @@ export const LOCK_RUNTIME = Symbol.for(
 
 const currentRequest = (): unknown => LockScope.current()?.request();
 
-/** Resolves the keys of a call. Returns `undefined` if its `condition` says that it needs no lock. */
+/** Resolves the keys of a call. Returns `undefined` if `condition` exempts the call from locking. */
 export function lockedCall(locked: LockedMethod, self: unknown, args: readonly never[]): LockedCall | undefined {
   const { id, place, condition, keysOf, probe } = locked;
   probe.withhold();
   const runtime = runtimeOf(self, place);
   const needed: unknown = condition === undefined || condition.apply(self, [...args]);
   if (needed === false) return undefined;
-  if (needed !== true) throw optionError(place, `condition answered ${show(needed)}, but must answer true or false`);
+  if (needed !== true) throw optionError(place, `condition returned ${show(needed)}, but must return true or false`);
 
   const keys = keysOf({ self, args, request: currentRequest });
   const current = LockScope.current();
@@ -65,7 +65,11 @@ export function lockedCall(locked: LockedMethod, self: unknown, args: readonly n
   };
 }
 
-/** Returns the runtime that Nest has injected into an object. @throws LockOptionsError if there is none */
+/**
+ * Returns the runtime that Nest has injected into an object.
+ *
+ * @throws LockOptionsError if there is none
+ */
 export function runtimeOf(self: unknown, place: string): LockRuntime {
   const runtime = (self as { [LOCK_RUNTIME]?: LockRuntime } | null | undefined)?.[LOCK_RUNTIME];
   if (runtime !== undefined) return runtime;

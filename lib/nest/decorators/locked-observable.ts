@@ -2,17 +2,20 @@ import { AsyncResource } from 'node:async_hooks';
 import { Observable, takeWhile, type Subscription } from 'rxjs';
 import { lockedCall, type LockedMethod, type Method } from './locked-method.js';
 
-/** What `withLock` answers when the stream has run, as opposed to what `onContended` answers instead. */
+/** The result of `withLock()` when the stream has run. It distinguishes that case from an `onContended` result. */
 const RAN = Symbol('ran');
 
-/** Takes the lock again at every subscription and holds it until the stream completes, fails or is unsubscribed. */
+/**
+ * Wraps a method so that each subscription acquires the lock, and holds it until the stream completes, fails or is
+ * unsubscribed.
+ */
 export function lockedObservable(locked: LockedMethod): Method {
   return function (this: unknown, ...args: never[]): Observable<unknown> {
     const call = lockedCall(locked, this, args);
     const run = () => locked.method.apply(this, args) as Observable<unknown>;
     if (call === undefined) return run();
     return new Observable((subscriber) => {
-      // Subscribers must not inherit the lock: a reentrant call of theirs would run beside the source.
+      // Subscribers must not inherit the lock, or their reentrant calls would run concurrently with the source.
       const outside = new AsyncResource('LockSubscriber');
       const unsubscribed = new AbortController();
       subscriber.add(() => unsubscribed.abort());
@@ -35,8 +38,8 @@ export function lockedObservable(locked: LockedMethod): Method {
           });
         });
       call.withLock(body, { signal: unsubscribed.signal }).then(
-        (answer) => {
-          if (answer !== RAN && answer !== undefined) subscriber.next(answer);
+        (result) => {
+          if (result !== RAN && result !== undefined) subscriber.next(result);
           subscriber.complete();
         },
         (error: unknown) => subscriber.error(error),

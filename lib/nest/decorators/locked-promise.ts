@@ -42,7 +42,7 @@ export function streamShapeOf(result: unknown): Exclude<ReturnShape, 'promise'> 
   return typeof stream?.[Symbol.asyncIterator] === 'function' ? 'asyncIterable' : undefined;
 }
 
-/** Returns the result, unless it is a stream: that would run after the lock has been released. */
+/** Returns the result, or throws if it is a stream, which would run after the lock has been released. */
 function refuseStream(result: unknown, place: string): unknown {
   const shape = streamShapeOf(result);
   if (shape === undefined) return result;

@@ -4,7 +4,7 @@ import { electionOf, type Election } from '../leaders/leader-election.decorator.
 
 export interface DecoratedClass {
   readonly type: { readonly name: string; readonly prototype: object | null };
-  /** The election that it is a candidate in. */
+  /** The election declared with `@LeaderElection()`, if any. */
   readonly election: Election | undefined;
   readonly methods: readonly {
     readonly name: string;
@@ -13,11 +13,11 @@ export interface DecoratedClass {
   }[];
 }
 
-/** The classes of an application's providers and controllers, with what the decorators of this package say of them. */
+/** Yields the classes of an application's providers and controllers, with their election and job metadata. */
 export function* decoratedClasses(discovery: DiscoveryService, scanner: MetadataScanner): Generator<DecoratedClass> {
   const types = [...discovery.getProviders(), ...discovery.getControllers()].flatMap(({ metatype, instance }) => [
     metatype,
-    // With `useFactory` or `useValue`, only the instance shows its class.
+    // With `useFactory` or `useValue`, the class can be found only through the instance.
     typeof instance === 'object' ? Reflect.getPrototypeOf(Object(instance) as object)?.constructor : undefined,
   ]);
   for (const metatype of new Set(types)) {

@@ -3,13 +3,15 @@ import { DiscoveryService, MetadataScanner } from '@nestjs/core';
 import type { Job } from '../../core/job.js';
 import { LockRuntime } from '../../core/lock.runtime.js';
 import { locksOf } from '../decorators/lock.metadata.js';
-import { KeyClaims, scheduleTrap } from '../jobs/job.checks.js';
+import { KeyClaims, scheduledLockWarning } from '../jobs/job.checks.js';
 import { isScheduled, observeCronJobs } from '../jobs/job.schedule.js';
 import { decoratedClasses, type DecoratedClass } from './decorated-classes.js';
 
 const logger = new Logger('LockModule');
 
-/** Looks at every locked method at start, for what could not be known when its class was defined. */
+/**
+ * Validates decorated methods at start-up against the module's configuration, which is unknown when a class is defined.
+ */
 @Injectable()
 export class LockExplorer implements OnModuleInit {
   private readonly claims = new KeyClaims();
@@ -21,35 +23,38 @@ export class LockExplorer implements OnModuleInit {
     @Inject(LockRuntime) private readonly runtime: LockRuntime,
   ) {}
 
-  /** @throws LockOptionsError when a method's store is missing or cannot give what it asks, or its options contradict the module's */
+  /**
+   * @throws LockOptionsError if a method's store is missing or does not support its options, or if its options conflict
+   *   with the module's defaults
+   */
   async onModuleInit(): Promise<void> {
     try {
       for (const decorated of decoratedClasses(this.discovery, this.scanner)) this.check(decorated);
     } catch (error) {
-      // Nest closes nothing of an application that did not start: the stores' connections would keep the process alive.
+      // Nest does not close an application that failed to start, and open connections would keep the process alive.
       await this.runtime.engine.close(0);
       throw error;
     }
     this.runtime.backend(undefined, 'LockModule').checkMinHold(this.runtime.defaults, 'LockModule');
     if (this.needsTicks) observeCronJobs(this.discovery, this.runtime.jobs);
-    this.lookForOthers();
+    this.warnOfMultipleModules();
   }
 
-  /** Meant where each is seen by some modules only, a mistake more often. */
-  private lookForOthers(): void {
+  /** Warns about several `LockModule`s in one application. That can be deliberate, but is more often a mistake. */
+  private warnOfMultipleModules(): void {
     const runtimes = this.discovery.getProviders().filter(({ token }) => token === LockRuntime);
-    // Each of them looks, one warns.
+    // Every module runs this check, but only the first one warns.
     if (runtimes.length < 2 || (runtimes[0]?.instance as LockRuntime).engine !== this.runtime.engine) return;
     logger.warn(
-      `This application configures ${runtimes.length} LockModules, each with a LockService of its own: locks of one do not ` +
-        'exclude locks of another, unless their stores are the same backend with the same prefix. For several stores in one module: ' +
+      `This application configures ${runtimes.length} LockModules, each with its own LockService: locks of one do not ` +
+        'exclude locks of another, unless their stores are the same backend with the same prefix. To use several stores, configure one module: ' +
         'LockModule.forRoot({ stores: { default: …, other: … } }).',
     );
   }
 
   private checkJob(job: Job, method: object): void {
     this.runtime.jobs.check(job);
-    // Even without @OnOneInstance: the method may override one that has it.
+    // Also without @OnOneInstance, because the method may override one that has it.
     this.needsTicks = true;
     if (job.onOneInstance === undefined || isScheduled(method)) return;
     logger.warn(
@@ -69,9 +74,10 @@ export class LockExplorer implements OnModuleInit {
         const { options, place } = lock;
         const resolved = this.runtime.resolve(options, place);
         const backend = this.runtime.backendFor(resolved, place);
-        const trap = job === undefined ? scheduleTrap(method, lock, resolved) : undefined;
-        // Where locks are one process's own, there are no other instances.
-        if (trap !== undefined && !['thread', 'process'].includes(backend.store.guarantees.reach)) logger.warn(trap);
+        const warning = job === undefined ? scheduledLockWarning(method, lock, resolved) : undefined;
+        // A process-local store has no other instances that could repeat the job.
+        if (warning !== undefined && !['thread', 'process'].includes(backend.store.guarantees.reach))
+          logger.warn(warning);
       }
     }
   }

@@ -1,16 +1,16 @@
 import type { ExecutionContext } from '@nestjs/common';
 import { SharedListener } from '../../utils/shared-listener.js';
 
-/** An HTTP response, over HTTP/1 or HTTP/2, or a socket: it closes when the client has gone. */
+/** An HTTP/1 or HTTP/2 response, or a socket. It emits `close` when the client disconnects. */
 interface Connection {
   readonly writableEnded?: boolean;
   readonly writableFinished?: boolean;
   readonly destroyed?: boolean;
-  /** Streams of HTTP/2 only. */
+  /** Present on HTTP/2 streams only. */
   readonly aborted?: boolean;
-  /** HTTP/2 only, where the response itself does not show that it is gone. */
+  /** Present on HTTP/2 responses, which do not report `destroyed` themselves. */
   readonly stream?: { readonly destroyed?: boolean };
-  /** Sockets only: they serve other requests too. */
+  /** Present on sockets only. A socket serves many requests, so its write state says nothing about this one. */
   readonly remoteAddress?: string;
   once(event: 'close', listener: () => void): unknown;
   removeListener(event: 'close', listener: () => void): unknown;
@@ -24,29 +24,33 @@ interface Wrapped<T> {
 interface GraphqlContext {
   readonly res?: Connection & Wrapped<Connection>;
   readonly reply?: Wrapped<Connection>;
-  /** Present also where the application makes no context of its own. */
+  /** Present even if the application defines no GraphQL context of its own. */
   readonly req?: Wrapped<{ readonly stream?: Connection }> & {
     readonly res?: Connection;
     readonly socket?: Connection;
   };
 }
 
-// Many resolvers of one request may ask.
+// One shared listener per connection, because many resolvers of one request may subscribe.
 const closings = new SharedListener<Connection>((connection, listener) => {
   const onClose = () => {
-    if (!wasAnswered(connection)) listener();
+    if (!wasResponseSent(connection)) listener();
   };
   connection.once('close', onClose);
   return () => connection.removeListener('close', onClose);
 });
 
-/** Whether the HTTP client of a call has gone before it was answered. */
+/** Returns whether the HTTP client of a call disconnected before the response was sent. */
 export function isClientGone(context: ExecutionContext | undefined): boolean {
   const connection = connectionOf(context);
-  return connection !== undefined && isClosed(connection) && !wasAnswered(connection);
+  return connection !== undefined && isClosed(connection) && !wasResponseSent(connection);
 }
 
-/** Calls back when the HTTP client of a call goes before it is answered. @returns a function that ends it, unless nothing can come */
+/**
+ * Calls `callback` if the HTTP client of a call disconnects before the response is sent.
+ *
+ * @returns a function that stops listening, or `undefined` if there is no open connection
+ */
 export function onClientGone(context: ExecutionContext | undefined, callback: () => void): (() => void) | undefined {
   const connection = connectionOf(context);
   if (typeof connection?.once !== 'function' || isClosed(connection)) return undefined;
@@ -57,8 +61,8 @@ function isClosed({ destroyed, stream }: Connection): boolean {
   return destroyed === true || stream?.destroyed === true;
 }
 
-/** What is cut off counts as finished over HTTP/2; what nobody has ended was not answered. */
-function wasAnswered(connection: Connection): boolean {
+/** An aborted HTTP/2 stream also reports `writableFinished`, so `writableEnded` and `aborted` are checked as well. */
+function wasResponseSent(connection: Connection): boolean {
   const { writableEnded, writableFinished, aborted } = connection;
   return writableEnded === true && writableFinished === true && aborted !== true && !('remoteAddress' in connection);
 }
@@ -66,7 +70,7 @@ function wasAnswered(connection: Connection): boolean {
 function connectionOf(context: ExecutionContext | undefined): Connection | undefined {
   switch (context?.getType<string>()) {
     case 'http': {
-      // At every wait: `switchToHttp()` makes three functions each time.
+      // Avoids `switchToHttp()`, which allocates three functions per call.
       const response = context.getArgByIndex<Connection & Wrapped<Connection>>(1);
       return response.raw ?? response;
     }

@@ -1,13 +1,16 @@
 import type { ExecutionContext } from '@nestjs/common';
 import type { LockError } from '../../core/errors/index.js';
 
-/** Returns the exception to raise for a lock error that leaves a handler, or `undefined` for the default. May be async, and may throw it. */
-export type LockErrorAnswer = (error: LockError, context: ExecutionContext) => unknown;
+/**
+ * Maps a lock error thrown by a handler to the exception that Nest receives. Return or throw the exception, or return
+ * `undefined` to use the default. The function may be async.
+ */
+export type LockErrorMapper = (error: LockError, context: ExecutionContext) => unknown;
 
-/** The module's options for handlers. */
+/** The `LockModule` options that apply to handlers. */
 export interface LockHandling {
   readonly abortOnDisconnect: boolean;
-  readonly errors: LockErrorAnswer | undefined;
+  readonly errors: LockErrorMapper | undefined;
 }
 
 export const LOCK_HANDLING = Symbol('nestjs-distributed-lock:handling');

@@ -21,11 +21,12 @@ import { toTransportError } from './transport.errors.js';
  */
 @Injectable()
 export class LockInterceptor implements NestInterceptor {
-  /** @param handling that of the module; default: that of a module without options */
+  /** @param handling the options of `LockModule`; their defaults apply if omitted */
   constructor(@Optional() @Inject(LOCK_HANDLING) private readonly handling?: LockHandling) {}
 
   intercept(context: ExecutionContext, next: CallHandler): Observable<unknown> {
-    // The stream is subscribed to elsewhere: an interceptor around this one may have set an AsyncLocalStorage for `next.handle()` only.
+    // Captures the async context now: an outer interceptor may have entered an AsyncLocalStorage only for its
+    // `next.handle()` call, and the subscription happens later.
     const resource = new AsyncResource('LockScope');
     return new Observable((subscriber) => {
       const scope = new LockScope(context, this.handling?.abortOnDisconnect);

@@ -5,24 +5,28 @@ import type { Cancellation } from '../../utils/cancellation.js';
 import { DueQueue, type Due } from '../../utils/due-queue.js';
 import { isClientGone, onClientGone } from './client.connection.js';
 
-/** ms. Most waits are shorter. Listening to a client takes longer than locking a free key. */
-const SHORT_WAIT = 10;
+/**
+ * How long a call waits before it listens for a disconnect. Most waits are shorter, and adding the listener costs more
+ * than locking a free key.
+ */
+const DISCONNECT_WATCH_DELAY_MS = 10;
 
 const scopes = new AsyncContext<LockScope>();
 
-/** Scopes that will listen to their clients if they still wait then. */
+/** Scopes that start listening for a disconnect if they are still waiting when the delay has elapsed. */
 const waiting = new DueQueue<LockScope>(systemClock, (now) => {
   for (const scope of waiting.takeDue(now)) scope.onDue();
 });
 
 /**
- * One call of a handler: its request, its client, and the locks that last as long as it. It aborts when nobody waits for the answer any more.
- * Every locked request makes one, so that it makes the rest only when it is asked for.
+ * The state of one handler call: its request, its client connection, and the locks that are held until it ends. The
+ * scope aborts when nobody awaits the response any longer. Every locked request creates one, so its members are
+ * allocated lazily.
  */
 export class LockScope implements Cancellation, Due {
   static #retainsContexts = false;
 
-  /** The handler of an HTTP request. Unlike `context`, it remains after the end. */
+  /** The route handler of an HTTP request. Unlike `context`, it remains available after the scope ends. */
   readonly routeHandler: object | undefined;
   dueAt = 0;
   slot = 0;
@@ -30,24 +34,27 @@ export class LockScope implements Cancellation, Due {
   #release: (() => Promise<unknown>) | undefined;
   #ended = false;
   #reason: HttpException | undefined;
-  /** Of those who wait for one of the handler's locks. */
+  /** The abort callbacks of calls that are waiting for one of the handler's locks. */
   #callbacks: Set<() => void> | undefined;
   #controller: AbortController | undefined;
-  #forgetClient: (() => void) | undefined;
+  #unwatchClient: (() => void) | undefined;
   #context: ExecutionContext | undefined;
-  /** Set when the client has gone. A call that comes then is claimed, and so refused. */
+  /**
+   * The handler, if the scope ended because the client disconnected. A later call of it is still claimed, and therefore
+   * aborted.
+   */
   #lateHandler: object | undefined;
 
   constructor(
     context: ExecutionContext,
-    /** The module's default. */
+    /** The module's default for `abortOnDisconnect`. */
     readonly abortOnDisconnect = false,
   ) {
     this.#context = context;
     this.routeHandler = context.getType() === 'http' ? context.getHandler() : undefined;
   }
 
-  /** `undefined` after the end, unless {@link retainContexts} was called. */
+  /** The execution context. It is `undefined` after the scope ends, unless {@link retainContexts} was called. */
   get context(): ExecutionContext | undefined {
     return this.#context;
   }
@@ -65,7 +72,10 @@ export class LockScope implements Cancellation, Due {
     return scopes.run(this, callback);
   }
 
-  /** Whether this is the first call of the handler itself: its lock lasts as long as the scope. */
+  /**
+   * Claims a lock for this scope, which then holds it until it ends. Succeeds only for the first call of the handler
+   * itself.
+   */
   claim(lock: symbol, locksOf: (handler: object) => readonly { readonly id: symbol }[]): boolean {
     const handler = this.#ended ? this.#lateHandler : this.#context?.getHandler();
     if (handler === undefined || this.#claimed?.includes(lock) || !locksOf(handler).some(({ id }) => id === lock))
@@ -74,40 +84,43 @@ export class LockScope implements Cancellation, Due {
     return true;
   }
 
-  /** Receives the release of one of the handler's locks, for {@link end}. */
+  /** Registers the release of one of the handler's locks, to be run by {@link end}. */
   deferRelease(release: () => Promise<unknown>): void {
     const others = this.#release;
-    // An interceptor in between has answered instead of a body that went on.
+    // An inner interceptor has already responded while the handler kept running, so the lock is released now.
     if (this.#ended) release().catch(() => undefined);
     else this.#release = others === undefined ? release : () => Promise.all([others(), release()]);
   }
 
-  /** To be called once. Releases the handler's locks. @returns `undefined` when there are none */
+  /** Ends the scope and releases the handler's locks. Must be called once. Returns `undefined` if there are none. */
   end(): Promise<unknown> | undefined {
     this.#ended = true;
-    this.#forgetClient?.();
-    this.#forgetClient = undefined;
+    this.#unwatchClient?.();
+    this.#unwatchClient = undefined;
     waiting.remove(this);
     if (this.#reason !== undefined) this.#lateHandler = this.#context?.getHandler();
     if (!LockScope.#retainsContexts) {
-      // The scope lives as long as the promises that were made in it. A request that lives as long makes each garbage collection slower.
+      // The scope lives as long as any promise created in it. Retaining the request that long slows garbage collection.
       this.#context = undefined;
     }
-    // An interceptor in between has answered already, as a time-out does.
-    if (this.#isWaitedFor) this.#abort(answeredEarly());
+    // An inner interceptor, such as a timeout, has responded while the handler is still waiting for its lock.
+    if (this.#hasWaiters) this.#abort(respondedEarly());
     const release = this.#release;
-    // It refers to the arguments and the result of the handler, which would live as long.
+    // Cleared, because the function retains the handler's arguments and result.
     this.#release = undefined;
     return release?.();
   }
 
-  /** Nobody listens any more: ends the wait for the handler's locks, and releases those it holds. */
+  /** Handles an unsubscription: cancels the wait for the handler's locks, and releases those that it holds. */
   leave(): void {
-    this.#abort(clientGone());
+    this.#abort(clientDisconnected());
     this.end()?.catch(() => undefined);
   }
 
-  /** What `<ctx.…>` reads from: the HTTP request, the GraphQL context's request, the WebSocket client, the message context. */
+  /**
+   * Returns the object that `<ctx.…>` reads from: the HTTP request, the GraphQL context's request, the WebSocket client
+   * or the message context.
+   */
   request(): unknown {
     const { context } = this;
     if (context === undefined) return undefined;
@@ -135,7 +148,7 @@ export class LockScope implements Cancellation, Due {
   }
 
   get reason(): unknown {
-    return this.#reason ?? answeredEarly();
+    return this.#reason ?? respondedEarly();
   }
 
   onAbort(callback: () => void): () => void {
@@ -145,7 +158,7 @@ export class LockScope implements Cancellation, Due {
     return () => callbacks.delete(callback);
   }
 
-  get #isWaitedFor(): boolean {
+  get #hasWaiters(): boolean {
     return this.#callbacks !== undefined && this.#callbacks.size > 0;
   }
 
@@ -160,17 +173,17 @@ export class LockScope implements Cancellation, Due {
   }
 
   #watchClient(): void {
-    if (this.#forgetClient !== undefined || this.slot !== 0) return;
-    // Later, like an event: callers are not ready for it yet.
-    if (isClientGone(this.#context)) queueMicrotask(() => this.#abort(clientGone()));
-    else waiting.set(this, systemClock.now() + SHORT_WAIT);
+    if (this.#unwatchClient !== undefined || this.slot !== 0) return;
+    // Deferred like an event, because the caller has not finished subscribing yet.
+    if (isClientGone(this.#context)) queueMicrotask(() => this.#abort(clientDisconnected()));
+    else waiting.set(this, systemClock.now() + DISCONNECT_WATCH_DELAY_MS);
   }
 
-  /** The client may have gone meanwhile, or go later. */
+  /** Checks whether the client disconnected during the delay, and otherwise starts listening. */
   onDue(): void {
-    if (!this.#isWaitedFor && this.#controller === undefined) return;
-    if (isClientGone(this.#context)) this.#abort(clientGone());
-    else this.#forgetClient = onClientGone(this.#context, () => this.#abort(clientGone()));
+    if (!this.#hasWaiters && this.#controller === undefined) return;
+    if (isClientGone(this.#context)) this.#abort(clientDisconnected());
+    else this.#unwatchClient = onClientGone(this.#context, () => this.#abort(clientDisconnected()));
   }
 
   #abort(reason: HttpException): void {
@@ -181,6 +194,6 @@ export class LockScope implements Cancellation, Due {
   }
 }
 
-// Nobody is there to read the status (nginx's 499), but Nest logs no HttpException as a failure of the application.
-const clientGone = () => new HttpException('the client disconnected before it was answered', 499);
-const answeredEarly = () => new HttpException('the request was answered before the lock was acquired', 499);
+// No client receives this status (nginx's 499). An HttpException is used because Nest does not log it as an error.
+const clientDisconnected = () => new HttpException('the client disconnected before the response was sent', 499);
+const respondedEarly = () => new HttpException('the response was sent before the lock was acquired', 499);

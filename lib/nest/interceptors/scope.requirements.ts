@@ -23,12 +23,12 @@ export function readsRequest(key: unknown, { method, named, place }: MethodInfo)
 
 /** Records that a method works only within the {@link LockScope} of a request. */
 export function requireScope(prototype: object, name: string | symbol, place: string): void {
-  // On the prototype, because another decorator may replace the function.
+  // Stored on the prototype, because another decorator may replace the function.
   Reflect.defineMetadata(REQUIRES_SCOPE, place, prototype, name);
   LockScope.retainContexts();
 }
 
-/** Returns the place of a method if it requires a scope but does not open one, because it is not a handler. */
+/** Returns the location of a method that requires a scope but does not open one, because it is not a handler. */
 export function unmetScopeRequirement(prototype: object, name: string, method: object): string | undefined {
   const place = Reflect.getMetadata(REQUIRES_SCOPE, prototype, name) as string | undefined;
   return opensScope(method) ? undefined : place;

@@ -3,14 +3,16 @@ import { HttpException, Logger, type ExecutionContext } from '@nestjs/common';
 import { STATUS_CODES } from 'node:http';
 import { isLockError, LockErrorCode, type LockError } from '../../core/errors/index.js';
 import { REPLACES } from '../../core/errors/lock.error.js';
-import type { LockErrorAnswer } from './lock.handling.js';
+import type { LockErrorMapper } from './lock.handling.js';
 
 const logger = new Logger('LockInterceptor');
 
-/** An error can pass several interceptors and then the filter. The first of them converts it. */
+/**
+ * Errors that are already converted. An error can pass several interceptors and the filter, but is converted only once.
+ */
 const converted = new WeakSet();
 
-/** The exceptions of the transports. The `try` lets a bundler continue without a missing package. */
+/** Loads the exception class of each optional transport. The `try` lets a bundler ignore a missing package. */
 const exceptions = {
   ws: async () => {
     try {
@@ -34,18 +36,18 @@ export function isUnconverted(error: unknown): error is LockError {
 }
 
 /**
- * Returns the exception to raise for an error that leaves a handler, and sets `Retry-After`. Other errors than lock errors are returned
- * unchanged. Never rejects: what the `errors` option throws is returned.
+ * Returns the exception to raise for an error that a handler throws, and sets `Retry-After`. Errors other than lock
+ * errors are returned unchanged. Never rejects: if the `errors` option throws, that error is returned.
  */
 export async function toTransportError(
   error: unknown,
   context: ExecutionContext,
-  errors: LockErrorAnswer | undefined,
+  errors: LockErrorMapper | undefined,
 ): Promise<unknown> {
   if (!isUnconverted(error)) return error;
   let raised: unknown;
   try {
-    adviseRetry(context, error);
+    setRetryAfter(context, error);
     raised = (await errors?.(error, context)) ?? (await exceptionFor(error, context));
   } catch (thrown) {
     raised = thrown;
@@ -54,7 +56,7 @@ export async function toTransportError(
   return raised;
 }
 
-/** The exception of the context's transport: its filters log all others, with their stack, as internal errors. */
+/** Converts a lock error to the transport's own exception type. Nest logs any other type as an internal error. */
 async function exceptionFor(error: LockError, context: ExecutionContext): Promise<Error> {
   switch (context.getType<string>()) {
     case 'http':
@@ -64,14 +66,17 @@ async function exceptionFor(error: LockError, context: ExecutionContext): Promis
     case 'ws':
       return transportException('ws', error);
     case 'rpc':
-      // The answer to an event is not sent but logged, so it should show everything.
+      // The error of an event handler is only logged, never sent to a client, so it keeps its details.
       return isEvent(context) ? error : transportException('rpc', error);
     default:
       return error;
   }
 }
 
-/** Gives an exception the fields of a lock error, its `cause`, and its class for `instanceof`: filters for `LockContendedError` still catch it. */
+/**
+ * Copies the fields of a lock error to a transport exception, sets its `cause`, and makes it match `instanceof`, so
+ * that a filter such as `@Catch(LockContendedError)` still catches it.
+ */
 function wrapAs<E extends Error>(exception: E, error: LockError): E {
   const fields = { ...Object.getOwnPropertyDescriptors(error), status: { value: error.statusCode } };
   for (const [name, { value }] of Object.entries(fields)) {
@@ -84,50 +89,50 @@ function wrapAs<E extends Error>(exception: E, error: LockError): E {
 
 function httpException(error: LockError): HttpException {
   const { statusCode } = error;
-  return wrapAs(new HttpException({ statusCode, message: publicText(error) }, statusCode), error);
+  return wrapAs(new HttpException({ statusCode, message: publicMessage(error) }, statusCode), error);
 }
 
-// graphql sends the extensions of any error.
+// GraphQL sends the `extensions` of any error, so no `GraphQLError` is needed.
 function graphqlError(error: LockError): Error {
   const { code, message, ...others } = publicFields(error);
   return wrapAs(Object.assign(new QuietError(message), { extensions: { code, ...others } }), error);
 }
 
 async function transportException(transport: 'ws' | 'rpc', error: LockError): Promise<Error> {
-  // Where the package cannot be found from here, as in some bundles, Nest's filter makes an internal error of it.
+  // If the package cannot be resolved, as in some bundles, Nest's filter reports an internal error instead.
   const Exception = await exceptions[transport]();
   if (Exception === undefined) return error;
   return logged(wrapAs(new Exception({ status: 'error', ...publicFields(error) }), error), error);
 }
 
 function logged(exception: Error, error: LockError): Error {
-  if (isMistake(error)) logger.error(error);
+  if (isInternalError(error)) logger.error(error);
   return exception;
 }
 
-/** A bug or a lost lock, no everyday contention. */
-function isMistake({ statusCode }: LockError): boolean {
+/** Whether the error indicates a bug or a lost lock, as opposed to routine contention. */
+function isInternalError({ statusCode }: LockError): boolean {
   return statusCode === 500;
 }
 
-/** Where the text of the status does not tell a client what is wrong with its request. */
-const FOR_CLIENTS: ReadonlyMap<string, string> = new Map([
+/** Client-facing messages for errors whose standard status text would not explain the problem. */
+const CLIENT_MESSAGES: ReadonlyMap<string, string> = new Map([
   [LockErrorCode.IdempotencyConflict, 'A request with this idempotency key is still being processed'],
-  [LockErrorCode.IdempotencyMismatch, 'This idempotency key was used before, with another request'],
+  [LockErrorCode.IdempotencyMismatch, 'This idempotency key was already used with a different request'],
   [
     LockErrorCode.IdempotencyNotReplayable,
     'The request with this idempotency key was processed, but its response is not available',
   ],
 ]);
 
-/** What clients may see: never a key, a holder or a cause. */
+/** Returns the fields that are safe to send to a client: never a key, a holder or a cause. */
 function publicFields(error: LockError) {
   const { code, retryAfter } = error as LockError & { readonly retryAfter?: number };
-  return { code, message: publicText(error), ...(retryAfter !== undefined && { retryAfter }) };
+  return { code, message: publicMessage(error), ...(retryAfter !== undefined && { retryAfter }) };
 }
 
-function publicText({ code, statusCode }: LockError): string {
-  return FOR_CLIENTS.get(code) ?? STATUS_CODES[statusCode] ?? 'Error';
+function publicMessage({ code, statusCode }: LockError): string {
+  return CLIENT_MESSAGES.get(code) ?? STATUS_CODES[statusCode] ?? 'Error';
 }
 
 /** Whether the handler has `@EventPattern()`. */
@@ -136,20 +141,20 @@ export function isEvent(context: ExecutionContext): boolean {
   return Reflect.getMetadata('microservices:handler_type', context.getHandler()) === EVENT;
 }
 
-// Nest 10 has no such class, and logs these errors.
+// Nest does not log an `IntrinsicException`. Nest 10 lacks the class, so it logs these errors.
 const QuietError = (common as { IntrinsicException?: new (message: string) => Error }).IntrinsicException ?? Error;
 
 interface Response {
   readonly headersSent?: boolean;
-  /** Fastify's replies wrap it. */
+  /** Node's response, which a Fastify reply wraps. */
   readonly raw?: { readonly headersSent?: boolean };
   header?(name: string, value: string): unknown;
   /** Middleware on Fastify receives Node's response, which has no `header()`. */
   setHeader?(name: string, value: string): unknown;
 }
 
-/** Sends `Retry-After` to an HTTP client, unless the response has begun. */
-function adviseRetry(context: ExecutionContext, { retryAfter }: LockError & { readonly retryAfter?: number }): void {
+/** Sets the `Retry-After` header of an HTTP response, unless the headers have been sent. */
+function setRetryAfter(context: ExecutionContext, { retryAfter }: LockError & { readonly retryAfter?: number }): void {
   if (context.getType() !== 'http' || retryAfter === undefined) return;
   const response = context.switchToHttp().getResponse<Response>();
   if ((response.raw ?? response).headersSent === true) return;

@@ -4,11 +4,11 @@ import type { ResolvedLockOptions } from '../../core/options/index.js';
 import type { LockMetadata } from '../decorators/lock.metadata.js';
 import { isScheduled } from './job.schedule.js';
 
-/** Which jobs and elections use which keys: two that share one by accident would keep each other from running. */
+/** Detects jobs and elections that use the same key by accident, and would therefore block each other. */
 export class KeyClaims {
   readonly #users = new Map<string, { readonly by: string; readonly type: unknown; readonly shares: boolean }>();
 
-  /** @param type the class that has the job, which may have inherited it */
+  /** @param type the class that declares or inherits the job */
   claimJob(
     type: { readonly name: string },
     method: string,
@@ -19,9 +19,11 @@ export class KeyClaims {
   }
 
   /**
-   * @param type the class, where another one of the same name is another user
-   * @param shares whether others may use the key that say so too
-   * @throws LockOptionsError when another one uses the key
+   * Records that `by` uses `key`.
+   *
+   * @param type the class, which distinguishes two classes of the same name
+   * @param shares whether the key may be shared with other users that also set this flag
+   * @throws LockOptionsError if the key is already in use
    */
   claim(
     key: string,
@@ -31,16 +33,16 @@ export class KeyClaims {
     const other = this.#users.get(key);
     if (other !== undefined && (other.by !== by || other.type !== type) && !(other.shares && shares)) {
       throw new LockOptionsError(
-        `${other.by} and ${by} both use the lock key "${key}", so one would keep the other from running. ` +
-          "Give each a key of its own, as in @OnOneInstance('nightly-export').",
+        `${other.by} and ${by} both use the lock key "${key}", so one would block the other. ` +
+          "Give each its own key, as in @OnOneInstance('nightly-export').",
       );
     }
     this.#users.set(key, { by, type, shares });
   }
 }
 
-/** Why a scheduled method with a plain lock does not run once a tick, if it does not. */
-export function scheduleTrap(
+/** Returns a warning if a scheduled method has a plain lock that lets it run more than once per tick. */
+export function scheduledLockWarning(
   method: object,
   { place }: LockMetadata,
   { wait, minHold }: ResolvedLockOptions,
@@ -49,6 +51,6 @@ export function scheduleTrap(
   const why =
     wait > 0
       ? 'each instance waits for its turn, then runs the job again'
-      : 'instances that come late run the job again';
-  return `${place} is scheduled: ${why}. For one run a tick use @OnOneInstance() in its place, or set wait: 0 and minHold.`;
+      : 'instances that start late run the job again';
+  return `${place} is scheduled: ${why}. For one run per tick, use @OnOneInstance() instead, or set wait: 0 and minHold.`;
 }

@@ -44,7 +44,7 @@ function jobDecorator(kind: JobKind, use: string, given: unknown): MethodDecorat
     const job = declared ?? new Job(`${target.constructor.name}.${String(name)}`);
     const place = `${use} on ${job.name}`;
     job.configure(kind, given, place);
-    // The other decorator has wrapped the method already.
+    // The other job decorator has already wrapped the method.
     if (declared !== undefined) return;
     if (returnShape(target, name, method, place) !== 'promise') throw streamError(place);
     const probe = BodyProbe.for(target, name);
@@ -52,7 +52,7 @@ function jobDecorator(kind: JobKind, use: string, given: unknown): MethodDecorat
     const wrapped: Method = async function (...args) {
       probe.withhold();
       const { jobs } = runtimeOf(this, place);
-      // The schedule is on the outermost wrapper, which may be that of another decorator.
+      // The schedule metadata is on the outermost wrapper, which may belong to another decorator.
       const outermost = Reflect.get(Object.getPrototypeOf(this) as object, name) as Method;
       const tick = job.onOneInstance && currentTick(outermost, jobs);
       const result = await jobs.run(job, tick, () => body.apply(this, args));

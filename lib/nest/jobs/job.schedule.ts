@@ -33,8 +33,9 @@ export function currentTick(method: object, jobs: JobRunner): Tick | undefined {
 }
 
 /**
- * Makes cron jobs run their callbacks with the tick in `jobs.trigger`: the scheduler itself tells a method neither the scheduled time nor
- * that it is the caller. Must be called before `onApplicationBootstrap`, where the scheduler registers its jobs.
+ * Makes cron jobs run their callbacks with the current tick in `jobs.trigger`. The scheduler itself passes neither the
+ * scheduled time nor any sign that it is the caller. Must be called before `onApplicationBootstrap`, where the
+ * scheduler registers its jobs.
  */
 export function observeCronJobs(discovery: DiscoveryService, jobs: JobRunner): void {
   for (const provider of discovery.getProviders()) {
@@ -75,7 +76,7 @@ function observe(cronJob: CronJob, { trigger }: JobRunner): void {
     if (!firedAt || firedAt === previous) return trigger.run(undefined, fire);
     // Deferred: if the next tick passes while `cron` 4 sets its timer, it fires twice in a row with the same date.
     void Promise.resolve().then(() => (previous = firedAt));
-    // The callback may call setTime().
+    // Read now, because the callback may change the schedule with setTime().
     const { cronTime } = cronJob;
     return trigger.run(() => cronTick({ cronTime }, firedAt), fire);
   };

@@ -11,11 +11,11 @@ import type { OnLeadershipAcquired, OnLeadershipLost } from './leader-election.d
 export type Participant = object & Partial<OnLeadershipAcquired & OnLeadershipLost>;
 
 /** The pause between two campaigns, as a fraction of the ttl. It lets others lead, and keeps a persistent error from flooding the log. */
-const PAUSE = 1 / 3;
+const PAUSE_TTL_FRACTION = 1 / 3;
 
 const IDENTITY = Symbol('nestjs-distributed-lock:participant');
 
-/** One instance of the application in one election. */
+/** This application instance's candidacy in one election, on behalf of all providers that take part in it. */
 export class Candidate {
   readonly #participants = new Map<unknown, Participant>();
 
@@ -25,9 +25,9 @@ export class Candidate {
     private readonly onError: (what: string, error: unknown) => void,
   ) {}
 
-  /** Adds a provider, unless it takes part already under another token. */
+  /** Adds a provider, unless it was already added under another injection token. */
   add(participant: Participant): void {
-    // With Nest's `instrument` option, each token has a Proxy of its own. A property reaches the object behind them.
+    // With Nest's `instrument` option, each token has its own Proxy. A marker property identifies the shared target.
     if (!Object.hasOwn(participant, IDENTITY)) Reflect.defineProperty(participant, IDENTITY, { value: Symbol() });
     const identity: unknown = Reflect.get(participant, IDENTITY) ?? participant;
     if (!this.#participants.has(identity)) this.#participants.set(identity, participant);
@@ -49,7 +49,7 @@ export class Candidate {
         if (!isExpected) this.onError('this instance could not be elected', error);
       }
       if (shutdownAnnounced.aborted) return;
-      if (!wasDeposed) await pause.sleep(this.campaign.call.options.ttl * PAUSE);
+      if (!wasDeposed) await pause.sleep(this.campaign.call.options.ttl * PAUSE_TTL_FRACTION);
     }
   }
 
@@ -78,7 +78,7 @@ export class Candidate {
       }
     };
     const notified = new Promise<void>((resolve) => {
-      // In the leader's call chain, the hook can still take locks during the shutdown.
+      // Bound to the leader's call chain, so that the hook can still acquire locks during shutdown.
       const notify = AsyncResource.bind(() => resolve(call('onLeadershipLost')));
       onAbort(lock.signal, notify);
     });
@@ -86,11 +86,11 @@ export class Candidate {
   }
 }
 
-/** Returns whether an error only says that work stopped because the term has ended. */
+/** Returns whether an error merely reports that work was cancelled because the term ended. */
 function isCancellation(error: unknown, { key, signal }: Lock): boolean {
   if (!signal.aborted) return false;
   if (error === signal.reason || (error instanceof LockLostError && error.key === key)) return true;
   const { name, cause } = (error ?? {}) as Partial<Error>;
-  // axios calls it CanceledError.
+  // CanceledError is the axios equivalent of AbortError.
   return name === 'AbortError' || name === 'CanceledError' || cause === signal.reason;
 }

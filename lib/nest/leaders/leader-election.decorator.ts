@@ -3,25 +3,29 @@ import type { Lock } from '../../core/engine/lock.js';
 import { checkKey } from '../../core/keys/index.js';
 import { readOptions, rules, type Duration, type RulesFor } from '../../core/options/index.js';
 
+/** Options for {@link LeaderElection}. */
 export interface LeaderElectionOptions {
-  /** How long a leader that has died keeps the others waiting, where the store has leases. Default: `ttl` of the module. */
+  /**
+   * The lease time: how long the other candidates wait after the leader crashes, on stores with leases. Default: the
+   * module's `ttl`.
+   */
   readonly ttl?: Duration;
-  /** The name of the store, where the module has several. */
+  /** The name of the store to use, if the module has several. */
   readonly store?: string;
 }
 
-/** For a provider with {@link LeaderElection}. */
+/** A hook of a {@link LeaderElection} provider that runs when this instance is elected. */
 export interface OnLeadershipAcquired {
   /**
    * Called when this instance becomes the leader. It leads until `lock.signal` aborts, even if this method has returned. To step down, call
    * `lock.release()` or throw. An `AbortError` after the signal has aborted is not logged.
    *
-   * @param lock its fencing token is larger than that of every leader before
+   * @param lock the leader's lock. Its fencing token is greater than that of every earlier leader.
    */
   onLeadershipAcquired(lock: Lock): unknown;
 }
 
-/** For a provider with {@link LeaderElection}. */
+/** A hook of a {@link LeaderElection} provider that runs when this instance stops leading. */
 export interface OnLeadershipLost {
   /**
    * Called once per term, as soon as `lock.signal` aborts. `onLeadershipAcquired()` may still be running. The next leader waits for both methods,
@@ -41,10 +45,11 @@ const RULES = {
 } satisfies RulesFor<LeaderElectionOptions>;
 
 /**
- * Makes a provider a candidate: of all instances of the application one leads. It implements {@link OnLeadershipAcquired},
- * {@link OnLeadershipLost} or both. Candidates queue in the store, so that the next one leads as soon as a leader steps down.
+ * Enters a provider in a leader election, in which one instance of the application leads at a time. The provider must
+ * be a singleton that implements {@link OnLeadershipAcquired}, {@link OnLeadershipLost} or both. Candidates queue in
+ * the store, so the next one takes over as soon as the leader steps down.
  *
- * @param key the name of the election. It is the key of a lock: use another one for other locks
+ * @param key the name of the election. It is also the lock key, so do not use it for other locks.
  * @throws LockKeyError, LockOptionsError when the class is defined
  * @example
  * ```ts
@@ -64,7 +69,7 @@ export function LeaderElection(key: string, options: LeaderElectionOptions = {})
   return (target) => Reflect.defineMetadata(ELECTION, election, target);
 }
 
-/** The election that a class is a candidate in. */
+/** Returns the election declared on a class, if any. */
 export function electionOf(type: object): Election | undefined {
   return Reflect.getMetadata(ELECTION, type) as Election | undefined;
 }

@@ -40,7 +40,7 @@ export class LeaderElections implements OnModuleInit, OnApplicationBootstrap {
   private discover(): void {
     for (const wrapper of [...this.discovery.getProviders(), ...this.discovery.getControllers()]) {
       const { metatype, instance } = wrapper as { metatype: unknown; instance: unknown };
-      // With `useFactory` or `useValue` only the instance shows its class.
+      // With `useFactory` or `useValue`, the class can be found only through the instance.
       const type = [metatype, (instance as object | null | undefined)?.constructor].find(
         (each) => typeof each === 'function' && electionOf(each) !== undefined,
       ) as (new () => unknown) | undefined;
@@ -68,7 +68,7 @@ export class LeaderElections implements OnModuleInit, OnApplicationBootstrap {
     const { call } = candidate.campaign;
     if (call.options.ttl !== campaign.call.options.ttl || call.backend !== campaign.call.backend) {
       throw new LockOptionsError(
-        `${place}: another provider takes part in this election with another ttl or store. Give both the same.`,
+        `${place}: another provider takes part in this election with a different ttl or store. Use the same options for both.`,
       );
     }
     candidate.add(participant);
@@ -86,7 +86,10 @@ export class LeaderElections implements OnModuleInit, OnApplicationBootstrap {
     return candidate;
   }
 
-  /** A candidate waits for as long as the application runs, so it never returns its connection. */
+  /**
+   * Checks that elections leave a connection for other locks. Each candidate occupies one for as long as the
+   * application runs.
+   */
   private checkConnections(): void {
     if (!this.runtime.defaults.enabled) return;
     const backends = [...this.candidates.values()].map(({ campaign }) => campaign.call.backend);

@@ -1,7 +1,10 @@
 import { channel } from 'node:diagnostics_channel';
 import { LOCK_EVENT_NAMES, type LockEventHub } from '../../core/engine/lock.events.js';
 
-/** `leadershipAcquired` is published on `nestjs-distributed-lock:leadership-acquired`. */
+/**
+ * Returns the channel name of an event, for example `nestjs-distributed-lock:leadership-acquired` for
+ * `leadershipAcquired`.
+ */
 export function channelOf(event: string): string {
   return `nestjs-distributed-lock:${event.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`)}`;
 }

@@ -3,65 +3,68 @@ import { inspect } from 'node:util';
 import type { StoreGuarantees } from '../../core/contract/index.js';
 import type { LockEventHub } from '../../core/engine/lock.events.js';
 
-/** ms between two lines of one kind: an outage fails every call and every renewal. */
-const EVERY = 10_000;
+/**
+ * The minimum time between two log lines of one kind. An outage fails every call and renewal, which would flood the
+ * log.
+ */
+const LOG_INTERVAL_MS = 10_000;
 
-/** Writes to Nest's logger: losses as errors, outages as warnings, contention for debugging. */
+/** Logs lock events with Nest's logger: lost locks as errors, outages as warnings, and contention at debug level. */
 export function logLockEvents(
   events: LockEventHub,
   logger = new Logger('LockModule'),
   now = () => performance.now(),
 ): void {
-  const warn = throttledLog(EVERY, now, (line) => logger.warn(line));
-  const fail = throttledLog(EVERY, now, (line) => logger.error(line));
+  const warn = throttledLog(LOG_INTERVAL_MS, now, (line) => logger.warn(line));
+  const fail = throttledLog(LOG_INTERVAL_MS, now, (line) => logger.error(line));
 
-  // Stores whose outage was logged: its end is logged too.
-  const away = new Set<string>();
+  // Stores with a logged outage, so that their recovery is logged too.
+  const unavailableStores = new Set<string>();
   let stopListening: (() => void) | undefined;
   const outage = (kind: string, { store, cause }: { store: string; cause: unknown }, what: string): void =>
     warn(`${kind} of ${store}`, () => {
-      away.add(store);
-      // Only during an outage: without a listener, a lock makes no event.
+      unavailableStores.add(store);
+      // Subscribed only during an outage, because an event without listeners is not even created.
       stopListening ??= events.on('acquired', (event) => {
-        if (!event.handedOff) back(event);
+        if (!event.handedOff) logRecovery(event);
       });
-      return `${what}: ${text(cause)}`;
+      return `${what}: ${describeCause(cause)}`;
     });
-  const back = ({ store }: { readonly store: string }): void => {
-    if (away.delete(store)) logger.log(`The store "${store}" answers again.`);
-    if (away.size > 0) return;
+  const logRecovery = ({ store }: { readonly store: string }): void => {
+    if (unavailableStores.delete(store)) logger.log(`The store "${store}" is available again.`);
+    if (unavailableStores.size > 0) return;
     stopListening?.();
     stopListening = undefined;
   };
 
   events.on('storeOpened', ({ store, backend, description, guarantees }) => {
     const what = description === undefined ? backend : `${backend}, ${description}`;
-    logger.log(`The store "${store}" is open: ${what}. ${reachOf(guarantees)}`);
+    logger.log(`The store "${store}" is open: ${what}. ${describeReach(guarantees)}`);
   });
-  events.on('renewed', back);
+  events.on('renewed', logRecovery);
   events.on('leaked', ({ key, template, held }) => {
     const what = template === undefined ? `"${key}"` : `the template "${template}"`;
     const line = () =>
-      `A lock of ${what} was dropped without release(), and stays taken until its lease or the application ends ` +
-      `(it was taken ${Math.round(held / 1_000)} s ago). Call release() in a finally block, take it by "await using", or let maxHold end it.`;
+      `A lock on ${what} was garbage-collected without release(), and stays held until its lease expires or the application stops ` +
+      `(it was acquired ${Math.round(held / 1_000)} s ago). Call release() in a finally block, declare the lock with "await using", or set maxHold.`;
     fail(`a dropped lock of ${template ?? 'no template'}`, line);
   });
   events.on('nestedWait', ({ key, template, waited }) => {
     const line = () =>
       `A call has waited ${Math.round(waited)} ms for "${key}", which its own call chain holds. If the holder awaits this call, ` +
-      'both are blocked until its wait ends. Set `reentrant: true` on the inner call, or lock only once.';
+      'both are blocked until the wait times out. Set `reentrant: true` on the inner call, or lock only once.';
     warn(`a nested wait of ${template ?? 'no template'}`, line);
   });
   events.on('lost', ({ error, held }) => {
-    const why = error.cause === undefined ? '' : `: ${text(error.cause)}`;
+    const why = error.cause === undefined ? '' : `: ${describeCause(error.cause)}`;
     logger.error(`${error.message}${why} (after ${Math.round(held)} ms)`);
   });
   events.on('renewalFailed', (event) => {
-    const left = `its lock ends in ${Math.round(event.remaining)} ms`;
-    outage('renewal', event, `No answer from the store "${event.store}" to the renewal of "${event.key}"; ${left}`);
+    const left = `the lock expires in ${Math.round(event.remaining)} ms`;
+    outage('renewal', event, `The store "${event.store}" did not confirm the renewal of "${event.key}"; ${left}`);
   });
   events.on('releaseFailed', (event) => {
-    const what = `No answer from the store "${event.store}" to the release of "${event.key}", which is tried again`;
+    const what = `The store "${event.store}" did not confirm the release of "${event.key}", which will be retried`;
     outage('release', event, what);
   });
   events.on('unavailable', (event) => {
@@ -83,39 +86,42 @@ export function logLockEvents(
   });
   events.on('storeWarning', ({ store, warning }) => logger.warn(`The store "${store}": ${warning}`));
   events.onError = (error, event) => {
-    const what = event === 'tracer' ? 'The telemetry of locks' : `A listener of the lock event "${event}"`;
-    fail(what, () => `${what} failed: ${text(error)}`);
+    const what = event === 'tracer' ? 'Lock telemetry' : `A listener of the lock event "${event}"`;
+    fail(what, () => `${what} failed: ${describeCause(error)}`);
   };
 }
 
-function reachOf({ reach, survivesFailover }: StoreGuarantees): string {
+function describeReach({ reach, survivesFailover }: StoreGuarantees): string {
   if (reach === 'host') return 'Its locks are shared by the processes of this host only.';
-  if (reach !== 'network') return `Its locks are known to this ${reach} only.`;
+  if (reach !== 'network') return `Its locks are visible to this ${reach} only.`;
   return survivesFailover
     ? 'Its locks survive a failover of the servers.'
-    : 'A failover of the servers may forget locks.';
+    : 'Its locks may be lost in a failover of the servers.';
 }
 
-function text(cause: unknown): string {
-  if (cause === undefined) return 'no answer in time';
+function describeCause(cause: unknown): string {
+  if (cause === undefined) return 'no response in time';
   return cause instanceof Error ? cause.message : inspect(cause);
 }
 
-/** Writes one line of a kind in `every` ms; the next one says how many were left out. Kinds must be few: each is remembered. */
+/**
+ * Logs at most one line of each kind per interval, with the number of lines suppressed since the previous one. Kinds
+ * are never evicted, so there must be few.
+ */
 function throttledLog(
-  every: number,
+  intervalMs: number,
   now: () => number,
   write: (line: string) => void,
 ): (kind: string, line: () => string) => void {
-  const past = new Map<string, { readonly since: number; left: number }>();
+  const history = new Map<string, { readonly since: number; suppressed: number }>();
   return (kind, line) => {
-    const last = past.get(kind);
-    if (last !== undefined && now() - last.since < every) {
-      last.left += 1;
+    const last = history.get(kind);
+    if (last !== undefined && now() - last.since < intervalMs) {
+      last.suppressed += 1;
       return;
     }
-    past.set(kind, { since: now(), left: 0 });
-    const left = last?.left ?? 0;
-    write(left === 0 ? line() : `${line()} (${left} more of this kind since the last such line)`);
+    history.set(kind, { since: now(), suppressed: 0 });
+    const suppressed = last?.suppressed ?? 0;
+    write(suppressed === 0 ? line() : `${line()} (${suppressed} more suppressed since the last such message)`);
   };
 }

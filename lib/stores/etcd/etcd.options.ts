@@ -1,5 +1,5 @@
 import {
-  LARGEST_PORT,
+  MAX_PORT,
   nested,
   optionError,
   readOptions,
@@ -116,8 +116,8 @@ function hosts(value: unknown, name: string, place: string): readonly string[] {
       const what = typeof host === 'string' ? 'one that' : `${show(host)}, which`;
       throw optionError(place, `${name} has ${what} is not like http://localhost:2379`);
     }
-    if (Number(/:(\d+)\/?$/.exec(host)?.[1]) > LARGEST_PORT) {
-      throw optionError(place, `${name} has a port above ${LARGEST_PORT}`);
+    if (Number(/:(\d+)\/?$/.exec(host)?.[1]) > MAX_PORT) {
+      throw optionError(place, `${name} has a port above ${MAX_PORT}`);
     }
     return host.replace(/\/$/, '');
   });

@@ -1,5 +1,5 @@
 import {
-  LARGEST_PORT,
+  MAX_PORT,
   optionError,
   readOptions,
   rules,
@@ -132,8 +132,8 @@ function readConnectionString(value: unknown, name: string, place: string): stri
   const cut = portless !== undefined && chroot.includes('@');
   if (!HOSTS.test(servers) || cut) throw unreadable('cannot be read');
   if (portless !== undefined) throw wrong(`has '${portless}' without a port, but must look like 'host:2181,host:2181'`);
-  const port = servers.match(/(?<=:)\d+/g)?.find((each) => Number(each) < 1 || Number(each) > LARGEST_PORT);
-  if (port !== undefined) throw wrong(`has the port ${port}, but must have one from 1 to ${LARGEST_PORT}`);
+  const port = servers.match(/(?<=:)\d+/g)?.find((each) => Number(each) < 1 || Number(each) > MAX_PORT);
+  if (port !== undefined) throw wrong(`has the port ${port}, but must have one from 1 to ${MAX_PORT}`);
   if (chroot.includes(',')) {
     throw wrong("has a comma in its chroot, but the chroot is given once, at the end: 'host:2181,host:2181/chroot'");
   }

@@ -129,7 +129,7 @@ class Orders {
   }
 }
 
-const LEFT = 'the client disconnected before it was answered, held';
+const LEFT = 'the client disconnected before the response was sent, held';
 
 describe.each(platforms)('a client that leaves, on %s', (_, { adapter, open }) => {
   let app: INestApplication;

@@ -45,6 +45,6 @@ it.each([
 
 it('a method that may not be skipped learns what to declare', () => {
   const [problem, ...others] = problemsOf("@DistributedLock('order:<id>', { onContended: 'skip' })", METHOD);
-  expect(problem).toContain('a call may answer undefined: declare Promise<… | undefined>');
+  expect(problem).toContain('a call may return undefined: declare Promise<… | undefined>');
   expect(others).toEqual([]);
 });

@@ -25,7 +25,7 @@ afterAll(() => {
 });
 
 const host = (): string => `127.0.0.1:${(server.address() as AddressInfo).port}`;
-const NOT_MADE = /its first connection was not made within \d+ ms/;
+const NOT_MADE = /its first connection was not established within \d+ ms/;
 const ANSWER = /waited for the first reply. If the port accepts connections, it may require TLS/;
 const TLS = /\(TLS\).*waited for the TLS handshake. If the port accepts connections, it may not use TLS/;
 

@@ -5,7 +5,7 @@ import { shownLog } from '../../../tools/demo/src/page/shown-log.js';
 const started = (scenario: ScenarioName): DemoEvent => ({ type: 'started', scenario, protection: 'any' });
 const shown = (text: string, scenario: ScenarioName): string | undefined =>
   shownLog({ type: 'log', instance: 'instance-1', text }, started(scenario))?.text;
-const lost = (key: string): string => `The lock on "${key}" is not held any more: its lease ran out`;
+const lost = (key: string): string => `The lock on "${key}" is no longer held: its lease ran out`;
 const logged = (text: string): string => `[Nest] 6698  - 12/22/2026, 7:51:15 PM   ERROR [LockModule] ${text}`;
 
 it('a message is shown without what Nest puts before it', () => {
@@ -21,7 +21,7 @@ it('locks of the jobs are shown in the scenario of the jobs alone', () => {
 
 it('the stack of an error is not shown', () => {
   for (const line of [
-    'LockLostError: The lock on "stock:item-1" is not held any more',
+    'LockLostError: The lock on "stock:item-1" is no longer held',
     '    at async buyLocked (x.js:1:1)',
   ]) {
     expect(shown(line, 'flash-sale')).toBeUndefined();

@@ -191,8 +191,8 @@ describe('events', () => {
 
 describe('template', () => {
   it.each([
-    [{ template: '' }, /template is '', but must be a text such as 'order:<id>', or a list of them/],
-    [{ template: ['a'] }, /withLock\(\): template is a list of 1, but the keys are 2/],
+    [{ template: '' }, /template is '', but must be a string such as 'order:<id>', or an array of such strings/],
+    [{ template: ['a'] }, /withLock\(\): template is an array of length 1, but the number of keys is 2/],
     [{ template: [] }, /template is an array/],
   ])('%j is refused', async (options, message) => {
     await expect(locks.withLock(['a', 'b'], options, async () => undefined)).rejects.toThrow(message);

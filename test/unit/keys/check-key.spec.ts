@@ -6,9 +6,9 @@ describe('a key that the application has written', () => {
     'is refused with a placeholder that nothing fills in: %s',
     (key) => {
       expect(() => checkKey(key, 'withLock()')).toThrow(
-        /^withLock\(\): the key '.*every call would have one key.*lockKey`/,
+        /^withLock\(\): the key '.*all calls would share one key.*lockKey`/,
       );
-      expect(() => checkKeys(['a', key], 'withLock()')).toThrow(/every call would have one key/);
+      expect(() => checkKeys(['a', key], 'withLock()')).toThrow(/all calls would share one key/);
       expect(checkText(key, 'acquire()')).toBe(key);
     },
   );

@@ -184,7 +184,7 @@ describe('a key template', () => {
     ['order:<order Id>', /'<' or '>'/],
     ['order:<orderId>>', /'<' or '>'/],
     ['<orderId><dto.id>', /have no separator/],
-    ['order:<ordrId>', /no parameter "ordrId".*there is <orderId>, <dto>.*@LockKey\('ordrId'\)/],
+    ['order:<ordrId>', /no parameter "ordrId".*available: <orderId>, <dto>.*@LockKey\('ordrId'\)/],
     ['order:<this>', /no parameter "this"/],
     ['order:${orderId}', /plain text here.*written <parameter>/],
     ['order:#{orderId}', /plain text here/],
@@ -383,7 +383,7 @@ describe('parameter names', () => {
   it('are not guessed where another decorator has wrapped the method', () => {
     const wrapped = ((...args: never[]) => args) as AnyFunction;
     expect(() => keyOf('order:<data.id>', wrapped, [{ id: 1 }])).toThrow(
-      /no parameter "data".*there is <args>.*position \(<0>\)/,
+      /no parameter "data".*available: <args>.*position \(<0>\)/,
     );
   });
 
@@ -398,7 +398,7 @@ describe('parameter names', () => {
         void two;
       },
     });
-    expect(() => keyOf('k:<two>', m, ['1', '2'])).toThrow(/only the method itself can work out/);
+    expect(() => keyOf('k:<two>', m, ['1', '2'])).toThrow(/computed when the method runs/);
     expect(keyOf('k:<one>', m, ['1'])).toBe('k:1');
   });
 
@@ -419,7 +419,7 @@ describe('parameter names', () => {
     expect(() => keyOf(`k:<${name}>`, minified, args)).toThrow(
       expect.objectContaining({
         code: 'LOCK_KEY',
-        message: expect.stringMatching(/one letter.*minifier.*longer name.*position \(<0>\).*@LockKey/),
+        message: expect.stringMatching(/one-letter.*minifier.*longer name.*position \(<0>\).*@LockKey/),
       }),
     );
     expect(keyOf(`k:<${name}>`, minified, args, { named: [[name, 1]] })).toBe('k:1');
@@ -439,7 +439,7 @@ it('reads no parameter of a minified class that another one was called like', as
   };
   // What `customer` is called now, and what an order may have been called in the source.
   const name = /pay\((\w),/.exec(String(Orders.prototype.pay))?.[1];
-  expect(() => keyOf(`order:<${name}>`, Orders.prototype.pay, ['the customer', '7'])).toThrow(/one letter/);
+  expect(() => keyOf(`order:<${name}>`, Orders.prototype.pay, ['the customer', '7'])).toThrow(/one-letter/);
 });
 
 describe('an array pattern', () => {

@@ -37,7 +37,7 @@ it('tells contention to who debugs, and to nobody else', () => {
 });
 
 it('tells each lost lock as an error, and outages as warnings', () => {
-  const error = new Error('The lock on "order:7" is not held any more: gone');
+  const error = new Error('The lock on "order:7" is no longer held: gone');
   events.emit('lost', { ...about, held: 12.3, error, atRelease: false });
   const cause = new Error('its session ended');
   events.emit('lost', { ...about, held: 12.3, error: Object.assign(error, { cause }), atRelease: true });
@@ -45,11 +45,14 @@ it('tells each lost lock as an error, and outages as warnings', () => {
   events.emit('renewalFailed', { ...about, remaining: 900, cause: undefined });
   events.emit('releaseFailed', { ...about, cause: 'odd' });
   expect(lines).toEqual([
-    ['error', 'The lock on "order:7" is not held any more: gone (after 12 ms)'],
-    ['error', 'The lock on "order:7" is not held any more: gone: its session ended (after 12 ms)'],
+    ['error', 'The lock on "order:7" is no longer held: gone (after 12 ms)'],
+    ['error', 'The lock on "order:7" is no longer held: gone: its session ended (after 12 ms)'],
     ['warn', '"order:7" was not locked: the store "main" is unavailable: no route'],
-    ['warn', 'No answer from the store "main" to the renewal of "order:7"; its lock ends in 900 ms: no answer in time'],
-    ['warn', `No answer from the store "main" to the release of "order:7", which is tried again: 'odd'`],
+    [
+      'warn',
+      'The store "main" did not confirm the renewal of "order:7"; the lock expires in 900 ms: no response in time',
+    ],
+    ['warn', `The store "main" did not confirm the release of "order:7", which will be retried: 'odd'`],
   ]);
 });
 
@@ -63,7 +66,7 @@ it('writes one line in ten seconds of each kind of outage and store, and counts 
   events.emit('unavailable', outage);
   events.emit('unavailable', outage);
   expect(lines).toHaveLength(3);
-  expect(lines[2]?.[1]).toMatch(/no route \(1000 more of this kind since the last such line\)$/);
+  expect(lines[2]?.[1]).toMatch(/no route \(1000 more suppressed since the last such message\)$/);
 });
 
 it('tells a listener that fails, whatever comes of it, and a telemetry that does', async () => {
@@ -78,7 +81,7 @@ it('tells a listener that fails, whatever comes of it, and a telemetry that does
   expect(lines.sort()).toEqual([
     ['error', 'A listener of the lock event "acquired" failed: late'],
     ['error', 'A listener of the lock event "released" failed: full'],
-    ['error', 'The telemetry of locks failed: broken'],
+    ['error', 'Lock telemetry failed: broken'],
   ]);
 });
 
@@ -91,16 +94,16 @@ it('says where a store keeps its locks when it is open, and what a failover does
   open('sqlite', '/data/locks.db', { reach: 'host' });
   open('memory', undefined, {});
   expect(lines.map(([level, line]) => `${level} ${line}`)).toEqual([
-    'log The store "main" is open: postgres, mode row, db:5432/app. A failover of the servers may forget locks.',
+    'log The store "main" is open: postgres, mode row, db:5432/app. Its locks may be lost in a failover of the servers.',
     'log The store "main" is open: etcd, a:2379, b:2379. Its locks survive a failover of the servers.',
     'log The store "main" is open: sqlite, /data/locks.db. Its locks are shared by the processes of this host only.',
-    expect.stringMatching(/^log The store "main" is open: memory\. Its locks are known to this thread only\.$/),
+    expect.stringMatching(/^log The store "main" is open: memory\. Its locks are visible to this thread only\.$/),
   ]);
 });
 
 it('says once that a store answers again, and only after an outage that it reported', () => {
   const granted = { ...about, waited: 1, handedOff: false };
-  const back = ['log', 'The store "main" answers again.'];
+  const back = ['log', 'The store "main" is available again.'];
   events.emit('unavailable', outage);
   events.emit('acquired', { ...granted, store: 'jobs' });
   events.emit('acquired', { ...granted, handedOff: true });
@@ -120,7 +123,7 @@ it('names a lock whose handle was dropped by its template, and what would have r
     [
       'error',
       expect.stringMatching(
-        /^A lock of the template "order:<id>" was dropped without release\(\).*61 s ago.*await using.*maxHold/,
+        /^A lock on the template "order:<id>" was garbage-collected without release\(\).*61 s ago.*await using.*maxHold/,
       ),
     ],
   ]);
@@ -131,7 +134,7 @@ it('names each template of which a handle was dropped, and promises no renewal t
   events.emit('leaked', { ...about, template: 'stock:<id>', held: 1 });
   events.emit('leaked', { ...about, template: undefined, held: 1 });
   events.emit('leaked', { ...about, key: 'order:8', template: undefined, held: 1 });
-  expect(lines.map(([, line]) => /of (.*) was dropped/.exec(line as string)?.[1])).toEqual([
+  expect(lines.map(([, line]) => /on (.*) was garbage-collected/.exec(line as string)?.[1])).toEqual([
     'the template "order:<id>"',
     'the template "stock:<id>"',
     '"order:7"',
@@ -150,5 +153,5 @@ it('listens to every lock only while a store is away', () => {
     expect(events.has('acquired')).toBe(true);
     events.emit('acquired', { ...granted, store: 'jobs' });
   }
-  expect(lines.filter(([, line]) => line.endsWith('answers again.'))).toHaveLength(4);
+  expect(lines.filter(([, line]) => line.endsWith('is available again.'))).toHaveLength(4);
 });

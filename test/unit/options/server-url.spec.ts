@@ -23,12 +23,12 @@ const others: typeof stores = [
 
 // Each with the secret `hunter2` somewhere.
 const odd: readonly (readonly [what: string, url: string, problem: RegExp])[] = [
-  ['an @ and a slash in the password', '://user:hu@nter2/hunter2@host:1234/0', /cannot be read as a URL.*%40/],
-  ['a slash in the password', '://user:12/hunter2@host:1234', /cannot be read as a URL.*%2F/],
-  ['a # in the password', '://user:12#hunter2@host:1234', /cannot be read as a URL.*%23/],
+  ['an @ and a slash in the password', '://user:hu@nter2/hunter2@host:1234/0', /cannot be parsed as a URL.*%40/],
+  ['a slash in the password', '://user:12/hunter2@host:1234', /cannot be parsed as a URL.*%2F/],
+  ['a # in the password', '://user:12#hunter2@host:1234', /cannot be parsed as a URL.*%23/],
   ['a port above 65535', '://user:hunter2@host:65536/0', /has a port above 65535/],
-  ['no port, but a text', '://user:hunter2', /cannot be read as a URL/],
-  ['a host with a space', '://user:hunter2@ho st', /cannot be read as a URL/],
+  ['no port, but a text', '://user:hunter2', /cannot be parsed as a URL/],
+  ['a host with a space', '://user:hunter2@ho st', /cannot be parsed as a URL/],
   ['two slashes too few', ':user:hunter2@host', /must begin with/],
 ];
 const everywhere: readonly (readonly [what: string, url: string])[] = [

@@ -56,7 +56,7 @@ describe('the options of redisStore', () => {
     [{ url: 'http://localhost' }, /must begin with 'redis:\/\/'/],
     [{ url: 'redis://localhost/abc' }, /url must name the database by its number/],
     [{ url: 'redis://localhost/0/1' }, /url must name the database by its number/],
-    [{ url, options: 'x' }, /options is a text, but must be an object/],
+    [{ url, options: 'x' }, /options is a string, but must be an object/],
     [{ client: {} }, /client is an object \(Object\), but must be a `Redis` of ioredis/],
     [{ client: 'x' }, /client is 'x'/],
     [{ client: null }, /client is null/],
@@ -180,7 +180,10 @@ describe('waitReplicas', () => {
     [{ count: 0 }, /waitReplicas\.count is 0, but must be a whole number from 1/],
     [{}, /waitReplicas\.count is undefined/],
     [{ count: 1, timeout: 0 }, /waitReplicas\.timeout is 0/],
-    [{ count: 1, wait: 1 }, /no option "waitReplicas\.wait"\. There are: waitReplicas\.count, waitReplicas\.timeout/],
+    [
+      { count: 1, wait: 1 },
+      /no option "waitReplicas\.wait"\. Valid options: waitReplicas\.count, waitReplicas\.timeout/,
+    ],
     [2, /waitReplicas is 2, but must be \{ count, timeout \} or false/],
   ])('is refused as %j', (waitReplicas, message) => {
     expect(refusal({ url, waitReplicas: waitReplicas as never }).message).toMatch(message);

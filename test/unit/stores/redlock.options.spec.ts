@@ -50,7 +50,7 @@ describe('the options of redlockStore', () => {
     [{ urls, connectTimeout: NaN }, /connectTimeout is NaN/],
     [{ urls: ['redis://a', 'redis://b', 'http://c'] }, /urls\[2\] must begin with 'redis:\/\/'/],
     [{ urls: ['redis://a', 7, 'redis://c'] }, /urls\[1\] is 7/],
-    [{ urls, options: 'x' }, /options is a text, but must be an object/],
+    [{ urls, options: 'x' }, /options is a string, but must be an object/],
   ])('refuse %j', (options, message) => {
     expect(refusal(options).message).toMatch(message);
   });

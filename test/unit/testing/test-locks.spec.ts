@@ -138,7 +138,7 @@ describe('lose()', () => {
       locks.lose('x');
       expect([lock.held, signal.aborted, lock.remaining()]).toEqual([false, true, 0]);
       expect(signal.reason).toMatchObject({ code: 'LOCK_LOST', key: 'x' });
-      expect(() => lock.throwIfLost()).toThrow(/not held any more/);
+      expect(() => lock.throwIfLost()).toThrow(/no longer held/);
     });
     expect(events).toEqual(['x']);
     expect(locks.held('x')).toBe(false);
