@@ -7,26 +7,26 @@ import {
   type StoreGuarantees,
 } from '../../../lib/index.js';
 
-/** What the database must be able to do. Each call rejects when there is no answer in time. */
+/** The operations that the database must provide. Each rejects on a timeout. */
 export interface KeyValue {
   connect(): Promise<void>;
   get(key: string): Promise<string | undefined>;
   /**
-   * Writes `next` for `ttl` ms, or removes the key if it is `undefined`: in one step, and only if the value is `expected` (`undefined`: there is none).
+   * Atomically replaces `expected` with `next`, which expires after `ttl` ms. `undefined` stands for a missing key.
    *
-   * @returns whether it did
+   * @returns whether the value was replaced
    */
   compareAndSwap(key: string, expected: string | undefined, next: string | undefined, ttl: number): Promise<boolean>;
   close(): Promise<void>;
 }
 
-/** Locks in a key-value database with compare-and-swap and a time to live. A key's value is its owner token and the owner's label. */
+/** Keeps locks in a key-value database. The value of a key is the holder's owner token and label. */
 export class KeyValueStore implements LockStore {
   readonly name = 'key-value';
   readonly modes = ['exclusive'] as const;
   readonly guarantees: StoreGuarantees = {
     ownership: true,
-    // A counter beside the key would have to outlive it.
+    // Fencing would need a counter that outlives the key.
     fencing: 'none',
     survivesFailover: false,
     fifo: false,
@@ -45,7 +45,7 @@ export class KeyValueStore implements LockStore {
     const start = performance.now();
     const value = `${owner} ${label}`;
     let acquired = await this.database.compareAndSwap(key, undefined, value, ttl);
-    // It may be a win of this owner whose answer was lost. Then its lease begins again.
+    // An earlier attempt may have succeeded although its reply was lost. In that case, restart the lease.
     acquired ||= await this.database.compareAndSwap(key, value, value, ttl);
     if (!acquired) return { acquired: false, holder: await this.inspect(key) };
     const release = () => this.#remove(key, owner);

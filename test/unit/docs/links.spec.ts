@@ -5,7 +5,8 @@ import { slug } from '../../../tools/site/slug.mjs';
 import { pages } from '../../support/documentation.js';
 
 /** What the package has, and the site. */
-const PUBLISHED = /^(docs\/.+\.(md|svg|json|png|gif)|(README|README\.zh-CN|CONTRIBUTING|CHANGELOG|SECURITY)\.md|LICENSE)$/;
+const PUBLISHED =
+  /^(docs\/.+\.(md|svg|json|png|gif)|(README|README\.zh-CN|CONTRIBUTING|CHANGELOG|SECURITY)\.md|LICENSE)$/;
 
 const texts = new Map(pages().map(({ file, text }) => [file, text.replaceAll(/^ *```[^]*?^ *```$/gm, '')]));
 
