@@ -62,7 +62,8 @@ const preludeNames = ts
 
 /** A part of an example as a file, each of its lines where it is in the page. */
 function fileOf({ file, line }: Example, fragment: Fragment): string {
-  const given = (GIVEN[file] ?? '').replaceAll('\n', ' ');
+  // The Chinese store pages have the same examples as the English ones.
+  const given = (GIVEN[file.replace('docs/zh/', 'docs/stores/')] ?? '').replaceAll('\n', ' ');
   const used = new Set(`${given} ${fragment.body}`.match(/\b[A-Za-z_]\w+\b/g));
   const imported = new Set(fragment.imports.match(/\b[A-Za-z_]\w+\b/g));
   const names = preludeNames.filter((name) => used.has(name) && !imported.has(name));

@@ -34,6 +34,8 @@ const NOT_HERE: Readonly<Record<string, string>> = {
   'docs/guides/testing.md': 'test/e2e/testing.spec.ts',
   'docs/guides/transactions.md': 'test/integration/transaction',
   'docs/stores': 'test/integration/stores and test/integration/pools: they have clients of all kinds',
+  'docs/zh/redis.md': 'the same',
+  'docs/zh/mysql.md': 'the same',
   runJob: 'test/e2e/jobs.spec.ts',
   fencedRow: 'test/integration/docs/sql.spec.ts',
   '@nestjs/locks': 'test/integration/nestjs-locks: the package cannot be installed',

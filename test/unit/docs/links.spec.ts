@@ -53,6 +53,22 @@ it('every page can be reached from the list of pages', () => {
   expect(pagesOfDocs.filter((file) => !listed.has(file))).toEqual([]);
 });
 
+it('Chinese pages mark each link to an English page', () => {
+  const isChinese = (file: string) => /^(README\.zh-CN|docs\/zh\/)/.test(file);
+  const links = [...texts]
+    .filter(([file]) => isChinese(file))
+    .flatMap(([file, text]) =>
+      [...text.matchAll(/\[([^\]]+)\]\(([^):#]+\.md)[^)]*\)/g)].map(([, label, path]) => ({
+        file,
+        label: label!,
+        path: path!,
+      })),
+    );
+  const isMarked = (label: string) => /^English$|（英文）$/.test(label);
+  expect(links.filter(({ file, label, path }) => isMarked(label) === isChinese(join(dirname(file), path)))).toEqual([]);
+  expect(links.length).toBeGreaterThan(50);
+});
+
 it('README.md and README.zh-CN.md have the same examples, but for their comments', () => {
   const examplesOf = (file: string) =>
     [...readFileSync(file, 'utf8').matchAll(/^```(?:ts|sh)\n([^]*?)^```$/gm)].map(([, code]) =>
