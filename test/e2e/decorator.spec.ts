@@ -43,7 +43,7 @@ async function start<T>(
   return { it: await app.resolve(provider), locks: app.get(LockService) };
 }
 
-/** Counts how many bodies run at once. */
+/** Counts concurrent calls. */
 class Gauge {
   running = 0;
   most = 0;
@@ -60,7 +60,7 @@ class Gauge {
 }
 
 describe('@DistributedLock on a service', () => {
-  it('never runs two calls with one key at the same time, and different keys at will', async () => {
+  it('never overlaps calls with the same key, and runs different keys concurrently', async () => {
     const gauges: Record<string, Gauge> = { '1': new Gauge(), '2': new Gauge() };
     const all = new Gauge();
     @Injectable()
@@ -76,7 +76,7 @@ describe('@DistributedLock on a service', () => {
     expect([gauges['1']?.most, gauges['2']?.most, all.most]).toEqual([1, 1, 2]);
   });
 
-  it('keeps the name, the length and every piece of metadata, whichever side the others are on', async () => {
+  it('keeps the name, length and all metadata of the method, in any decorator order', async () => {
     class Service {
       @SetMetadata('above', 1)
       @DistributedLock('order:<orderId>')
@@ -90,7 +90,7 @@ describe('@DistributedLock on a service', () => {
     expect([Reflect.getMetadata('above', pay), Reflect.getMetadata('below', pay)]).toEqual([1, 2]);
   });
 
-  it('hands the very error of the body on', async () => {
+  it("rethrows the method's error unchanged", async () => {
     const error = new NotFoundException('no such order');
     @Injectable()
     class Service {
@@ -104,7 +104,7 @@ describe('@DistributedLock on a service', () => {
     await expect(locks.inspect('k')).resolves.toBeUndefined();
   });
 
-  it('does not run the body when the key cannot be derived', async () => {
+  it('does not run the method when the key cannot be derived', async () => {
     let runs = 0;
     @Injectable()
     class Service {
@@ -177,7 +177,7 @@ describe('@DistributedLock on a service', () => {
     expect(gauge.most).toBe(1);
   });
 
-  it('skips, answers instead, or throws when the key is contended, and says who holds it', async () => {
+  it('skips, returns a fallback or throws when the key is contended, and reports the holder', async () => {
     @Injectable()
     class Service {
       @DistributedLock('k', { onContended: 'skip', wait: 0 })
@@ -220,7 +220,7 @@ describe('@DistributedLock on a service', () => {
     expect(await calls()).toEqual(['ran', 'ran', ['ran'], ['ran']]);
   });
 
-  it('holds through an Observable for each subscription, to its completion, its error or its unsubscription', async () => {
+  it('holds the lock for each subscription to an Observable, until it completes, fails or is unsubscribed', async () => {
     @Injectable()
     class Service {
       @DistributedLock('k')
@@ -249,7 +249,7 @@ describe('@DistributedLock on a service', () => {
     expect(both).toEqual([2, 2]);
   });
 
-  it('ends an Observable that gives all its values at once when nobody listens any more', async () => {
+  it('stops a synchronous Observable when its subscriber unsubscribes', async () => {
     let given = 0;
     @Injectable()
     class Service {
@@ -263,7 +263,7 @@ describe('@DistributedLock on a service', () => {
     expect(given).toBeLessThan(3);
   });
 
-  it('holds through an async iterable, to its end, its error or an early return', async () => {
+  it('holds the lock while an async iterable runs, until it ends, fails or returns early', async () => {
     @Injectable()
     class Service {
       @Inject(LockService) private readonly locks!: LockService;
@@ -303,7 +303,7 @@ describe('@DistributedLock on a service', () => {
     expect(await held()).toBe(false);
   });
 
-  it('runs a query that begins at its then() under the lock, as withLock() does', async () => {
+  it('runs a lazy query that starts at then() under the lock, as withLock() does', async () => {
     const query = () =>
       ({ then: (resolve: (key: unknown) => void) => resolve(locks.current()?.key) }) as Promise<unknown>;
     @Injectable()
@@ -319,7 +319,7 @@ describe('@DistributedLock on a service', () => {
     expect(await locks.withLock('off', { enabled: false }, query)).toBe('off');
   });
 
-  it('refuses a stream that its declaration does not show, and says how to declare it', async () => {
+  it('refuses an undeclared stream, and says how to declare it', async () => {
     @Injectable()
     class Service {
       @DistributedLock('k')
@@ -336,7 +336,7 @@ describe('@DistributedLock on a service', () => {
     await expect(firstValueFrom(service.told() as unknown as Observable<number>)).resolves.toBe(1);
   });
 
-  it('takes several keys in one order, so that crossing calls never wait for each other', async () => {
+  it('acquires several keys in a fixed order, so that calls with opposite orders never deadlock', async () => {
     const balance: Record<string, number> = { a: 100, b: 100 };
     @Injectable()
     class Service {
@@ -353,7 +353,7 @@ describe('@DistributedLock on a service', () => {
     expect(balance).toEqual({ a: 100, b: 100 });
   });
 
-  it('locks only the calls that the condition asks for', async () => {
+  it('locks only the calls for which the condition is true', async () => {
     @Injectable()
     class Service {
       @Inject(LockService) private readonly locks!: LockService;
@@ -366,7 +366,7 @@ describe('@DistributedLock on a service', () => {
     expect([await service.locked(5), await service.locked(50)]).toEqual([false, true]);
   });
 
-  it('refuses a condition or a key function that answers later', async () => {
+  it('refuses an async condition or key function', async () => {
     @Injectable()
     class Service {
       @DistributedLock('k', { condition: (async () => false) as never })
@@ -423,7 +423,7 @@ describe('@DistributedLock on a service', () => {
     await context.close();
   });
 
-  it('tells the onContended of the module what was called, and with what', async () => {
+  it("passes the context and the arguments to the module's onContended", async () => {
     @Injectable()
     class Service {
       @DistributedLock('k', { wait: 0 })
@@ -444,7 +444,7 @@ describe('@DistributedLock on a service', () => {
     await lock.release();
   });
 
-  it('tells onContended what was called, and with what', async () => {
+  it('passes the context and the arguments to onContended', async () => {
     const told: unknown[] = [];
     @Injectable()
     class Service {
@@ -491,7 +491,7 @@ describe('@DistributedLock on a service', () => {
     expect(await service.promise({ id: '7' }, 3)).toBe('ran');
   });
 
-  it('keeps two applications of one process apart by their stores alone', async () => {
+  it('isolates two applications in one process only by their stores', async () => {
     const shared = memoryStore();
     @Injectable()
     class Service {
@@ -509,7 +509,7 @@ describe('@DistributedLock on a service', () => {
     await Promise.all([first.close(), second.close()]);
   });
 
-  it('names the module that is missing', async () => {
+  it('names the missing module', async () => {
     @Injectable()
     class Service {
       @DistributedLock('k')
@@ -520,7 +520,7 @@ describe('@DistributedLock on a service', () => {
   });
 });
 
-describe('@DistributedLock where it cannot work', () => {
+describe('misuse of @DistributedLock', () => {
   const define = (body: () => unknown) => body;
 
   it.each<[string, () => unknown, RegExp]>([
@@ -701,7 +701,7 @@ describe('@DistributedLock where it cannot work', () => {
     expect(body).toThrow(message);
   });
 
-  it('fails at bootstrap when no store has the name', async () => {
+  it('fails at bootstrap when the named store does not exist', async () => {
     @Injectable()
     class Service {
       @DistributedLock('k', { store: 'jobs' })
@@ -710,7 +710,7 @@ describe('@DistributedLock where it cannot work', () => {
     await expect(start(Service)).rejects.toThrow(/on Service.run: there is no store "jobs"; the module has "default"/);
   });
 
-  it('says so when Nest did not create the object', async () => {
+  it('throws when Nest did not create the object', async () => {
     class Service {
       @DistributedLock('k')
       async run(): Promise<void> {}
@@ -740,8 +740,8 @@ describe('@DistributedLock where it cannot work', () => {
   });
 });
 
-describe('decorators beside it', () => {
-  it('leaves a guard its say', async () => {
+describe('other decorators on the method', () => {
+  it('still lets a guard refuse the request', async () => {
     @Injectable()
     class Never implements CanActivate {
       canActivate(): boolean {

@@ -7,7 +7,7 @@ import { redisStore } from '../../lib/stores/redis/index.js';
 import { sqliteStore } from '../../lib/stores/sqlite/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
 
-/** A store that promises more than it keeps. */
+/** A store that declares stronger guarantees than it has. */
 function promising(promises: Partial<StoreGuarantees>): LockStore {
   const store = memoryStore();
   const guarantees = { ...store.guarantees, reach: 'network', survivesFailover: true, ...promises } as const;
@@ -31,7 +31,7 @@ describe('guarantee: correctness', () => {
       /a granted lock may be lost in a failover.*etcdStore\(\).*fencing token/,
     ],
     ['a quorum without tokens', promising({ fencing: 'none' }), /no fencing tokens/],
-  ])('is refused at start of %s, with the reason and the choices', async (_, store, message) => {
+  ])('is refused at start-up for %s, with the reason and the alternatives', async (_, store, message) => {
     const module = LockModule.forRoot({ store, guarantee: 'correctness', lazyConnect: true });
     await expect(start(module)).rejects.toMatchObject({
       code: 'LOCK_OPTIONS',
@@ -39,7 +39,7 @@ describe('guarantee: correctness', () => {
     });
   });
 
-  it('is refused at start where a method asks for it', async () => {
+  it('is refused at start-up when a method requires it', async () => {
     @Injectable()
     class Payouts {
       @DistributedLock('payout', { guarantee: 'correctness', store: 'jobs' })
@@ -53,7 +53,7 @@ describe('guarantee: correctness', () => {
     );
   });
 
-  it('is refused where the default store could give it, but a method names one that cannot', async () => {
+  it('is refused when a method selects an unsuitable store, even if the default store is suitable', async () => {
     @Injectable()
     class Payouts {
       @DistributedLock('payout', { store: 'jobs' })
@@ -65,19 +65,19 @@ describe('guarantee: correctness', () => {
     await expect(start(LockModule.forRoot({ stores, guarantee: 'correctness' }), AppModule)).rejects.toThrow(/"jobs"/);
   });
 
-  it('is given by a store that survives a failover, asked of the module or of a call', async () => {
+  it('is accepted for a store that survives a failover, as a module or a call option', async () => {
     const stores = { default: promising({}), jobs: memoryStore() };
     const app = await start(LockModule.forRoot({ stores, guarantee: 'correctness' }));
     const locks = app.get(LockService);
     expect(await locks.withLock('k', () => 'ran')).toBe('ran');
     await expect(locks.withLock('k', { store: 'jobs' }, () => 'ran')).rejects.toMatchObject({ code: 'LOCK_OPTIONS' });
     expect(await locks.withLock('k', { store: 'jobs', guarantee: 'efficiency' }, () => 'ran')).toBe('ran');
-    // Looking needs no guarantee.
+    // Inspection needs no guarantee.
     expect(await locks.inspect('k', { store: 'jobs' })).toBeUndefined();
     await app.close();
   });
 
-  it('asks nothing where locking is switched off, as in tests', async () => {
+  it('is not enforced when locking is disabled, as in tests', async () => {
     @Injectable()
     class Payouts {
       @DistributedLock('payout', { guarantee: 'correctness' })
@@ -92,7 +92,7 @@ describe('guarantee: correctness', () => {
     await app.close();
   });
 
-  it('must be one of two words', async () => {
+  it("must be 'efficiency' or 'correctness'", async () => {
     const module = LockModule.forRoot({ store: memoryStore(), guarantee: 'safety' as never });
     await expect(start(module)).rejects.toThrow(/guarantee is 'safety', but must be 'efficiency' or 'correctness'/);
   });

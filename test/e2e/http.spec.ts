@@ -183,14 +183,14 @@ describe.each([
 
   const free = async (key: string) => (await locks.inspect(key)) === undefined;
 
-  it('takes the key from the arguments after pipes, so that /7 and /007 are one order', async () => {
+  it('derives the key from the arguments after pipes, so that /7 and /007 are one order', async () => {
     const answers = await Promise.all(['7', '007'].map(async (id) => (await fetch(`${url}/orders/${id}`)).json()));
     expect(answers).toEqual([7, 7].map((id) => ({ id, lock: `order:${id}` })));
     expect(app.get(Payments).gauge.most).toBe(1);
     expect((await fetch(`${url}/orders/seven`)).status).toBe(400);
   });
 
-  it('answers 423 with Retry-After while another holds the key, from a handler and from a service', async () => {
+  it('responds with 423 and Retry-After while the key is held, from a handler and from a service', async () => {
     const held = await locks.acquire('contended');
     const response = await fetch(`${url}/contended`);
     expect([response.status, response.headers.get('retry-after')]).toEqual([423, '1']);
@@ -201,14 +201,14 @@ describe.each([
     expect((await fetch(`${url}/service`)).status).toBe(423);
   });
 
-  it('answers 503 with Retry-After when the store is out of reach', async () => {
+  it('responds with 503 and Retry-After when the store is unreachable', async () => {
     store.acquire = () => Promise.reject(new Error('no route to host'));
     const response = await fetch(`${url}/contended`);
     expect([response.status, response.headers.get('retry-after')]).toEqual([503, '1']);
     expect(new LockUnavailableError('').statusCode).toBe(503);
   });
 
-  it("leaves the body's own errors and the guards alone", async () => {
+  it("does not affect the handler's own errors or its guards", async () => {
     expect(await (await fetch(`${url}/missing`)).json()).toEqual({
       statusCode: 404,
       message: 'no such order',
@@ -218,12 +218,12 @@ describe.each([
     expect(await free('missing')).toBe(true);
   });
 
-  it('reads request values where the key asks for them', async () => {
+  it('resolves request values in the key', async () => {
     expect(await (await fetch(`${url}/user?user=5`)).text()).toBe('user:5');
     expect((await fetch(`${url}/user`)).status).toBe(500);
   });
 
-  it('releases the lock before the answer is sent, so that the next request of a client does not meet it', async () => {
+  it("releases the lock before the response is sent, so that the client's next request finds it free", async () => {
     for (let i = 0; i < 3; i += 1) {
       expect((await fetch(`${url}/contended`)).status).toBe(200);
       expect(await free('contended')).toBe(true);
@@ -245,7 +245,7 @@ describe.each([
     expect(await free('failing')).toBe(true);
   });
 
-  it('lets a body go on with the locks it needs when its client has left', async () => {
+  it('lets a running handler acquire further locks after its client has disconnected', async () => {
     const connected = once(app.getHttpServer(), 'connection');
     const request = get(`${url}/paid`);
     request.on('error', () => undefined);
@@ -259,12 +259,12 @@ describe.each([
     expect(app.get(Payments).booked).toEqual(['9', 'free']);
   });
 
-  it('listens for its client once, however many locks one request takes', async () => {
-    // The wait of the handler's own lock is over, and no other ends with its client.
+  it('adds one disconnect listener, however many locks a request takes', async () => {
+    // The wait for the handler's own lock has ended, and no other wait is tied to the client.
     expect(await (await fetch(`${url}/parallel`)).json()).toEqual({ locks: 20, listeners: 0 });
   });
 
-  it('lets a running body finish under its lock at app.close(), and refuses those who wait', async () => {
+  it('lets a running handler finish under its lock at app.close(), and refuses waiters', async () => {
     const running = fetch(`${url}/slow?n=1`, { headers: { connection: 'close' } });
     await until(async () => !(await free('slow')));
     const waiting = fetch(`${url}/slow?n=2`, { headers: { connection: 'close' } });
@@ -281,7 +281,7 @@ describe.each([
   });
 });
 
-it('ends the lock of a body that outlasts shutdownTimeout, and tells it', async () => {
+it('revokes the lock of a handler that outlasts shutdownTimeout, and notifies it', async () => {
   const module = await Test.createTestingModule({
     imports: [LockModule.forRoot({ store: memoryStore(), shutdownTimeout: 50 })],
   })
@@ -297,7 +297,7 @@ it('ends the lock of a body that outlasts shutdownTimeout, and tells it', async 
   await expect(body).resolves.toMatch(/shut down while it was held/);
 });
 
-it('ends the lock of a request that outlasts shutdownTimeout, while the server still waits for its answer', async () => {
+it('revokes the lock of a request that outlasts shutdownTimeout while the server still awaits its response', async () => {
   @Controller()
   class Reports {
     constructor(private readonly locks: LockService) {}

@@ -304,7 +304,7 @@ describe('@OnOneInstance with @Cron', () => {
     expect(runs).toEqual(['a', 'finished']);
   });
 
-  it('retries a claim that nobody has won', async () => {
+  it('retries a claim that no instance has won', async () => {
     const connection: Partial<LockStore> = {
       async acquire() {
         delete connection.acquire;
@@ -443,18 +443,18 @@ describe('at start-up', () => {
     await expect(instance('a', [Report], { store: storeWith({ capacity: 10 }) })).rejects.toThrow(/mode 'table'/);
   });
 
-  it('a session store says once what it promises', async () => {
+  it('a session store logs one warning about its claims', async () => {
     locks = testLocks({ guarantees: { expiry: 'session' } });
     await instance('a', [Report, jobWith(Cron(EVERY_MINUTE), OnOneInstance())]);
     expect(warnings).toEqual([expect.stringContaining('ends with the session')]);
   });
 
-  it('@OnOneInstance without a schedule is named in a warning', async () => {
+  it('@OnOneInstance without a schedule causes a warning', async () => {
     await instance('a', [jobWith(OnOneInstance())]);
     expect(warnings).toEqual([expect.stringContaining('no tick to claim')]);
   });
 
-  it('a plain lock on a scheduled method is a trap that is named at start', async () => {
+  it('a plain lock on a scheduled method causes a warning', async () => {
     @Injectable()
     class Trap {
       @Cron('0 3 * * *')
@@ -481,7 +481,7 @@ describe('at start-up', () => {
 describe('the keys of jobs', () => {
   const start = (...providers: Type[]) => instance('a', providers).catch((error: unknown) => String(error));
 
-  it('two jobs share one only if both name it', async () => {
+  it('two jobs share a key only if both set it explicitly', async () => {
     abstract class Base {
       @OnOneInstance()
       async run(): Promise<void> {}
@@ -529,7 +529,7 @@ describe('the keys of jobs', () => {
     [() => DistributedLock as never, /without parentheses. Write @DistributedLock\('order:<orderId>'\)/],
     [() => WithoutOverlapping('sync:<tenant>'), /a job's key cannot be a template.*@DistributedLock\("sync:<tenant>"/],
     [() => WithoutOverlapping({ keys: 'x' } as never), /there is no option "keys".*Did you mean "key"/],
-  ])('wrong options are refused when the class is defined: %s', (decorator, message) => {
+  ])('invalid options are refused when the class is defined: %s', (decorator, message) => {
     expect(() => {
       class Wrong {
         @decorator()

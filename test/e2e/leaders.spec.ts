@@ -56,7 +56,7 @@ class Feed implements OnLeadershipAcquired, OnLeadershipLost {
 }
 
 describe('@LeaderElection', () => {
-  it('one instance leads; after a shutdown the next does at once, with a larger token', async () => {
+  it('elects one instance, and the next one immediately after a shutdown, with a larger token', async () => {
     const locks = testLocks();
     const a = await instance(locks, 'a', Feed);
     await until(() => a.get(Feed).terms.length === 1);
@@ -72,7 +72,7 @@ describe('@LeaderElection', () => {
     expect(b.get(Feed).terms[0]!.fencingToken).toBeGreaterThan(a.get(Feed).terms[0]!.fencingToken);
   });
 
-  it('leads for as long as it lives, whatever the module says of locks; without locks every instance leads', async () => {
+  it("leads for its whole lifetime regardless of the module's defaults; with locking disabled every instance leads", async () => {
     const locks = testLocks();
     const short = { options: { ...locks.options, maxHold: '20ms', renew: false } };
     const a = await instance(short, 'a', Feed);
@@ -124,7 +124,7 @@ describe('@LeaderElection', () => {
     await until(() => app.get(Other).leads && app.get(Feed).terms.length === 1);
   });
 
-  it('a provider of a factory takes part', async () => {
+  it('a factory provider takes part', async () => {
     const feed = new Feed();
     const providers = [
       { provide: 'feed', useFactory: () => feed },
@@ -134,7 +134,7 @@ describe('@LeaderElection', () => {
     await until(() => feed.terms.length === 1);
   });
 
-  it('what cannot lead is refused at start', async () => {
+  it('an invalid candidate is refused at start-up', async () => {
     const start = (...providers: Type[]) =>
       instance(testLocks(), 'a', ...providers).catch((error: unknown) => String(error));
     @Injectable()
@@ -309,7 +309,7 @@ describe('campaign()', () => {
     expect(await Promise.all(terms)).toEqual([1, 2]);
   });
 
-  it('runs the body while it leads, and answers its result; a signal ends the wait', async () => {
+  it('runs the callback while leading and returns its result; a signal cancels the wait', async () => {
     const locks = testLocks();
     const [a, b] = [await instance(locks, 'a'), await instance(locks, 'b')];
     const gate = new Gate();
@@ -331,7 +331,7 @@ describe('campaign()', () => {
     );
   });
 
-  it('waits as long as it takes, also where wait is undefined', async () => {
+  it('waits indefinitely, even when wait is explicitly undefined', async () => {
     const locks = fakeLockService({ wait: 10 });
     const lock = await locks.acquire('x');
     const leads = locks.campaign('x', { wait: undefined } as never, () => 'leads');
@@ -340,7 +340,7 @@ describe('campaign()', () => {
     await expect(leads).resolves.toBe('leads');
   });
 
-  it('a shutdown aborts the signal of a leader at once, and refuses candidates', async () => {
+  it("a shutdown aborts the leader's signal immediately, and refuses candidates", async () => {
     const locks = testLocks();
     const [a, b] = [await instance(locks, 'a'), await instance(locks, 'b')];
     const leading = a.get(LockService).campaign('x', {}, async ({ signal, held }) => {

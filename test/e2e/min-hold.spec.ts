@@ -33,7 +33,7 @@ async function start(options: LockModuleOptions, ...providers: Type[]) {
 }
 
 describe('minHold at shutdown', () => {
-  it('keeps the key of a revoked hold, beyond its ttl and the end of its body', async () => {
+  it('keeps the key of a revoked hold beyond its ttl and the end of its callback', async () => {
     const server = memoryStore();
     const { app } = await start({ store: memoryProcess(server), shutdownTimeout: 0 });
     const options = { minHold: '10s', ttl: '1s' } as const;

@@ -78,7 +78,7 @@ describe('LockModule', () => {
     await app.close();
   });
 
-  it('opens its stores before anything that uses them starts, and closes them when the application does', async () => {
+  it('opens its stores before their users start, and closes them with the application', async () => {
     const [first, second] = [counting(), counting()];
     const app = await compile(LockModule.forRoot({ stores: { default: first.store, jobs: second.store } }));
     expect([first.count, second.count]).toEqual([
@@ -92,7 +92,7 @@ describe('LockModule', () => {
     ]);
   });
 
-  it('keeps the keys of several stores apart', async () => {
+  it('keeps the keys of different stores separate', async () => {
     const app = await compile(LockModule.forRoot({ stores: { default: memoryStore(), jobs: memoryStore() } }));
     const locks = app.get(LockService);
     await locks.withLock('k', () => locks.withLock('k', { store: 'jobs', wait: 0 }, async () => undefined));
@@ -102,7 +102,7 @@ describe('LockModule', () => {
     await app.close();
   });
 
-  it('fails at bootstrap when a store cannot be opened, and closes those that were', async () => {
+  it('fails at bootstrap when a store cannot be opened, and closes those already open', async () => {
     const good = counting();
     const bad = counting(() => Promise.reject(new Error('no route to host')));
     await expect(compile(LockModule.forRoot({ stores: { default: good.store, jobs: bad.store } }))).rejects.toThrow(
@@ -111,7 +111,7 @@ describe('LockModule', () => {
     expect(good.count).toEqual({ opened: 1, closed: 1 });
   });
 
-  it('opens a store at its first use with lazyConnect, and again after it failed', async () => {
+  it('opens a store on first use with lazyConnect, and retries after a failure', async () => {
     let reachable = false;
     const { store, count } = counting(() =>
       reachable ? Promise.resolve() : Promise.reject(new Error('no route to host')),
@@ -129,7 +129,7 @@ describe('LockModule', () => {
     await app.close();
   });
 
-  it('ends a wait at once when trying again cannot help', async () => {
+  it('ends a wait immediately on an error that is not retryable', async () => {
     const { store } = counting(() => Promise.reject(new LockOptionsError('the driver is missing')));
     const app = await compile(LockModule.forRoot({ store, lazyConnect: true, wait: '20s' }));
     await expect(app.get(LockService).acquire('k')).rejects.toMatchObject({
@@ -146,13 +146,13 @@ describe('LockModule', () => {
       /127\.0\.0\.1:1/,
     ],
     ['a directory that is not there', () => sqliteStore({ filename: '/nowhere/at/all/locks.db' }), /nowhere/],
-  ])('says at bootstrap what is wrong with %s', async (_, store, message) => {
+  ])('reports at bootstrap what is wrong with %s', async (_, store, message) => {
     const error = await failure(compile(LockModule.forRoot({ store: store() })));
     expect(error).toMatchObject({ code: 'LOCK_UNAVAILABLE', message: expect.stringMatching(message) });
     expect(inspect(error, { depth: 10, showHidden: true })).not.toContain('s3cret');
   });
 
-  it('refuses wrong options at bootstrap', async () => {
+  it('refuses invalid options at bootstrap', async () => {
     await expect(compile(LockModule.forRoot({ store: memoryStore(), ttl: 'soon' }))).rejects.toThrow(
       /LockModule: ttl is 'soon'/,
     );
@@ -188,7 +188,7 @@ describe('LockModule', () => {
     expect(configure).toThrow(message);
   });
 
-  it('needs no store where locking is switched off', async () => {
+  it('needs no store when locking is disabled', async () => {
     @Injectable()
     class Jobs {
       @DistributedLock('job')
@@ -212,7 +212,7 @@ describe('LockModule', () => {
     await app.close();
   });
 
-  it('says at start that a class uses another copy of the package', async () => {
+  it('reports at start-up that a class uses another copy of the package', async () => {
     const copy = '../../lib/lock.service.js?copy';
     const { LockService: OtherService } = (await import(copy)) as { LockService: typeof LockService };
     expect(OtherService).not.toBe(LockService);
@@ -227,13 +227,13 @@ describe('LockModule', () => {
         .setLogger(silent)
         .compile(),
     ).rejects.toThrow(/Orders uses another copy of nestjs-distributed-lock .*`npm ls nestjs-distributed-lock/);
-    // Where nobody asks for it, it does no harm.
+    // The other copy is harmless as long as nothing injects it.
     const app = await compile(...imports());
     await app.init();
     await app.close();
   });
 
-  it('refuses the memory store in production, unless there is one process for good', async () => {
+  it('refuses the memory store in production, unless singleProcess is set', async () => {
     const before = process.env['NODE_ENV'];
     process.env['NODE_ENV'] = 'production';
     try {
@@ -250,7 +250,7 @@ describe('LockModule', () => {
     }
   });
 
-  it('says at start where each store keeps its locks', async () => {
+  it('logs the reach of each store at start-up', async () => {
     const lines: string[] = [];
     const logger = { ...silent, log: (line: string) => void lines.push(line) };
     const imports = [LockModule.forRoot({ stores: { default: memoryStore() } })];
@@ -284,7 +284,7 @@ describe('LockModule', () => {
     ]);
   });
 
-  it('refuses a method whose options contradict those of the module at start', async () => {
+  it("refuses at start-up a method whose options conflict with the module's", async () => {
     @Injectable()
     class Jobs {
       @DistributedLock('job', { minHold: '1m' })
@@ -301,7 +301,7 @@ describe('LockModule', () => {
     await app.close();
   });
 
-  it('closes its stores where a method keeps the application from starting', async () => {
+  it('closes its stores when a method prevents the application from starting', async () => {
     @Injectable()
     class Jobs {
       @DistributedLock('job', { store: 'nope' })
@@ -314,7 +314,7 @@ describe('LockModule', () => {
     expect(count).toEqual({ opened: 1, closed: 1 });
   });
 
-  it('closes in real time where the clock of a test stands still', async () => {
+  it('closes in real time even if a test clock does not advance', async () => {
     const app = await compile(
       LockModule.forRoot({ store: memoryStore(), clock: manualClock(), shutdownTimeout: '50ms' }),
     );
@@ -323,7 +323,7 @@ describe('LockModule', () => {
     expect(lock.held).toBe(false);
   });
 
-  it('warns once of an application that configures it twice', async () => {
+  it('warns once if an application configures it twice', async () => {
     const warned: string[] = [];
     const logger = { ...silent, warn: (line: string) => void warned.push(line) };
     const start = async (...stores: LockStore[]) => {
@@ -338,7 +338,7 @@ describe('LockModule', () => {
     expect(warned).toEqual([expect.stringMatching(/configures 3 LockModules.*LockModule\.forRoot\(\{ stores/)]);
   });
 
-  it('runs bodies without a lock when it is switched off, and says so to whoever asks for a token', async () => {
+  it('runs callbacks without a lock when disabled, and throws when the fencing token is read', async () => {
     const { store, count } = counting();
     store.acquire = () => fail();
     const app = await compile(LockModule.forRoot({ store, enabled: false }));
@@ -355,7 +355,7 @@ describe('LockModule', () => {
   describe('with a connection that never opens', () => {
     useVirtualTime();
 
-    it('does not let one try wait for a first connection that takes long', async () => {
+    it('does not make a single attempt wait for a slow first connection', async () => {
       const { store } = counting(() => new Promise(() => undefined));
       const app = await compile(LockModule.forRoot({ store, lazyConnect: true }));
       const before = Date.now();
@@ -364,7 +364,7 @@ describe('LockModule', () => {
     });
   });
 
-  it('goes by the clock of its store where a test gives it one', async () => {
+  it('uses the clock that a test shares with its store', async () => {
     const clock = manualClock();
     const app = await compile(LockModule.forRoot({ store: memoryStore({ clock }), clock, ttl: '10s', renew: false }));
     const locks = app.get(LockService);
@@ -376,7 +376,7 @@ describe('LockModule', () => {
     await app.close();
   });
 
-  it('tells listeners what happens, whatever they throw', async () => {
+  it('emits events to listeners, even if they throw', async () => {
     const app = await compile(LockModule.forRoot({ store: memoryStore() }));
     const locks = app.get(LockService);
     const seen: unknown[] = [];
@@ -401,7 +401,7 @@ describe('LockModule', () => {
     await app.close();
   });
 
-  it('shows a body its own lock, also when it is lost, and never that of another key in its place', async () => {
+  it("returns a callback's own lock as current, even when it is lost, and never the lock of another key", async () => {
     const clock = manualClock();
     const app = await compile(LockModule.forRoot({ store: memoryStore({ clock }), clock, ttl: '10s' }));
     const locks = app.get(LockService);
@@ -424,7 +424,7 @@ describe('LockModule', () => {
     await app.close();
   });
 
-  it('tells of a lease that is passed on, and of its renewals', async () => {
+  it('emits events for a hand-off and for renewals', async () => {
     const clock = manualClock();
     const app = await compile(LockModule.forRoot({ store: memoryStore({ clock }), clock, ttl: '9s' }));
     const locks = app.get(LockService);

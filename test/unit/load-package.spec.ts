@@ -10,7 +10,7 @@ import { ownClient as zookeeperClient } from '../../lib/stores/zookeeper/zookeep
 
 const etcd = { hosts: ['localhost:2379'], auth: undefined, credentials: undefined, options: {} };
 
-/** Who uses a package, which one, what is said where it is not installed, and the use of it. */
+/** Each case: the feature, its package, the error when that is missing, and a call that loads it. */
 const uses: [place: string, name: string, advice: RegExp, use: (library: OptionalPackage) => Promise<unknown>][] = [
   [
     'redisStore',
@@ -31,7 +31,7 @@ const uses: [place: string, name: string, advice: RegExp, use: (library: Optiona
   ],
   ['postgresStore', 'pg', /Install pg, or pass a pool/, (library) => postgresPool({}, library)],
   ['mysqlStore', 'mysql2', /Install mysql2, or pass a pool/, (library) => mysqlPool({}, library)],
-  // Named, so that the driver of Node itself does not take its place.
+  // Named explicitly, so that Node's built-in driver is not used instead.
   ['sqliteStore', 'better-sqlite3', /install better-sqlite3/, (library) => loadDriver('better-sqlite3', library)],
   ['etcdStore', 'etcd3', /Install etcd3, or pass a client/, (library) => ownClients(etcd, 1_000, library)],
   [
@@ -47,7 +47,7 @@ describe.each(uses)('%s with %s', (place, name, advice, use) => {
   it.each([
     ['ERR_MODULE_NOT_FOUND', `Cannot find package '${name}' imported from /app/main.js`],
     ['MODULE_NOT_FOUND', `Cannot find module '${name}'\nRequire stack:\n- /app/main.js`],
-  ])('says what to install where it is missing (%s)', async (code, message) => {
+  ])('says what to install if the package is missing (%s)', async (code, message) => {
     const failure = Object.assign(new Error(message), { code });
     await expect(use(failing(name, failure))).rejects.toMatchObject({
       code: 'LOCK_OPTIONS',
@@ -61,7 +61,7 @@ describe.each(uses)('%s with %s', (place, name, advice, use) => {
     ['one of its files', 'ERR_MODULE_NOT_FOUND', `Cannot find module '/app/node_modules/${name}/lib.js'`],
     ['its native addon', 'ERR_DLOPEN_FAILED', 'libstdc++.so.6: version `GLIBCXX_3.4.32` not found'],
     ['nothing but sense', undefined, 'Unexpected token'],
-  ])('says why it cannot be loaded where it lacks %s', async (_, code, message) => {
+  ])('says why the package cannot be loaded if it lacks %s', async (_, code, message) => {
     const failure = Object.assign(new Error(message), { code });
     await expect(use(failing(name, failure))).rejects.toMatchObject({
       code: 'LOCK_OPTIONS',
@@ -70,7 +70,7 @@ describe.each(uses)('%s with %s', (place, name, advice, use) => {
     });
   });
 
-  it('says what another package of that name lacks', async () => {
+  it('names the missing export of a different package with the same name', async () => {
     const library = { name, exports: 'absent', load: async () => ({ names: {} }) };
     await expect(use(library)).rejects.toMatchObject({
       code: 'LOCK_OPTIONS',
@@ -79,7 +79,7 @@ describe.each(uses)('%s with %s', (place, name, advice, use) => {
   });
 });
 
-it('finds the names of a CommonJS package, whichever way it was loaded', async () => {
+it('finds the exports of a CommonJS package, however it was loaded', async () => {
   const library = { answer: 42 };
   for (const names of [library, { default: library }, { ...library, default: {} }]) {
     const wanted = { name: 'x', exports: 'answer', load: async () => ({ names }) };

@@ -4,7 +4,7 @@ import type { ExecutionContext } from '@nestjs/common';
 import { expect, it } from '@jest/globals';
 import { LockScope } from '../../lib/nest/interceptors/lock.scope.js';
 
-it('keeps nothing of its handler after the end, also where work that was left behind keeps the scope', async () => {
+it('retains nothing of its handler after it ends, even if background work retains the scope', async () => {
   setFlagsFromString('--expose-gc');
   const collect = runInNewContext('gc') as () => void;
   const scope = new LockScope({ getType: () => 'rpc' } as ExecutionContext);
@@ -21,7 +21,7 @@ it('keeps nothing of its handler after the end, also where work that was left be
   expect(scope.aborted).toBe(true);
 });
 
-it('knows its request after the end, where something may ask for it', async () => {
+it('keeps its request after it ends if contexts are retained', async () => {
   LockScope.retainContexts();
   const context = { getType: () => 'rpc' } as ExecutionContext;
   const scope = new LockScope(context);

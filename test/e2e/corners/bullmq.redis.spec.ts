@@ -84,7 +84,7 @@ async function open(name: string): Promise<{ queue: Queue; events: QueueEvents }
   return { queue: app.get<Queue>(getQueueToken(name)), events };
 }
 
-it('runs jobs of one key one after the other, and does not hold up jobs of other keys', async () => {
+it('serializes jobs with the same key, without delaying jobs with other keys', async () => {
   const { queue, events } = await open('orders');
   const { gauge } = app.get(Orders);
   const run = async (ids: string[]) => {
@@ -102,7 +102,7 @@ it('runs jobs of one key one after the other, and does not hold up jobs of other
   expect(await keysOf(app).free('order:7')).toBe(true);
 });
 
-it('fails a job whose key is contended, so that its attempts bring it back', async () => {
+it('fails a job whose key is contended, so that BullMQ retries it', async () => {
   const { queue, events } = await open('refused');
   const held = await app.get(LockService).acquire('refused');
   const failed = new Promise<string>((resolve) => {
@@ -117,7 +117,7 @@ it('fails a job whose key is contended, so that its attempts bring it back', asy
   expect(app.get(Refused).runs).toBe(1);
 });
 
-it('moves a job whose key is busy to a later time, at the cost of no attempt', async () => {
+it('delays a job whose key is contended, without using up an attempt', async () => {
   const { queue, events } = await open('delayed');
   const locks = app.get(LockService);
   const holder = await locks.acquire('delayed');

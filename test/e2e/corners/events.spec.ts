@@ -75,7 +75,7 @@ describe('@nestjs/event-emitter', () => {
     }
   }
 
-  it('runs listeners of one key one after the other, whichever side of @OnEvent the lock is on', async () => {
+  it('serializes listeners with the same key, in either decorator order', async () => {
     await start([Listener]);
     const { gauge, keys } = app.get(Listener);
     const emitter = app.get(EventEmitter2);
@@ -85,7 +85,7 @@ describe('@nestjs/event-emitter', () => {
     expect(gauge.most).toBe(2);
   });
 
-  it('skips without a word, and logs what was refused, since nobody sees it', async () => {
+  it('skips silently, and logs a refusal, which has no caller to receive it', async () => {
     await start([Listener]);
     const { gauge } = app.get(Listener);
     await using _held = await app.get(LockService).acquire('order:7');
@@ -135,7 +135,7 @@ describe('@nestjs/cqrs', () => {
     }
   }
 
-  it('runs command, query and event handlers under the lock that the message names', async () => {
+  it('runs command, query and event handlers under the key from the message', async () => {
     await start([PayHandler, GetOrderHandler, PaidHandler]);
     const commands = app.get(CommandBus);
     expect(await Promise.all([1, 2, 3].map(() => commands.execute(new Pay('7'))))).toEqual(
@@ -150,7 +150,7 @@ describe('@nestjs/cqrs', () => {
     expect(gauge.most).toBe(1);
   });
 
-  it('hands a lock error to whoever asked, and one of an event to the bus for exceptions', async () => {
+  it('passes a lock error to the caller, or for an event to the unhandled exception bus', async () => {
     await start([PayHandler, GetOrderHandler, PaidHandler]);
     await using _held = await app.get(LockService).acquire('order:7');
     await expect(app.get(QueryBus).execute(new GetOrder('7'))).rejects.toMatchObject({ code: 'LOCK_CONTENDED' });

@@ -62,7 +62,7 @@ beforeEach(async () => {
 
 afterEach(() => app.close());
 
-it('locks field resolvers whose interceptors are not switched on, and still answers with the code', async () => {
+it('locks field resolvers with interceptors disabled, and still responds with the error code', async () => {
   const { schema } = app.get(GraphQLSchemaHost);
   const ask = () => graphql({ schema, source: '{ clock { last } }' });
   expect(await ask()).toMatchObject({ data: { clock: { last: 2 } } });
@@ -82,7 +82,7 @@ it('holds the lock of a subscription from its first value to its end', async () 
   expect(seen).toEqual([0, 1, 2].map((tick) => [tick, false]));
   expect(await free('ticks')).toBe(true);
 
-  // Left early.
+  // The client unsubscribes early.
   const left = await ask();
   await left.next();
   expect(await free('ticks')).toBe(false);

@@ -130,14 +130,14 @@ describe.each([
     return (await response.json()) as { data: unknown; errors?: { message: string; extensions: object }[] };
   };
 
-  it('runs queries, mutations and field resolvers under the lock that their arguments name', async () => {
+  it('runs queries, mutations and field resolvers under the key from their arguments', async () => {
     expect(await ask('mutation { pay(id: 7) { id lock total } }')).toEqual({
       data: { pay: { id: 7, lock: 'order:7', total: '7 under total:7' } },
     });
     expect(await ask('{ order(id: 8) { lock } }')).toEqual({ data: { order: { lock: 'order:8' } } });
   });
 
-  it('never runs two resolvers of one request with one key at the same time', async () => {
+  it('never overlaps two resolvers of one request that have the same key', async () => {
     const { data } = await ask('{ a: order(id: 1) { id } b: order(id: 1) { id } c: order(id: 1) { id } }');
     expect(data).toEqual({ a: { id: 1 }, b: { id: 1 }, c: { id: 1 } });
     const { gauge } = app.get(Orders);
@@ -145,20 +145,20 @@ describe.each([
     expect(await keysOf(app).free('order:1')).toBe(true);
   });
 
-  it('answers with our code and nothing of what is inside', async () => {
+  it('responds with the error code and no internal details', async () => {
     const held = await locks.acquire('order:7');
     const answer = await ask('mutation { pay(id: 7) { id } }');
     expect(answer.errors).toMatchObject([
       { message: 'Locked', path: ['pay'], extensions: { code: 'LOCK_CONTENDED', retryAfter: 1 } },
     ]);
     expect(JSON.stringify(answer)).not.toMatch(/order:7|holder-1/);
-    // Contention is daily life.
+    // Contention is routine, so it is not logged.
     expect(log.errors).toEqual([]);
     await held.release();
     expect((await ask('mutation { pay(id: 7) { id } }')).errors).toBeUndefined();
   });
 
-  it('fails the one field whose lock is contended, and no other', async () => {
+  it('fails only the field whose lock is contended', async () => {
     await using _held = await locks.acquire('total:7');
     const answer = await ask('{ order(id: 7) { id total } }');
     expect(answer).toMatchObject({
@@ -167,14 +167,14 @@ describe.each([
     });
   });
 
-  it('logs a mistake and keeps it from the client', async () => {
+  it('logs an internal error and hides its details from the client', async () => {
     const answer = await ask('{ user }');
     expect(answer.errors).toMatchObject([{ message: 'Internal Server Error', extensions: { code: 'LOCK_KEY' } }]);
     expect(JSON.stringify(answer)).not.toMatch(/DistributedLock\(/);
     expect(log.errors).toMatchObject([{ code: 'LOCK_KEY', message: expect.stringContaining('Orders.user') }]);
   });
 
-  it("leaves the body's own error alone, and an own filter its choice", async () => {
+  it("does not alter the resolver's own error, and lets an application filter handle lock errors", async () => {
     await using _held = await locks.acquire('filtered');
     expect((await ask('{ failing }')).errors).toMatchObject([
       { message: 'no such order', extensions: { code: 'NOT_FOUND' } },
@@ -184,7 +184,7 @@ describe.each([
     ]);
   });
 
-  it('ends the wait of a client that has left', async () => {
+  it('cancels the wait when the client disconnects', async () => {
     const { waiting } = keysOf(app);
     await using _held = await locks.acquire('order:7');
     const leave = new AbortController();
@@ -195,7 +195,7 @@ describe.each([
     await until(async () => (await waiting('order:7')) === 0);
   });
 
-  it('listens to a connection once, however many resolvers of a request wait for their locks', async () => {
+  it('adds one listener to a connection, however many resolvers of a request are waiting', async () => {
     let most = 0;
     app.getHttpServer().on('request', (request: IncomingMessage, response: ServerResponse) => {
       const look = () => {
@@ -214,7 +214,7 @@ describe.each([
     expect(await mostFor(Array.from({ length: 15 }, (_, i) => `f${i}: order(id: ${i}) { id }`))).toBe(one);
   });
 
-  it('raises what the module says instead', async () => {
+  it("raises the exception from the module's errors option", async () => {
     await stop();
     await start({
       errors: ({ code }, context) =>

@@ -136,7 +136,7 @@ describe.each(platforms)('errors on %s', (_, { adapter, open }) => {
   const ask = (path: string) => open(url, path).answer;
 
   it.each(['quick', 'by-hand'])(
-    'answers /%s with 423 and Retry-After, with no key in it, and logs nothing',
+    'responds to /%s with 423 and Retry-After, reveals no key, and logs nothing',
     async (path) => {
       const held = await locks.acquire('quick');
       const { status, headers, body } = await ask(path);
@@ -148,7 +148,7 @@ describe.each(platforms)('errors on %s', (_, { adapter, open }) => {
     },
   );
 
-  it('gives filters an exception that is both ours and of Nest', async () => {
+  it('passes filters an exception that is both a lock error and an HttpException', async () => {
     await using _held = await locks.acquire('quick');
     await ask('quick');
     const [error] = seen.errors as [LockContendedError];
@@ -168,7 +168,7 @@ describe.each(platforms)('errors on %s', (_, { adapter, open }) => {
     expect((error.cause as Error).message).toMatch(/"quick" is locked by another owner/);
   });
 
-  it('answers 503 and Retry-After when the store does not answer, and 409 when a token is stale', async () => {
+  it('responds with 503 and Retry-After when the store is unavailable, and with 409 when a token is stale', async () => {
     const fenced = await ask('fenced');
     expect([fenced.status, JSON.parse(fenced.body)]).toEqual([409, { statusCode: 409, message: 'Conflict' }]);
     await app.close();
@@ -182,13 +182,13 @@ describe.each(platforms)('errors on %s', (_, { adapter, open }) => {
     ]);
   });
 
-  it('answers 500 to a mistake, and logs it', async () => {
+  it('responds with 500 to an internal error, and logs it', async () => {
     const { status, body } = await ask('mistake');
     expect([status, JSON.parse(body)]).toEqual([500, { statusCode: 500, message: 'Internal Server Error' }]);
     expect(log.errors).toMatchObject([{ code: 'LOCK_KEY', message: expect.stringContaining('Orders.mistake') }]);
   });
 
-  it("hands the very error of the body to the filters, and leaves a handler's filter its choice", async () => {
+  it("passes the handler's own error to filters unchanged, and lets a handler's filter handle lock errors", async () => {
     expect((await ask('missing')).status).toBe(404);
     expect(seen.errors[0]).toBe(missing);
     await using _held = await locks.acquire('quick');
@@ -196,14 +196,14 @@ describe.each(platforms)('errors on %s', (_, { adapter, open }) => {
     expect([status, JSON.parse(body)]).toEqual([409, { key: 'quick', holder: 'holder-1' }]);
   });
 
-  it('ends a stream that meets a contended key after it has begun', async () => {
+  it('ends a stream that hits a contended key after it has started', async () => {
     await using _held = await locks.acquire('quick');
     const { status, body } = await ask('stream');
     expect([status, /data: first/.test(body), /quick|holder-1/.test(body)]).toEqual([200, true, false]);
     await until(() => keysOf(app).free('stream'));
   });
 
-  it('raises what the module says instead, also when that throws', async () => {
+  it("raises the exception from the module's errors option, whether it is returned or thrown", async () => {
     await app.close();
     seen = await start({
       errors: async (error, context) => {
@@ -221,7 +221,7 @@ describe.each(platforms)('errors on %s', (_, { adapter, open }) => {
     expect((await ask('mistake')).status).toBe(500);
   });
 
-  it('leaves the choice of the module alone when an interceptor that knows none of it is outside', async () => {
+  it('keeps the result of the errors option when an unconfigured interceptor wraps the handler', async () => {
     await app.close();
     const module = await Test.createTestingModule({
       imports: [lockModule({ errors: (error) => error })],

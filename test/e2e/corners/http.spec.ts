@@ -131,7 +131,7 @@ class Orders {
 
 const LEFT = 'the client disconnected before the response was sent, held';
 
-describe.each(platforms)('a client that leaves, on %s', (_, { adapter, open }) => {
+describe.each(platforms)('a client that disconnects, on %s', (_, { adapter, open }) => {
   let app: INestApplication;
   let url: string;
   let keys: ReturnType<typeof keysOf>;
@@ -177,7 +177,7 @@ describe.each(platforms)('a client that leaves, on %s', (_, { adapter, open }) =
     return orders.heard;
   };
 
-  it('ends its wait', async () => {
+  it('cancels the wait', async () => {
     await using _held = await app.get(LockService).acquire('waits');
     const { leave } = open(url, 'waits');
     await until(async () => (await keys.waiting('waits')) === 1);
@@ -186,7 +186,7 @@ describe.each(platforms)('a client that leaves, on %s', (_, { adapter, open }) =
     expect(orders.runs).toBe(0);
   });
 
-  it('does not wait, nor run, when it has left before it came to the lock', async () => {
+  it('prevents the wait and the handler if it disconnected before the lock was requested', async () => {
     const lock = await app.get(LockService).acquire('waits');
     await leaveDuring('late');
     expect(await keys.waiting('waits')).toBe(0);
@@ -196,17 +196,17 @@ describe.each(platforms)('a client that leaves, on %s', (_, { adapter, open }) =
     expect(await open(url, 'waits').answer).toMatchObject({ status: 200, body: 'ran' });
   });
 
-  it('does not run either when it has left before it came to a free lock', async () => {
+  it('prevents the handler if it disconnected before a free lock was requested', async () => {
     await leaveDuring('late');
     expect([orders.runs, await keys.free('waits')]).toEqual([0, true]);
   });
 
-  it('leaves a body alone, unless the decorator says otherwise', async () => {
+  it('does not abort a running handler unless the decorator sets abortOnDisconnect', async () => {
     expect(await leaveDuring('default')).toBe('nothing, held');
     expect(await leaveDuring('asked')).toBe(LEFT);
   });
 
-  it('tells a body by default where the module says so, unless the decorator says otherwise', async () => {
+  it('aborts a running handler if the module sets abortOnDisconnect, unless the decorator overrides it', async () => {
     await app.close();
     await start({ abortOnDisconnect: true });
     expect(await leaveDuring('default')).toBe(LEFT);
@@ -215,12 +215,12 @@ describe.each(platforms)('a client that leaves, on %s', (_, { adapter, open }) =
     expect(app.get(Reports).heard).toMatch(/client disconnected/);
   });
 
-  it('is the business of the lock that asked alone, not of those inside it', async () => {
+  it('aborts only the lock with abortOnDisconnect, not the locks nested in it', async () => {
     await leaveDuring('outer');
     expect(app.get(Reports).heard).toBe('nothing');
   });
 
-  it('tells nobody once the answer has been sent', async () => {
+  it('aborts nothing once the response has been sent', async () => {
     const request = open(url, 'detached');
     expect(await request.answer).toMatchObject({ status: 200, body: 'answered' });
     request.leave();
@@ -228,10 +228,10 @@ describe.each(platforms)('a client that leaves, on %s', (_, { adapter, open }) =
     expect(orders.detached?.aborted).toBe(false);
   });
 
-  it('tells nobody that it goes after the body has answered by itself', async () => {
+  it('aborts nothing after the handler has sent the response itself', async () => {
     expect((await open(url, 'by-itself').answer).body).toBe('answered');
     await disconnected;
-    // Lets LockScope look at the client; see leaveDuring().
+    // Lets LockScope start watching the client; see leaveDuring().
     await elapse(20);
     gate.open();
     await until(() => orders.heard !== undefined);
@@ -246,7 +246,7 @@ describe.each(platforms)('a client that leaves, on %s', (_, { adapter, open }) =
     await until(() => keys.free('events'));
   });
 
-  it('that stays has the whole stream under the lock', async () => {
+  it('receives the whole stream under the lock if it stays connected', async () => {
     const { begun, answer } = open(url, 'events');
     await begun;
     expect(await keys.free('events')).toBe(false);

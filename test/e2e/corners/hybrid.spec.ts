@@ -79,7 +79,7 @@ it('locks one key over both transports', async () => {
   expect([gauge.runs, gauge.most]).toEqual([4, 1]);
 });
 
-it('answers each transport in its own way', async () => {
+it('responds in the error format of each transport', async () => {
   await stop();
   await start(false, { wait: 0 });
   await using _held = await app.get(LockService).acquire('order:7');

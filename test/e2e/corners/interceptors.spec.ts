@@ -106,7 +106,7 @@ class Orders {
   }
 }
 
-describe.each(platforms.slice(0, 2))('interceptors beside the lock, on %s', (_name, platform) => {
+describe.each(platforms.slice(0, 2))('other interceptors on a locked handler, on %s', (_name, platform) => {
   let app: INestApplication;
   let url: string;
   let locks: LockService;
@@ -138,7 +138,7 @@ describe.each(platforms.slice(0, 2))('interceptors beside the lock, on %s', (_na
     await app.close();
   });
 
-  it('answer at once where they give up a body that goes on, which keeps its lock until it is done', async () => {
+  it('respond immediately on a timeout, while the running handler keeps its lock until it ends', async () => {
     expect(await timeOut('slow', app.get(Orders).gate.reached)).toEqual([408, '']);
     const orders = app.get(Orders);
     expect(await locks.tryAcquire('slow')).toBeNull();
@@ -146,7 +146,7 @@ describe.each(platforms.slice(0, 2))('interceptors beside the lock, on %s', (_na
     await until(async () => (await locks.inspect('slow')) === undefined);
   });
 
-  it('answer at once where they give up a wait, which ends with it', async () => {
+  it('respond immediately on a timeout during the wait, which is cancelled', async () => {
     const held = await locks.acquire('slow');
     const queued = until(async () => (await waiters('slow')) === 1);
     expect(await timeOut('slow', queued)).toEqual([408, '']);
@@ -156,21 +156,21 @@ describe.each(platforms.slice(0, 2))('interceptors beside the lock, on %s', (_na
     expect(app.get(Orders).runs).toBe(0);
   });
 
-  it('try again after an error of the body, and after contention', async () => {
+  it('can retry after a handler error and after contention', async () => {
     expect(await answer('again')).toEqual([200, 'ran']);
     const held = await locks.acquire('again');
     locks.on('contended', () => void held.release());
     expect(await answer('again')).toEqual([200, 'ran']);
   });
 
-  it('answer in the place of a body that fails, and of a lock that is not to be had', async () => {
+  it('can return a fallback for a handler error and for a contended lock', async () => {
     expect(await answer('instead')).toEqual([200, 'fallback']);
     await using _held = await locks.acquire('instead');
     expect(await answer('instead')).toEqual([200, 'fallback']);
   });
 
   it.each(['free', 'held'])(
-    'keep a handler from waiting and running that is called after a time-out: its key is %s',
+    'prevent a handler that is called after a timeout from waiting or running: its key is %s',
     async (key) => {
       const held = key === 'held' ? await locks.acquire('late') : undefined;
       expect(await timeOut('late/1', pipeGate.reached)).toEqual([408, '']);
@@ -183,7 +183,7 @@ describe.each(platforms.slice(0, 2))('interceptors beside the lock, on %s', (_na
     },
   );
 
-  it('give the handler their AsyncLocalStorage, also where it is set for next.handle() only', async () => {
+  it('pass their AsyncLocalStorage to the handler, even if it is entered only for next.handle()', async () => {
     expect(await answer('tenant')).toEqual([200, 'tenant']);
   });
 });

@@ -27,7 +27,7 @@ import { silent } from '../../support/fakes/silent-logger.js';
 import { listen, platforms } from './platforms.js';
 import { keysOf, lockModule } from './support.js';
 
-/** Lets those in whose role the handler asks for. */
+/** Admits requests that have the role required by the handler. */
 @Injectable()
 class Roles implements CanActivate {
   constructor(@Inject(Reflector) private readonly reflector: Reflector) {}
@@ -47,7 +47,7 @@ class Order implements NestInterceptor {
   }
 }
 
-/** All of them at once. */
+/** Applies all the other decorators. */
 const all: MethodDecorator = (target, name, descriptor) => {
   const everything = [
     SetMetadata('role', 'admin'),
@@ -103,13 +103,13 @@ describe.each([
   const method = locked.prototype.one;
   const plain = Unlocked.prototype.one;
 
-  it('keeps the name, the length and every piece of metadata', () => {
+  it('keeps the name, the length and all metadata', () => {
     expect([method.name, method.length]).toEqual([plain.name, plain.length]);
     const names = Reflect.getMetadataKeys(plain) as string[];
     expect(names.length).toBeGreaterThan(10);
     for (const name of names) {
       const [found, wanted] = [Reflect.getMetadata(name, method), Reflect.getMetadata(name, plain)];
-      // Our interceptor is beside those of others.
+      // LockInterceptor is added to the other interceptors.
       expect([
         name,
         name === '__interceptors__' ? found.filter((it: unknown) => it !== LockInterceptor) : found,
@@ -135,7 +135,7 @@ describe.each(platforms)('with every other decorator, on %s', (_, { adapter, ope
   });
   afterEach(() => app.close());
 
-  it.each(['above', 'below'])('a guard still refuses, and no lock is taken for what it refuses (%s)', async (path) => {
+  it.each(['above', 'below'])('a guard still refuses, and a refused request takes no lock (%s)', async (path) => {
     await using _held = await app.get(LockService).acquire('order:7');
     expect((await open(url, `${path}/7`).answer).status).toBe(403);
     expect([await keysOf(app).waiting('order:7'), Order.seen]).toEqual([0, []]);
@@ -145,12 +145,12 @@ describe.each(platforms)('with every other decorator, on %s', (_, { adapter, ope
     const answer = await open(url, `${path}/7?role=admin`).answer;
     expect(answer).toMatchObject({ status: 202, body: 'order:7' });
     expect(answer.headers['x-seen']).toBe('yes');
-    // Acquired late, after the interceptors of others.
+    // The lock is acquired after the other interceptors have run.
     expect(Order.seen).toEqual([undefined]);
     expect(await keysOf(app).free('order:7')).toBe(true);
   });
 
-  it('listeners and jobs are found', async () => {
+  it('listeners and jobs are still discovered', async () => {
     expect((await app.get(EventEmitter2).emitAsync('one', '8')).sort()).toEqual(['order:8', 'order:8']);
     expect(app.get(SchedulerRegistry).getCronJobs().size).toBe(2);
   });

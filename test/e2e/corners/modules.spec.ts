@@ -49,7 +49,7 @@ class Job {
   }
 }
 
-describe('modules that are loaded lazily', () => {
+describe('lazily loaded modules', () => {
   @Module({ providers: [Job], exports: [Job] })
   class LazyModule {}
 
@@ -62,7 +62,7 @@ describe('modules that are loaded lazily', () => {
     }
   }
 
-  it('lock too', async () => {
+  it('can use locks', async () => {
     await start([lockModule(twoStores())], { controllers: [Jobs] });
     const response = await fetch(`${url}/jobs`, { method: 'POST' });
     expect([response.status, await response.text()]).toEqual([201, 'jobs']);
@@ -70,7 +70,7 @@ describe('modules that are loaded lazily', () => {
 });
 
 describe('two applications in one process', () => {
-  it('share no lock where they share no store, and close by themselves', async () => {
+  it('share no lock unless they share a store, and close independently', async () => {
     const locks = await start([lockModule(twoStores())], { providers: [Job] });
     @Module({ imports: [LockModule.forRoot(twoStores() as LockModuleOptions)], providers: [Job] })
     class Other {}
@@ -95,7 +95,7 @@ describe('a lock module that is not global', () => {
 
   const local = LockModule.forRoot({ store: memoryStore(), isGlobal: false });
 
-  it('serves the modules that import it, all of them with one service', async () => {
+  it('provides one service to all modules that import it', async () => {
     @Module({ imports: [local], controllers: [Orders] })
     class OrdersModule {}
     const locks = await start([local, OrdersModule], {});
@@ -105,7 +105,7 @@ describe('a lock module that is not global', () => {
     expect([response.status, response.headers.get('retry-after')]).toEqual([423, '1']);
   });
 
-  it('is missed at start by a module that does not', async () => {
+  it('fails the start-up of a module that does not import it', async () => {
     @Module({ controllers: [Orders] })
     class OrdersModule {}
     await expect(start([local, OrdersModule], {})).rejects.toThrow(/LockService/);

@@ -12,7 +12,7 @@ it.each<[object, RegExp]>([
   await expect(module.setLogger(silent).compile()).rejects.toThrow(message);
 });
 
-it('the decorator refuses an abortOnDisconnect that is neither true nor false', () => {
+it('the decorator refuses an abortOnDisconnect that is not a boolean', () => {
   const use = () => {
     class Orders {
       @DistributedLock('order', { abortOnDisconnect: 1 as never } as DistributedLockOptions)

@@ -24,7 +24,7 @@ import { nextTurn } from '../../support/time.js';
 /** What happened, in order. */
 const happened: string[] = [];
 
-/** As the decorators of transaction libraries do: replaces the method by another, without its metadata or its names. */
+/** Like the decorators of transaction libraries: replaces the method, and loses its metadata and parameter names. */
 function Transactional(): MethodDecorator {
   return (_target, _name, descriptor) => {
     const method = descriptor.value as unknown as (...args: unknown[]) => Promise<unknown>;
@@ -40,7 +40,7 @@ function Transactional(): MethodDecorator {
   };
 }
 
-/** As a cache does: answers by itself what it has seen. */
+/** Like a cache: returns a stored result without calling the method. */
 @Injectable()
 class Cache implements NestInterceptor {
   readonly #known = new Map<string, unknown>();
@@ -51,7 +51,7 @@ class Cache implements NestInterceptor {
   }
 }
 
-/** Locks by hand, outside of every interceptor. */
+/** Locks manually, outside all interceptors. */
 @Injectable()
 class Locking implements CanActivate {
   @Inject(LockService) private readonly locks!: LockService;
@@ -93,7 +93,7 @@ class Orders {
   }
 }
 
-describe('other decorators that run something around the method', () => {
+describe('other decorators that wrap the method', () => {
   let app: INestApplication;
   let url: string;
 
@@ -118,14 +118,14 @@ describe('other decorators that run something around the method', () => {
     expect(happened).toEqual(['acquired', 'begin', 'commit', 'released']);
   });
 
-  it('a transaction above the lock is committed after it: the wrong order, although it locks and answers 423', async () => {
+  it('a transaction above the lock is committed after the release, which is the wrong order, but it still locks and responds with 423', async () => {
     expect(await (await fetch(`${url}/wrong/7`)).text()).toBe('7 under order:7');
     expect(happened).toEqual(['begin', 'acquired', 'released', 'commit']);
     await using _held = await app.get(LockService).acquire('order:7');
     expect((await fetch(`${url}/wrong/7`)).status).toBe(423);
   });
 
-  it('names that a decorator below has taken are missed when the class is defined', () => {
+  it('parameter names removed by an inner decorator cause an error when the class is defined', () => {
     expect(() => {
       class Lost {
         @DistributedLock('order:<id>')
@@ -136,7 +136,7 @@ describe('other decorators that run something around the method', () => {
     }).toThrow(/no parameter "id".*another decorator.*<0>.*@LockKey\('id'\)/);
   });
 
-  it('a guard that locks is done before the lock of the method, and answers with the status of the error', async () => {
+  it('a guard that locks finishes before the method is locked, and responds with the status of the error', async () => {
     expect((await fetch(`${url}/guarded/7`)).status).toBe(200);
     expect(happened).toEqual(['acquired', 'released', 'acquired', 'released']);
     await using _held = await app.get(LockService).acquire('guard');
@@ -144,7 +144,7 @@ describe('other decorators that run something around the method', () => {
     expect([response.status, await response.json()]).toEqual([423, { statusCode: 423, message: 'Locked' }]);
   });
 
-  it('a cache outside answers without the lock', async () => {
+  it('an outer cache responds without taking the lock', async () => {
     expect(await (await fetch(`${url}/cached/7`)).text()).toBe('7 under order:7');
     await using _held = await app.get(LockService).acquire('order:7');
     const response = await fetch(`${url}/cached/7`);

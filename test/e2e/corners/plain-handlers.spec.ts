@@ -35,7 +35,7 @@ class OfRequest {
   @Inject(Orders) readonly orders!: Orders;
 }
 
-/** Knows nothing of locks. */
+/** A controller without any lock decorator. */
 @Controller()
 class Shop {
   @Inject(Orders) private readonly orders!: Orders;
@@ -102,7 +102,7 @@ describe.each(platforms.slice(0, 2))('a locked service behind a plain controller
   it.each([
     ['forRoot()', LockModule.forRoot({ store: memoryStore() })],
     ['forRootAsync()', LockModule.forRootAsync({ useFactory: () => ({ store: memoryStore() }) })],
-  ])('answers a busy key with 423 and Retry-After, and logs nothing, by %s', async (_place, module) => {
+  ])('responds to a contended key with 423 and Retry-After, and logs nothing, with %s', async (_place, module) => {
     const locks = await start([module], adapter());
     const held = await locks.acquire('order');
     expect(await ask('pay')).toEqual(LOCKED);
@@ -113,12 +113,12 @@ describe.each(platforms.slice(0, 2))('a locked service behind a plain controller
     expect(await ask('request/pay')).toEqual([200, null, 'order']);
   });
 
-  it('releases the lock when the method of the service ends, not the handler', async () => {
+  it('releases the lock when the service method ends, not when the handler does', async () => {
     await start([LockModule.forRoot({ store: memoryStore() })], adapter());
     expect(await ask('twice')).toEqual([200, null, '["order","free between"]']);
   });
 
-  it('has request values for its keys', async () => {
+  it('resolves request values in its keys', async () => {
     await start([LockModule.forRoot({ store: memoryStore() })], adapter());
     expect(await ask('user', { user: '5' })).toEqual([200, null, 'user:5']);
   });
@@ -136,7 +136,7 @@ it.each([
   expect(log.errors).toMatchObject([{ code: 'LOCK_KEY', message: expect.stringContaining('LockInterceptor') }]);
 });
 
-it('answers so too where the module is not global, and beside another one', async () => {
+it('responds the same way when the module is not global, and alongside another LockModule', async () => {
   const local = LockModule.forRoot({ store: memoryStore(), isGlobal: false });
   @Module({ imports: [LockModule.forRoot({ store: memoryStore(), isGlobal: false })] })
   class Other {}

@@ -144,7 +144,7 @@ describe.each(Object.entries(transports))('microservice handlers over %s', (_, m
   const ask = (pattern: string, data: object = {}) => firstValueFrom(client.send<unknown>(pattern, data));
   const locked = { status: 'error', code: 'LOCK_CONTENDED', message: 'Locked', retryAfter: 1 };
 
-  it('runs a request under the lock that its payload names, one at a time', async () => {
+  it('runs requests one at a time under the key from their payload', async () => {
     const answers = await Promise.all([7, 7, 7].map((id) => ask('pay', { id })));
     expect(answers).toEqual([7, 7, 7].map((id) => ({ id, lock: 'order:7' })));
     const { gauge } = app.get(Orders);
@@ -152,7 +152,7 @@ describe.each(Object.entries(transports))('microservice handlers over %s', (_, m
     expect(await keysOf(app).free('order:7')).toBe(true);
   });
 
-  it.each(['quick', 'by hand'])('answers "%s" with an error that has our code and no key', async (pattern) => {
+  it.each(['quick', 'by hand'])('responds to "%s" with an error that has the code and no key', async (pattern) => {
     const held = await locks.acquire('quick');
     await expect(ask(pattern)).rejects.toEqual(locked);
     expect(log.errors).toEqual([]);
@@ -160,7 +160,7 @@ describe.each(Object.entries(transports))('microservice handlers over %s', (_, m
     expect(await ask(pattern)).toBe('ran');
   });
 
-  it('logs a mistake and keeps it from the client', async () => {
+  it('logs an internal error and hides its details from the client', async () => {
     await expect(ask('pay', {})).rejects.toEqual({
       status: 'error',
       code: 'LOCK_KEY',
@@ -169,7 +169,7 @@ describe.each(Object.entries(transports))('microservice handlers over %s', (_, m
     expect(log.errors).toMatchObject([{ code: 'LOCK_KEY' }]);
   });
 
-  it("leaves the body's own exception alone, and an own filter its choice", async () => {
+  it("does not alter the handler's own exception, and lets an application filter handle lock errors", async () => {
     await expect(ask('failing')).rejects.toMatchObject({ code: 404, message: 'no such order' });
     await using _held = await locks.acquire('quick');
     await expect(ask('filtered')).rejects.toMatchObject({ busy: 'quick', holder: 'holder-1' });
@@ -187,7 +187,7 @@ describe.each(Object.entries(transports))('microservice handlers over %s', (_, m
     expect(await free('stream')).toBe(true);
   });
 
-  it('runs an event once while its key is taken, and skips the others without a word', async () => {
+  it('runs an event once while its key is held, and skips the others silently', async () => {
     let skipped = 0;
     locks.on('contended', () => (skipped += 1));
     for (const id of [7, 7, 8]) client.emit('paid', { id });
@@ -196,7 +196,7 @@ describe.each(Object.entries(transports))('microservice handlers over %s', (_, m
     expect([events.runs, log.errors]).toEqual([2, []]);
   });
 
-  it('logs an event that could not have its lock, since nobody else sees it', async () => {
+  it('logs an event that could not acquire its lock, because no client receives the error', async () => {
     const held = await locks.acquire('quick');
     client.emit('refused', {});
     await until(() => log.errors.length === 1);
@@ -206,7 +206,7 @@ describe.each(Object.entries(transports))('microservice handlers over %s', (_, m
     await until(() => events.runs === 1);
   });
 
-  it('raises what the module says instead', async () => {
+  it("raises the exception from the module's errors option", async () => {
     await stop();
     await start({ errors: ({ code }, context) => new RpcException(`${context.getType()} ${code}`) });
     await using _held = await locks.acquire('quick');
@@ -215,7 +215,7 @@ describe.each(Object.entries(transports))('microservice handlers over %s', (_, m
 });
 
 if (hasServer('redis')) {
-  it('runs an event that Redis brings to two instances on one of them', async () => {
+  it('runs an event that Redis delivers to two instances on only one of them', async () => {
     const [transport, store] = [await overRedis(), memoryStore()];
     const apps = [await serve(transport, { store }), await serve(transport, { store })];
     const client = clientOf(transport);

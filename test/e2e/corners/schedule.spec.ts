@@ -11,11 +11,11 @@ import { useVirtualTime } from '../../support/virtual-time.js';
 useVirtualTime();
 
 const apps: TestingModule[] = [];
-/** All that is said, on whichever level. */
+/** All log output, at every level. */
 const said: unknown[] = [];
 const say = (message: unknown) => void said.push(message);
 
-/** An instance of the application; several on one store stand for several processes. */
+/** An application instance. Several instances on one store simulate several processes. */
 async function start(job: Type, store: LockStore): Promise<TestingModule> {
   const app = await Test.createTestingModule({
     imports: [lockModule({ store }), ScheduleModule.forRoot()],
@@ -34,7 +34,7 @@ afterEach(async () => {
 });
 
 describe('@nestjs/schedule', () => {
-  it('runs a cron job on one of three instances each time, without a word from the others', async () => {
+  it('runs each tick of a cron job on one of three instances, and the others log nothing', async () => {
     const runs: number[] = [];
     @Injectable()
     class Job {
@@ -52,7 +52,7 @@ describe('@nestjs/schedule', () => {
     expect(said).toEqual([]);
   });
 
-  it('skips the turns of an interval that come while the last one runs', async () => {
+  it('skips the ticks of an interval while the previous run is in progress', async () => {
     const gauge = new Gauge();
     @Injectable()
     class Job {
@@ -67,7 +67,7 @@ describe('@nestjs/schedule', () => {
     expect([gauge.most, said]).toEqual([1, []]);
   });
 
-  it('runs a timeout under its lock, and leaves an error to the log of the scheduler', async () => {
+  it('runs a timeout under its lock, and lets the scheduler log its error', async () => {
     const keys: (string | undefined)[] = [];
     @Injectable()
     class Job {

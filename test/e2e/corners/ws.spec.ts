@@ -116,7 +116,7 @@ describe('WebSocket gateways', () => {
     new Promise<unknown>((resolve) => client.once(event, (data: unknown) => resolve(data)));
   const ask = (event: string, data: object = {}) => client.timeout(3000).emitWithAck(event, data) as Promise<unknown>;
 
-  it('runs a message handler under the lock that its payload names, one at a time', async () => {
+  it('runs messages one at a time under the key from their payload', async () => {
     const answers = await Promise.all(['7', '007', '7'].map((id) => ask('pay', { id })));
     expect(answers).toEqual([7, 7, 7].map((id) => ({ id, lock: 'order:7' })));
     const { gauge } = app.get(Orders);
@@ -124,17 +124,20 @@ describe('WebSocket gateways', () => {
     expect(await keysOf(app).free('order:7')).toBe(true);
   });
 
-  it.each(['quick', 'by hand'])('answers "%s" with an exception event that has our code and no key', async (event) => {
-    const held = await locks.acquire('quick');
-    const exception = next('exception');
-    client.emit(event, {});
-    expect(await exception).toEqual({ status: 'error', code: 'LOCK_CONTENDED', message: 'Locked', retryAfter: 1 });
-    expect(log.errors).toEqual([]);
-    await held.release();
-    expect(await ask(event)).toBe('ran');
-  });
+  it.each(['quick', 'by hand'])(
+    'responds to "%s" with an exception event that has the code and no key',
+    async (event) => {
+      const held = await locks.acquire('quick');
+      const exception = next('exception');
+      client.emit(event, {});
+      expect(await exception).toEqual({ status: 'error', code: 'LOCK_CONTENDED', message: 'Locked', retryAfter: 1 });
+      expect(log.errors).toEqual([]);
+      await held.release();
+      expect(await ask(event)).toBe('ran');
+    },
+  );
 
-  it("leaves the body's own exception alone, and an own filter its choice", async () => {
+  it("does not alter the handler's own exception, and lets an application filter handle lock errors", async () => {
     const exception = next('exception');
     client.emit('failing', {});
     expect(await exception).toMatchObject({ status: 'error', message: 'no such order' });
@@ -144,7 +147,7 @@ describe('WebSocket gateways', () => {
     expect(await busy).toEqual({ key: 'quick', holder: 'holder-1' });
   });
 
-  it('logs a mistake and keeps it from the client', async () => {
+  it('logs an internal error and hides its details from the client', async () => {
     const exception = next('exception');
     client.emit('mistake', {});
     expect(await exception).toEqual({ status: 'error', code: 'LOCK_KEY', message: 'Internal Server Error' });
@@ -163,7 +166,7 @@ describe('WebSocket gateways', () => {
     await until(() => ticks.length === 3);
   });
 
-  it('releases the lock of a stream when its client leaves', async () => {
+  it('releases the lock of a stream when its client disconnects', async () => {
     const { free } = keysOf(app);
     client.emit('stream', {});
     await until(async () => !(await free('stream')));
@@ -171,7 +174,7 @@ describe('WebSocket gateways', () => {
     await until(() => free('stream'));
   });
 
-  it('ends the wait of a client that has left', async () => {
+  it('cancels the wait when the client disconnects', async () => {
     const { waiting } = keysOf(app);
     await using _held = await locks.acquire('order:7');
     client.emit('pay', { id: 7 });
@@ -181,7 +184,7 @@ describe('WebSocket gateways', () => {
     expect(app.get(Orders).gauge.runs).toBe(0);
   });
 
-  it('tells a body that asked for it when its client has left', async () => {
+  it('aborts a handler with abortOnDisconnect when its client disconnects', async () => {
     const { heard } = app.get(Orders);
     client.emit('work', {});
     await until(() => heard.length === 1);
@@ -192,7 +195,7 @@ describe('WebSocket gateways', () => {
     await until(() => keysOf(app).free('work'));
   });
 
-  it('raises what the module says instead', async () => {
+  it("raises the exception from the module's errors option", async () => {
     await stop();
     await start({ errors: ({ code }, context) => new WsException(`${context.getType()} ${code}`) });
     await using _held = await locks.acquire('quick');

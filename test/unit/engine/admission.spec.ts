@@ -12,7 +12,7 @@ import { TestEngine } from '../../support/test-engine.js';
 const admissionFor = (capacity: number) =>
   new Admission(manualClock(), { name: 'default', store: memoryStore() } as Backend, capacity);
 
-it('refuses all that wait when it closes, also where a refusal lets another in', async () => {
+it('refuses all waiters on close, even if a refusal admits another', async () => {
   const admission = admissionFor(2);
   await admission.enter(['held'], Infinity, undefined);
   const calls = [['a', 'b'], ['c'], ['d', 'e'], ['f', 'g']].map((keys) => admission.enter(keys, Infinity, undefined));
@@ -21,7 +21,7 @@ it('refuses all that wait when it closes, also where a refusal lets another in',
   expect(ends.map(({ status }) => status)).toEqual(['rejected', 'fulfilled', 'rejected', 'rejected']);
 });
 
-it('refuses a call whose client has gone before it waits', async () => {
+it('refuses a call whose client disconnected before the wait', async () => {
   const admission = admissionFor(1);
   const leave = await admission.enter(['held'], Infinity, undefined);
   const response = { destroyed: true, once: () => undefined };
@@ -32,7 +32,7 @@ it('refuses a call whose client has gone before it waits', async () => {
   await expect(admission.enter(['b'], Infinity, undefined)).resolves.toBeDefined();
 });
 
-it('admits the next call only when keys that outlast their body are released', async () => {
+it('admits the next call only after keys that outlast their callback are released', async () => {
   const { engine } = new TestEngine(Object.assign(memoryStore(), { capacity: 2 }));
   const locks = new LockRuntime(engine, { ...DEFAULT_LOCK_OPTIONS, store: 'default', wait: 0 });
   let release!: () => Promise<unknown>;
@@ -45,7 +45,7 @@ it('admits the next call only when keys that outlast their body are released', a
   await expect(locks.withLock(['c', 'd'], {}, body)).resolves.toBe('result');
 });
 
-it('does not wait for room for keys that the caller has already', async () => {
+it('does not reserve connections for keys that the caller already holds', async () => {
   const locks = fakeLockService({ store: Object.assign(memoryStore(), { capacity: 4 }), wait: 500 });
   const twice = (keys: string[], reentrant: boolean) =>
     locks.withLock(keys, { reentrant }, () => locks.withLock(keys, { reentrant }, () => 'ran'));
@@ -53,7 +53,7 @@ it('does not wait for room for keys that the caller has already', async () => {
   await expect(twice(['a', 'b', 'c'], false)).rejects.toMatchObject({ code: 'LOCK_REENTRANCY' });
 });
 
-it('one signal that ends several waits leaves the others in the queue', async () => {
+it('a signal that cancels several waits leaves the other waiters in the queue', async () => {
   const admission = admissionFor(4);
   const leave = await admission.enter(['x', 'y'], Infinity, undefined);
   const call = new AbortController();

@@ -23,7 +23,7 @@ test('each context has its own value, which lasts as long as the async call chai
   expect(seen()).toEqual([undefined, undefined]);
 });
 
-test('work that starts itself again keeps nothing of its past', async () => {
+test('work that reschedules itself does not retain earlier contexts', async () => {
   setFlagsFromString('--expose-gc');
   const collect = runInNewContext('gc') as () => void;
   const a = new AsyncContext<object>();

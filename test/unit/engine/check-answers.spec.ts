@@ -8,7 +8,7 @@ import { useVirtualTime } from '../../support/virtual-time.js';
 
 useVirtualTime();
 
-/** A memory store whose answers are changed on their way. */
+/** A memory store whose replies are tampered with. */
 class GarbledStore extends MemoryStore {
   onAcquired: ((result: AcquireResult) => unknown) | undefined;
   onRenewed: ((holds: StoreHold[]) => unknown) | undefined;
@@ -42,7 +42,7 @@ afterEach(() => {
   lost.length = 0;
 });
 
-describe('an answer to acquire() that is not understood is an outage, and what it may have taken is released', () => {
+describe('a malformed reply to acquire() is an outage, and any lock it may have taken is released', () => {
   it.each<[string, (result: AcquireResult) => unknown]>([
     ['undefined', () => undefined],
     ['null', () => null],
@@ -74,7 +74,7 @@ describe('an answer to acquire() that is not understood is an outage, and what i
     }
   });
 
-  it('says what the answer was', async () => {
+  it('includes the reply in the error', async () => {
     store.onAcquired = () => 'QUEUED';
     await expect(process.acquire('k', { wait: 0 })).rejects.toThrow(
       `the answer of the memory store to acquire() was not understood: 'QUEUED'`,
@@ -82,7 +82,7 @@ describe('an answer to acquire() that is not understood is an outage, and what i
   });
 });
 
-describe('an answer to renew() that is not understood is no answer: the lock is held until its lease ends, and not for longer', () => {
+describe('a malformed reply to renew() is unconfirmed: the lock is held until its lease expires, and no longer', () => {
   it.each<[string, (holds: StoreHold[]) => unknown]>([
     ['undefined', () => undefined],
     ['no array', () => 'renewed'],
@@ -115,7 +115,7 @@ describe('an answer to renew() that is not understood is no answer: the lock is 
   });
 });
 
-it.each([undefined, null, 1, 'OK'])('an answer to a release that is not understood is no loss: %p', async (answer) => {
+it.each([undefined, null, 1, 'OK'])('a malformed reply to a release is not a loss: %p', async (answer) => {
   store.onReleased = () => answer;
   const failed: unknown[] = [];
   const end = process.engine.on('releaseFailed', (event) => void failed.push(event.cause));
@@ -128,7 +128,7 @@ it.each([undefined, null, 1, 'OK'])('an answer to a release that is not understo
   expect(store.look('k')).toBeUndefined();
 });
 
-it('an answer to inspect() or forceRelease() that is not understood says nothing of the key', async () => {
+it('a malformed reply to inspect() or forceRelease() is not taken for the state of the key', async () => {
   const garbled = new TestEngine(
     Object.assign(new MemoryStore(), { inspect: async () => null as never, forceRelease: async () => 1 as never }),
   );

@@ -5,7 +5,7 @@ import { Cleaner } from '../../../lib/core/engine/cleaner.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { manualClock } from '../../../lib/testing/index.js';
 
-/** How often a store was asked that never answers, in 20 s, for an owner whose ttl was 1 s. */
+/** Counts the requests in 20 s to a store that always fails, for an owner with a ttl of 1 s. */
 async function tries(expiry: StoreGuarantees['expiry']): Promise<{ early: number; late: number }> {
   const store = memoryStore();
   let asked = 0;
@@ -22,12 +22,12 @@ async function tries(expiry: StoreGuarantees['expiry']): Promise<{ early: number
   return { early, late: asked - early };
 }
 
-it('stops asking for a lease that has run out by itself', async () => {
+it('stops retrying once the lease has expired', async () => {
   const { early, late } = await tries('lease');
   expect(early).toBeGreaterThan(3);
   expect(late).toBe(0);
 });
 
-it('goes on asking where nothing runs out as long as the session lives', async () => {
+it('keeps retrying on a session store, where nothing expires while the session lives', async () => {
   expect((await tries('session')).late).toBeGreaterThan(3);
 });

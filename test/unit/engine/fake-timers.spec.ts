@@ -7,7 +7,7 @@ const DAY = 86_400_000;
 
 afterEach(() => void jest.useRealTimers());
 
-it('runs what is due after fake timers have been removed', async () => {
+it('runs due callbacks after fake timers have been removed', async () => {
   const now = performance.now();
   const due: Due = { dueAt: 0, slot: 0 };
   const late: Due = { dueAt: 0, slot: 0 };
@@ -25,7 +25,7 @@ it('runs what is due after fake timers have been removed', async () => {
   await ran;
 });
 
-it('leaves no timer behind that would take a test far into the future', async () => {
+it('leaves no timer that would advance a fake clock far into the future', async () => {
   jest.useFakeTimers();
   const start = Date.now();
   await fakeLockService().withLock('k', () => 'ran');

@@ -3,7 +3,7 @@ import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { fakeLockService } from '../../../lib/testing/index.js';
 import type { LockService } from '../../../lib/index.js';
 
-// A listener of an event may abort the signal of the very call that the event is about.
+// An event listener may abort the signal of the call that emitted the event.
 let locks: LockService;
 let rival: LockService;
 let call: AbortController;
@@ -16,7 +16,7 @@ beforeEach(() => {
 });
 afterEach(() => call.abort());
 
-it('a call that is ended by a listener of `acquired` has its lock, and releases it', async () => {
+it('a call that an `acquired` listener aborts still gets its lock, and releases it', async () => {
   locks.on('acquired', () => call.abort());
   await expect(locks.withLock('k', { signal: call.signal }, () => 'ran')).resolves.toBe('ran');
   await expect(rival.withLock('k', { wait: 0 }, () => 'ran')).resolves.toBe('ran');
@@ -34,7 +34,7 @@ it.each([0, 30])('a `contended` listener that aborts its own call leaves the que
   await expect(locks.withLock('k', () => 'ran')).resolves.toBe('ran');
 });
 
-it('one signal that ends many waits ends them all', async () => {
+it('a signal shared by many waits cancels all of them', async () => {
   const lock = await rival.acquire('k');
   const waits = Array.from({ length: 5 }, () => locks.withLock('k', { signal: call.signal }, () => 'ran'));
   const other = locks.withLock('k', () => 'ran');

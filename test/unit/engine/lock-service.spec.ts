@@ -33,7 +33,7 @@ function start(label: string) {
 const free = async (key = 'k') => (await locks.inspect(key)) === undefined;
 
 describe('maxHold', () => {
-  it('ends a hold that lasts too long, renewed or not, and frees the key at once', async () => {
+  it('ends a hold that lasts too long, renewed or not, and frees the key immediately', async () => {
     const lock = await locks.acquire('k', { ttl: 10_000, maxHold: 60 });
     const other = await locks.acquire('k', { wait: 1000 });
     expect([lock.held, other.held]).toEqual([false, true]);
@@ -44,7 +44,7 @@ describe('maxHold', () => {
   });
 });
 
-describe('what users get', () => {
+describe('the public API', () => {
   const methods = (value: object): string[] => Object.getOwnPropertyNames(Object.getPrototypeOf(value)).sort();
   const FACE = [
     'constructor',
@@ -58,7 +58,7 @@ describe('what users get', () => {
     'toJSON',
   ];
 
-  it('has the public face of a lock, and nothing of the engine', async () => {
+  it('a lock exposes its public members and no engine internals', async () => {
     const shapes: unknown[] = [];
     const add = (lock: Lock) => void shapes.push([Object.keys(lock), methods(lock)]);
     const lock = await locks.acquire('k');
@@ -70,7 +70,7 @@ describe('what users get', () => {
     expect(shapes).toEqual(Array(4).fill([['key', 'keys', 'store', 'guarantees'], FACE]));
   });
 
-  it('has the public face of the service', () => {
+  it('the service exposes only its public members', () => {
     expect(Object.keys(locks)).toEqual([]);
     expect(methods(locks)).toEqual([
       'acquire',
@@ -93,8 +93,8 @@ describe('what users get', () => {
   });
 });
 
-describe('a lock in a log', () => {
-  it('shows what it is, and nothing of the client behind it', async () => {
+describe('a logged lock', () => {
+  it("shows its summary and nothing of the store's client", async () => {
     const lock = await locks.acquire('k');
     const shown = { keys: ['k'], store: 'default', held: true, fencingToken: String(lock.fencingToken) };
     expect(JSON.parse(JSON.stringify({ lock }))).toEqual({ lock: shown });
@@ -103,7 +103,7 @@ describe('a lock in a log', () => {
     expect(JSON.parse(JSON.stringify(lock)).held).toBe(false);
   });
 
-  it('shows several keys as one lock, and one that is switched off', async () => {
+  it('shows a multi-key lock as one lock, and a lock with locking disabled', async () => {
     const shown = await locks.withLock(['b', 'a'], (lock) => JSON.stringify(lock));
     expect(JSON.parse(shown)).toMatchObject({ keys: ['a', 'b'], held: true, fencingToken: expect.any(String) });
     const off = await locks.withLock('k', { enabled: false }, (lock) => JSON.stringify(lock));
@@ -112,7 +112,7 @@ describe('a lock in a log', () => {
 });
 
 describe('minHold', () => {
-  it('keeps the key for a while after the body, without keeping the caller', async () => {
+  it('keeps the key after the callback ends, without delaying the caller', async () => {
     const before = Date.now();
     await locks.withLock('k', { minHold: 150 }, async () => undefined);
     expect(Date.now() - before).toBe(0);
@@ -122,19 +122,19 @@ describe('minHold', () => {
     await next.release();
   });
 
-  it('leaves a lease behind that ends by itself when the process does', async () => {
+  it('leaves a lease that expires by itself if the process exits', async () => {
     await locks.withLock('k', { minHold: 100, ttl: 60_000 }, async () => undefined);
     expect((await locks.inspect('k'))?.remaining).toBeLessThan(2000);
   });
 
-  it('costs nothing when the body took longer', async () => {
+  it('has no effect when the callback took longer', async () => {
     await locks.withLock('k', { minHold: 10 }, () => elapse(20));
     expect(await free()).toBe(true);
   });
 });
 
 describe('maxWaiters', () => {
-  it('refuses at once who would be one too many', async () => {
+  it('immediately refuses a caller beyond the limit', async () => {
     const lock = await locks.acquire('k', { maxWaiters: 1 });
     const first = locks.acquire('k', { maxWaiters: 1 });
     await expect(locks.acquire('k', { maxWaiters: 1 })).rejects.toMatchObject({
@@ -154,7 +154,7 @@ describe('a lost lock', () => {
       return body(lock);
     });
 
-  it('does not alter what the body returns or throws', async () => {
+  it("does not alter the callback's result or error", async () => {
     const lost: unknown[] = [];
     locks.on('lost', ({ key }) => lost.push(key));
     await expect(lose(async () => 1, 'report')).resolves.toBe(1);
@@ -171,7 +171,7 @@ describe('a lost lock', () => {
     });
   });
 
-  it('aborts the signal, also one that is asked for afterwards', async () => {
+  it('aborts the signal, even one that is first read afterwards', async () => {
     const lock = await locks.acquire('k', { ttl: 50, renew: false });
     const { signal } = lock;
     await elapse(80);
@@ -183,14 +183,14 @@ describe('a lost lock', () => {
     expect([late.held, late.remaining()]).toEqual([false, 0]);
   });
 
-  it('is found out on the next line by code that blocked the event loop', async () => {
+  it('is detected synchronously by code that blocked the event loop', async () => {
     const lock = await locks.acquire('k', { ttl: 30 });
     afterBlocking(60, () => expect(() => lock.throwIfLost()).toThrow(expect.objectContaining({ code: 'LOCK_LOST' })));
   });
 });
 
 describe('options', () => {
-  it('tells what a lock goes by, each value by itself', () => {
+  it("merges each option with the module's defaults independently", () => {
     const defaults = { ...DEFAULT_LOCK_OPTIONS, store: 'default' };
     expect(locks.options()).toEqual(defaults);
     expect(locks.options({ ttl: '5s' })).toEqual({ ...defaults, ttl: 5000 });
@@ -199,7 +199,7 @@ describe('options', () => {
 });
 
 describe('extend', () => {
-  it('makes a lease last, and never shorter', async () => {
+  it('lengthens a lease, and never shortens it', async () => {
     const lock = await locks.acquire('k', { ttl: 100, renew: false });
     expect(await lock.extend('10s')).toBeGreaterThan(9000);
     expect(await lock.extend(100)).toBeGreaterThan(9000);
@@ -209,7 +209,7 @@ describe('extend', () => {
     await expect(lock.extend()).rejects.toMatchObject({ code: 'LOCK_LOST' });
   });
 
-  it('makes a release that had no answer be tried again for as long', async () => {
+  it('keeps retrying an unconfirmed release for the extended lease time', async () => {
     const lock = await locks.acquire('k', { ttl: 50 });
     await lock.extend('1m');
     const abandon = store.abandon.bind(store);
@@ -224,7 +224,7 @@ describe('extend', () => {
 });
 
 describe('nesting', () => {
-  it('keeps a key until the last body under it has ended', async () => {
+  it('keeps a key until the last callback under it has ended', async () => {
     let inner!: Promise<unknown>;
     await locks.withLock('k', async () => {
       inner = locks.withLock('k', { reentrant: true }, () => elapse(50));
@@ -234,7 +234,7 @@ describe('nesting', () => {
     expect(await free()).toBe(true);
   });
 
-  it('waits like anybody else once the outer lock is released', async () => {
+  it('waits like any other caller once the outer lock is released', async () => {
     let later!: () => Promise<Lock>;
     await locks.withLock('k', async () => {
       const gate = elapse(20);
@@ -246,7 +246,7 @@ describe('nesting', () => {
     await lock.release();
   });
 
-  it.each([true, false])('drags no past locks along when work starts itself again (enabled: %s)', async (enabled) => {
+  it.each([true, false])('retains no earlier locks when work reschedules itself (enabled: %s)', async (enabled) => {
     let rounds = 0;
     let remembered = 0;
     const again = async (): Promise<void> =>
@@ -266,7 +266,7 @@ describe('nesting', () => {
     expect(depth).toBe(1);
   });
 
-  it('knows the innermost lock, and each by its key', async () => {
+  it('returns the innermost lock, and each lock by its key', async () => {
     expect(locks.current()).toBeUndefined();
     await locks.withLock(['b', 'a'], async (outer) => {
       await locks.withLock('c', async (inner) => {
@@ -296,7 +296,7 @@ describe("the caller's signal", () => {
   });
 });
 
-it('puts one listener on a signal, however many wait with it', async () => {
+it('adds one listener to a signal, however many calls wait on it', async () => {
   const lock = await locks.acquire('k');
   const controller = new AbortController();
   const { signal } = controller;
@@ -309,7 +309,7 @@ it('puts one listener on a signal, however many wait with it', async () => {
 });
 
 describe('tryAcquire', () => {
-  it('tries once, also when wait is undefined', async () => {
+  it('makes one attempt, even when wait is explicitly undefined', async () => {
     const lock = await locks.acquire('k');
     const before = Date.now();
     expect(await locks.tryAcquire('k', { wait: undefined })).toBeNull();
@@ -319,7 +319,7 @@ describe('tryAcquire', () => {
 });
 
 describe('forceRelease', () => {
-  it('tells a holder in this process at once, and lets the next in', async () => {
+  it('notifies a local holder immediately, and grants the key to the next waiter', async () => {
     const lock = await locks.acquire('k', { ttl: 60_000 });
     const next = locks.acquire('k');
     expect(await locks.forceRelease('k')).toBe(true);
@@ -327,7 +327,7 @@ describe('forceRelease', () => {
     await (await next).release();
   });
 
-  it('ends a minHold that is left over', async () => {
+  it('ends a remaining minHold', async () => {
     await locks.withLock('k', { minHold: 60_000 }, async () => undefined);
     const next = locks.acquire('k', { wait: 2000 });
     expect(await locks.forceRelease('k')).toBe(true);
@@ -336,7 +336,7 @@ describe('forceRelease', () => {
 });
 
 describe('several keys', () => {
-  it('are given up within the wait, also when the store has stopped answering', async () => {
+  it('time out within wait, even when the store has stopped responding', async () => {
     const other = start('other');
     const held = await other.locks.acquire('b');
     const acquire = store.acquire.bind(store);
@@ -354,7 +354,7 @@ describe('several keys', () => {
     await other.engine.close(0);
   });
 
-  it('of which the first comes free at the last moment are no outage', async () => {
+  it('report no outage when the first key becomes free at the last moment', async () => {
     const acquire = store.acquire.bind(store);
     store.acquire = (request) => elapse(20).then(() => acquire(request));
     const other = start('other');
@@ -373,8 +373,8 @@ describe('several keys', () => {
   });
 });
 
-describe('a lease that is over before the answer comes', () => {
-  it('is tried again with a pause, so that the event loop goes on', async () => {
+describe('a lease that expires before the reply arrives', () => {
+  it('is retried after a pause, so that the event loop is not blocked', async () => {
     const acquire = store.acquire.bind(store);
     let tries = 0;
     store.acquire = async (request) => {
@@ -391,7 +391,7 @@ describe('a lease that is over before the answer comes', () => {
 });
 
 describe('hand-off within the process', () => {
-  it('gives every hold a larger token, and others their turn after a while', async () => {
+  it('gives every hold a larger token, and eventually yields to other processes', async () => {
     const other = start('other');
     const order: string[] = [];
     const tokens: bigint[] = [];
@@ -412,7 +412,7 @@ describe('hand-off within the process', () => {
     await other.engine.close(0);
   });
 
-  it('leaves out those whose lease would not be renewed', async () => {
+  it('skips callers whose lease would not be renewed', async () => {
     const lock = await locks.acquire('k', { ttl: 10_000 });
     const next = locks.acquire('k', { ttl: 10_000, renew: false });
     await elapse(20);
@@ -423,7 +423,7 @@ describe('hand-off within the process', () => {
 });
 
 describe('shutdown', () => {
-  it('lets a running body take the further locks it needs, and nobody else', async () => {
+  it('lets a running callback acquire further locks, and refuses all other callers', async () => {
     let closing!: Promise<void>;
     await locks.withLock('k', async () => {
       closing = engine.close(1000);
@@ -434,7 +434,7 @@ describe('shutdown', () => {
   });
 });
 
-it('leaves nothing behind over many keys', async () => {
+it('retains no state after locking many keys', async () => {
   for (let i = 0; i < 600; i += 1) await locks.withLock(`k:${i}`, async () => undefined);
   await Promise.all(Array.from({ length: 150 }, (_, i) => locks.withLock(`k:${i % 50}`, () => elapse(0))));
   expect([engine.holds.length, engine.pendingCount, engine.queueCount]).toEqual([0, 0, 0]);

@@ -19,7 +19,7 @@ beforeEach(() => {
 
 afterEach(() => engine.close(0));
 
-/** Writes down what it receives, each call with a number of its own. */
+/** Records the calls that it receives, and numbers each traced lock. */
 function storyteller(): LockTracer {
   let calls = 0;
   return {
@@ -49,12 +49,12 @@ function storyteller(): LockTracer {
 describe('a tracer', () => {
   beforeEach(() => engine.trace(storyteller()));
 
-  it('follows a body from its wait to the release', async () => {
+  it('traces a callback from the wait to the release', async () => {
     await locks.withLock('k', { template: 'k:<id>' }, async () => story.push('body'));
     expect(story).toEqual(['1 waits for k:<id> in main', '1 has it', '1 runs', 'body', '1 ended']);
   });
 
-  it('is notified of each key of several, by its template, and runs the body once', async () => {
+  it('is notified of each key of a multi-key lock by its template, and runs the callback once', async () => {
     await locks.withLock(['b', 'a'], { template: ['b:<id>', 'a:<id>'] }, async () => story.push('body'));
     expect(story.slice(0, 6)).toEqual([
       '1 waits for a:<id> in main',
@@ -67,7 +67,7 @@ describe('a tracer', () => {
     expect(story.slice(6).sort()).toEqual(['1 ended', '2 ended']);
   });
 
-  it('has an end for every beginning: refused, given up, handed on', async () => {
+  it('ends every trace, whether the call is refused, cancelled or handed off', async () => {
     const first = await locks.acquire('k');
     expect(await locks.tryAcquire('k')).toBeNull();
     const leave = new AbortController();
@@ -91,16 +91,16 @@ describe('a tracer', () => {
     ]);
   });
 
-  it('sees a body that enters its own lock again as a part of the first', async () => {
+  it('treats a reentrant call as part of the outer one', async () => {
     await locks.withLock('k', () => locks.withLock('k', { reentrant: true }, async () => story.push('inner')));
     expect(story).toEqual(['1 waits for undefined in main', '1 has it', '1 runs', 'inner', '1 ended']);
   });
 
-  it('is notified of a loss, also of one that the release finds out', async () => {
+  it('is notified of a loss, including one discovered at release', async () => {
     await locks.withLock('k', () => locks.forceRelease('k'));
     expect(story.slice(3)).toEqual(['1 lost it: it was released by force', '1 ended']);
     const lock = await locks.acquire('k');
-    // Past this engine, so that only the store knows.
+    // Bypasses this engine, so that only the store knows.
     await store.forceRelease('k');
     expect(await lock.release()).toBe(false);
     await Promise.resolve();
@@ -133,7 +133,7 @@ describe('a tracer that throws', () => {
         }),
       },
     ],
-  ])('%s breaks no lock, and no body runs twice', async (_, tracer) => {
+  ])('%s does not affect the lock, and no callback runs twice', async (_, tracer) => {
     const errors: unknown[] = [];
     engine.events.onError = (error, event) => errors.push([(error as Error).message, event]);
     engine.trace(tracer);
@@ -154,7 +154,7 @@ describe('a tracer that throws', () => {
 });
 
 describe('events', () => {
-  it('tell the template of the call, of every kind', async () => {
+  it('of every kind carry the template of the call', async () => {
     const heard: unknown[] = [];
     for (const event of ['acquired', 'contended', 'released', 'lost', 'unavailable'] as const) {
       locks.on(event, ({ key, template }) => heard.push([event, key, template]));
@@ -177,7 +177,7 @@ describe('events', () => {
     ]);
   });
 
-  it('tell a loss that the release found out from one that came before', async () => {
+  it('distinguish a loss discovered at release from an earlier one', async () => {
     const heard: unknown[] = [];
     locks.on('released', () => heard.push('released'));
     locks.on('lost', ({ atRelease }) => heard.push(['lost', atRelease]));

@@ -164,7 +164,7 @@ describe('callers that share a timer', () => {
     const seen: unknown[][] = [];
     const record = () => void seen.push([user.getStore(), locks.current()?.key]);
     locks.on('lost', record);
-    // Her renewal is due first, so her call schedules the timer.
+    // This caller's renewal is due first, so its call schedules the timer.
     void user.run('alice', () =>
       locks.withLock('alice:outer', () => locks.withLock('alice:inner', { ttl: 300 }, () => fleet.sleep(1_000))),
     );
@@ -244,7 +244,7 @@ describe('wait: 0 behind other callers during an outage', () => {
   const unavailableAt = (settledAt: number) => ({ error: { code: 'LOCK_UNAVAILABLE' }, settledAt });
   const refuse = () => Promise.reject(new Error('connection refused'));
 
-  it('does not sit out their backoff', async () => {
+  it('does not wait for their backoff', async () => {
     const service = fleet.start(fleet.wrapStore({ acquire: refuse }));
     fleet.track(service.acquire('a'));
     await fleet.clock.advance(2_000);

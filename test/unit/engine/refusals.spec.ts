@@ -4,7 +4,7 @@ import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { manualClock } from '../../../lib/testing/index.js';
 import { TestEngine } from '../../support/test-engine.js';
 
-/** A store that always refuses, and when it was asked. */
+/** A store that always refuses, and the times at which it was polled. */
 function refusing(answer: object) {
   const clock = manualClock();
   const asked: number[] = [];
@@ -27,31 +27,31 @@ async function refusedFor(answer: object, wait: number, step = wait): Promise<nu
   return asked;
 }
 
-it('asks a store that refuses after 50 ms, growing to 500 ms, give or take a quarter', async () => {
+it('polls a store that refuses with a backoff from 50 ms to 500 ms, with 25 percent jitter', async () => {
   const asked = await refusedFor({}, 10_000);
   const pauses = asked.slice(1).map((time, index) => time - asked[index]!);
-  // The last one but one or two is cut short by the look before the end.
+  // The poll shortly before the timeout shortens one of the last intervals.
   expect(pauses.slice(0, 4).every((pause, index) => pause >= 0.75 * 50 * 2 ** index)).toBe(true);
   expect(pauses.every((pause) => pause <= 1.25 * 500)).toBe(true);
   expect(asked.length).toBeLessThan(40);
 });
 
-it('asks a store again when it says so', async () => {
+it("polls again after the store's retryIn", async () => {
   const asked = await refusedFor({ retryIn: 200 }, 500);
   expect(asked).toEqual([0, 200, 400]);
 });
 
 it.each([0, -1, NaN, Infinity, '10', undefined])(
-  'asks at most once in a millisecond, whatever retryIn is: %p',
+  'polls at most once per millisecond, whatever retryIn is: %p',
   async (retryIn) => {
     expect((await refusedFor({ retryIn }, 100)).length).toBeLessThanOrEqual(101);
   },
 );
 
-it('asks as soon as the lease of the holder is over', async () => {
+it("polls as soon as the holder's lease expires", async () => {
   expect((await refusedFor({ retryIn: 1_000, holder: { remaining: 70 } }, 100))[1]).toBe(70);
 });
 
-it('looks once more shortly before the wait ends', async () => {
+it('polls once more shortly before the wait times out', async () => {
   expect(await refusedFor({ retryIn: 60_000 }, 10_000)).toEqual([0, 9_000]);
 });

@@ -90,7 +90,7 @@ describe('readers of one process', () => {
     expect(second!.signal.aborted).toBe(true);
   });
 
-  it('get leases of their own if their lease options differ', async () => {
+  it('get separate leases if their lease options differ', async () => {
     await acquireTogether({}, { ttl: 5_000 }, { renew: false }, { minHold: 100 });
     expect((await locks.inspect('key'))?.holders).toHaveLength(4);
   });

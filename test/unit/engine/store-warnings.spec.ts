@@ -4,7 +4,7 @@ import { LockEngine } from '../../../lib/core/engine/lock.engine.js';
 import { logLockEvents } from '../../../lib/nest/observability/lock.logger.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 
-it('what a store warns of when it is opened is reported, and logged', async () => {
+it('emits and logs the warnings that a store reports when it opens', async () => {
   const store = Object.assign(memoryStore(), { warnings: ['it forgets', 'it is slow'] });
   const engine = new LockEngine({ stores: new Map([['main', store]]), label: 'test', handOff: { max: 1, time: 1 } });
   const heard: unknown[] = [];

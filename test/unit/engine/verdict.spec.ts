@@ -7,7 +7,7 @@ import { useVirtualTime } from '../../support/virtual-time.js';
 
 useVirtualTime();
 
-/** A store that is well, and 40 ms away. */
+/** A healthy store with a latency of 40 ms. */
 function distant(): LockStore {
   const store = memoryStore();
   const acquire = store.acquire.bind(store);
@@ -22,11 +22,11 @@ function distant(): LockStore {
 let process: TestEngine;
 afterEach(() => process.close());
 
-it('reports a wait that was spent behind callers of its own process as contended, also while the store is just being asked', async () => {
+it('reports a wait spent behind local callers as contended, even while a request to the store is in flight', async () => {
   process = new TestEngine(distant());
   const holding = await process.acquire('k', { handOff: false });
   const waiting = process.acquire('k', { wait: 100 });
-  // Most of the wait is spent in the local queue; when it is over, the store has been asked for 20 ms.
+  // Most of the wait is spent in the local queue. At the timeout, the request has been in flight for 20 ms.
   setTimeout(() => void holding.release(), 80);
   await expect(waiting).rejects.toMatchObject({ code: 'LOCK_CONTENDED' });
 });

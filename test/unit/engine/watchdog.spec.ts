@@ -5,7 +5,7 @@ import { MemoryStore } from '../../../lib/stores/memory/memory.store.js';
 import { manualClock } from '../../../lib/testing/index.js';
 import { TestEngine } from '../../support/test-engine.js';
 
-it('renews what is due together at most 1,000 at once, each in a turn of its own, and all of it', async () => {
+it('renews all due leases in batches of at most 1,000, one batch per event-loop turn', async () => {
   const clock = manualClock();
   const memory = memoryStore({ clock });
   const batches: { readonly size: number; readonly at: number }[] = [];

@@ -1,9 +1,9 @@
 import { describe, expect, it } from '@jest/globals';
 import { checkKey, checkKeys, checkText, keyResolver, lockKey } from '../../../lib/core/keys/index.js';
 
-describe('a key that the application has written', () => {
+describe('a key built by the application', () => {
   it.each([['order:<id>'], ['order:<dto.items.0.id>:x'], ['<0>'], ['order:${id}'], ['заказ:<номер>']])(
-    'is refused with a placeholder that nothing fills in: %s',
+    'is refused if it contains an unsubstituted placeholder: %s',
     (key) => {
       expect(() => checkKey(key, 'withLock()')).toThrow(
         /^withLock\(\): the key '.*all calls would share one key.*lockKey`/,
@@ -14,14 +14,14 @@ describe('a key that the application has written', () => {
   );
 
   it.each([['a<b'], ['a < b > c'], ['{tag}:x'], ['$5'], ['x<>y'], ['<'], ['$']])(
-    'may have such characters: %s',
+    'may contain special characters: %s',
     (key) => {
       expect(checkKey(key, 'withLock()')).toBe(key);
     },
   );
 
   it.each([['<b>'], ['${x}'], ['<script>'], ['a<b>c']])(
-    'may have any value, by lockKey and by a template: %s',
+    'may contain any value inserted by lockKey or a template: %s',
     (value) => {
       const key = lockKey`search:${value}`;
       expect(checkKey(key, 'withLock()')).toBe(key);
@@ -32,6 +32,6 @@ describe('a key that the application has written', () => {
   );
 });
 
-it('refuses a list with an empty place', () => {
+it('refuses a sparse array', () => {
   expect(() => checkKeys(new Array(1), 'withLock()')).toThrow('the key is undefined');
 });

@@ -33,7 +33,7 @@ describe('a key template', () => {
     expect(keyOf('cron:report', pay, args)).toBe('cron:report');
   });
 
-  it('prefers a parameter that is called ctx to the request', () => {
+  it('prefers a parameter named ctx to the request', () => {
     const query = method({
       async query(ctx: unknown) {
         void ctx;
@@ -42,7 +42,7 @@ describe('a key template', () => {
     expect(keyOf('u:<ctx.id>', query, [{ id: 1 }], { request: { id: 2 } })).toBe('u:1');
   });
 
-  it('gives several keys', () => {
+  it('resolves several keys', () => {
     const move = method({
       async move(from: string, to: string) {
         void [from, to];
@@ -51,7 +51,7 @@ describe('a key template', () => {
     expect(keysOf(['account:<from>', 'account:<to>'], move, ['a', 'b'])).toEqual(['account:a', 'account:b']);
   });
 
-  it('tells the arguments apart whatever characters they hold', () => {
+  it('produces distinct keys for distinct arguments, whatever characters they contain', () => {
     const two = method({
       async two(one: string, two: string) {
         void [one, two];
@@ -98,7 +98,7 @@ describe('a key template', () => {
     }
   });
 
-  it('takes braces that name no parameter as they are', () => {
+  it('keeps braces that name no parameter as literal text', () => {
     const one = method({
       async one(one: unknown) {
         void one;
@@ -151,7 +151,7 @@ describe('a key template', () => {
     }
   });
 
-  it('refuses a path that leads through nothing', () => {
+  it('refuses a path through a missing property', () => {
     const one = method({
       async one(user: unknown) {
         void user;
@@ -162,7 +162,7 @@ describe('a key template', () => {
     }
   });
 
-  it('takes zero, false and bigints for values', () => {
+  it('accepts zero, false and bigints as values', () => {
     const one = method({
       async one(one: unknown) {
         void one;
@@ -220,7 +220,7 @@ it.each([
   ['orderId', 'orderId'],
   ['shard:0', 'shard:0'],
   ['order:{1tag}:#5:$', 'order:{1tag}:#5:$'],
-])('the template %p may have words that are the names of parameters', (template, key) => {
+])('the template %p may contain words that are also parameter names', (template, key) => {
   const pay = method({
     async pay(orderId: string, dto: unknown) {
       void [orderId, dto];
@@ -371,7 +371,7 @@ describe('parameter names', () => {
       '1',
     ],
   ])('are found with %s', (_, fn, template, args, key) => {
-    // Symbols are no string keys for Object.values().
+    // Object.values() skips symbol keys.
     const target =
       fn ??
       (async function (one: string) {
@@ -392,7 +392,7 @@ describe('parameter names', () => {
     expect(() => keyOf('order:<one>', bound, ['1'])).toThrow(/and no parameter name could be read/);
   });
 
-  it('are refused where only the method can work out the value', () => {
+  it('are refused if the value is computed when the method runs', () => {
     const m = method({
       async m(one: string, two = one + 'x') {
         void two;
@@ -402,12 +402,12 @@ describe('parameter names', () => {
     expect(keyOf('k:<one>', m, ['1'])).toBe('k:1');
   });
 
-  it('can be given by @LockKey, which wins over the source', () => {
+  it('can be set with @LockKey, which takes precedence over the source', () => {
     const minified = ((e: string, t: string) => [e, t]) as AnyFunction;
     expect(keyOf('k:<id>', minified, ['1', '2'], { named: [['id', 1]] })).toBe('k:2');
   });
 
-  it.each(['e', 't', '_', '$', 'n'])('are not taken from the source where they have one letter, such as %p', (name) => {
+  it.each(['e', 't', '_', '$', 'n'])('are not read from the source if they have one letter, such as %p', (name) => {
     const minified = (({ customer: n }: { customer: string }, e: string, t: string, _: string, $: string) => [
       n,
       e,
@@ -428,7 +428,7 @@ describe('parameter names', () => {
   });
 });
 
-it('reads no parameter of a minified class that another one was called like', async () => {
+it('does not read a minified parameter that took the name of another one', async () => {
   const { code } = await minify('export class Orders { async pay(customer, order) { return [customer, order]; } }', {
     module: true,
     mangle: true,
@@ -437,7 +437,7 @@ it('reads no parameter of a minified class that another one was called like', as
   const { Orders } = (await import(`data:text/javascript,${encodeURIComponent(code)}`)) as {
     Orders: { prototype: { pay: AnyFunction } };
   };
-  // What `customer` is called now, and what an order may have been called in the source.
+  // The minified name of `customer`, which could have been the name of the order in the source.
   const name = /pay\((\w),/.exec(String(Orders.prototype.pay))?.[1];
   expect(() => keyOf(`order:<${name}>`, Orders.prototype.pay, ['the customer', '7'])).toThrow(/one-letter/);
 });
@@ -469,7 +469,7 @@ describe('an array pattern', () => {
       'an array that iterates in its own way',
       Object.assign(['x', 'y'], { [Symbol.iterator]: () => ['p', 'q', 'r', 's'].values() }),
     ],
-  ])('reads what the method reads of %s', async (_, value) => {
+  ])('reads the same element as the method does from %s', async (_, value) => {
     const [first, third, rest] = await m(value);
     const args = value === undefined ? [] : [value];
     expect(keyOf('<first>:<third>', m as never, args)).toBe(`${first}:${third}`);
@@ -477,12 +477,12 @@ describe('an array pattern', () => {
     else expect(() => keyOf('<rest.0>', m as never, args)).toThrow(/<rest.0> is undefined/);
   });
 
-  it('takes no more of an endless one than it needs, and closes it', () => {
+  it('consumes only the items it needs from an infinite iterable, and closes it', () => {
     expect(keyOf('<first>:<third>', m as never, [endless])).toBe('i0:i2');
     expect(closed).toEqual(['closed', 'closed']);
   });
 
-  it('refuses what can be read only once, since the method is to read it, and what cannot be iterated', () => {
+  it('refuses an iterator, which the method must still read, and a value that is not iterable', () => {
     const once = ['a', 'b', 'c'].values();
     expect(() => keyOf('<first>', m as never, [once])).toThrow(
       /Orders\.pay: parameter 0.*only once.*Nothing was locked/,
@@ -494,7 +494,7 @@ describe('an array pattern', () => {
 });
 
 describe('a key function', () => {
-  it('gives one key or several, as they are', () => {
+  it('returns one or several keys, which are used unchanged', () => {
     expect(
       keysOf(
         (one: string) => `k:${one}`,
@@ -512,7 +512,7 @@ describe('a key function', () => {
   });
 
   it.each([[[]], [undefined], [''], [['a', '']], [5], [Promise.resolve('a')], [['a', null]]])(
-    'is refused when it gives %p',
+    'is refused when it returns %p',
     (result) => {
       expect(() => keysOf((() => result) as never, async () => undefined, [])).toThrow(
         expect.objectContaining({ code: 'LOCK_KEY' }),
@@ -522,7 +522,7 @@ describe('a key function', () => {
 });
 
 describe('lockKey', () => {
-  it('writes the key that the template of a decorator would', () => {
+  it('produces the same key as the equivalent decorator template', () => {
     const two = method({
       async two(one: string, two: string) {
         void [one, two];
@@ -531,7 +531,7 @@ describe('lockKey', () => {
     expect(lockKey`k:${'x:y'}/${'a/b'}`).toBe(keyOf('k:<one>/<two>', two, ['x:y', 'a/b']));
   });
 
-  it('refuses what a template refuses', () => {
+  it('refuses the same input as a template', () => {
     expect(() => lockKey('order:7' as never)).toThrow(/called with 'order:7', but is a tag/);
     expect(() => lockKey`order::${'7'}`).toThrow(/empty segment/);
     expect(() => lockKey`order:${undefined as never}`).toThrow(/value 1 is undefined/);

@@ -21,13 +21,13 @@ beforeEach(() => {
   logLockEvents(events, logger as unknown as Logger, () => time);
 });
 
-it('says nothing of what goes well', () => {
+it('logs nothing during normal operation', () => {
   events.emit('acquired', { ...about, waited: 1, handedOff: false });
   events.emit('released', { ...about, held: 1 });
   expect(lines).toEqual([]);
 });
 
-it('tells contention to who debugs, and to nobody else', () => {
+it('logs contention at debug level only', () => {
   events.emit('contended', { ...about, waited: 5000.4, holder: 'host:1' });
   events.emit('contended', { ...about, waited: 0, holder: undefined });
   expect(lines).toEqual([
@@ -36,7 +36,7 @@ it('tells contention to who debugs, and to nobody else', () => {
   ]);
 });
 
-it('tells each lost lock as an error, and outages as warnings', () => {
+it('logs each lost lock as an error, and outages as warnings', () => {
   const error = new Error('The lock on "order:7" is no longer held: gone');
   events.emit('lost', { ...about, held: 12.3, error, atRelease: false });
   const cause = new Error('its session ended');
@@ -56,7 +56,7 @@ it('tells each lost lock as an error, and outages as warnings', () => {
   ]);
 });
 
-it('writes one line in ten seconds of each kind of outage and store, and counts the others', () => {
+it('logs one line per ten seconds for each kind of outage and store, and counts the suppressed ones', () => {
   for (let call = 0; call < 1000; call += 1) events.emit('unavailable', outage);
   events.emit('unavailable', { ...outage, store: 'jobs' });
   time = 9_999;
@@ -69,7 +69,7 @@ it('writes one line in ten seconds of each kind of outage and store, and counts 
   expect(lines[2]?.[1]).toMatch(/no route \(1000 more suppressed since the last such message\)$/);
 });
 
-it('tells a listener that fails, whatever comes of it, and a telemetry that does', async () => {
+it('logs the failure of a listener, whatever it throws, and of telemetry', async () => {
   events.on('released', () => {
     throw new Error('full');
   });
@@ -85,7 +85,7 @@ it('tells a listener that fails, whatever comes of it, and a telemetry that does
   ]);
 });
 
-it('says where a store keeps its locks when it is open, and what a failover does to them', () => {
+it('logs the reach and failover behaviour of a store when it opens', () => {
   const { guarantees } = memoryStore();
   const open = (backend: string, description: string | undefined, differ: Partial<StoreGuarantees>) =>
     events.emit('storeOpened', { store: 'main', backend, description, guarantees: { ...guarantees, ...differ } });
@@ -101,7 +101,7 @@ it('says where a store keeps its locks when it is open, and what a failover does
   ]);
 });
 
-it('says once that a store answers again, and only after an outage that it reported', () => {
+it('logs the recovery of a store once, and only after a logged outage', () => {
   const granted = { ...about, waited: 1, handedOff: false };
   const back = ['log', 'The store "main" is available again.'];
   events.emit('unavailable', outage);
@@ -116,7 +116,7 @@ it('says once that a store answers again, and only after an outage that it repor
   expect(lines.slice(3)).toEqual([back]);
 });
 
-it('names a lock whose handle was dropped by its template, and what would have released it', () => {
+it('logs a leaked lock by its template, and how to release it', () => {
   events.emit('leaked', { ...about, held: 61_000 });
   events.emit('leaked', { ...about, key: 'order:8', held: 1 });
   expect(lines).toEqual([
@@ -129,7 +129,7 @@ it('names a lock whose handle was dropped by its template, and what would have r
   ]);
 });
 
-it('names each template of which a handle was dropped, and promises no renewal that may be off', () => {
+it('logs each template with a leaked lock, without claiming that the lock is renewed', () => {
   events.emit('leaked', { ...about, held: 1 });
   events.emit('leaked', { ...about, template: 'stock:<id>', held: 1 });
   events.emit('leaked', { ...about, template: undefined, held: 1 });
@@ -142,7 +142,7 @@ it('names each template of which a handle was dropped, and promises no renewal t
   expect(lines.join()).not.toContain('renewed');
 });
 
-it('listens to every lock only while a store is away', () => {
+it('subscribes to acquisitions only while a store is unavailable', () => {
   const granted = { ...about, waited: 1, handedOff: false };
   for (const hour of [0, 1]) {
     time = hour * 3_600_000;

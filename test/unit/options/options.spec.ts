@@ -14,12 +14,12 @@ describe('a duration', () => {
     ['30s', 30_000],
     ['1.5h', 5_400_000],
     ['2 minutes', 120_000],
-  ])('%p is %p ms', (given, ms) => {
+  ])('%p parses to %p ms', (given, ms) => {
     expect(parseDuration(given, { min: 0 }, 'ttl', 'here')).toBe(ms);
   });
 
   it.each([['soon'], [''], [NaN], [-1], ['-5s'], [Infinity], [null], [{}], ['1'.repeat(101)], [true]])(
-    '%p is refused with its name and its place',
+    '%p is refused with an error that names the option and the place',
     (given) => {
       expect(() => parseDuration(given, { min: 0 }, 'ttl', '@DistributedLock on Orders.pay')).toThrow(
         expect.objectContaining({
@@ -78,7 +78,7 @@ describe('module options', () => {
     expect(resolved.defaults).toEqual({ ...DEFAULT_LOCK_OPTIONS, store: 'default' });
   });
 
-  it('find the default store', () => {
+  it('determine the default store', () => {
     expect(resolveModuleOptions({ stores: { jobs: store } }).defaults.store).toBe('jobs');
     expect(resolveModuleOptions({ stores: { jobs: store, default: store } }).defaults.store).toBe('default');
     expect(resolveModuleOptions({ stores: { jobs: store, other: store }, defaultStore: 'other' }).defaults.store).toBe(

@@ -21,7 +21,7 @@ const others: typeof stores = [
   ['zookeeperStore', 'zookeeper', (connectionString) => zookeeperStore({ connectionString })],
 ];
 
-// Each with the secret `hunter2` somewhere.
+// Each contains the secret `hunter2`.
 const odd: readonly (readonly [what: string, url: string, problem: RegExp])[] = [
   ['an @ and a slash in the password', '://user:hu@nter2/hunter2@host:1234/0', /cannot be parsed as a URL.*%40/],
   ['a slash in the password', '://user:12/hunter2@host:1234', /cannot be parsed as a URL.*%2F/],
@@ -54,7 +54,7 @@ function check(name: string, error: Error): void {
 
 describe.each([...stores, ...others])('the URL of %s', (name, protocol, make) => {
   it.each([...odd.map(([what, url]) => [what, protocol + url] as const), ...everywhere])(
-    'is refused with %s, without a word of it',
+    'is refused with %s, and the error quotes no part of it',
     (_, url) =>
       check(
         name,
@@ -63,26 +63,29 @@ describe.each([...stores, ...others])('the URL of %s', (name, protocol, make) =>
   );
 });
 
-describe.each(stores)('what is wrong with the URL of %s', (_, protocol, make) => {
-  it.each(odd)('is named: %s', (_what, url, problem) => {
+describe.each(stores)('the error for an invalid URL of %s', (_, protocol, make) => {
+  it.each(odd)('names the problem: %s', (_what, url, problem) => {
     const { message } = failureOf(() => make(protocol + url));
     expect(message).toMatch(problem);
     expect(message).toMatch(/It must look like/);
   });
 
-  it('an empty text is', () => expect(failureOf(() => make('')).message).toMatch(/ is empty\./));
+  it('reports an empty string', () => expect(failureOf(() => make('')).message).toMatch(/ is empty\./));
 
   it.each(['://user:p%40ss@host:1234/0', '://user:p@ss@host:1234/0', '://host', '://host?a=b@c'])(
-    '%s is fine',
+    '%s is accepted',
     (url) => {
       expect(() => make(protocol + url)).not.toThrow();
     },
   );
 });
 
-it.each(['redis://host/first', 'redis://host/0/1', 'redis://host/-1'])('a database of Redis is a number: %s', (url) => {
-  expect(() => redisStore({ url })).toThrow(/must name the database by its number/);
-});
+it.each(['redis://host/first', 'redis://host/0/1', 'redis://host/-1'])(
+  'a Redis database must be a number: %s',
+  (url) => {
+    expect(() => redisStore({ url })).toThrow(/must name the database by its number/);
+  },
+);
 
 it.each([
   ['redisStore', redisStore],
@@ -92,7 +95,7 @@ it.each([
   ['etcdStore', etcdStore],
   ['zookeeperStore', zookeeperStore],
   ['LockModule.forRoot', (options: never) => LockModule.forRoot(options)],
-] as const)('in the place of the options of %s it is shown without its password', (_, make) => {
+] as const)('a URL passed instead of the options of %s is shown without its password', (_, make) => {
   const error = failureOf(() => make('redis://app:S3CRET@b@127.0.0.1/0' as never));
   expect(error).toMatchObject({ code: 'LOCK_OPTIONS', message: expect.stringContaining("'redis://…@127.0.0.1/0'") });
 });
