@@ -18,9 +18,17 @@ declare module '@nestjs/idempotency' {
 
 declare module 'redlock' {
   export default class Redlock {
+    readonly clients: Set<object>;
     constructor(clients: readonly object[]);
     acquire(keys: string[], ttl: number): Promise<{ release(): Promise<unknown> }>;
   }
+}
+
+declare module '@anchan828/nest-redlock' {
+  export class RedlockService {
+    readonly clients: Set<object>;
+  }
+  export function Redlock(key: (self: unknown, ...args: never[]) => string, duration?: number): MethodDecorator;
 }
 
 declare module 'murlock' {

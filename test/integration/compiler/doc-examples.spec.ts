@@ -15,7 +15,9 @@ const GIVEN: Readonly<Record<string, string>> = {
     'declare const dataSource: DataSource; declare const id: number; declare const typeOrmOptions: object;',
   'docs/reference/faq.md': 'declare const url: string; declare const connection: string;',
   'docs/guides/idempotency.md': 'declare const dataSource: DataSource; declare const id: number;',
-  'docs/guides/migrating.md': 'declare const redis: Redis;',
+  'docs/guides/migrating.md': `declare const redis: Redis; declare const redlock: import('redlock').default;`,
+  'docs/guides/recipes.md': `declare class Catalog { load(sku: string): Promise<string> }
+    declare class Mailer { sendCode(userId: number): Promise<void> }`,
   'docs/guides/nest.md': 'declare const url: string;',
   'docs/guides/observability.md': `declare const pager: { page(text: string): void }; declare const locks: LockService;
     declare const id: number; declare const from: number; declare const to: number;`,
@@ -41,7 +43,8 @@ const GIVEN: Readonly<Record<string, string>> = {
   'docs/stores/postgres.md': `import { Pool } from 'pg'; const pool = new Pool(); declare const app: INestApplication;`,
   'docs/stores/redis.md': `declare const client: Redis; declare const sentinels: { host: string; port: number }[];
     declare const nodes: { host: string; port: number }[];`,
-  'docs/stores/redlock.md': 'declare const a: Redis; declare const b: Redis; declare const c: Redis;',
+  'docs/stores/redlock.md': `declare const a: Redis; declare const b: Redis; declare const c: Redis;
+    declare const redlock: import('redlock').default;`,
   'docs/stores/sqlite.md': `import Database from 'better-sqlite3'; const database = new Database('');`,
   'docs/stores/zookeeper.md': `import { createClient } from 'node-zookeeper-client'; const client = createClient('');
     declare const locks: LockService; declare const done: (error: unknown) => void;`,
