@@ -43,7 +43,10 @@ type Identify = (
 
 const METADATA = Symbol.for('nestjs-distributed-lock:idempotent');
 /** The property under which Nest injects the runtime. Nest prints its description if the provider is missing. */
-export const IDEMPOTENCY_RUNTIME = Symbol.for('nestjs-distributed-lock: import IdempotencyModule.forRoot()');
+export const IDEMPOTENCY_RUNTIME = Symbol.for(
+  'IdempotencyModule is missing. In a test, add `imports: [IdempotencyModule.forRoot({ records: memoryRecords() })]` to createTestingModule(); ' +
+    "memoryRecords is in 'nestjs-distributed-lock/memory'. In an application, import IdempotencyModule.forRoot({ records })",
+);
 
 export const idempotentMethodOf = (method: object): IdempotentMethod | undefined =>
   Reflect.getMetadata(METADATA, method) as IdempotentMethod | undefined;

@@ -516,7 +516,7 @@ describe('@DistributedLock on a service', () => {
       async run(): Promise<void> {}
     }
     const creating = Test.createTestingModule({ providers: [Service] }).compile();
-    await expect(creating).rejects.toThrow(/nestjs-distributed-lock: import LockModule\.forRoot\(\)/);
+    await expect(creating).rejects.toThrow('add `imports: [LockModule.forRoot(testLocks().options)]`');
   });
 });
 

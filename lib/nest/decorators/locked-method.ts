@@ -37,7 +37,8 @@ export interface LockedCall {
  * its description if the provider is missing.
  */
 export const LOCK_RUNTIME = Symbol.for(
-  'nestjs-distributed-lock: import LockModule.forRoot(), or in a test LockModule.forRoot(testLocks().options)',
+  'LockModule is missing. In a test, add `imports: [LockModule.forRoot(testLocks().options)]` to createTestingModule(); ' +
+    "testLocks is in 'nestjs-distributed-lock/testing'. In an application, import LockModule.forRoot({ store })",
 );
 
 const currentRequest = (): unknown => LockScope.current()?.request();
