@@ -1,7 +1,6 @@
 import {
   ConfigurableModuleBuilder,
   Inject,
-  Logger,
   Module,
   type BeforeApplicationShutdown,
   type OnApplicationShutdown,
@@ -64,10 +63,7 @@ export class IdempotencyModule
     // Discovered instead of injected, because LockModule is optional and need not be global.
     for (const { token, instance } of this.discovery.getProviders())
       if (token === LockRuntime && instance instanceof LockRuntime) this.runtime.shareShutdownWith(instance.engine);
-    const logger = new Logger('IdempotencyModule');
-    const stores = [...this.runtime.settings.records.values()];
-    for (const records of stores) records.onWarning = (warning) => logger.warn(warning);
-    await Promise.all(stores.map((records) => records.open()));
+    await this.runtime.open();
   }
 
   // This hook runs before the HTTP server closes, so running handlers can still send their responses.

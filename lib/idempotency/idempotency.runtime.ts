@@ -1,5 +1,5 @@
 import { Logger } from '@nestjs/common';
-import { systemClock, type RecordStore } from '../core/contract/index.js';
+import { StoreUse, systemClock, type RecordStore } from '../core/contract/index.js';
 import type { LockEngine } from '../core/engine/lock.engine.js';
 import { ownerToken } from '../core/engine/owner-token.js';
 import { LockShutdownError } from '../core/errors/index.js';
@@ -54,6 +54,7 @@ export interface Claim {
 export class IdempotencyRuntime {
   private readonly logger = new Logger('IdempotencyModule');
   private readonly codec: RecordCodec;
+  private readonly stores = new Map<string, StoreUse<RecordStore>>();
   /** The queues of running and waiting calls, by store and key. */
   private readonly queues = new Map<string, CallQueue>();
   private readonly leases = new Set<RecordLease>();
@@ -65,6 +66,7 @@ export class IdempotencyRuntime {
 
   constructor(readonly settings: IdempotencySettings) {
     this.codec = new RecordCodec(settings.encryption);
+    for (const [name, records] of settings.records) this.stores.set(name, new StoreUse(records));
   }
 
   /**
@@ -144,7 +146,7 @@ export class IdempotencyRuntime {
 
   /** @throws LockOptionsError if the module has no such store */
   recordsOf(name: string, place: string): RecordStore {
-    const records = this.settings.records.get(name);
+    const records = this.stores.get(name)?.store;
     if (records !== undefined) return records;
     const names = [...this.settings.records.keys()].join(', ');
     throw optionError(place, `there is no record store ${show(name)}. The module has: ${names}`);
@@ -158,9 +160,16 @@ export class IdempotencyRuntime {
     if (this.queues.size > 0 && shutdownTimeout > 0) await this.drained.sleep(shutdownTimeout);
   }
 
+  /** Opens the record stores. */
+  async open(): Promise<void> {
+    const stores = [...this.stores.values()].map(({ store }) => store);
+    for (const store of stores) store.onWarning = (warning) => this.logger.warn(warning);
+    await Promise.all(stores.map((store) => store.open()));
+  }
+
   async close(): Promise<void> {
     for (const lease of this.leases) lease.end();
-    await Promise.all([...this.settings.records.values()].map((records) => records.close()));
+    await Promise.all([...this.stores.values()].map((use) => use.close()));
   }
 
   private queueFor(store: string, records: RecordStore, key: string): CallQueue {

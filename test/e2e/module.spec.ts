@@ -454,7 +454,7 @@ describe('LockModule', () => {
 });
 
 describe('an application that starts again in one process', () => {
-  it('learns that it needs a new store', async () => {
+  it('names the fix if a custom store cannot be opened again', async () => {
     const { store, count } = counting(async () => {
       if (count.opened > 1) throw new Error('the store is closed');
     });

@@ -54,4 +54,6 @@ export interface RecordStore {
    */
   onWarning?: ((warning: string) => void) | undefined;
   close(): Promise<void>;
+  /** Returns a new, unopened store with the same configuration, for a further application. See `LockStore.duplicate()`. */
+  duplicate?(): RecordStore;
 }

@@ -234,4 +234,10 @@ export interface LockStore {
    * @param options `keepHolds` asks a store with sessions to let those that hold a key expire, instead of ending them. A store may ignore it
    */
   close(options?: { readonly keepHolds?: boolean }): Promise<void>;
+
+  /**
+   * Returns a new, unopened store with the same configuration. It is called for each application after the first that is given this
+   * object. Without it, applications share the object: each calls `open()`, and the last one to end calls `close()`.
+   */
+  duplicate?(): LockStore;
 }

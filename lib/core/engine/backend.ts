@@ -1,29 +1,30 @@
 import { keepAliveUntil } from '../../utils/keep-alive.js';
-import type { LockStore, StoreGuarantees } from '../contract/index.js';
+import { StoreUse, type LockStore, type StoreGuarantees } from '../contract/index.js';
 import { LockOptionsError } from '../errors/index.js';
 import type { ResolvedLockOptions } from '../options/index.js';
 import { LockEventHub } from './lock.events.js';
 
-/** Stores of applications that have ended. */
-const closed = new WeakSet<LockStore>();
-
 /** A store with its name in the module. Opens the store once, and retries on the next use if opening fails. */
 export class Backend {
+  readonly store: LockStore;
   isOpen = false;
   /** The last error that the store reported while trying to open. */
   lastOpenError: unknown;
+  readonly #use: StoreUse<LockStore>;
   #hasWarnedOfMinHold = false;
   #opening: Promise<void> | undefined;
 
   constructor(
     readonly name: string,
-    readonly store: LockStore,
+    store: LockStore,
     private readonly events = new LockEventHub(),
   ) {
     if (!store.modes.includes('exclusive')) {
       throw new LockOptionsError(`The store "${name}" (${store.name}) has no exclusive mode.`);
     }
-    store.onWarning = (warning) => this.events.emit('storeWarning', { store: name, warning });
+    this.#use = new StoreUse(store);
+    this.store = this.#use.store;
+    this.store.onWarning = (warning) => this.events.emit('storeWarning', { store: name, warning });
   }
 
   /** Formats a store failure for an error message. */
@@ -55,10 +56,10 @@ export class Backend {
       },
       (error: unknown) => {
         this.#opening = undefined;
-        if (!closed.has(this.store)) throw error;
+        if (!this.#use.wasClosed) throw error;
         throw new LockOptionsError(
-          `The store "${this.name}" (${this.store.name}) was closed with an earlier application of this process. Make a new one for each, as tests ` +
-            'need it: LockModule.forRootAsync({ useFactory: () => ({ store: … }) }).',
+          `The store "${this.name}" (${this.store.name}) was closed with an earlier application of this process, and cannot be opened again. ` +
+            'Implement its duplicate() method, or create one store per application: LockModule.forRootAsync({ useFactory: () => ({ store: … }) }).',
           error,
         );
       },
@@ -66,9 +67,8 @@ export class Backend {
     return this.#opening;
   }
 
-  async close(): Promise<void> {
-    closed.add(this.store);
-    await this.store.close();
+  close(): Promise<void> {
+    return this.#use.close();
   }
 }
 

@@ -1,5 +1,5 @@
 import { Logger, type FactoryProvider, type OnApplicationShutdown, type Type } from '@nestjs/common';
-import type { RecordStore } from '../../core/contract/index.js';
+import { StoreUse, type RecordStore } from '../../core/contract/index.js';
 import { ownerToken } from '../../core/engine/owner-token.js';
 
 export type { RecordState, RecordStore, RecordWatch } from '../../core/contract/index.js';
@@ -28,11 +28,12 @@ export function provideIdempotencyStore(
     inject: [storage],
     useFactory: async (registry: RecordSourceRegistry) => {
       const logger = new Logger('IdempotencyStore');
-      records.onWarning = (warning) => logger.warn(warning);
-      registry.registerSource(nonReentrant(records));
-      await records.open();
+      const use = new StoreUse(records);
+      use.store.onWarning = (warning) => logger.warn(warning);
+      registry.registerSource(nonReentrant(use.store));
+      await use.store.open();
       // The store itself is not the provider: its #private members would throw behind an instrument's Proxy.
-      return { onApplicationShutdown: () => records.close() };
+      return { onApplicationShutdown: () => use.close() };
     },
   };
 }

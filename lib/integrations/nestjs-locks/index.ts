@@ -1,6 +1,6 @@
 import type { FactoryProvider, Type } from '@nestjs/common';
 import type { LockStore } from '../../core/contract/index.js';
-import { NestjsLockStore } from './nestjs-lock.store.js';
+import { checkStore, NestjsLockStore } from './nestjs-lock.store.js';
 
 export type { NestjsLockResult, NestjsLockStore } from './nestjs-lock.store.js';
 
@@ -26,11 +26,12 @@ export function provideLockStore(
   storage: Type<LockSourceRegistry>,
   store: LockStore,
 ): FactoryProvider<NestjsLockStore> {
-  const source = lockStoreOf(store);
+  checkStore(store);
   return {
     provide: Symbol('nestjs-distributed-lock:nestjs-locks'),
     inject: [storage],
     useFactory: async (registry: LockSourceRegistry) => {
+      const source = lockStoreOf(store);
       registry.registerSource(source);
       await source.open();
       return source;

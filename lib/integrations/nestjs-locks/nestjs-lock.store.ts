@@ -1,5 +1,5 @@
 import { hostname } from 'node:os';
-import type { AcquireRequest, AcquireResult, LockStore } from '../../core/contract/index.js';
+import { StoreUse, type AcquireRequest, type AcquireResult, type LockStore } from '../../core/contract/index.js';
 import type { Hold } from '../../core/engine/hold.js';
 import { LockEngine } from '../../core/engine/lock.engine.js';
 import { LockContendedError, LockUnavailableError } from '../../core/errors/index.js';
@@ -30,9 +30,13 @@ class LongerSessions implements LockStore {
   readonly abandon: LockStore['abandon'] = (key, owner) => this.store.abandon(key, owner);
   readonly inspect: LockStore['inspect'] = (key) => this.store.inspect(key);
   readonly forceRelease: LockStore['forceRelease'] = (key) => this.store.forceRelease(key);
-  readonly close: LockStore['close'] = () => this.store.close({ keepHolds: true });
+  readonly close: LockStore['close'] = () => this.use.close({ keepHolds: true });
+  private readonly use: StoreUse<LockStore>;
+  private readonly store: LockStore;
 
-  constructor(private readonly store: LockStore) {
+  constructor(store: LockStore) {
+    this.use = new StoreUse(store);
+    this.store = this.use.store;
     ({ name: this.name, guarantees: this.guarantees, modes: this.modes } = store);
   }
 
@@ -51,19 +55,9 @@ export class NestjsLockStore {
 
   /** @throws LockOptionsError when the store has no leases or no fencing tokens */
   constructor(given: LockStore) {
-    const store = storeRule(given, 'the store', 'lockStoreOf()');
-    const { expiry, fencing } = store.guarantees;
-    const hasSessions = store.name === 'etcd';
-    if ((expiry !== 'lease' && !hasSessions) || fencing === 'none') {
-      const missing =
-        expiry === 'lease' ? 'no fencing tokens' : `locks that last as long as a ${expiry}, and no ttl of their own`;
-      throw optionError(
-        'lockStoreOf()',
-        `the ${store.name} store has ${missing}, which @nestjs/locks needs. Use redisStore(), etcdStore(), sqliteStore(), or postgresStore() and mysqlStore() in mode 'table'`,
-      );
-    }
+    const store = checkStore(given);
     const label = `${hostname()}:${process.pid}`;
-    const stores = new Map([[NAME, hasSessions ? new LongerSessions(store) : store]]);
+    const stores = new Map([[NAME, hasSessions(store) ? new LongerSessions(store) : store]]);
     this.engine = new LockEngine({ stores, label, handOff: { max: 0, time: 0 } });
   }
 
@@ -132,4 +126,21 @@ export class NestjsLockStore {
 /** The length prefix makes the ID unambiguous: ('ab', 'c') and ('a', 'bc') differ. */
 function idOf(key: string, owner: string): string {
   return `${key.length}:${key}${owner}`;
+}
+
+const hasSessions = (store: LockStore): boolean => store.name === 'etcd';
+
+/** @throws LockOptionsError if the store has no leases or no fencing tokens */
+export function checkStore(given: LockStore): LockStore {
+  const store = storeRule(given, 'the store', 'lockStoreOf()');
+  const { expiry, fencing } = store.guarantees;
+  if ((expiry !== 'lease' && !hasSessions(store)) || fencing === 'none') {
+    const missing =
+      expiry === 'lease' ? 'no fencing tokens' : `locks that last as long as a ${expiry}, and no ttl of their own`;
+    throw optionError(
+      'lockStoreOf()',
+      `the ${store.name} store has ${missing}, which @nestjs/locks needs. Use redisStore(), etcdStore(), sqliteStore(), or postgresStore() and mysqlStore() in mode 'table'`,
+    );
+  }
+  return store;
 }

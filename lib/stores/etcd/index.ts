@@ -1,5 +1,5 @@
 import type { GuardingLockStore } from '../shared/queue/guarded.lock.js';
-import { QueueStore } from '../shared/queue/queue.store.js';
+import { queueStore } from '../shared/queue/queue.store.js';
 import { EtcdDialect, type EtcdClause } from './etcd.dialect.js';
 import { readEtcdOptions, type EtcdStoreOptions } from './etcd.options.js';
 
@@ -40,5 +40,5 @@ export type EtcdLockStore = GuardingLockStore<EtcdClause>;
  */
 export function etcdStore(options: EtcdStoreOptions): EtcdLockStore {
   const settings = readEtcdOptions(options);
-  return new QueueStore(new EtcdDialect(settings), settings);
+  return queueStore(() => new EtcdDialect(settings), settings);
 }

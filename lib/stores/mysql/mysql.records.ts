@@ -1,4 +1,4 @@
-import type { RecordStore } from '../../core/contract/index.js';
+import { duplicable, type RecordStore } from '../../core/contract/index.js';
 import type { SqlResult } from '../sql/sql.connection.js';
 import { SqlRecords } from '../sql/sql.records.js';
 import { statement } from '../sql/statement.js';
@@ -24,6 +24,10 @@ const sql = (source: string) => statement('question', source);
  * @throws LockOptionsError when an option is missing, unknown or out of its range
  */
 export function mysqlRecords(options: MysqlRecordsOptions): RecordStore {
+  return duplicable(() => createRecords(options));
+}
+
+function createRecords(options: MysqlRecordsOptions): RecordStore {
   const settings = readMysqlOptions({ table: 'idempotency_record', ...options }, 'mysqlRecords');
   const table = `\`${settings.tables.lock}\``;
   const live = `${ON_PRIMARY} AND id = @id AND owner = @owner AND expires_at > ${NOW}`;

@@ -1,4 +1,4 @@
-import type { LockStore } from '../../core/contract/index.js';
+import { duplicable, type LockStore } from '../../core/contract/index.js';
 import { SessionStore } from '../sql/session/session.store.js';
 import { serverTableStore } from '../sql/table/server-table.js';
 import { MysqlDriver } from './mysql.driver.js';
@@ -14,6 +14,10 @@ import { LeaseDialect } from './table.dialect.js';
  * @throws LockOptionsError when an option is wrong
  */
 export function mysqlStore(options: MysqlStoreOptions): LockStore {
+  return duplicable(() => createStore(options));
+}
+
+function createStore(options: MysqlStoreOptions): LockStore {
   const settings = readMysqlOptions(options);
   const driver = new MysqlDriver(settings);
   const setup = new MysqlSetup(settings, driver);

@@ -1,4 +1,4 @@
-import type { RecordStore } from '../../core/contract/index.js';
+import { duplicable, type RecordStore } from '../../core/contract/index.js';
 import { SqlRecords } from '../sql/sql.records.js';
 import type { RunSql } from '../sql/sql.connection.js';
 import { statement } from '../sql/statement.js';
@@ -24,6 +24,10 @@ const sql = (text: string) => statement('dollar', text);
  * @throws LockOptionsError when an option is missing, unknown or out of its range
  */
 export function postgresRecords(options: PostgresRecordsOptions): RecordStore {
+  return duplicable(() => createRecords(options));
+}
+
+function createRecords(options: PostgresRecordsOptions): RecordStore {
   const settings = readPostgresOptions({ table: 'idempotency_record', ...options }, 'postgresRecords');
   const { schema, tables, channel } = settings;
   const table = `${schema === undefined ? '' : `"${schema}".`}"${tables.lock}"`;

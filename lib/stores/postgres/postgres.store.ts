@@ -1,4 +1,4 @@
-import type { LockStore } from '../../core/contract/index.js';
+import { duplicable, type LockStore } from '../../core/contract/index.js';
 import { SessionStore } from '../sql/session/session.store.js';
 import { serverTableStore } from '../sql/table/server-table.js';
 import { AdvisoryDialect } from './advisory.dialect.js';
@@ -26,7 +26,7 @@ import { PostgresTableDialect } from './table.dialect.js';
  * @throws LockOptionsError when an option is missing, unknown or out of its range
  */
 export function postgresStore(options: PostgresStoreOptions): LockStore {
-  return storeOf(readPostgresOptions(options));
+  return duplicable(() => storeOf(readPostgresOptions(options)));
 }
 
 export function storeOf(settings: PostgresSettings): LockStore {

@@ -1,4 +1,4 @@
-import type { LockStore } from '../../core/contract/index.js';
+import { duplicable, type LockStore } from '../../core/contract/index.js';
 import { readRedisOptions, type RedisStoreOptions } from './redis.options.js';
 import { RedisStore } from './redis.store.js';
 
@@ -39,6 +39,6 @@ export type { RedisStoreOptions } from './redis.options.js';
  * @throws LockOptionsError if an option is missing, unknown or out of range
  */
 export function redisStore(options: RedisStoreOptions): LockStore {
-  return new RedisStore(readRedisOptions(options));
+  return duplicable(() => new RedisStore(readRedisOptions(options)));
 }
 export { redisRecords, type RedisRecordsOptions } from './redis.records.js';

@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import type { RecordState, RecordStore, RecordWatch } from '../../core/contract/index.js';
+import { duplicable, type RecordState, type RecordStore, type RecordWatch } from '../../core/contract/index.js';
 import { flagOf, integerOf, listOf, textOf } from '../redis-client/redis.replies.js';
 import { script, whole, type RedisScript } from '../redis-client/redis.script.js';
 import type { Subscriptions } from '../redis-client/redis.subscriptions.js';
@@ -173,7 +173,7 @@ class RedisRecords implements RecordStore {
  * @throws LockOptionsError if an option is missing, unknown or out of range
  */
 export function redisRecords(options: RedisRecordsOptions): RecordStore {
-  return new RedisRecords(readRedisOptions({ prefix: 'idempotency', ...options }, 'redisRecords'));
+  return duplicable(() => new RedisRecords(readRedisOptions({ prefix: 'idempotency', ...options }, 'redisRecords')));
 }
 
 /**

@@ -1,4 +1,4 @@
-import type { LockStore } from '../../core/contract/index.js';
+import { duplicable, type LockStore } from '../../core/contract/index.js';
 import { readRedlockOptions, type RedlockStoreOptions } from './redlock.options.js';
 import { RedlockStore } from './redlock.store.js';
 
@@ -29,5 +29,5 @@ export type { RedlockStoreOptions } from './redlock.options.js';
  * @throws LockOptionsError if an option is missing, unknown or invalid, or if `clients` or `urls` has an even number of nodes
  */
 export function redlockStore(options: RedlockStoreOptions): LockStore {
-  return new RedlockStore(readRedlockOptions(options));
+  return duplicable(() => new RedlockStore(readRedlockOptions(options)));
 }

@@ -1,4 +1,4 @@
-import type { RecordState, RecordStore } from '../../core/contract/index.js';
+import { duplicable, type RecordState, type RecordStore } from '../../core/contract/index.js';
 import { recordState } from '../shared/record-state.js';
 import { hostClock } from './host-clock.js';
 import { SqliteConnection } from './sqlite.connection.js';
@@ -128,5 +128,5 @@ function sqlOf(table: string) {
  * @throws LockOptionsError when an option is missing, unknown or out of its range
  */
 export function sqliteRecords(options: SqliteRecordsOptions): RecordStore {
-  return new SqliteRecords(readSqliteOptions(options, 'sqliteRecords'));
+  return duplicable(() => new SqliteRecords(readSqliteOptions(options, 'sqliteRecords')));
 }

@@ -1,4 +1,4 @@
-import type { LockStore, StoreGuarantees } from '../../core/contract/index.js';
+import { duplicable, type LockStore, type StoreGuarantees } from '../../core/contract/index.js';
 import type { LockTable } from '../sql/table/lock.table.js';
 import { TableStore } from '../sql/table/table.store.js';
 import { SqliteConnection } from './sqlite.connection.js';
@@ -22,6 +22,10 @@ const GUARANTEES: StoreGuarantees = {
  * @throws LockOptionsError when an option is wrong
  */
 export function sqliteStore(options: SqliteStoreOptions): LockStore {
+  return duplicable(() => createStore(options));
+}
+
+function createStore(options: SqliteStoreOptions): LockStore {
   const settings = readSqliteOptions(options);
   const connection = new SqliteConnection(settings);
   const table: LockTable = {

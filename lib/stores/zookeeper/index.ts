@@ -1,5 +1,5 @@
 import type { GuardingLockStore } from '../shared/queue/guarded.lock.js';
-import { QueueStore } from '../shared/queue/queue.store.js';
+import { queueStore } from '../shared/queue/queue.store.js';
 import { ZookeeperDialect, type ZookeeperCheck } from './zookeeper.dialect.js';
 import { readZookeeperOptions, type ZookeeperStoreOptions } from './zookeeper.options.js';
 
@@ -30,5 +30,5 @@ export type ZookeeperLockStore = GuardingLockStore<ZookeeperCheck>;
  */
 export function zookeeperStore(options: ZookeeperStoreOptions): ZookeeperLockStore {
   const settings = readZookeeperOptions(options);
-  return new QueueStore(new ZookeeperDialect(settings), settings);
+  return queueStore(() => new ZookeeperDialect(settings), settings);
 }

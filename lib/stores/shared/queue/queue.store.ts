@@ -1,4 +1,5 @@
 import {
+  duplicable,
   HAND_OFF_BITS,
   type AcquireRequest,
   type AcquireResult,
@@ -52,6 +53,8 @@ export class QueueStore<S extends LiveSession, C = unknown> implements GuardingL
     private readonly dialect: QueueDialect<S, C>,
     /** `pollInterval` is in ms. It limits how long a lost event can delay a waiter. */
     private readonly settings: { readonly pollInterval: number },
+    /** The live sessions of this store and of its duplicates: `guardTxn()` accepts the locks of all of them. */
+    private readonly guardedSessions = new Set<S>(),
   ) {
     this.name = dialect.name;
     this.description = dialect.address;
@@ -116,7 +119,11 @@ export class QueueStore<S extends LiveSession, C = unknown> implements GuardingL
       const session = await this.#opened.get().session(request.ttl);
       if (!this.#sessions.has(session)) {
         this.#sessions.add(session);
-        session.onEnd(() => this.#sessions.delete(session));
+        this.guardedSessions.add(session);
+        session.onEnd(() => {
+          this.#sessions.delete(session);
+          this.guardedSessions.delete(session);
+        });
       }
       const entered = await this.#opened.get().enter(session, request);
       const { entry } = entered;
@@ -190,7 +197,7 @@ export class QueueStore<S extends LiveSession, C = unknown> implements GuardingL
    * store.
    */
   #clauseOf(key: string, lock: GuardedLock): C {
-    const holds = [...this.#sessions].flatMap((session) => [...session.holds.values()]);
+    const holds = [...this.guardedSessions].flatMap((session) => [...session.holds.values()]);
     // Reading `fencingToken` throws for a lock with several keys.
     const ofLock = ({ fence }: EntryHold): boolean =>
       lock.keys.length > 1 || fence === lock.fencingToken >> HAND_OFF_BITS;
@@ -213,4 +220,13 @@ export class QueueStore<S extends LiveSession, C = unknown> implements GuardingL
       throw dialect.toLockError(error);
     }
   }
+}
+
+/** Creates a queue store that can be duplicated for further applications. */
+export function queueStore<S extends LiveSession, C>(
+  createDialect: () => QueueDialect<S, C>,
+  settings: { readonly pollInterval: number },
+): GuardingLockStore<C> {
+  const guardedSessions = new Set<S>();
+  return duplicable(() => new QueueStore(createDialect(), settings, guardedSessions));
 }
