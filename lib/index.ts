@@ -1,6 +1,7 @@
 export { LOCK_MODULE_OPTIONS, LockModule, type LockModuleExtras, type LockOptionsFactory } from './lock.module.js';
 export type { HandOffOptions, LockModuleOptions } from './lock-module.options.js';
 export { LockService } from './lock.service.js';
+export { createLockService, type StandaloneLockOptions, type StandaloneLockService } from './lock.standalone.js';
 export type { CampaignOptions } from './core/campaign.js';
 export type { ListOptions, LockHolder, LockInspection } from './core/lock.inspection.js';
 export {

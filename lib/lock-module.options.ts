@@ -150,16 +150,16 @@ export interface ResolvedModuleOptions extends Pick<Values<typeof RULES>, Own> {
 }
 
 /** @throws LockOptionsError that names the option, its value and what is allowed */
-export function resolveModuleOptions(options: LockModuleOptions): ResolvedModuleOptions {
-  const values = readOptions(SHAPE, RULES, options);
-  const stores = storesOf(values);
+export function resolveModuleOptions(options: LockModuleOptions, place = SHAPE.place): ResolvedModuleOptions {
+  const values = readOptions({ ...SHAPE, place }, RULES, options);
+  const stores = storesOf(values, place);
   const given = Object.entries(values).filter(([option]) => option in LOCK_DEFAULTS);
   const defaults = {
-    ...resolveOptions(DEFAULT_LOCK_OPTIONS, Object.fromEntries(given), SHAPE.place),
-    store: defaultStoreOf(stores, values.defaultStore),
+    ...resolveOptions(DEFAULT_LOCK_OPTIONS, Object.fromEntries(given), place),
+    store: defaultStoreOf(stores, values.defaultStore, place),
   };
   const [name, store] = [defaults.store, stores.get(defaults.store) as LockStore];
-  if (defaults.enabled) requireSupport({ name, store }, defaults, SHAPE.place);
+  if (defaults.enabled) requireSupport({ name, store }, defaults, place);
   const { abortOnDisconnect, errors } = values;
   return {
     ...values,
@@ -200,27 +200,26 @@ const noStore: LockStore = {
   close: () => Promise.resolve(),
 };
 
-function storesOf({
-  store,
-  stores,
-  enabled,
-}: Pick<Values<typeof RULES>, 'store' | 'stores' | 'enabled'>): ReadonlyMap<string, LockStore> {
+function storesOf(
+  { store, stores, enabled }: Pick<Values<typeof RULES>, 'store' | 'stores' | 'enabled'>,
+  place: string,
+): ReadonlyMap<string, LockStore> {
   if (enabled === false && store === undefined && stores === undefined) return new Map([['default', noStore]]);
-  requireOne({ store, stores }, ['store', 'stores'], SHAPE);
+  requireOne({ store, stores }, ['store', 'stores'], { ...SHAPE, place });
   return stores ?? new Map([['default', store as LockStore]]);
 }
 
-function defaultStoreOf(stores: ReadonlyMap<string, LockStore>, given: string | undefined): string {
+function defaultStoreOf(stores: ReadonlyMap<string, LockStore>, given: string | undefined, place: string): string {
   const names = [...stores.keys()];
   const known = names.map((name) => `"${name}"`).join(', ');
   if (given !== undefined) {
     if (stores.has(given)) return given;
-    throw optionError(SHAPE.place, `defaultStore is ${show(given)}, but the stores are ${known}`);
+    throw optionError(place, `defaultStore is ${show(given)}, but the stores are ${known}`);
   }
   if (stores.has('default')) return 'default';
   if (names.length === 1) return names[0] as string;
   throw optionError(
-    SHAPE.place,
+    place,
     `none of the stores ${known} is the default. Set defaultStore, or name one of them "default"`,
   );
 }

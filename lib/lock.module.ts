@@ -8,11 +8,11 @@ import {
   type OnApplicationShutdown,
 } from '@nestjs/common';
 import { DiscoveryModule, HttpAdapterHost, ModulesContainer } from '@nestjs/core';
-import { LockEngine } from './core/engine/lock.engine.js';
 import { LockRuntime } from './core/lock.runtime.js';
 import { optionError, requireOptions, rules, show, durationUnitWarnings } from './core/options/index.js';
 import { resolveModuleOptions, type LockModuleOptions, type ResolvedModuleOptions } from './lock-module.options.js';
 import { LockService } from './lock.service.js';
+import { startRuntime } from './lock.startup.js';
 import { LockExplorer } from './nest/discovery/lock.explorer.js';
 import { enhanceHandlers } from './nest/handler.enhancers.js';
 import { LOCK_HANDLING, type LockHandling } from './nest/interceptors/lock.handling.js';
@@ -20,8 +20,6 @@ import { LockInterceptor } from './nest/interceptors/lock.interceptor.js';
 import { LockScope } from './nest/interceptors/lock.scope.js';
 import { LeaderElections } from './nest/leaders/leader.elections.js';
 import { LockShutdownModule } from './nest/leaders/shutdown-notice.js';
-import { publishLockEvents } from './nest/observability/lock.channels.js';
-import { logLockEvents } from './nest/observability/lock.logger.js';
 import { otherCopies } from './nest/other-copies.js';
 
 const logger = new Logger('LockModule');
@@ -94,15 +92,7 @@ export const LOCK_MODULE_OPTIONS: string | symbol = definition.MODULE_OPTIONS_TO
     {
       provide: LockRuntime,
       inject: [RESOLVED_OPTIONS],
-      useFactory: async (options: ResolvedModuleOptions) => {
-        const { stores, instance, handOff, lazyConnect, clock, telemetry, defaults } = options;
-        const engine = new LockEngine({ stores, label: instance, handOff, clock });
-        logLockEvents(engine.events);
-        publishLockEvents(engine.events);
-        await telemetry?.attach(engine);
-        if (!lazyConnect) await engine.open();
-        return new LockRuntime(engine, defaults);
-      },
+      useFactory: (options: ResolvedModuleOptions) => startRuntime(options, logger),
     },
     {
       provide: LockService,

@@ -2,15 +2,11 @@
 import { once } from 'node:events';
 import { createInterface } from 'node:readline/promises';
 import { parseArgs } from 'node:util';
-import {
-  modeOf,
-  type ListedKey,
-  type LockStore,
-  type StoreHolder,
-  type StoreInspection,
-} from '../core/contract/index.js';
+import { modeOf, type ListedKey, type StoreHolder, type StoreInspection } from '../core/contract/index.js';
 import { fencingToken } from '../core/engine/hand-off.js';
 import { LockOptionsError } from '../core/errors/index.js';
+import type { LockService } from '../lock.service.js';
+import { createLockService } from '../lock.standalone.js';
 import { printable } from '../utils/printable.js';
 import { storeOf } from './store-of.js';
 
@@ -71,16 +67,16 @@ async function main(args: string[]): Promise<number> {
   const url = values.url ?? process.env['LOCK_URL'];
   if (url === undefined) throw new UsageError('Pass --url, or set LOCK_URL.');
   const store = await storeOf(url, optionsIn(values.options));
+  const locks = await createLockService({ store, logger: false });
   try {
-    await store.open();
-    if (command === 'list') return await list(store, { prefix: key, limit }, values.json);
-    const found = await store.inspect(key);
+    if (command === 'list') return await list(locks, { prefix: key, limit }, values.json);
+    const found = await inspect(locks, key);
     if (found === undefined) return print(values.json ? 'null' : `"${key}" is free.${hintFor(key)}`, 1);
     const seen = { ...found, key };
     if (command === 'inspect') return print(values.json ? json(shown(seen)) : tableOf([seen]));
-    return await release(store, seen, values.yes);
+    return await release(locks, seen, values.yes);
   } finally {
-    await store.close();
+    await locks.close();
   }
 }
 
@@ -93,14 +89,14 @@ function checkOptions(command: keyof typeof OPTIONS_BY_COMMAND, names: readonly 
 }
 
 async function list(
-  store: LockStore,
+  locks: LockService,
   { prefix, limit }: { prefix: string; limit: number },
   asJson: boolean,
 ): Promise<number> {
-  if (store.list === undefined) throw new LockOptionsError(`The ${store.name} store cannot list its keys.`);
+  const { engine } = locks.runtime;
   // One extra key shows whether the list is complete.
-  const found = await store.list({ prefix, limit: limit + 1 });
-  const keys = found.sort((a, b) => (a.key < b.key ? -1 : 1)).slice(0, limit);
+  const found = await engine.list(locks.runtime.backend(undefined, 'list'), { prefix, limit: limit + 1 });
+  const keys = [...found].sort((a, b) => (a.key < b.key ? -1 : 1)).slice(0, limit);
   if (found.length > limit)
     console.error(`More keys are held than the ${limit} listed. Raise --limit, or use a longer prefix.`);
   if (asJson) return print(json(keys.map(shown)));
@@ -122,7 +118,12 @@ function tableOf(keys: readonly ListedKey[]): string {
   return padded.map((line) => line.trimEnd()).join('\n');
 }
 
-async function release(store: LockStore, found: ListedKey, sure: boolean): Promise<number> {
+/** Unlike `locks.inspect()`, returns the owner tokens, which tell two holders of one process apart. */
+function inspect({ runtime }: LockService, key: string): Promise<StoreInspection | undefined> {
+  return runtime.engine.inspect(runtime.backend(undefined, 'inspect'), key);
+}
+
+async function release(locks: LockService, found: ListedKey, sure: boolean): Promise<number> {
   if (!sure) {
     const holders = (found.holders ?? [found]).map(({ label, owner }) => label ?? owner);
     const risk =
@@ -131,11 +132,11 @@ async function release(store: LockStore, found: ListedKey, sure: boolean): Promi
         : 'If that process is still working, it continues without the lock, alongside the next holder.';
     print(printable(`"${found.key}" is held by ${holders.join(', ')}. ${risk}`));
     if ((await prompt('Type the key to release it: ')) !== found.key) return print('Nothing was released.', 1);
-    const now = await store.inspect(found.key);
+    const now = await inspect(locks, found.key);
     if (now !== undefined && ownersOf(now) !== ownersOf(found))
       return print(`"${found.key}" now has a different holder. Nothing was released.`, 1);
   }
-  return (await store.forceRelease(found.key))
+  return (await locks.forceRelease(found.key))
     ? print(`"${found.key}" was released.`)
     : print(`"${found.key}" is free.`, 1);
 }

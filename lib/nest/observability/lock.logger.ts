@@ -1,4 +1,4 @@
-import { Logger } from '@nestjs/common';
+import { Logger, type LoggerService } from '@nestjs/common';
 import { inspect } from 'node:util';
 import type { StoreGuarantees } from '../../core/contract/index.js';
 import type { LockEventHub } from '../../core/engine/lock.events.js';
@@ -12,7 +12,7 @@ const LOG_INTERVAL_MS = 10_000;
 /** Logs lock events with Nest's logger: lost locks as errors, outages as warnings, and contention at debug level. */
 export function logLockEvents(
   events: LockEventHub,
-  logger = new Logger('LockModule'),
+  logger: LoggerService = new Logger('LockModule'),
   now = () => performance.now(),
 ): void {
   const warn = throttledLog(LOG_INTERVAL_MS, now, (line) => logger.warn(line));
@@ -71,7 +71,7 @@ export function logLockEvents(
     outage('acquisition', event, `"${event.key}" was not locked: the store "${event.store}" is unavailable`);
   });
   events.on('contended', ({ key, waited, holder }) => {
-    logger.debug(`"${key}" was not locked within ${Math.round(waited)} ms: ${holder ?? 'another owner'} holds it`);
+    logger.debug?.(`"${key}" was not locked within ${Math.round(waited)} ms: ${holder ?? 'another owner'} holds it`);
   });
   events.on('jobSkipped', ({ key, template, reason, holder = 'another instance' }) => {
     const explanation = {
@@ -81,7 +81,7 @@ export function logLockEvents(
       late: 'this instance reached the tick more than maxDelay after its scheduled time',
     }[reason];
     const line = `Skipped the job "${key}": ${explanation}.`;
-    if (reason === 'claimed' || reason === 'shutdown') logger.debug(line);
+    if (reason === 'claimed' || reason === 'shutdown') logger.debug?.(line);
     else warn(`${reason} of ${template ?? 'no template'}`, () => line);
   });
   events.on('storeWarning', ({ store, warning }) => logger.warn(`The store "${store}": ${warning}`));

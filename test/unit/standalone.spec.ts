@@ -1,0 +1,58 @@
+import { describe, expect, it, jest } from '@jest/globals';
+import { createLockService, LockService } from '../../lib/index.js';
+import { memoryStore } from '../../lib/stores/memory/index.js';
+
+describe('createLockService()', () => {
+  it('returns a LockService whose store is open, and closes it once when disposed', async () => {
+    const store = memoryStore();
+    const [open, close] = [jest.spyOn(store, 'open'), jest.spyOn(store, 'close')];
+    const locks = await createLockService({ store, logger: false });
+    expect(locks).toBeInstanceOf(LockService);
+    expect(open).toHaveBeenCalledTimes(1);
+    expect(await locks.withLock('key', (lock) => lock.held)).toBe(true);
+
+    await locks[Symbol.asyncDispose]();
+    expect(close).toHaveBeenCalledTimes(1);
+    await locks.close();
+    expect(close).toHaveBeenCalledTimes(1);
+    await expect(locks.acquire('key')).rejects.toMatchObject({ code: 'LOCK_SHUTDOWN' });
+  });
+
+  it('lets a running callback finish under its lock before it closes', async () => {
+    const locks = await createLockService({ store: memoryStore(), shutdownTimeout: '1h', logger: false });
+    let closing: Promise<void> | undefined;
+    const held = await locks.withLock('key', async (lock) => {
+      closing = locks.close();
+      await new Promise((resolve) => setTimeout(resolve, 10));
+      return lock.held;
+    });
+    await closing;
+    expect(held).toBe(true);
+  });
+
+  it('releases a lock that is still held after shutdownTimeout', async () => {
+    const options = { store: memoryStore(), shutdownTimeout: 0, logger: false } as const;
+    const [locks, other] = [await createLockService(options), await createLockService(options)];
+    const lock = await locks.acquire('key');
+    await locks.close();
+    expect(lock.held).toBe(false);
+    expect(await other.inspect('key')).toBeUndefined();
+    await other.close();
+  });
+
+  it('writes to the given logger', async () => {
+    const logger = { log: jest.fn(), warn: jest.fn(), error: jest.fn() };
+    await (await createLockService({ store: memoryStore(), logger })).close();
+    expect(logger.log).toHaveBeenCalledWith(expect.stringContaining('memory'));
+  });
+
+  it.each([[undefined], [{}], [{ store: memoryStore(), ttl: -1 }], [{ store: memoryStore(), logger: true }]])(
+    'names itself in the error for invalid options (%#)',
+    async (options) => {
+      await expect(createLockService(options as never)).rejects.toMatchObject({
+        code: 'LOCK_OPTIONS',
+        message: expect.stringMatching(/^createLockService\(\)/),
+      });
+    },
+  );
+});
