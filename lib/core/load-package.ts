@@ -1,7 +1,7 @@
 import { LockOptionsError } from './errors/index.js';
 
 /** The outcome of importing a package: its exports, or the error. */
-export type Imported = { readonly names: object } | { readonly failure: unknown };
+export type Imported = { readonly names: object } | { readonly failure: unknown; readonly isOutdated?: true };
 
 /** An optional peer dependency, which is loaded on demand. */
 export interface OptionalPackage {
@@ -9,6 +9,17 @@ export interface OptionalPackage {
   /** The name of one export, used to check that the right module was loaded. */
   readonly exports: string;
   readonly load: () => Promise<Imported>;
+  readonly minimum?: MinimumVersion | undefined;
+}
+
+/**
+ * The oldest supported version of a package. `package.json` accepts every version of an optional peer, because a range would also block the
+ * installation in an application that uses the package for something else.
+ */
+export interface MinimumVersion {
+  readonly version: string;
+  /** An export that older versions lack. A bundled package has no `package.json` to read its version from. */
+  readonly exports: string;
 }
 
 /**
@@ -21,21 +32,22 @@ export function optionalPackage(
   name: string,
   exports: string,
   load: (rethrow: (error: unknown) => Promise<never>) => Promise<object>,
+  minimum?: MinimumVersion,
 ): OptionalPackage {
   const imported = (): Promise<Imported> =>
     load((error) => Promise.reject(error)).then(
       (names) => ({ names }),
       (failure: unknown) => ({ failure }),
     );
-  return { name, exports, load: imported };
+  return { name, exports, load: imported, minimum };
 }
 
 /**
- * Loads a package if it is installed.
+ * Loads a package if it is installed in a supported version.
  *
  * @throws LockOptionsError if it is installed but fails to load
  */
-export async function findPackage(place: string, { name, exports, load }: OptionalPackage): Promise<Imported> {
+export async function findPackage(place: string, { name, exports, load, minimum }: OptionalPackage): Promise<Imported> {
   const imported = await load();
   if ('failure' in imported) {
     if (isMissing(name, imported.failure)) return imported;
@@ -43,7 +55,12 @@ export async function findPackage(place: string, { name, exports, load }: Option
   }
   // If Node cannot detect the named exports of a CommonJS package, they are on its default export.
   const { default: inner } = imported.names as { default?: object };
-  const names = [imported.names, inner].find((each) => each && exports in each);
+  const exporting = (wanted: string) => [imported.names, inner].find((each) => each && wanted in each);
+  if (minimum && !exporting(minimum.exports)) {
+    const message = `${place}: the installed ${name} is too old. Install ${name} ${minimum.version} or later.`;
+    return { failure: new LockOptionsError(message), isOutdated: true };
+  }
+  const names = exporting(exports);
   if (!names) throw notLoaded(place, name, `it exports no ${exports}`);
   return { names };
 }
@@ -59,7 +76,8 @@ export async function loadPackage<Names extends object>(
   advice: string,
 ): Promise<Names> {
   const found = await findPackage(place, wanted);
-  if ('failure' in found) throw new LockOptionsError(`${place}: ${advice}`, found.failure);
+  if ('failure' in found)
+    throw found.isOutdated ? found.failure : new LockOptionsError(`${place}: ${advice}`, found.failure);
   return found.names as Names;
 }
 

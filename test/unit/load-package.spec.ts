@@ -1,4 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
+import { readFileSync } from 'node:fs';
 import { loadPackage, type OptionalPackage } from '../../lib/core/load-package.js';
 import { loadApi } from '../../lib/integrations/opentelemetry/api.js';
 import { ownClients } from '../../lib/stores/etcd/etcd.own-clients.js';
@@ -70,6 +71,14 @@ describe.each(uses)('%s with %s', (place, name, advice, use) => {
     });
   });
 
+  it('names the required version if the installed one is too old', async () => {
+    const minimum = { version: '5', exports: 'added' };
+    const library = { name, exports: 'old', minimum, load: async () => ({ names: { old: true } }) };
+    const failure = use(library);
+    await expect(failure).rejects.toMatchObject({ code: 'LOCK_OPTIONS' });
+    await expect(failure).rejects.toThrow(`${place}: the installed ${name} is too old. Install ${name} 5 or later.`);
+  });
+
   it('names the missing export of a different package with the same name', async () => {
     const library = { name, exports: 'absent', load: async () => ({ names: {} }) };
     await expect(use(library)).rejects.toMatchObject({
@@ -85,6 +94,22 @@ it('finds the exports of a CommonJS package, however it was loaded', async () =>
     const wanted = { name: 'x', exports: 'answer', load: async () => ({ names }) };
     expect(await loadPackage('x()', wanted, 'Install x.')).toMatchObject(library);
   }
+});
+
+it('uses redis if the installed ioredis is too old', async () => {
+  const client = {};
+  const minimum = { version: '5.3', exports: 'Redis' };
+  const packages = {
+    ioredis: { name: 'ioredis', exports: 'Redis', minimum, load: async () => ({ names: {} }) },
+    redis: { name: 'redis', exports: 'createClient', load: async () => ({ names: { createClient: () => client } }) },
+  };
+  expect(await redisClient({ url: 'redis://localhost', options: {}, connectTimeout: 100 }, packages)).toBe(client);
+});
+
+it('accepts every version of an optional peer, so that none can block an installation', () => {
+  const manifest = JSON.parse(readFileSync('package.json', 'utf8')) as Record<string, Record<string, unknown>>;
+  const ranges = Object.keys(manifest['peerDependenciesMeta']!).map((name) => manifest['peerDependencies']![name]);
+  expect(new Set(ranges)).toEqual(new Set(['*']));
 });
 
 function failing(name: string, failure: unknown = missing(name)): OptionalPackage {

@@ -110,13 +110,18 @@ interface Mysql2 {
   readonly createPool: (options: object) => MysqlPool;
 }
 
-const installed = optionalPackage('mysql2', 'createPool', async (rethrow) => {
-  try {
-    return await import('mysql2');
-  } catch (error) {
-    return rethrow(error);
-  }
-});
+const installed = optionalPackage(
+  'mysql2',
+  'createPool',
+  async (rethrow) => {
+    try {
+      return await import('mysql2');
+    } catch (error) {
+      return rethrow(error);
+    }
+  },
+  { version: '3', exports: 'ConnectionConfig' },
+);
 
 /** Makes a pool of mysql2, which connects when it is used. */
 export async function ownPool(config: object, library: OptionalPackage = installed): Promise<CorePool> {

@@ -107,13 +107,18 @@ interface Pg {
   readonly Client: new (config: object) => object;
 }
 
-const installed = optionalPackage('pg', 'Pool', async (rethrow) => {
-  try {
-    return await import('pg');
-  } catch (error) {
-    return rethrow(error);
-  }
-});
+const installed = optionalPackage(
+  'pg',
+  'Pool',
+  async (rethrow) => {
+    try {
+      return await import('pg');
+    } catch (error) {
+      return rethrow(error);
+    }
+  },
+  { version: '8.11', exports: 'escapeIdentifier' },
+);
 
 /** Makes a pool of pg, which connects when it is used. @throws LockOptionsError when the package cannot be loaded */
 export async function ownPool(config: PgConfig, library: OptionalPackage = installed): Promise<OwnPool> {

@@ -10,20 +10,30 @@ export interface ClientPackages {
 }
 
 const installed: ClientPackages = {
-  ioredis: optionalPackage('ioredis', 'Redis', async (rethrow) => {
-    try {
-      return await import('ioredis');
-    } catch (error) {
-      return rethrow(error);
-    }
-  }),
-  redis: optionalPackage('redis', 'createClient', async (rethrow) => {
-    try {
-      return await import('redis');
-    } catch (error) {
-      return rethrow(error);
-    }
-  }),
+  ioredis: optionalPackage(
+    'ioredis',
+    'Redis',
+    async (rethrow) => {
+      try {
+        return await import('ioredis');
+      } catch (error) {
+        return rethrow(error);
+      }
+    },
+    { version: '5.3', exports: 'Redis' },
+  ),
+  redis: optionalPackage(
+    'redis',
+    'createClient',
+    async (rethrow) => {
+      try {
+        return await import('redis');
+      } catch (error) {
+        return rethrow(error);
+      }
+    },
+    { version: '5', exports: 'createSentinel' },
+  ),
 };
 
 export interface OwnClientOptions {
@@ -40,13 +50,15 @@ export interface OwnClientOptions {
 export async function ownClient(options: OwnClientOptions, packages: ClientPackages = installed): Promise<RedisClient> {
   const { place = 'redisStore' } = options;
   let missing: unknown;
+  let outdated: unknown;
   for (const [name, make] of [
     ['ioredis', makeIoredis],
     ['redis', makeNodeRedis],
   ] as const) {
     const found = await findPackage(place, packages[name]);
     if ('failure' in found) {
-      missing = found.failure;
+      if (found.isOutdated) outdated ??= found.failure;
+      else missing = found.failure;
       continue;
     }
     try {
@@ -56,7 +68,10 @@ export async function ownClient(options: OwnClientOptions, packages: ClientPacka
       throw new LockOptionsError(`${place}: ${name} rejected the url or the options: ${reason}`);
     }
   }
-  throw new LockOptionsError(`${place}: a url needs a client. Install ioredis or redis, or pass a client.`, missing);
+  throw (
+    outdated ??
+    new LockOptionsError(`${place}: a url needs a client. Install ioredis or redis, or pass a client.`, missing)
+  );
 }
 
 function makeIoredis(names: object, { url, options, connectTimeout }: OwnClientOptions): RedisClient {

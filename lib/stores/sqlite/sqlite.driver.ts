@@ -57,6 +57,7 @@ export async function loadDriver(
   if ('names' in found) return (found.names as { default: SqliteDriver }).default;
   const driver = wanted === undefined ? builtIn() : undefined;
   if (driver) return driver;
+  if (found.isOutdated) throw found.failure;
   throw new LockOptionsError(
     `${PLACE}: no SQLite driver found: install better-sqlite3, or run Node 22.13 or later.`,
     found.failure,
