@@ -73,7 +73,8 @@ local function grant_next(lock, queue, settings, me, holders, least, my_limit)
   end
 
   -- LPOP counts as a write even if the queue is empty, and after a write a script may exceed maxmemory.
-  local entry = redis.call('LLEN', queue) > 0 and redis.call('LPOP', queue)
+  local has_waiters = redis.call('LLEN', queue) > 0
+  local entry = has_waiters and redis.call('LPOP', queue)
   while entry do
     local owner, channel = string.sub(entry, 1, 32), wake .. string.sub(entry, 34, 65)
     local limit_text, claim_text = string.match(entry, '^%x+:%x+:(%d+):(%d+)$')
