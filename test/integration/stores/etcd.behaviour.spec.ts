@@ -755,7 +755,7 @@ describe('guardTxn()', () => {
         [4, 'Create', '==', expect.stringMatching(/^\d+$/)],
         [4, 'Create', '==', expect.stringMatching(/^\d+$/)],
       ]);
-      const refused = { code: 'LOCK_OPTIONS', message: expect.stringContaining('is of another store') };
+      const refused = { code: 'LOCK_OPTIONS', message: expect.stringContaining('belongs to another store') };
       expect(() => other.guardTxn(lock)).toThrow(expect.objectContaining(refused));
     });
     expect(() => store.guardTxn(kept!)).toThrow(expect.objectContaining({ code: 'LOCK_LOST' }));
@@ -779,7 +779,7 @@ describe('guardTxn()', () => {
     ends.push(() => memory.close());
     await take(store, key);
     for (const lock of [await memory.acquire(key), await memory.acquire('another')]) {
-      const refused = { code: 'LOCK_OPTIONS', message: expect.stringContaining('is of another store') };
+      const refused = { code: 'LOCK_OPTIONS', message: expect.stringContaining('belongs to another store') };
       expect(() => store.guardTxn(lock)).toThrow(expect.objectContaining(refused));
     }
     for (const [wrong, shown] of [

@@ -66,7 +66,7 @@ describe('a master with a replica', () => {
   test('causes a failover warning unless waitReplicas is set', async () => {
     const { url } = master;
     expect(await warningsOf({ url })).toEqual([
-      expect.stringMatching(/has 1 replica, .* Set waitReplicas: \{ count: 1 \}/),
+      expect.stringMatching(/has 1 replica and replicates asynchronously, .* Set waitReplicas: \{ count: 1 \}/),
     ]);
     expect(await warningsOf({ url, waitReplicas: false })).toEqual([]);
     expect(await warningsOf({ url, waitReplicas: { count: 1, timeout: '2s' } })).toEqual([]);

@@ -108,7 +108,7 @@ describe.each(cases)('%s', (_, make, family) => {
     await tell('CLIENT', 'KILL', 'TYPE', 'pubsub');
     await until(() => other.warnings.length > 0);
     expect(other.warnings[0]).toMatch(
-      /^redis at 127\.0\.0\.1:\d+: .*NOPERM.*the connection for wake-ups is being reopened/,
+      /^redis at 127\.0\.0\.1:\d+: .*NOPERM.*The connection for wake-ups is being reopened/,
     );
     await tell('ACL', 'SETUSER', 'app', '+subscribe');
     await until(() => other.warnings.some((warning) => warning.includes('wake-ups arrive again')));
@@ -142,7 +142,7 @@ describe.each(cases)('%s', (_, make, family) => {
       await handOver(one, other);
       return other.warnings.some((warning) => warning.includes('arrive again'));
     });
-    expect(other.warnings[0]).toMatch(/has not arrived within/);
+    expect(other.warnings[0]).toMatch(/test message did not arrive within/);
   };
   // The behaviour is the same for all versions of a library.
   if (family.name.endsWith('6')) it('detects that messages do not arrive, and reconnects', silent);

@@ -533,7 +533,7 @@ describe('a guarded transaction', () => {
     cleanUps.push(() => memory.close());
     const elsewhere = [await other.acquire(newKey()), await memory.acquire(key), await memory.acquire(newKey())];
     for (const lock of elsewhere) {
-      const refused = { code: LockErrorCode.Options, message: expect.stringContaining('is of another store') };
+      const refused = { code: LockErrorCode.Options, message: expect.stringContaining('belongs to another store') };
       expect(() => one.store.guardTxn(lock)).toThrow(expect.objectContaining(refused));
     }
     expect(() => one.store.guardTxn({} as never)).toThrow(
