@@ -8,13 +8,14 @@ import type { TransactionSource } from './transaction-source.js';
 import { saysTransactionEnded, toLockError } from './transaction.errors.js';
 import { readTransactionOptions, type TransactionLockOptions } from './transaction.options.js';
 
-/** A lock that lives as long as the transaction it was taken in. There is nothing to release. */
+/** A lock that is held until its transaction ends. It has no release method. */
 export interface TransactionHold {
-  /** What is locked. */
+  /** The locked key. */
   readonly key: string;
   /**
-   * Larger than that of every earlier hold of the key under the same `table`, rolled back or not; for writes to resources outside of the
-   * database. Only with `fencing: true`. Not comparable with the tokens of a store.
+   * A token for fencing writes outside the database, or `undefined` without `fencing: true`. It is greater than that of
+   * every earlier holder of the key with the same `table`, even one that rolled back. It is not comparable with the
+   * tokens of a store.
    */
   readonly fencingToken: bigint | undefined;
 }
@@ -23,23 +24,26 @@ export interface TransactionHold {
 const calls = new WeakMap<object, Promise<unknown>>();
 
 /**
- * Takes the lock on `key` within the caller's open transaction. The server releases it when the transaction commits or
- * rolls back, so that the next holder sees what this one has written. There is no other way to release it, no ttl and no
- * renewal. Within one transaction a key may be taken again at no cost.
+ * Acquires the lock on `key` within the caller's open transaction. The server releases it at commit or rollback, so the
+ * next holder sees this holder's writes. There is no manual release, no ttl and no renewal. The lock is reentrant
+ * within one transaction.
  *
- * Call it before the transaction reads what the lock protects: under `REPEATABLE READ` (MySQL's default) whatever has been read
- * before stays as it was. Await it before the next statement of the same transaction.
+ * Call it before the transaction reads the protected data: under `REPEATABLE READ` (MySQL's default), the first read
+ * fixes the snapshot. Await it before the next statement of the same transaction.
  *
- * Such a lock excludes others who take it by `lockInTransaction()`, in the same mode: not those who use a store.
+ * The lock excludes only other `lockInTransaction()` calls in the same mode, not the users of a lock store.
  *
- * @param tx the transaction: a Client or PoolClient of pg, a connection of mysql2, an EntityManager or QueryRunner of TypeORM, a
- *   Transaction of Knex or Kysely, or an adapter (see {@link SqlTransaction})
- * @param key what must be exclusive, compared byte by byte
- * @throws LockContendedError when somebody else kept the key for longer than `wait`; the transaction goes on as if the call had not been made
- * @throws LockTransactionError when the server chose the transaction to break a deadlock, or it cannot go on; its `transaction` tells the state
- * @throws LockUnavailableError when the server failed or did not answer; roll back
- * @throws LockOptionsError when `tx` is no open transaction, an option is wrong, or the lock table's engine is not InnoDB (MySQL)
- * @throws LockKeyError when the key is not a non-empty, well-formed text
+ * @param tx a pg Client or PoolClient, a mysql2 connection, a TypeORM EntityManager or QueryRunner, a Knex or Kysely
+ *   Transaction, or an adapter (see {@link SqlTransaction})
+ * @param key the key to lock, compared byte by byte
+ * @throws LockContendedError when another transaction held the key for longer than `wait`; the transaction remains
+ *   usable
+ * @throws LockTransactionError when the transaction is a deadlock victim or cannot continue; `error.transaction` gives
+ *   its state
+ * @throws LockUnavailableError when the server failed or did not reply; roll back
+ * @throws LockOptionsError when `tx` is not an open transaction, an option is invalid, or the lock table is not InnoDB
+ *   (MySQL)
+ * @throws LockKeyError when the key is not a non-empty, well-formed string
  */
 export async function lockInTransaction(
   tx: TransactionSource,
@@ -54,7 +58,7 @@ export async function lockInTransaction(
   return { key, fencingToken };
 }
 
-/** One call at a time on one connection: savepoints nest, so that two calls side by side would undo each other's. */
+/** Serializes the calls on one connection. Savepoints nest, so concurrent calls could roll back each other's locks. */
 function afterOthers<T>(connection: object, work: () => Promise<T>): Promise<T> {
   const before = calls.get(connection);
   const call = before ? before.then(work) : work();
@@ -63,7 +67,7 @@ function afterOthers<T>(connection: object, work: () => Promise<T>): Promise<T> 
   return call;
 }
 
-/** Takes the lock under a savepoint, which goes with whatever was set or locked since when that fails. */
+/** Acquires the lock inside a savepoint, so that a failure can be undone without affecting the caller's transaction. */
 async function take(lock: TransactionLock, dialect: LockingDialect): Promise<bigint | undefined> {
   const { key } = lock;
   try {
@@ -80,7 +84,7 @@ async function take(lock: TransactionLock, dialect: LockingDialect): Promise<big
     return token;
   } catch (error) {
     const undone = await lock.undo();
-    // Contention promises a transaction that goes on.
+    // LockContendedError promises a usable transaction, so it is thrown only if the savepoint was rolled back.
     if (isLockError(error) && (undone === undefined || error.code !== LockErrorCode.Contended)) throw error;
     throw (await dialect.failureOf(error, lock, undone)) ?? toLockError(error, key, dialect);
   }

@@ -17,21 +17,21 @@ const NOT_PREPARED = 1295;
 const NO_SAVEPOINT = 1305;
 const STATEMENT_TIMEOUT = 1969;
 
-const AFTERWARDS =
-  'The transaction has been rolled back as a whole, and what the session does now is committed at once: run all of it again';
+const ROLLED_BACK_ADVICE =
+  'The whole transaction has been rolled back, and further statements would be committed immediately: retry the transaction from the start';
 
-// Seconds. MariaDB takes this for "no limit"; MySQL allows more, but three years will do.
-const LONGEST = 100_000_000;
+// MariaDB treats this value as unlimited. MySQL allows more, but three years is enough.
+const MAX_WAIT_SECONDS = 100_000_000;
 
-/** By what connections have in common: the tables that are known to be InnoDB's. */
+/** The tables that are verified to use InnoDB, by pool. */
 const checked = new WeakMap<object, Set<string>>();
 
 export const mysqlDialect: LockingDialect = {
-  // Outside of a transaction the server sets no savepoint, and says so when asked to go back to it: the one test that MySQL
-  // and MariaDB have in common and that needs no privilege.
+  // Outside a transaction, SAVEPOINT has no effect and the rollback to it fails. This is the only check for an open
+  // transaction that works on both MySQL and MariaDB without privileges.
   begin: [SET_SAVEPOINT, UNDO_TO_SAVEPOINT],
   missing: [1146],
-  // No permission (on the table, a column), no such column, a read-only server or transaction.
+  // A missing table or column privilege, an unknown column, a read-only server, a read-only transaction.
   permanent: [1142, 1143, 1054, 1290, 1792],
 
   beginError(error: unknown, { key }: TransactionLock): LockError | undefined {
@@ -40,19 +40,22 @@ export const mysqlDialect: LockingDialect = {
     if (errno !== NOT_PREPARED) return undefined;
     return optionError(
       PLACE,
-      "the query of tx prepares its statements, and MySQL does not prepare SAVEPOINT. Send them as text (with Prisma's adapter-mariadb: useTextProtocol: true)",
+      "tx.query() prepares its statements, and MySQL does not prepare SAVEPOINT. Send them as text (with Prisma's adapter-mariadb: useTextProtocol: true)",
       error,
     );
   },
 
   async take(lock: TransactionLock): Promise<boolean> {
-    const session = await askSession(lock);
+    const session = await readSession(lock);
     await runBounded(lock, session, takeRow(lock));
     await checkEngines(lock, session);
     return true;
   },
 
-  /** Draws from the table's counter while the lock is held. The row has a random key, so that no other transaction waits for it. */
+  /**
+   * Draws from the table's counter while the lock is held. The row has a random key, so that no other transaction waits
+   * for it.
+   */
   async drawToken(lock: TransactionLock): Promise<bigint> {
     const table = `\`${lock.settings.tables.fence}\``;
     const id = `X'${randomBytes(16).toString('hex')}'`;
@@ -72,12 +75,12 @@ export const mysqlDialect: LockingDialect = {
     const state = rolledBack ? 'rolled-back' : 'usable';
     switch (serverError(error).errno) {
       case DEADLOCK:
-        return deadlock(key, state, AFTERWARDS, error);
+        return deadlock(key, state, ROLLED_BACK_ADVICE, error);
       case LOCK_WAIT_TIMEOUT:
       case STATEMENT_TIMEOUT:
         if (!rolledBack) return lock.contended();
         return new LockTransactionError(
-          `"${key}" is locked by another owner, and the server rolls back the whole transaction for that (innodb_rollback_on_timeout). ${AFTERWARDS}.`,
+          `"${key}" is locked by another owner, and the server rolls back the whole transaction for that (innodb_rollback_on_timeout). ${ROLLED_BACK_ADVICE}.`,
           'timeout',
           state,
           { key, cause: error },
@@ -85,7 +88,7 @@ export const mysqlDialect: LockingDialect = {
       case CHANGED_SINCE_SNAPSHOT:
         return new LockTransactionError(
           `"${key}" was not locked: its row is newer than the transaction's snapshot (innodb_snapshot_isolation). ` +
-            (rolledBack ? AFTERWARDS : 'Roll back and run the transaction again') +
+            (rolledBack ? ROLLED_BACK_ADVICE : 'Roll back and run the transaction again') +
             ', with the lock before the first read.',
           'conflict',
           state,
@@ -97,14 +100,14 @@ export const mysqlDialect: LockingDialect = {
   },
 };
 
-type MysqlSession = Awaited<ReturnType<typeof askSession>>;
+type MysqlSession = Awaited<ReturnType<typeof readSession>>;
 
-/** What has to be known of a session before a lock. */
-async function askSession(lock: TransactionLock) {
+/** Reads the server type, lock wait timeout and database of a session. Rejects if the server is read-only. */
+async function readSession(lock: TransactionLock) {
   const { server, seconds, name, demoted } = await lock.one(
     `SELECT VERSION() AS server, @@SESSION.innodb_lock_wait_timeout AS seconds, DATABASE() AS name, CAST(${IS_READ_ONLY} AS CHAR) AS demoted`,
   );
-  // A privileged user would get the lock there, and it would exclude nobody on the primary.
+  // A privileged user could lock the row on a replica, but that would exclude nobody on the primary.
   if (readBoolean(demoted, 'demoted')) {
     const { key } = lock;
     throw new LockUnavailableError(
@@ -114,16 +117,18 @@ async function askSession(lock: TransactionLock) {
   }
   return {
     isMariadb: readText(server, 'server').includes('MariaDB'),
-    /** s */
+    /** In seconds. */
     lockWaitTimeout: readNumber(seconds, 'seconds'),
     database: readText(name, 'name'),
   };
 }
 
 /**
- * Inserts the key's row, or else locks the one that is there: both are held until the transaction ends. It is one statement because a
- * `SELECT … FOR UPDATE` that finds nothing would lock the gap instead, as would everybody else's, and then no insert could go on;
- * and it updates rather than ignores the duplicate, because that takes the exclusive lock at once where `INSERT IGNORE` takes a shared one.
+ * Returns the statement that inserts the key's row or locks the existing one, until the transaction ends.
+ *
+ * `SELECT … FOR UPDATE` on a missing row would take a gap lock, and concurrent callers would block each other's
+ * inserts. `INSERT IGNORE` would take only a shared lock on an existing row, whereas `ON DUPLICATE KEY UPDATE` takes an
+ * exclusive one.
  */
 function takeRow({ settings, hash, text }: TransactionLock): string {
   return (
@@ -133,7 +138,7 @@ function takeRow({ settings, hash, text }: TransactionLock): string {
   );
 }
 
-/** Runs a statement that waits for a row lock no longer than what is left of the call's wait. */
+/** Runs a statement whose wait for a row lock is limited to the remainder of the call's `wait`. */
 async function runBounded(lock: TransactionLock, session: MysqlSession, text: string): Promise<void> {
   const wait = Math.max(0, lock.remaining);
   if (session.isMariadb) {
@@ -145,26 +150,28 @@ async function runBounded(lock: TransactionLock, session: MysqlSession, text: st
   try {
     await lock.run(text, bound * 1_000);
   } finally {
-    // Where that fails, the session is gone and its settings with it: what the statement itself failed with says more.
+    // If this fails, the session and its settings are gone, and the statement's own error is more informative.
     await lock.run(`SET SESSION innodb_lock_wait_timeout = ${session.lockWaitTimeout}`).catch(() => undefined);
   }
 }
 
-/** InnoDB counts whole seconds; the limit on the statement as a whole counts milliseconds, and comes first. */
+/**
+ * Limits the wait with `max_statement_time`, which has millisecond precision; InnoDB's timeout counts whole seconds.
+ */
 async function runOnMariadb(lock: TransactionLock, text: string, wait: number): Promise<void> {
   const tryOnce = () => lock.run(`SET STATEMENT innodb_lock_wait_timeout = 0 FOR ${text}`);
   if (lock.settings.wait === 0) {
     await tryOnce();
     return;
   }
-  const limit = wait < LONGEST * 1_000 ? Math.max(1, Math.ceil(wait)) / 1_000 : 0;
+  const limit = wait < MAX_WAIT_SECONDS * 1_000 ? Math.max(1, Math.ceil(wait)) / 1_000 : 0;
   const bounds = `innodb_lock_wait_timeout = ${wholeSeconds(wait + 1_000)}, max_statement_time = ${limit}`;
   try {
     await lock.run(`SET STATEMENT ${bounds} FOR ${text}`, wait);
   } catch (error) {
     if (serverError(error).errno !== STATEMENT_TIMEOUT) throw error;
-    // The limit counts the statement's own work too: the key may be free, and only the server slow. One more try tells, unless the server
-    // would roll back the whole transaction where it fails.
+    // The limit includes execution time, so the key may be free and the server merely slow. A non-blocking attempt
+    // decides, unless its failure would roll back the whole transaction.
     const { ends } = await lock.one('SELECT @@GLOBAL.innodb_rollback_on_timeout AS ends');
     if (readBoolean(ends, 'ends')) throw error;
     await tryOnce();
@@ -172,12 +179,12 @@ async function runOnMariadb(lock: TransactionLock, text: string, wait: number): 
 }
 
 function wholeSeconds(wait: number): number {
-  return Math.min(LONGEST, Math.max(1, Math.ceil(wait / 1_000)));
+  return Math.min(MAX_WAIT_SECONDS, Math.max(1, Math.ceil(wait / 1_000)));
 }
 
 /**
- * Refuses tables whose engine does not lock rows: there, everybody would get the lock. Asks once for each pool and table, and after the
- * row was taken: what is read from then on is fresh, whatever the server makes of a question about tables.
+ * Rejects tables whose engine has no row locks, because every caller would acquire the lock. It checks once per pool
+ * and table, and only after the row is locked, so that the query cannot start the transaction's snapshot too early.
  *
  * @throws LockOptionsError naming the table, its engine and the fix
  */

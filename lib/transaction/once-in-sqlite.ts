@@ -2,13 +2,13 @@ import { LockContendedError } from '../core/errors/index.js';
 import { hasMethod, isObject, optionError } from '../core/options/index.js';
 import { PLACE, type OnceRecord } from './once.record.js';
 
-/** A connection of better-sqlite3 or `node:sqlite` within a transaction that `BEGIN IMMEDIATE` has opened. */
+/** A better-sqlite3 or `node:sqlite` connection in a transaction that was opened with `BEGIN IMMEDIATE`. */
 export interface SqliteTransaction {
   prepare(sql: string): { run(...values: never[]): unknown; get(...values: never[]): unknown };
   exec(sql: string): unknown;
-  /** better-sqlite3. */
+  /** Whether a transaction is open (better-sqlite3). */
   readonly inTransaction?: boolean;
-  /** `node:sqlite`, from Node 22.16. */
+  /** Whether a transaction is open (`node:sqlite`, from Node 22.16). */
   readonly isTransaction?: boolean;
 }
 

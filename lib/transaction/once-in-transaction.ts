@@ -24,32 +24,34 @@ import { readTransactionOptions, type TransactionLockOptions } from './transacti
 /** The options of `onceInTransaction()`. */
 export interface OnceOptions<T = unknown>
   extends ResultCodec<T>, Pick<TransactionLockOptions, 'wait' | 'commandTimeout'> {
-  /** How long the record counts. Later, the body runs again. @default '30d' */
+  /** How long the record is valid. After that, the callback runs again for the same key. @default '30d' */
   readonly retain?: Duration;
-  /** The table of the records, which must exist: see `onceSchema()`. @default 'distributed_lock_once' */
+  /** The record table, which must exist: see `onceSchema()`. @default 'distributed_lock_once' */
   readonly table?: string;
 }
 
 const EXAMPLE = "{ retain: '90d' }";
 const OPTION_NAMES: readonly string[] = ['retain', 'table', 'wait', 'commandTimeout', 'serialize', 'deserialize'];
 const SERIALIZATION_FAILURE = '40001';
-// Of PostgreSQL and of MySQL.
+// The codes of PostgreSQL and MySQL, respectively.
 const MISSING_TABLE = ['42P01', 1146];
 
 /**
- * Runs `body` once for each key, within the caller's open transaction: what the body writes and the record of it commit or roll back together. So
- * for effects in that database it is exactly once, whatever crashes. A call with the same key at the same time waits until the first one's
- * transaction has ended, and gets its result if that was a commit.
+ * Runs the callback `body` once per key, within the caller's open transaction. Its writes and the record of the call
+ * commit or roll back together, so effects in that database happen exactly once, even after a crash. A concurrent call
+ * with the same key waits for the first transaction, and receives its result if it commits.
  *
- * Call it before the transaction reads what the body depends on. It is for effects in the database alone: a charge by another service may
- * happen, and the transaction be rolled back after it.
+ * Call it before the transaction reads the data that the callback depends on. It covers only effects in the database: a
+ * rollback cannot undo a charge made through another service.
  *
- * @param tx as for `lockInTransaction()`, or a connection of better-sqlite3 or `node:sqlite` after its `BEGIN IMMEDIATE`
- * @param body returns plain data, unless `serialize` and `deserialize` are set
- * @throws LockOptionsError when the result is not plain data: roll back
- * @throws LockContendedError when the first transaction did not end within `wait`; the transaction goes on as if the call had not been made
- * @throws LockTransactionError when another transaction has committed the same key meanwhile (`REPEATABLE READ`, `SERIALIZABLE`): run it again
- * @throws what the body throws: roll back, and a later call runs it again
+ * @param tx the same as for `lockInTransaction()`, or a better-sqlite3 or `node:sqlite` connection after `BEGIN
+ *   IMMEDIATE`
+ * @param body must return plain data, unless `serialize` and `deserialize` are set
+ * @throws LockOptionsError when the result is not plain data; roll back
+ * @throws LockContendedError when the first transaction did not end within `wait`; the transaction remains usable
+ * @throws LockTransactionError when another transaction has committed the same key meanwhile (`REPEATABLE READ`,
+ *   `SERIALIZABLE`); retry the transaction
+ * @throws any error of the callback; roll back, and a later call runs it again
  */
 export async function onceInTransaction<T>(
   tx: TransactionSource | SqliteTransaction,
@@ -71,10 +73,10 @@ export async function onceInTransaction<T>(
   const { dialect } = session;
   const name = onceTable(dialect, table, PLACE);
   const takeLock = () => lockInTransaction(tx, `once:${key}`, lock);
-  const texts = dialect === 'postgres' ? POSTGRES : MYSQL;
+  const sql = dialect === 'postgres' ? POSTGRES : MYSQL;
   const id = keyHash(key).toString('hex');
   const statements = new TransactionLock(session, key, readTransactionOptions(lock, dialect));
-  const identity = await statements.one(texts.identify).catch(async (error: unknown) => {
+  const identity = await statements.one(sql.identify).catch(async (error: unknown) => {
     // lockInTransaction() explains what is wrong with a transaction, and a driver's error does not.
     if (!isLockError(error)) await takeLock();
     throw error;
@@ -84,18 +86,18 @@ export async function onceInTransaction<T>(
     table: name,
     async read() {
       await takeLock();
-      await reserve(() => session.query(texts.reserve(name, id, hex(readableKey(key)))), key);
-      const [row] = await session.query(texts.read(name, id));
+      await reserve(() => session.query(sql.reserve(name, id, hex(readableKey(key)))), key);
+      const [row] = await session.query(sql.read(name, id));
       return row && readText(row['result'], 'result');
     },
-    write: (stored) => session.query(texts.write(name, id, stored, lifetime)),
+    write: (stored) => session.query(sql.write(name, id, stored, lifetime)),
   };
   return runOnce(record, key, body, codec);
 }
 
 /**
- * Creates the row, so that it is locked. A row that was committed after the snapshot of this transaction is invisible to it: the body has run
- * already and must not run again.
+ * Inserts the row in order to lock it. A serialization failure means that another transaction committed the row after
+ * this one's snapshot, so the callback has already run and must not run again.
  */
 async function reserve(insert: () => Promise<unknown>, key: string): Promise<void> {
   try {
@@ -103,15 +105,11 @@ async function reserve(insert: () => Promise<unknown>, key: string): Promise<voi
   } catch (error) {
     const { state, errno } = serverError(error);
     if (MISSING_TABLE.some((code) => code === state || code === errno)) {
-      throw optionError(
-        PLACE,
-        'the table of its records is missing. Create what onceSchema() gives, in a migration',
-        error,
-      );
+      throw optionError(PLACE, 'the record table is missing. Run the statements of onceSchema() in a migration', error);
     }
     if (state !== SERIALIZATION_FAILURE) throw error;
     throw new LockTransactionError(
-      `"${key}" was done by another transaction that this one cannot see. Roll back, and run the transaction again.`,
+      `"${key}" was completed by another transaction after the snapshot of this one. Roll back, and run the transaction again.`,
       'conflict',
       'aborted',
       { key, cause: error },
@@ -121,8 +119,10 @@ async function reserve(insert: () => Promise<unknown>, key: string): Promise<voi
 
 const hex = (text: string): string => Buffer.from(text, 'utf8').toString('hex');
 
-/** A row without a result is one of a body that did not end: it counts as missing. */
-interface Texts {
+/**
+ * The statements of a record table. A row with an empty result belongs to an unfinished call, and counts as missing.
+ */
+interface RecordStatements {
   /** Identifies the transaction on the server, because several adapter objects can wrap the same one. */
   readonly identify: string;
   reserve(table: string, id: string, key: string): string;
@@ -130,9 +130,9 @@ interface Texts {
   write(table: string, id: string, result: string, ms: number): string;
 }
 
-// All values are hexadecimal or base64: nothing in them can be taken for SQL.
-// An update that changes nothing locks the row all the same: nobody can delete it, as one that has expired, before it is written.
-const POSTGRES: Texts = {
+// All values are hexadecimal or base64, so they cannot inject SQL. The no-op update still locks the row, so that it
+// cannot be deleted as expired before the result is written.
+const POSTGRES: RecordStatements = {
   identify: `SELECT concat_ws(':', pg_backend_pid(), txid_current(), extract(epoch FROM now())) AS id`,
   reserve: (table, id, key) =>
     `INSERT INTO ${table} (id, key, result, expires_at)
@@ -144,7 +144,7 @@ const POSTGRES: Texts = {
     `UPDATE ${table} SET result = '${result}', expires_at = clock_timestamp() + ${ms} * interval '1 millisecond'
      WHERE id = decode('${id}', 'hex')`,
 };
-const MYSQL: Texts = {
+const MYSQL: RecordStatements = {
   identify: `SELECT CONCAT_WS(':', HEX(@@hostname), @@port, CONNECTION_ID()) AS id`,
   reserve: (table, id, key) =>
     `INSERT INTO ${table} (id, record_key, result, expires_at)

@@ -9,10 +9,11 @@ export const PLACE = 'onceInTransaction()';
 /** Stored instead of a result. It is not base64, so no result can equal it. */
 const NOT_REPLAYABLE = '-';
 
+/** The result of `onceInTransaction()`. */
 export interface OnceResult<T> {
-  /** Whether this call has run the body. */
+  /** Whether this call ran the callback. `false` means that the stored result was replayed. */
   readonly first: boolean;
-  /** What the body returned, now or at the first call. */
+  /** The callback's return value, from this call or from the first one. */
   readonly result: T;
 }
 
@@ -33,8 +34,9 @@ const enclosingCalls = new AsyncContext<
 >();
 
 /**
- * Runs the body or replays its record. The calls of one transaction take turns: database locks do not separate them, and the
- * savepoint of one could undo the writes of another. A failure also rejects the queued calls, which would run after the rollback.
+ * Runs the callback or replays its record. Calls in one transaction are serialized: database locks do not separate
+ * them, and the savepoint of one could undo the writes of another. A failure also rejects the queued calls, which would
+ * run after the rollback.
  */
 export async function runOnce<T>(
   record: OnceRecord,

@@ -5,17 +5,17 @@ import type { TransactionDialect } from './transaction-source.js';
 
 export const DEFAULT_ONCE_TABLE = 'distributed_lock_once';
 
-/** The quoted name. @throws LockOptionsError when it is not a plain identifier */
+/** Returns the quoted table name. @throws LockOptionsError when it is not a plain identifier */
 export function onceTable(dialect: 'postgres' | 'mysql' | 'sqlite', table: string, place: string): string {
   const { lock } = lockTables(table, 'table', place);
   return dialect === 'mysql' ? `\`${lock}\`` : `"${lock}"`;
 }
 
 /**
- * The statements that create the table of `onceInTransaction()`, for a migration. On MySQL it also needs what `transactionSchema('mysql')` creates.
- * Rows whose `expires_at` is over do not count any more: delete them when it suits you.
+ * Returns the statements that create the table of `onceInTransaction()`, for a migration. On MySQL, also run
+ * `transactionSchema('mysql')`. Rows whose `expires_at` has passed are ignored, and can be deleted at any time.
  *
- * @returns one statement an element, without semicolons
+ * @returns one statement per element, without semicolons
  * @throws LockOptionsError when the dialect is unknown or `table` is not a plain identifier
  */
 export function onceSchema(dialect: TransactionDialect | 'sqlite', table = DEFAULT_ONCE_TABLE): readonly string[] {

@@ -16,17 +16,17 @@ const CANCELED = '57014';
 const NO_TRANSACTION = '25P01';
 const ABORTED_TRANSACTION = '25P02';
 
-const LONGEST_TIMEOUT = 2 ** 31 - 1;
-// ms by which the server's bound may be too long before it is set again.
-const SLACK = 10;
+const MAX_TIMEOUT_MS = 2 ** 31 - 1;
+// The server's lock_timeout is set again only if it exceeds the remaining wait by more than this.
+const TIMEOUT_SLACK_MS = 10;
 
 export const postgresDialect: LockingDialect = {
-  // Refused outside of a transaction: the one reliable test for being in one. (The two clocks, `now()` and
-  // `statement_timestamp()`, differ outside of one too, by the extended protocol.)
+  // SAVEPOINT fails outside a transaction, which is the only reliable check for one. With the extended protocol,
+  // `now()` and `statement_timestamp()` differ outside a transaction too.
   begin: [SET_SAVEPOINT],
-  // The table, its schema or the function.
+  // A missing table, schema or function.
   missing: ['42P01', '3F000', '42883'],
-  // No permission, a read-only transaction, no such column.
+  // A missing privilege, a read-only transaction, an unknown column.
   permanent: ['42501', '25006', '42703'],
 
   beginError(error: unknown, { key }: TransactionLock): LockError | undefined {
@@ -43,7 +43,9 @@ export const postgresDialect: LockingDialect = {
 
   take: (lock) => (lock.settings.mode === 'advisory' ? takeAdvisory(lock) : takeRow(lock)),
 
-  /** The order of tokens is the order of holders; a rollback does not set the sequence back. */
+  /**
+   * Draws from a sequence while the lock is held, so tokens follow the order of holders. A rollback does not reset it.
+   */
   async drawToken(lock: TransactionLock): Promise<bigint> {
     const { fence, nextToken } = lock.settings.tables;
     const { token } = await lock.one(
@@ -64,7 +66,7 @@ export const postgresDialect: LockingDialect = {
         return deadlock(
           key,
           'usable',
-          'It goes on and keeps what it had locked before; roll it back and run it again, so that the others go on too',
+          'It is still open and keeps its earlier locks; roll it back and retry it, so that the other transactions can continue',
           error,
         );
       case SERIALIZATION_FAILURE:
@@ -82,8 +84,8 @@ export const postgresDialect: LockingDialect = {
 };
 
 /**
- * A lock on the pair of numbers that the first 64 bits of the key's SHA-256 make. PostgreSQL keeps pairs apart from single 64-bit
- * numbers, which are what session-level locks are usually taken on.
+ * Takes an advisory lock on two 32-bit integers from the key's SHA-256. PostgreSQL keeps such pairs separate from the
+ * single 64-bit keys that session-level locks usually use.
  */
 async function takeAdvisory(lock: TransactionLock): Promise<boolean> {
   const hash = keyHash(lock.key);
@@ -95,7 +97,7 @@ async function takeAdvisory(lock: TransactionLock): Promise<boolean> {
     refuseReadOnly(row, lock);
     return readBoolean(row['taken'], 'taken');
   }
-  // One round trip instead of three: each step reads what the one before it gives, which settles their order.
+  // One round trip instead of three. Each step reads the previous step's output, which fixes the order of evaluation.
   const row = await lock.one(
     `WITH
     former AS MATERIALIZED (SELECT current_setting('lock_timeout') AS value),
@@ -117,8 +119,8 @@ function refuseReadOnly(row: Row, { key }: TransactionLock): void {
 }
 
 /**
- * Locks the key's row; inserts it where it is missing. An insert holds the key as well as a row lock does: others who insert it wait
- * for this transaction to end, and find a row to lock if it commits, or none and insert their own if it rolls back.
+ * Locks the key's row, or inserts it if it is missing. An uncommitted insert also excludes others: their inserts wait
+ * for this transaction, and then lock the row if it committed, or insert their own if it rolled back.
  */
 async function takeRow(lock: TransactionLock): Promise<boolean> {
   const { settings, text } = lock;
@@ -136,24 +138,24 @@ async function takeRow(lock: TransactionLock): Promise<boolean> {
     if (found) break;
     const { taken } = await lock.one(insert, await timeout.set());
     if (readBoolean(taken, 'taken')) break;
-    // Somebody committed the row in between, or swept it while this waited for it.
+    // Another transaction committed the row in between, or deleted it during the wait.
     if (lock.remaining <= 0 && settings.wait > 0) return false;
   }
   await timeout.restore();
   return true;
 }
 
-/** The transaction's `lock_timeout` while a call waits under it. */
+/** Sets the transaction's `lock_timeout` for the duration of a call, and restores it afterwards. */
 class LockTimeout {
   #former: string | undefined;
   #wait = Infinity;
 
   constructor(private readonly lock: TransactionLock) {}
 
-  /** Makes the next statement wait no longer than what is left. @returns ms that it may wait */
+  /** Limits the next statement's lock wait to the remaining time, and returns that limit in ms. */
   async set(): Promise<number> {
     const left = Math.max(0, this.lock.remaining);
-    if (this.#former !== undefined && this.#wait - left <= SLACK) return this.#wait;
+    if (this.#former !== undefined && this.#wait - left <= TIMEOUT_SLACK_MS) return this.#wait;
     this.#wait = left;
     const row = await this.lock.one(
       // The subquery is evaluated first: OFFSET keeps the planner from merging it.
@@ -173,12 +175,12 @@ class LockTimeout {
   }
 }
 
-/** `lock_timeout` for a wait of so many ms. The server takes 0 for "no limit". */
+/** Converts a wait in ms to a `lock_timeout`, for which 0 means unlimited. */
 function lockTimeout(wait: number): number {
-  return wait > LONGEST_TIMEOUT ? 0 : Math.max(1, Math.ceil(wait));
+  return wait > MAX_TIMEOUT_MS ? 0 : Math.max(1, Math.ceil(wait));
 }
 
-/** A session's own limit on statements ends a wait as ours does. An administrator's cancel comes with the same code. */
+/** Returns whether `statement_timeout` ended the wait. A cancellation by an administrator has the same SQLSTATE. */
 async function wasStatementTimeout(lock: TransactionLock): Promise<boolean> {
   try {
     const { taken } = await lock.one("SELECT setting AS taken FROM pg_settings WHERE name = 'statement_timeout'");

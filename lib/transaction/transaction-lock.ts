@@ -5,44 +5,44 @@ import { keyHash, readableKey } from '../stores/sql/key-hash.js';
 import { PLACE, type Row, type TransactionSession } from './transaction-session.js';
 import type { TransactionLockSettings } from './transaction.options.js';
 
-/** What the two servers differ in. */
+/** The server-specific parts of a transaction lock. */
 export interface LockingDialect {
   /** Statements that set the savepoint, and fail outside of a transaction. */
   readonly begin: readonly string[];
   /** The server's codes for a table that does not exist. */
   readonly missing: readonly unknown[];
-  /** Further codes with which to try again is in vain. */
+  /** Other error codes for which a retry cannot help. */
   readonly permanent: readonly unknown[];
-  /** Why the savepoint could not be set; `undefined`: as the server says. */
+  /** Explains why the savepoint could not be set, or returns `undefined` to report the server's error. */
   beginError(error: unknown, lock: TransactionLock): LockError | undefined;
-  /** Takes the lock. @returns whether it was free within the wait */
+  /** Acquires the lock, and returns whether that succeeded within the wait. */
   take(lock: TransactionLock): Promise<boolean>;
   /** Draws a fencing token, while the lock is held. */
   drawToken(lock: TransactionLock): Promise<bigint>;
-  /** What the call fails with; `undefined`: with what the server says. */
+  /** Explains why the acquisition failed, or returns `undefined` to report the server's error. */
   failureOf(error: unknown, lock: TransactionLock, undone: Undone): Promise<LockError | undefined>;
 }
 
-/** What went wrong on the way back to the savepoint, if anything. */
+/** The failure of the rollback to the savepoint, or `undefined` if it succeeded. */
 export type Undone = { readonly failure: unknown } | undefined;
 
-// On MySQL a savepoint replaces the one of the same name, which must not be one of the caller's: hence the digits. The same
-// name each time, since calls on one connection take turns.
+// The suffix avoids the caller's savepoint names, because MySQL replaces a savepoint of the same name. One name is
+// enough, since calls on a connection are serialized.
 const NAME = 'nestjs_distributed_lock_7c41e09ab25d';
 
 export const SET_SAVEPOINT = `SAVEPOINT ${NAME}`;
 export const UNDO_TO_SAVEPOINT = `ROLLBACK TO SAVEPOINT ${NAME}`;
 export const RELEASE_SAVEPOINT = `RELEASE SAVEPOINT ${NAME}`;
 
-/** One call: what is to be locked, how much of its time is left, and its statements. */
+/** The state of one `lockInTransaction()` call: its key, its remaining wait, and the session for its statements. */
 export class TransactionLock {
-  /** The key's SHA-256. Like its text in hexadecimal, so that nothing in it can be taken for SQL. */
+  /** The key's SHA-256 in hexadecimal, which is safe to inline in SQL. */
   readonly hash: string;
-  /** The key for people to read. */
+  /** The key for display, also in hexadecimal. */
   readonly text: string;
   readonly #start = systemClock.now();
-  /** Whether a statement is still on its way: whatever is sent now would queue behind it. */
-  #silent = false;
+  /** Whether a statement has timed out and is still in flight. Any further statement would queue behind it. */
+  #timedOut = false;
 
   constructor(
     readonly session: TransactionSession,
@@ -53,12 +53,12 @@ export class TransactionLock {
     this.text = Buffer.from(readableKey(key), 'utf8').toString('hex');
   }
 
-  /** ms since the call. */
+  /** The time since the call began, in ms. */
   get waited(): number {
     return systemClock.now() - this.#start;
   }
 
-  /** ms that may still be waited; 0 or less when time is up. */
+  /** The remaining wait in ms; 0 or less once it has expired. */
   get remaining(): number {
     return this.settings.wait - this.waited;
   }
@@ -67,16 +67,18 @@ export class TransactionLock {
     return new LockContendedError({ key: this.key, waited: this.waited });
   }
 
-  /** Runs a statement, bounded in time unless `wait` is endless: so many ms it may wait for others. */
+  /**
+   * Runs a statement with a timeout of `commandTimeout` plus `wait`, the time in ms for which it may wait for a lock.
+   */
   run(text: string, wait = 0): Promise<readonly Row[]> {
     const timeout = wait + this.settings.commandTimeout;
     return new Promise((resolve, reject) => {
       const timer = systemClock.after(timeout, () => {
-        this.#silent = true;
+        this.#timedOut = true;
         reject(
           new LockUnavailableError(
-            `"${this.key}": the database did not answer within ${Math.round(timeout)} ms. ` +
-              'Whether the transaction goes on is unknown: roll it back, or let its connection go.',
+            `"${this.key}": the database did not reply within ${Math.round(timeout)} ms. ` +
+              'The state of the transaction is unknown: roll it back, or discard its connection.',
             { key: this.key },
           ),
         );
@@ -88,22 +90,22 @@ export class TransactionLock {
     });
   }
 
-  /** The only row of a query. */
+  /** Runs a query and returns its only row. */
   async one(text: string, wait?: number): Promise<Row> {
     const [row] = await this.run(text, wait);
     if (row === undefined) {
-      throw optionError(PLACE, 'the query of tx gave no rows for a SELECT. It must give those of the server');
+      throw optionError(PLACE, 'tx.query() returned no rows for a SELECT. It must return the rows from the server');
     }
-    // Given as arrays they pass for [rows, fields], so that a value comes out.
+    // Array rows are mistaken for [rows, fields], which leaves a column value in place of the row.
     if (typeof row !== 'object' || Array.isArray(row)) {
-      throw optionError(PLACE, 'the query of tx gave a row as an array. It must give rows as objects');
+      throw optionError(PLACE, 'tx.query() returned a row as an array. It must return rows as objects');
     }
     return row;
   }
 
-  /** Takes the transaction back to where the call began. */
+  /** Rolls the transaction back to the savepoint of this call. */
   async undo(): Promise<Undone> {
-    if (this.#silent) return { failure: undefined };
+    if (this.#timedOut) return { failure: undefined };
     try {
       await this.run(UNDO_TO_SAVEPOINT);
       await this.run(RELEASE_SAVEPOINT);

@@ -8,12 +8,12 @@ export const PLACE = 'lockInTransaction()';
 
 export type Row = Readonly<Record<string, unknown>>;
 
-/** A transaction as its library handed it over, made usable. */
+/** A uniform interface to the transaction objects of the supported libraries. */
 export interface TransactionSession {
   readonly dialect: 'postgres' | 'mysql';
   /** Identifies the connection: the same for every wrapper around it, as far as that is known. */
   readonly connection: object;
-  /** What all connections of one pool have in common, where that is known: facts about the server are kept by it. */
+  /** An object shared by all connections of the pool, if known. It is the cache key for facts about the server. */
   readonly origin: object;
   query(text: string): Promise<readonly Row[]>;
 }
@@ -21,16 +21,20 @@ export interface TransactionSession {
 const ACCEPTED =
   'a Client or PoolClient of pg, a connection of mysql2, an EntityManager or QueryRunner of TypeORM, ' +
   "a Transaction of Knex or Kysely, each with a transaction open, or an adapter { dialect: 'postgres' | 'mysql', query: (text) => rows }";
-const IN_CALLBACK = 'gives, within its callback';
+const IN_CALLBACK = 'passes to its callback';
 const MANAGER = `the manager that dataSource.transaction(async (manager) => …) ${IN_CALLBACK}`;
 const RUNNER = 'a QueryRunner between its startTransaction() and its commitTransaction()';
 const KYSELY = `the trx that db.transaction().execute(async (trx) => …) ${IN_CALLBACK}`;
 const KNEX = `the trx that knex.transaction(async (trx) => …) ${IN_CALLBACK}`;
 
-// What has most methods of its own goes first: TypeORM's runner could pass for others' connections.
+// Ordered from the most specific shape to the least: a TypeORM QueryRunner could be mistaken for a driver's connection.
 const SOURCES = [adapter, typeorm, kysely, knex, pg, mysql2];
 
-/** Finds out whose transaction `tx` is. @throws LockOptionsError when it is nobody's, or visibly no transaction */
+/**
+ * Detects the library of `tx` and adapts it.
+ *
+ * @throws LockOptionsError when it is unsupported or has no open transaction
+ */
 export function openSession(tx: unknown): TransactionSession {
   for (const source of SOURCES) {
     const session = source(tx);
@@ -39,16 +43,16 @@ export function openSession(tx: unknown): TransactionSession {
   throw refused(show(tx));
 }
 
-/** @param cause what the library said */
+/** Creates the error for a transaction that has already ended. @param cause the library's error */
 export function ended(cause: unknown): LockOptionsError {
   return optionError(
     PLACE,
-    'tx is a transaction that has ended already. Hand over one that is open, and await the call within its callback',
+    'tx is a transaction that has ended already. Pass one that is open, and await the call within its callback',
     cause,
   );
 }
 
-/** The dialect that goes by `name` in some library. */
+/** Maps a library's name for a database to a dialect. */
 export function dialectOf(name: unknown): TransactionSession['dialect'] | undefined {
   if (typeof name !== 'string') return undefined;
   if (/^(postgres|postgresql|pg|pgnative|aurora-postgres)$/.test(name)) return 'postgres';
@@ -62,13 +66,13 @@ function adapter(tx: unknown): TransactionSession | undefined {
   return session(dialect, tx, tx, (text) => call(tx, 'query', text));
 }
 
-/** TypeORM's EntityManager within a transaction, and its QueryRunner. */
+/** Adapts TypeORM's transactional EntityManager and its QueryRunner. */
 function typeorm(tx: unknown): TransactionSession | undefined {
-  if (has(tx, 'createQueryRunner', 'initialize')) throw runsAnywhere('a DataSource of TypeORM', MANAGER);
+  if (has(tx, 'createQueryRunner', 'initialize')) throw notATransaction('a DataSource of TypeORM', MANAGER);
   if (has(tx, 'query', 'startTransaction', 'commitTransaction')) return queryRunner(tx, 'a QueryRunner', RUNNER);
   if (!has(tx, 'query', 'transaction', 'getRepository')) return undefined;
   const { queryRunner: runner } = tx;
-  if (!has(runner, 'query')) throw runsAnywhere("a DataSource's own EntityManager of TypeORM", MANAGER);
+  if (!has(runner, 'query')) throw notATransaction("a DataSource's own EntityManager of TypeORM", MANAGER);
   return queryRunner(runner, 'an EntityManager', MANAGER);
 }
 
@@ -84,11 +88,11 @@ function queryRunner(runner: Shape, what: string, instead: string): TransactionS
   return session(dialect, runner, source, (text) => call(runner, 'query', text));
 }
 
-/** Kysely's Transaction and ControlledTransaction. */
+/** Adapts Kysely's Transaction and ControlledTransaction. */
 function kysely(tx: unknown): TransactionSession | undefined {
   if (!has(tx, 'executeQuery', 'getExecutor')) return undefined;
-  if (tx['isTransaction'] !== true) throw runsAnywhere('a Kysely instance', KYSELY);
-  // Only a ControlledTransaction tells; of others it shows at the first statement.
+  if (tx['isTransaction'] !== true) throw notATransaction('a Kysely instance', KYSELY);
+  // Only a ControlledTransaction has these flags. Other ended transactions fail at the first statement.
   if (tx['isCommitted'] === true || tx['isRolledBack'] === true) {
     throw refused('a Transaction of Kysely that has ended already', KYSELY);
   }
@@ -106,7 +110,7 @@ function kysely(tx: unknown): TransactionSession | undefined {
 }
 
 function dialectOfAdapter(source: unknown): TransactionSession['dialect'] | undefined {
-  // A dialect of somebody else's (Neon, PlanetScale) mostly keeps the adapter of the one that it extends.
+  // Third-party dialects (Neon, PlanetScale) usually reuse or extend a built-in adapter.
   for (let type: unknown = source; isShape(type); type = Object.getPrototypeOf(type)) {
     const { constructor } = type;
     const name = typeof constructor === 'function' ? constructor.name : '';
@@ -116,16 +120,16 @@ function dialectOfAdapter(source: unknown): TransactionSession['dialect'] | unde
   return undefined;
 }
 
-/** What Kysely's `CompiledQuery.raw()` makes: the package itself is not loaded for one object. */
+/** Builds the same object as Kysely's `CompiledQuery.raw()`, without loading the package. */
 function compiled(sql: string): object {
   const query = { kind: 'RawNode', sqlFragments: [sql], parameters: [] };
   return { sql, parameters: [], query, queryId: { queryId: 'nestjs-distributed-lock' } };
 }
 
-/** Knex's Transaction, nested ones included. */
+/** Adapts Knex's Transaction, including nested ones. */
 function knex(tx: unknown): TransactionSession | undefined {
   if (!has(tx, 'raw', 'transaction') || !isShape(tx['client'])) return undefined;
-  if (tx['isTransaction'] !== true) throw runsAnywhere('a Knex instance', KNEX);
+  if (tx['isTransaction'] !== true) throw notATransaction('a Knex instance', KNEX);
   if (has(tx, 'isCompleted') && call(tx, 'isCompleted') === true) {
     throw refused('a Transaction of Knex that has ended already', KNEX);
   }
@@ -136,33 +140,33 @@ function knex(tx: unknown): TransactionSession | undefined {
   return session(dialect, tx, config, (text) => call(tx, 'raw', text));
 }
 
-/** pg's Client, PoolClient and native Client. */
+/** Adapts pg's Client, PoolClient and native Client. */
 function pg(tx: unknown): TransactionSession | undefined {
   if (!has(tx, 'query')) return undefined;
   if (has(tx, 'connect') && 'totalCount' in tx) {
-    throw runsAnywhere('a Pool of pg', 'a client from pool.connect() after its BEGIN');
+    throw notATransaction('a Pool of pg', 'a client from pool.connect() after its BEGIN');
   }
   if (!('connectionParameters' in tx)) return undefined;
   return session('postgres', tx, tx, (text) => call(tx, 'query', { ...PG_PLAIN, text }));
 }
 
-/** mysql2's connections, of `mysql2` (callbacks) and of `mysql2/promise`. */
+/** Adapts the connections of `mysql2` (callback API) and `mysql2/promise`. */
 function mysql2(tx: unknown): TransactionSession | undefined {
   if (!has(tx, 'query', 'execute')) return undefined;
   if (has(tx, 'getConnection')) {
-    throw runsAnywhere('a Pool of mysql2', 'a connection from pool.getConnection() after its beginTransaction()');
+    throw notATransaction('a Pool of mysql2', 'a connection from pool.getConnection() after its beginTransaction()');
   }
-  // The promise flavour is a wrapper: what is below it identifies the connection.
+  // A promise connection is a wrapper, so the callback connection inside it is the identity.
   const { connection } = tx;
   const core = has(connection, 'query', 'execute') ? connection : tx;
-  // The connections of a pool share it.
+  // All connections of a pool share this object.
   const { config } = core;
   if (!('threadId' in core) || !isShape(config)) return undefined;
   const query = promisify(core['query'] as (options: object, done: (error: unknown, rows: unknown) => void) => void);
   return session('mysql', core, config, (text) => query.call(core, { ...MYSQL_PLAIN, sql: text }));
 }
 
-/** @param origin the connection is taken where it is no object */
+/** @param origin identifies the pool; if it is not an object, the connection is used instead */
 function session(
   dialect: TransactionSession['dialect'],
   connection: object,
@@ -177,11 +181,11 @@ function session(
   };
 }
 
-/** The rows in what a library gives for a statement, in any of the usual forms. */
+/** Extracts the rows from a result of the form `rows`, `{ rows }` or `[rows, fields]`. */
 function rowsOf(result: unknown): readonly Row[] {
   const rows = isShape(result) && 'rows' in result ? result['rows'] : result;
   if (!Array.isArray(rows)) return [];
-  // mysql2 and what is built on it: [rows, fields].
+  // mysql2 and the libraries built on it return [rows, fields].
   return (Array.isArray(rows[0]) ? rows[0] : rows) as readonly Row[];
 }
 
@@ -189,16 +193,16 @@ function has(value: unknown, ...methods: readonly string[]): value is Shape {
   return methodsMissing(value, methods).length === 0;
 }
 
-/** Calls a method of something that is known to have it. */
+/** Calls a method that `target` is known to have. */
 function call(target: Shape, method: string, ...args: readonly unknown[]): unknown {
   return (target[method] as (...args: readonly unknown[]) => unknown).call(target, ...args);
 }
 
-/** @param instead what to hand over instead */
+/** @param instead the alternative that the error message suggests */
 function refused(what: string, instead = ACCEPTED): LockOptionsError {
-  return optionError(PLACE, `tx is ${what}. Hand over ${instead}`);
+  return optionError(PLACE, `tx is ${what}. Pass ${instead}`);
 }
 
-function runsAnywhere(what: string, instead: string): LockOptionsError {
-  return refused(`${what}, which runs each statement anywhere`, instead);
+function notATransaction(what: string, instead: string): LockOptionsError {
+  return refused(`${what}, which runs each statement on any connection`, instead);
 }

@@ -1,23 +1,25 @@
 type AnyFunction = (...args: never[]) => unknown;
 
-/** What the servers differ in. `'mariadb'` and `'mysql'` are one dialect: which of the two it is, the server says itself. */
+/** The SQL dialect of a transaction. `'mariadb'` and `'mysql'` are equivalent: the server type is detected. */
 export type TransactionDialect = 'postgres' | 'mysql' | 'mariadb';
 
 /**
- * An open transaction, by the two things that are needed of one. This is the adapter for whatever is not recognised by
- * itself: `{ dialect: 'postgres', query: (text) => tx.$queryRawUnsafe(text) }`.
+ * An adapter for an open transaction of a library that is not detected automatically, such as Prisma: `{ dialect:
+ * 'postgres', query: (text) => tx.$queryRawUnsafe(text) }`.
  */
 export interface SqlTransaction {
-  /** Whose SQL it takes. */
+  /** The SQL dialect of the server. */
   readonly dialect: TransactionDialect;
   /**
-   * Runs one statement on the transaction's own connection. There are no parameters: values are part of the text, in
-   * hexadecimal, because every library writes placeholders its own way. May give the rows, `{ rows }`, or `[rows, fields]`.
+   * Runs one statement on the transaction's connection, and resolves to `rows`, `{ rows }` or `[rows, fields]`. There
+   * are no parameters: values are inlined in hexadecimal, because placeholder syntax differs between libraries.
    */
   query(text: string): PromiseLike<unknown>;
 }
 
-/** `pg`'s Client and PoolClient, a connection of `mysql2` (either flavour), TypeORM's EntityManager and QueryRunner. */
+/**
+ * A pg Client or PoolClient, a mysql2 connection (promise or callback API), or a TypeORM EntityManager or QueryRunner.
+ */
 export interface QueryingTransaction {
   /** Runs a statement. */
   readonly query: AnyFunction;
@@ -27,7 +29,7 @@ export interface QueryingTransaction {
 export interface KnexTransaction {
   /** Runs a statement. */
   readonly raw: AnyFunction;
-  /** What tells it from a Knex without a transaction. */
+  /** `true` for a transaction, and absent on a plain Knex instance. */
   readonly isTransaction?: boolean;
 }
 
@@ -35,9 +37,9 @@ export interface KnexTransaction {
 export interface KyselyTransaction {
   /** Runs a statement. */
   readonly executeQuery: AnyFunction;
-  /** What tells it from a Kysely without a transaction. */
+  /** `true` for a transaction, and `false` on a plain Kysely instance. */
   readonly isTransaction: boolean;
 }
 
-/** A transaction as its library made it (its shape tells which library it is), or an adapter. */
+/** A transaction object of a supported library, which is detected by its shape, or an adapter. */
 export type TransactionSource = SqlTransaction | QueryingTransaction | KnexTransaction | KyselyTransaction;

@@ -3,39 +3,38 @@ import { optionError } from '../core/options/index.js';
 import { PLACE } from './transaction-session.js';
 
 /**
- * Why the lock was not taken.
+ * The reason why the lock was not acquired.
  *
- * - `deadlock`: transactions waited for one another, and the server chose this one to give way (40P01, 1213).
- * - `conflict`: the isolation level forbids to go on, since somebody changed the row after this transaction's snapshot
- *   (40001, 1020).
- * - `timeout`: the wait was over, and the server is set up to roll the whole transaction back for that
+ * - `deadlock`: the server chose this transaction as a deadlock victim (40P01, 1213).
+ * - `conflict`: a serialization failure, because the row changed after this transaction's snapshot (40001, 1020).
+ * - `timeout`: the wait expired, and the server is configured to roll back the whole transaction in that case
  *   (`innodb_rollback_on_timeout`).
- * - `aborted`: an earlier statement of the transaction had failed already (25P02).
+ * - `aborted`: an earlier statement of the transaction had already failed (25P02).
  */
 export type TransactionFailure = 'deadlock' | 'conflict' | 'timeout' | 'aborted';
 
 /**
- * What became of the caller's transaction.
+ * The state of the caller's transaction after the failure.
  *
- * - `usable`: as it was before the call.
- * - `rolled-back`: the server has rolled it back as a whole. The session is outside of any transaction: on MySQL, every
- *   further statement would be committed at once.
+ * - `usable`: unchanged by the call.
+ * - `rolled-back`: the server has rolled back the whole transaction. On MySQL, every further statement would be
+ *   committed immediately.
  * - `aborted`: it accepts only a rollback.
  */
 export type TransactionState = 'usable' | 'rolled-back' | 'aborted';
 
 /**
- * The server refused the lock for the transaction's sake. The key is not held. Roll back, and run the whole transaction
- * again: the same statement alone would fail again, or run outside of a transaction.
+ * Reports that the lock was not acquired because of the state of the transaction. Roll back and retry the whole
+ * transaction: retrying only the call would fail again, or run outside a transaction.
  *
- * Its `code` is that of {@link LockUnavailableError}: to the caller, it is a failure that passes.
+ * It has the `code` of {@link LockUnavailableError}, because the failure is transient.
  */
 export class LockTransactionError extends LockUnavailableError {
   constructor(
     message: string,
-    /** Why the lock was not taken. */
+    /** The reason why the lock was not acquired. */
     readonly reason: TransactionFailure,
-    /** What became of the caller's transaction. */
+    /** The state of the caller's transaction after the failure. */
     readonly transaction: TransactionState,
     options: { readonly key: string; readonly cause: unknown },
   ) {
@@ -43,10 +42,10 @@ export class LockTransactionError extends LockUnavailableError {
   }
 }
 
-/** @param advice how the transaction goes on */
+/** @param advice the state of the transaction and what to do next, for the message */
 export function deadlock(key: string, state: TransactionState, advice: string, cause: unknown): LockTransactionError {
   return new LockTransactionError(
-    `"${key}" was not locked: the transactions waited for one another (a deadlock), and the server chose this one to give way. ${advice}.`,
+    `"${key}" was not locked: the server detected a deadlock and chose this transaction as the victim. ${advice}.`,
     'deadlock',
     state,
     { key, cause },
@@ -58,7 +57,7 @@ export function notInTransaction(key: string, begin: string, cause: unknown): Lo
   return optionError(
     PLACE,
     `tx is not in a transaction, so the lock on "${key}" would end at once. Run ${begin} first, ` +
-      'or hand over the transaction that your library opened',
+      'or pass the transaction that your library opened',
     cause,
   );
 }
@@ -71,28 +70,29 @@ export function toLockError(
   const { state, errno } = serverError(cause);
   const isOneOf = (codes: readonly unknown[]): boolean => codes.includes(state) || codes.includes(errno);
   const message = cause instanceof Error ? cause.message : String(cause);
-  const hint = isOneOf(missing) ? ' Create what transactionSchema() gives.' : '';
+  const hint = isOneOf(missing) ? ' Run the statements of transactionSchema() in a migration.' : '';
   const retryable = !isOneOf([...missing, ...permanent]);
   return new LockUnavailableError(`"${key}" could not be locked: ${message}.${hint}`, { key, cause, retryable });
 }
 
-/** What a server said is wrong, in its own terms. */
+/** The error codes that the server reported. */
 export interface ServerError {
   /** PostgreSQL's SQLSTATE. */
   readonly state: string | undefined;
-  /** MySQL's and MariaDB's number. */
+  /** The error number of MySQL or MariaDB. */
   readonly errno: number | undefined;
 }
 
-// Where libraries keep the driver's own error: TypeORM, MikroORM and Drizzle, Objection, Sequelize, Prisma and its driver adapters.
+// The properties in which libraries wrap the driver's error: TypeORM, MikroORM and Drizzle, Objection, Sequelize,
+// Prisma and its driver adapters.
 const WRAPPERS = ['driverError', 'cause', 'previous', 'nativeError', 'original', 'meta', 'driverAdapterError'];
-const DEEPEST = 5;
+const MAX_DEPTH = 5;
 
-/** Looks for the server's code in an error, and in what it wraps. */
+/** Finds the server's error code in an error, or in the errors that it wraps. */
 export function serverError(error: unknown, depth = 0): ServerError {
-  if (typeof error !== 'object' || error === null || depth > DEEPEST) return { state: undefined, errno: undefined };
+  if (typeof error !== 'object' || error === null || depth > MAX_DEPTH) return { state: undefined, errno: undefined };
   const fields = error as Readonly<Record<string, unknown>>;
-  // Prisma's adapters have `originalCode` where they give the error a name of their own, such as that of a deadlock.
+  // Prisma's adapters move the code to `originalCode` for errors that they classify, such as deadlocks.
   const codes = [fields['originalCode'], fields['code'], fields['errno']];
   const found = { state: codes.find(isState), errno: codes.map(numberOf).find((number) => number !== undefined) };
   if (found.state !== undefined || found.errno !== undefined) return found;
@@ -103,23 +103,23 @@ export function serverError(error: unknown, depth = 0): ServerError {
   return found;
 }
 
-// SQLSTATEs are five characters long; P2010 is Prisma's own, EPIPE the operating system's.
+// A SQLSTATE has five characters, but so do Prisma's codes (P2010) and some system errors (EPIPE).
 function isState(code: unknown): code is string {
   return typeof code === 'string' && /^[0-9A-Z]{5}$/.test(code) && !/^(P2|E)/.test(code);
 }
 
-// The operating system's are negative. Prisma tells MySQL's as text.
+// System errors have negative numbers. Prisma reports MySQL's numbers as strings.
 function numberOf(code: unknown): number | undefined {
   const number = typeof code === 'string' && /^\d{4}$/.test(code) ? Number(code) : code;
   return typeof number === 'number' && number > 0 ? number : undefined;
 }
 
-// Only Prisma has a code for it; Knex, Kysely and TypeORM have words.
+// Only Prisma has a code for an ended transaction. Knex, Kysely and TypeORM are recognized by their messages.
 const TRANSACTION_API = 'P2028';
 const ENDED =
   /^(Transaction query already complete|Transaction is already (committed|rolled back)|Query runner already released)/;
 
-/** Whether a library refused a statement because its transaction has ended. The server was not asked then. */
+/** Whether a library rejected a statement, without sending it, because its transaction has ended. */
 export function saysTransactionEnded(error: unknown): boolean {
   if (!(error instanceof Error)) return false;
   return (error as { code?: unknown }).code === TRANSACTION_API || ENDED.test(error.message);

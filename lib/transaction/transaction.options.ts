@@ -12,9 +12,9 @@ import { PLACE } from './transaction-session.js';
 import { DEFAULT_TABLE } from './transaction.schema.js';
 
 /**
- * What is locked.
+ * The locking mechanism of `lockInTransaction()`.
  *
- * - `'advisory'`: a transaction-level advisory lock of PostgreSQL. Needs no table.
+ * - `'advisory'`: a transaction-level advisory lock of PostgreSQL. It needs no table.
  * - `'row'`: a row of the lock table, which must exist: see `transactionSchema()`.
  */
 export type TransactionLockMode = 'advisory' | 'row';
@@ -22,19 +22,32 @@ export type TransactionLockMode = 'advisory' | 'row';
 /** The options of `lockInTransaction()`. */
 export interface TransactionLockOptions {
   /**
-   * How long to queue. `0`: one try; `Infinity`: for ever. Counted by the server: to the millisecond on PostgreSQL and
-   * MariaDB; MySQL counts whole seconds, so that it is rounded up there and even `0` may take a second. Default 5 s.
+   * The maximum time to wait for the lock. `0` makes one attempt, and `Infinity` waits without limit. The server
+   * measures it: in milliseconds on PostgreSQL and MariaDB, and rounded up to whole seconds on MySQL, where even `0`
+   * may take a second.
+   *
+   * @default '5s'
    */
   readonly wait?: Duration;
-  /** Default `'advisory'` on PostgreSQL; `'row'` on MySQL and MariaDB, where there is nothing else. */
+  /**
+   * The locking mechanism. MySQL and MariaDB support only `'row'`.
+   *
+   * @default 'advisory' on PostgreSQL, otherwise 'row'
+   */
   readonly mode?: TransactionLockMode;
-  /** Whether to draw a fencing token; needs what `transactionSchema()` creates, in either mode. Default `false`. */
+  /**
+   * Whether to draw a fencing token. In either mode, this needs the objects from `transactionSchema()`.
+   *
+   * @default false
+   */
   readonly fencing?: boolean;
-  /** The table of `mode: 'row'`; `<table>_fence` is where tokens come from. Default `'distributed_lock_tx'`. */
+  /** The lock table for `mode: 'row'`. Fencing tokens come from `<table>_fence`. @default 'distributed_lock_tx' */
   readonly table?: string;
   /**
-   * How long the server may take to answer, besides the wait itself, until it counts as unavailable. The statement then
-   * still runs, on a connection that is not ours to end: roll back, or let the connection go. Default 5 s.
+   * The timeout for the server's reply, in addition to `wait`. After it, the call fails with `LockUnavailableError`
+   * while the statement may still be running on your connection: roll back, or discard the connection.
+   *
+   * @default '5s'
    */
   readonly commandTimeout?: Duration;
 }
@@ -53,7 +66,7 @@ export interface TransactionLockSettings extends Omit<Values<typeof RULES>, 'mod
   readonly tables: LockTables;
 }
 
-/** @throws LockOptionsError naming the option that is wrong */
+/** @throws LockOptionsError naming the invalid option */
 export function readTransactionOptions(
   options: TransactionLockOptions,
   dialect: 'postgres' | 'mysql',

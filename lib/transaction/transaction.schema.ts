@@ -8,12 +8,12 @@ import type { TransactionDialect } from './transaction-source.js';
 export const DEFAULT_TABLE = 'distributed_lock_tx';
 
 /**
- * The statements that create what `mode: 'row'` and `fencing: true` need, for a migration; `mode: 'advisory'` without
- * fencing needs nothing. They may be run any number of times. `lockInTransaction()` itself creates nothing: on MySQL
- * that would commit the caller's transaction.
+ * Returns the statements that create the objects for `mode: 'row'` and `fencing: true`, for a migration. They are
+ * idempotent. `mode: 'advisory'` without fencing needs none of them. `lockInTransaction()` never creates tables,
+ * because on MySQL that would commit the caller's transaction.
  *
  * @param table the `table` option of `lockInTransaction()`
- * @returns one statement an element, without a final semicolon
+ * @returns one statement per element, without a final semicolon
  * @throws LockOptionsError when the dialect is unknown or `table` is not a plain identifier
  */
 export function transactionSchema(dialect: TransactionDialect, table = DEFAULT_TABLE): readonly string[] {
@@ -26,7 +26,7 @@ export function transactionSchema(dialect: TransactionDialect, table = DEFAULT_T
   key_hash bytea PRIMARY KEY,
   lock_key text NOT NULL
 )`,
-        // A cache would hand each session a block of numbers of its own, so that a later lock could get a smaller one.
+        // With a cache, each session would get its own block of values, and a later holder could get a smaller token.
         `CREATE SEQUENCE IF NOT EXISTS "${fence}" AS bigint CACHE 1 NO CYCLE`,
         `CREATE OR REPLACE FUNCTION ${tokenFunctionDefinition({ fence: `"${fence}"`, nextToken: `"${nextToken}"` })}`,
       ];

@@ -1,9 +1,10 @@
 import { readText, unlessNull } from '../sql/read-value.js';
 
 /**
- * What engine a table of MySQL or MariaDB has. Always one row: `name`, `found` (0: there is no such table, or none that this user may see) and
- * `engines`, which is NULL for a view and has several where a temporary table hides another. Queries of several tables are joined
- * by UNION ALL: MariaDB opens but the one table for an equation, and all of the database for a list.
+ * Returns a query for the storage engine of a table. It always yields one row: `name`, `found` (0 if the table is
+ * missing or invisible to the user) and `engines` (NULL for a view; several if a temporary table hides another).
+ * Combine queries with UNION ALL: MariaDB opens only one table for an equality condition, but all tables of the
+ * database for an IN list.
  *
  * @param database an SQL expression
  * @param table a plain identifier
@@ -15,14 +16,14 @@ export function engineQuery(database: string, table: string): string {
   );
 }
 
-/** What is wrong with the engine of a table that {@link engineQuery} has found, and the fix. */
+/** Returns an error message if a row of {@link engineQuery} shows an engine other than InnoDB. */
 export function engineProblem({ name, engines }: Readonly<Record<string, unknown>>): string | undefined {
   const other = unlessNull(engines, 'engines', readText)
     ?.split(',')
     .find((engine) => engine !== 'InnoDB');
   return (
     other &&
-    `the engine of the table "${String(name)}" is ${other}, but must be InnoDB: others do not lock rows, so two would hold ` +
+    `the engine of the table "${String(name)}" is ${other}, but must be InnoDB: other engines do not lock rows, so two callers could hold ` +
       `one key at the same time. Run ALTER TABLE \`${String(name)}\` ENGINE=InnoDB.`
   );
 }

@@ -2,27 +2,27 @@ import { hasMethod, show } from '../../core/options/index.js';
 import { driverClass, type PoolEvents } from '../sql/pool-template.js';
 import type { PooledClient } from '../sql/pooled.connection.js';
 
-/** A pool of mysql2 (`mysql.createPool(…)`), in its promise or its callback form, as far as the store needs to know it. */
+/** A mysql2 pool from `mysql.createPool()`, with either the promise or the callback API. */
 export interface MysqlPool {
   readonly getConnection: (...args: never[]) => unknown;
   readonly query: (...args: never[]) => unknown;
   readonly end: (...args: never[]) => unknown;
 }
 
-/** What the callback form gives for a statement: rows, or what a statement has done. */
+/** The result of a statement in the callback API: rows, or a result header. */
 export type MysqlReply = readonly unknown[] | { readonly affectedRows?: unknown; readonly insertId?: unknown };
 
-/** A pool's connection in the callback form, below either of the two. */
+/** A pooled connection with the callback API, which the promise API wraps. */
 export interface CoreConnection extends PooledClient {
   query(options: object, done: (error: Error | null, reply: MysqlReply) => void): unknown;
-  /** The same by a statement that the session keeps prepared. */
+  /** Like `query`, but with a cached prepared statement. */
   execute(options: object, done: (error: Error | null, reply: MysqlReply) => void): unknown;
   destroy(): void;
   readonly stream?: { destroy?(): unknown } | undefined;
   readonly threadId?: number | null | undefined;
 }
 
-/** A pool in the callback form. */
+/** A pool with the callback API. */
 export interface CorePool extends PoolEvents {
   on(event: 'connection', listener: (connection: CoreConnection) => void): unknown;
   getConnection(done: (error: Error | null, connection: CoreConnection) => void): void;
@@ -36,12 +36,12 @@ export interface CorePool extends PoolEvents {
   };
 }
 
-// The package mysql, without the 2, has no execute().
+// execute() distinguishes mysql2 from the older mysql package.
 const METHODS = ['getConnection', 'query', 'end', 'execute'] as const;
 
-/** Why `value` is no pool, such as a single connection, which has neither `release` nor its events. */
+/** Describes why `value` is not a mysql2 pool, or returns `undefined`. */
 export function poolProblem(value: unknown): string | undefined {
-  // Not shown: a URL has a password in it.
+  // A string is not shown, because it may be a URL with a password.
   if (typeof value !== 'object' || value === null) return typeof value === 'string' ? 'a string' : show(value);
   if (hasMethod(value, 'beginTransaction')) return 'a single connection';
   const absent = METHODS.find((method) => !hasMethod(value, method));
@@ -51,7 +51,7 @@ export function poolProblem(value: unknown): string | undefined {
   return 'a wrapper whose settings cannot be read (pass the pool inside it, or connection)';
 }
 
-/** The promise form wraps the callback form, which both have in common. */
+/** Returns the callback pool inside a promise pool, or `pool` itself. */
 export function corePool(pool: MysqlPool): CorePool {
   const { pool: below } = pool as { pool?: unknown };
   return (poolProblem(below) === undefined ? below : pool) as CorePool;

@@ -7,24 +7,26 @@ import type { CoreConnection, MysqlReply } from './mysql.client.js';
 import { isNotPrepared, isReadOnly } from './mysql.errors.js';
 import { IS_READ_ONLY } from './primary.js';
 
-// Of the status flags that come with every answer but that of a query, of which the driver keeps them to itself.
+// Server status flags. mysql2 exposes them for every reply except a result set.
 const IN_TRANSACTION = 1;
 const AUTOCOMMIT = 2;
 const QUERY = /^\s*(SELECT|SHOW)\b/;
 /** Statements that would commit an open transaction, or fail in it. */
 const COMMITTING = /^\s*(START|CREATE|SET TRANSACTION)\b/;
 
-/** One session of a pool of mysql2. */
+/** A connection that is checked out of a mysql2 pool. */
 export class MysqlConnection extends PooledConnection<CoreConnection, MysqlReply> {
   protected readonly isReadOnly = isReadOnly;
   protected readonly readOnlyQuery = `SELECT ${IS_READ_ONLY} AS read_only`;
-  /** Whether each statement is known to commit by itself. The server's defaults or a connection listener can prevent that. */
+  /**
+   * Whether the session is known to be in autocommit mode. Server defaults or a connection listener can disable that.
+   */
   #clean = false;
 
   constructor(
     core: CoreConnection,
     private readonly address: string,
-    /** Statements that sessions keep prepared. Emptied for good where the server keeps none. */
+    /** The statements to prepare. Cleared permanently if the server or a proxy rejects prepared statements. */
     private readonly prepared: Set<string>,
   ) {
     super(core, `mysql at ${address}`);
@@ -58,18 +60,18 @@ export class MysqlConnection extends PooledConnection<CoreConnection, MysqlReply
 
   protected discard(): void {
     this.client.destroy();
-    // destroy() only sends a farewell; a server that does not receive it would keep the socket for minutes.
+    // destroy() only half-closes the socket, which would stay open for minutes if the server is unreachable.
     this.client.stream?.destroy?.();
   }
 
   protected read(reply: MysqlReply, text: string): SqlResult {
     const { serverStatus } = Object(reply) as { serverStatus?: number };
-    // What comes later is our own doing.
+    // Only the first status is checked: later transactions are opened by the store itself.
     if (!this.#clean && serverStatus !== undefined) this.#requireClean(serverStatus);
     return readReply(reply, QUERY.test(text));
   }
 
-  // A row that is not committed locks nothing.
+  // Without autocommit, a lease would never become visible to other processes.
   #requireClean(serverStatus: number): void {
     this.#clean = (serverStatus & (IN_TRANSACTION | AUTOCOMMIT)) === AUTOCOMMIT;
     if (this.#clean) return;
@@ -82,11 +84,11 @@ export class MysqlConnection extends PooledConnection<CoreConnection, MysqlReply
 }
 
 /**
- * @param asked whether the statement was a query, which gives rows
- * @throws LockUnavailableError when the reply is none to such a statement
+ * @param isQuery whether the statement returns rows
+ * @throws LockUnavailableError when the reply does not match the kind of statement
  */
-function readReply(reply: MysqlReply, asked: boolean): SqlResult {
-  if (asked) return { rows: readRows(reply), changes: 0 };
+function readReply(reply: MysqlReply, isQuery: boolean): SqlResult {
+  if (isQuery) return { rows: readRows(reply), changes: 0 };
   if (Array.isArray(reply)) throw notUnderstood(reply, 'affectedRows');
   const { affectedRows, insertId } = Object(reply) as { affectedRows?: unknown; insertId?: unknown };
   return {
@@ -99,14 +101,14 @@ function readReply(reply: MysqlReply, asked: boolean): SqlResult {
 const PLAIN_TEXT = /^[\w.-]*$/;
 
 /**
- * A parameter that means the same in every character set and SQL mode: text as bytes, unless it is plain. mysql2 would escape text with
- * backslashes, which a server in the mode NO_BACKSLASH_ESCAPES takes for themselves.
+ * Converts a string with special characters to bytes, so that it means the same in every character set and SQL mode.
+ * mysql2 would escape it with backslashes, which the mode NO_BACKSLASH_ESCAPES treats as literal characters.
  */
 function portable(value: unknown): unknown {
   return typeof value === 'string' && !PLAIN_TEXT.test(value) ? Buffer.from(value, 'utf8') : value;
 }
 
-/** A statement with its values in it, instead of mysql2's own formatting, which a connection may have replaced (`queryFormat`). */
+/** Inlines the values into a statement. mysql2's formatting is avoided because `queryFormat` may have replaced it. */
 function inlined(text: string, values: readonly unknown[]): string {
   let next = 0;
   return text.replaceAll('?', () => literal(values[next++]));

@@ -8,13 +8,13 @@ import { MysqlConnection } from './mysql.connection.js';
 import { isReadOnly } from './mysql.errors.js';
 import type { MysqlSettings } from './mysql.options.js';
 
-// More than a pool is likely to have lost at once.
-const STALE_CONNECTIONS = 20;
-const CLOSE_TIMEOUT = 1_000;
+// More than the number of dead connections that a pool is likely to contain.
+const MAX_STALE_CONNECTIONS = 20;
+const CLOSE_TIMEOUT_MS = 1_000;
 
-/** Takes sessions out of a pool of mysql2. */
+/** Checks connections out of the store's mysql2 pool. */
 export class MysqlDriver extends ClientPool<CorePool, CoreConnection, MysqlConnection> {
-  /** Statements that are worth the preparation: those of each lock. Lists of any length are not. */
+  /** The statements worth preparing: those that run for every lock, and have a fixed number of parameters. */
   readonly prepared = new Set<string>();
   protected readonly isReadOnlyError = isReadOnly;
 
@@ -22,21 +22,21 @@ export class MysqlDriver extends ClientPool<CorePool, CoreConnection, MysqlConne
     super(settings.address);
   }
 
-  /** What sessions select, if the pool says so; known once it is made. */
+  /** The database in the pool's configuration, if any. Available once the pool has been created. */
   get database(): string | undefined {
     const { database } = Object(this.pool?.config.connectionConfig) as { database?: unknown };
     return typeof database === 'string' && database !== '' ? database : undefined;
   }
 
   async connect(timeout: number, taken?: MysqlConnection): Promise<MysqlConnection> {
-    const pool = this.pool ?? (await this.made());
-    for (let tries = 1; ; tries += 1) {
-      const connection = await ((tries === 1 && taken) || this.take(pool, timeout));
+    const pool = this.pool ?? (await this.ensurePool());
+    for (let attempt = 1; ; attempt += 1) {
+      const connection = await ((attempt === 1 && taken) || this.take(pool, timeout));
       await this.initialized(connection, timeout);
       if (this.settings.mode === 'table') return connection;
-      // The end of a connection that lay in the pool may have come, and not been read yet: all else would go wrong with it.
+      // Yields to the event loop, because the close event of a connection that died in the pool may still be pending.
       await new Promise(setImmediate);
-      if (!connection.isOver || tries === STALE_CONNECTIONS) return connection;
+      if (!connection.isEnded || attempt === MAX_STALE_CONNECTIONS) return connection;
     }
   }
 
@@ -44,7 +44,7 @@ export class MysqlDriver extends ClientPool<CorePool, CoreConnection, MysqlConne
     return this.settings.mode === 'table' && connection.isReadyFor(text);
   }
 
-  protected async make(): Promise<CorePool> {
+  protected async create(): Promise<CorePool> {
     const { config, template } = this.settings.source;
     const pool = template ? poolLike(template, config) : await ownPool(config);
     pool.on('connection', (connection) => this.initialize(connection, template, 'connection'));
@@ -52,11 +52,11 @@ export class MysqlDriver extends ClientPool<CorePool, CoreConnection, MysqlConne
   }
 
   protected async end(pool: CorePool): Promise<void> {
-    // A server that does not answer must not keep anybody from closing.
-    await within(new Promise((resolve) => pool.end(resolve)), CLOSE_TIMEOUT, 'closing').catch(() => undefined);
+    // An unresponsive server must not block the shutdown.
+    await within(new Promise((resolve) => pool.end(resolve)), CLOSE_TIMEOUT_MS, 'closing').catch(() => undefined);
   }
 
-  protected ask(pool: CorePool, done: (error: unknown, client?: CoreConnection) => void): void {
+  protected checkOut(pool: CorePool, done: (error: unknown, client?: CoreConnection) => void): void {
     pool.getConnection(done);
   }
 
@@ -72,7 +72,7 @@ export class MysqlDriver extends ClientPool<CorePool, CoreConnection, MysqlConne
     return undefined;
   }
 
-  lateError(timeout: number): LockUnavailableError {
+  timeoutError(timeout: number): LockUnavailableError {
     return new LockUnavailableError(`mysql at ${this.address}: no connection within ${timeout} ms`);
   }
 }
@@ -123,14 +123,14 @@ const installed = optionalPackage(
   { version: '3', exports: 'ConnectionConfig' },
 );
 
-/** Makes a pool of mysql2, which connects when it is used. */
+/** Creates a mysql2 pool, which connects on first use. */
 export async function ownPool(config: object, library: OptionalPackage = installed): Promise<CorePool> {
   const advice = 'connection needs a client. Install mysql2, or pass a pool.';
   const { createPool } = await loadPackage<Mysql2>('mysqlStore', library, advice);
   try {
     return corePool(createPool(config));
   } catch (error) {
-    // It would show what it was given, password and all.
+    // Only the error's name is shown, because its message may contain the password.
     throw new LockOptionsError(`mysqlStore: mysql2 refuses the connection: ${(error as Error).name}.`);
   }
 }

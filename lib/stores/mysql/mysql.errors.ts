@@ -1,17 +1,19 @@
 import { LockUnavailableError, isLockError, type LockError } from '../../core/errors/index.js';
 import { NotPrimaryError } from '../sql/sql.connection.js';
 
-/** Another's transaction was in the way, and the server has undone the statement: the same may be sent again. */
+/** Deadlock, lock wait timeout and snapshot conflict. The statement was rolled back, and can be retried. */
 const CONFLICTS = new Set([1213, 1205, 1020]);
 
-// Trying again cannot help until somebody changes the configuration or the privileges.
+// A retry cannot succeed until the configuration or the privileges change.
 const PERMANENT = new Set([
   1044, 1045, 1046, 1049, 1054, 1064, 1103, 1142, 1143, 1146, 1227, 1251, 1290, 1364, 1406, 1524, 1698, 1820, 1862,
   3118, 3159, 4151,
 ]);
 const PERMANENT_CODES = new Set(['HANDSHAKE_NO_SSL_SUPPORT', 'HANDSHAKE_SSL_ERROR', 'AUTH_SWITCH_PLUGIN_ERROR']);
 
-/** The server, or the session, takes no writes, as during a failover. Other settings of a server are reported by 1290 too. */
+/**
+ * Whether the server or the session is read-only, as during a failover. Error 1290 also reports other server options.
+ */
 export function isReadOnly(error: unknown): boolean {
   const number = errorNumber(error);
   if (number === 1792 || number === 1836 || isRefusedByGuard(error)) return true;
@@ -23,10 +25,13 @@ function isRefusedByGuard(error: unknown): boolean {
   return errorNumber(error) === 1690 && (error as Error).message.includes('read_only');
 }
 
-/** The server's number of an error, or 0. https://dev.mysql.com/doc/mysql-errors/8.0/en/server-error-reference.html */
+/**
+ * Returns the server's error number, or 0. See
+ * https://dev.mysql.com/doc/mysql-errors/8.0/en/server-error-reference.html
+ */
 export function errorNumber(error: unknown): number {
   const { errno } = Object(error) as { errno?: unknown };
-  // Node's own errors have negative ones.
+  // Node's system errors have negative numbers.
   return typeof errno === 'number' && errno > 0 ? errno : 0;
 }
 
@@ -38,20 +43,20 @@ export function isMissingTable(error: unknown): boolean {
   return errorNumber(error) === 1146;
 }
 
-/** The server keeps no more prepared statements (`max_prepared_stmt_count`), or a proxy knows of none. Nothing was carried out. */
+/** Whether the server (`max_prepared_stmt_count`) or a proxy rejected a prepared statement before executing it. */
 export function isNotPrepared(error: unknown): boolean {
   return [1461, 1295, 1243].includes(errorNumber(error));
 }
 
-/** The server shuts down, somebody has killed the session, or it was idle for longer than `wait_timeout`. */
+/** The errors for a server shutdown, a killed session and an exceeded `wait_timeout`. */
 const ENDED = new Set([1053, 1079, 1927, 3168, 4031]);
 
-/** Whether the server itself says that it has ended the session. */
+/** Whether the error means that the server terminated the session. */
 export function endedByServer(error: unknown): boolean {
   return ENDED.has(errorNumber(error)) || (Object(error) as { code?: unknown }).code === 'PROTOCOL_CONNECTION_LOST';
 }
 
-/** What mysql2 threw, as our error. */
+/** Converts a mysql2 error to a `LockError` that says whether a retry can help. */
 export function toLockError(error: unknown, address: string): LockError {
   if (isLockError(error)) return error;
   const number = errorNumber(error);
@@ -64,7 +69,7 @@ export function toLockError(error: unknown, address: string): LockError {
   });
 }
 
-/** A copy that can be logged: mysql2's own error carries the statement with its values. */
+/** Returns a copy that is safe to log. mysql2's error contains the statement with its values. */
 function clean(error: unknown): Error {
   const copy: Error & { code?: unknown; errno?: unknown } = new Error(textOf(error));
   const { code, errno } = Object(error) as { code?: unknown; errno?: unknown };
@@ -91,10 +96,10 @@ function hintOf(error: unknown): string {
   if (number === 1792)
     return '. The session is read-only (transaction_read_only), as on a replica: connect to the primary';
   if (isReadOnly(error) && !isRefusedByGuard(error)) return '. This server is read-only: connect to the primary';
-  if (number === 1054) return '. Is it a table of somebody else? Name another by the option table';
+  if (number === 1054) return '. If the table belongs to another application, set the option table to a different name';
   if (number === 1524) return '. Check the user name first: MySQL 8.4 also says this for an unknown user';
-  if (number === 1146) return '. Create the tables by mysqlSchema(), or set createTable: true';
-  if (number === 3058) return '. GET_LOCK() found a deadlock: nothing was taken';
-  if (number === 1213) return '. The server ended a deadlock: nothing was taken';
+  if (number === 1146) return '. Create the tables with mysqlSchema(), or set createTable: true';
+  if (number === 3058) return '. GET_LOCK() detected a deadlock: the lock was not acquired';
+  if (number === 1213) return '. The server detected a deadlock: the lock was not acquired';
   return '';
 }

@@ -18,44 +18,49 @@ import {
 import type { LockTables } from '../sql/table-names.js';
 import { corePool, poolProblem, type CorePool, type MysqlPool } from './mysql.client.js';
 
-/** How the store locks: see {@link MysqlStoreOptions.mode}. */
+/** The locking mechanism of the store: see {@link MysqlStoreOptions.mode}. */
 export type MysqlMode = 'table' | 'row' | 'named';
 
-/** How to reach the server (exactly one of `pool` and `connection`), and how to lock there. */
+/** The options of `mysqlStore()`. Set exactly one of `pool` and `connection`. */
 export interface MysqlStoreOptions extends SqlServerOptions {
   /**
-   * A pool of your own: `mysql.createPool(…)` of mysql2 3, in its promise or its callback form, or a DataSource of TypeORM or a
-   * database of Drizzle. The store opens a pool of its own with the same settings and `connection` listeners (see {@link maxConnections}).
-   * It takes no connection from yours, and never closes it.
-   * The tables are in the database that the pool is configured with, or else in the one that a listener selects.
+   * A mysql2 3 pool (promise or callback API), a TypeORM `DataSource` or a Drizzle database. The store opens its own
+   * pool with the same settings and `connection` listeners (see {@link maxConnections}). It takes no connection from
+   * your pool, and never closes it. The tables are in the pool's configured database, or else in the one that a
+   * listener selects.
    */
   readonly pool?: MysqlPool | PoolOwner | undefined;
   /**
-   * `mysql://user:password@host:3306/database`, or what mysql2's `createPool()` takes. The store makes a pool of its own,
-   * and closes it at shutdown.
+   * A URL such as `mysql://user:password@host:3306/database`, or the options of mysql2's `createPool()`. The store
+   * creates a pool from it, and closes that at shutdown.
    */
   readonly connection?: string | URL | Readonly<Record<string, unknown>> | undefined;
   /**
-   * How locks are kept.
+   * The locking mechanism.
    *
-   * - `'table'`: a row is a lease that ends by the server's clock unless it is renewed. Takes a session only for the length of a statement.
-   * - `'row'`: a transaction holds a row by `SELECT … FOR UPDATE`, on a session of its own for as long as the lock is held.
-   * - `'named'`: `GET_LOCK()`. Several locks share a session.
+   * - `'table'`: a lease stored in a row, which expires by the server's clock unless it is renewed. It uses a
+   *   connection only for each statement.
+   * - `'row'`: a row locked by `SELECT … FOR UPDATE`, in a transaction on a dedicated session.
+   * - `'named'`: `GET_LOCK()`, on sessions that several locks share.
    *
    * @default 'table'
    */
   readonly mode?: MysqlMode | undefined;
-  /** `table`: how often the first in a queue looks whether the key has become free. @default '20ms' */
+  /** Mode `table`: the interval at which the first waiter polls for the key. @default '20ms' */
   readonly pollInterval?: Duration | undefined;
   /**
-   * `row` and `named`: how often a session that holds a lock verifies that its server is reachable and still the primary, and how long
-   * the reply may take. @default '5s'
+   * Modes `row` and `named`: the interval at which a session that holds locks verifies that its server is reachable and
+   * still the primary, and the timeout of that check.
+   *
+   * @default '5s'
    */
   readonly keepAlive?: Duration | undefined;
   /**
-   * `row` and `named`: how many sessions held locks and waits may take: in `row` mode one for each lock and each wait, in `named` mode one
-   * for each wait and some that all locks share. Besides these, two are taken now and then for the length of a statement. In `table`
-   * mode the size of the store's own pool. @default 10; 5 in mode `table` with `pool`
+   * Mode `table`: the size of the store's pool. Modes `row` and `named`: the maximum number of sessions for held locks
+   * and waits. Each wait uses one session. A held lock uses one (`row`) or shares one (`named`). The pool has up to
+   * three more connections for short statements.
+   *
+   * @default 10; 5 in mode `table` with `pool`
    */
   readonly maxConnections?: number | undefined;
 }
@@ -65,9 +70,9 @@ const SHAPE = {
   example: "{ connection: 'mysql://user:password@host:3306/database' }, or { pool } with a pool of your own",
   either: ['pool', 'connection'],
 } as const;
-const MOST_CONNECTIONS = 10_000;
+const MAX_CONNECTIONS = 10_000;
 
-/** What `mysqlSchema()` takes too. */
+/** The rules for the options that `mysqlSchema()` shares with the store. */
 export const SCHEMA_RULES = {
   mode: rules.withDefault('table', rules.oneOf('table', 'row', 'named')),
   table: SQL_SERVER_RULES.table,
@@ -77,7 +82,7 @@ const RULES = {
   ...SCHEMA_RULES,
   pool: rules.optional(
     unwrapped(
-      'connection with the same address, by which the store makes a pool of its own',
+      'connection with the same address, from which the store creates its own pool',
       rules.must<MysqlPool>('a pool of mysql2: mysql.createPool(…)', poolProblem),
     ),
   ),
@@ -90,7 +95,7 @@ const RULES = {
   ...SQL_SERVER_RULES,
   pollInterval: rules.durationOr(20, 1),
   keepAlive: rules.durationOr(5_000, 100),
-  maxConnections: rules.optional(rules.count(1, MOST_CONNECTIONS)),
+  maxConnections: rules.optional(rules.count(1, MAX_CONNECTIONS)),
 } satisfies RulesFor<MysqlStoreOptions>;
 
 export interface MysqlSettings extends Omit<Values<typeof RULES>, 'pool' | 'connection' | 'table' | 'maxConnections'> {
@@ -123,7 +128,7 @@ export function readMysqlOptions(given: MysqlStoreOptions, place: string = SHAPE
   const limit = Number(config['connectionLimit']) || Infinity;
   const wanted = settings.maxConnections ?? (template && mode === 'table' ? SIDE_POOL_SIZE : undefined);
   const maxConnections = connectionsOf(wanted, mode, limit);
-  const connectionLimit = mode === 'table' ? maxConnections : maxConnections + SPARE + 1;
+  const connectionLimit = mode === 'table' ? maxConnections : maxConnections + SPARE_CONNECTIONS + 1;
   const own = { connectionLimit, connectTimeout, ...config, waitForConnections: true };
   return {
     ...settings,
@@ -134,18 +139,18 @@ export function readMysqlOptions(given: MysqlStoreOptions, place: string = SHAPE
   };
 }
 
-/** In `row` and `named` mode, for looking at the sessions that hold or wait, and for ending them. */
-const SPARE = 2;
+/** Modes `row` and `named`: the connections reserved for monitoring and terminating the other sessions. */
+const SPARE_CONNECTIONS = 2;
 
-/** How many sessions locks may take. A pool that has no room for the others would make every wait end as if the server were gone. */
+/** Returns the number of sessions available to locks. Without spare connections, every wait would fail as an outage. */
 function connectionsOf(given: number | undefined, mode: MysqlMode, limit: number): number {
-  const spare = mode === 'table' ? 0 : SPARE;
-  const room = Math.min(MOST_CONNECTIONS, limit - spare);
+  const spare = mode === 'table' ? 0 : SPARE_CONNECTIONS;
+  const room = Math.min(MAX_CONNECTIONS, limit - spare);
   if (room < 1) {
     throw optionError(
       SHAPE.place,
       `the pool's connectionLimit is ${limit}, but must be ${1 + spare} or more in mode '${mode}': ` +
-        'one connection to hold or wait with, and two to look at it and to end it',
+        'one connection to hold or wait for locks, and two to monitor and terminate it',
     );
   }
   if (given === undefined) return Math.min(10, room);
@@ -153,6 +158,6 @@ function connectionsOf(given: number | undefined, mode: MysqlMode, limit: number
   throw optionError(
     SHAPE.place,
     `maxConnections is ${given}, but must be ${room} or less: the pool's connectionLimit is ${limit}` +
-      (spare > 0 ? `, of which ${spare} are for looking at the others and for ending them` : ''),
+      (spare > 0 ? `, of which ${spare} are reserved for monitoring and terminating the others` : ''),
   );
 }

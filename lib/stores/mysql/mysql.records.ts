@@ -9,6 +9,7 @@ import { NOW } from './mysql.time.js';
 import { ON_PRIMARY } from './primary.js';
 import { text } from './table.sql.js';
 
+/** The options of {@link mysqlRecords}. */
 export type MysqlRecordsOptions = Pick<
   MysqlStoreOptions,
   'pool' | 'connection' | 'table' | 'createTable' | 'commandTimeout' | 'connectTimeout' | 'maxConnections'
@@ -18,10 +19,10 @@ const LATER = `${NOW} + INTERVAL @ttl * 1000 MICROSECOND`;
 const sql = (source: string) => statement('question', source);
 
 /**
- * Idempotency records in a table of MySQL or MariaDB.
+ * Creates a store for idempotency records in a MySQL or MariaDB table.
  *
- * @param options as those of `mysqlStore()`; `table` is `'idempotency_record'` unless it is set
- * @throws LockOptionsError when an option is missing, unknown or out of its range
+ * @param options the same as for `mysqlStore()`; `table` defaults to `'idempotency_record'`
+ * @throws LockOptionsError when an option is missing, unknown or out of range
  */
 export function mysqlRecords(options: MysqlRecordsOptions): RecordStore {
   return duplicable(() => createRecords(options));
@@ -31,7 +32,8 @@ function createRecords(options: MysqlRecordsOptions): RecordStore {
   const settings = readMysqlOptions({ table: 'idempotency_record', ...options }, 'mysqlRecords');
   const table = `\`${settings.tables.lock}\``;
   const live = `${ON_PRIMARY} AND id = @id AND owner = @owner AND expires_at > ${NOW}`;
-  // Assigned from the left to the right: the end comes last, since the others go by it. The insert id says that the row was live.
+  // Assignments run from left to right, so `expires_at`, which the others test, comes last. A nonzero insert id means
+  // that the row was live.
   const renewed = ['owner', 'fingerprint', 'response', 'expires_at'].map(
     (column) => `${column} = IF(expires_at <= ${NOW}, VALUES(${column}), ${column})`,
   );
@@ -43,7 +45,7 @@ function createRecords(options: MysqlRecordsOptions): RecordStore {
       id BINARY(32) NOT NULL PRIMARY KEY COMMENT 'SHA-256 of the key', lock_key VARCHAR(1000) NOT NULL, owner VARCHAR(64),
       fingerprint VARCHAR(128) NOT NULL, response LONGTEXT, expires_at DATETIME(6) NOT NULL COMMENT 'UTC', KEY (expires_at)
     ) ENGINE = InnoDB DEFAULT CHARACTER SET utf8mb4`,
-    look: sql(
+    read: sql(
       `SELECT owner, fingerprint, response FROM ${table} WHERE ${ON_PRIMARY} AND id = @id AND expires_at > ${NOW}`,
     ),
     take: sql(`

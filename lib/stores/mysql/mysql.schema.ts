@@ -2,6 +2,7 @@ import { readOptions } from '../../core/options/index.js';
 import { SCHEMA_RULES, type MysqlMode } from './mysql.options.js';
 import { mysqlTables, ROLES, type MysqlTables, type TableRole } from './mysql.tables.js';
 
+/** The options of {@link mysqlSchema}. */
 export interface MysqlSchemaOptions {
   /** The store's `mode` option. @default 'table' */
   readonly mode?: MysqlMode | undefined;
@@ -10,11 +11,11 @@ export interface MysqlSchemaOptions {
 }
 
 /**
- * The statements that create what the store needs, for those who create tables by migrations and set `createTable: false`.
- * They may be run any number of times. Run them one by one: a connection of mysql2 takes several at once only with `multipleStatements`.
+ * Returns the statements that create the store's tables. Run them in a migration when you set `createTable: false`.
+ * They are idempotent. Run them one by one, unless the connection has `multipleStatements` enabled.
  *
- * @returns one statement an element, without semicolons
- * @throws LockOptionsError when an option is wrong
+ * @returns one statement per element, without semicolons
+ * @throws LockOptionsError when an option is invalid
  */
 export function mysqlSchema(options: MysqlSchemaOptions = {}): readonly string[] {
   const shape = { place: 'mysqlSchema()', example: "{ mode: 'table' }" };
@@ -23,9 +24,9 @@ export function mysqlSchema(options: MysqlSchemaOptions = {}): readonly string[]
 }
 
 /**
- * One statement each.
+ * Returns the statements that create the tables of a mode.
  *
- * @param missing which tables are to be created; the others are there
+ * @param missing the tables to create; the others already exist
  */
 export function schemaOf(
   mode: MysqlMode,
@@ -40,7 +41,7 @@ export function schemaOf(
 const OWNER = 'owner CHAR(32) CHARACTER SET ascii COLLATE ascii_bin NOT NULL';
 
 function creation(role: TableRole, tables: MysqlTables): string {
-  // InnoDB, whatever the server's default: nothing else has row locks. Keys are compared by their hash alone.
+  // InnoDB is explicit because the server's default engine may lack row locks. Keys are compared only by their hash.
   return `CREATE TABLE IF NOT EXISTS ${tables[role]} (
   ${definitions(role, tables).join(',\n  ')}
 ) ENGINE = InnoDB DEFAULT CHARACTER SET utf8mb4`;

@@ -9,11 +9,11 @@ import type { MysqlSettings } from './mysql.options.js';
 import { schemaOf } from './mysql.schema.js';
 import { mysqlTables, ROLES, tableName, type MysqlTables, type TableRole } from './mysql.tables.js';
 
-/** Where the tables are, which is found out at the start for all sessions, and what is still missing there. */
+/** Locates the store's database at start-up, once for all connections, and determines which tables are missing. */
 export class MysqlSetup {
   #database: string | undefined;
   #tables: MysqlTables | undefined;
-  /** Its tables were there: it stays the same, whatever the sessions select. */
+  /** The database in which the tables were verified. It is kept even if later connections select another. */
   #settled: string | undefined;
   #missing: readonly TableRole[] | undefined;
 
@@ -31,53 +31,59 @@ export class MysqlSetup {
     return this.#tables;
   }
 
-  /** At the start only what is missing: the server asks for the right to create also where there is nothing to do. */
+  /**
+   * The CREATE statements. At start-up they cover only missing tables, because IF NOT EXISTS requires the CREATE
+   * privilege.
+   */
   get schema(): readonly string[] {
     const { mode } = this.settings;
     return schemaOf(mode, this.tables, this.#missing ?? ROLES[mode]);
   }
 
-  /** @throws LockOptionsError when the server is too old, there is no database, a table is of the wrong kind, or is missing and not to be made */
+  /**
+   * @throws LockOptionsError when the server is too old, no database is selected, a table is not InnoDB, or a table is
+   *   missing and `createTable` is off
+   */
   async find(): Promise<void> {
     const { connectTimeout, commandTimeout, tables, mode, createTable } = this.settings;
     const connection = await this.sessions.connect(connectTimeout);
-    const ask: RunSql = (text, params) => connection.query(text, params, commandTimeout);
+    const run: RunSql = (text, params) => connection.query(text, params, commandTimeout);
     try {
-      // Its answer says whether the session is within a transaction, which a CREATE would end.
-      await ask('DO 0', []);
-      const { rows } = await ask('SELECT VERSION() AS version', []);
+      // The reply shows whether the session is in a transaction, which a CREATE would commit.
+      await run('DO 0', []);
+      const { rows } = await run('SELECT VERSION() AS version', []);
       requireSupportedVersion(readText(rows[0]?.['version'], 'version'), this.address);
-      const database = this.#settled ?? (await findDatabase(ask, this.sessions.database));
+      const database = this.#settled ?? (await findDatabase(run, this.sessions.database));
       this.#database = database;
       this.#tables = mysqlTables(tables, database);
-      this.#missing = await this.#missingIn(database, ask);
+      this.#missing = await this.#missingIn(database, run);
     } finally {
       connection.release();
     }
     if (createTable || this.#missing.length === 0) return;
     throw new LockOptionsError(
       `mysqlStore: in the database '${this.#database}' at ${this.address} there is no table ${this.#list(this.#missing)} that this ` +
-        `user may use. Run what mysqlSchema({ mode: '${mode}', table: '${tables.lock}' }) gives as a migration and grant the rights ` +
-        'to it, or let the store make it (createTable: true).',
+        `user may use. Run mysqlSchema({ mode: '${mode}', table: '${tables.lock}' }) as a migration and grant the privileges ` +
+        'on it, or set createTable: true.',
     );
   }
 
   /**
-   * Tries, once all is made, what would otherwise fail with the first lock.
+   * Verifies the tables at start-up, so that a problem does not first appear with a lock.
    *
-   * @throws LockOptionsError when a column or a right is missing
+   * @throws LockOptionsError when a column or a privilege is missing
    */
   async probe(run: RunSql): Promise<void> {
     for (const role of ROLES[this.settings.mode]) await probe(run, role, this.tables[role]);
-    // Whatever is found missing from now on has been lost.
+    // If a table disappears later, all tables are created again.
     this.#missing = undefined;
     this.#settled = this.#database;
   }
 
-  async #missingIn(database: string, ask: RunSql): Promise<readonly TableRole[]> {
+  async #missingIn(database: string, run: RunSql): Promise<readonly TableRole[]> {
     const roles = ROLES[this.settings.mode];
     const query = roles.map((role) => engineQuery('?', this.#name(role))).join(' UNION ALL ');
-    const { rows } = await ask(query, Array<string>(roles.length).fill(database));
+    const { rows } = await run(query, Array<string>(roles.length).fill(database));
     for (const row of rows) {
       const problem = engineProblem(row);
       if (problem !== undefined) throw new LockOptionsError(`mysqlStore: ${problem}`);
@@ -111,39 +117,39 @@ export function requireSupportedVersion(version: string, address: string): void 
   );
 }
 
-// Marks of parameters, and blanks that statements are written without.
-const UNFIT = /[?@]|\s\s|[^\S ]/;
+// Parameter markers, and whitespace that `statement()` would collapse.
+const UNSAFE_NAME = /[?@]|\s\s|[^\S ]/;
 
 /**
- * Finds the database that the tables are in, once for all sessions.
+ * Returns the database that contains the tables.
  *
- * @param configured what the pool selects for its sessions, if it says so
- * @throws LockOptionsError when there is none
+ * @param configured the database in the pool's configuration, if any
+ * @throws LockOptionsError when no database is selected
  */
-export async function findDatabase(ask: RunSql, configured: string | undefined): Promise<string> {
-  const { rows } = await ask('SELECT DATABASE() AS selected, @@lower_case_table_names AS folds', []);
+export async function findDatabase(run: RunSql, configured: string | undefined): Promise<string> {
+  const { rows } = await run('SELECT DATABASE() AS selected, @@lower_case_table_names AS folds', []);
   const { selected, folds } = rows[0] ?? {};
   const found = configured ?? unlessNull(selected, 'selected', readText);
   if (found === undefined) {
     throw new LockOptionsError(
-      'mysqlStore: no database is selected. Put /database into the connection: mysql://user:password@host:3306/database, ' +
-        'or give the pool the option database.',
+      'mysqlStore: no database is selected. Add /database to the connection URL: mysql://user:password@host:3306/database, ' +
+        'or set the option database of the pool.',
     );
   }
-  // Named locks are compared by bytes: one database must not have two names.
+  // The name is hashed into named locks, so all spellings of a case-insensitive name must be normalized.
   const database = readNumber(folds, 'folds') === 0 ? found : found.toLowerCase();
-  if (!UNFIT.test(database)) return database;
+  if (!UNSAFE_NAME.test(database)) return database;
   throw new LockOptionsError(
-    `mysqlStore: the database is called '${database}', but no name with ?, @ or several blanks will do. Use another database.`,
+    `mysqlStore: the database is called '${database}', but its name must not contain ?, @ or consecutive spaces. Use another database.`,
   );
 }
 
 interface Shape {
   readonly columns: string;
-  /** An equation of the primary key with a value that it never has. */
+  /** A condition on the primary key that matches no row. */
   readonly never: string;
-  /** What has to be allowed. */
-  readonly rights: string;
+  /** The required privileges. */
+  readonly privileges: string;
 }
 
 const LEASE = 'SELECT, INSERT, UPDATE and DELETE';
@@ -151,33 +157,33 @@ const SESSION = 'SELECT, INSERT and DELETE';
 const HOLD: Shape = {
   columns: 'fence, id, lock_key, owner, label, connection, acquired_at',
   never: `id = ''`,
-  rights: SESSION,
+  privileges: SESSION,
 };
 const SHAPES: Readonly<Record<TableRole, Shape>> = {
-  lock: { columns: 'id, fence, lock_key, owner, label, acquired_at, expires_at', never: `id = ''`, rights: LEASE },
-  waiter: { columns: 'ticket, id, owner, holder_limit, expires_at', never: 'ticket = 0', rights: LEASE },
-  fence: { columns: 'id, queued_until', never: 'id = 0', rights: LEASE },
+  lock: { columns: 'id, fence, lock_key, owner, label, acquired_at, expires_at', never: `id = ''`, privileges: LEASE },
+  waiter: { columns: 'ticket, id, owner, holder_limit, expires_at', never: 'ticket = 0', privileges: LEASE },
+  fence: { columns: 'id, queued_until', never: 'id = 0', privileges: LEASE },
   hold: HOLD,
   named: HOLD,
-  row: { columns: 'id, lock_key, created_at', never: `id = ''`, rights: SESSION },
+  row: { columns: 'id, lock_key, created_at', never: `id = ''`, privileges: SESSION },
 };
 
-/** Which table or column is forbidden, or which column there is not. */
-const LACKS = new Set([1142, 1143, 1054]);
+/** The errors for a missing table privilege, a missing column privilege and an unknown column. */
+const ACCESS_ERRORS = new Set([1142, 1143, 1054]);
 
-/** Runs statements that do nothing, but fail where a column or a right is missing. @throws LockOptionsError */
+/** Runs no-op statements that fail if a column or a privilege is missing. @throws LockOptionsError */
 async function probe(run: RunSql, role: TableRole, table: string): Promise<void> {
-  const { columns, never, rights } = SHAPES[role];
+  const { columns, never, privileges } = SHAPES[role];
   const [key] = never.split(' ') as [string];
-  const update = rights === LEASE ? ` ON DUPLICATE KEY UPDATE ${key} = VALUES(${key})` : '';
+  const update = privileges === LEASE ? ` ON DUPLICATE KEY UPDATE ${key} = VALUES(${key})` : '';
   try {
     await run(`INSERT INTO ${table} (${columns}) SELECT ${columns} FROM ${table} AS present WHERE FALSE${update}`, []);
     await run(`DELETE FROM ${table} WHERE ${never}`, []);
   } catch (error) {
-    if (!LACKS.has(errorNumber(error))) throw error;
+    if (!ACCESS_ERRORS.has(errorNumber(error))) throw error;
     throw new LockOptionsError(
-      `mysqlStore: the table ${table} cannot be used: ${(error as Error).message}. It must be as mysqlSchema() has it, and ` +
-        `the user needs ${rights} on it.`,
+      `mysqlStore: the table ${table} cannot be used: ${(error as Error).message}. It must match mysqlSchema(), and ` +
+        `the user needs ${privileges} on it.`,
     );
   }
 }

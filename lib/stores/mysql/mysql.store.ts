@@ -9,9 +9,10 @@ import { MysqlRowDialect } from './row.dialect.js';
 import { LeaseDialect } from './table.dialect.js';
 
 /**
- * Locks in MySQL 8.0 or MariaDB 10.6 and later, in one of three ways: see {@link MysqlStoreOptions.mode}.
+ * Creates a lock store for MySQL 8.0 or later, or MariaDB 10.6 or later. See {@link MysqlStoreOptions.mode} for the
+ * modes.
  *
- * @throws LockOptionsError when an option is wrong
+ * @throws LockOptionsError when an option is missing, unknown or out of range
  */
 export function mysqlStore(options: MysqlStoreOptions): LockStore {
   return duplicable(() => createStore(options));

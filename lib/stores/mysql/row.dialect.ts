@@ -1,47 +1,47 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { keyHash, readableKey } from '../sql/key-hash.js';
-import type { AskSession, SessionClaim, SessionDialect } from '../sql/session/session.dialect.js';
+import type { SessionQuery, SessionClaim, SessionDialect } from '../sql/session/session.dialect.js';
 import type { WrittenHold } from './holds.js';
 import { errorNumber } from './mysql.errors.js';
 import { NOW } from './mysql.time.js';
 import { enterSession, type ServerSession } from './server-session.js';
 import { SessionModes } from './session-modes.js';
 
-/** How MySQL and MariaDB, in this order, say that NOWAIT would have to wait. */
+/** The errors of MySQL and MariaDB, respectively, when NOWAIT finds the row locked. */
 const BUSY = new Set([3572, 1205]);
-// The longest `innodb_lock_wait_timeout` that both servers take as a limit, in seconds.
-const MAX_WAIT = 99_999_999;
-// What may wait is over within milliseconds. MySQL knows nothing shorter.
-const SHORT = 1;
+// The largest finite `innodb_lock_wait_timeout` that both servers accept, in seconds.
+const MAX_WAIT_SECONDS = 99_999_999;
+// Other statements wait for milliseconds at most, but MySQL's minimum timeout is one second.
+const SHORT_WAIT_SECONDS = 1;
 const SWEEP_LIMIT = 100;
-// Whatever completion_type says, which would have a session begin the next transaction at once, or end.
+// Overrides completion_type, which could otherwise start a new transaction or disconnect the session.
 const COMMIT = 'COMMIT AND NO CHAIN NO RELEASE';
 const ROLLBACK = 'ROLLBACK AND NO CHAIN NO RELEASE';
-// A row that is locked although nobody holds it is being made or swept, or its holder has not said so yet.
-const TRIES = 12;
-const PAUSE = 5;
+// A row can be locked without a visible holder while it is created or swept, or until the holder has recorded itself.
+const MAX_ATTEMPTS = 12;
+const RETRY_DELAY_MS = 5;
 
 type Selected = 'locked' | 'missing' | 'busy';
 
 /**
- * `SELECT … FOR UPDATE` in a transaction that lasts as long as the lock. Nothing of it is ever committed: what the holder writes of itself is
- * read by others as it is (READ UNCOMMITTED), and goes with the transaction, however that ends.
+ * Implements mode `row`: `SELECT … FOR UPDATE` in a transaction that lasts as long as the lock and is never committed.
+ * Other sessions read the holder's record with READ UNCOMMITTED, so it disappears however the transaction ends.
  */
 export class MysqlRowDialect extends SessionModes implements SessionDialect {
   readonly modes = ['exclusive'] as const;
   readonly shares = false;
 
-  async tryLock(ask: AskSession, claim: SessionClaim): Promise<bigint | undefined> {
-    for (let tries = 1; tries <= TRIES; tries += 1) {
-      const outcome = await this.#select(ask, claim.key, ' NOWAIT');
-      if (outcome === 'locked') return this.holds.write(ask, claim);
-      await ask(ROLLBACK);
-      if (outcome === 'missing') await this.#create(ask, claim.key);
+  async tryLock(query: SessionQuery, claim: SessionClaim): Promise<bigint | undefined> {
+    for (let attempt = 1; attempt <= MAX_ATTEMPTS; attempt += 1) {
+      const outcome = await this.#select(query, claim.key, ' NOWAIT');
+      if (outcome === 'locked') return this.holds.write(query, claim);
+      await query(ROLLBACK);
+      if (outcome === 'missing') await this.#create(query, claim.key);
       else {
-        const found = await this.find(ask, claim.key);
-        await ask(ROLLBACK);
+        const found = await this.find(query, claim.key);
+        await query(ROLLBACK);
         if (found) return undefined;
-        await sleep(PAUSE);
+        await sleep(RETRY_DELAY_MS);
       }
     }
     return undefined;
@@ -51,55 +51,59 @@ export class MysqlRowDialect extends SessionModes implements SessionDialect {
    * Waits for one `keepAlive` at a time. The server counts the statement as a running write: `SET GLOBAL read_only` and
    * `FLUSH TABLES WITH READ LOCK` wait for it, and every other write of the server waits for them.
    */
-  async lock(ask: AskSession, claim: SessionClaim): Promise<bigint | undefined> {
-    const seconds = Math.min(Math.ceil(this.settings.keepAlive / 1_000), MAX_WAIT);
-    await ask(`SET SESSION innodb_lock_wait_timeout = ${seconds}`);
-    const outcome = await this.#select(ask, claim.key, '', Infinity);
-    await ask(`SET SESSION innodb_lock_wait_timeout = ${SHORT}`);
-    if (outcome === 'locked') return this.holds.write(ask, claim);
-    await ask(ROLLBACK);
-    if (outcome === 'missing') await this.#create(ask, claim.key);
+  async lock(query: SessionQuery, claim: SessionClaim): Promise<bigint | undefined> {
+    const seconds = Math.min(Math.ceil(this.settings.keepAlive / 1_000), MAX_WAIT_SECONDS);
+    await query(`SET SESSION innodb_lock_wait_timeout = ${seconds}`);
+    const outcome = await this.#select(query, claim.key, '', Infinity);
+    await query(`SET SESSION innodb_lock_wait_timeout = ${SHORT_WAIT_SECONDS}`);
+    if (outcome === 'locked') return this.holds.write(query, claim);
+    await query(ROLLBACK);
+    if (outcome === 'missing') await this.#create(query, claim.key);
     return undefined;
   }
 
-  async unlock(ask: AskSession): Promise<boolean> {
-    await ask(ROLLBACK);
+  async unlock(query: SessionQuery): Promise<boolean> {
+    await query(ROLLBACK);
     return true;
   }
 
-  /** Removes the rows of keys that nobody has or wants. */
-  async sweep(ask: AskSession): Promise<boolean> {
+  /** Deletes the rows of keys that have no holder or waiter. */
+  async sweep(query: SessionQuery): Promise<boolean> {
     const { row } = this.setup.tables;
-    const { rows } = await ask(
+    const { rows } = await query(
       `SELECT id FROM ${row} WHERE created_at < ${NOW} - INTERVAL 1 MINUTE LIMIT ${SWEEP_LIMIT}`,
     );
     let removed = 0;
-    await ask('START TRANSACTION');
+    await query('START TRANSACTION');
     try {
-      // One by one: a statement over several would read the whole of a small table, and wait for rows that others have locked.
+      // One row at a time: a multi-row statement would scan a small table, and wait for rows that others have locked.
       for (const { id } of rows) {
-        const free = await ask(`SELECT 1 AS found FROM ${row} WHERE id = ? FOR UPDATE SKIP LOCKED`, [id]);
+        const free = await query(`SELECT 1 AS found FROM ${row} WHERE id = ? FOR UPDATE SKIP LOCKED`, [id]);
         if (free.rows.length === 0) continue;
-        await ask(`DELETE FROM ${row} WHERE id = ?`, [id]);
+        await query(`DELETE FROM ${row} WHERE id = ?`, [id]);
         removed += 1;
       }
-      await ask(COMMIT);
+      await query(COMMIT);
     } catch (error) {
-      await ask(ROLLBACK);
+      await query(ROLLBACK);
       throw error;
     }
     return rows.length === SWEEP_LIMIT && removed > 0;
   }
 
-  protected enter(ask: AskSession): Promise<ServerSession> {
-    const settings = { autocommit: 0, innodb_lock_wait_timeout: SHORT, wait_timeout: this.silence };
-    return enterSession(ask, settings);
+  protected enter(query: SessionQuery): Promise<ServerSession> {
+    const settings = {
+      autocommit: 0,
+      innodb_lock_wait_timeout: SHORT_WAIT_SECONDS,
+      wait_timeout: this.idleTimeoutSeconds,
+    };
+    return enterSession(query, settings);
   }
 
-  async #select(ask: AskSession, key: string, option: string, timeout?: number): Promise<Selected> {
+  async #select(query: SessionQuery, key: string, option: string, timeout?: number): Promise<Selected> {
     try {
       const text = `SELECT 1 AS found FROM ${this.setup.tables.row} WHERE id = ? FOR UPDATE${option}`;
-      return (await ask(text, [keyHash(key)], timeout)).rows.length > 0 ? 'locked' : 'missing';
+      return (await query(text, [keyHash(key)], timeout)).rows.length > 0 ? 'locked' : 'missing';
     } catch (error) {
       if (BUSY.has(errorNumber(error))) return 'busy';
       throw error;
@@ -107,33 +111,34 @@ export class MysqlRowDialect extends SessionModes implements SessionDialect {
   }
 
   /**
-   * Makes the row of a key and commits it. One process at a time makes rows, for each first byte of an id: an insert that meets a row waits
-   * for the transaction that has locked it. A look beforehand is not enough, because another process can make the row in between.
+   * Creates and commits the row of a key. Creation is serialized by a guard row for each first byte of the id, because
+   * an insert that meets an existing row would wait for its holder. Checking first is not enough: another process could
+   * create the row in between.
    */
-  async #create(ask: AskSession, key: string): Promise<void> {
+  async #create(query: SessionQuery, key: string): Promise<void> {
     const { row } = this.setup.tables;
     const id = keyHash(key);
-    const turn = Buffer.alloc(id.length, id.subarray(0, 1));
+    const guard = Buffer.alloc(id.length, id.subarray(0, 1));
     try {
-      const { rows } = await ask(`SELECT 1 AS found FROM ${row} WHERE id = ? FOR UPDATE`, [turn]);
-      // The first time it makes the row of the turn, and the caller comes again. That row is never old enough to be swept.
-      const [made, text, createdAt] = rows.length > 0 ? [id, readableKey(key), NOW] : [turn, '', `'9999-12-31'`];
-      await ask(
+      const { rows } = await query(`SELECT 1 AS found FROM ${row} WHERE id = ? FOR UPDATE`, [guard]);
+      // If the guard row is missing, it is created instead and the caller retries. Its date keeps it from being swept.
+      const [newId, text, createdAt] = rows.length > 0 ? [id, readableKey(key), NOW] : [guard, '', `'9999-12-31'`];
+      await query(
         `INSERT IGNORE INTO ${row} (id, lock_key, created_at) SELECT ?, CONVERT(? USING utf8mb4), ${createdAt} FROM DUAL ` +
           `WHERE NOT EXISTS (SELECT 1 FROM ${row} AS present WHERE present.id = ?)`,
-        [made, text, made],
+        [newId, text, newId],
       );
-      await ask(COMMIT);
+      await query(COMMIT);
     } catch (error) {
-      // Somebody else is making it, or has it already.
+      // Another session is creating the row, or has already locked it.
       if (!BUSY.has(errorNumber(error))) throw error;
-      await ask(ROLLBACK);
+      await query(ROLLBACK);
     }
   }
 
-  protected async find(ask: AskSession, key: string): Promise<WrittenHold | undefined> {
-    // Of the next transaction only. With autocommit that is the next statement; our own sessions begin a new one by it.
-    await ask('SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED');
-    return this.holds.find(ask, key);
+  protected async find(query: SessionQuery, key: string): Promise<WrittenHold | undefined> {
+    // Applies only to the next transaction, which the next statement begins.
+    await query('SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED');
+    return this.holds.find(query, key);
   }
 }

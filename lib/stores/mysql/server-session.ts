@@ -1,18 +1,18 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { readNumber, readText } from '../sql/read-value.js';
-import type { AskSession } from '../sql/session/session.dialect.js';
+import type { SessionQuery } from '../sql/session/session.dialect.js';
 import { errorNumber } from './mysql.errors.js';
 
-/** What the server knows a session by, and how its settings were before. */
+/** The identity of a server session, and its settings before the store changed them. */
 export interface ServerSession {
   readonly connection: number;
   readonly server: string;
-  /** s that the server had been up. */
+  /** The server's uptime when the session was configured, in seconds. */
   readonly uptime: number;
-  /** When that was, on the monotonic clock of this process. */
+  /** The time at which `uptime` was read (`performance.now()`). */
   readonly at: number;
   readonly before: Readonly<Record<SessionVariable, number>>;
-  /** `REPEATABLE READ`, as it is written in a statement. */
+  /** The original isolation level in SQL syntax, such as `REPEATABLE READ`. */
   readonly isolation: string;
 }
 
@@ -21,75 +21,77 @@ type SessionVariable = (typeof VARIABLES)[number];
 
 const SERVER = `CONCAT(@@hostname, ':', @@port)`;
 const NO_SUCH_THREAD = 1094;
-// A killed session goes within milliseconds, unless its transaction takes long to undo.
-const TRIES = 80;
-const PAUSE = 5;
+// A killed session ends within milliseconds, unless its rollback takes long.
+const MAX_ATTEMPTS = 80;
+const RETRY_DELAY_MS = 5;
 
-/** @param settings what the session is to be set to: numbers, or SQL expressions */
+/** Configures a session for locking. @param settings the values of session variables, as numbers or SQL expressions */
 export async function enterSession(
-  ask: AskSession,
+  query: SessionQuery,
   settings: Readonly<Partial<Record<SessionVariable, number | string>>>,
 ): Promise<ServerSession> {
   const values = VARIABLES.map((name) => `@@SESSION.${name} AS ${name}`).join(', ');
-  const { rows } = await ask(`SELECT CONNECTION_ID() AS connection, ${values}`);
+  const { rows } = await query(`SELECT CONNECTION_ID() AS connection, ${values}`);
   const read = (name: SessionVariable | 'connection'): number => readNumber(rows[0]?.[name], name);
   const connection = read('connection');
   const before = Object.fromEntries(VARIABLES.map((name) => [name, read(name)])) as Record<SessionVariable, number>;
-  const isolation = await isolationOf(ask);
-  const session = { connection, before, isolation, ...(await identify(ask)), at: performance.now() };
-  await ask(set(settings));
-  // What is not there is not locked either: else the gap between two keys would be.
-  await ask(isolate('READ COMMITTED'));
+  const isolation = await isolationOf(query);
+  const session = { connection, before, isolation, ...(await identify(query)), at: performance.now() };
+  await query(set(settings));
+  // READ COMMITTED avoids gap locks, which would block other keys when a row is missing.
+  await query(isolate('READ COMMITTED'));
   return session;
 }
 
-export async function leaveSession(ask: AskSession, { before, isolation }: ServerSession): Promise<void> {
-  await ask(set(before));
-  await ask(isolate(isolation));
+export async function leaveSession(query: SessionQuery, { before, isolation }: ServerSession): Promise<void> {
+  await query(set(before));
+  await query(isolate(isolation));
 }
 
-/** Ends a session, and resolves when it is gone. */
-export async function endSession(ask: AskSession, session: ServerSession): Promise<void> {
-  // The sessions of a server that has restarted are gone, and their numbers are others' by now.
-  const { server, uptime } = await identify(ask);
+/** Terminates a session, and resolves when it is gone. */
+export async function endSession(query: SessionQuery, session: ServerSession): Promise<void> {
+  // After a restart or failover the session is gone, and its id may belong to another client.
+  const { server, uptime } = await identify(query);
   const elapsed = (performance.now() - session.at) / 1_000;
   if (server !== session.server || uptime < session.uptime || uptime - session.uptime < elapsed - 2) return;
-  await kill(ask, session.connection);
+  await kill(query, session.connection);
 }
 
-/** Ends whichever session has that number, and resolves when the server knows it no more: until then it may have locks. */
-export async function kill(ask: AskSession, connection: number): Promise<void> {
-  for (let tries = 0; tries < TRIES; tries += 1) {
+/** Kills a connection, and resolves when the server no longer knows its id. Until then it may still hold locks. */
+export async function kill(query: SessionQuery, connection: number): Promise<void> {
+  for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt += 1) {
     try {
-      await ask(`KILL CONNECTION ${connection}`);
+      await query(`KILL CONNECTION ${connection}`);
     } catch (error) {
       if (errorNumber(error) === NO_SUCH_THREAD) return;
       throw error;
     }
-    // Not by the list of processes: MySQL removes a session from it before it frees the session's locks.
-    await sleep(PAUSE);
+    // The process list is no substitute: MySQL removes a session from it before releasing the session's locks.
+    await sleep(RETRY_DELAY_MS);
   }
-  throw new Error(`the session ${connection} was killed, and is still there`);
+  throw new Error(`the session ${connection} was killed, but is still running`);
 }
 
-/** Whether the session is at a statement, which for one that asked for a lock means that it waits. */
-export async function isBusy(ask: AskSession, { connection, server }: ServerSession): Promise<boolean> {
-  const { rows } = await ask(
+/** Returns whether the session is executing a statement. After a lock request, this means that it is waiting. */
+export async function isBusy(query: SessionQuery, { connection, server }: ServerSession): Promise<boolean> {
+  const { rows } = await query(
     `SELECT ${SERVER} AS server FROM information_schema.PROCESSLIST WHERE ID = ${connection} AND COMMAND = 'Query'`,
   );
-  // After a failover the number belongs to another session.
+  // After a failover, the id belongs to another session.
   return rows.some((row) => readText(row['server'], 'server') === server);
 }
 
-async function identify(ask: AskSession): Promise<{ readonly server: string; readonly uptime: number }> {
-  const { rows } = await ask(`SHOW GLOBAL STATUS LIKE 'Uptime'`);
-  const { rows: names } = await ask(`SELECT ${SERVER} AS server`);
+async function identify(query: SessionQuery): Promise<{ readonly server: string; readonly uptime: number }> {
+  const { rows } = await query(`SHOW GLOBAL STATUS LIKE 'Uptime'`);
+  const { rows: names } = await query(`SELECT ${SERVER} AS server`);
   return { server: readText(names[0]?.['server'], 'server'), uptime: readNumber(rows[0]?.['Value'], 'Uptime') };
 }
 
 // The two servers have different names for the variable.
-async function isolationOf(ask: AskSession): Promise<string> {
-  const { rows } = await ask(`SHOW SESSION VARIABLES WHERE Variable_name IN ('tx_isolation', 'transaction_isolation')`);
+async function isolationOf(query: SessionQuery): Promise<string> {
+  const { rows } = await query(
+    `SHOW SESSION VARIABLES WHERE Variable_name IN ('tx_isolation', 'transaction_isolation')`,
+  );
   return readText(rows[0]?.['Value'], 'isolation').replace('-', ' ');
 }
 

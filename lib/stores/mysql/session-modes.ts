@@ -2,7 +2,7 @@ import type { StoreInspection } from '../../core/contract/index.js';
 import { LockOptionsError } from '../../core/errors/index.js';
 import { keyHash } from '../sql/key-hash.js';
 import { readNumber } from '../sql/read-value.js';
-import type { AskSession } from '../sql/session/session.dialect.js';
+import type { SessionQuery } from '../sql/session/session.dialect.js';
 import type { SqlPool } from '../sql/sql.connection.js';
 import { Holds, type WrittenHold } from './holds.js';
 import { endedByServer, isMissingTable, toLockError } from './mysql.errors.js';
@@ -10,13 +10,13 @@ import type { MysqlSettings } from './mysql.options.js';
 import type { MysqlSetup } from './mysql.setup.js';
 import { endSession, isBusy, kill, leaveSession, type ServerSession } from './server-session.js';
 
-// The server waits for hours, by default, for a client whose network has swallowed its farewell.
-const SHORTEST_SILENCE = 60_000;
+// By default, the server keeps the session of a client that vanished without disconnecting for eight hours.
+const MIN_IDLE_TIMEOUT_MS = 60_000;
 
-/** What `row` and `named` have in common. */
+/** The base class of MySQL's `row` and `named` dialects. */
 export abstract class SessionModes {
   readonly name = 'mysql';
-  // InnoDB may let those through first for whom most others wait, and GET_LOCK() promises no order.
+  // InnoDB may prefer the transactions that block the most others, and GET_LOCK() guarantees no order.
   readonly fifo = false;
   readonly restore = leaveSession;
   readonly isQueued = isBusy;
@@ -30,18 +30,18 @@ export abstract class SessionModes {
     protected readonly settings: MysqlSettings,
   ) {}
 
-  /** Makes a session ready to lock. */
-  protected abstract enter(ask: AskSession): Promise<ServerSession>;
-  /** Who holds the key. */
-  protected abstract find(ask: AskSession, key: string): Promise<WrittenHold | undefined>;
+  /** Configures a session for locking. */
+  protected abstract enter(query: SessionQuery): Promise<ServerSession>;
+  /** Returns the holder of a key. */
+  protected abstract find(query: SessionQuery, key: string): Promise<WrittenHold | undefined>;
 
   protected get holds(): Holds {
     return (this.#holds ??= new Holds(this.setup.tables[this.settings.mode === 'row' ? 'hold' : 'named']));
   }
 
-  /** s after which the server ends a session that is silent. */
-  protected get silence(): number {
-    return Math.ceil(Math.max(SHORTEST_SILENCE, 6 * this.settings.keepAlive) / 1_000);
+  /** The idle time after which the server terminates a session, in seconds. */
+  protected get idleTimeoutSeconds(): number {
+    return Math.ceil(Math.max(MIN_IDLE_TIMEOUT_MS, 6 * this.settings.keepAlive) / 1_000);
   }
 
   lockName(key: string): string {
@@ -53,34 +53,34 @@ export abstract class SessionModes {
     const connection = await pool.connect(connectTimeout);
     try {
       const { rows } = await connection.query(`SHOW STATUS LIKE 'wsrep_cluster_size'`, [], connectTimeout);
-      // A server that knows nothing of Galera has no such variable.
+      // A server without Galera does not have this variable.
       if (rows[0] === undefined || readNumber(rows[0]['Value'], 'wsrep_cluster_size') < 2) return;
     } finally {
       connection.release();
     }
     throw new LockOptionsError(
-      `mysqlStore: mode '${mode}' locks on one node only, and ${pool.address} is one of a Galera cluster. Use mode 'table'.`,
+      `mysqlStore: mode '${mode}' locks on one node only, and ${pool.address} is a node of a Galera cluster. Use mode 'table'.`,
     );
   }
 
   /** Prepares a new session, and creates the tables again if the server has lost them. */
-  async prepare(ask: AskSession): Promise<ServerSession> {
+  async prepare(query: SessionQuery): Promise<ServerSession> {
     try {
-      await this.holds.check(ask);
+      await this.holds.check(query);
     } catch (error) {
       if (!this.settings.createTable || !isMissingTable(error)) throw error;
-      for (const text of this.setup.schema) await ask(text);
+      for (const text of this.setup.schema) await query(text);
     }
-    return this.enter(ask);
+    return this.enter(query);
   }
 
-  async inspect(ask: AskSession, key: string): Promise<StoreInspection | undefined> {
-    return (await this.find(ask, key))?.hold;
+  async inspect(query: SessionQuery, key: string): Promise<StoreInspection | undefined> {
+    return (await this.find(query, key))?.hold;
   }
 
-  async forceRelease(ask: AskSession, key: string): Promise<boolean> {
-    const found = await this.find(ask, key);
-    if (found) await kill(ask, found.connection);
+  async forceRelease(query: SessionQuery, key: string): Promise<boolean> {
+    const found = await this.find(query, key);
+    if (found) await kill(query, found.connection);
     return found !== undefined;
   }
 }

@@ -7,9 +7,9 @@ import { isConflict, isMissingTable, toLockError } from './mysql.errors.js';
 import type { MysqlSetup } from './mysql.setup.js';
 import { CLOCK, EPOCH, NOW } from './mysql.time.js';
 import { ON_PRIMARY } from './primary.js';
-import { marks, tableStatements } from './table.sql.js';
+import { placeholders, tableStatements } from './table.sql.js';
 
-/** A lease in a row of a table. */
+/** Implements mode `table` for MySQL and MariaDB. */
 export class LeaseDialect implements TableDialect {
   readonly name = 'mysql';
   readonly wakeUp = 'poll';
@@ -40,7 +40,10 @@ export class LeaseDialect implements TableDialect {
     return changes > 0;
   }
 
-  /** Renews in one batch per ttl. Rows that are locked follow one by one, so that none of them can keep the others waiting. */
+  /**
+   * Renews in one batch per ttl. Rows that are locked follow one by one, so that none of them can keep the others
+   * waiting.
+   */
   async renew(run: RunSql, leases: readonly HashedLease[]): Promise<Renewals> {
     const renewals = new Map<string, 'renewed' | 'unknown'>();
     const skipped: HashedLease[] = [];
@@ -76,8 +79,8 @@ export class LeaseDialect implements TableDialect {
   /** Renews without waiting for any row. A lease that is neither renewed nor skipped is lost. */
   async #renewUnlocked(run: RunSql, leases: readonly HashedLease[], ttl: number): Promise<Batch> {
     const table = this.setup.tables.lock;
-    // An owner has one key, so that no pair can come out of the two lists that is not in `leases`.
-    const live = `${ON_PRIMARY} AND id IN (${marks(leases)}) AND owner IN (${marks(leases)}) AND expires_at > ${NOW}`;
+    // Each owner has one key, so the two lists cannot match a pair that is not in `leases`.
+    const live = `${ON_PRIMARY} AND id IN (${placeholders(leases)}) AND owner IN (${placeholders(leases)}) AND expires_at > ${NOW}`;
     const which = [...leases.map(({ id }) => id), ...leases.map(({ owner }) => owner)];
     // The insert id carries the new expiry, by which the rows that were renewed can be told from those that were skipped.
     const { changes, insertId: expiry } = await run(

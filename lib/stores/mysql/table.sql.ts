@@ -5,48 +5,49 @@ import { milliseconds, NOW, CLOCK } from './mysql.time.js';
 import { ON_PRIMARY } from './primary.js';
 import { TOKEN_ROWS } from './tokens.js';
 
-/** Text that came as bytes, cut to what a column holds. */
+/** Returns an SQL expression that decodes bytes as UTF-8 and truncates them to `length` characters. */
 export const text = (value: string, length = 16_000_000): string => `LEFT(CONVERT(${value} USING utf8mb4), ${length})`;
 
-/** So many ms from now. */
+/** Returns an SQL expression for the current time plus `milliseconds`. */
 const later = (milliseconds: string): string => `${NOW} + INTERVAL ${milliseconds} * 1000 MICROSECOND`;
 
 const sql = (source: string): Statement => statement('question', source);
 
-/** As many question marks as there are values. */
-export const marks = (values: readonly unknown[]): string => values.map(() => '?').join(', ');
+/** Returns one `?` placeholder per value, separated by commas. */
+export const placeholders = (values: readonly unknown[]): string => values.map(() => '?').join(', ');
 
-/** The statements of {@link TableStatements} in what MySQL 8 and MariaDB 10.11 have in common. */
+/** Builds the {@link TableStatements} in SQL that both MySQL and MariaDB accept. */
 export function tableStatements(tables: MysqlTables): TableStatements {
   const { lock, waiter, fence } = tables;
   const dequeue = sql(`DELETE FROM ${waiter} WHERE owner = @owner`);
   const remove = sql(`DELETE FROM ${lock} WHERE ${ON_PRIMARY} AND id = @id AND owner IN (@owner, '')`);
   const ownTicket = `(SELECT own.ticket FROM ${waiter} AS own WHERE own.owner = @owner)`;
-  // One without a ticket comes after all that there are.
-  const nobodyAhead = (inTheWay: string): string => `NOT EXISTS (
-    SELECT 1 FROM ${waiter} AS queued WHERE queued.id = @id AND queued.expires_at > ${NOW} AND ${inTheWay}
+  // An owner without a ticket ranks behind all existing tickets.
+  const nobodyAhead = (blocks: string): string => `NOT EXISTS (
+    SELECT 1 FROM ${waiter} AS queued WHERE queued.id = @id AND queued.expires_at > ${NOW} AND ${blocks}
   )`;
   const aheadOfOwn = `queued.ticket < COALESCE(${ownTicket}, 18446744073709551615)`;
-  /** The holders of keys. */
+  /** Selects the live holders of the keys that match `condition`. */
   const inspection = (condition: string): string => `
       SELECT held.lock_key AS \`key\`, held.owner, held.label, held.fence, ${milliseconds('held.acquired_at', NOW)} AS age,
         ${milliseconds(NOW, 'held.expires_at')} AS remaining, ${CLOCK} DIV 1000 AS now, (
           SELECT COUNT(*) FROM ${waiter} AS queued WHERE queued.id = held.id AND queued.expires_at > ${NOW}
         ) AS waiters
       FROM ${lock} AS held WHERE ${ON_PRIMARY} AND ${condition} AND held.expires_at > ${NOW}`;
-  // Twice the life of a ticket, so that it is renewed without writing here as well.
+  // Twice a ticket's lifetime, so that not every ticket renewal has to write this row.
   const announceQueue = sql(
     `UPDATE ${fence} SET queued_until = ${later('2 * @life')} WHERE id = 1 AND queued_until < ${later('@life')}`,
   );
   // Skips the tokens that the swap hands out besides the last one.
   const tokenFloor = `GREATEST(${TOKEN_ROWS.floor}, held.fence) + @tokens - 1`;
   return {
-    // Cheaper than reading the tickets. Not by the primary key: MariaDB would lock that row before the claim has locked its own.
+    // Cheaper than reading the tickets. MAX() avoids a primary key lookup, for which MariaDB would lock that row before
+    // the key's row.
     claimUnlessQueues: claim(tables, `(SELECT MAX(queued_until) FROM ${fence}) < ${NOW}`),
     claim: claim(tables, nobodyAhead('queued.owner <> @owner')),
     claimInTurn: claim(tables, nobodyAhead(aheadOfOwn)),
     claimPastQueue: claim(tables, 'TRUE', text('@label')),
-    // The row is there, and locked: nothing can be inserted.
+    // The SELECT locks the existing row, so this INSERT always updates it.
     replace: sql(`
       INSERT INTO ${lock} (id, fence, lock_key, label, owner, acquired_at, expires_at)
       SELECT @id, IF(steps.step = 1, ${tokenFloor}, ${TOKEN_ROWS.next}), '', ${text('@label')}, @next, ${NOW}, ${later('@ttl')}
@@ -57,7 +58,7 @@ export function tableStatements(tables: MysqlTables): TableStatements {
       ON DUPLICATE KEY UPDATE fence = LAST_INSERT_ID(VALUES(fence)), label = VALUES(label), owner = VALUES(owner),
         expires_at = VALUES(expires_at)`),
 
-    look: sql(`
+    readState: sql(`
       SELECT ${CLOCK} DIV 1000 AS now, held.owner, held.label, ${milliseconds(NOW, 'held.expires_at')} AS remaining, (
         SELECT COUNT(*) FROM ${waiter} AS queued
         WHERE queued.id = @id AND queued.expires_at > ${NOW} AND ${aheadOfOwn}
@@ -89,16 +90,19 @@ export function tableStatements(tables: MysqlTables): TableStatements {
         params: tickets.flatMap(({ owner, limit }) => [id, owner, limit, life]),
       },
     ],
-    dequeue: (_id, owners) => ({ text: `DELETE FROM ${waiter} WHERE owner IN (${marks(owners)})`, params: owners }),
+    dequeue: (_id, owners) => ({
+      text: `DELETE FROM ${waiter} WHERE owner IN (${placeholders(owners)})`,
+      params: owners,
+    }),
     claimDequeues: false,
 
-    // A row that has expired counts as gone although it still exists.
+    // An expired row counts as released, even though it still exists.
     release: sql(`DELETE FROM ${lock} WHERE ${ON_PRIMARY} AND id = @id AND owner = @owner AND expires_at > ${NOW}`),
     forceRelease: sql(`DELETE FROM ${lock} WHERE ${ON_PRIMARY} AND id = @id AND expires_at > ${NOW}`),
     abandon: [dequeue, remove],
 
     inspect: sql(inspection('held.id = @id')),
-    // By their bytes: the collation of the column takes more for alike.
+    // Compares bytes, because the column's collation ignores case and accents.
     list: sql(`${inspection("HEX(held.lock_key) LIKE CONCAT(HEX(@prefix), '%')")} LIMIT @limit`),
 
     // Rows exist only while a key is held or wanted, so a scan is cheap. It must not wait for one row while it has locked others.
@@ -114,15 +118,17 @@ function sweep(table: string, primaryKey: string): Statement {
 }
 
 /**
- * Inserts the row, or takes over one that has expired, if `inTurn` is true. Gives the token as the statement's insert id, or 0. An owner that
- * has the live row already gets its token again, regardless of the queue.
+ * Builds the statement that inserts the row, or takes over an expired one, if `inTurn` is true. The insert id is the
+ * fencing token, or 0 if refused. An owner that already holds the live row gets its token again, regardless of the
+ * queue.
  *
- * The statement writes two rows for the same key. The first is an expired placeholder: it locks the key's row, and raises the counter to the
- * clock (see {@link TOKEN_ROWS}). The second is the lease. So the token is drawn while the key is locked, and a claim that waits for a locked
- * row holds nothing that other keys need. If the key is free but others queue, the placeholder stays until the next claim or sweep.
+ * The statement writes two rows for the same key. The first is an expired placeholder: it locks the key's row, and
+ * raises the counter to the clock (see {@link TOKEN_ROWS}). The second is the lease. So the token is drawn while the
+ * key is locked, and a claim that waits for a locked row holds nothing that other keys need. If the key is free but has
+ * waiters, the placeholder stays until the next claim or sweep.
  *
- * Assignments are carried out from the left to the right and see what those before them have done, except in MariaDB's mode
- * SIMULTANEOUS_ASSIGNMENT. The condition comes out the same either way, because `expires_at` is assigned last.
+ * Assignments run from left to right and see earlier assignments, except in MariaDB's SIMULTANEOUS_ASSIGNMENT mode. The
+ * condition has the same value either way, because `expires_at` is assigned last.
  */
 function claim({ lock }: MysqlTables, inTurn: string, label = text('@label', 255)): Statement {
   const expired = `expires_at <= ${NOW}`;

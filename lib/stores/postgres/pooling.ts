@@ -7,13 +7,13 @@ const ROUNDS = 2;
 const BACKEND = 'SELECT pg_backend_pid()::text AS pid';
 
 /**
- * Finds out whether something between us and the server, such as pgbouncer, gives each transaction whichever session of the
- * server is free. A lock of a session would then be somebody else's by the next statement.
+ * Rejects if a pooler such as PgBouncer assigns server sessions per transaction. A session-level lock would then belong
+ * to another client by the next statement.
  *
- * One session says where it is; another begins a transaction, which occupies what the first has just left; the first
- * says again where it is. Where sessions are real ones, it is where it was.
+ * One connection reads its backend pid. A second begins a transaction, which behind such a pooler occupies the backend
+ * that the first has just used. The first then reads its pid again, and sees a different one.
  *
- * @throws LockOptionsError
+ * @throws LockOptionsError if transaction or statement pooling is detected
  */
 export async function refuseTransactionPooling(pool: SqlPool, settings: PostgresSettings): Promise<void> {
   const { connectTimeout, commandTimeout, mode } = settings;
@@ -22,7 +22,7 @@ export async function refuseTransactionPooling(pool: SqlPool, settings: Postgres
   try {
     other = await pool.connect(connectTimeout);
     for (let round = 0; round < ROUNDS; round += 1) {
-      const reason = await moves(one, other, commandTimeout);
+      const reason = await detectPooling(one, other, commandTimeout);
       if (reason !== undefined) throw refusal(mode, settings.address, reason);
     }
   } finally {
@@ -31,23 +31,23 @@ export async function refuseTransactionPooling(pool: SqlPool, settings: Postgres
   }
 }
 
-async function moves(one: SqlConnection, other: SqlConnection, timeout: number): Promise<string | undefined> {
+async function detectPooling(one: SqlConnection, other: SqlConnection, timeout: number): Promise<string | undefined> {
   const before = await backend(one, timeout);
   try {
     await other.query('BEGIN', [], timeout);
   } catch (error) {
-    // What pgbouncer answers with pool_mode = statement.
-    if (/statement pooling/.test(String(error))) return 'there are no transactions (pool_mode = statement)';
+    // PgBouncer's error with pool_mode = statement.
+    if (/statement pooling/.test(String(error))) return 'transactions are not allowed (pool_mode = statement)';
     throw error;
   }
   try {
     const taken = await backend(other, timeout);
     if (taken === before) return `two sessions ran on the same server process (${before})`;
     const after = await backend(one, timeout).catch(() => undefined);
-    // The other session answers: it is not the server that is slow.
+    // If the other connection still gets a reply, the timeout was caused by the pooler and not by a slow server.
     if (after === undefined) {
       await backend(other, timeout);
-      return 'a session got no answer while another had a transaction open';
+      return 'a session got no reply while another had a transaction open';
     }
     return after === before ? undefined : `one session moved from server process ${before} to ${after}`;
   } finally {
@@ -62,9 +62,9 @@ async function backend(connection: SqlConnection, timeout: number): Promise<numb
 
 function refusal(mode: string, address: string, reason: string): LockOptionsError {
   return new LockOptionsError(
-    `postgresStore: mode '${mode}' needs sessions of its own, but ${address} pools transactions ` +
+    `postgresStore: mode '${mode}' needs dedicated sessions, but ${address} pools transactions ` +
       `(such as pgbouncer with pool_mode = transaction or statement): ${reason}, so locks would be taken on one session and ` +
-      `released on another. Use mode 'table', which works there; or lockInTransaction(), whose lock lives as long as ` +
-      'your transaction; or connect past the pooler.',
+      `released on another. Use mode 'table', which works behind a pooler, or lockInTransaction(), ` +
+      'or connect directly to the server.',
   );
 }

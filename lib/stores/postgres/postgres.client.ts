@@ -1,5 +1,6 @@
 import { connectListeners, driverClass, type PoolEvents } from '../sql/pool-template.js';
 
+/** A query config of pg, as the store passes it to `client.query()`. */
 export interface PgQuery {
   readonly text: string;
   readonly values?: readonly unknown[];
@@ -7,15 +8,16 @@ export interface PgQuery {
   readonly types?: { getTypeParser(type: number, format?: string): (value: never) => unknown };
 }
 
-/** What is used of a client that a pg `Pool` gives. */
+/** The members of a pg `PoolClient` that the store uses. */
 export interface PgClient {
-  /** Calls `done` in the turn in which the answer is complete. A wrapper may leave `done` alone and give a promise. */
+  /** Runs a query and calls `done` as soon as the reply is complete. A wrapper may return a promise instead. */
   query(config: PgQuery, done: (error: unknown, result?: PgResult) => void): unknown;
   on(event: string, listener: (...args: unknown[]) => void): unknown;
   removeListener(event: string, listener: (...args: unknown[]) => void): unknown;
   release(destroy?: boolean | Error): void;
 }
 
+/** The members of a pg `QueryResult` that the store reads. */
 export interface PgResult {
   readonly rows: readonly unknown[];
   readonly rowCount: number | null;
@@ -23,7 +25,7 @@ export interface PgResult {
 
 /** A `Pool` of pg 8. */
 export interface PgPool {
-  /** Calls `done` in the very turn in which it stops listening for the client's errors itself. */
+  /** Checks out a client. `done` is called in the same tick in which the pool removes its own error listener. */
   connect(done: (error: Error | undefined, client?: PgClient) => void): unknown;
   /** The settings that the store copies. Optional because older type declarations of pg omit them. */
   readonly options?: object | undefined;
@@ -55,7 +57,7 @@ export function poolProblem(pool: unknown): string | undefined {
   if (typeof pool !== 'object' || pool === null) return 'not an object';
   const { connect, options, Client } = pool as Partial<Record<string, unknown>>;
   if (typeof connect !== 'function') return 'without a method connect()';
-  // A pg Client has connect(), too, but is one session only.
+  // A pg Client also has connect(), but is a single session.
   if ('processID' in pool) return 'a single client';
   if (options && typeof Client === 'function' && driverClass(pool, 'connect')) return undefined;
   return 'a wrapper whose settings cannot be read (pass the pool inside it, or connection)';

@@ -7,12 +7,12 @@ import type { PgClient, PgResult } from './postgres.client.js';
 import { isNotPrepared, isReadOnly } from './postgres.errors.js';
 import { IS_READ_ONLY } from './postgres.server.js';
 
-/** Whether sessions keep statements prepared. Switched off for good when it turns out that they are not real sessions. */
+/** Whether prepared statements are used. Disabled permanently once a transaction pooler is detected. */
 export interface Preparing {
   on: boolean;
 }
 
-// By text, so that a name means the same statement everywhere.
+// Statement names are derived from the SQL, so that a name means the same statement on every connection.
 const names = new Map<string, string>();
 
 function nameOf(text: string): string {
@@ -24,7 +24,7 @@ function nameOf(text: string): string {
   return name;
 }
 
-/** One session of a pg pool. */
+/** A connection that is checked out of a pg pool. */
 export class PgConnection extends PooledConnection<PgClient, PgResult> {
   protected readonly isReadOnly = isReadOnly;
   protected readonly readOnlyQuery = `SELECT ${IS_READ_ONLY}::text AS read_only`;
@@ -38,7 +38,7 @@ export class PgConnection extends PooledConnection<PgClient, PgResult> {
     super(client, `PostgreSQL at ${address}`);
   }
 
-  /** Passes on what the server announces to this session. */
+  /** Calls `notify` with the payload of each NOTIFY that this connection receives. */
   receiveNotifications(notify: (payload: string) => void): void {
     this.#onNotice = (message) => notify((message as { payload?: string }).payload ?? '');
     this.client.on('notification', this.#onNotice);
@@ -46,18 +46,18 @@ export class PgConnection extends PooledConnection<PgClient, PgResult> {
 
   protected send(text: string, values: readonly unknown[], done: (error: unknown, result?: PgResult) => void): void {
     const name = this.preparing.on && values.length > 0 ? nameOf(text) : undefined;
-    const answered = (error: unknown, result?: PgResult): void => {
+    const onReply = (error: unknown, result?: PgResult): void => {
       if (result !== undefined || name === undefined || !isNotPrepared(error)) {
         done(error, result);
         return;
       }
-      // A pooler of transactions lies between: the statement was refused before it ran.
+      // A transaction pooler has moved the session. The statement did not run, so it is safe to resend it unprepared.
       this.preparing.on = false;
       this.send(text, values, done);
     };
-    // By its callback: the promises that pg makes cost more than the rest of the call.
-    const promised = this.client.query({ text, values, name, types: PG_PLAIN.types }, answered);
-    (promised as Partial<PromiseLike<PgResult>> | undefined)?.then?.((result) => answered(undefined, result), answered);
+    // Uses the callback API, because pg's promises cost more than the rest of the call.
+    const promised = this.client.query({ text, values, name, types: PG_PLAIN.types }, onReply);
+    (promised as Partial<PromiseLike<PgResult>> | undefined)?.then?.((result) => onReply(undefined, result), onReply);
   }
 
   protected read({ rows, rowCount }: PgResult): SqlResult {
@@ -71,12 +71,12 @@ export class PgConnection extends PooledConnection<PgClient, PgResult> {
 
   protected discard(): void {
     resetSocket(this.client);
-    // A pool reports the errors of the clients that it has back; so it gets this one when there are no more to come.
+    // The pool re-emits the errors of released clients, so the release waits until the socket has emitted its errors.
     setImmediate(() => setImmediate(() => this.client.release(true)));
   }
 }
 
-/** Ends a connection so that nothing which is still on its way out is delivered later. */
+/** Resets the socket, so that buffered statements cannot reach the server later. */
 function resetSocket(client: PgClient): void {
   const { connection } = client as { connection?: { stream?: Partial<Socket> & { encrypted?: boolean } } };
   const stream = connection?.stream;

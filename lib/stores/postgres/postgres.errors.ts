@@ -1,42 +1,42 @@
 import { LockOptionsError, LockUnavailableError, isLockError, type LockError } from '../../core/errors/index.js';
 
-/** The SQLSTATE of an error of the server. https://www.postgresql.org/docs/current/errcodes-appendix.html */
+/** Returns the SQLSTATE of a server error. See https://www.postgresql.org/docs/current/errcodes-appendix.html */
 function sqlState(error: unknown): string | undefined {
   const code = (error as { code?: unknown } | null | undefined)?.code;
   return typeof code === 'string' && /^[0-9A-Z]{5}$/.test(code) ? code : undefined;
 }
 
-/** The statement was undone because of others', and may be sent again: a deadlock, a serialization failure. */
+/** Whether the statement was rolled back by a deadlock or a serialization failure, and can be retried. */
 export function isConflict(error: unknown): boolean {
   const state = sqlState(error);
   return state === '40P01' || state === '40001';
 }
 
-/** A table, the sequence or the function does not exist. */
+/** Whether one of the store's tables, its sequence or its function does not exist. */
 export function isMissingTable(error: unknown): boolean {
   const state = sqlState(error);
   return state === '42P01' || state === '42883';
 }
 
-/** A prepared statement is not where it was prepared, or where it was not. */
+/** Whether a prepared statement is unknown or already exists, as happens behind a transaction pooler. */
 export function isNotPrepared(error: unknown): boolean {
   const state = sqlState(error);
   return state === '26000' || state === '42P05';
 }
 
-/** The server has ended the session: by an administrator, at a shutdown, after a crash, or for having idled. */
+/** Whether the server terminated the session: by an administrator's command, a shutdown, a crash or an idle timeout. */
 export function endedByServer(error: unknown): boolean {
   return ['57P01', '57P02', '57P03', '57P05', '25P03'].includes(sqlState(error) ?? '');
 }
 
-/** Somebody has it: NOWAIT, or a lock_timeout. */
+/** Whether `NOWAIT` or `lock_timeout` failed the statement because another session holds the lock. */
 export function isLockNotAvailable(error: unknown): boolean {
   return sqlState(error) === '55P03';
 }
 
 /**
- * The statement was rolled back, possibly because of a single row: a bad value (classes 22 and 54), a constraint (23), a trigger (P0), or
- * another transaction (a conflict, a lock timeout, a statement timeout).
+ * Whether the statement was rolled back for a reason that may concern a single row: a bad value (classes 22 and 54), a
+ * constraint (23), a trigger (P0), or another transaction (a conflict, a lock timeout, a statement timeout).
  */
 export function isRowError(error: unknown): boolean {
   return /^(22|23|54|P0|40001|40P01|55P03|57014)/.test(sqlState(isLockError(error) ? error.cause : error) ?? '');
@@ -48,19 +48,19 @@ export function isReadOnly(error: unknown): boolean {
 
 export const READ_ONLY = 'this server is read-only, connect to the primary';
 
-// No retry creates them.
+// A missing database or schema is a configuration error, which no retry can fix.
 const MISSING = new Set(['3D000', '3F000']);
 
 const REASONS: Partial<Record<string, string>> = {
   '3D000': 'the database does not exist',
   '3F000': 'the schema does not exist',
   '42501': 'the role lacks a permission',
-  '42P01': 'a table of the store does not exist (createTable: true makes it, or run what postgresSchema() gives)',
-  '42883': 'a function of the store does not exist (createTable: true makes it, or run what postgresSchema() gives)',
-  '42703': 'a table of the store has other columns than it should',
+  '42P01': 'a table of the store does not exist (set createTable: true, or run postgresSchema() as a migration)',
+  '42883': 'a function of the store does not exist (set createTable: true, or run postgresSchema() as a migration)',
+  '42703': 'a table of the store lacks a column that postgresSchema() defines',
 };
 
-/** The error that says what is wrong, and whether waiting can help. */
+/** Converts a driver error to a `LockError` that names the cause and says whether a retry can help. */
 export function toLockError(error: unknown, address: string): LockError {
   if (isLockError(error)) return error;
   const state = sqlState(error);
@@ -74,7 +74,7 @@ export function toLockError(error: unknown, address: string): LockError {
 }
 
 function adviceOn(state: string | undefined, message: string): string | undefined {
-  // Until a failover is over.
+  // Retryable, because the server may be read-only only for the duration of a failover.
   if (state === '25006') return READ_ONLY;
   if (state !== '42501' || !/\bschema\b/.test(message)) return undefined;
   return (

@@ -7,21 +7,21 @@ import { toLockError } from './postgres.errors.js';
 import type { PostgresSettings } from './postgres.options.js';
 import type { PgSessions } from './postgres.pool.js';
 
-// One is what a restart of the server costs.
+// A single failure is normal when the server restarts.
 const FAILURES_TO_REPORT = 3;
-const FIRST_PAUSE = 100;
-const LONGEST_PAUSE = 10_000;
-// Behind transaction pooling nothing arrives, however often one tries.
-const UNREACHED_PAUSE = 60_000;
-// Waits that follow one another, as those of a worker in a loop, keep it.
-const LINGER = 2_000;
+const INITIAL_BACKOFF_MS = 100;
+const MAX_BACKOFF_MS = 10_000;
+// Notifications never arrive behind a transaction pooler, so frequent retries would be wasted.
+const UNDELIVERED_BACKOFF_MS = 60_000;
+// Keeps the connection between consecutive waits, such as those of a worker loop.
+const LINGER_MS = 2_000;
 
 /**
- * Receives the releases that are announced on a channel, over one connection, which is made again when it ends. It lasts from a
- * wait until nobody has waited for a while, and then returns to the pool. While it receives nothing,
- * waiters look often.
+ * Receives release notifications over one LISTEN connection, and reconnects when it fails. The connection is opened by
+ * the first wait, and returns to the pool when there has been no waiter for a while. Without it, waiters poll more
+ * often.
  *
- * That somebody waits is known from being asked whether it is {@link live}: every look of a waiter does.
+ * Every poll of a waiter reads {@link live}, which is how the listener knows that it is still needed.
  */
 export class PgListener implements TablePush {
   onWarning: ((warning: string) => void) | undefined;
@@ -29,9 +29,9 @@ export class PgListener implements TablePush {
   #connection: PgConnection | undefined;
   #live = false;
   #closed = false;
-  /** Whether neither a connection nor a try for one is wanted. */
-  #resting = true;
-  #askedAt = -Infinity;
+  /** Whether the listener is neither connected nor trying to connect. */
+  #idle = true;
+  #lastPollAt = -Infinity;
   #timer: Timer | undefined;
   #failures = 0;
   #reported = false;
@@ -57,15 +57,15 @@ export class PgListener implements TablePush {
   }
 
   #wake(): void {
-    this.#askedAt = performance.now();
-    if (!this.#resting || this.#closed) return;
-    this.#resting = false;
+    this.#lastPollAt = performance.now();
+    if (!this.#idle || this.#closed) return;
+    this.#idle = false;
     void this.#listen();
   }
 
-  /** ms for which it is still wanted. Those who wait may look, and thereby ask, as rarely as every `pollInterval`. */
-  get #wanted(): number {
-    return this.#askedAt + LINGER + this.settings.pollInterval - performance.now();
+  /** The time for which the connection is still needed, in ms. Waiters may poll as rarely as every `pollInterval`. */
+  get #neededForMs(): number {
+    return this.#lastPollAt + LINGER_MS + this.settings.pollInterval - performance.now();
   }
 
   async #listen(): Promise<void> {
@@ -77,22 +77,22 @@ export class PgListener implements TablePush {
         return;
       }
       this.#connection = connection;
-      connection.onEnded = () => this.#again(FIRST_PAUSE);
-      const word = randomBytes(16).toString('hex');
+      connection.onEnded = () => this.#reconnectAfter(INITIAL_BACKOFF_MS);
+      const probe = randomBytes(16).toString('hex');
       const echoed = new Promise<void>((resolve) => {
-        connection.receiveNotifications((payload) => (payload === word ? resolve() : this.#notify?.(payload)));
+        connection.receiveNotifications((payload) => (payload === probe ? resolve() : this.#notify?.(payload)));
       });
       await connection.verifyPrimary(commandTimeout);
       await connection.query(`LISTEN "${channel}"`, [], commandTimeout);
-      await this.#announce(word);
-      const arrives = await within(echoed, commandTimeout, 'an announcement').then(
+      await this.#sendProbe(probe);
+      const arrives = await within(echoed, commandTimeout, 'a test notification').then(
         () => true,
         () => false,
       );
-      // It has ended meanwhile, and there is another or will be.
+      // The connection has failed meanwhile, and a reconnect is already scheduled.
       if (this.#connection !== connection) return;
       if (!arrives) {
-        this.#again(UNREACHED_PAUSE);
+        this.#reconnectAfter(UNDELIVERED_BACKOFF_MS);
         return;
       }
       this.#failures = 0;
@@ -103,66 +103,66 @@ export class PgListener implements TablePush {
     } catch (error) {
       this.#failures += 1;
       if (this.#failures === FAILURES_TO_REPORT) this.#report(error);
-      this.#again(Math.min(FIRST_PAUSE * 2 ** this.#failures, LONGEST_PAUSE));
+      this.#reconnectAfter(Math.min(INITIAL_BACKOFF_MS * 2 ** this.#failures, MAX_BACKOFF_MS));
     }
   }
 
   #report(cause: unknown): void {
     this.#reported = true;
     this.onWarning?.(
-      `${toLockError(cause, this.settings.address).message}. So nobody listens for wake-ups; it is tried again, and until then a process ` +
-        'that waits looks for a free key by itself, often.',
+      `${toLockError(cause, this.settings.address).message}. Wake-ups are unavailable. ` +
+        'The store keeps reconnecting; until it succeeds, waiters poll more often.',
     );
   }
 
-  /** From another session: through a pooler of transactions it does not arrive. */
-  async #announce(word: string): Promise<void> {
+  /** Sends a test notification from another connection. Behind a transaction pooler it does not arrive. */
+  async #sendProbe(probe: string): Promise<void> {
     const { connectTimeout, commandTimeout, channel } = this.settings;
     const other = await this.sessions.connect(connectTimeout);
     try {
       await other.verifyPrimary(commandTimeout);
-      await other.query('SELECT pg_notify($1, $2)', [channel, word], commandTimeout);
+      await other.query('SELECT pg_notify($1, $2)', [channel, probe], commandTimeout);
     } finally {
       other.release();
     }
   }
 
-  /** A connection that is dead, or that leads to a demoted primary, looks just like a quiet one. */
+  /** Verifies the connection periodically: a dead connection or a demoted primary is otherwise just silent. */
   #keepAlive(connection: PgConnection): void {
     const { keepAlive } = this.settings;
-    const wanted = this.#wanted;
-    if (wanted <= 0) {
+    const neededForMs = this.#neededForMs;
+    if (neededForMs <= 0) {
       this.#release(connection);
       return;
     }
-    this.#timer = systemClock.after(Math.min(keepAlive, wanted), () => {
+    this.#timer = systemClock.after(Math.min(keepAlive, neededForMs), () => {
       const still = (next: () => void) => (): void => (this.#connection === connection ? next() : undefined);
       connection.verifyPrimary(keepAlive).then(
         still(() => this.#keepAlive(connection)),
-        still(() => this.#again(FIRST_PAUSE)),
+        still(() => this.#reconnectAfter(INITIAL_BACKOFF_MS)),
       );
     });
   }
 
   #release(connection: PgConnection): void {
     this.#live = false;
-    this.#resting = true;
+    this.#idle = true;
     this.#connection = undefined;
     connection.onEnded = undefined;
     const { channel, commandTimeout } = this.settings;
-    // Its next user expects no notifications.
+    // The next user of the connection must not receive notifications.
     connection.query(`UNLISTEN "${channel}"`, [], commandTimeout).then(
       () => connection.release(),
       () => connection.destroy(),
     );
   }
 
-  #again(pause: number): void {
+  #reconnectAfter(delay: number): void {
     this.#stop();
     if (this.#closed) return;
-    this.#timer = systemClock.after(pause, () => {
-      this.#resting = this.#wanted <= 0;
-      if (!this.#resting) void this.#listen();
+    this.#timer = systemClock.after(delay, () => {
+      this.#idle = this.#neededForMs <= 0;
+      if (!this.#idle) void this.#listen();
     });
   }
 
@@ -173,7 +173,7 @@ export class PgListener implements TablePush {
     this.#connection = undefined;
     if (!connection) return;
     connection.onEnded = undefined;
-    // It listens, which its next user does not expect.
+    // Destroyed instead of released, because it is still subscribed to the channel.
     connection.destroy();
   }
 }

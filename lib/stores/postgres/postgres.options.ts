@@ -18,49 +18,67 @@ import {
 import type { LockTables } from '../sql/table-names.js';
 import { poolProblem, type PgConfig, type PgPool, type PgSource, type PgTemplate } from './postgres.client.js';
 
+/** The locking mechanism of the store: see {@link PostgresStoreOptions.mode}. */
 export type PostgresMode = 'table' | 'row' | 'advisory';
 
-/** How to reach PostgreSQL (12 or later): exactly one of `pool` and `connection`. */
+/** The options of `postgresStore()`. Set exactly one of `pool` and `connection`. Requires PostgreSQL 12 or later. */
 export interface PostgresStoreOptions extends SqlServerOptions {
   /**
-   * A `Pool` of pg 8, a DataSource of TypeORM or a database of Drizzle. The store opens a pool of its own with the same settings and
-   * `connect` listeners (see `maxConnections`). It takes no connection from yours, and never closes it.
+   * A pg 8 `Pool`, a TypeORM `DataSource` or a Drizzle database. The store opens its own pool with the same settings
+   * and `connect` listeners (see `maxConnections`). It takes no connection from your pool, and never closes it.
    */
   readonly pool?: PgPool | PoolOwner | undefined;
-  /** A URL such as `postgres://user:password@host:5432/database`, or pg's own options. The store makes a pool and closes it. */
+  /**
+   * A URL such as `postgres://user:password@host:5432/database`, or pg's pool options. The store creates a pool from
+   * it, and closes that at shutdown.
+   */
   readonly connection?: string | URL | PgConfig | undefined;
   /**
-   * `'table'`: a lease in a table. `'row'`: a row locked by a transaction on a session of its own. `'advisory'`:
-   * `pg_advisory_lock` on sessions that several locks share. @default 'table'
+   * The locking mechanism.
+   *
+   * - `'table'`: a lease stored in a table row.
+   * - `'row'`: a row locked by a transaction on a dedicated session.
+   * - `'advisory'`: `pg_advisory_lock`, on sessions that several locks share.
+   *
+   * @default 'table'
    */
   readonly mode?: PostgresMode | undefined;
   /**
-   * The lock table; its companions are called `<table>_waiter`, `<table>_fence`, `<table>_next_token` and `<table>_row`.
-   * Stores share locks when they share it, and the mode; advisory locks have no table and are shared by the whole database. @default 'distributed_lock'
+   * The name of the lock table. Related objects are named `<table>_waiter`, `<table>_fence`, `<table>_next_token` and
+   * `<table>_row`. Stores exclude each other when they use the same table and mode; advisory locks apply to the whole
+   * database, whatever the table.
+   *
+   * @default 'distributed_lock'
    */
   readonly table?: string | undefined;
   /**
-   * The schema of the tables. Default: the first of the `search_path` that has them, or else the first that there is; the
-   * `search_path` that sessions begin with, or that a connect hook sets. Looked up once, at start.
+   * The schema of the tables. By default, the first schema in the `search_path` that contains them, or else the first
+   * that exists. The `search_path` is the session default, or the one that a connect hook sets; it is read once, at
+   * start-up.
    */
   readonly schema?: string | undefined;
-  /** The channel on which releases are announced to waiting processes (mode `table`). Default: the table's name. */
+  /** Mode `table`: the NOTIFY channel on which waiting processes are told of releases. Defaults to the table name. */
   readonly channel?: string | undefined;
   /**
-   * Mode `table`: how often a waiting process looks by itself. It is woken by a notification; this bounds what a lost one
-   * costs, and a quarter of how long a killed waiter holds up those behind it. @default '500ms'
+   * Mode `table`: the interval at which a waiter polls in addition to being notified. It limits the delay after a lost
+   * notification. A crashed waiter blocks the queue for up to four intervals (at least 1 s).
+   *
+   * @default '500ms'
    */
   readonly pollInterval?: Duration | undefined;
   /**
-   * How often a session that holds something, or listens (mode `table`), verifies that its server is the primary. If it
-   * is not, or does not reply within as long again, the session is closed and its locks are lost.
-   * The server ends one from which it has received nothing for a minute, or
-   * six times as long as this. @default '5s'
+   * The interval at which a session that holds locks, or listens (mode `table`), verifies that its server is the
+   * primary. If it is not, or does not reply within another interval, the session is closed and its locks are lost. The
+   * server terminates a session with locks that has been idle for six intervals (at least one minute).
+   *
+   * @default '5s'
    */
   readonly keepAlive?: Duration | undefined;
   /**
-   * Mode `table`: the size of the store's pool. Modes `row` and `advisory`: how many sessions held locks and waits may take; the pool
-   * has two more. One lock takes one (`row`), or shares one with others (`advisory`); a wait takes one. Past it: LockUnavailableError.
+   * Mode `table`: the size of the store's pool. Modes `row` and `advisory`: the maximum number of sessions for held
+   * locks and waits; the pool has two more. Each wait uses one session. A held lock uses one (`row`) or shares one
+   * (`advisory`). A call that finds no free session fails with `LockUnavailableError`.
+   *
    * @default 10; 5 in mode `table` with `pool`
    */
   readonly maxConnections?: number | undefined;
@@ -71,20 +89,20 @@ const SHAPE = {
   example: "{ connection: 'postgres://user:password@host:5432/database' }, or { pool } with a pool of your own",
   either: ['pool', 'connection'],
 } as const;
-const SHORTEST_SILENCE = 60_000;
-/** Options that do nothing in other modes. */
+const MIN_IDLE_TIMEOUT_MS = 60_000;
+/** Options that apply only to some modes. */
 const ONLY_IN = {
   channel: { modes: ['table'] },
   pollInterval: { modes: ['table'] },
 } as const;
-/** What would have to be escaped in one of the uses of a schema's name. */
-export const AWKWARD = /["'\\$@\0]/;
+/** Characters that would need escaping somewhere in the SQL that contains a schema name. */
+export const UNSAFE_SCHEMA_CHARACTERS = /["'\\$@\0]/;
 
-/** What `postgresSchema()` takes too. */
+/** The rules for the options that `postgresSchema()` shares with the store. */
 export const SCHEMA_RULES = {
   mode: rules.withDefault('table', rules.oneOf('table', 'row', 'advisory')),
   table: SQL_SERVER_RULES.table,
-  // Any name: it is quoted wherever it is used. A dot most often means that a database, or a table, is named as well.
+  // The name is always quoted. A dot is rejected because it usually means that a database or table name was included.
   schema: rules.optional(
     rules.check<string>(
       'the name of one schema: at most 63 bytes, without a dot, a quote, a backslash, $ or @',
@@ -93,7 +111,7 @@ export const SCHEMA_RULES = {
         value !== '' &&
         Buffer.byteLength(value) <= 63 &&
         !value.includes('.') &&
-        !AWKWARD.test(value),
+        !UNSAFE_SCHEMA_CHARACTERS.test(value),
     ),
   ),
 };
@@ -102,7 +120,7 @@ const RULES = {
   ...SCHEMA_RULES,
   pool: rules.optional(
     unwrapped(
-      'connection with the same address, by which the store makes a small pool of its own',
+      'connection with the same address, from which the store creates its own small pool',
       rules.must<PgTemplate>('a Pool of pg 8', poolProblem),
     ),
   ),
@@ -130,10 +148,10 @@ export interface PostgresSettings extends Omit<Values<typeof RULES>, 'pool' | 'c
   readonly address: string;
   readonly tables: LockTables;
   readonly channel: string;
-  /** ms after which the server ends a session that holds something and gives no sign of life. */
-  readonly silence: number;
+  /** The idle time after which the server terminates a session that holds locks, in ms. */
+  readonly idleTimeout: number;
   readonly maxConnections: number;
-  /** Whether there is room for a session that listens: it takes one of the pool for as long as anybody waits. */
+  /** Whether the pool is large enough for LISTEN, which occupies one connection while there are waiters. */
   readonly listens: boolean;
 }
 
@@ -157,7 +175,7 @@ export function readPostgresOptions(given: PostgresStoreOptions, place: string =
   }
   const maxConnections = connectionsOf(settings.maxConnections, mode, size, pool !== undefined);
   const max = mode === 'table' ? maxConnections : maxConnections + 2;
-  // A little more than the caller waits: without it, pg would wait for a silent server for ever.
+  // Slightly longer than the caller's timeout. Without it, pg would wait forever for an unresponsive server.
   const own = { max, keepAlive: true, connectionTimeoutMillis: connectTimeout + 500, ...config };
   return {
     ...settings,
@@ -165,7 +183,7 @@ export function readPostgresOptions(given: PostgresStoreOptions, place: string =
     address: addressOf(pool?.options ?? config, 5432),
     tables,
     channel: channel ?? tables.lock,
-    silence: Math.max(SHORTEST_SILENCE, 6 * keepAlive),
+    idleTimeout: Math.max(MIN_IDLE_TIMEOUT_MS, 6 * keepAlive),
     maxConnections,
     listens: size > 1 && max > 1,
   };

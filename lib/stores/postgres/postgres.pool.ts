@@ -15,7 +15,7 @@ interface OwnPool extends PgPool {
   end(): Promise<void>;
 }
 
-/** Takes sessions out of a pool of pg. */
+/** Checks connections out of the store's pg pool. */
 export class PgSessions extends ClientPool<OwnPool, PgClient, PgConnection> {
   protected readonly isReadOnlyError = isReadOnly;
   readonly #preparing: Preparing = { on: true };
@@ -28,39 +28,39 @@ export class PgSessions extends ClientPool<OwnPool, PgClient, PgConnection> {
   }
 
   async connect(timeout: number, taken?: PgConnection): Promise<PgConnection> {
-    const pool = this.pool ?? (await this.made());
+    const pool = this.pool ?? (await this.ensurePool());
     const end = performance.now() + timeout;
     const left = (): number => Math.max(0, end - performance.now());
     for (let next = taken; ; next = undefined) {
       const connection = await (next ?? this.take(pool, timeout, left()));
-      if (!connection.isOver) await this.initialized(connection, left());
-      if (!connection.isOver) return connection;
-      // It has ended as soon as it was there, which says nothing about the next one.
-      if (left() === 0) throw this.lateError(timeout);
+      if (!connection.isEnded) await this.initialized(connection, left());
+      if (!connection.isEnded) return connection;
+      // The connection ended right after checkout; the next one may be healthy.
+      if (left() === 0) throw this.timeoutError(timeout);
     }
   }
 
   isReady(connection: PgConnection): boolean {
-    return !connection.isOver;
+    return !connection.isEnded;
   }
 
-  protected async make(): Promise<OwnPool> {
+  protected async create(): Promise<OwnPool> {
     const { config, template } = this.source;
     const pool = template ? poolLike(template, config) : await ownPool(config);
     pool.on('connect', (client) => this.initialize(client, template, 'connect'));
-    // The end of an idle session is no reason for the process to end.
+    // Without a listener, an error on an idle connection would crash the process.
     pool.on('error', () => undefined);
     return pool;
   }
 
   protected async end(pool: OwnPool): Promise<void> {
     const ended = pool.end();
-    giveUpConnecting(pool);
+    abortConnecting(pool);
     await ended;
   }
 
-  protected ask(pool: OwnPool, done: (error: unknown, client?: PgClient) => void): void {
-    // By its callback: when a promise settles, an error that came with the client has already ended the process.
+  protected checkOut(pool: OwnPool, done: (error: unknown, client?: PgClient) => void): void {
+    // Uses the callback API: an error emitted at checkout would crash the process before a promise could settle.
     pool.connect(done);
   }
 
@@ -76,28 +76,28 @@ export class PgSessions extends ClientPool<OwnPool, PgClient, PgConnection> {
     return idleCount > 0 || totalCount < options.max ? undefined : totalCount;
   }
 
-  lateError(timeout: number, inUse?: number): LockUnavailableError {
+  timeoutError(timeout: number, inUse?: number): LockUnavailableError {
     const within = `within ${Math.round(timeout)} ms`;
     return new LockUnavailableError(
       inUse === undefined
         ? `no connection to PostgreSQL at ${this.address} ${within}`
-        : `all ${inUse} connections of the store to PostgreSQL at ${this.address} are in use, or still being made: ` +
+        : `all ${inUse} connections of the store to PostgreSQL at ${this.address} are in use, or still connecting: ` +
             `none became free ${within}`,
     );
   }
 }
 
-/** The insides of pg 8's own pool, where they are as they were. */
-interface Insides {
+/** Private fields of pg 8's pool. All are optional, because a later version may remove them. */
+interface PoolInternals {
   readonly _clients?: readonly {
     readonly _connected?: boolean;
     readonly connection?: { readonly stream?: { destroy(): unknown } };
   }[];
 }
 
-/** The end of a pool waits for each client that is still being connected, and a server that says nothing connects none. */
-function giveUpConnecting(pool: PgPool): void {
-  for (const { _connected, connection } of [...((pool as Insides)._clients ?? [])]) {
+/** Aborts pending connection attempts: `pool.end()` would wait for them as long as the server is unresponsive. */
+function abortConnecting(pool: PgPool): void {
+  for (const { _connected, connection } of [...((pool as PoolInternals)._clients ?? [])]) {
     if (_connected === false) connection?.stream?.destroy();
   }
 }
@@ -120,7 +120,7 @@ const installed = optionalPackage(
   { version: '8.11', exports: 'escapeIdentifier' },
 );
 
-/** Makes a pool of pg, which connects when it is used. @throws LockOptionsError when the package cannot be loaded */
+/** Creates a pg pool, which connects on first use. @throws LockOptionsError when pg cannot be loaded */
 export async function ownPool(config: PgConfig, library: OptionalPackage = installed): Promise<OwnPool> {
   const advice = 'a connection needs pg. Install pg, or pass a pool.';
   return createPool(await loadPackage<Pg>('postgresStore', library, advice), config, config);
@@ -139,13 +139,16 @@ function poolLike(template: PgTemplate, { max, connectionTimeoutMillis }: PgConf
   return createPool({ Pool: driverClass(template, 'connect') as Pg['Pool'], Client }, config, options);
 }
 
-/** @param clientOptions read for each new connection, because an application may replace the password in its pool's options */
+/**
+ * @param clientOptions read for each new connection, because an application may replace the password in its pool's
+ *   options
+ */
 function createPool(classes: Pg, config: PgConfig, clientOptions: PgConfig): OwnPool {
   const { connectionTimeoutMillis, Client = classes.Client, ...poolOptions } = config;
-  // The timeout is for the clients alone: the pool would set a timer of its own at every call.
+  // The timeout is passed only to the clients, because the pool would start a timer for every checkout.
   class TimedClient extends (Client as Pg['Client']) {
     constructor() {
-      // By descriptors, because a pool makes the password non-enumerable.
+      // Copies descriptors, because the pool makes the password non-enumerable.
       const options: object = Object.defineProperties({}, Object.getOwnPropertyDescriptors(clientOptions));
       super(
         Object.defineProperty(options, 'connectionTimeoutMillis', { value: connectionTimeoutMillis, enumerable: true }),

@@ -8,6 +8,7 @@ import { readPostgresOptions, type PostgresStoreOptions } from './postgres.optio
 import { PgSessions } from './postgres.pool.js';
 import { checkVersion } from './postgres.server.js';
 
+/** The options of {@link postgresRecords}. */
 export type PostgresRecordsOptions = Pick<
   PostgresStoreOptions,
   'pool' | 'connection' | 'schema' | 'table' | 'createTable' | 'commandTimeout' | 'connectTimeout' | 'maxConnections'
@@ -18,10 +19,10 @@ const LATER = `${NOW} + @ttl::float8 * interval '1 millisecond'`;
 const sql = (text: string) => statement('dollar', text);
 
 /**
- * Idempotency records in a table of PostgreSQL.
+ * Creates a store for idempotency records in a PostgreSQL table.
  *
- * @param options as those of `postgresStore()`; `table` is `'idempotency_record'` unless it is set
- * @throws LockOptionsError when an option is missing, unknown or out of its range
+ * @param options the same as for `postgresStore()`; `table` defaults to `'idempotency_record'`
+ * @throws LockOptionsError when an option is missing, unknown or out of range
  */
 export function postgresRecords(options: PostgresRecordsOptions): RecordStore {
   return duplicable(() => createRecords(options));
@@ -32,14 +33,15 @@ function createRecords(options: PostgresRecordsOptions): RecordStore {
   const { schema, tables, channel } = settings;
   const table = `${schema === undefined ? '' : `"${schema}".`}"${tables.lock}"`;
   const live = `id = @id AND owner = @owner AND expires_at > ${NOW}`;
-  // Nothing is sent while nobody waits: the server sends announcements one after the other.
+  // Notifies only when there is a waiter, because the server serializes transactions that send notifications.
   const announced = `CASE WHEN awaited THEN pg_notify('${channel}', encode(id, 'hex'))::text END AS announced`;
   const sessions = new PgSessions(settings.source, settings.address);
   const dialect = {
     name: 'postgres',
     pool: sessions,
     checkServer: (run: RunSql) => checkVersion(run, settings.address),
-    // Asked for first: IF NOT EXISTS alone needs the right to create. Processes that do so at the same time take turns.
+    // Checks first, because IF NOT EXISTS alone requires the CREATE privilege. The advisory lock serializes concurrent
+    // creators.
     create: `DO $records$
 BEGIN
   IF to_regclass('${table}') IS NULL THEN
@@ -52,8 +54,8 @@ BEGIN
   END IF;
 END
 $records$`,
-    // One round trip. A run that ends while it is marked as awaited gives no row.
-    look: sql(`
+    // One round trip. Returns no row if the call in progress ends while its record is being marked as awaited.
+    read: sql(`
       WITH found AS (
         SELECT owner, fingerprint, response, awaited FROM ${table} WHERE id = @id AND expires_at > ${NOW}
       ), taken AS (

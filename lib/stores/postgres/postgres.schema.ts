@@ -3,12 +3,12 @@ import type { LockTables } from '../sql/table-names.js';
 import { SCHEMA_RULES, type PostgresMode, type PostgresStoreOptions } from './postgres.options.js';
 import { tokenFunction, tokenFunctionDefinition } from './postgres.tokens.js';
 
-/** The names of the tables, quoted, and within their schema where there is one. */
+/** Returns the table names, quoted and qualified with `schema` if it is set. */
 export function qualified(tables: LockTables, schema: string | undefined): LockTables {
   const within = schema === undefined ? '' : `"${schema}".`;
   const quote = (name: string): string => `${within}"${name}"`;
   const { lock, waiter, waiterIndex, fence, nextToken, clock, row } = tables;
-  // An index is in its table's schema by itself.
+  // An index is always created in the schema of its table.
   return {
     lock: quote(lock),
     waiter: quote(waiter),
@@ -22,7 +22,7 @@ export function qualified(tables: LockTables, schema: string | undefined): LockT
 
 interface Relation {
   readonly name: string;
-  /** Statements of PL/pgSQL. */
+  /** The PL/pgSQL statements that create it. */
   readonly create: string;
 }
 
@@ -34,7 +34,7 @@ function relationsOf(tables: LockTables, schema: string | undefined, mode: Postg
   };
   const locks: Relation = {
     name: lock,
-    // Room on each page keeps renewals from touching the index.
+    // Free space on each page allows HOT updates, so that renewals do not touch the index.
     create: `CREATE TABLE IF NOT EXISTS ${lock} (
         id bytea PRIMARY KEY,
         key text NOT NULL,
@@ -63,13 +63,13 @@ function relationsOf(tables: LockTables, schema: string | undefined, mode: Postg
   return mode === 'row' ? [sequence, rows] : [sequence];
 }
 
-/** One statement that makes what is missing. Processes that do so at once take turns. */
+/** Returns one statement that creates the missing objects. An advisory lock serializes concurrent creators. */
 export function schemaOf(tables: LockTables, schema: string | undefined, mode: PostgresMode): string {
   const relations = relationsOf(tables, schema, mode);
   const names = qualified(tables, schema);
   const lacksFunction = `to_regprocedure('${tokenFunction(names)}') IS NULL`;
   const missing = [...relations.map(({ name }) => `to_regclass('${name}') IS NULL`), lacksFunction].join(' OR ');
-  // Asked for first, since IF NOT EXISTS alone needs the right to create even where there is nothing to do.
+  // Checks first, because IF NOT EXISTS requires the CREATE privilege even when the object exists.
   return `DO $lock$
 BEGIN
   IF ${missing} THEN
@@ -84,10 +84,11 @@ $lock$`;
 }
 
 /**
- * The statement that creates what a mode needs, for those who create tables by migrations and set `createTable: false`. It
- * may be run any number of times.
+ * Returns the SQL that creates the tables, the sequence and the function for a mode. Run it in a migration when you set
+ * `createTable: false`. It is a single, idempotent statement.
  *
- * The store's role needs SELECT, INSERT, UPDATE and DELETE on the tables, UPDATE on the sequence, and EXECUTE on the function.
+ * The store's role needs SELECT, INSERT, UPDATE and DELETE on the tables, UPDATE on the sequence, and EXECUTE on the
+ * function.
  *
  * @throws LockOptionsError when a name is not a plain identifier
  */

@@ -6,14 +6,15 @@ import type { LockTables } from '../sql/table-names.js';
 import type { TableSetup } from '../sql/table-setup.js';
 import { hasConnectHook } from './postgres.client.js';
 import { READ_ONLY } from './postgres.errors.js';
-import { AWKWARD, type PostgresSettings, type PostgresMode } from './postgres.options.js';
+import { UNSAFE_SCHEMA_CHARACTERS, type PostgresSettings, type PostgresMode } from './postgres.options.js';
 import { qualified, schemaOf } from './postgres.schema.js';
 import { checkVersion } from './postgres.server.js';
 import { tokenFunction } from './postgres.tokens.js';
 
 /**
- * Finds the schema in which the tables exist, or else may be created, by the `search_path`. A value that was SET on the session counts only
- * if the application has a connect hook: behind transaction pooling it may have been left by another client.
+ * Finds the schema in which the tables exist, or else may be created, by the `search_path`. A value that was SET on the
+ * session counts only if the application has a connect hook: behind transaction pooling it may have been left by
+ * another client.
  */
 export class PostgresSetup implements TableSetup {
   #schema: string | undefined;
@@ -29,19 +30,22 @@ export class PostgresSetup implements TableSetup {
     return [schemaOf(this.settings.tables, this.#schema, this.settings.mode)];
   }
 
-  /** Quoted, and within their schema. */
+  /** The quoted, schema-qualified names. */
   get names(): LockTables {
     if (this.#names === undefined) throw notOpenError('postgres');
     return this.#names;
   }
 
-  /** @throws LockOptionsError when the server is too old or there is no such schema; LockUnavailableError when the server is read-only */
+  /**
+   * @throws LockOptionsError when the server is too old or there is no such schema; LockUnavailableError when the
+   *   server is read-only
+   */
   async find(pool: SqlPool): Promise<void> {
     const { connectTimeout, commandTimeout, address } = this.settings;
     const connection = await pool.connect(connectTimeout);
     try {
       await checkVersion((text, params) => connection.query(text, params, commandTimeout), address);
-      const { rows } = await connection.query(this.#question(), [], commandTimeout);
+      const { rows } = await connection.query(this.#schemaQuery(), [], commandTimeout);
       const { schema, read_only: readOnly } = rows[0] ?? {};
       if (readOnly === 'on') throw new LockUnavailableError(`PostgreSQL at ${address} cannot be used: ${READ_ONLY}`);
       if (this.settings.schema === undefined && !this.#settled) this.#take(this.#usable(schema));
@@ -52,12 +56,13 @@ export class PostgresSetup implements TableSetup {
 
   async probe(run: RunSql): Promise<void> {
     await probe(run, this.names, this.settings);
-    // The tables are there: they stay where they are, whatever the `search_path` becomes.
+    // The tables exist, so keep their schema even if the `search_path` changes later.
     this.#settled = true;
   }
 
-  // One statement, which needs no transaction: what is set in it for itself ends with it. CASE is evaluated in order.
-  #question(): string {
+  // The local set_config() lasts only for this statement, so no transaction is needed. CASE fixes the order of
+  // evaluation.
+  #schemaQuery(): string {
     const { fence } = qualified(this.settings.tables, undefined);
     const path = hasConnectHook(this.settings.source) ? 'setting' : 'reset_val';
     return `SELECT current_setting('transaction_read_only') AS read_only,
@@ -72,14 +77,14 @@ export class PostgresSetup implements TableSetup {
   #usable(schema: unknown): string {
     if (typeof schema !== 'string') {
       throw new LockOptionsError(
-        `postgresStore: no schema of the search_path at ${this.settings.address} exists and may be used. ` +
-          'Say where the tables belong: postgresStore({ schema }).',
+        `postgresStore: no schema of the search_path at ${this.settings.address} exists and is accessible. ` +
+          'Set the schema for the tables: postgresStore({ schema }).',
       );
     }
-    if (!AWKWARD.test(schema)) return schema;
+    if (!UNSAFE_SCHEMA_CHARACTERS.test(schema)) return schema;
     throw new LockOptionsError(
-      `postgresStore: by the search_path the tables would belong to the schema ${schema}, whose name is no ` +
-        'plain identifier. Create one for them, and name it: postgresStore({ schema }).',
+      `postgresStore: the search_path selects the schema ${schema}, whose name is not a ` +
+        'plain identifier. Set another schema for the tables: postgresStore({ schema }).',
     );
   }
 
@@ -91,7 +96,7 @@ export class PostgresSetup implements TableSetup {
 
 const TABLE = ['SELECT', 'INSERT', 'UPDATE', 'DELETE'];
 
-const LACKING = `
+const MISSING_PRIVILEGES = `
   SELECT name, privilege, (granted IS NULL)::text AS missing
   FROM unnest($1::text[], $2::text[]) AS needed (name, privilege), LATERAL (
     SELECT CASE privilege
@@ -101,17 +106,20 @@ const LACKING = `
   ) AS checked
   WHERE granted IS NOT TRUE`;
 
-/** Finds out at start what would otherwise fail with the first lock. @throws LockOptionsError */
+/** Reports missing objects and privileges at start-up instead of at the first lock. @throws LockOptionsError */
 async function probe(run: RunSql, names: LockTables, settings: PostgresSettings): Promise<void> {
   const needed = needs(names, settings.mode);
-  const { rows } = await run(LACKING, [needed.map(([name]) => name), needed.map(([, privilege]) => privilege)]);
+  const { rows } = await run(MISSING_PRIVILEGES, [
+    needed.map(([name]) => name),
+    needed.map(([, privilege]) => privilege),
+  ]);
   const missing = new Set(
     rows.filter((row) => readBoolean(row['missing'], 'missing')).map((row) => String(row['name'])),
   );
   if (missing.size > 0) {
     throw new LockOptionsError(
-      `postgresStore: ${[...missing].join(', ')} at ${settings.address} cannot be found. Run what ` +
-        `postgresSchema({ mode: '${settings.mode}', … }) gives as a migration, or let the store do it (createTable: true).`,
+      `postgresStore: ${[...missing].join(', ')} at ${settings.address} cannot be found. Run ` +
+        `postgresSchema({ mode: '${settings.mode}', … }) as a migration, or set createTable: true.`,
     );
   }
   if (rows.length === 0) return;

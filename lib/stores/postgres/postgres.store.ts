@@ -9,21 +9,21 @@ import { PostgresRowDialect } from './row.dialect.js';
 import { PostgresTableDialect } from './table.dialect.js';
 
 /**
- * Locks in PostgreSQL 12 or later, in one of three modes.
+ * Creates a lock store for PostgreSQL 12 or later, in one of three modes.
  *
- * - `table` (default): a row with an end, renewed while the lock is held. Needs no session of its own, works through any
- *   pooler, and outlives a lost connection. Waiting processes are served in order and woken by NOTIFY.
- * - `row`: a row locked by `SELECT … FOR UPDATE` on a session of its own. Free the moment its holder's session ends.
- * - `advisory`: `pg_advisory_lock`. As quick as a lock of PostgreSQL can be; sessions are shared by locks that need not wait.
+ * - `table` (default): a row with an expiry, renewed while the lock is held. It needs no dedicated session, works
+ *   through any pooler, and survives a lost connection. Waiting processes are served in order and woken by NOTIFY.
+ * - `row`: a row locked by `SELECT … FOR UPDATE` on a dedicated session. It is released as soon as that session ends.
+ * - `advisory`: `pg_advisory_lock`. Held locks share sessions; each wait uses its own.
  *
- * `row` and `advisory` are refused behind transaction pooling. In all modes a fencing token is the greater of the last token
- * plus one and the server clock in µs, so tokens also increase after a failover that has lost writes.
+ * `row` and `advisory` are rejected behind transaction pooling. In all modes a fencing token is the greater of the last
+ * token plus one and the server clock in µs, so tokens also increase after a failover that has lost writes.
  *
  * @example
  * ```ts
  * LockModule.forRoot({ store: postgresStore({ pool }) })
  * ```
- * @throws LockOptionsError when an option is missing, unknown or out of its range
+ * @throws LockOptionsError when an option is missing, unknown or out of range
  */
 export function postgresStore(options: PostgresStoreOptions): LockStore {
   return duplicable(() => storeOf(readPostgresOptions(options)));

@@ -15,13 +15,16 @@ export function drawToken({ nextToken, fence }: TokenNames): string {
 }
 
 /**
- * Returns what follows `CREATE FUNCTION` for the function that draws a token: `max(last + 1, server clock in µs)`, as in Redis. The
- * sequence covers a clock that steps back, and the clock covers a sequence that has lost writes in a failover or a crash.
+ * Returns what follows `CREATE FUNCTION` for the function that draws a token: `max(last + 1, server clock in µs)`, as
+ * in Redis. The sequence covers a clock that steps back, and the clock covers a sequence that has lost writes in a
+ * failover or a crash.
  *
- * `setval()` does not compare, so concurrent calls need a lock. It must not last until the commit, or one key's transaction would block all
- * others. The exception rolls back the block, which releases the lock and leaves the sequence as it is.
+ * `setval()` does not compare, so concurrent calls need a lock. It must not last until the commit, or one key's
+ * transaction would block all others. The exception rolls back the block, which releases the lock and leaves the
+ * sequence as it is.
  *
- * A transaction that began before its server was demoted may still write, hence the check of `default_transaction_read_only`.
+ * A transaction that began before its server was demoted may still write, hence the check of
+ * `default_transaction_read_only`.
  */
 export function tokenFunctionDefinition({ nextToken }: TokenNames): string {
   return `${nextToken}(fence regclass) RETURNS bigint LANGUAGE plpgsql SET lock_timeout = 0 AS $token$

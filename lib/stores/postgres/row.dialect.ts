@@ -1,12 +1,12 @@
 import { keyHash, readableKey } from '../sql/key-hash.js';
 import { readBigint } from '../sql/read-value.js';
-import type { AskSession, SessionClaim, SessionDialect } from '../sql/session/session.dialect.js';
+import type { SessionQuery, SessionClaim, SessionDialect } from '../sql/session/session.dialect.js';
 import { isLockNotAvailable } from './postgres.errors.js';
 import { drawToken } from './postgres.tokens.js';
 import type { HolderRow } from './session-label.js';
 import { PostgresSessionDialect } from './session.dialect.js';
 
-// One that waits for a locked row waits for the transaction that has it.
+// A session that waits for a row lock appears in pg_locks as waiting for the holder's transaction id.
 const WAITERS_FOR_ME = `
   SELECT FROM pg_locks WHERE locktype = 'transactionid' AND NOT granted
     AND transactionid = (SELECT transactionid FROM pg_locks
@@ -15,35 +15,35 @@ const WAITERS_FOR_ME = `
 const SWEEP_LIMIT = 500;
 
 /**
- * `SELECT … FOR UPDATE` in a transaction that ends with the lock.
+ * Implements mode `row`: `SELECT … FOR UPDATE` in a transaction that lasts as long as the lock.
  *
- * The row is inserted before, in a transaction of its own, and removed by the one that releases the lock while nobody waits for
- * it, so that keys leave nothing behind. The holder of a row is the only one to remove it: a waiter that
- * finds it gone inserts it again and starts over, and never locks a row beside another's.
+ * The row is inserted beforehand in a separate transaction. The holder deletes it on release if there are no waiters,
+ * so unused keys leave no rows. Only a session that has locked a row may delete it. A waiter that finds the row deleted
+ * inserts it again and retries, so two sessions never lock different rows for one key.
  */
 export class PostgresRowDialect extends PostgresSessionDialect implements SessionDialect {
   readonly modes = ['exclusive'] as const;
   readonly shares = false;
-  // A waiter whose row is removed meanwhile starts again.
+  // A waiter loses its position when the row is deleted and it has to retry.
   readonly fifo = false;
 
-  tryLock(ask: AskSession, claim: SessionClaim): Promise<bigint | undefined> {
-    return this.#take(ask, claim, (id) => this.#lockNow(ask, id));
+  tryLock(query: SessionQuery, claim: SessionClaim): Promise<bigint | undefined> {
+    return this.#take(query, claim, (id) => this.#lockNow(query, id));
   }
 
-  lock(ask: AskSession, claim: SessionClaim): Promise<bigint | undefined> {
-    return this.#take(ask, claim, (id) => this.#lockInTurn(ask, id));
+  lock(query: SessionQuery, claim: SessionClaim): Promise<bigint | undefined> {
+    return this.#take(query, claim, (id) => this.#lockInTurn(query, id));
   }
 
-  async unlock(ask: AskSession, { key }: SessionClaim): Promise<boolean> {
-    await ask(`DELETE FROM ${this.setup.names.row} WHERE id = $1 AND NOT EXISTS (${WAITERS_FOR_ME})`, [keyHash(key)]);
-    await ask('COMMIT');
+  async unlock(query: SessionQuery, { key }: SessionClaim): Promise<boolean> {
+    await query(`DELETE FROM ${this.setup.names.row} WHERE id = $1 AND NOT EXISTS (${WAITERS_FOR_ME})`, [keyHash(key)]);
+    await query('COMMIT');
     return true;
   }
 
-  protected async holders(ask: AskSession, key: string): Promise<readonly HolderRow[]> {
+  protected async holders(query: SessionQuery, key: string): Promise<readonly HolderRow[]> {
     const { row } = this.setup.names;
-    const { rows } = await ask(
+    const { rows } = await query(
       `SELECT held.pid::text, activity.application_name AS name, (
         SELECT count(*)::text FROM pg_locks AS waits WHERE NOT waits.granted AND (
           waits.locktype = 'transactionid' AND waits.transactionid = held.transactionid
@@ -60,41 +60,41 @@ export class PostgresRowDialect extends PostgresSessionDialect implements Sessio
     return rows;
   }
 
-  /** Rows that crashed holders left: whatever is not locked belongs to nobody. */
-  async sweep(ask: AskSession): Promise<boolean> {
+  /** Deletes the rows that crashed holders left behind. A row that is not locked has no holder. */
+  async sweep(query: SessionQuery): Promise<boolean> {
     const { row } = this.setup.names;
     const free = `SELECT id FROM ${row} LIMIT ${SWEEP_LIMIT} FOR UPDATE SKIP LOCKED`;
-    return (await ask(`DELETE FROM ${row} WHERE id IN (${free})`)).changes === SWEEP_LIMIT;
+    return (await query(`DELETE FROM ${row} WHERE id IN (${free})`)).changes === SWEEP_LIMIT;
   }
 
   /** @param lockRow locks the row, and returns a token unless the row is gone */
   async #take(
-    ask: AskSession,
+    query: SessionQuery,
     { key }: SessionClaim,
     lockRow: (id: Buffer) => Promise<bigint | undefined>,
   ): Promise<bigint | undefined> {
     const { row } = this.setup.names;
     const id = keyHash(key);
     for (;;) {
-      await ask(`INSERT INTO ${row} (id, key) VALUES ($1, $2) ON CONFLICT (id) DO NOTHING`, [id, readableKey(key)]);
-      await ask('BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE');
+      await query(`INSERT INTO ${row} (id, key) VALUES ($1, $2) ON CONFLICT (id) DO NOTHING`, [id, readableKey(key)]);
+      await query('BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE');
       try {
         const token = await lockRow(id);
         if (token !== undefined) return token;
       } catch (error) {
         if (!isLockNotAvailable(error)) throw error;
-        await ask('ROLLBACK');
+        await query('ROLLBACK');
         return undefined;
       }
-      // Its holder has removed it.
-      await ask('ROLLBACK');
+      // The previous holder has deleted the row.
+      await query('ROLLBACK');
     }
   }
 
-  async #lockNow(ask: AskSession, id: Buffer): Promise<bigint | undefined> {
+  async #lockNow(query: SessionQuery, id: Buffer): Promise<bigint | undefined> {
     const { names } = this.setup;
-    // The token is drawn from what the CTE gives, which is a row that is locked.
-    const { rows } = await ask(
+    // The CTE returns the row only once it is locked, so the token is drawn under the lock.
+    const { rows } = await query(
       `WITH mine AS MATERIALIZED (SELECT id FROM ${names.row} WHERE id = $1 FOR UPDATE NOWAIT)
       SELECT ${drawToken(names)} AS fence FROM mine`,
       [id],
@@ -102,8 +102,8 @@ export class PostgresRowDialect extends PostgresSessionDialect implements Sessio
     return rows[0] && readBigint(rows[0]['fence'], 'fence');
   }
 
-  async #lockInTurn(ask: AskSession, id: Buffer): Promise<bigint | undefined> {
-    const { rows } = await ask(`SELECT FROM ${this.setup.names.row} WHERE id = $1 FOR UPDATE`, [id], Infinity);
-    return rows[0] && this.tokenAfterWait(ask);
+  async #lockInTurn(query: SessionQuery, id: Buffer): Promise<bigint | undefined> {
+    const { rows } = await query(`SELECT FROM ${this.setup.names.row} WHERE id = $1 FOR UPDATE`, [id], Infinity);
+    return rows[0] && this.tokenAfterWait(query);
   }
 }

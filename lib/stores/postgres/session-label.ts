@@ -1,31 +1,33 @@
 import type { StoreInspection } from '../../core/contract/index.js';
 import { readBoolean, readNumber } from '../sql/read-value.js';
-import type { AskSession } from '../sql/session/session.dialect.js';
+import type { SessionQuery } from '../sql/session/session.dialect.js';
 
-/** The setting in which a session says whose it is: the one that every role sees of every other. */
+/** The setting that stores the holder's label. Unlike most session data, it is visible to every role. */
 export const LABEL_SETTING = 'application_name';
 
-// NAMEDATALEN less one: PostgreSQL cuts off the rest.
-const LONGEST = 63;
-// It keeps printable ASCII only. The percent sign is what all else is written with.
-const KEPT = /^[ -$&-~]$/;
+// NAMEDATALEN - 1: PostgreSQL truncates longer values.
+const MAX_LABEL_BYTES = 63;
+// PostgreSQL keeps only printable ASCII. All other characters, and the percent sign itself, are percent-encoded.
+const UNESCAPED = /^[ -$&-~]$/;
 
-/** A label as the setting can hold it, cut between two characters. */
+/** Percent-encodes a label, and truncates it at a character boundary to fit the setting. */
 function labelSetting(label: string): string {
   let setting = '';
   for (const character of label) {
-    const written = KEPT.test(character) ? character : inPercents(character);
-    if (setting.length + written.length > LONGEST) break;
+    const written = UNESCAPED.test(character) ? character : percentEncode(character);
+    if (setting.length + written.length > MAX_LABEL_BYTES) break;
     setting += written;
   }
   return setting;
 }
 
-export async function setLabel(ask: AskSession, label: string): Promise<void> {
-  await ask(`SELECT set_config('${LABEL_SETTING}', $1, false)`, [labelSetting(label)]);
+export async function setLabel(query: SessionQuery, label: string): Promise<void> {
+  await query(`SELECT set_config('${LABEL_SETTING}', $1, false)`, [labelSetting(label)]);
 }
 
-/** The `pid` of the session that has a lock, `name` (what its setting was set to), `waiters`, and whether others may have it as well, where they may. */
+/**
+ * A session that holds a lock, with the columns `pid`, `name` (its label), `waiters` and, for advisory locks, `shared`.
+ */
 export type HolderRow = Readonly<Record<string, unknown>>;
 
 export function readHolder({ pid, name, waiters, shared }: HolderRow): StoreInspection {
@@ -34,7 +36,7 @@ export function readHolder({ pid, name, waiters, shared }: HolderRow): StoreInsp
   return { label, waiters: readNumber(waiters, 'waiters'), ...(isShared && { limit: Infinity }) };
 }
 
-function inPercents(character: string): string {
+function percentEncode(character: string): string {
   return Buffer.from(character, 'utf8').toString('hex').replaceAll(/../g, '%$&');
 }
 
@@ -42,7 +44,7 @@ function readLabel(name: string): string {
   try {
     return decodeURIComponent(name);
   } catch {
-    // One that took the lock by other means may have any name.
+    // A session of another application may have a name that is not valid percent-encoding.
     return name;
   }
 }

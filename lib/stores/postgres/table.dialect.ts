@@ -9,7 +9,7 @@ import type { PostgresSettings } from './postgres.options.js';
 import { PostgresSetup } from './postgres.setup.js';
 import { drawToken } from './postgres.tokens.js';
 
-/** A lock table as PostgreSQL has it. */
+/** Implements mode `table` for PostgreSQL. */
 export class PostgresTableDialect implements TableDialect {
   readonly name = 'postgres';
   readonly setup: PostgresSetup;
@@ -78,63 +78,74 @@ function rowsById({ rows }: SqlResult): Map<string, SqlResult['rows'][number]> {
 /** How long a batch of claims waits for one row. It covers the commit of another process's claim. */
 const BATCH_LOCK_TIMEOUT = '20ms';
 
-// Not now(), which is the same throughout a transaction. https://www.postgresql.org/docs/current/functions-datetime.html
+// now() would return the start of the transaction. https://www.postgresql.org/docs/current/functions-datetime.html
 const NOW = 'clock_timestamp()';
 const MS_NOW = '(EXTRACT(EPOCH FROM clock.now) * 1000)::float8::text';
-const LAST = '9223372036854775807';
+const MAX_TICKET = '9223372036854775807';
 
 const sql = (text: string): Statement => statement('dollar', text);
 const ms = (interval: string): string => `(EXTRACT(EPOCH FROM (${interval})) * 1000)::float8::text`;
-/** Turns array parameters into rows. The subqueries hide their length, so that the server keeps one plan instead of planning each batch. */
+/**
+ * Turns array parameters into rows. The subqueries hide their length, so that the server keeps one plan instead of
+ * planning each batch.
+ */
 const unnest = (...types: string[]): string =>
   `unnest(${types.map((type, index) => `(SELECT $${index + 1}::${type}[])`).join(', ')})`;
 
 interface PostgresStatements extends TableStatements {
-  /** The tables that they are about. */
+  /** The table names for which the statements were built. */
   readonly names: LockTables;
   /**
-   * Renews many leases: arrays of hashes, owners and lease times in ms. Returns `owner` and `renewed` for each live one. It skips a row that
-   * another transaction has locked, because waiting for one key would cost all others their renewal.
+   * Renews many leases: arrays of hashes, owners and lease times in ms. Returns `owner` and `renewed` for each live
+   * one. It skips a row that another transaction has locked, because waiting for one key would cost all others their
+   * renewal.
    */
   readonly renewal: string;
   /**
-   * Claims many keys: arrays of hashes, keys, owners, labels and lease times in ms. Returns `id` (hex) and `fence` for each claim that has won.
+   * Claims many keys: arrays of hashes, keys, owners, labels and lease times in ms. Returns `id` (hex) and `fence` for
+   * each claim that has won.
    *
-   * This is the only batch that waits for rows, because an insert cannot skip an uncommitted one. It takes them in the order of their ids, so
-   * batches cannot deadlock, and it fails after {@link BATCH_LOCK_TIMEOUT}.
+   * This is the only batch that waits for rows, because an insert cannot skip an uncommitted one. It takes them in the
+   * order of their ids, so batches cannot deadlock, and it fails after {@link BATCH_LOCK_TIMEOUT}.
    */
   readonly claimBatch: string;
-  /** Releases many keys: arrays of hashes and owners. Returns `id` (hex) and `live` for each row; `live` is NULL if it is locked and was skipped. */
+  /**
+   * Releases many keys: arrays of hashes and owners. Returns `id` (hex) and `live` for each row; `live` is NULL if it
+   * is locked and was skipped.
+   */
   readonly releaseBatch: string;
 }
 
-/** @param channel where the owner of the first ticket is announced when its turn has come */
+/** @param channel the channel on which the first waiter is notified of its turn */
 function tableStatements(names: LockTables, channel: string): PostgresStatements {
   const { lock, waiter } = names;
   const later = (span: string): string => `${NOW} + ${span}::float8 * interval '1 millisecond'`;
 
   // A live row decides before the queue does: its owner may have missed the reply, and others must not lock it, or a renewal would skip it.
-  const mayClaim = (id: string, owner: string, inTheWay: string): string => `
+  const mayClaim = (id: string, owner: string, blocks: string): string => `
     COALESCE(
       (SELECT live.owner = ${owner} FROM ${lock} AS live WHERE live.id = ${id} AND live.expires_at > ${NOW}),
       NOT EXISTS (
         SELECT FROM ${waiter} AS queued
-        WHERE queued.id = ${id} AND queued.expires_at > ${NOW} AND ${inTheWay}
+        WHERE queued.id = ${id} AND queued.expires_at > ${NOW} AND ${blocks}
       )
     )`;
-  // The token is drawn in RETURNING, when the row is ours: one drawn before might be delivered after a later holder's.
+  // The token is drawn in RETURNING, with the row locked. A token drawn earlier could be lower than that of a previous
+  // holder.
   const upsert = (rows: string): string => `
     INSERT INTO ${lock} AS held (id, key, owner, label, acquired_at, expires_at) ${rows}
     ON CONFLICT (id) DO UPDATE SET key = excluded.key, owner = excluded.owner, label = excluded.label,
       acquired_at = excluded.acquired_at, expires_at = excluded.expires_at
     WHERE held.expires_at <= ${NOW} OR held.owner = excluded.owner
     RETURNING ${drawToken(names)} AS fence`;
-  const claim = (inTheWay: string): string =>
+  const claim = (blocks: string): string =>
     upsert(`
       SELECT @id::bytea, @key::text, @owner::text, @label::text, ${NOW}, ${later('@ttl')}
-      WHERE ${mayClaim('@id', '@owner', inTheWay)}`);
+      WHERE ${mayClaim('@id', '@owner', blocks)}`);
 
-  /** A value, after the first of the queue was woken; nothing is sent while nobody queues. One column: pg makes much of each. */
+  /**
+   * Selects `value` and notifies the first waiter, if any. Both share one column, because each column has a cost in pg.
+   */
   const notifyFirst = (value: string, id = '@id'): string => `concat(${value}, (
       SELECT pg_notify('${channel}', head.owner)::text FROM (
         SELECT queued.owner FROM ${waiter} AS queued
@@ -147,7 +158,7 @@ function tableStatements(names: LockTables, channel: string): PostgresStatements
   // A read-only server refuses this, so that a connection to a demoted primary cannot report an outdated state.
   const onPrimary = `WITH on_primary AS (DELETE FROM ${lock} WHERE false)`;
 
-  /** The holders of keys. */
+  /** Selects the live holders of the keys that match `condition`. */
   const inspection = (condition: string): string => `${onPrimary}
       SELECT held.key, held.owner, held.label, ${ms('clock.now - held.acquired_at')} AS age,
         ${ms('held.expires_at - clock.now')} AS remaining, ${MS_NOW} AS now, (
@@ -189,15 +200,15 @@ function tableStatements(names: LockTables, channel: string): PostgresStatements
       RETURNING ${notifyFirst(lastToken)} AS fence`),
     claimInTurn: sql(`
       WITH won AS (${claim(`queued.owner <> @owner AND queued.ticket < COALESCE(
-        (SELECT mine.ticket FROM ${waiter} AS mine WHERE mine.owner = @owner), ${LAST})`)}
+        (SELECT mine.ticket FROM ${waiter} AS mine WHERE mine.owner = @owner), ${MAX_TICKET})`)}
       ), left_queue AS (
         DELETE FROM ${waiter} WHERE owner = @owner AND EXISTS (SELECT FROM won)
       )
       SELECT fence FROM won`),
-    look: sql(`${onPrimary}
+    readState: sql(`${onPrimary}
       SELECT ${MS_NOW} AS now, held.owner, held.label, ${ms('held.expires_at - clock.now')} AS remaining, (
         SELECT count(*)::text FROM ${waiter} AS queued
-        WHERE queued.id = @id AND queued.expires_at > clock.now AND queued.ticket < COALESCE(mine.ticket, ${LAST})
+        WHERE queued.id = @id AND queued.expires_at > clock.now AND queued.ticket < COALESCE(mine.ticket, ${MAX_TICKET})
       ) AS ahead, ${ms('mine.expires_at - clock.now')} AS ticket
       FROM (SELECT ${NOW} AS now) AS clock
       LEFT JOIN ${lock} AS held ON held.id = @id AND held.expires_at > clock.now
@@ -217,7 +228,7 @@ function tableStatements(names: LockTables, channel: string): PostgresStatements
     claimDequeues: true,
     release: sql(removal('owner = @owner')),
     forceRelease: sql(removal(`expires_at > ${NOW}`)),
-    // A row whose commit is under way can be seen by nobody, and so not be deleted. An insertion waits for it.
+    // A DELETE cannot see a row whose commit is in flight, whereas an INSERT waits for it.
     settle: sql(`
       INSERT INTO ${lock} AS held (id, key, owner, label, acquired_at, expires_at) VALUES (@id, '', @owner, '', ${NOW}, ${NOW})
       ON CONFLICT (id) DO UPDATE SET owner = held.owner WHERE false`),
@@ -239,18 +250,18 @@ function tableStatements(names: LockTables, channel: string): PostgresStatements
     list: sql(`${inspection('starts_with(held.key, @prefix)')} LIMIT @limit`),
     sweep: [sql(sweep(lock, 'id')), sql(sweep(waiter, 'owner'))],
     claimBatch: `${upsert(`
-      SELECT asked.id, asked.key, asked.owner, asked.label, ${NOW}, ${later('asked.ttl')}
-      FROM ${unnest('bytea', 'text', 'text', 'text', 'float8')} AS asked (id, key, owner, label, ttl)
+      SELECT requested.id, requested.key, requested.owner, requested.label, ${NOW}, ${later('requested.ttl')}
+      FROM ${unnest('bytea', 'text', 'text', 'text', 'float8')} AS requested (id, key, owner, label, ttl)
       WHERE (SELECT set_config('lock_timeout', '${BATCH_LOCK_TIMEOUT}', true)) IS NOT NULL
-        AND ${mayClaim('asked.id', 'asked.owner', 'queued.owner <> asked.owner')}
-      ORDER BY asked.id`)}, encode(held.id, 'hex') AS id`,
+        AND ${mayClaim('requested.id', 'requested.owner', 'queued.owner <> requested.owner')}
+      ORDER BY requested.id`)}, encode(held.id, 'hex') AS id`,
     releaseBatch: `
       WITH found AS MATERIALIZED (
-        SELECT asked.id, (
-          SELECT true FROM ${lock} AS held WHERE held.id = asked.id AND held.owner = asked.owner FOR UPDATE SKIP LOCKED
+        SELECT requested.id, (
+          SELECT true FROM ${lock} AS held WHERE held.id = requested.id AND held.owner = requested.owner FOR UPDATE SKIP LOCKED
         ) AS locked
-        FROM ${unnest('bytea', 'text')} AS asked (id, owner)
-        WHERE asked.owner = (SELECT held.owner FROM ${lock} AS held WHERE held.id = asked.id)
+        FROM ${unnest('bytea', 'text')} AS requested (id, owner)
+        WHERE requested.owner = (SELECT held.owner FROM ${lock} AS held WHERE held.id = requested.id)
       ), released AS (
         DELETE FROM ${lock} AS held WHERE held.id = ANY (ARRAY(SELECT id FROM found WHERE locked))
         RETURNING held.id, ${notifyFirst(`(held.expires_at > ${NOW})::text`, 'held.id')} AS live

@@ -3,7 +3,7 @@ import { LockUnavailableError } from '../../core/errors/index.js';
 import { within } from '../shared/bounded.js';
 import { clearDeadline, setDeadline, type Expirable } from '../shared/deadline.js';
 import { connectListeners, type PoolEvents } from './pool-template.js';
-import type { Asker } from './pooled.connection.js';
+import type { StatementCaller } from './pooled.connection.js';
 import {
   NotPrimaryError,
   type SqlConnection,
@@ -15,66 +15,66 @@ import {
 /** How long an idle connection has to reply when it is verified. A false alarm costs only a new connection. */
 const VERIFY_TIMEOUT_MS = 2_000;
 
-/** A session that is out of its pool. */
-interface TakenConnection extends SqlConnection {
+/** A connection that is checked out of its pool. */
+interface CheckedOutConnection extends SqlConnection {
   readonly client: object;
   onFailure: (() => void) | undefined;
-  ask(text: string, params: readonly unknown[], timeout: number, asker: Asker): void;
+  execute(text: string, params: readonly unknown[], timeout: number, caller: StatementCaller): void;
   giveUp(timeout: number): void;
 }
 
-/** Who waits for a session. */
-interface Taker<Connection> extends Expirable {
+/** A caller that waits for a pooled connection. */
+interface Checkout<Connection> extends Expirable {
   /** Whether the pool has called back. */
   called: boolean;
-  /** Whether the session is taken for the first time, or is not initialized yet. */
+  /** Whether the connection is checked out for the first time, or is not initialized yet. */
   isNew: boolean;
-  /** Called once, with a session or the error. */
+  /** Called once, with a connection or an error. */
   take(error: unknown, connection?: Connection): void;
 }
 
-/** Where the sessions come from: the store's own pool, which is created at first use. */
+/** Manages the store's own connection pool, which is created on first use. */
 export abstract class ClientPool<
   Pool,
   Client extends { release(): void },
-  Connection extends TakenConnection,
+  Connection extends CheckedOutConnection,
 > implements SqlPool {
   protected pool: Pool | undefined;
-  #making: Promise<Pool> | undefined;
+  #creating: Promise<Pool> | undefined;
   #closed = false;
-  /** A pool that ends may forget those who wait for one of its clients. */
-  readonly #waiting = new Set<Taker<Connection>>();
-  /** A server may end a session in the moment in which it is there, which is known a turn later. */
-  readonly #proven = new WeakSet<Client>();
+  /** Callers waiting for a connection. They are tracked here because a closing pool may never call them back. */
+  readonly #waiting = new Set<Checkout<Connection>>();
+  /** Clients that were checked out before. The server may close a new one at once, which shows only a tick later. */
+  readonly #used = new WeakSet<Client>();
   /** Clients for which the application's connect listeners are still running, or have failed. */
   readonly #initializing = new WeakMap<object, Promise<void>>();
   readonly #onFailure = (): void => this.#verifyIdle();
 
   constructor(readonly address: string) {}
 
-  /** @param taken a session that is taken already, to begin with */
+  /** @param taken a connection that is already checked out, to be tried first */
   abstract connect(timeout: number, taken?: Connection): Promise<Connection>;
-  protected abstract make(): Promise<Pool>;
+  protected abstract create(): Promise<Pool>;
   protected abstract end(pool: Pool): Promise<void>;
-  /** Asks for a client. `done` may be called more than once. */
-  protected abstract ask(pool: Pool, done: (error: unknown, client?: Client) => void): void;
-  /** Called in the turn in which the client comes. */
+  /** Checks out a client. `done` may be called more than once. */
+  protected abstract checkOut(pool: Pool, done: (error: unknown, client?: Client) => void): void;
+  /** Wraps a client. Called in the same tick as the checkout. */
   protected abstract open(client: Client): Connection;
   /** The number of connections that the pool would hand out at once. */
   protected abstract idleCount(pool: Pool): number;
   /** Whether an error of the driver says that the server, or the session, is read-only. */
   protected abstract isReadOnlyError(error: unknown): boolean;
-  /** Whether the statement can be sent on a session that was just taken without what {@link connect} does first. */
+  /** Whether the statement can be sent on a connection right after checkout, without the checks of {@link connect}. */
   abstract isReady(connection: Connection, text: string): boolean;
-  /** How many sessions there are, if all are in use. */
+  /** Returns the number of connections if all are in use, and `undefined` otherwise. */
   abstract inUse(pool: Pool): number | undefined;
-  /** The error when no session came within `timeout` ms. @param inUse what {@link inUse} gave when it was asked for */
-  abstract lateError(timeout: number, inUse: number | undefined): LockUnavailableError;
+  /** Creates the error for a checkout timeout. @param inUse the result of {@link inUse} when the checkout began */
+  abstract timeoutError(timeout: number, inUse: number | undefined): LockUnavailableError;
 
   async close(): Promise<void> {
     this.#closed = true;
-    for (const taker of this.#waiting) this.giveUp(taker, this.#closedError());
-    const pool = await this.#making?.catch(() => undefined);
+    for (const checkout of this.#waiting) this.giveUp(checkout, this.#closedError());
+    const pool = await this.#creating?.catch(() => undefined);
     if (pool) await this.end(pool);
   }
 
@@ -87,7 +87,7 @@ export abstract class ClientPool<
     });
   }
 
-  /** @param taken a session that is taken already */
+  /** @param taken a connection that is already checked out */
   async runOn(
     taken: Connection | undefined,
     text: string,
@@ -106,19 +106,19 @@ export abstract class ClientPool<
     return error instanceof NotPrimaryError || this.isReadOnlyError(error);
   }
 
-  giveUp(taker: Taker<Connection>, error: LockUnavailableError): void {
-    if (this.#waiting.delete(taker)) taker.take(error);
+  giveUp(checkout: Checkout<Connection>, error: LockUnavailableError): void {
+    if (this.#waiting.delete(checkout)) checkout.take(error);
   }
 
-  protected made(): Promise<Pool> {
-    this.#making ??= this.make().then(
+  protected ensurePool(): Promise<Pool> {
+    this.#creating ??= this.create().then(
       (pool) => (this.pool = pool),
       (error: unknown) => {
-        this.#making = undefined;
+        this.#creating = undefined;
         throw error;
       },
     );
-    return this.#making;
+    return this.#creating;
   }
 
   /** Runs the listeners that the application's pool has for `event` on a new client of the store's pool. */
@@ -148,48 +148,48 @@ export abstract class ClientPool<
     }
   }
 
-  /** @param left ms that are left of `timeout` */
+  /** @param left the remainder of `timeout`, in ms */
   protected take(pool: Pool, timeout: number, left = timeout): Promise<Connection> {
     const inUse = this.inUse(pool);
     return new Promise((resolve, reject) => {
-      const taker: Taker<Connection> = {
+      const checkout: Checkout<Connection> = {
         dueAt: Infinity,
         slot: 0,
         called: false,
         isNew: true,
         take: (error, connection) => {
-          clearDeadline(taker);
+          clearDeadline(checkout);
           if (connection === undefined) reject(error);
           else resolve(connection);
         },
-        onLate: () => this.giveUp(taker, this.lateError(timeout, inUse)),
+        onLate: () => this.giveUp(checkout, this.timeoutError(timeout, inUse)),
       };
-      this.#take(pool, left, taker);
+      this.#take(pool, left, checkout);
     });
   }
 
-  #take(pool: Pool, timeout: number, taker: Taker<Connection>): void {
+  #take(pool: Pool, timeout: number, checkout: Checkout<Connection>): void {
     if (this.#closed) {
-      taker.take(this.#closedError());
+      checkout.take(this.#closedError());
       return;
     }
-    this.#waiting.add(taker);
-    setDeadline(taker, timeout);
-    this.ask(pool, (error, client) => {
-      // A wrapper may call back and give a promise as well.
-      if (taker.called) return;
-      taker.called = true;
-      // Nobody waits for it any more.
-      if (!this.#waiting.delete(taker)) {
+    this.#waiting.add(checkout);
+    setDeadline(checkout, timeout);
+    this.checkOut(pool, (error, client) => {
+      // A wrapper may both call back and return a promise.
+      if (checkout.called) return;
+      checkout.called = true;
+      // The caller has timed out, or the pool has closed.
+      if (!this.#waiting.delete(checkout)) {
         client?.release();
       } else if (client === undefined) {
-        taker.take(error);
+        checkout.take(error);
       } else {
-        taker.isNew = !this.#proven.has(client) || this.#initializing.has(client);
-        if (taker.isNew) this.#proven.add(client);
+        checkout.isNew = !this.#used.has(client) || this.#initializing.has(client);
+        if (checkout.isNew) this.#used.add(client);
         const connection = this.open(client);
         connection.onFailure = this.#onFailure;
-        taker.take(undefined, connection);
+        checkout.take(undefined, connection);
       }
     });
   }
@@ -197,8 +197,8 @@ export abstract class ClientPool<
   /**
    * Takes all idle connections out of the pool at once, and returns those that reply and lead to the primary.
    *
-   * A failover or a NAT gateway breaks all connections together, and finding that out with one call each would outlast a lease. The next call
-   * need not wait for the result, because the connection that failed leaves room for a new one.
+   * A failover or a NAT gateway breaks all connections together, and finding that out with one call each would outlast
+   * a lease. The next call need not wait for the result, because the connection that failed leaves room for a new one.
    */
   #verifyIdle(): void {
     const { pool } = this;
@@ -221,8 +221,8 @@ export abstract class ClientPool<
   }
 }
 
-/** A statement on its way, from the wait for a session to its answer: one object, since every lock makes two of them. */
-class StatementCall<Connection extends TakenConnection> implements Taker<Connection>, Asker {
+/** Tracks a statement from checkout to reply. It is a single object because every lock runs two statements. */
+class StatementCall<Connection extends CheckedOutConnection> implements Checkout<Connection>, StatementCaller {
   dueAt = Infinity;
   slot = 0;
   called = false;
@@ -230,7 +230,10 @@ class StatementCall<Connection extends TakenConnection> implements Taker<Connect
   #connection: Connection | undefined;
 
   constructor(
-    private readonly pool: Pick<ClientPool<unknown, never, Connection>, 'isReady' | 'runOn' | 'giveUp' | 'lateError'>,
+    private readonly pool: Pick<
+      ClientPool<unknown, never, Connection>,
+      'isReady' | 'runOn' | 'giveUp' | 'timeoutError'
+    >,
     private readonly inUse: number | undefined,
     private readonly text: string,
     private readonly params: readonly unknown[],
@@ -243,7 +246,7 @@ class StatementCall<Connection extends TakenConnection> implements Taker<Connect
     const { pool, text, params, limits } = this;
     if (connection !== undefined && !this.isNew && pool.isReady(connection, text)) {
       this.#connection = connection;
-      connection.ask(text, params, limits.commandTimeout, this);
+      connection.execute(text, params, limits.commandTimeout, this);
       return;
     }
     clearDeadline(this);
@@ -251,7 +254,7 @@ class StatementCall<Connection extends TakenConnection> implements Taker<Connect
     else this.resolve(pool.runOn(connection, text, params, limits));
   }
 
-  answer(error: unknown, result?: SqlResult): void {
+  onReply(error: unknown, result?: SqlResult): void {
     this.#connection?.release();
     if (result === undefined) this.reject(error);
     else this.resolve(result);
@@ -260,6 +263,6 @@ class StatementCall<Connection extends TakenConnection> implements Taker<Connect
   onLate(): void {
     const { connectTimeout, commandTimeout } = this.limits;
     if (this.#connection !== undefined) this.#connection.giveUp(commandTimeout);
-    else this.pool.giveUp(this, this.pool.lateError(connectTimeout, this.inUse));
+    else this.pool.giveUp(this, this.pool.timeoutError(connectTimeout, this.inUse));
   }
 }

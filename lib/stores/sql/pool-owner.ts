@@ -1,35 +1,36 @@
 import { methodsMissing, optionError, type Rule } from '../../core/options/index.js';
 
-/** An object whose pool or database the store takes its settings from: a DataSource of TypeORM once it is initialized, or a database of Drizzle. */
+/** An initialized TypeORM `DataSource` or a Drizzle database. The store copies the settings of its pool or database. */
 export type PoolOwner = { readonly isInitialized: boolean; readonly driver: object } | { readonly $client: unknown };
 
-/** Something of unknown make. */
+/** An object or function of unknown type. */
 export type Shape = Readonly<Record<string, unknown>>;
 
 export const isShape = (value: unknown): value is Shape =>
   (typeof value === 'object' && value !== null) || typeof value === 'function';
 const has = (value: Shape, ...methods: readonly string[]): boolean => methodsMissing(value, methods).length === 0;
 
-/** Whose connections nobody else can use, and what else might be passed. */
+/** Clients whose connections the store cannot use, each with its detection and a hint for the error message. */
 const OTHERS: readonly (readonly [what: string, is: (value: Shape) => boolean, hint?: string])[] = [
   ['a Knex instance', (value) => has(value, 'raw', 'queryBuilder')],
-  ['a pool of tarn, as Knex has it', (value) => has(value, 'acquire', 'numUsed')],
+  ['a tarn pool (used by Knex)', (value) => has(value, 'acquire', 'numUsed')],
   ['a MikroORM or its EntityManager', (value) => isShape(value['em']) || has(value, 'getDriver', 'fork')],
   ['a Sequelize', (value) => isShape(value['connectionManager'])],
   ['a postgres.js client', (value) => has(value, 'unsafe', 'begin')],
-  ['a Kysely instance', (value) => has(value, 'executeQuery'), 'the pool that its dialect was made with, or '],
+  ['a Kysely instance', (value) => has(value, 'executeQuery'), 'the pool that its dialect was created with, or '],
   [
-    'of Prisma',
+    'a Prisma client or adapter',
     (value) => has(value, '$connect') || typeof value['adapterName'] === 'string',
     'the pool that you give to its adapter (new PrismaPg(pool)), or ',
   ],
 ];
 
 /**
- * A rule for what has connections: `check` sees what an owner has inside, anything else as it is.
+ * Returns a rule that unwraps a {@link PoolOwner} and applies `check` to its pool. Other values are checked as they
+ * are.
  *
- * @param instead what to pass instead of an owner that cannot be used
- * @throws LockOptionsError when the owner is not ready, or is one whose connections cannot be shared
+ * @param instead the alternative that the error message suggests
+ * @throws LockOptionsError when the owner is not initialized, or its connections cannot be shared
  */
 export function unwrapped<T>(instead: string, check: Rule<T>): Rule<T> {
   return (given, name, place) => {

@@ -1,6 +1,6 @@
 /**
- * Helpers for a pool that the application supplies. It is only a template: the store opens a pool of its own with the same settings, so that
- * neither waits for the other's connections.
+ * Helpers for a pool that the application supplies. It is only a template: the store opens a pool of its own with the
+ * same settings, so that neither waits for the other's connections.
  */
 
 /** The size of the store's pool in mode `table` and for records, when it is opened beside the application's pool. */
@@ -14,8 +14,8 @@ export interface PoolEvents {
 }
 
 /**
- * Returns the driver's own pool class: the base class that first defines `method`, or `undefined` for an object that is no instance of one.
- * A subclass is skipped because its constructor may take any arguments.
+ * Returns the driver's own pool class: the base class that first defines `method`, or `undefined` for an object that is
+ * no instance of one. A subclass is skipped because its constructor may take any arguments.
  */
 export function driverClass(pool: object, method: string): unknown {
   let found: unknown;
@@ -25,7 +25,10 @@ export function driverClass(pool: object, method: string): unknown {
   return found;
 }
 
-/** Returns the listeners that the application runs for every new connection. Those added by `once()` are meant for its own pool. */
+/**
+ * Returns the listeners that the application runs for every new connection. Those added by `once()` are meant for its
+ * own pool.
+ */
 export function connectListeners(template: PoolEvents | undefined, event: string): readonly Listener[] {
   return (template?.rawListeners?.(event) ?? []).filter((listener) => !('listener' in listener)) as Listener[];
 }

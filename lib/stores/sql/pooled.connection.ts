@@ -3,43 +3,48 @@ import { clearDeadline, setDeadline, type Expirable } from '../shared/deadline.j
 import { readBoolean } from './read-value.js';
 import { NotPrimaryError, type SqlConnection, type SqlResult } from './sql.connection.js';
 
-/** What the clients of pg and of mysql2 have in common. */
+/** The members that pg and mysql2 clients have in common. */
 export interface PooledClient {
   on(event: 'error' | 'end', listener: (error?: unknown) => void): unknown;
   removeListener(event: 'error' | 'end', listener: (error?: unknown) => void): unknown;
   release(): void;
 }
 
-/** Who has sent a statement. */
-export interface Asker extends Expirable {
+/** The caller of a statement, which receives its reply or its timeout. */
+export interface StatementCaller extends Expirable {
   /** Called once, with the result or the error. */
-  answer(error: unknown, result?: SqlResult): void;
+  onReply(error: unknown, result?: SqlResult): void;
 }
 
-type Done<Answer> = (error: unknown, answer?: Answer) => void;
+type Done<Reply> = (error: unknown, reply?: Reply) => void;
 
-const RELEASED = new Error('the connection went back to its pool');
+const RELEASED = new Error('the connection was returned to its pool');
 const ignore = (): void => undefined;
 
-/** One session, for as long as it is out of its pool. It does one thing at a time. */
-export abstract class PooledConnection<Client extends PooledClient, Answer> implements SqlConnection {
+/** A connection from checkout to release. It runs one statement at a time. */
+export abstract class PooledConnection<Client extends PooledClient, Reply> implements SqlConnection {
   onEnded: ((cause: unknown) => void) | undefined;
   /** Called when the connection broke, timed out or turned out to be read-only, which may be true of the whole pool. */
   onFailure: (() => void) | undefined;
-  /** A query whose column `read_only` says whether the server is a replica or a demoted primary. It must work within a transaction. */
+  /**
+   * A query whose column `read_only` says whether the server is a replica or a demoted primary. It must work within a
+   * transaction.
+   */
   protected abstract readonly readOnlyQuery: string;
-  /** Why nothing can be asked of it any more. */
-  #over: Error | undefined;
-  #asker: Asker | undefined;
-  /** Whether its server takes no writes: after a failover, a new session leads to another one. */
+  /** The reason why the connection can no longer be used. */
+  #endReason: Error | undefined;
+  #caller: StatementCaller | undefined;
+  /**
+   * Whether its server is read-only. It is then not reused: after a failover, a new connection reaches the new primary.
+   */
   #isStale = false;
   readonly #onEnd = (error?: unknown): void =>
     this.#fail((error as Error | undefined) ?? new Error('the connection was closed'));
 
   /**
-   * To be made in the turn in which the client comes: an error that comes with it would have no other listener.
+   * Must be called in the same tick as the checkout, or an error of the client would have no listener.
    *
-   * @param server with its address, for messages
+   * @param server the product and its address, for messages
    */
   constructor(
     readonly client: Client,
@@ -49,30 +54,30 @@ export abstract class PooledConnection<Client extends PooledClient, Answer> impl
     client.on('end', this.#onEnd);
   }
 
-  /** Whether nothing can be asked of it any more. */
-  get isOver(): boolean {
-    return this.#over !== undefined;
+  /** Whether the connection has failed, or was released or destroyed. */
+  get isEnded(): boolean {
+    return this.#endReason !== undefined;
   }
 
   /** Sends a statement. `done` may be called more than once. */
-  protected abstract send(text: string, params: readonly unknown[], done: Done<Answer>): void;
+  protected abstract send(text: string, params: readonly unknown[], done: Done<Reply>): void;
 
-  /** What the answer to a statement means. An error that it throws is the statement's. */
-  protected abstract read(answer: Answer, text: string): SqlResult;
+  /** Parses the driver's reply. If it throws, the statement fails with that error. */
+  protected abstract read(reply: Reply, text: string): SqlResult;
 
   /** Whether an error says that the server, or the session, is read-only. */
   protected abstract isReadOnly(error: unknown): boolean;
 
-  /** Ends the client, which has no listeners of ours any more. */
+  /** Destroys the client. Called after this connection's listeners have been removed. */
   protected abstract discard(): void;
 
   query(text: string, params: readonly unknown[], timeout: number): Promise<SqlResult> {
     return new Promise((resolve, reject) => {
-      const answer: Asker['answer'] = (error, result) => {
+      const onReply: StatementCaller['onReply'] = (error, result) => {
         if (result === undefined) reject(error);
         else resolve(result);
       };
-      this.ask(text, params, timeout, { dueAt: Infinity, slot: 0, answer, onLate: () => this.giveUp(timeout) });
+      this.execute(text, params, timeout, { dueAt: Infinity, slot: 0, onReply, onLate: () => this.giveUp(timeout) });
     });
   }
 
@@ -83,26 +88,26 @@ export abstract class PooledConnection<Client extends PooledClient, Answer> impl
     throw new NotPrimaryError();
   }
 
-  /** Like {@link query}, with one object for all that may come of it. */
-  ask(text: string, params: readonly unknown[], timeout: number, asker: Asker): void {
-    this.#asker = asker;
+  /** Works like {@link query}, but reports to `caller` instead of allocating a promise. */
+  execute(text: string, params: readonly unknown[], timeout: number, caller: StatementCaller): void {
+    this.#caller = caller;
     try {
-      if (this.#over !== undefined) throw this.#over;
-      // First of all: the rest is done while the server works.
-      this.send(text, params, (error, answer) => this.#settle(asker, text, error, answer));
+      if (this.#endReason !== undefined) throw this.#endReason;
+      // Sent first, so that the bookkeeping overlaps with the round trip.
+      this.send(text, params, (error, reply) => this.#settle(caller, text, error, reply));
     } catch (error) {
-      this.#settle(asker, text, error);
+      this.#settle(caller, text, error);
     }
-    if (this.#asker === asker) setDeadline(asker, timeout);
+    if (this.#caller === caller) setDeadline(caller, timeout);
   }
 
-  /** There was no answer within `timeout` ms. */
+  /** Fails the connection because no reply arrived within `timeout` ms. */
   giveUp(timeout: number): void {
-    this.#fail(new LockUnavailableError(`${this.server} did not answer within ${Math.round(timeout)} ms`));
+    this.#fail(new LockUnavailableError(`${this.server} did not reply within ${Math.round(timeout)} ms`));
   }
 
   release(): void {
-    if (this.#over !== undefined) return;
+    if (this.#endReason !== undefined) return;
     if (this.#isStale) {
       this.destroy();
       return;
@@ -113,22 +118,22 @@ export abstract class PooledConnection<Client extends PooledClient, Answer> impl
 
   destroy(): void {
     this.onEnded = undefined;
-    this.#end(new Error('the connection was given up'));
+    this.#end(new Error('the connection was destroyed'));
   }
 
-  #settle(asker: Asker, text: string, error: unknown, answer?: Answer): void {
-    // A wrapper may call back and give a promise as well.
-    if (this.#asker !== asker) return;
-    this.#asker = undefined;
-    clearDeadline(asker);
+  #settle(caller: StatementCaller, text: string, error: unknown, reply?: Reply): void {
+    // A wrapper may both call back and return a promise.
+    if (this.#caller !== caller) return;
+    this.#caller = undefined;
+    clearDeadline(caller);
     if (error !== undefined && this.isReadOnly(error)) this.#markStale();
     let result: SqlResult | undefined;
     try {
-      if (answer !== undefined) result = this.read(answer, text);
+      if (reply !== undefined) result = this.read(reply, text);
     } catch (problem) {
       error = problem;
     }
-    asker.answer(error, result);
+    caller.onReply(error, result);
   }
 
   #markStale(): void {
@@ -137,24 +142,24 @@ export abstract class PooledConnection<Client extends PooledClient, Answer> impl
   }
 
   #fail(cause: Error): void {
-    if (this.#over !== undefined) return;
+    if (this.#endReason !== undefined) return;
     this.onFailure?.();
     this.#end(cause);
   }
 
   #end(cause: Error): void {
-    if (this.#over !== undefined) return;
+    if (this.#endReason !== undefined) return;
     this.#detach(cause);
-    // Errors that come later are ignored: without a listener an error would end the process.
+    // Later errors are ignored. Without a listener, they would crash the process.
     this.client.on('error', ignore);
     this.discard();
-    // The clients drop their pending calls without an answer.
-    if (this.#asker !== undefined) this.#settle(this.#asker, '', cause);
+    // The drivers discard their pending callbacks without calling them.
+    if (this.#caller !== undefined) this.#settle(this.#caller, '', cause);
     this.onEnded?.(cause);
   }
 
   #detach(reason: Error): void {
-    this.#over = reason;
+    this.#endReason = reason;
     this.client.removeListener('error', this.#onEnd);
     this.client.removeListener('end', this.#onEnd);
   }

@@ -1,13 +1,14 @@
 import { LockUnavailableError } from '../../core/errors/index.js';
 
-// Drivers give one value in several forms, as they and their clients are set up: a wide number as text, number or bigint, a boolean
-// as a word or a number. Each form that says the same is read. Any other is no answer: what it says about a lock is unknown.
+// Depending on its configuration, a driver returns a big integer as a string, number or bigint, and a boolean as a
+// string or number. These readers accept every equivalent form. Any other value is an error, because it leaves the
+// state of the lock unknown.
 
 const TRUE = new Set<unknown>([true, 't', 'true', 1, 1n, '1']);
 const FALSE = new Set<unknown>([false, 'f', 'false', 0, 0n, '0']);
 const INTEGER = /^-?\d+$/;
 
-/** @throws LockUnavailableError when they are no rows, or rows that are no objects */
+/** @throws LockUnavailableError when `rows` is not an array of objects */
 export function readRows(rows: unknown): readonly Readonly<Record<string, unknown>>[] {
   if (!Array.isArray(rows)) throw notUnderstood(rows, 'rows');
   for (const row of rows as readonly unknown[]) {
@@ -16,7 +17,7 @@ export function readRows(rows: unknown): readonly Readonly<Record<string, unknow
   return rows as Readonly<Record<string, unknown>>[];
 }
 
-/** @throws LockUnavailableError when it is no whole number */
+/** @throws LockUnavailableError when `value` is not an integer */
 export function readBigint(value: unknown, column: string): bigint {
   const given = textOf(value);
   if (typeof given === 'bigint') return given;
@@ -25,7 +26,7 @@ export function readBigint(value: unknown, column: string): bigint {
   throw notUnderstood(value, column);
 }
 
-/** @throws LockUnavailableError when it is no number */
+/** @throws LockUnavailableError when `value` is not a finite number */
 export function readNumber(value: unknown, column: string): number {
   const given = textOf(value);
   const number = typeof given === 'number' || typeof given === 'bigint' || isFilled(given) ? Number(given) : NaN;
@@ -33,7 +34,7 @@ export function readNumber(value: unknown, column: string): number {
   throw notUnderstood(value, column);
 }
 
-/** @throws LockUnavailableError when it is neither */
+/** @throws LockUnavailableError when `value` is not a boolean in any known form */
 export function readBoolean(value: unknown, column: string): boolean {
   const given = textOf(value);
   if (TRUE.has(given)) return true;
@@ -41,14 +42,14 @@ export function readBoolean(value: unknown, column: string): boolean {
   throw notUnderstood(value, column);
 }
 
-/** @throws LockUnavailableError when it is no text */
+/** @throws LockUnavailableError when `value` is not a string or a buffer */
 export function readText(value: unknown, column: string): string {
   const given = textOf(value);
   if (typeof given === 'string') return given;
   throw notUnderstood(value, column);
 }
 
-/** `undefined` for NULL, which no setting changes. */
+/** Returns `undefined` for NULL, and otherwise reads the value with `read`. */
 export function unlessNull<T>(
   value: unknown,
   column: string,
@@ -57,7 +58,7 @@ export function unlessNull<T>(
   return value === null ? undefined : read(value, column);
 }
 
-/** Text that came as its bytes. */
+/** Decodes a buffer as UTF-8, and returns other values unchanged. */
 function textOf(value: unknown): unknown {
   return Buffer.isBuffer(value) ? value.toString('utf8') : value;
 }
@@ -66,11 +67,11 @@ function isFilled(value: unknown): value is string {
   return typeof value === 'string' && value.trim() !== '';
 }
 
-/** @param column what could not be read */
+/** Creates the error for a column whose value has an unexpected type. */
 export function notUnderstood(value: unknown, column: string): LockUnavailableError {
   const seen = value === undefined ? 'is missing' : `is ${describe(value)}`;
   return new LockUnavailableError(
-    `the answer of the database was not understood: "${column}" ${seen}. Does the pool or the process change what the driver makes of values?`,
+    `the reply of the database was not understood: "${column}" ${seen}. Check the pool and the driver for custom type parsers or result formats.`,
   );
 }
 

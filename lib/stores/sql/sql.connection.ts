@@ -1,15 +1,15 @@
-/** What a statement gave. */
+/** The result of a statement. */
 export interface SqlResult {
   readonly rows: readonly Readonly<Record<string, unknown>>[];
-  /** How many rows it changed; 0 for a statement that changes none. */
+  /** The number of affected rows. */
   readonly changes: number;
   /** MySQL and MariaDB: the auto-increment value or `LAST_INSERT_ID(…)` of the statement. */
   readonly insertId?: bigint | undefined;
 }
 
-/** What one statement may take, in ms. */
+/** The timeouts of one statement, in ms. */
 export interface StatementLimits {
-  /** Until there is a session for it. */
+  /** The timeout for obtaining a connection. */
   readonly connectTimeout: number;
   readonly commandTimeout: number;
 }
@@ -21,14 +21,17 @@ export class NotPrimaryError extends Error {
   }
 }
 
-/** One session of a server. */
+/** A connection to an SQL server. */
 export interface SqlConnection {
   /**
-   * Runs one statement. Rejects when it fails, or when no answer came within `timeout` ms; the session is then destroyed,
-   * since its state is unknown.
+   * Runs one statement. Rejects if it fails. Also rejects if there is no reply within `timeout` ms, and then destroys
+   * the connection, because its state is unknown.
    */
   query(text: string, params: readonly unknown[], timeout: number): Promise<SqlResult>;
-  /** Asks whether the server is the primary. Rejects like {@link query}, and with {@link NotPrimaryError} if it is read-only. */
+  /**
+   * Verifies that the server is the primary. Rejects like {@link query}, and with {@link NotPrimaryError} if it is
+   * read-only.
+   */
   verifyPrimary(timeout: number): Promise<void>;
   /** Called once when the session has ended, unless by {@link release} or {@link destroy}. */
   onEnded: ((cause: unknown) => void) | undefined;
@@ -41,15 +44,18 @@ export interface SqlConnection {
 /** How often a call is repeated on another connection after a read-only server has refused it. */
 export const READ_ONLY_RETRIES = 2;
 
-/** Where sessions come from. */
+/** A pool of connections to an SQL server. */
 export interface SqlPool {
   /** Host, port and database, for messages: never a user name or password. */
   readonly address: string;
-  /** A session of its own. Rejects after `timeout` ms. */
+  /** Checks out a connection. Rejects after `timeout` ms. */
   connect(timeout: number): Promise<SqlConnection>;
-  /** One statement on whichever session is free. */
+  /** Runs one statement on any free connection. */
   run(text: string, params: readonly unknown[], limits: StatementLimits): Promise<SqlResult>;
-  /** Whether a read-only server has refused the statement. It had no effect, and the next connection may lead to a new primary. */
+  /**
+   * Whether a read-only server has refused the statement. It had no effect, and the next connection may lead to a new
+   * primary.
+   */
   isReadOnly(error: unknown): boolean;
   /** Closes the store's connections. The application's pool stays open. */
   close(): Promise<void>;

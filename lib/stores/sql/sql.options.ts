@@ -9,15 +9,24 @@ import {
 } from '../../core/options/index.js';
 import { lockTables } from './table-names.js';
 
-/** What the stores of all SQL servers take. */
+/** The options that the PostgreSQL and MySQL stores have in common. */
 export interface SqlServerOptions {
-  /** What the tables' names begin with. Processes share locks when they share it. @default 'distributed_lock' */
+  /**
+   * The name of the lock table, and the prefix of related tables. Processes must use the same name to exclude each
+   * other.
+   *
+   * @default 'distributed_lock'
+   */
   readonly table?: string | undefined;
-  /** Whether missing tables are created. When `false`, create them by what `postgresSchema()` or `mysqlSchema()` gives. @default true */
+  /**
+   * Whether to create missing tables. If `false`, run `postgresSchema()` or `mysqlSchema()` in a migration.
+   *
+   * @default true
+   */
   readonly createTable?: boolean | undefined;
-  /** How long one statement may take before the server counts as unavailable. @default '1s' */
+  /** The timeout of one statement, after which the server counts as unavailable. @default '1s' */
   readonly commandTimeout?: Duration | undefined;
-  /** How long a connection may take, also in the queue of the store's pool. @default '4s' */
+  /** The timeout for obtaining a connection, including the wait in the store's pool. @default '4s' */
   readonly connectTimeout?: Duration | undefined;
 }
 
@@ -25,11 +34,12 @@ export const SQL_SERVER_RULES = {
   table: rules.withDefault('distributed_lock', lockTables),
   createTable: rules.withDefault(true, rules.bool),
   commandTimeout: rules.durationOr(1_000),
-  // Shorter than the default `wait`: a call then still says that the pool is used up, or what else is wrong with it.
+  // Shorter than the default `wait`, so that a call reports an exhausted pool or a connection error before it times
+  // out.
   connectTimeout: rules.durationOr(4_000),
 };
 
-/** Where the server is: a URL, or options of the client's own. Never shows what it was given: there is a password in it. */
+/** Returns a rule for a URL or the driver's options. Its errors omit the value, which may contain a password. */
 export function connection<Config>(url: ServerUrl, fromUrl: (url: string) => Config): Rule<Config> {
   const readUrl = serverUrl(url);
   const object = rules.secret<Config>('a URL or an object', isObject);
@@ -43,7 +53,7 @@ type Address = Partial<
   Record<'uri' | 'connectionString' | 'host' | 'port' | 'database' | 'socketPath', string | number>
 >;
 
-/** Where the server of a client with these options is, without any user name or password. */
+/** Returns the host, port and database of a driver configuration, without credentials. */
 export function addressOf(config: unknown, usualPort: number): string {
   const given = Object(config) as Address;
   const text = String(given.uri ?? given.connectionString);
@@ -54,7 +64,7 @@ export function addressOf(config: unknown, usualPort: number): string {
   return `${socketPath ?? `${host || 'localhost'}:${port || usualPort}`}${database ? `/${database}` : ''}`;
 }
 
-/** The modes in which an option does something, and what to do in the others. */
+/** For each option, the modes in which it applies and a hint for the error in other modes. */
 export type OnlyIn<Mode> = Readonly<Record<string, { readonly modes: readonly Mode[]; readonly hint?: string }>>;
 
 /** @throws LockOptionsError for an option that would do nothing in this mode */

@@ -9,9 +9,9 @@ import type { Statement } from './statement.js';
 import { Sweeper } from './sweeper.js';
 
 /**
- * The statements of a table of records. Each commits by itself; a row counts only until its end, by the server's clock.
+ * The statements of an idempotency record table. Each runs in autocommit mode. Rows expire by the server's clock.
  *
- * Parameters: `@id` (32 bytes), `@key` (for people), `@owner`, `@fingerprint`, `@response`, `@ttl` (ms), `@limit`.
+ * Parameters: `@id` (32 bytes), `@key` (for display), `@owner`, `@fingerprint`, `@response`, `@ttl` (ms), `@limit`.
  */
 export interface RecordDialect extends ErrorDialect {
   readonly pool: SqlPool;
@@ -19,25 +19,26 @@ export interface RecordDialect extends ErrorDialect {
   readonly checkServer?: (run: RunSql) => Promise<void>;
   readonly create: string;
   /**
-   * `@id @key @owner @fingerprint @ttl`. The live row: `owner` (NULL: completed), `fingerprint`, `response`. It may take the key where there is none, and
-   * give that row. Without a row the key is to be taken, or the statement to be sent again.
+   * `@id @key @owner @fingerprint @ttl`. Selects the live row: `owner` (NULL once completed), `fingerprint` and
+   * `response`. If there is none, it may acquire the key and return the new row. If it returns no row, the caller runs
+   * {@link take} or retries.
    */
-  readonly look: Statement;
-  /** The same parameters. Inserts a lease, or replaces a row that has ended. */
+  readonly read: Statement;
+  /** The same parameters. Inserts a lease, or replaces an expired row. */
   readonly take?: Statement;
-  /** Whether {@link take} has done so. */
+  /** Whether {@link take} acquired the key. */
   readonly hasTaken?: (result: SqlResult) => boolean;
   /** `@id @owner @response @ttl`, `@id @owner`, `@id @owner @ttl`. Change the owner's live lease. */
   readonly complete: Statement;
   readonly release: Statement;
   readonly extend: Statement;
-  /** `@limit`. Removes rows that have ended, at most so many. */
+  /** `@limit`. Deletes up to `@limit` expired rows. */
   readonly sweep: Statement;
 }
 
 const SWEEP_LIMIT = 500;
 
-/** Idempotency records in a table of a server. */
+/** Stores idempotency records in a table of an SQL server. */
 export class SqlRecords implements RecordStore {
   readonly name: string;
   readonly watch: RecordStore['watch'];
@@ -45,7 +46,7 @@ export class SqlRecords implements RecordStore {
   readonly #runner: SqlRunner;
   readonly #listeners = new KeyListeners();
 
-  /** @param push announces the ids of records whose runs have ended, in hexadecimal */
+  /** @param push delivers the ids (hex) of records that were completed or released */
   constructor(
     private readonly dialect: RecordDialect,
     private readonly settings: RunnerSettings,
@@ -67,16 +68,16 @@ export class SqlRecords implements RecordStore {
   async open(): Promise<void> {
     await this.dialect.checkServer?.((text, params) => this.#runner.send(text, params));
     if (this.settings.createTable) await this.#runner.send(this.dialect.create, []);
-    // Says at the start what is missing.
+    // Reports a missing table or privilege at start-up.
     await this.#sweep();
   }
 
   async acquire(key: string, owner: string, fingerprint: string, ttl: number): Promise<RecordState> {
     this.#sweeper.maybeSweep();
-    const { look, take, hasTaken } = this.dialect;
+    const { read, take, hasTaken } = this.dialect;
     const values = { key: readableKey(key), owner, fingerprint, ttl };
     for (;;) {
-      const { rows } = await this.#run(look, key, values);
+      const { rows } = await this.#run(read, key, values);
       const row = rows[0];
       if (row !== undefined) {
         const holder = unlessNull(row['owner'], 'owner', readText);

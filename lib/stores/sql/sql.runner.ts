@@ -8,18 +8,18 @@ export interface RunnerSettings extends StatementLimits {
   readonly createTable: boolean;
 }
 
-/** What a server's errors mean. */
+/** Classifies and converts the errors of a server. */
 export interface ErrorDialect {
   readonly name: string;
-  /** The server undid the statement because of others': it may be sent again. */
+  /** Whether the statement was rolled back by a conflict with another transaction, and can be retried. */
   isConflict(error: unknown): boolean;
   toLockError(error: unknown, address: string): LockError;
 }
 
-// A conflict means that another statement got on: under a strict isolation level many may meet.
-const MAX_TRIES = 20;
+// Each conflict means that another statement made progress. Under a strict isolation level, many can occur in a row.
+const MAX_ATTEMPTS = 20;
 
-/** Runs single statements on whichever session is free: each commits by itself, and none belongs to a caller's transaction. */
+/** Runs single statements on any free connection, in autocommit mode and outside the application's transactions. */
 export class SqlRunner<D extends ErrorDialect = ErrorDialect> {
   #closed = false;
 
@@ -37,15 +37,15 @@ export class SqlRunner<D extends ErrorDialect = ErrorDialect> {
     return this.send(statement.text, parameters(statement, values));
   }
 
-  /** @param again whether the same statement may be sent again after that error */
+  /** @param again decides whether the statement is retried after an error */
   send(
     text: string,
     params: readonly unknown[],
     again: (error: unknown) => boolean | Promise<boolean> = (error) => this.mayRepeat(error),
   ): Promise<SqlResult> {
     return this.once(text, params).catch(async (error: unknown) => {
-      for (let tries = 1; tries < MAX_TRIES; tries += 1) {
-        if (!(this.pool.isReadOnly(error) ? tries <= READ_ONLY_RETRIES : await again(error))) break;
+      for (let attempts = 1; attempts < MAX_ATTEMPTS; attempts += 1) {
+        if (!(this.pool.isReadOnly(error) ? attempts <= READ_ONLY_RETRIES : await again(error))) break;
         try {
           return await this.once(text, params);
         } catch (next) {

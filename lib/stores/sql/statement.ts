@@ -1,4 +1,4 @@
-/** A statement, and which values stand for its parameters, in their order. */
+/** An SQL statement, with the names of its parameters in order. */
 export interface Statement {
   readonly text: string;
   readonly names: readonly string[];
@@ -13,7 +13,7 @@ export interface BoundStatement {
 /** `dollar`: `$1`, and one number for every use of a name. `question`: `?`, once for each use. */
 export type ParameterStyle = 'dollar' | 'question';
 
-/** Replaces `@name` by what the server's driver understands. MySQL's `@@variable` stays. */
+/** Replaces each `@name` with the driver's placeholder. MySQL's `@@variable` is left unchanged. */
 export function statement(style: ParameterStyle, text: string): Statement {
   const names: string[] = [];
   const replaced = text.replaceAll(/(?<!@)@([a-zA-Z]+)/g, (_, name: string) => {
@@ -27,7 +27,7 @@ export function statement(style: ParameterStyle, text: string): Statement {
   return { text: replaced.replaceAll(/\s+/g, ' ').trim(), names };
 }
 
-/** The values of a statement's parameters. */
+/** Returns the values of a statement's parameters in order. */
 export function parameters({ names }: Statement, values: Readonly<Record<string, unknown>>): unknown[] {
   return names.map((name) => values[name]);
 }

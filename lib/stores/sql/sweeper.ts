@@ -1,7 +1,10 @@
-const INTERVAL = 60_000;
-const INTERVAL_WHILE_MORE = 1_000;
+const INTERVAL_MS = 60_000;
+const BACKLOG_INTERVAL_MS = 1_000;
 
-/** Sweeps with calls, at most once a minute, so that an idle process does nothing. Never rejects. */
+/**
+ * Deletes expired rows at most once a minute, or every second while more remain. Lock calls trigger it, so an idle
+ * process sends nothing.
+ */
 export class Sweeper {
   #next = 0;
 
@@ -10,10 +13,10 @@ export class Sweeper {
   maybeSweep(): void {
     const now = performance.now();
     if (now < this.#next) return;
-    this.#next = now + INTERVAL;
+    this.#next = now + INTERVAL_MS;
     this.sweep().then(
       (more) => {
-        if (more) this.#next = performance.now() + INTERVAL_WHILE_MORE;
+        if (more) this.#next = performance.now() + BACKLOG_INTERVAL_MS;
       },
       // A later call sweeps, and a caller that needs the server receives the error.
       () => undefined,

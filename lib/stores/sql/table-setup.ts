@@ -1,21 +1,21 @@
 import type { StoreGuarantees } from '../../core/contract/index.js';
 import type { RunSql, SqlPool } from './sql.connection.js';
 
-/** What all locks in a server promise. */
+/** The guarantees that all PostgreSQL and MySQL modes have in common. */
 export const SERVER_GUARANTEES = {
   ownership: true,
   fencing: 'global',
-  // A replica that is promoted lacks what an asynchronous primary had not sent, and has no sessions.
+  // A promoted replica has none of the old sessions, and lacks the writes that were not yet replicated.
   survivesFailover: false,
   reach: 'network',
 } as const satisfies Partial<StoreGuarantees>;
 
-/** Where the tables of a server are. The store's open() calls the methods, in this order. */
+/** Locates, creates and verifies the store's tables. The store's `open()` uses the members in this order. */
 export interface TableSetup {
-  /** Rejects where the store cannot work. */
+  /** Locates the tables. Rejects if the server is unsuitable. */
   find(pool: SqlPool): Promise<void>;
-  /** What creates what the store needs, one statement each. Repeatable, also by many processes at once. */
+  /** The statements that create the tables. They are idempotent, and safe for several processes to run at once. */
   readonly schema: readonly string[];
-  /** Once all is made. Rejects with LockOptionsError when something is missing or may not be used. */
+  /** Verifies the tables. Rejects with LockOptionsError if an object or a privilege is missing. */
   probe(run: RunSql): Promise<void>;
 }

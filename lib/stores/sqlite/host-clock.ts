@@ -2,22 +2,22 @@ import { readFileSync } from 'node:fs';
 import type { LockTables } from '../sql/table-names.js';
 import type { SqliteDatabase } from './sqlite.driver.js';
 
-// Taken before a test that replaces time can do so.
+// Captured at load time, before a test can install fake timers.
 const monotonic = process.hrtime.bigint.bind(process.hrtime);
 
 const WALL = `CAST(ROUND(unixepoch('subsec') * 1000) AS INTEGER)`;
 const BOOT_ID = '/proc/sys/kernel/random/boot_id';
 
 /**
- * A clock that all processes of a host share and that nobody can set. It begins with the wall clock when a file is first opened
- * after a boot, and goes on with the system's monotonic clock: a step of the wall clock does not move it.
+ * Returns a clock that all processes of a host share. It starts from the wall clock when the file is first opened after
+ * a boot, and then follows the system's monotonic clock, so changes to the wall clock do not affect it.
  *
- * Where nothing tells one boot from another it is the wall clock: on other systems than Linux, and in a container that
- * is shown a boot id of its own.
+ * It falls back to the wall clock if boots cannot be told apart: on systems other than Linux, and in a container with
+ * its own boot id.
  *
- * Called within a transaction. What was written before this boot is removed: those who wrote it have ended.
+ * Must be called within a transaction. Deletes the locks and tickets of earlier boots, whose processes have ended.
  *
- * @returns ms since 1970, about
+ * @returns a function for the approximate time in ms since 1970
  */
 export function hostClock(database: SqliteDatabase, { lock, waiter, clock }: LockTables): () => number {
   const boot = bootId();
@@ -30,7 +30,7 @@ export function hostClock(database: SqliteDatabase, { lock, waiter, clock }: Loc
   const find = database.prepare(`SELECT CAST(started_at AS TEXT) AS started FROM "${clock}" WHERE boot = @boot`);
   const started = (): string | undefined => (find.get({ boot }) as { started: string } | undefined)?.started;
   if (started() === undefined) {
-    // A file of an earlier version of this package has no clock yet, and may have holders that are alive.
+    // An empty clock table is no evidence of a reboot, so the file may have live holders.
     if (database.prepare(`SELECT boot FROM "${clock}"`).all({}).length > 0) {
       for (const table of [lock, waiter, clock]) database.exec(`DELETE FROM "${table}"`);
     }
@@ -44,7 +44,7 @@ export function hostClock(database: SqliteDatabase, { lock, waiter, clock }: Loc
 
 function bootId(): string | undefined {
   try {
-    // systemd-nspawn mounts a made-up one into each container: the others have not ended because theirs differs.
+    // systemd-nspawn mounts a random boot id into each container, so a different id would not imply a reboot.
     if (readFileSync('/proc/self/mountinfo', 'utf8').includes(` ${BOOT_ID} `)) return undefined;
     return readFileSync(BOOT_ID, 'utf8').trim();
   } catch {
@@ -52,7 +52,7 @@ function bootId(): string | undefined {
   }
 }
 
-/** By how many ns the monotonic clock of this process's time namespace is ahead of the host's. */
+/** Returns the offset of this process's time namespace from the host's monotonic clock, in ns. */
 function namespaceOffset(): bigint {
   try {
     const offsets = readFileSync('/proc/self/timens_offsets', 'utf8');

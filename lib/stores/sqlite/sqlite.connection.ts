@@ -8,8 +8,8 @@ import type { SqliteSettings } from './sqlite.options.js';
 import { schemaOf } from './sqlite.schema.js';
 
 /**
- * The store's own connection: opened at the first use, and again after it failed or after the file was replaced.
- * A process that went on with a file that has been moved or removed would share no lock with those that open the new one.
+ * The store's own connection. It is opened on first use, and reopened after a failure or when the file was replaced: a
+ * process that kept using a moved or deleted file would not exclude those that open the new one.
  */
 export class SqliteConnection {
   #session: SqliteOperations | undefined;
@@ -24,14 +24,15 @@ export class SqliteConnection {
     await this.#ready();
   }
 
-  /** Runs one operation, past whatever other connections are doing, within the command timeout. */
+  /** Runs one operation, and retries while the database is busy, up to the command timeout. */
   async run<T>(work: (session: SqliteOperations) => T): Promise<T> {
     const { filename, commandTimeout } = this.settings;
     try {
       await this.#ready();
       const onSession = (): T => {
-        // It may have been closed while this waited for its turn.
-        if (this.#session === undefined) throw new LockUnavailableError('The SQLite lock store was closed meanwhile');
+        // The connection may have been closed between retries.
+        if (this.#session === undefined)
+          throw new LockUnavailableError('The SQLite lock store was closed during the operation');
         return work(this.#session);
       };
       return await retryWhileBusy(onSession, commandTimeout, filename);
@@ -41,7 +42,9 @@ export class SqliteConnection {
     }
   }
 
-  /** Runs one operation once, if that is possible at this moment. */
+  /**
+   * Runs one operation without retrying. Returns `undefined` if the database is busy or closed, or the operation fails.
+   */
   tryNow<T>(work: (session: SqliteOperations) => T): T | undefined {
     try {
       return this.#session && work(this.#session);
@@ -56,7 +59,7 @@ export class SqliteConnection {
     this.#drop();
   }
 
-  /** Where writers log their changes; in another journal mode there is no such file. */
+  /** The path of the write-ahead log, which exists only in WAL mode. */
   get writeAheadLog(): string {
     return `${realpathSync(this.settings.filename)}-wal`;
   }
@@ -79,7 +82,7 @@ export class SqliteConnection {
     let database: SqliteDatabase | undefined;
     try {
       const opened = (database = new Driver(filename, { timeout: 0 }));
-      // Each step may meet another process that is just doing the same.
+      // Each step may find the file locked by another process that is starting at the same time.
       const step = <T>(work: () => T) => retryWhileBusy(work, commandTimeout, filename);
       await step(() => this.#configure(opened));
       const session = await step(() => this.#prepare(opened));
@@ -93,10 +96,11 @@ export class SqliteConnection {
   }
 
   #configure(database: SqliteDatabase): void {
-    // SQLite's own waiting blocks the thread, and with it the event loop.
+    // SQLite's busy handler would block the event loop.
     database.exec('PRAGMA busy_timeout = 0');
     const { clock } = database.prepare(`SELECT unixepoch('subsec') AS clock`).get({}) as { clock: number | null };
-    if (clock === null) throw new LockOptionsError(`sqliteStore: the driver's SQLite is older than 3.42.`);
+    if (clock === null)
+      throw new LockOptionsError(`sqliteStore: the driver's SQLite is older than 3.42. Upgrade the driver.`);
     const wanted = this.settings.journalMode === 'wal' ? ' = WAL' : '';
     const { journal_mode: mode } = database.prepare(`PRAGMA journal_mode${wanted}`).get({}) as { journal_mode: string };
     if (wanted && mode !== 'wal') {
@@ -105,8 +109,9 @@ export class SqliteConnection {
           `'${mode}'). Use a local disk, or set journalMode: 'keep'.`,
       );
     }
-    // No flush to the disk at each commit. A crash of processes loses nothing; a power cut may lose the last commits, but
-    // ends every process that held or waited, and the fence goes by the clock. Outside of WAL this could corrupt the file.
+    // Skips the fsync at each commit. A process crash loses nothing. A power failure may lose the last commits, but it
+    // also ends all holders and waiters, and fencing tokens follow the clock. Outside WAL mode, this could corrupt the
+    // file.
     if (mode === 'wal') database.exec('PRAGMA synchronous = NORMAL');
   }
 
@@ -115,7 +120,7 @@ export class SqliteConnection {
     try {
       const transaction = transactionsOf(database);
       return transaction(() => {
-        // In the same transaction: nothing is left behind where another table has the name.
+        // In the same transaction, so that nothing is created if an unrelated table has the same name.
         if (createTable) database.exec(schemaOf(tables));
         return new SqliteOperations(database, tables, transaction);
       });
@@ -123,7 +128,7 @@ export class SqliteConnection {
       if (resultCode(error) !== 'SQLITE_ERROR') throw error;
       throw new LockOptionsError(
         `sqliteStore: the table "${tables.lock}" in ${filename} is missing or is not a lock table ` +
-          `(${(error as Error).message}). Create it by sqliteSchema(), set createTable: true, or name another table.`,
+          `(${(error as Error).message}). Create it with sqliteSchema(), set createTable: true, or name another table.`,
         error,
       );
     }
@@ -135,7 +140,7 @@ export class SqliteConnection {
   }
 }
 
-// A look at the directory entry only: opening and closing the file here would drop SQLite's locks on it.
+// Uses stat only, because opening and closing the file would drop SQLite's POSIX locks on it.
 function identityOf(filename: string): string | undefined {
   const stat = statSync(filename, { bigint: true, throwIfNoEntry: false });
   return stat && `${stat.dev}:${stat.ino}`;
@@ -145,19 +150,19 @@ function closeQuietly(database: SqliteDatabase | undefined): void {
   try {
     database?.close();
   } catch {
-    // Nothing that anybody could do about it.
+    // The connection is discarded either way.
   }
 }
 
 /**
- * Runs `work` until no other connection is in its way. SQLite's own busy handler is off, since it sleeps on the event
- * loop's thread; a write takes some ten microseconds, so that the next try mostly gets through.
+ * Runs `work`, and retries while another connection has the database locked. This replaces SQLite's busy handler, which
+ * would block the event loop. A write takes tens of microseconds, so the first retry usually succeeds.
  *
- * @param timeout ms after which the file counts as unavailable
+ * @param timeout the time in ms after which the file counts as unavailable
  */
 export async function retryWhileBusy<T>(work: () => T, timeout: number, filename: string): Promise<T> {
   const start = performance.now();
-  for (let tries = 0; ; tries += 1) {
+  for (let attempts = 0; ; attempts += 1) {
     try {
       return work();
     } catch (error) {
@@ -169,8 +174,10 @@ export async function retryWhileBusy<T>(work: () => T, timeout: number, filename
           { cause: error },
         );
       }
-      // Keeps the process alive: a release must not be forgotten because nothing else is left to do.
-      await new Promise((resolve) => (tries < 2 ? setImmediate(resolve) : setTimeout(resolve, 1 + Math.random() * 4)));
+      // This timer keeps the process alive, so that it cannot exit with a release pending.
+      await new Promise((resolve) =>
+        attempts < 2 ? setImmediate(resolve) : setTimeout(resolve, 1 + Math.random() * 4),
+      );
     }
   }
 }

@@ -1,29 +1,27 @@
 import { LockOptionsError } from '../../core/errors/index.js';
 import { findPackage, optionalPackage, type OptionalPackage } from '../../core/load-package.js';
 
-/** A prepared statement, as far as the store uses one. */
+/** The members of a prepared statement that the store uses. */
 export interface SqliteStatement {
   run(parameters: object): { changes: number | bigint };
   all(parameters: object): unknown[];
   get(parameters: object): unknown;
-  /** better-sqlite3. */
+  /** Sets whether integers are returned as bigints (better-sqlite3). */
   safeIntegers?(on: boolean): unknown;
-  /** `node:sqlite`, like {@link setReturnArrays}. */
+  /** Sets whether integers are returned as bigints (`node:sqlite`). */
   setReadBigInts?(on: boolean): unknown;
+  /** Sets whether rows are returned as arrays (`node:sqlite`). */
   setReturnArrays?(on: boolean): unknown;
 }
 
-/** An open database, as far as the store uses one. */
+/** The members of an open database that the store uses. */
 export interface SqliteDatabase {
   exec(sql: string): unknown;
   prepare(sql: string): SqliteStatement;
   close(): unknown;
 }
 
-/**
- * What opens a database: the `Database` class of better-sqlite3 or the `DatabaseSync` class of `node:sqlite`, which agree
- * in everything that the store uses.
- */
+/** A database constructor: the `Database` class of better-sqlite3, or the `DatabaseSync` class of `node:sqlite`. */
 export type SqliteDriver = new (filename: string, options?: { timeout?: number }) => SqliteDatabase;
 
 /** The drivers that the store can load by itself. */
@@ -40,7 +38,11 @@ const betterSqlite3 = optionalPackage('better-sqlite3', 'default', async (rethro
   }
 });
 
-/** The one asked for, or better-sqlite3 where it is installed and else `node:sqlite`. @throws LockOptionsError when there is none */
+/**
+ * Loads the requested driver. The default is better-sqlite3 if it is installed, and otherwise `node:sqlite`.
+ *
+ * @throws LockOptionsError when the driver is not available
+ */
 export async function loadDriver(
   wanted: SqliteDriverName | SqliteDriver | undefined,
   library: OptionalPackage = betterSqlite3,
@@ -64,7 +66,7 @@ export async function loadDriver(
   );
 }
 
-// Unlike import(), this raises no error where there is no such module, and bundlers leave it alone.
+// Unlike import(), getBuiltinModule() does not throw for a missing module, and bundlers ignore it.
 function builtIn(): SqliteDriver | undefined {
   const { getBuiltinModule } = process as { getBuiltinModule?: (name: string) => unknown };
   return (getBuiltinModule?.('node:sqlite') as { DatabaseSync: SqliteDriver } | undefined)?.DatabaseSync;

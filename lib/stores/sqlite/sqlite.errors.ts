@@ -2,7 +2,7 @@ import { accessSync, constants, statSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { LockUnavailableError, isLockError, type LockError } from '../../core/errors/index.js';
 
-// By number, as node:sqlite reports them. https://www.sqlite.org/rescode.html
+// node:sqlite reports result codes as numbers. https://www.sqlite.org/rescode.html
 const NAMES: Partial<Record<number, string>> = {
   1: 'SQLITE_ERROR',
   3: 'SQLITE_PERM',
@@ -16,21 +16,21 @@ const NAMES: Partial<Record<number, string>> = {
   26: 'SQLITE_NOTADB',
 };
 
-/** SQLite's primary result code in an error of either driver. */
+/** Returns the primary SQLite result code of an error from either driver. */
 export function resultCode(error: unknown): string | undefined {
   const { code, errcode } = (error ?? {}) as { code?: unknown; errcode?: unknown };
-  // The low byte of an extended code is the primary one; as text, its first two words.
+  // The primary code is the low byte of an extended code, or the first two words of its name.
   if (typeof errcode === 'number') return NAMES[errcode & 0xff] ?? 'SQLITE_OTHER';
   return typeof code === 'string' ? /^SQLITE_[A-Z]+/.exec(code)?.[0] : undefined;
 }
 
-/** Whether another connection is in the way, so that trying again helps. */
+/** Whether another connection has the database locked, so that a retry can succeed. */
 export function isBusy(error: unknown): boolean {
   const code = resultCode(error);
   return code === 'SQLITE_BUSY' || code === 'SQLITE_LOCKED' || code === 'SQLITE_PROTOCOL';
 }
 
-/** The error that says what is wrong with the file, and whether waiting can help. */
+/** Converts a driver error to a `LockError` that names the problem and says whether a retry can help. */
 export function toLockError(error: unknown, filename: string): LockError {
   if (isLockError(error)) return error;
   const reason = permanentReason(resultCode(error), filename);
@@ -56,7 +56,7 @@ function permanentReason(code: string | undefined, filename: string): string | u
   }
 }
 
-/** What is visibly wrong with a path; nothing when the cause may pass, such as too many open files. */
+/** Describes a permanent problem with the path. Returns `undefined` otherwise, such as for too many open files. */
 export function whyNotOpened(filename: string): string | undefined {
   const folder = dirname(filename);
   if (!statSync(folder, { throwIfNoEntry: false })?.isDirectory()) {

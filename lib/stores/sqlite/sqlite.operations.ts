@@ -15,7 +15,7 @@ import { hostClock } from './host-clock.js';
 import type { SqliteDatabase, SqliteStatement } from './sqlite.driver.js';
 import { sqlOf, type StatementName } from './sqlite.sql.js';
 
-interface Look {
+interface StateRow {
   readonly owner: string | null;
   readonly label: string;
   readonly fence: number;
@@ -23,7 +23,7 @@ interface Look {
   readonly head: string | null;
 }
 
-interface HeldRow extends Look {
+interface HeldRow extends StateRow {
   readonly key: string;
   readonly owner: string;
   readonly age: number;
@@ -37,12 +37,12 @@ interface OwnTicket {
 
 type Statements = Record<StatementName, SqliteStatement>;
 
-// Bounds how long one sweep can keep the event loop and other writers.
+// Limits how long one sweep blocks the event loop and other writers.
 const SWEEP_LIMIT = 500;
 
 /**
- * The operations of a `LockTable` on one open database. All are synchronous and take tens of microseconds; any of them
- * throws when another connection is in the way, having changed nothing.
+ * The operations of a `LockTable` on one open database. All are synchronous and take tens of microseconds. If the
+ * database is busy, they throw without changing anything.
  */
 export class SqliteOperations {
   readonly #now: () => number;
@@ -60,20 +60,20 @@ export class SqliteOperations {
   }
 
   claim({ key, owner, label, ttl }: Claim, ticketLife: number | undefined): ClaimResult {
-    // Of the try that won, not of those that found the file busy.
+    // Read on each retry, so that the lease is measured from the successful attempt.
     const start = performance.now();
     return this.transaction(() => {
-      const { look, ticket, nextFence, grant, renew, enqueue, dequeue } = this.#statements;
+      const { readState, ticket, nextFence, grant, renew, enqueue, dequeue } = this.#statements;
       const now = this.#now();
-      const seen = look.get({ key, now }) as Look;
+      const seen = readState.get({ key, now }) as StateRow;
       if (seen.owner === owner) {
-        // A win whose answer never arrived.
+        // The owner is retrying a claim that has already been granted.
         renew.run({ key, owner, ttl, now });
         dequeue.run({ owner });
         return { granted: true, start, fence: BigInt(seen.fence) };
       }
       if (isFreeFor(owner, seen)) {
-        // all(), not get(): a statement that is left before its end hides an error of its last step.
+        // Uses all(), because get() stops after the first row and would hide an error in the statement's last step.
         const [{ last }] = nextFence.all({ now, tokens: 1 }) as [{ last: number }];
         grant.run({ key, owner, label, fence: last, ttl, now });
         if (seen.head === owner) dequeue.run({ owner });
@@ -89,7 +89,7 @@ export class SqliteOperations {
     const now = this.#now();
     // The queue first: a waiter that is admitted between the two reads must be in at least one of them.
     const tickets = this.#statements.queue.all({ key, now }) as KeySnapshot['queue'];
-    const { owner, label, remaining } = this.#statements.look.get({ key, now }) as Look;
+    const { owner, label, remaining } = this.#statements.readState.get({ key, now }) as StateRow;
     const queue = tickets.map((ticket) => ({ ...ticket, limit: ticket.limit || Infinity }));
     return { now, owner: owner ?? undefined, label, remaining, queue };
   }
@@ -112,7 +112,7 @@ export class SqliteOperations {
   replace({ before, next: { key, owner, label, ttl }, tokens }: Swap): bigint | undefined {
     return this.transaction(() => {
       const now = this.#now();
-      const seen = this.#statements.look.get({ key, now }) as Look;
+      const seen = this.#statements.readState.get({ key, now }) as StateRow;
       if ((seen.owner ?? undefined) !== before) return undefined;
       const [{ last }] = this.#statements.nextFence.all({ now, tokens }) as [{ last: number }];
       this.#statements.grant.run({ key, owner, label, fence: last, ttl, now });
@@ -120,11 +120,11 @@ export class SqliteOperations {
     });
   }
 
-  /** As {@link claim} for one who queues already, but only reads while there is nothing to do. */
+  /** Works like {@link claim} for a queued owner, but writes only to acquire the key or renew the ticket. */
   poll(claim: Claim, ticketLife: number): ClaimResult {
-    const { look, ticket } = this.#statements;
+    const { readState, ticket } = this.#statements;
     const now = this.#now();
-    const seen = look.get({ key: claim.key, now }) as Look;
+    const seen = readState.get({ key: claim.key, now }) as StateRow;
     const mine = ticket.get({ owner: claim.owner, now }) as OwnTicket | undefined;
     const fresh = mine !== undefined && mine.remaining > (ticketLife * 2) / 3;
     if (!fresh || seen.owner === claim.owner || isFreeFor(claim.owner, seen)) return this.claim(claim, ticketLife);
@@ -179,9 +179,9 @@ export class SqliteOperations {
 
 type Transaction = <T>(work: () => T) => T;
 
-/** How to run something in a transaction: as a whole or, where it throws, not at all. */
+/** Returns a function that runs its callback in a transaction, and rolls back if the callback throws. */
 export function transactionsOf(database: SqliteDatabase): Transaction {
-  // IMMEDIATE: a transaction that began by reading could not always be promoted to writing.
+  // IMMEDIATE, because upgrading a read transaction to a write transaction can fail.
   const begin = database.prepare('BEGIN IMMEDIATE');
   const commit = database.prepare('COMMIT');
   const rollback = database.prepare('ROLLBACK');
@@ -195,14 +195,14 @@ export function transactionsOf(database: SqliteDatabase): Transaction {
       try {
         rollback.run({});
       } catch {
-        // Some errors have rolled back already; and the first error is the one to report.
+        // Some errors roll back automatically. The original error is the one to report.
       }
       throw error;
     }
   };
 }
 
-/** Rows as objects and numbers as numbers, whatever the database was set up to give. */
+/** Makes a statement return object rows and plain numbers, whatever the database's defaults. */
 export function plain(statement: SqliteStatement): SqliteStatement {
   statement.safeIntegers?.(false);
   statement.setReadBigInts?.(false);
@@ -210,11 +210,11 @@ export function plain(statement: SqliteStatement): SqliteStatement {
   return statement;
 }
 
-function isFreeFor(owner: string, { owner: holder, head }: Look): boolean {
+function isFreeFor(owner: string, { owner: holder, head }: StateRow): boolean {
   return holder === null && (head === null || head === owner);
 }
 
-function holderIn(seen: Look, now: number): HolderInfo | undefined {
+function holderIn(seen: StateRow, now: number): HolderInfo | undefined {
   const { owner, label, remaining } = seen;
   return holderOf({ owner: owner ?? undefined, label, remaining, now });
 }

@@ -14,46 +14,58 @@ import { unwrapped, type PoolOwner } from '../sql/pool-owner.js';
 import { lockTables, type LockTables } from '../sql/table-names.js';
 import { driverNames, type SqliteDatabase, type SqliteDriver, type SqliteDriverName } from './sqlite.driver.js';
 
-/** Which file to lock in (exactly one of `filename` and `database`), and how. */
+/** The options of `sqliteStore()`. Set exactly one of `filename` and `database`. */
 export interface SqliteStoreOptions {
   /**
-   * The database file, created when it is missing; its folder must exist. A relative path starts at the working directory.
+   * The path of the database file, absolute or relative to the working directory. The file is created if it is missing;
+   * its directory must exist.
    *
-   * Best a file of its own on a local disk, not the application's database: a long transaction there would keep everybody
-   * from locking, and SQLite's file locks do not work over a network. Within one process, open the file through one driver only: two copies
-   * of SQLite in a process cancel each other's file locks on POSIX systems (see "How To Corrupt An SQLite Database File").
+   * Prefer a dedicated file on a local disk. In the application's database, a long transaction would block all locking,
+   * and SQLite's file locks do not work over a network. Within one process, open the file through only one driver: on
+   * POSIX systems, two copies of SQLite cancel each other's file locks (see "How To Corrupt An SQLite Database File").
    */
   readonly filename?: string | undefined;
   /**
-   * The application's own database, open: of better-sqlite3 or `node:sqlite`, or a DataSource of TypeORM or a database of
-   * Drizzle that has one. The store opens its file once more, by the same driver, and leaves the connection alone.
+   * The application's open database: a better-sqlite3 or `node:sqlite` connection, or a TypeORM `DataSource` or Drizzle
+   * database that wraps one. The store opens its own connection to the same file with the same driver.
    *
-   * SQLite allows one writer for each file, so locks are unavailable during the application's write transactions. Use `filename` with a
-   * separate file if those span an `await`.
+   * SQLite allows one writer for each file, so locks are unavailable during the application's write transactions. Use
+   * `filename` with a separate file if those span an `await`.
    */
   readonly database?: SqliteDatabase | PoolOwner | undefined;
   /**
-   * With a `filename`: `'better-sqlite3'`, `'node:sqlite'` (Node 22.13 or later), or either one's class when you load it yourself.
-   * Default: better-sqlite3 where it is installed, else `node:sqlite`.
+   * The driver for `filename`: `'better-sqlite3'`, `'node:sqlite'` (Node 22.13 or later), or the database class of
+   * either. The default is better-sqlite3 if it is installed, and otherwise `node:sqlite`.
    */
   readonly driver?: SqliteDriverName | SqliteDriver;
-  /** The lock table; its companions are called `<table>_waiter` and `<table>_fence`. Default `'distributed_lock'`. */
+  /**
+   * The name of the lock table. Related tables are named `<table>_waiter`, `<table>_fence` and `<table>_clock`.
+   *
+   * @default 'distributed_lock'
+   */
   readonly table?: string;
-  /** Whether missing tables are created. When `false`, create them by what `sqliteSchema()` gives. Default `true`. */
+  /** Whether to create missing tables. If `false`, run `sqliteSchema()` in a migration. @default true */
   readonly createTable?: boolean;
   /**
-   * How often the first in a queue looks whether the key has become free. On Linux and macOS it is woken by the file's
-   * change, so that this is the safety net; with `journalMode: 'keep'` or elsewhere it is what a hand-off waits for. Default 20 ms.
+   * The interval at which the first waiter polls for the key. On Linux and macOS, changes to the write-ahead log wake
+   * waiters sooner, so polling is a fallback. On other systems, or outside WAL mode, it determines the hand-off
+   * latency.
+   *
+   * @default '20ms'
    */
   readonly pollInterval?: Duration;
   /**
-   * How long one operation tries to get past another connection's transaction before it counts as unavailable.
-   * Trying never blocks the event loop. Default 1 s.
+   * How long an operation retries while another connection has the database locked, before the store counts as
+   * unavailable. Retrying does not block the event loop.
+   *
+   * @default '1s'
    */
   readonly commandTimeout?: Duration;
   /**
-   * `'wal'` switches the file to write-ahead logging, which is a property of the file and stays. `'keep'` leaves the
-   * file's mode alone: in a rollback mode a lock costs several disk flushes instead of none. Default `'wal'`.
+   * The journal mode. `'wal'` switches the file to write-ahead logging, which persists in the file. `'keep'` leaves the
+   * mode unchanged; with a rollback journal, each lock costs several disk flushes.
+   *
+   * @default 'wal'
    */
   readonly journalMode?: 'wal' | 'keep';
 }
@@ -65,7 +77,8 @@ const SHAPE = {
   onlyWithAddress: { driver: 'A database has its own' },
 } as const;
 
-// SQLite's URIs can ask for private databases and for no locking at all, and the drivers do not agree about them.
+// URI filenames are rejected: they can select private databases or disable locking, and the drivers treat them
+// differently.
 const plainPath = rules.check<string>(
   `a file's path, without a "file:" scheme and without blanks around it`,
   (value) => typeof value === 'string' && !/^file:|\0/i.test(value) && value.trim() === value,
@@ -84,7 +97,7 @@ const tables: Rule<LockTables> = (value, name, place) => {
   if (!/^sqlite_/i.test(names.lock)) return names;
   throw optionError(
     place,
-    `${name} is ${show(value)}, but must be a name that does not begin with sqlite_, which SQLite keeps`,
+    `${name} is ${show(value)}, but must be a name that does not begin with sqlite_, which SQLite reserves`,
   );
 };
 
@@ -92,7 +105,7 @@ const openDatabase: Rule<SqliteDatabase> = (value, name, place) => {
   if (methodsMissing(value, ['prepare', 'exec']).length === 0) return value as SqliteDatabase;
   throw optionError(
     place,
-    `${name} is not one of better-sqlite3 or node:sqlite, or what TypeORM or Drizzle make of one. Pass filename`,
+    `${name} is not a database of better-sqlite3 or node:sqlite, or a TypeORM or Drizzle wrapper of one. Pass filename`,
   );
 };
 
@@ -124,7 +137,10 @@ export function readSqliteOptions(given: SqliteStoreOptions, place: string = SHA
   return { ...settings, ...source, tables: table };
 }
 
-/** The file of an open database, and the class that opened it: a second copy of SQLite in the process would undo the file's locks. */
+/**
+ * Returns the file and the class of an open database. A second copy of SQLite in the process would cancel its file
+ * locks.
+ */
 function sourceOf(database: SqliteDatabase): { filename: string; driver: SqliteDriver } {
   const filename = fileOf(database);
   if (filename !== '')
@@ -138,10 +154,10 @@ function sourceOf(database: SqliteDatabase): { filename: string; driver: SqliteD
 function fileOf(database: SqliteDatabase): string {
   try {
     const rows = database.prepare('PRAGMA database_list').all({}) as Readonly<Record<string, unknown>>[];
-    // Rows may come as objects or as arrays: number, name, file.
+    // Rows may be objects or arrays, with the columns seq, name and file.
     const [, , file] = rows.map((row) => Object.values(row)).find(([, name]) => name === 'main') ?? [];
     return typeof file === 'string' ? file : '';
   } catch (cause) {
-    throw optionError(SHAPE.place, `database cannot say which file it is: ${(cause as Error).message}`, cause);
+    throw optionError(SHAPE.place, `the file name of database could not be read: ${(cause as Error).message}`, cause);
   }
 }

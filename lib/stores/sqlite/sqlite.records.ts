@@ -6,6 +6,7 @@ import type { SqliteStatement } from './sqlite.driver.js';
 import { plain, transactionsOf, type SqliteOperations } from './sqlite.operations.js';
 import { readSqliteOptions, type SqliteSettings, type SqliteStoreOptions } from './sqlite.options.js';
 
+/** The options of {@link sqliteRecords}. */
 export type SqliteRecordsOptions = Pick<
   SqliteStoreOptions,
   'filename' | 'database' | 'driver' | 'table' | 'createTable' | 'commandTimeout' | 'journalMode'
@@ -19,7 +20,7 @@ interface Row {
 
 type Run = (name: keyof ReturnType<typeof sqlOf>, values: object) => { changes: number | bigint };
 
-/** The table in one open file. */
+/** The prepared operations on the record table of one connection. */
 interface Opened {
   readonly read: (key: string) => Row | undefined;
   readonly run: Run;
@@ -43,7 +44,7 @@ class SqliteRecords implements RecordStore {
   acquire(key: string, owner: string, fingerprint: string, ttl: number): Promise<RecordState> {
     return this.#use(({ read, run, transaction }) => {
       const seen = read(key);
-      // Most repeats find a result: they need not write.
+      // Most duplicate requests find a record, and need no write transaction.
       if (seen && seen.owner !== owner) return stateOf(seen);
       return transaction((): RecordState => {
         const row = read(key);
@@ -122,10 +123,10 @@ function sqlOf(table: string) {
 }
 
 /**
- * Idempotency records in a file of SQLite, for the processes of one host.
+ * Creates a store for idempotency records in an SQLite file, for the processes of one host.
  *
- * @param options as those of `sqliteStore()`; the records are in the table `<table>_record`
- * @throws LockOptionsError when an option is missing, unknown or out of its range
+ * @param options the same as for `sqliteStore()`; the records are in the table `<table>_record`
+ * @throws LockOptionsError when an option is missing, unknown or out of range
  */
 export function sqliteRecords(options: SqliteRecordsOptions): RecordStore {
   return duplicable(() => new SqliteRecords(readSqliteOptions(options, 'sqliteRecords')));

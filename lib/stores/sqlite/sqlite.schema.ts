@@ -1,22 +1,22 @@
 import { lockTables, type LockTables } from '../sql/table-names.js';
 
 /**
- * The statements that create the lock table and its companions, for those who create tables by migrations and set
- * `createTable: false`. They may be run any number of times.
+ * Returns the SQL that creates the lock table and its related tables. Run it in a migration when you set `createTable:
+ * false`. It is idempotent.
  *
  * @param table the store's `table` option
- * @returns one text of several statements, as `exec()` of better-sqlite3 and node:sqlite takes it
+ * @returns one string with several statements, for `exec()` of better-sqlite3 or `node:sqlite`
  * @throws LockOptionsError when `table` is not a plain identifier
  */
 export function sqliteSchema(table = 'distributed_lock'): string {
   return schemaOf(lockTables(table, 'table', 'sqliteSchema()'));
 }
 
-// BINARY is the default collation; it is written down because keys that differ in case or in trailing spaces are
-// different keys, whatever somebody changes here later.
+// BINARY is the default collation. It is explicit because keys that differ in case or trailing spaces must stay
+// distinct.
 //
-// A ticket needs no AUTOINCREMENT: the next is always larger than every one that exists, which is all that a queue
-// asks for, and costs one page less to write.
+// Tickets need no AUTOINCREMENT: a new rowid is larger than all existing ones, which is enough for a queue and saves a
+// page write.
 export function schemaOf({ lock, waiter, waiterIndex, fence, clock }: LockTables): string {
   return `
     CREATE TABLE IF NOT EXISTS "${lock}" (

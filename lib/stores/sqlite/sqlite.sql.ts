@@ -1,7 +1,7 @@
 import type { LockTables } from '../sql/table-names.js';
 
 export type StatementName =
-  | 'look'
+  | 'readState'
   | 'ticket'
   | 'queue'
   | 'enqueue'
@@ -17,7 +17,7 @@ export type StatementName =
   | 'sweepLocks'
   | 'sweepTickets';
 
-/** The text of every statement that the store runs. All times are ms on the host's clock, as `@now` is. */
+/** Returns the SQL of every statement that the store runs. All times, including `@now`, are in ms on the host clock. */
 export function sqlOf({ lock, waiter, fence }: LockTables): Record<StatementName, string> {
   const inspection = `
     SELECT held.key, held.owner, held.label, held.fence, @now - held.acquired_at AS age, held.expires_at - @now AS remaining, (
@@ -25,8 +25,10 @@ export function sqlOf({ lock, waiter, fence }: LockTables): Record<StatementName
     ) AS waiters
     FROM "${lock}" AS held WHERE held.expires_at > @now`;
   return {
-    /** The live holder of a key and the owner of the first live ticket, each NULL where there is none. One row. */
-    look: `
+    /**
+     * Selects one row with the live holder of a key and the owner of the first live ticket, each NULL if there is none.
+     */
+    readState: `
       SELECT held.owner, held.label, held.fence, held.expires_at - clock.now AS remaining, (
         SELECT queued.owner FROM "${waiter}" AS queued
         WHERE queued.key = @key AND queued.expires_at > clock.now ORDER BY queued.ticket LIMIT 1
@@ -34,7 +36,7 @@ export function sqlOf({ lock, waiter, fence }: LockTables): Record<StatementName
       FROM (SELECT CAST(@now AS INTEGER) AS now) AS clock
       LEFT JOIN "${lock}" AS held ON held.key = @key AND held.expires_at > clock.now`,
 
-    /** An owner's ticket: how long it lives and how many live ones are ahead of it. */
+    /** Selects the remaining lifetime of an owner's ticket, and the number of live tickets ahead of it. */
     ticket: `
       SELECT mine.expires_at - @now AS remaining, (
         SELECT COUNT(*) FROM "${waiter}" AS queued
@@ -53,7 +55,10 @@ export function sqlOf({ lock, waiter, fence }: LockTables): Record<StatementName
 
     dequeue: `DELETE FROM "${waiter}" WHERE owner = @owner`,
 
-    /** A hybrid clock: larger than the last one, also after the file was lost or its last commits were. Returns the last of `@tokens`. */
+    /**
+     * Draws `@tokens` tokens and returns the last. They follow the clock, so they increase even after lost commits or a
+     * lost file.
+     */
     nextFence: `
       INSERT INTO "${fence}" (id, last) VALUES (1, @now * 1000 + @tokens - 1)
       ON CONFLICT (id) DO UPDATE SET last = MAX(last + @tokens, excluded.last) RETURNING last`,
@@ -64,7 +69,7 @@ export function sqlOf({ lock, waiter, fence }: LockTables): Record<StatementName
 
     renew: `UPDATE "${lock}" SET expires_at = @now + @ttl WHERE key = @key AND owner = @owner AND expires_at > @now`,
 
-    // A row that has expired counts as gone although it still exists.
+    // An expired row counts as released, even though it still exists.
     release: `DELETE FROM "${lock}" WHERE key = @key AND owner = @owner AND expires_at > @now`,
 
     remove: `DELETE FROM "${lock}" WHERE key = @key AND owner = @owner`,

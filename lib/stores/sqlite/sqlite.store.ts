@@ -16,10 +16,10 @@ const GUARANTEES: StoreGuarantees = {
 };
 
 /**
- * A store for the processes of one host, without a server: locks in a table of an SQLite file. Leases and tickets go by a clock
- * that all processes of the host share.
+ * Creates a lock store in an SQLite file, for the processes of one host. It needs no server. Leases are measured on a
+ * clock that all processes of the host share.
  *
- * @throws LockOptionsError when an option is wrong
+ * @throws LockOptionsError when an option is missing, unknown or out of range
  */
 export function sqliteStore(options: SqliteStoreOptions): LockStore {
   return duplicable(() => createStore(options));

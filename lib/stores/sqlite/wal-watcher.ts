@@ -4,19 +4,23 @@ import type { WakeSignal } from '../../utils/wake-signal.js';
 import type { PollPace, TableWaiters } from '../sql/table/table.waiters.js';
 import type { SqliteConnection } from './sqlite.connection.js';
 
-/** What a look costs, ten times over, in ms: however many keys wait, looking takes about a tenth of the time. */
-const LOOK_SHARE = 0.2;
-const ANCHOR_INTERVAL = 2 ** 30;
-// A change is announced when it is written, which may be a moment before SQLite lets others see it.
-const SECOND_LOOK = 2;
+/**
+ * Ten times the cost of one poll. Spacing polls by this much per waiter limits polling to about 10% of the CPU time.
+ */
+const POLL_SPACING_MS = 0.2;
+const KEEP_ALIVE_INTERVAL_MS = 2 ** 30;
+// The file system may report a write just before SQLite makes it visible, so waiters poll a second time.
+const SECOND_POLL_MS = 2;
 
-/** Wakes waiters when somebody has written to the write-ahead log, as every release does. Where no system reports that, they only poll. */
+/**
+ * Wakes waiters when the write-ahead log changes, as it does on every release. Without file watching, they only poll.
+ */
 export class WalWatcher implements TableWaiters {
   readonly #wakeSignals = new Set<WakeSignal>();
   #watcher: FSWatcher | undefined;
-  #secondLook: NodeJS.Timeout | undefined;
+  #secondPoll: NodeJS.Timeout | undefined;
   #lastNotified = -Infinity;
-  #anchor: NodeJS.Timeout | undefined;
+  #keepAlive: NodeJS.Timeout | undefined;
 
   constructor(
     private readonly connection: SqliteConnection,
@@ -24,24 +28,24 @@ export class WalWatcher implements TableWaiters {
   ) {}
 
   get pace(): PollPace {
-    return { pollInterval: this.pollInterval, least: this.#wakeSignals.size * LOOK_SHARE };
+    return { pollInterval: this.pollInterval, minInterval: this.#wakeSignals.size * POLL_SPACING_MS };
   }
 
   add(_: AcquireRequest, wakeSignal: WakeSignal): void {
     this.#wakeSignals.add(wakeSignal);
-    // Somebody awaits this, and a file keeps no process alive as a connection to a server would.
-    this.#anchor ??= setInterval(() => undefined, ANCHOR_INTERVAL);
+    // Keeps the process alive during the wait. Unlike a socket, a database file does not.
+    this.#keepAlive ??= setInterval(() => undefined, KEEP_ALIVE_INTERVAL_MS);
     if (this.#watcher === undefined) this.#start();
   }
 
   delete({ key, owner }: AcquireRequest, wakeSignal: WakeSignal, failed: boolean): void {
     this.#wakeSignals.delete(wakeSignal);
-    // To spare the next in the queue the time until the ticket lapses; the engine's abandon() makes sure.
+    // Best effort, so that the next waiter need not wait for this ticket to expire. The engine also calls abandon().
     if (failed) this.connection.tryNow((session) => session.abandon(key, owner));
     if (this.#wakeSignals.size > 0) return;
     this.#stop();
-    clearInterval(this.#anchor);
-    this.#anchor = undefined;
+    clearInterval(this.#keepAlive);
+    this.#keepAlive = undefined;
   }
 
   async close(reason: unknown): Promise<void> {
@@ -52,32 +56,32 @@ export class WalWatcher implements TableWaiters {
   #start(): void {
     try {
       const watcher = watch(this.connection.writeAheadLog, { persistent: false }, (event) => {
-        // The log was removed or replaced: the next waiter starts again.
+        // The log was deleted or replaced. The next waiter starts a new watcher.
         if (event === 'rename') this.#stop();
         this.#changed();
       });
       watcher.on('error', () => this.#stop());
       this.#watcher = watcher;
     } catch {
-      // There is no log, or no watch left, or a file system without them.
+      // The log does not exist, the watch limit is reached, or the file system cannot be watched. Polling still works.
     }
   }
 
   #stop(): void {
     this.#watcher?.close();
     this.#watcher = undefined;
-    clearTimeout(this.#secondLook);
-    this.#secondLook = undefined;
+    clearTimeout(this.#secondPoll);
+    this.#secondPoll = undefined;
   }
 
   #changed(): void {
-    if (performance.now() - this.#lastNotified >= this.#wakeSignals.size * LOOK_SHARE) this.#notify();
-    this.#secondLook ??= setTimeout(
+    if (performance.now() - this.#lastNotified >= this.#wakeSignals.size * POLL_SPACING_MS) this.#notify();
+    this.#secondPoll ??= setTimeout(
       () => {
-        this.#secondLook = undefined;
+        this.#secondPoll = undefined;
         this.#notify();
       },
-      SECOND_LOOK + this.#wakeSignals.size * LOOK_SHARE,
+      SECOND_POLL_MS + this.#wakeSignals.size * POLL_SPACING_MS,
     ).unref();
   }
 

@@ -170,11 +170,15 @@ if (hasServer('better-sqlite3')) {
         /driver is for filename\. A database has its own/,
       ],
       ['a database in memory', () => ({ database: new Database(':memory:') }), /database is in memory.*memoryStore/],
-      ['a database that is closed', () => ({ database: new Database(filename).close() }), /cannot say which file/],
+      [
+        'a database that is closed',
+        () => ({ database: new Database(filename).close() }),
+        /file name of database could not be read/,
+      ],
       [
         'a pool',
         () => ({ database: new pg.Pool() }),
-        /database is not one of better-sqlite3 or node:sqlite.*Pass filename/,
+        /database is not a database of better-sqlite3 or node:sqlite.*Pass filename/,
       ],
       ['a Knex instance', () => ({ database: knex({ client: 'pg' }) }), /a Knex instance.*Pass filename/],
     ])('refuses %s', (_, options, says) => {

@@ -532,8 +532,8 @@ describe('mode named', () => {
 
 describe('errors of the server', () => {
   it.each([
-    [3058, 'GET_LOCK() found a deadlock'],
-    [1213, 'The server ended a deadlock'],
+    [3058, 'GET_LOCK() detected a deadlock'],
+    [1213, 'The server detected a deadlock'],
   ])('%i is a typed error that may be tried again', (errno, hint) => {
     const error = toLockError(Object.assign(new Error('Deadlock found'), { errno, sql: 'SELECT secret' }), 'host:1/db');
     expect(error).toMatchObject({ code: 'LOCK_UNAVAILABLE', retryable: true, message: expect.stringContaining(hint) });

@@ -111,7 +111,7 @@ describe.each(MODES)('where the tables of mode %s are', (mode) => {
     const connection = url((to) => (to.pathname = ''));
     expect(await refusal({ mode, connection })).toMatchObject({
       code: 'LOCK_OPTIONS',
-      message: expect.stringContaining('Put /database into the connection'),
+      message: expect.stringContaining('Add /database to the connection URL'),
     });
   });
 
@@ -167,7 +167,7 @@ describe.each(MODES)('the tables of mode %s', (mode) => {
     await admin.query(`CREATE TABLE foreign_${mode}${suffix} (id INT PRIMARY KEY) ENGINE = InnoDB`);
     expect(await refusal({ mode, table: `foreign_${mode}` })).toMatchObject({
       code: 'LOCK_OPTIONS',
-      message: expect.stringMatching(/`foreign_.*Unknown column .* as mysqlSchema\(\) has it/),
+      message: expect.stringMatching(/`foreign_.*Unknown column .* must match mysqlSchema\(\)/),
     });
   });
 });

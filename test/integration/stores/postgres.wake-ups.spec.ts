@@ -67,7 +67,7 @@ test('a listener that the server refuses is reported, as is its recovery, and wa
   refuses = true;
   await backend.query('SELECT pg_terminate_backend(pid, 10000) FROM pg_stat_activity WHERE usename = $1', [name]);
   await until(() => warnings.length === 1);
-  expect(warnings[0]).toMatch(/permission denied.*nobody listens for wake-ups/);
+  expect(warnings[0]).toMatch(/permission denied.*Wake-ups are unavailable/);
   const hold = await take(store, 'key', { ttl: HOUR });
   const waiting = take(store, 'key', { wait: true });
   await untilQueued(store, 'key');

@@ -217,7 +217,7 @@ export function everyClient(
           error: {
             code: LockErrorCode.Options,
             message: expect.stringMatching(
-              what === 'a Pool' ? /a Pool of.* Hand over a c/ : /Hand over|not in a transaction/,
+              what === 'a Pool' ? /a Pool of.* Pass a c/ : /Pass|not in a transaction/,
             ),
           },
         });

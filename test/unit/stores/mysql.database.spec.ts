@@ -31,7 +31,7 @@ it.each(['8.0.40', '9.6.0', '10.6.4-MariaDB', '10.11.14-MariaDB-0+deb12u2', '11.
 );
 
 it('refuses names that are none, or that statements could not be written with', async () => {
-  await expect(findDatabase(server(null, 0), undefined)).rejects.toThrow('Put /database into the connection');
+  await expect(findDatabase(server(null, 0), undefined)).rejects.toThrow('Add /database to the connection URL');
   for (const name of ['what?', 'me@home', 'two  blanks', 'a\ttab']) {
     await expect(findDatabase(server(null, 0), name)).rejects.toMatchObject({ code: 'LOCK_OPTIONS' });
   }

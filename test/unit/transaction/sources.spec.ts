@@ -29,11 +29,11 @@ const kysely = (): Kysely<unknown> =>
 
 describe('what lockInTransaction says of what is no open transaction', () => {
   it.each(['pg', 'mysql2'])('a Knex instance on %s', async (client) => {
-    expect(await refusal(knex({ client }))).toMatch(/tx is a Knex instance.*Hand over the trx that knex\.transaction/);
+    expect(await refusal(knex({ client }))).toMatch(/tx is a Knex instance.*Pass the trx that knex\.transaction/);
   });
 
   it('a Kysely instance', async () => {
-    expect(await refusal(kysely())).toMatch(/tx is a Kysely instance.*Hand over the trx that db\.transaction/);
+    expect(await refusal(kysely())).toMatch(/tx is a Kysely instance.*Pass the trx that db\.transaction/);
   });
 
   it.each(['commit', 'rollback'] as const)('a ControlledTransaction of Kysely after %s', async (end) => {
@@ -62,25 +62,25 @@ describe('what lockInTransaction says of what is no open transaction', () => {
 
   it('a DataSource of TypeORM, and what it has', async () => {
     const source = new DataSource({ type: 'postgres' });
-    expect(await refusal(source)).toMatch(/tx is a DataSource of TypeORM.*Hand over the manager that/);
-    expect(await refusal(source.manager)).toMatch(/tx is a DataSource's own EntityManager.*Hand over the manager that/);
+    expect(await refusal(source)).toMatch(/tx is a DataSource of TypeORM.*Pass the manager that/);
+    expect(await refusal(source.manager)).toMatch(/tx is a DataSource's own EntityManager.*Pass the manager that/);
     const runner = source.createQueryRunner();
     const manager = source.createEntityManager(runner);
     expect(await refusal(runner)).toMatch(
-      /tx is a QueryRunner .* no transaction open.*Hand over a QueryRunner between/,
+      /tx is a QueryRunner .* no transaction open.*Pass a QueryRunner between/,
     );
-    expect(await refusal(manager)).toMatch(/tx is an EntityManager .* no transaction open.*Hand over the manager that/);
+    expect(await refusal(manager)).toMatch(/tx is an EntityManager .* no transaction open.*Pass the manager that/);
     await runner.release();
-    expect(await refusal(runner)).toMatch(/tx is a QueryRunner .* ended already.*Hand over a QueryRunner between/);
-    expect(await refusal(manager)).toMatch(/tx is an EntityManager .* ended already.*Hand over the manager that/);
+    expect(await refusal(runner)).toMatch(/tx is a QueryRunner .* ended already.*Pass a QueryRunner between/);
+    expect(await refusal(manager)).toMatch(/tx is an EntityManager .* ended already.*Pass the manager that/);
   });
 
   it('a pool', async () => {
-    expect(await refusal(new pg.Pool())).toMatch(/tx is a Pool of pg.*Hand over a client from pool\.connect\(\)/);
+    expect(await refusal(new pg.Pool())).toMatch(/tx is a Pool of pg.*Pass a client from pool\.connect\(\)/);
     const pool = mysql.createPool({});
     for (const given of [pool, pool.promise()]) {
       expect(await refusal(given)).toMatch(
-        /tx is a Pool of mysql2.*Hand over a connection from pool\.getConnection\(\)/,
+        /tx is a Pool of mysql2.*Pass a connection from pool\.getConnection\(\)/,
       );
     }
     await pool.promise().end();

@@ -3,54 +3,67 @@ import type { LockError } from '../../../core/errors/index.js';
 import type { SqlPool, SqlResult } from '../sql.connection.js';
 import type { TableSetup } from '../table-setup.js';
 
-/** Runs one statement on one certain session. Without `timeout` within the command timeout; `Infinity`: as long as it takes. */
-export type AskSession = (text: string, params?: readonly unknown[], timeout?: number) => Promise<SqlResult>;
+/** Runs a statement on one specific session. `timeout` (ms) defaults to the command timeout, and may be `Infinity`. */
+export type SessionQuery = (text: string, params?: readonly unknown[], timeout?: number) => Promise<SqlResult>;
 
-/** What a session is asked to lock. */
+/** The lock that a session acquires or releases. */
 export type SessionClaim = Pick<AcquireRequest, 'key' | 'owner' | 'label' | 'mode'>;
 
 /**
- * What differs between servers, and between kinds of locks, for locks that live as long as a session.
+ * The server- and mode-specific operations for locks that last as long as a session.
  *
- * Each method may send several statements. One that rejects leaves the session in an unknown state; it is then ended.
+ * A method may send several statements. If it rejects, the session's state is unknown and the session is closed.
  */
 export interface SessionDialect {
   /** The store's name: `postgres`, `mysql`. */
   readonly name: string;
   readonly setup: TableSetup;
-  /** Whether waiting processes get the key in the order in which they came. */
+  /** Whether waiting processes acquire the key in arrival order. */
   readonly fifo: boolean;
   readonly modes: LockStore['modes'];
-  /** Whether one session may hold several keys and release each by itself. */
+  /** Whether one session can hold several keys and release them independently. */
   readonly shares: boolean;
-  /** What the server takes for one key, such as its hash: a session is never asked for one that it has. */
+  /** Returns the server's name for a key, such as its hash. A session never requests a name that it already holds. */
   lockName(key: string): string;
-  /** Rejects with LockOptionsError where session locks cannot work, such as behind transaction pooling. Called by open(). */
+  /**
+   * Rejects with LockOptionsError where session locks cannot work, such as behind transaction pooling. Called by
+   * open().
+   */
   check(pool: SqlPool): Promise<void>;
-  /** Makes a new session ready (time-outs off, …) and gives what {@link terminate} knows it by. */
-  prepare(ask: AskSession): Promise<unknown>;
-  /** Lets the server show `label` as the one who has the session, where its locks do not say so themselves. */
-  introduce?(ask: AskSession, label: string): Promise<void>;
-  /** Undoes both, before a session goes back to its pool. */
-  restore(ask: AskSession, id: unknown): Promise<void>;
-  /** One try that never waits. The fencing token, drawn after the lock was won; `undefined`: it is taken. */
-  tryLock(ask: AskSession, claim: SessionClaim): Promise<bigint | undefined>;
-  /** Waits in the server's queue. `undefined`: nothing is held, ask again (the row has vanished meanwhile). */
-  lock(ask: AskSession, claim: SessionClaim): Promise<bigint | undefined>;
-  /** Releases one key. Whether it was held. */
-  unlock(ask: AskSession, claim: SessionClaim): Promise<boolean>;
-  /** Who holds the key. Asked, like what follows, on some session of its own, which was not prepared. */
-  inspect(ask: AskSession, key: string): Promise<StoreInspection | undefined>;
-  /** Whether the session is in the server's queue by now. */
-  isQueued(ask: AskSession, id: unknown): Promise<boolean>;
-  /** Ends whichever session holds the key. Whether there was one. Resolves when its locks are gone. */
-  forceRelease(ask: AskSession, key: string): Promise<boolean>;
-  /** Ends one of our own sessions, and resolves when it is gone with all that it held. Rejects when that is not known. */
-  terminate(ask: AskSession, id: unknown): Promise<void>;
-  /** Removes what crashes left behind, where there is such a thing. Whether there may be more. */
-  sweep?(ask: AskSession): Promise<boolean>;
-  /** Whether this error says that the server itself has ended the session, with all that it held. */
+  /** Configures a new session (timeouts, isolation level), and returns its id for {@link terminate}. */
+  prepare(query: SessionQuery): Promise<unknown>;
+  /** Sets `label` as the session's visible name, for locks that cannot store a label themselves. */
+  setLabel?(query: SessionQuery, label: string): Promise<void>;
+  /** Restores the session's original settings before it returns to the pool. */
+  restore(query: SessionQuery, id: unknown): Promise<void>;
+  /**
+   * Makes one attempt without waiting. Returns the fencing token, drawn under the lock, or `undefined` if the key is
+   * held.
+   */
+  tryLock(query: SessionQuery, claim: SessionClaim): Promise<bigint | undefined>;
+  /**
+   * Waits in the server's queue and returns the fencing token. `undefined` means that nothing is held and the caller
+   * must retry.
+   */
+  lock(query: SessionQuery, claim: SessionClaim): Promise<bigint | undefined>;
+  /** Releases one key, and returns whether it was held. */
+  unlock(query: SessionQuery, claim: SessionClaim): Promise<boolean>;
+  /** Returns the holder of a key. This and the following methods run on a separate, unconfigured connection. */
+  inspect(query: SessionQuery, key: string): Promise<StoreInspection | undefined>;
+  /** Returns whether the session is waiting in the server's queue. */
+  isQueued(query: SessionQuery, id: unknown): Promise<boolean>;
+  /**
+   * Terminates the session that holds the key, and returns whether there was one. Resolves when its locks are released.
+   */
+  forceRelease(query: SessionQuery, key: string): Promise<boolean>;
+  /**
+   * Terminates one of the store's sessions. Resolves when its locks are released; rejects if that cannot be confirmed.
+   */
+  terminate(query: SessionQuery, id: unknown): Promise<void>;
+  /** Deletes rows left by crashed holders, and returns whether more may remain. */
+  sweep?(query: SessionQuery): Promise<boolean>;
+  /** Whether the error means that the server terminated the session and released its locks. */
   endedByServer(error: unknown): boolean;
-  /** The error to report, without secrets; of ours already: the same one. */
+  /** Converts a driver error to a `LockError` without credentials. A `LockError` is returned unchanged. */
   toLockError(error: unknown, address: string): LockError;
 }

@@ -6,14 +6,16 @@ import type { SessionClaim, SessionDialect } from './session.dialect.js';
 import { SessionHold, type Session, type SessionSettings } from './session.js';
 import type { SessionPool } from './session.pool.js';
 
-/** What this process holds, what it has asked for, and what of it is not settled yet. */
+/** Tracks the session locks of this process: those that are held, and the operations in flight. */
 export class SessionLocks {
   readonly #byOwner = new Map<string, SessionHold>();
-  /** Names for which a try is under way: two tries on one session would both succeed. */
-  readonly #tries = new Map<string, Promise<unknown>>();
-  /** Names that sessions of ours hold. */
+  /**
+   * Attempts in flight, by lock name. Session locks are reentrant, so two attempts on one session would both succeed.
+   */
+  readonly #attempts = new Map<string, Promise<unknown>>();
+  /** Held locks, by lock name. */
   readonly #names = new KeyMap<SessionHold>();
-  /** What must have ended before an owner is known to hold nothing, and whose it is. */
+  /** Operations in flight, with their owners. An owner is known to hold nothing only after these have settled. */
   readonly #unsettled = new Map<Promise<void>, string>();
 
   constructor(
@@ -27,19 +29,20 @@ export class SessionLocks {
     return hold?.live ? hold : undefined;
   }
 
-  /** One try that does not wait. `undefined`: somebody has it. */
+  /** Makes one attempt without waiting. Returns `undefined` if another owner holds the key. */
   async tryLock(claim: SessionClaim): Promise<SessionHold | undefined> {
     const name = this.dialect.lockName(claim.key);
-    // An earlier try of the same owner, whose answer was late, may still succeed: a second one would wait for the first.
-    const before = (): Promise<unknown> | undefined => this.#tries.get(name) ?? this.#settledOf(claim.owner);
+    // An earlier attempt of the same owner may have timed out and still succeed. A second attempt would then wait for
+    // it.
+    const before = (): Promise<unknown> | undefined => this.#attempts.get(name) ?? this.#settledOf(claim.owner);
     for (let other = before(); other; other = before()) await other;
     const own = this.held(claim.owner);
     if (own) return own;
     const holder = this.#names.get(name);
     if (holder?.live && Math.min(holder.mode.limit, claim.mode.limit) === 1) return undefined;
     const trying = this.#try(claim, name);
-    const done = (): unknown => this.#tries.delete(name);
-    this.#tries.set(name, trying.then(done, done));
+    const done = (): unknown => this.#attempts.delete(name);
+    this.#attempts.set(name, trying.then(done, done));
     return trying;
   }
 
@@ -48,16 +51,23 @@ export class SessionLocks {
       const session = await this.sessions.forTry(name);
       const tried = this.#take(session, claim, name, 'tryLock');
       try {
-        return await within(tried, this.settings.commandTimeout, `${this.dialect.name}: the try for a lock`);
+        return await within(tried, this.settings.commandTimeout, `${this.dialect.name}: the attempt to acquire a lock`);
       } catch (error) {
-        // An idle session may have died long ago, as in a restart of the server: the next one is a new one.
+        // An idle session may have died unnoticed, for example in a server restart. The retry uses another session.
         if (last || !session.ended || isLockError(error)) throw error;
-        await within(this.sessions.reaper.reaped(session.id), this.settings.commandTimeout, 'the end of a session');
+        await within(
+          this.sessions.reaper.reaped(session.id),
+          this.settings.commandTimeout,
+          'the termination of a session',
+        );
       }
     }
   }
 
-  /** Waits in the server's queue until granted or until `signal` aborts. `undefined`: nothing is held, ask again. */
+  /**
+   * Waits in the server's queue until the lock is granted or `signal` aborts. `undefined` means that the caller must
+   * retry.
+   */
   async lock(request: AcquireRequest, signal: AbortSignal): Promise<SessionHold | undefined> {
     const name = this.dialect.lockName(request.key);
     const session = await this.sessions.forWait();
@@ -65,7 +75,7 @@ export class SessionLocks {
       this.sessions.free(session);
       throw signal.reason;
     }
-    // The server forgets a session that has ended: what ends the session ends the wait.
+    // Closing the session removes it from the server's queue, which cancels the wait.
     const abort = (): void => session.destroy(signal.reason);
     signal.addEventListener('abort', abort, { once: true });
     const taken = this.#take(session, request, name, 'lock');
@@ -81,10 +91,10 @@ export class SessionLocks {
   async release(hold: SessionHold): Promise<boolean> {
     const { owner, session, name } = hold;
     if (this.held(owner) !== hold) return false;
-    const unlocking = session.run(async (ask) => {
-      // Somebody else may have got the name meanwhile, on this very session.
+    const unlocking = session.run(async (query) => {
+      // Another owner may have acquired the name on this same session meanwhile.
       if (session.holds.get(name) !== hold) return false;
-      const unlocked = await this.dialect.unlock(ask, hold);
+      const unlocked = await this.dialect.unlock(query, hold);
       hold.live = false;
       this.#forget(hold);
       return unlocked;
@@ -98,7 +108,7 @@ export class SessionLocks {
     return within(released, this.settings.commandTimeout, `${this.dialect.name}: the release of a lock`);
   }
 
-  /** Makes sure that the owner holds nothing and waits for nothing. */
+  /** Ensures that the owner neither holds nor waits for a lock. */
   async abandon(owner: string): Promise<void> {
     for (let pass = 0; pass < 2; pass += 1) {
       await this.#settledOf(owner);
@@ -107,15 +117,15 @@ export class SessionLocks {
     }
   }
 
-  /** Resolves when nothing that the owner has asked for can change what it holds; `undefined`: nothing can. */
+  /** Returns a promise for the owner's operations in flight, or `undefined` if there are none. */
   #settledOf(owner: string): Promise<unknown> | undefined {
     const unsettled: Promise<void>[] = [];
     for (const [settled, whose] of this.#unsettled) if (whose === owner) unsettled.push(settled);
     if (unsettled.length === 0) return undefined;
-    return within(Promise.all(unsettled), this.settings.commandTimeout, 'what was asked for before');
+    return within(Promise.all(unsettled), this.settings.commandTimeout, 'an earlier request for the same lock');
   }
 
-  /** The session has ended, and with it its holds. */
+  /** Forgets the locks of a session that has ended. */
   ended(session: Session): void {
     for (const hold of session.holds.values()) this.#forget(hold);
   }
@@ -126,21 +136,22 @@ export class SessionLocks {
     name: string,
     how: 'tryLock' | 'lock',
   ): Promise<SessionHold | undefined> {
-    const taken = session.run(async (ask) => {
+    const taken = session.run(async (query) => {
       let fence: bigint | undefined;
       try {
         if (session.label !== claim.label) {
-          // Once in the life of a session: all that a process takes has one label, unless two modules share a store.
-          await this.dialect.introduce?.(ask, claim.label);
+          // Runs once per session, because all locks of a process have the same label unless two modules share a store.
+          await this.dialect.setLabel?.(query, claim.label);
           session.label = claim.label;
         }
-        fence = await this.dialect[how](ask, claim);
+        fence = await this.dialect[how](query, claim);
         // A demoted primary refuses to draw a token, but still reports its former holders.
         if (fence === undefined) await session.verifyPrimary();
       } catch (error) {
-        // A session that holds other locks is worth a try; else its end is the surest way.
+        // The key may have been acquired. Closing the session is the surest release, but would also drop its other
+        // locks.
         if (session.holds.size === 0 || session.ended || this.sessions.pool.isReadOnly(error)) session.destroy(error);
-        else await this.dialect.unlock(ask, claim).catch(() => session.destroy(error));
+        else await this.dialect.unlock(query, claim).catch(() => session.destroy(error));
         throw error;
       }
       if (fence === undefined) return undefined;
@@ -149,7 +160,7 @@ export class SessionLocks {
       const hold: SessionHold = new SessionHold(key, owner, label, mode, fence, session, name, () =>
         this.release(hold),
       );
-      // Also when its caller has given up: it asks again as the same owner, or abandons it.
+      // Recorded even if the caller has timed out, because it then retries as the same owner or abandons the lock.
       session.holds.set(name, hold);
       this.#names.set(name, hold);
       this.#byOwner.set(owner, hold);
@@ -165,16 +176,16 @@ export class SessionLocks {
     if (this.#names.get(hold.name) === hold) this.#names.delete(hold.name);
   }
 
-  /** @param over called as soon as `work` has ended, before the code that awaits it continues */
-  #track(owner: string, work: Promise<unknown>, session: Session, over: () => void): void {
+  /** @param onSettled called as soon as `work` has settled, before the code that awaits it continues */
+  #track(owner: string, work: Promise<unknown>, session: Session, onSettled: () => void): void {
     const settled: Promise<void> = work.then(
       () => {
-        over();
+        onSettled();
         this.#unsettled.delete(settled);
       },
       async () => {
-        over();
-        // Its locks are free when the server knows of its end as well.
+        onSettled();
+        // The session's locks are released only when the server has terminated it too.
         if (session.ended) await this.sessions.reaper.reaped(session.id);
         this.#unsettled.delete(settled);
       },
@@ -183,14 +194,14 @@ export class SessionLocks {
   }
 }
 
-const FIRST_LOOK = 1;
-// So long a request may take to reach the server's queue before its session counts as dead.
-const PATIENCE = 5_000;
-const MAX_PAUSE_WHILE_MISSING = 500;
+const INITIAL_POLL_MS = 1;
+// A session that is missing from the server's queue for this long is considered dead.
+const QUEUE_ARRIVAL_TIMEOUT_MS = 5_000;
+const MAX_POLL_WHILE_MISSING_MS = 500;
 
 /**
- * Looks, from another session, at one that waits in the server's queue and cannot be asked itself: reports who holds the key,
- * and ends the wait when the server does not know of it any more. Gives how to stop.
+ * Polls, from another connection, the state of a session that is blocked in the server's queue. Reports the key's
+ * holder, and aborts the wait if the session is no longer queued. Returns a function that stops the polling.
  */
 function watchQueue(
   session: Session,
@@ -203,32 +214,32 @@ function watchQueue(
   let stopped = false;
   let missingSince: number | undefined;
 
-  const look = async (pause: number): Promise<void> => {
+  const poll = async (delay: number): Promise<void> => {
     let next = interval;
     try {
-      const seen = await sessions.ask(async (ask) => {
-        if (!(await dialect.isQueued(ask, session.id))) return undefined;
+      const seen = await sessions.withPrimary(async (query) => {
+        if (!(await dialect.isQueued(query, session.id))) return undefined;
         missingSince = undefined;
-        const holder = await dialect.inspect(ask, request.key);
+        const holder = await dialect.inspect(query, request.key);
         return { holder: holder && { label: holder.label } };
       });
       if (stopped) return;
       if (seen) request.onStatus({ kind: 'contended', ...seen });
       else {
-        next = Math.min(2 * pause, next, MAX_PAUSE_WHILE_MISSING);
+        next = Math.min(2 * delay, next, MAX_POLL_WHILE_MISSING_MS);
         missingSince ??= performance.now();
-        if (performance.now() - missingSince > PATIENCE) {
-          session.destroy(new Error('the server does not know of the wait any more'));
+        if (performance.now() - missingSince > QUEUE_ARRIVAL_TIMEOUT_MS) {
+          session.destroy(new Error('the session is no longer in the lock queue of the server'));
         }
       }
     } catch (cause) {
       if (stopped) return;
       request.onStatus({ kind: 'unreachable', cause: dialect.toLockError(cause, sessions.pool.address) });
     }
-    timer = systemClock.after(next, () => void look(next));
+    timer = systemClock.after(next, () => void poll(next));
   };
 
-  void look(FIRST_LOOK);
+  void poll(INITIAL_POLL_MS);
   return () => {
     stopped = true;
     timer?.cancel();

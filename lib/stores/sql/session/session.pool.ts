@@ -2,18 +2,18 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { LockUnavailableError, isLockError } from '../../../core/errors/index.js';
 import { within } from '../../shared/bounded.js';
 import { READ_ONLY_RETRIES, type SqlConnection, type SqlPool } from '../sql.connection.js';
-import type { AskSession, SessionDialect } from './session.dialect.js';
-import { asking, Session, type SessionSettings } from './session.js';
+import type { SessionQuery, SessionDialect } from './session.dialect.js';
+import { queryOn, Session, type SessionSettings } from './session.js';
 
-// An empty session stays warm for the next lock, and is back in its pool soon.
-const LINGER = 1_000;
-const MAX_TRIES = 3;
+// An unused session is kept briefly for the next lock before it returns to the pool.
+const LINGER_MS = 1_000;
+const MAX_ATTEMPTS = 3;
 
-/** The sessions that holds and waits take, at most `maxConnections` of them. */
+/** Manages the sessions that hold or wait for locks, up to `maxConnections`. */
 export class SessionPool {
   readonly reaper: Reaper;
   readonly #sessions = new Set<Session>();
-  /** On their way back to the pool, of which they still take up a connection. */
+  /** Sessions that are being returned to the pool, and still occupy a connection. */
   readonly #leaving = new Set<Promise<void>>();
   #opening = 0;
   #lingering: NodeJS.Timeout | undefined;
@@ -25,15 +25,15 @@ export class SessionPool {
     private readonly onEnded: (session: Session) => void,
   ) {
     this.reaper = new Reaper((id) =>
-      this.#borrow((connection) => dialect.terminate(asking(connection, settings.commandTimeout), id)),
+      this.#borrow((connection) => dialect.terminate(queryOn(connection, settings.commandTimeout), id)),
     );
   }
 
-  /** A session on which to try for a lock, which does not hold it yet, until {@link free}. */
+  /** Returns a session that does not hold `name`, for a non-blocking attempt. Call {@link free} afterwards. */
   forTry(name: string): Session | Promise<Session> {
     if (!this.dialect.shares) return this.forWait();
     const found = this.#findForTry(name);
-    // At once: a wait that came before the try has begun would make it wait as well.
+    // Marked synchronously: otherwise a wait could take the session first, and block the attempt.
     return found ? sharedByTry(found) : this.#open().then(sharedByTry);
   }
 
@@ -42,16 +42,16 @@ export class SessionPool {
       ({ reserved, isSuspect, ended, holds }) => !reserved && !isSuspect && !ended && !holds.has(name),
     );
     const idle = able.filter(({ load }) => load === 0);
-    // One that holds something already: an empty one is what a wait needs.
+    // Prefers a session that already holds locks, because waits need the empty ones.
     const best = idle.find(({ holds }) => holds.size > 0) ?? idle[0];
     if (best) return best;
-    // Half of the sessions at the most carry locks side by side, so that waits find room.
+    // Opens sessions only up to half of the limit, to leave room for waits.
     const room = this.#size < Math.max(1, Math.floor(this.settings.maxConnections / 2));
     const least = able.sort((a, b) => a.load - b.load)[0];
     return room ? undefined : least;
   }
 
-  /** A session that does nothing else, until {@link free}. */
+  /** Reserves a session exclusively for a wait. Call {@link free} afterwards. */
   async forWait(): Promise<Session> {
     for (const session of this.#sessions) {
       if (!session.isEmpty) continue;
@@ -61,28 +61,28 @@ export class SessionPool {
     return this.#open();
   }
 
-  /** The try or the wait that it was given to is over. */
+  /** Frees a session after its attempt or wait has ended. */
   free(session: Session): void {
     if (session.reserved) session.reserved = false;
-    else session.tries -= 1;
+    else session.attempts -= 1;
     this.idle(session);
   }
 
-  /** It has one thing less to do, or to hold. */
+  /** Schedules the session's keep-alive and idle checks after one of its operations has ended. */
   idle(session: Session): void {
     session.idleSince = performance.now();
     session.watch();
-    this.#lingering ??= setTimeout(() => this.#releaseIdle(), LINGER).unref();
+    this.#lingering ??= setTimeout(() => this.#releaseIdle(), LINGER_MS).unref();
   }
 
   /** Runs `work` on a pooled connection to the primary. */
-  async ask<T>(work: (ask: AskSession) => Promise<T>): Promise<T> {
+  async withPrimary<T>(work: (query: SessionQuery) => Promise<T>): Promise<T> {
     const { commandTimeout } = this.settings;
     for (let retries = 0; ; retries += 1) {
       try {
         return await this.#borrow(async (connection) => {
           await connection.verifyPrimary(commandTimeout);
-          return work(asking(connection, commandTimeout));
+          return work(queryOn(connection, commandTimeout));
         });
       } catch (error) {
         if (!this.pool.isReadOnly(error)) throw error;
@@ -92,7 +92,7 @@ export class SessionPool {
     }
   }
 
-  /** Ends all sessions, and with them what they hold. */
+  /** Closes all sessions, which releases their locks. */
   async close(cause: unknown): Promise<void> {
     clearTimeout(this.#lingering);
     const idle = [...this.#sessions].filter((session) => session.isEmpty);
@@ -121,19 +121,19 @@ export class SessionPool {
       if (leaving === undefined) {
         throw new LockUnavailableError(
           `the ${this.dialect.name} store has all of its ${maxConnections} sessions in use (maxConnections): ` +
-            'each lock that is held and each wait takes one',
+            'held locks and waits each need a session. Raise maxConnections',
         );
       }
       await leaving;
     }
     this.#opening += 1;
     try {
-      for (let tries = 1; ; tries += 1) {
+      for (let attempts = 1; ; attempts += 1) {
         try {
           return await this.#prepared();
         } catch (error) {
-          // What lay idle in the pool may have died there: the next one is a new one.
-          if (tries >= MAX_TRIES || isLockError(error)) throw error;
+          // The connection may have died while it was idle in the pool, so retry with another.
+          if (attempts >= MAX_ATTEMPTS || isLockError(error)) throw error;
         }
       }
     } finally {
@@ -146,7 +146,7 @@ export class SessionPool {
     const session = new Session(connection, this.dialect, this.settings);
     session.reserved = true;
     try {
-      session.id = await this.dialect.prepare(asking(connection, this.settings.commandTimeout));
+      session.id = await this.dialect.prepare(queryOn(connection, this.settings.commandTimeout));
     } catch (error) {
       session.destroy(error);
       throw error;
@@ -159,7 +159,7 @@ export class SessionPool {
 
   #ended(session: Session): void {
     this.#sessions.delete(session);
-    // Whether the server knows of its end already is not sure: only then are its locks free.
+    // The server may not have noticed the disconnect yet, and keeps the session's locks until it does.
     this.reaper.add(session.id);
     this.onEnded(session);
     if (this.pool.isReadOnly(session.ended?.cause)) this.#onDemotion(session.ended?.cause);
@@ -170,7 +170,8 @@ export class SessionPool {
     for (const session of this.#sessions) {
       if (session.isSuspect) continue;
       session.isSuspect = true;
-      // A session that is queued on the server cannot be asked. It holds nothing, and its caller queues again.
+      // A session that is queued on the server cannot be verified. It holds nothing, so it is closed and its caller
+      // queues again.
       if (session.reserved && session.holds.size === 0) session.destroy(cause);
       else {
         void session.verify().then(() => {
@@ -186,8 +187,8 @@ export class SessionPool {
     const now = performance.now();
     for (const session of this.#sessions) {
       if (!session.isEmpty) continue;
-      if (now - session.idleSince >= LINGER - 1) void this.#release(session);
-      else this.#lingering ??= setTimeout(() => this.#releaseIdle(), LINGER / 2).unref();
+      if (now - session.idleSince >= LINGER_MS - 1) void this.#release(session);
+      else this.#lingering ??= setTimeout(() => this.#releaseIdle(), LINGER_MS / 2).unref();
     }
   }
 
@@ -203,51 +204,51 @@ export class SessionPool {
 
 function sharedByTry(session: Session): Session {
   session.reserved = false;
-  session.tries += 1;
+  session.attempts += 1;
   return session;
 }
 
-const FIRST_PAUSE = 50;
-const LONGEST_PAUSE = 2_000;
-// A server that could not be asked for so long has noticed by itself, by TCP's own keep-alive at the latest.
-const GIVE_UP = 10 * 60_000;
+const INITIAL_BACKOFF_MS = 50;
+const MAX_BACKOFF_MS = 2_000;
+// After this time, the server has detected the disconnect itself, at the latest through TCP keep-alive.
+const REAP_TIMEOUT_MS = 10 * 60_000;
 
-/** Sees to it that the server ends the sessions that have ended here: it may be a while before it notices by itself. */
+/** Terminates on the server the sessions that were closed locally, because the server may be slow to notice. */
 class Reaper {
-  readonly #underWay = new Map<unknown, Promise<void>>();
+  readonly #inFlight = new Map<unknown, Promise<void>>();
   readonly #closing = new AbortController();
 
   constructor(private readonly terminate: (id: unknown) => Promise<void>) {}
 
   add(id: unknown): void {
-    if (this.#underWay.has(id)) return;
-    const reaped = this.#reap(id).finally(() => this.#underWay.delete(id));
-    this.#underWay.set(id, reaped);
+    if (this.#inFlight.has(id)) return;
+    const reaped = this.#reap(id).finally(() => this.#inFlight.delete(id));
+    this.#inFlight.set(id, reaped);
   }
 
-  /** Resolves when the server has ended that session, or must have noticed by itself. */
+  /** Resolves when the server has terminated the session, or must have detected the disconnect itself. */
   async reaped(id: unknown): Promise<void> {
-    await this.#underWay.get(id);
+    await this.#inFlight.get(id);
   }
 
-  /** One last try for all that is left. */
+  /** Makes a last attempt for the remaining sessions. */
   async close(timeout: number): Promise<void> {
     this.#closing.abort();
-    await within(Promise.all(this.#underWay.values()), timeout, 'the end of a session').catch(() => undefined);
+    await within(Promise.all(this.#inFlight.values()), timeout, 'the termination of a session').catch(() => undefined);
   }
 
   async #reap(id: unknown): Promise<void> {
     const { signal } = this.#closing;
     const start = performance.now();
-    for (let pause = FIRST_PAUSE; ; pause = Math.min(2 * pause, LONGEST_PAUSE)) {
-      const last = signal.aborted || performance.now() - start > GIVE_UP;
+    for (let backoff = INITIAL_BACKOFF_MS; ; backoff = Math.min(2 * backoff, MAX_BACKOFF_MS)) {
+      const last = signal.aborted || performance.now() - start > REAP_TIMEOUT_MS;
       try {
         await this.terminate(id);
         return;
       } catch {
         if (last) return;
       }
-      await sleep(pause, undefined, { signal, ref: false }).catch(() => undefined);
+      await sleep(backoff, undefined, { signal, ref: false }).catch(() => undefined);
     }
   }
 }

@@ -15,12 +15,12 @@ import { SessionLocks } from './session.locks.js';
 import { SessionPool } from './session.pool.js';
 
 /**
- * Locks that live as long as a session of an SQL server. They need no renewal: when the session ends, for whatever reason, the
- * server has released them, and their holders are notified at once.
+ * A store whose locks last as long as a session of an SQL server. They need no renewal: when the session ends for any
+ * reason, the server releases them and their holders are notified.
  *
- * Every `keepAlive`, a session that holds something verifies that its server is the primary, and ends if it is not or if there is no reply
- * within as long again. So a holder learns of a dead connection or a demoted server after 2 × `keepAlive` at the latest. Another process may
- * have the key earlier; the fencing token is for that.
+ * Every `keepAlive`, a session that holds locks verifies that its server is the primary. It is closed if not, or if
+ * there is no reply within another `keepAlive`. So a holder detects a dead connection or a demoted server within 2 ×
+ * `keepAlive`. Another process may acquire the key before that; the fencing token protects against this.
  */
 export class SessionStore implements LockStore {
   readonly name: string;
@@ -48,7 +48,7 @@ export class SessionStore implements LockStore {
     this.#sessions = new SessionPool(dialect, pool, settings, (session) => this.#locks.ended(session));
     this.#locks = new SessionLocks(dialect, this.#sessions, settings);
     const sweep = dialect.sweep?.bind(dialect);
-    if (sweep) this.#sweeper = new Sweeper(() => this.#sessions.ask(sweep));
+    if (sweep) this.#sweeper = new Sweeper(() => this.#sessions.withPrimary(sweep));
   }
 
   get description(): string {
@@ -61,9 +61,9 @@ export class SessionStore implements LockStore {
     await this.#reported(async () => {
       await this.dialect.check(this.pool);
       await setup.find(this.pool);
-      await this.#sessions.ask(async (ask) => {
-        for (const text of this.settings.createTable ? setup.schema : []) await ask(text);
-        await setup.probe(ask);
+      await this.#sessions.withPrimary(async (query) => {
+        for (const text of this.settings.createTable ? setup.schema : []) await query(text);
+        await setup.probe(query);
       });
     });
     this.#sweeper?.maybeSweep();
@@ -76,10 +76,10 @@ export class SessionStore implements LockStore {
       const hold = this.#locks.held(request.owner) ?? (await this.#locks.tryLock(request));
       if (hold) return { acquired: true, hold };
       if (!request.wait) {
-        const holder = await this.#sessions.ask((ask) => this.dialect.inspect(ask, request.key));
+        const holder = await this.#sessions.withPrimary((query) => this.dialect.inspect(query, request.key));
         return { acquired: false, holder: holder && { label: holder.label } };
       }
-      // So much is known, and a short wait may learn no more.
+      // Reported now, so that a short wait that times out before the first poll ends as contention.
       request.onStatus({ kind: 'contended', queued: false });
       return { acquired: true, hold: await this.#wait(request) };
     } catch (error) {
@@ -93,12 +93,12 @@ export class SessionStore implements LockStore {
 
   inspect(key: string): Promise<StoreInspection | undefined> {
     this.#checkOpen();
-    return this.#reported(() => this.#sessions.ask((ask) => this.dialect.inspect(ask, key)));
+    return this.#reported(() => this.#sessions.withPrimary((query) => this.dialect.inspect(query, key)));
   }
 
   async forceRelease(key: string): Promise<boolean> {
     this.#checkOpen();
-    return this.#reported(() => this.#sessions.ask((ask) => this.dialect.forceRelease(ask, key)));
+    return this.#reported(() => this.#sessions.withPrimary((query) => this.dialect.forceRelease(query, key)));
   }
 
   close(): Promise<void> {

@@ -2,25 +2,25 @@ import { systemClock, type LockMode, type StoreHold, type Timer } from '../../..
 import { KeyMap } from '../../../utils/key-map.js';
 import type { SqlConnection } from '../sql.connection.js';
 import type { RunnerSettings } from '../sql.runner.js';
-import type { AskSession, SessionClaim, SessionDialect } from './session.dialect.js';
+import type { SessionQuery, SessionClaim, SessionDialect } from './session.dialect.js';
 
 export interface SessionSettings extends RunnerSettings {
-  /** As the option names it: `row`. */
+  /** The value of the `mode` option, such as `row`. */
   readonly mode: string;
-  /** How often a session that holds something verifies that its server is the primary, and how long the reply may take, in ms. */
+  /** The interval and the timeout of the check that a session's server is still the primary, in ms. */
   readonly keepAlive: number;
-  /** How many sessions holds and waits may take. */
+  /** The maximum number of sessions for held locks and waits. */
   readonly maxConnections: number;
 }
 
 /** A lock that lives as long as its session. */
 export class SessionHold implements StoreHold, SessionClaim {
   onLost?: (cause: unknown) => void;
-  /** Until the session has ended or the key is released. */
+  /** `true` until the session ends or the key is released. */
   live = true;
   validUntil = Infinity;
 
-  /** @param name what the server has for the key */
+  /** @param name the server's name for the key */
   constructor(
     readonly key: string,
     readonly owner: string,
@@ -32,7 +32,7 @@ export class SessionHold implements StoreHold, SessionClaim {
     readonly release: () => Promise<boolean>,
   ) {}
 
-  /** The session has ended. */
+  /** Marks the lock as lost because its session has ended. */
   lose(cause: unknown): void {
     if (!this.live) return;
     this.live = false;
@@ -41,33 +41,33 @@ export class SessionHold implements StoreHold, SessionClaim {
   }
 }
 
-/** One statement after the other on a connection; each may take `usual` ms, unless the call gives another timeout. */
-export function asking(connection: SqlConnection, usual: number): AskSession {
-  return (text, params = [], timeout = usual) => connection.query(text, params, timeout);
+/** Returns a function that runs statements on `connection`, with a default timeout in ms. */
+export function queryOn(connection: SqlConnection, defaultTimeout: number): SessionQuery {
+  return (text, params = [], timeout = defaultTimeout) => connection.query(text, params, timeout);
 }
 
-/** One session of ours: does one thing at a time, knows what it holds, and notifies its holds when it has ended. */
+/** A server session. It runs one operation at a time, tracks its locks, and notifies their holders when it ends. */
 export class Session {
-  /** By the name that the server has for the key. */
+  /** The held locks, by the server's name for the key. */
   readonly holds = new KeyMap<SessionHold>();
-  /** Given away to one wait, or on its way out. */
+  /** Whether the session is reserved for a wait, or is being returned to the pool. */
   reserved = false;
   /** Set while it is verified because another session has failed. It takes no new locks meanwhile. */
   isSuspect = false;
-  /** How many tries it was given for that have not ended: no wait may have it before they have. */
-  tries = 0;
-  /** The label that the server has of it. */
+  /** The number of unfinished attempts assigned to the session. It cannot be used for a wait until this is 0. */
+  attempts = 0;
+  /** The label that was last set on the server. */
   label: string | undefined;
-  /** What the server knows it by. */
+  /** The server's identifier for the session. */
   id: unknown;
   idleSince = 0;
-  /** How many things it has to do. */
+  /** The number of running and queued operations. */
   load = 0;
-  /** Why it has ended, if it has. */
+  /** The cause, once the session has ended. */
   ended: { readonly cause: unknown } | undefined;
   onEnded: (() => void) | undefined;
   readonly #timeout: number;
-  readonly #ask: AskSession;
+  readonly #query: SessionQuery;
   #tail: Promise<unknown> = Promise.resolve();
   #timer: Timer | undefined;
 
@@ -78,23 +78,23 @@ export class Session {
   ) {
     connection.onEnded = (cause) => this.#end(cause);
     this.#timeout = Math.max(settings.commandTimeout, settings.keepAlive);
-    this.#ask = asking(connection, this.#timeout);
+    this.#query = queryOn(connection, this.#timeout);
   }
 
   get isEmpty(): boolean {
-    return this.holds.size === 0 && this.load === 0 && this.tries === 0 && !this.reserved && !this.ended;
+    return this.holds.size === 0 && this.load === 0 && this.attempts === 0 && !this.reserved && !this.ended;
   }
 
   /**
-   * Does `work` when its turn has come.
+   * Runs `work` after the operations that are already queued.
    *
-   * The server may take longer for an answer than its caller waits: a slow answer must not cost the other locks of the
-   * session, so that only the keep-alive's bound ends it.
+   * A statement may outlast its caller's timeout. Closing the session for one slow reply would lose its other locks, so
+   * the statement timeout is at least `keepAlive`.
    */
-  run<T>(work: (ask: AskSession) => Promise<T>): Promise<T> {
-    const start = (): Promise<T> => (this.ended ? Promise.reject(this.ended.cause) : work(this.#ask));
+  run<T>(work: (query: SessionQuery) => Promise<T>): Promise<T> {
+    const start = (): Promise<T> => (this.ended ? Promise.reject(this.ended.cause) : work(this.#query));
     this.load += 1;
-    // At once where nothing is before it.
+    // Starts synchronously if the queue is empty.
     const result = this.load === 1 ? start() : this.#tail.then(start);
     const done = (): void => {
       this.load -= 1;
@@ -103,7 +103,10 @@ export class Session {
     return result;
   }
 
-  /** Verifies the session every `keepAlive` while it holds something. Other replies do not count: a demoted primary sends them too. */
+  /**
+   * Verifies the session every `keepAlive` while it holds something. Other replies do not count: a demoted primary
+   * sends them too.
+   */
   watch(): void {
     if (this.#timer || this.holds.size === 0 || this.ended) return;
     this.#timer = systemClock.after(this.settings.keepAlive, () => {
@@ -122,23 +125,23 @@ export class Session {
     return this.connection.verifyPrimary(this.#timeout);
   }
 
-  /** Ends it at once. */
+  /** Closes the session immediately. */
   destroy(cause: unknown): void {
     if (this.ended) return;
     this.connection.destroy();
     this.#end(cause);
   }
 
-  /** Returns it to the pool as it was. It must hold nothing. */
+  /** Restores the session's settings and returns it to the pool. It must hold no locks. */
   async release(): Promise<void> {
     this.reserved = true;
     try {
-      await this.run((ask) => this.dialect.restore(ask, this.id));
+      await this.run((query) => this.dialect.restore(query, this.id));
     } catch (error) {
       this.destroy(error);
     }
     if (this.ended) return;
-    this.ended = { cause: new Error('the session went back to its pool') };
+    this.ended = { cause: new Error('the session was returned to its pool') };
     this.#timer?.cancel();
     this.connection.onEnded = undefined;
     this.connection.release();

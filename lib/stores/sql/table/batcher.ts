@@ -1,7 +1,10 @@
 import type { StatementQueue } from './statement-queue.js';
 
 const MAX_BATCH_SIZE = 128;
-/** A batch that one key has failed is split into this many parts. Each level of splitting costs a round trip and a lock timeout. */
+/**
+ * A batch that one key has failed is split into this many parts. Each level of splitting costs a round trip and a lock
+ * timeout.
+ */
 const SPLIT_PARTS = 12;
 
 /** Node's own, also under a test's fake timers, which would hold back every call after the first. */
@@ -11,7 +14,10 @@ const atEndOfTurn = setImmediate;
 export interface BatchOperation<Call, Result> {
   /** Sends a single call. It may wait for its row. */
   one(call: Call): Promise<Result>;
-  /** Sends calls for distinct keys. Returns their results in order, with `undefined` for a call that was skipped and must be sent alone. */
+  /**
+   * Sends calls for distinct keys. Returns their results in order, with `undefined` for a call that was skipped and
+   * must be sent alone.
+   */
   many(calls: readonly Call[]): Promise<readonly (Result | undefined)[]>;
   /** Whether `many` was rolled back for a reason that may concern only one of its keys. */
   isKeyError(error: unknown): boolean;
@@ -26,8 +32,8 @@ interface Pending<Call, Result> {
 /**
  * Sends concurrent calls as one statement, which costs one round trip and one commit.
  *
- * A call is sent at once when no statement is in flight. Otherwise it joins a batch, which collects calls until the event loop's turn has
- * ended and a connection is free.
+ * A call is sent at once when no statement is in flight. Otherwise it joins a batch, which collects calls until the
+ * event loop's turn has ended and a connection is free.
  */
 export class Batcher<Call extends { readonly key: string }, Result> {
   /** The batch that still accepts calls, by key. */

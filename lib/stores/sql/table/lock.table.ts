@@ -1,14 +1,14 @@
 import type { HolderInfo, ListedKey, ListRequest, LockStore } from '../../../core/contract/index.js';
 import type { Lease } from '../../shared/lease.hold.js';
 
-/** What an acquisition writes. */
+/** The values that an acquisition writes. */
 export interface Claim extends Lease {
   readonly label: string;
 }
 
 export interface Grant {
   readonly granted: true;
-  /** When the try that won was sent. */
+  /** The time at which the successful attempt was sent (`performance.now()`). */
   readonly start: number;
   readonly fence: bigint;
 }
@@ -18,9 +18,9 @@ export interface Refused {
   readonly holder?: HolderInfo | undefined;
   /** How many live tickets are ahead in the queue. */
   readonly ahead: number;
-  /** `false`: it has no ticket yet. */
+  /** `false` if the owner has no ticket yet. */
   readonly queued?: boolean;
-  /** Whether the ticket is so new that the last release may not have seen it, and woken nobody. */
+  /** Whether the ticket was just written. A concurrent release may have missed it, and notified nobody. */
   readonly newTicket?: boolean;
 }
 
@@ -34,16 +34,16 @@ export function renewalsOf(renewed: Iterable<string>): Renewals {
   return new Map(Array.from(renewed, (owner) => [owner, 'renewed']));
 }
 
-/** What the table says about a key. Times are ms on the table's own clock. */
+/** The state of a key, as one owner sees it. Times are in ms, on the table's clock. */
 export interface KeyState {
   readonly now: number;
-  /** Of the live row; `undefined`: the key is free. */
+  /** The owner of the live row, or `undefined` if the key is free. */
   readonly owner: string | undefined;
   readonly label: string;
   readonly remaining: number;
-  /** How many live tickets are before the one of the owner who asks, or how many at all if it has none. */
+  /** The number of live tickets ahead of the owner's, or of all live tickets if it has none. */
   readonly ahead: number;
-  /** How long that ticket still lives; `undefined`: there is none. */
+  /** The remaining lifetime of the owner's ticket, or `undefined` if it has none. */
   readonly ticket: number | undefined;
 }
 
@@ -73,24 +73,27 @@ export interface Swap {
   readonly isUrgent: boolean;
 }
 
-/** What is done with a lock table. Each function is complete in itself; all times are those of the table's own clock. */
+/** The operations on a lock table. Each commits on its own, and all times are on the table's clock. */
 export interface LockTable extends Pick<
   LockStore,
   'name' | 'guarantees' | 'description' | 'open' | 'abandon' | 'inspect' | 'forceRelease'
 > {
   /**
-   * One try of an owner without a ticket. To an owner that has the key already it is granted again.
+   * Makes the first attempt of an owner. An owner that already holds the key is granted it again.
    *
-   * @param ticketLife where the owner would wait: ms that a ticket lives, which may be written at once
+   * @param ticketLife the lifetime of a ticket in ms, if the owner will wait; the table may then enqueue it at once
    */
   claim(claim: Claim, ticketLife: number | undefined): Promise<ClaimResult>;
-  /** One try of an owner that waits. It has a ticket after that. */
+  /** Makes a further attempt for a waiting owner. If it is refused, the owner has a ticket afterwards. */
   poll(claim: Claim, ticketLife: number): Promise<ClaimResult>;
-  /** Whether the key was still the owner's. */
+  /** Releases a key, and returns whether the owner still held it. */
   release(key: string, owner: string): Promise<boolean>;
   /** Reads the row and the queue of a key. See {@link Swap.isUrgent}. */
   snapshot(key: string, isUrgent: boolean): Promise<KeySnapshot>;
-  /** Appends tickets to the queue in the given order. A ticket that exists keeps its position, and lives for `ticketLife` ms again. */
+  /**
+   * Appends tickets to the queue in the given order. A ticket that exists keeps its position, and lives for
+   * `ticketLife` ms again.
+   */
   enqueue(key: string, tickets: readonly Ticket[], ticketLife: number): Promise<void>;
   /** Removes tickets, and wakes the next in the queue where it can. */
   dequeue(key: string, owners: readonly string[]): Promise<void>;
@@ -103,8 +106,8 @@ export interface LockTable extends Pick<
   /** Extends the leases that are still live. */
   renew(leases: readonly Lease[]): Promise<Renewals>;
   list(request: ListRequest): Promise<ListedKey[]>;
-  /** Removes what crashed processes left behind. Whether there may be more. */
+  /** Deletes expired rows and tickets, and returns whether more may remain. */
   sweep(): Promise<boolean>;
-  /** What is asked from now on is refused. */
+  /** Rejects all later calls. */
   close(): void;
 }

@@ -36,15 +36,16 @@ interface TableSettings extends RunnerSettings {
 }
 
 const SWEEP_LIMIT = 500;
-const NO_ROW = 'a table of the store lacks the row that is needed to acquire locks: run the schema again';
-// A statement that got no answer has been carried out by then, or never will be: its connection was reset.
-const LATE_CALL = 100;
-// About as long as the tickets of a queue that has come to its end.
-const QUEUES_LAST = 2_000;
+const NO_ROW = 'a table of the store lacks the row that is needed to acquire locks: run the schema migration again';
+// After this delay, a statement that timed out has either been executed or never will be, because its connection was
+// reset.
+const LATE_STATEMENT_MS = 100;
+// How long the fast claim is skipped after it has failed: about the lifetime of a queue's last tickets.
+const FAST_CLAIM_BACKOFF_MS = 2_000;
 
 const NO_TICKET: Refused = { granted: false, ahead: 0, queued: false };
 
-/** A lock table of a server. Every statement commits by itself. */
+/** A lock table on PostgreSQL or MySQL. Every statement runs in autocommit mode. */
 export class ServerTable implements LockTable {
   readonly name: string;
   readonly guarantees: StoreGuarantees;
@@ -53,12 +54,14 @@ export class ServerTable implements LockTable {
   readonly #queue: StatementQueue;
   readonly #claims: Batcher<Claim, Grant | false> | undefined;
   readonly #releases: Batcher<Release, boolean> | undefined;
-  /** The claims without a reply, by owner. They may still be waiting to be sent, and `abandon()` must not overtake them. */
+  /**
+   * The claims without a reply, by owner. They may still be waiting to be sent, and `abandon()` must not overtake them.
+   */
   readonly #pendingClaims = new Map<string, Promise<unknown>>();
   readonly #cleanUps = new Map<string, StatementQueue>();
   /** Bypasses the queue. */
   readonly #send: RunSql = (text, params) => this.#runner.send(text, params);
-  /** Until when it is not worth while to claim as if there were no queues. */
+  /** The time until which `claimUnlessQueues` is skipped, because it would probably fail. */
   #queuesUntil = -Infinity;
 
   constructor(
@@ -88,17 +91,17 @@ export class ServerTable implements LockTable {
     const sent = this.#claims?.run(claim) ?? this.#queue.run(() => this.#claimAsNewcomer(claim));
     const grant = await this.#trackClaim(owner, sent);
     if (grant) return grant;
-    return ticketLife === undefined ? refused(await this.look(key, owner)) : NO_TICKET;
+    return ticketLife === undefined ? refused(await this.readState(key, owner)) : NO_TICKET;
   }
 
   async poll(claim: Claim, ticketLife: number): Promise<ClaimResult> {
     const { key, owner } = claim;
-    let seen = await this.look(key, owner);
+    let seen = await this.readState(key, owner);
     const newTicket = seen.ticket === undefined;
     if (seen.ticket === undefined || seen.ticket < ticketLife / 2) {
       await this.enqueue(key, [{ owner, limit: 1 }], ticketLife);
-      // What was free before the ticket was written may be so still, and its release has woken nobody.
-      seen = await this.look(key, owner);
+      // The key may have been released before the ticket was written, in which case nobody was notified.
+      seen = await this.readState(key, owner);
     }
     const mayClaim = seen.owner === owner || (seen.owner === undefined && seen.ahead === 0);
     const refusal = { ...refused(seen), newTicket };
@@ -156,8 +159,8 @@ export class ServerTable implements LockTable {
     return { ...readKeyRow(row), queue };
   }
 
-  async look(key: string, owner: string): Promise<KeyState> {
-    const { rows } = await this.#run(this.dialect.statements.look, { id: keyHash(key), owner });
+  async readState(key: string, owner: string): Promise<KeyState> {
+    const { rows } = await this.#run(this.dialect.statements.readState, { id: keyHash(key), owner });
     const row = rows[0];
     return {
       ...readKeyRow(row),
@@ -174,14 +177,15 @@ export class ServerTable implements LockTable {
     return this.dialect.wasLive(await this.#run(this.dialect.statements.forceRelease, { id: keyHash(key) }));
   }
 
-  /** Leaves neither a row nor a ticket of this owner, also none that is still under way. */
+  /** Removes the owner's row and ticket, including those written by statements that are still in flight. */
   async abandon(key: string, owner: string): Promise<void> {
     await this.#pendingClaims.get(owner)?.catch(() => undefined);
     const remove = (): Promise<void> => this.#remove(key, owner);
     await this.#runner.markUncertain([owner], this.#runner.isUncertain(owner) ? this.#cleanUp(key, remove) : remove());
     if (!this.#runner.takeUncertain(owner)) return;
-    // Keeps the process alive: what is left behind would otherwise stay until its lease ends.
-    await sleep(LATE_CALL);
+    // This timer keeps the process alive. Otherwise a row that is written late would block the key until its lease
+    // expires.
+    await sleep(LATE_STATEMENT_MS);
     const { settle } = this.dialect.statements;
     const removed = this.#cleanUp(key, async () => {
       if (settle) await this.#run(settle, { id: keyHash(key), owner });
@@ -221,7 +225,10 @@ export class ServerTable implements LockTable {
     return more;
   }
 
-  /** Cleans up after failed calls, one at a time per key. If its row is blocked, they would otherwise occupy every connection. */
+  /**
+   * Cleans up after failed calls, one at a time per key. If its row is blocked, they would otherwise occupy every
+   * connection.
+   */
   async #cleanUp(key: string, work: () => Promise<void>): Promise<void> {
     const queue = this.#cleanUps.get(key) ?? new StatementQueue(1, this.settings.connectTimeout);
     this.#cleanUps.set(key, queue);
@@ -262,8 +269,8 @@ export class ServerTable implements LockTable {
     if (claimUnlessQueues && performance.now() >= this.#queuesUntil) {
       const grant = await this.#claim(claimUnlessQueues, claim);
       if (grant) return grant;
-      // The key may be taken, or anybody may be queueing for any.
-      this.#queuesUntil = performance.now() + QUEUES_LAST;
+      // Either the key is held, or some key has waiters.
+      this.#queuesUntil = performance.now() + FAST_CLAIM_BACKOFF_MS;
     }
     return this.#claim(asNewcomer, claim);
   }
@@ -333,12 +340,12 @@ function readInspection({ now, owner, label, age, remaining, waiters, fence }: V
     ...row,
     age: readNumber(age, 'age'),
     waiters: others,
-    // Not every server keeps it with the row.
+    // Not every dialect stores the token in the row.
     fence: fence === undefined ? undefined : unlessNull(fence, 'fence', readBigint),
   };
 }
 
-/** Locks in a table of a server. */
+/** Creates the store for mode `table` on PostgreSQL or MySQL. */
 export function serverTableStore(
   dialect: TableDialect,
   pool: SqlPool,
@@ -350,12 +357,12 @@ export function serverTableStore(
   return new TableStore(new ServerTable(dialect, pool, settings), new ServerWaiters(pool, settings, push), ticketLife);
 }
 
-/** Runs the statements of a lock table, and knows which of them may be carried out late. */
+/** Runs the statements of a lock table, and tracks failed statements that the server may still execute. */
 class TableRunner extends SqlRunner<TableDialect> {
-  /** Owners of which something was sent that got no answer, and until when it might still be carried out. */
+  /** Owners with a statement of unknown outcome, each with the time until which it may still be executed. */
   readonly #uncertain = new Map<string, number>();
 
-  /** Makes the tables where that is wanted, and else sees whether they are there. */
+  /** Creates the tables if `createTable` is set, and verifies that they are usable. */
   async check(): Promise<void> {
     this.checkOpen();
     const { setup } = this.dialect;
@@ -367,7 +374,7 @@ class TableRunner extends SqlRunner<TableDialect> {
     } catch (error) {
       throw this.dialect.toLockError(error, this.pool.address);
     }
-    await this.run(this.dialect.statements.look, { id: keyHash(''), owner: '' });
+    await this.run(this.dialect.statements.readState, { id: keyHash(''), owner: '' });
   }
 
   async #createTables(): Promise<void> {
@@ -384,7 +391,7 @@ class TableRunner extends SqlRunner<TableDialect> {
   /** Remembers the owners if `work` fails, because the server may still execute it. */
   markUncertain<T>(owners: readonly string[], work: Promise<T>): Promise<T> {
     return work.catch((error: unknown) => {
-      this.#forgetOldDoubts();
+      this.#pruneUncertain();
       for (const owner of owners) this.#uncertain.set(owner, performance.now() + 60_000);
       throw error;
     });
@@ -398,7 +405,7 @@ class TableRunner extends SqlRunner<TableDialect> {
     return this.#uncertain.delete(owner);
   }
 
-  #forgetOldDoubts(): void {
+  #pruneUncertain(): void {
     const now = performance.now();
     for (const [owner, until] of this.#uncertain) {
       if (until > now) return;

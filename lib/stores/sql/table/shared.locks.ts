@@ -6,7 +6,7 @@ import { hasRoom, holdersIn } from '../../shared/holder-limit.js';
 import type { Lease } from '../../shared/lease.hold.js';
 import type { ClaimResult, KeySnapshot, KeyState, LockTable, Renewals, Ticket } from './lock.table.js';
 
-/** One of the owners that have a key together. Times are ms on the table's clock. */
+/** One holder of a shared lock or permit. Times are in ms, on the table's clock. */
 interface Holder {
   readonly owner: string;
   /** How many holders it allows, itself included. */
@@ -27,9 +27,9 @@ interface Pending<T> {
 interface Join extends Pending<ClaimResult>, Ticket {
   readonly kind: 'join';
   readonly request: AcquireRequest;
-  /** The life of its ticket in ms, or `undefined` for a single try. */
+  /** The lifetime of its ticket in ms, or `undefined` if the caller does not wait. */
   readonly ticketLife: number | undefined;
-  /** Whether its ticket was written during this try. */
+  /** Whether its ticket was written during this attempt. */
   newTicket: boolean;
 }
 
@@ -42,15 +42,17 @@ interface Update extends Pending<boolean> {
 
 type Change = Join | Update;
 
-// No owner token has it.
-const MARK = '*';
+// The prefix of a shared row's owner. No owner token starts with it.
+const SHARED_PREFIX = '*';
 
 /** Whether a row of the lock table is held by several owners. */
 export function isSharedRow({ owner }: { readonly owner?: string | undefined }): boolean {
-  return owner?.startsWith(MARK) ?? false;
+  return owner?.startsWith(SHARED_PREFIX) ?? false;
 }
 
-/** Whom a waiting caller sees. A permit may become free when the first lease ends. */
+/**
+ * Returns the holder to report to a waiter. For a shared row, `remaining` is the time until the first lease expires.
+ */
 export function holderOf(state: Row & Pick<KeyState, 'remaining'>): HolderInfo | undefined {
   if (state.owner === undefined) return undefined;
   const { label, remaining } = state;
@@ -59,7 +61,7 @@ export function holderOf(state: Row & Pick<KeyState, 'remaining'>): HolderInfo |
   return { label: holders[0].label, remaining: Math.min(...holders.map(({ until }) => until)) - state.now };
 }
 
-/** What an inspection shows of a row that several owners have. */
+/** Returns the inspection result for a row with several holders. */
 export function inspectShared(state: Row, waiters: number | undefined): StoreInspection | undefined {
   const live = liveHolders(state);
   const holders = live.map(({ owner, label, since, until }): StoreHolder => ({
@@ -70,13 +72,14 @@ export function inspectShared(state: Row, waiters: number | undefined): StoreIns
 }
 
 /**
- * Shared locks and permits, by the rule of the contract's `LockMode`, in a table that has one owner per row.
+ * Implements shared locks and permits (see `LockMode`) in a table that has one owner per row.
  *
- * Their row belongs to an owner `*…`, lasts as long as the last of their leases, and lists all holders in its label. It is changed by
- * compare-and-swap: each change gives it a new owner, and succeeds only while the owner is still the one that was read.
+ * A shared row has a synthetic owner `*…`, lists all holders in its label, and expires with the last of their leases.
+ * It is updated by compare-and-swap: each update assigns a new owner, and succeeds only if the owner is still the one
+ * that was read.
  *
- * A process has one swap per key in flight. The joins, renewals and releases that arrive meanwhile form the next batch, so the number of
- * statements depends on the number of processes, not on the number of callers.
+ * A process has one swap per key in flight. The joins, renewals and releases that arrive meanwhile form the next batch,
+ * so the number of statements depends on the number of processes, not on the number of callers.
  */
 export class SharedLocks {
   /** The next batch of each key that has one in flight. */
@@ -86,7 +89,7 @@ export class SharedLocks {
 
   constructor(private readonly table: LockTable) {}
 
-  /** Makes one try. With `ticketLife` (ms), a refused owner has a ticket afterwards. */
+  /** Makes one attempt. With `ticketLife` (ms), a refused owner has a ticket afterwards. */
   claim(request: AcquireRequest, ticketLife: number | undefined): Promise<ClaimResult> {
     const { key, owner, mode } = request;
     return new Promise((resolve, reject) => {
@@ -157,7 +160,7 @@ export class SharedLocks {
     this.#batches.delete(key);
   }
 
-  /** Applies a batch in one swap. Returns the changes that need another try. */
+  /** Applies a batch in one swap. Returns the changes that must be retried. */
   async #apply(key: string, batch: readonly Change[]): Promise<Change[]> {
     const start = performance.now();
     const isUrgent = batch.some((change) => change.kind === 'update' && change.ttl !== undefined);
@@ -180,8 +183,8 @@ export class SharedLocks {
 
     const joins = batch.filter((change) => change.kind === 'join');
     const admissible = admissibleOwners(snapshot, holders, joins);
-    const asking = new Set(joins.map(({ owner }) => owner));
-    for (const owner of admissible) if (!asking.has(owner)) this.#waiters.get(owner)?.notify();
+    const joining = new Set(joins.map(({ owner }) => owner));
+    for (const owner of admissible) if (!joining.has(owner)) this.#waiters.get(owner)?.notify();
     const admitted = joins.filter(({ owner }) => admissible.has(owner));
     const refused = joins.filter(({ owner }) => !admissible.has(owner));
     // The statement that takes a free key draws only one token. The others join in the next batch.
@@ -212,12 +215,12 @@ export class SharedLocks {
     return this.#refuse(key, refused, snapshot);
   }
 
-  /** Refuses joins, and keeps the tickets of those that wait alive. Returns those that need another try. */
+  /** Refuses joins, and writes or renews the tickets of those that wait. Returns the joins that must be retried. */
   async #refuse(key: string, joins: readonly Join[], snapshot: KeySnapshot): Promise<Join[]> {
     const { queue } = snapshot;
     const tickets = new Map(queue.map(({ owner, remaining }, ahead) => [owner, { remaining, ahead }]));
     const due = joins.filter(({ owner, ticketLife = 0 }) => (tickets.get(owner)?.remaining ?? 0) < ticketLife / 2);
-    // The key may have become free before the ticket was written, and then its release has woken nobody.
+    // The key may have been released before the ticket was written, in which case nobody was notified.
     const again = new Set(due.filter(({ owner, newTicket }) => !tickets.has(owner) && !newTicket));
     for (const join of again) {
       join.newTicket = true;
@@ -233,7 +236,10 @@ export class SharedLocks {
     return [...again];
   }
 
-  /** Writes the holders. Returns the fencing token of the last admitted one, or `undefined` if another process changed the row first. */
+  /**
+   * Writes the holders. Returns the fencing token of the last admitted one, or `undefined` if another process changed
+   * the row first.
+   */
   async #swap(
     key: string,
     { owner: before, now }: KeySnapshot,
@@ -251,7 +257,7 @@ export class SharedLocks {
       ]),
     );
     const ttl = Math.max(...holders.map(({ until }) => until)) - now;
-    const next = { key, owner: MARK + randomBytes(16).toString('hex').slice(1), label, ttl };
+    const next = { key, owner: SHARED_PREFIX + randomBytes(16).toString('hex').slice(1), label, ttl };
     const tokens = Math.max(1, admitted.length);
     return this.table.replace({ before, next, tokens, isUrgent, admitted: admitted.map(({ owner }) => owner) });
   }
@@ -270,8 +276,8 @@ function reportContended({ request }: Join, snapshot: KeySnapshot): void {
 }
 
 /**
- * Returns the owners that may hold the key now: its holders, the front of the queue as far as it fits, and then the joins without a ticket. A
- * waiter need not wait for those ahead of it to join, because room is left for them.
+ * Returns the owners that may hold the key now: its holders, the front of the queue as far as it fits, and then the
+ * joins without a ticket. A waiter need not wait for those ahead of it to join, because room is left for them.
  */
 function admissibleOwners(
   snapshot: KeySnapshot,

@@ -9,14 +9,17 @@ interface Entry extends Queued<Entry> {
 /**
  * Runs one statement per connection, and keeps the others waiting in order.
  *
- * In the pool they would time out after `connectTimeout`, although the server replies. Here they wait for as long as statements succeed.
+ * In the pool they would time out after `connectTimeout`, although the server replies. Here they wait for as long as
+ * statements succeed.
  */
 export class StatementQueue {
   readonly #waiting = new Fifo<Entry>();
   #inFlight = 0;
   #lastSuccessAt = -Infinity;
 
-  /** @param maxSilence ms that a statement waits while no other succeeds. It then fails with the next one that fails. */
+  /**
+   * @param maxSilence ms that a statement waits while no other succeeds. It then fails with the next one that fails.
+   */
   constructor(
     private readonly connections: number,
     private readonly maxSilence: number,

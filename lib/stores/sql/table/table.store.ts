@@ -21,15 +21,15 @@ import type { ClaimResult, LockTable, Refused } from './lock.table.js';
 import { SharedLocks } from './shared.locks.js';
 import { pollDelay, type TableWaiters } from './table.waiters.js';
 
-const SECOND_LOOK = 20;
-const RENEWALS_AT_ONCE = 500;
+const NEW_TICKET_POLL_MS = 20;
+const MAX_RENEWAL_BATCH = 500;
 
 /**
- * Locks in a table: a row is a lease, by the table's clock.
+ * A store in which each lock is a table row with a lease, measured on the table's clock.
  *
- * Waiting processes are served in the order in which they came: each holds a numbered ticket, and nobody overtakes a live one. A
- * ticket lives for a second or more after its process last looked, so that a killed waiter holds nobody up for longer; a
- * process that is stopped for longer than that may be overtaken, and has its position again when it wakes.
+ * Waiting processes are served in arrival order: each has a numbered ticket, and a live ticket is never overtaken. A
+ * ticket expires `ticketLife` (at least a second) after its last renewal, so a crashed waiter blocks the queue no
+ * longer than that. A process that stalls for longer may be overtaken, but regains its position when it resumes.
  */
 export class TableStore implements LockStore {
   readonly name: string;
@@ -41,12 +41,12 @@ export class TableStore implements LockStore {
   readonly #shared: SharedLocks;
   readonly #releaser: Releaser;
   readonly #sharedReleaser: Releaser;
-  /** Whether this process has ever asked for a key that it would share. */
+  /** Whether this process has ever requested a shared lock or a permit. */
   #shares = false;
-  /** By owner, so that one who asks again receives the same token. */
+  /** The holds by owner, so that an owner that retries receives the same token. */
   readonly #holds = new Map<string, LeaseHold>();
 
-  /** @param ticketLife ms that a ticket lives without a look */
+  /** @param ticketLife the lifetime of a ticket that no poll renews, in ms */
   constructor(
     private readonly table: LockTable,
     private readonly waiters: TableWaiters,
@@ -81,7 +81,7 @@ export class TableStore implements LockStore {
       if (result instanceof LeaseHold) return { acquired: true, hold: result };
       const { holder, queued = true } = result;
       if (!request.wait) return { acquired: false, holder };
-      // So much is known, and a short wait may learn no more.
+      // Reported now, so that a short wait that times out before the first poll ends as contention.
       request.onStatus({ kind: 'contended', holder, queued });
       if (request.mode.limit > 1) return this.#waitShared(request, result);
       return waitLoop(request, this.waiters, () => this.#poll(request));
@@ -96,7 +96,7 @@ export class TableStore implements LockStore {
 
   renew(requests: readonly RenewRequest[]): Promise<RenewOutcome[]> {
     return inGroups(requests, isShared, (group) =>
-      inChunks(group, RENEWALS_AT_ONCE, async (chunk) => {
+      inChunks(group, MAX_RENEWAL_BATCH, async (chunk) => {
         const start = performance.now();
         const table = chunk.some(isShared) ? this.#shared : this.table;
         const renewals = await table.renew(leasesOf(chunk));
@@ -126,7 +126,7 @@ export class TableStore implements LockStore {
     return this.waiters.close(closedError(this.name));
   }
 
-  /** One try. @param again whether the owner waits already */
+  /** Makes one attempt. @param again whether the owner is already waiting */
   #claim(request: AcquireRequest, ticketLife: number | undefined, again = false): Promise<ClaimResult> {
     if (request.mode.limit > 1) {
       this.#shares = true;
@@ -142,7 +142,9 @@ export class TableStore implements LockStore {
     return polled instanceof LeaseHold ? polled : this.#refusal(polled);
   }
 
-  /** Waits where it can also be woken from within this process, to be admitted together with another waiter. */
+  /**
+   * Waits for a shared lock or a permit. A batch of this process can wake it, to admit it together with other waiters.
+   */
   async #waitShared(request: AcquireRequest, refused: Refused): Promise<AcquireResult> {
     const wakeSignal = new WakeSignal();
     const stopWaiting = this.#shared.addWaiter(request.owner, wakeSignal);
@@ -155,7 +157,7 @@ export class TableStore implements LockStore {
 
   #refusal(polled: Refused): Refusal {
     const { ticketLife, waiters } = this;
-    const retryIn = polled.newTicket ? SECOND_LOOK : pollDelay(polled, { ...waiters.pace, ticketLife });
+    const retryIn = polled.newTicket ? NEW_TICKET_POLL_MS : pollDelay(polled, { ...waiters.pace, ticketLife });
     return { holder: polled.holder, retryIn };
   }
 

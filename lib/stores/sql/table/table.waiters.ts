@@ -6,22 +6,25 @@ import type { TablePush, SqlPool } from '../sql.connection.js';
 import type { Refused } from './lock.table.js';
 
 export interface ServerPace {
-  /** ms between two looks of the first in the queue while it is notified of its turn. */
+  /** The poll interval of the first waiter while notifications work, in ms. */
   readonly pollInterval: number;
-  /** ms between two looks of the first in the queue where nobody notifies it. */
+  /** The poll interval of the first waiter without notifications, in ms. */
   readonly fastPollInterval: number;
 }
 
 export interface PollPace {
-  /** How often the first in the queue looks, in ms. */
+  /** The poll interval of the first waiter, in ms. */
   readonly pollInterval: number;
-  /** ms between two looks at the least, unless the holder's lease ends. */
-  readonly least?: number;
-  /** ms by which those further back look later than the end of the lease: they only do in case that the first has died. */
-  readonly behind?: number;
+  /** The minimum poll interval in ms, unless the holder's lease expires sooner. */
+  readonly minInterval?: number;
+  /**
+   * The extra delay after a lease expires, in ms, for all but the first waiter. They poll only in case the first has
+   * died.
+   */
+  readonly followerDelay?: number;
 }
 
-/** The waits of one process, and how often they look. */
+/** The waiters of one process, and their poll intervals. */
 export interface TableWaiters extends Waiters {
   readonly pace: PollPace;
   readonly push?: TablePush | undefined;
@@ -29,7 +32,9 @@ export interface TableWaiters extends Waiters {
   close(reason: unknown): Promise<void>;
 }
 
-/** Waits at a server, which may push. They end with its pool. */
+/**
+ * The waiters of a PostgreSQL or MySQL table, woken by notifications if available. Closing them also closes the pool.
+ */
 export class ServerWaiters implements TableWaiters {
   readonly #wakeSignals = new Map<string, WakeSignal>();
   #closing: Promise<void> | undefined;
@@ -42,7 +47,7 @@ export class ServerWaiters implements TableWaiters {
 
   get pace(): PollPace {
     const { pollInterval, fastPollInterval } = this.settings;
-    return { pollInterval: this.push?.live ? pollInterval : fastPollInterval, behind: 100 };
+    return { pollInterval: this.push?.live ? pollInterval : fastPollInterval, followerDelay: 100 };
   }
 
   add({ owner }: AcquireRequest, wakeSignal: WakeSignal): void {
@@ -60,15 +65,18 @@ export class ServerWaiters implements TableWaiters {
   }
 }
 
-// The table's time is a little behind when it answers, and a statement takes its time to arrive.
-const AFTER_EXPIRY = 1;
+// Polls just after the expiry, to allow for rounding and for the time that a statement takes to arrive.
+const EXPIRY_MARGIN_MS = 1;
 
-/** ms until the next look: more for those further back, but no longer than the holder's lease lasts, and the own ticket lives. */
+/**
+ * Returns the delay until the next poll, in ms. It grows with the queue position, but is capped by the holder's lease
+ * and by a quarter of the ticket's lifetime.
+ */
 export function pollDelay(
   { ahead, holder }: Refused,
-  { pollInterval, least = 0, behind = 0, ticketLife }: PollPace & { readonly ticketLife: number },
+  { pollInterval, minInterval = 0, followerDelay = 0, ticketLife }: PollPace & { readonly ticketLife: number },
 ): number {
-  const unhurried = jitter(Math.max(pollInterval * (1 + ahead), least));
-  const expiry = (holder?.remaining ?? Infinity) + AFTER_EXPIRY + (ahead > 0 ? jitter(behind) : 0);
-  return Math.max(1, Math.min(unhurried, expiry, ticketLife / 4));
+  const regular = jitter(Math.max(pollInterval * (1 + ahead), minInterval));
+  const expiry = (holder?.remaining ?? Infinity) + EXPIRY_MARGIN_MS + (ahead > 0 ? jitter(followerDelay) : 0);
+  return Math.max(1, Math.min(regular, expiry, ticketLife / 4));
 }
