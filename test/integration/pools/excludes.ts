@@ -2,7 +2,7 @@ import { expect } from '@jest/globals';
 import { randomUUID } from 'node:crypto';
 import type { AcquireResult, LockStore } from '../../../lib/core/contract/index.js';
 
-/** Stores that are closed after each test, and whatever else is to be ended then. */
+/** The stores and other resources to close after each test. */
 export function openStores() {
   const ends: (() => unknown)[] = [];
   return {
@@ -24,7 +24,7 @@ const take = (store: LockStore, key: string): Promise<AcquireResult> =>
     ...{ mode: { kind: 'exclusive', limit: 1 }, signal: new AbortController().signal, onStatus: () => undefined },
   });
 
-/** That a store on what the application has excludes one that has come by the server's address. */
+/** Asserts that a store on the application's client excludes one that connects by address. */
 export async function excludes(store: LockStore, other: LockStore): Promise<void> {
   const key = randomUUID();
   const first = await take(store, key);

@@ -1,6 +1,6 @@
 import type { PoolOwner } from '../../../lib/stores/postgres/index.js';
 
-/** What has connections that a store may use. */
+/** A library object whose pool a store can use. */
 export type OpenOwner<Name extends 'pool' | 'database'> = (url: string) => Promise<
   Readonly<Record<Name, PoolOwner>> & {
     /** Rejects once the connections are closed. */
@@ -9,10 +9,10 @@ export type OpenOwner<Name extends 'pool' | 'database'> = (url: string) => Promi
   }
 >;
 
-/** What keeps its connections to itself. */
+/** A library object whose connections a store cannot use. */
 export type OpenOther = (url: string) => Promise<{
   readonly pool: unknown;
-  /** How it says that it reaches its server. */
+  /** The connection settings that it reports. */
   readonly connection?: string | Readonly<Record<string, unknown>>;
   close(): Promise<unknown>;
 }>;

@@ -103,7 +103,7 @@ for (const { name, start, store, modes, owners, others } of servers.filter(({ av
       });
     });
 
-    it.each(Object.entries<OpenOther>(others))('refuses %s, and says what to pass instead', async (_, open) => {
+    it.each(Object.entries<OpenOther>(others))('rejects %s, and names what to pass instead', async (_, open) => {
       const { pool, connection, close } = await open(server.url);
       ends.push(close);
       const refused = { code: LockErrorCode.Options, message: expect.stringMatching(/cannot be shared|single pool/) };
@@ -187,7 +187,7 @@ if (hasServer('better-sqlite3')) {
   });
 }
 
-it('says that a DataSource is not initialized', () => {
+it('reports a DataSource that is not initialized', () => {
   const says = /is a DataSource of TypeORM that is not initialized\. Await its initialize\(\) first; in Nest/;
   expect(() => postgresStore({ pool: new DataSource({ type: 'postgres' }) })).toThrow(says);
   expect(() => mysqlStore({ pool: new DataSource({ type: 'mysql' }) })).toThrow(says);

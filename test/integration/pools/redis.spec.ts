@@ -12,7 +12,7 @@ afterAll(() => redis.stop());
 const { ends, endAll, opened } = openStores();
 afterEach(endAll);
 
-it('a client of ioredis that BullMQ has as well', async () => {
+it('works with an ioredis client that is shared with BullMQ', async () => {
   const client = new Redis(redis.url, { maxRetriesPerRequest: null });
   const queue = new Queue('mail', { connection: client });
   ends.push(
@@ -27,7 +27,7 @@ it('a client of ioredis that BullMQ has as well', async () => {
   expect(await queue.count()).toBe(2);
 });
 
-it("the client of Keyv, which is cache-manager's", async () => {
+it('works with the Keyv client of cache-manager', async () => {
   const { client, keyv, close } = await keyvClient(redis.url);
   ends.push(close);
   const store = await opened(redisStore({ client, commandTimeout: '5s' }));

@@ -68,7 +68,7 @@ async function rows(text: string, values: unknown[] = []): Promise<Record<string
   return (await admin.query(text, values))[0] as Record<string, unknown>[];
 }
 
-/** The sessions of everybody but the one that asks. */
+/** All sessions except the one that runs the query. */
 async function sessions(): Promise<number[]> {
   const all = await rows('SELECT ID FROM information_schema.PROCESSLIST WHERE ID <> CONNECTION_ID() AND USER = "root"');
   return all.map(({ ID }) => Number(ID));
@@ -80,7 +80,7 @@ async function killAll(): Promise<void> {
   await until(async () => !(await sessions()).some((id) => killed.includes(id)));
 }
 
-/** A session in the middle of a transaction that the server had rather not undo. */
+/** A session in a large transaction, so that the server chooses the other one as the deadlock victim. */
 async function outsider(): Promise<Connection> {
   const other = await mysql.createConnection(backend.directUrl);
   ends.push(() => other.end());
@@ -91,7 +91,7 @@ async function outsider(): Promise<Connection> {
   return other;
 }
 
-/** How many the server has ended. */
+/** The number of deadlocks that the server has resolved. */
 async function deadlocks(): Promise<number> {
   const counter = `SELECT COUNT AS ended FROM information_schema.INNODB_METRICS WHERE NAME = 'lock_deadlocks'`;
   return Number((await rows(counter))[0]?.['ended']);
@@ -104,7 +104,7 @@ async function isFree(store: LockStore): Promise<boolean> {
 }
 
 describe.each(MODES)('mode %s', (mode) => {
-  it("locks beside the caller's open transaction, and its rollback leaves the lock alone", async () => {
+  it("locks independently of the caller's open transaction and its rollback", async () => {
     const pool = newPool();
     const store = await open({ pool, mode });
     const other = await open({ mode });
@@ -122,7 +122,7 @@ describe.each(MODES)('mode %s', (mode) => {
     await (await take(other, key)).release();
   });
 
-  it("leaves the caller's pool open, and its sessions as they were", async () => {
+  it("leaves the caller's pool open and its session settings unchanged", async () => {
     const pool = newPool();
     const ask =
       'SHOW SESSION VARIABLES WHERE Variable_name IN ' +
@@ -138,7 +138,7 @@ describe.each(MODES)('mode %s', (mode) => {
     }
   });
 
-  it('takes a pool in the callback form, whatever its options', async () => {
+  it('accepts a callback pool with any options', async () => {
     const odd = {
       rowsAsArray: true,
       namedPlaceholders: true,
@@ -157,7 +157,7 @@ describe.each(MODES)('mode %s', (mode) => {
     expect(await hold.release()).toBe(false);
   });
 
-  it('is right in every SQL mode that changes how statements are read', async () => {
+  it('works in every SQL mode that changes how statements are parsed', async () => {
     const pool = newPool();
     pool.pool.on('connection', (connection) =>
       connection.query(
@@ -205,7 +205,7 @@ describe.each(MODES)('mode %s', (mode) => {
     await Promise.all(waiting.map(({ engine }) => engine.close(1_000)));
   }, 60_000);
 
-  it('gives out larger tokens after a holder was killed, and after the server was', async () => {
+  it('issues larger tokens after a holder or the server was killed', async () => {
     const store = await open({ mode });
     const first = await take(store, key, { ttl: 500 });
     await killAll();
@@ -223,7 +223,7 @@ describe.each(MODES)('mode %s', (mode) => {
     expect(third!.acquired && third!.hold.fence! > second.fence!).toBe(true);
   });
 
-  it('keeps its pool whole when more tries fail than it has connections', async () => {
+  it('leaks no connection when more attempts fail than the pool has connections', async () => {
     const [holder] = await openAll(1, { mode });
     const store = await open({ mode, maxConnections: 2 });
     await take(holder!, key);
@@ -270,7 +270,7 @@ describe.each(MODES)('mode %s', (mode) => {
     expect(result.acquired && result.hold.fence! > BigInt(fence)).toBe(true);
   });
 
-  it('says what is wrong without a word of the password', async () => {
+  it('reports a failed login without revealing the password', async () => {
     const url = new URL(backend.url);
     url.username = 'nobody';
     url.password = 'hunter2';
@@ -284,14 +284,14 @@ describe.each(MODES)('mode %s', (mode) => {
       expect(error).toMatchObject({ code: 'LOCK_UNAVAILABLE', retryable: false });
       const place = `mysql at 127.0.0.1:${url.port}/test: `;
       const reasons = [`${place}Access denied`];
-      // MySQL 8.4 gives one of the two for a user that it does not know.
+      // MySQL 8.4 returns either error for an unknown user.
       if (onMysql) reasons.push(`${place}Plugin 'mysql_native_password' is not loaded. Check the user name first`);
       expect(reasons.filter((reason) => error.message.includes(reason))).toHaveLength(1);
       expect(JSON.stringify([error.message, error.stack, error.cause, String(error.cause)])).not.toContain('hunter2');
     }
   });
 
-  it('knows nothing of the locks of other modes, and ends none', async () => {
+  it('neither sees nor releases the locks of other modes', async () => {
     const mine = await open({ mode });
     const others = await Promise.all(MODES.filter((other) => other !== mode).map((other) => open({ mode: other })));
     const holds = await Promise.all(others.map((store) => take(store, key)));
@@ -301,7 +301,7 @@ describe.each(MODES)('mode %s', (mode) => {
     for (const each of [hold, ...holds]) expect(await each.release()).toBe(true);
   });
 
-  it('works with tables that a migration has made, and says which are missing', async () => {
+  it('works with tables from a migration, and names missing ones', async () => {
     const table = `migrated_${mode}`;
     const last = { table: 'fence', row: 'row', named: 'named' }[mode];
     await expect(open({ mode, table, createTable: false })).rejects.toMatchObject({
@@ -317,7 +317,7 @@ describe.each(MODES)('mode %s', (mode) => {
 });
 
 describe('mode table', () => {
-  it('keeps a hold over the end of every connection, and recovers', async () => {
+  it('keeps a lock when all connections are killed, and recovers', async () => {
     const process = engineOver(await open());
     const hold = await process.acquire(key);
     await killAll();
@@ -330,18 +330,18 @@ describe('mode table', () => {
     await (await process.acquire(key)).release();
   });
 
-  it('does not use a session again whose server takes no writes any more', async () => {
+  it('does not reuse a connection to a read-only server', async () => {
     const pool = newPool();
     const connections: callbackMysql.PoolConnection[] = [];
     pool.pool.on('connection', (connection) => connections.push(connection));
     const store = await open({ mode: 'table', pool, maxConnections: 1 });
     await connections[0]!.promise().query('SET SESSION TRANSACTION READ ONLY');
-    // Whoever is the first to use it: this, or what clears away old rows.
+    // Either this call or the sweeper is the first to use the connection.
     await isFree(store).catch((error: unknown) => expect(error).toMatchObject({ retryable: true }));
     expect(await isFree(store)).toBe(true);
   });
 
-  it('sweeps what a crash left, and no live row', async () => {
+  it('sweeps the rows of crashed holders, and keeps live rows', async () => {
     const table = 'swept';
     const first = await open({ table });
     await take(first, 'left', { ttl: 10 });
@@ -377,7 +377,7 @@ describe('mode table', () => {
     const other = await mysql.createConnection(server.url);
     ends.push(() => other.end());
     const hash = (text: string): Buffer => createHash('sha256').update(text).digest();
-    // Not in the gap before the other's row, which whoever waits for that row locks as well.
+    // Avoids the gap before the other row, which a waiter for that row also locks.
     const [low, high] = ['one', 'two'].sort((a, b) => Buffer.compare(hash(a), hash(b))) as [string, string];
     await take(stores[0]!, low);
     await other.query('START TRANSACTION');
@@ -389,7 +389,7 @@ describe('mode table', () => {
     expect((await late).fence).toBeGreaterThan(meanwhile!);
   });
 
-  it('says so when the row that is needed to acquire locks is gone, rather than that the key is taken', async () => {
+  it('reports a missing fence row as an error, not as contention', async () => {
     const table = 'no_turn';
     const store = await open({ table });
     await take(store, key, { ttl: HOUR });
@@ -399,7 +399,7 @@ describe('mode table', () => {
     await (await take(await open({ table }), 'other')).release();
   });
 
-  it('works where the server keeps no prepared statements', async () => {
+  it('works when the server rejects prepared statements', async () => {
     const [{ before }] = (await rows('SELECT @@max_prepared_stmt_count AS `before`')) as [{ before: number }];
     await admin.query('SET GLOBAL max_prepared_stmt_count = 0');
     ends.push(() => admin.query(`SET GLOBAL max_prepared_stmt_count = ${before}`));
@@ -407,7 +407,7 @@ describe('mode table', () => {
     for (let round = 0; round < 2; round += 1) expect(await (await take(store, key)).release()).toBe(true);
   });
 
-  it('sends a statement again that the server has undone to end a deadlock', async () => {
+  it('retries a statement that was rolled back in a deadlock', async () => {
     const store = await open({ table: 'deadlocked' });
     const other = await outsider();
     const before = await deadlocks();
@@ -433,7 +433,7 @@ describe('mode table', () => {
 });
 
 describe.each(SESSIONS)('mode %s', (mode) => {
-  it('tells a holder that its session was killed without waiting for a keep-alive, and recovers', async () => {
+  it('notifies a holder of its killed session before the next keep-alive, and recovers', async () => {
     const process = engineOver(await open({ mode, keepAlive: HOUR }));
     const hold = await process.acquire(key);
     const { signal } = hold;
@@ -446,7 +446,7 @@ describe.each(SESSIONS)('mode %s', (mode) => {
     expect(await next.release()).toBe(true);
   });
 
-  it('tells a holder that the server has fallen silent', async () => {
+  it('notifies a holder when the server stops responding', async () => {
     const process = engineOver(await open({ mode, keepAlive: '200ms', commandTimeout: '1500ms' }));
     const hold = await process.acquire(key);
     const { signal } = hold;
@@ -460,7 +460,7 @@ describe.each(SESSIONS)('mode %s', (mode) => {
     await (await process.acquire(key, { wait: 20_000 })).release();
   });
 
-  it('says so when all of its sessions are in use, and goes on when one is free', async () => {
+  it('reports that all sessions are in use, and continues when one is free', async () => {
     const store = await open({ mode, maxConnections: 2 });
     const holder = await open({ mode });
     const hold = await take(holder, 'contended');
@@ -483,7 +483,7 @@ describe.each(SESSIONS)('mode %s', (mode) => {
     );
   });
 
-  it('leaves no row of a key behind that nobody wants', async () => {
+  it('deletes the row of an unused key', async () => {
     const table = `left_${mode}`;
     const store = await open({ mode, table });
     for (let each = 0; each < 20; each += 1) await (await take(store, `left-${each}`)).release();
@@ -498,7 +498,7 @@ describe.each(SESSIONS)('mode %s', (mode) => {
 });
 
 describe('mode row', () => {
-  it('grants one of many simultaneous tries for a key that has no row yet', async () => {
+  it('grants one of many concurrent attempts for a key that has no row yet', async () => {
     const stores = await openAll(4, { mode: 'row', maxConnections: 20 });
     for (let round = 0; round < 10; round += 1) {
       const fresh = `${key}-${round}`;
@@ -521,7 +521,7 @@ describe('mode named', () => {
     for (const hold of holds) expect(await hold.release()).toBe(true);
   });
 
-  it('is not asked for one key twice on a session', async () => {
+  it('never requests a key twice on one session', async () => {
     const store = await open({ mode: 'named' });
     const results = await Promise.all(
       Array.from({ length: 10 }, () => store.acquire(request(key, { owner: newOwner() }))),
@@ -530,11 +530,11 @@ describe('mode named', () => {
   });
 });
 
-describe('errors of the server', () => {
+describe('server errors', () => {
   it.each([
     [3058, 'GET_LOCK() detected a deadlock'],
     [1213, 'The server detected a deadlock'],
-  ])('%i is a typed error that may be tried again', (errno, hint) => {
+  ])('%i is a typed, retryable error', (errno, hint) => {
     const error = toLockError(Object.assign(new Error('Deadlock found'), { errno, sql: 'SELECT secret' }), 'host:1/db');
     expect(error).toMatchObject({ code: 'LOCK_UNAVAILABLE', retryable: true, message: expect.stringContaining(hint) });
     expect(JSON.stringify(error.cause)).not.toContain('secret');

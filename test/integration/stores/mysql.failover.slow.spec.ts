@@ -12,7 +12,7 @@ import { HOUR, TIMEOUTS, untilQueued } from './sql.fixture.js';
 
 const MODES = ['table', 'row', 'named'] as const;
 const SESSION_MODES = ['row', 'named'] as const;
-/** `read_only` does not stop root, so the store has to look at it. */
+/** `read_only` does not stop root, so the store has to check it. */
 const USERS = ['app', 'root'] as const;
 const POOL_SIZE = 10;
 

@@ -53,7 +53,7 @@ async function refusal(options: Partial<MysqlStoreOptions>): Promise<{ code?: st
   return error as Error;
 }
 
-/** @param sets what each new session runs first */
+/** @param sets the statements that each new session runs first */
 function newPool(settings: object = {}, sets: readonly string[] = []): Pool {
   const pool = mysql.createPool({ uri: backend.url, connectionLimit: 4, ...settings });
   pool.pool.on('connection', (connection) => sets.forEach((text) => connection.query(text)));
@@ -61,7 +61,7 @@ function newPool(settings: object = {}, sets: readonly string[] = []): Pool {
   return pool;
 }
 
-/** Does something with every connection of a pool, and returns them as they are then. */
+/** Runs statements on every connection of a pool, then releases them without a reset. */
 async function onEach(pool: Pool, count: number, ...texts: string[]): Promise<void> {
   const taken: PoolConnection[] = [];
   for (let each = 0; each < count; each += 1) taken.push(await pool.getConnection());
@@ -86,7 +86,7 @@ async function migrate(mode: MysqlMode, table: string): Promise<void> {
   for (const statement of mysqlSchema({ mode, table })) await admin.query(statement);
 }
 
-describe.each(MODES)('where the tables of mode %s are', (mode) => {
+describe.each(MODES)('the database of the tables in mode %s', (mode) => {
   it('stays the same when sessions of the pool have selected another database', async () => {
     await open({ mode, connection: url((to) => (to.pathname = '/other')) });
     const pool = newPool();
@@ -99,7 +99,7 @@ describe.each(MODES)('where the tables of mode %s are', (mode) => {
     expect(await hold.release()).toBe(true);
   });
 
-  it('is what the first session has selected where the pool names none', async () => {
+  it('is the one that the first session selects if the pool configures none', async () => {
     const pool = newPool({ uri: url((to) => (to.pathname = '')) }, ['USE test']);
     const [inPool, beside] = [await open({ mode, pool }), await open({ mode })];
     await onEach(pool, 4, 'USE other');
@@ -107,7 +107,7 @@ describe.each(MODES)('where the tables of mode %s are', (mode) => {
     expect((await beside.acquire(request('selected'))).acquired).toBe(false);
   });
 
-  it('must be said', async () => {
+  it('is required', async () => {
     const connection = url((to) => (to.pathname = ''));
     expect(await refusal({ mode, connection })).toMatchObject({
       code: 'LOCK_OPTIONS',
@@ -127,7 +127,7 @@ describe.each(MODES)('where the tables of mode %s are', (mode) => {
   });
 });
 
-it('makes the name of a named lock of the database, the table and the key', async () => {
+it('derives the name of a named lock from the database, the table and the key', async () => {
   await take(await open({ mode: 'named' }), 'name');
   const hash = createHash('sha256').update('name').digest('hex').toUpperCase();
   const name = createHash('sha256').update(`test.distributed_lock.${hash}`).digest('hex');
@@ -151,7 +151,7 @@ describe.each(MODES)('the tables of mode %s', (mode) => {
     await take(await open({ mode, table }), 'innodb');
   });
 
-  it.each(TABLES[mode])('are looked for at the start: "%s"', async (suffix) => {
+  it.each(TABLES[mode])('are checked at start-up: "%s"', async (suffix) => {
     const table = `absent${suffix}_${mode}`;
     await migrate(mode, table);
     await admin.query(`DROP TABLE ${table}${suffix}`);
@@ -162,7 +162,7 @@ describe.each(MODES)('the tables of mode %s', (mode) => {
     await take(await open({ mode, table }), 'made');
   });
 
-  it('must not be those of somebody else', async () => {
+  it('are rejected if they belong to another application', async () => {
     const [suffix] = TABLES[mode];
     await admin.query(`CREATE TABLE foreign_${mode}${suffix} (id INT PRIMARY KEY) ENGINE = InnoDB`);
     expect(await refusal({ mode, table: `foreign_${mode}` })).toMatchObject({
@@ -172,9 +172,9 @@ describe.each(MODES)('the tables of mode %s', (mode) => {
   });
 });
 
-describe.each(MODES)('a user with few rights, in mode %s', (mode) => {
+describe.each(MODES)('a user with limited privileges, in mode %s', (mode) => {
   const table = `rights_${mode}`;
-  // Everybody may do everything in a database that is called test.
+  // Every user has all privileges in a database named test.
   const limited = url((to) => {
     to.pathname = '/other';
     to.username = `limited_${mode}`;
@@ -190,7 +190,7 @@ describe.each(MODES)('a user with few rights, in mode %s', (mode) => {
     for (const suffix of TABLES[mode]) await admin.query(`GRANT ${rights} ON ${table}${suffix} TO limited_${mode}`);
   }
 
-  it.each([true, false])('can do everything with those of the documentation (createTable: %s)', async (createTable) => {
+  it.each([true, false])('can do everything with the documented privileges (createTable: %s)', async (createTable) => {
     await grant(RIGHTS[mode]);
     const [one, two] = [
       await open({ mode, table, connection: limited, createTable }),
@@ -205,7 +205,7 @@ describe.each(MODES)('a user with few rights, in mode %s', (mode) => {
     expect(second.acquired && (await second.hold.release())).toBe(true);
   });
 
-  it.each(RIGHTS[mode].split(', '))('learns at the start that %s is missing', async (right) => {
+  it.each(RIGHTS[mode].split(', '))('is told at start-up that %s is missing', async (right) => {
     await grant(
       RIGHTS[mode]
         .split(', ')
@@ -218,7 +218,7 @@ describe.each(MODES)('a user with few rights, in mode %s', (mode) => {
     }
   });
 
-  it('learns what to do without the right to create', async () => {
+  it('is told what to do without the CREATE privilege', async () => {
     await grant(RIGHTS[mode]);
     expect(await refusal({ mode, table: `${table}_none`, connection: limited })).toMatchObject({
       code: 'LOCK_UNAVAILABLE',
@@ -227,7 +227,7 @@ describe.each(MODES)('a user with few rights, in mode %s', (mode) => {
     });
   });
 
-  it('learns that the server is read-only', async () => {
+  it('is told that the server is read-only', async () => {
     await grant(RIGHTS[mode]);
     await admin.query('SET GLOBAL read_only = 1');
     ends.push(() => admin.query('SET GLOBAL read_only = 0'));
@@ -240,15 +240,15 @@ describe.each(MODES)('a user with few rights, in mode %s', (mode) => {
   });
 });
 
-describe.each(MODES)('a pool of somebody who is careless, in mode %s', (mode) => {
+describe.each(MODES)('a misconfigured application pool, in mode %s', (mode) => {
   const WITHIN = { code: 'LOCK_UNAVAILABLE', message: expect.stringContaining('within a transaction') };
 
-  it.each(['SET autocommit = 0', 'START TRANSACTION'])('is refused at the start: %s', async (set) => {
+  it.each(['SET autocommit = 0', 'START TRANSACTION'])('is rejected at start-up: %s', async (set) => {
     expect(await refusal({ mode, pool: newPool({}, [set]) })).toMatchObject(WITHIN);
   });
 
   it.each(['START TRANSACTION', 'SET autocommit = 0'])(
-    'never has its open transactions used, or committed: %s',
+    'never has its open transactions used or committed: %s',
     async (begin) => {
       const pool = newPool({ connectionLimit: 6 });
       const [store, other] = [await open({ mode, pool }), await open({ mode })];
@@ -261,7 +261,7 @@ describe.each(MODES)('a pool of somebody who is careless, in mode %s', (mode) =>
     },
   );
 
-  it('has no transaction open that it has not begun itself, whatever its completion_type', async () => {
+  it('is left with no open transaction, whatever its completion_type', async () => {
     const pool = newPool({}, ['SET completion_type = 1']);
     const store = await open({ mode, pool });
     const hold = await take(store, 'chained');
@@ -276,7 +276,7 @@ describe.each(MODES)('a pool of somebody who is careless, in mode %s', (mode) =>
     });
   });
 
-  it('ends waits as contended, although it is as small as it may be', async () => {
+  it('reports contention even at the minimum pool size', async () => {
     await take(await open({ mode }), 'small');
     const waiting = new EngineProcess(await open({ mode, pool: newPool(), maxConnections: 1 }), 1);
     ends.push(() => waiting.engine.close(0));
@@ -284,7 +284,7 @@ describe.each(MODES)('a pool of somebody who is careless, in mode %s', (mode) =>
   });
 });
 
-it('keeps the session on which it has swept', async () => {
+it('reuses the session that ran a sweep', async () => {
   const table = 'swept';
   await (await take(await open({ mode: 'row', table }), 'old')).release();
   await admin.query(`UPDATE ${table}_row SET created_at = NOW() - INTERVAL 1 DAY`);

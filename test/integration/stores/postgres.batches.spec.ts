@@ -52,7 +52,7 @@ async function block(text: string, key: string): Promise<() => Promise<unknown>>
 const LOCK_ROW = 'SELECT FROM distributed_lock WHERE id = $1 FOR UPDATE';
 const INSERT_ROW = "INSERT INTO distributed_lock VALUES ($1, '', '', '', now(), now())";
 
-it('sends the acquisitions of one turn together, and the releases too', async () => {
+it('batches the acquisitions of one event loop turn, and also the releases', async () => {
   const store = await open();
   const query = jest.spyOn(pg.Client.prototype, 'query');
   const statements = (): number =>

@@ -54,7 +54,7 @@ function clientsOf(template: pg.Pool): pg.PoolClient[] {
 let keys = 0;
 const newKey = (): string => `behaviour:${(keys += 1)}`;
 
-/** Ends every session but the one that asks. */
+/** Terminates all sessions except the one that runs the query. */
 const killSessions = () =>
   backend.query(
     `SELECT pg_terminate_backend(pid, 10000) FROM pg_stat_activity WHERE backend_type = 'client backend' AND pid <> pg_backend_pid()`,
@@ -71,7 +71,7 @@ async function leftovers(): Promise<number> {
 }
 
 describe.each(MODES)('%s', (mode) => {
-  test('a lock taken while the caller has a transaction open on the same pool is no part of it', async () => {
+  test('a lock is independent of an open transaction on the same pool', async () => {
     const shared = pool();
     const locks = await engine({ mode, pool: shared });
     const key = newKey();
@@ -95,7 +95,7 @@ describe.each(MODES)('%s', (mode) => {
     await Promise.all(work);
   });
 
-  test('the lock is released although the transaction of the body was aborted', async () => {
+  test('the lock is released even if the callback aborts its transaction', async () => {
     const shared = pool();
     const locks = await engine({ mode, pool: shared });
     const key = newKey();
@@ -109,7 +109,7 @@ describe.each(MODES)('%s', (mode) => {
     await (await locks.acquire(key, { wait: 0 })).release();
   });
 
-  test('the end of all sessions by an administrator is survived, and reported where it costs a lock', async () => {
+  test('recovers when an administrator terminates all sessions, and reports lost locks', async () => {
     const shared = pool();
     const locks = await engine({ mode, pool: shared, keepAlive: HOUR });
     const key = newKey();
@@ -133,7 +133,7 @@ describe.each(MODES)('%s', (mode) => {
     expect(await next.release()).toBe(true);
   });
 
-  test('limits that the pool sets on its sessions cut off neither a hold nor a wait', async () => {
+  test('session timeouts of the pool interrupt neither a holder nor a waiter', async () => {
     const limits = { statement_timeout: 1_500, lock_timeout: 1_500, idle_in_transaction_session_timeout: 1_500 };
     const shared = pool(limits);
     const [a, b] = [await engine({ mode, pool: shared }), await engine({ mode, pool: shared })];
@@ -148,7 +148,7 @@ describe.each(MODES)('%s', (mode) => {
     expect(await next.release()).toBe(true);
   });
 
-  test('a wait that is given up just as the lock is granted leaves nothing held', async () => {
+  test('a wait that is aborted just as the lock is granted leaves nothing held', async () => {
     const shared = pool({ max: 8 });
     const [a, b] = [await engine({ mode, pool: shared }), await engine({ mode, pool: shared })];
     const key = newKey();
@@ -190,7 +190,7 @@ describe.each(MODES)('%s', (mode) => {
     await until(async () => (await leftovers()) === 0);
   });
 
-  test('two engines on one store exclude one another, and so do the tries of one key at once', async () => {
+  test('two engines on one store exclude each other, as do concurrent attempts for one key', async () => {
     const store = postgresStore({
       ...TIMEOUTS,
       connection: url,
@@ -226,7 +226,7 @@ describe.each(MODES)('%s', (mode) => {
     expect(tries.filter((hold) => hold).length).toBeLessThanOrEqual(1);
   });
 
-  test('a killed process loses its lock, and its token never comes back', async () => {
+  test('a killed process loses its lock, and its token is never reused', async () => {
     const fleet = new Fleet();
     cleanUps.push(() => fleet.end());
     const ttl = mode === 'table' ? 2_000 : HOUR;
@@ -242,7 +242,7 @@ describe.each(MODES)('%s', (mode) => {
     expect(await next.release()).toBe(true);
   });
 
-  test('what is created by postgresSchema() is all that a store needs', async () => {
+  test('postgresSchema() creates everything that a store needs', async () => {
     await backend.query('CREATE SCHEMA IF NOT EXISTS locks_of_ours');
     const names = { mode, table: `migrated_${mode}`, schema: 'locks_of_ours' };
     await expect(engine({ ...names, createTable: false })).rejects.toMatchObject({
@@ -255,7 +255,7 @@ describe.each(MODES)('%s', (mode) => {
     await (await locks.acquire(newKey())).release();
   });
 
-  test('processes that start at once make the tables together', async () => {
+  test('processes that start concurrently create the tables without conflict', async () => {
     const stores = Array.from({ length: 8 }, () =>
       postgresStore({ ...TIMEOUTS, connection: url, mode, table: `at_once_${mode}` }),
     );
@@ -265,7 +265,7 @@ describe.each(MODES)('%s', (mode) => {
 });
 
 describe.each(SESSION_MODES)('%s sessions', (mode) => {
-  test('past maxConnections there is an error that says so, and never a deadlock', async () => {
+  test('exceeding maxConnections gives an error that names it, not a deadlock', async () => {
     const locks = await engine({ mode, maxConnections: 2 });
     const other = await engine({ mode });
     const key = newKey();
@@ -283,7 +283,7 @@ describe.each(SESSION_MODES)('%s sessions', (mode) => {
     expect(await Promise.all([first, second])).toEqual([true, true]);
   });
 
-  test('a session that is silent is given up, and its holder notified', async () => {
+  test('an unresponsive session is closed, and its holder notified', async () => {
     const locks = await engine({ mode, connection: backend.url, keepAlive: '300ms', commandTimeout: '1500ms' });
     const { signal } = await locks.acquire(newKey());
     backend.proxy.blackHole();
@@ -313,7 +313,7 @@ test('a keep-alive reply that arrives while the event loop is blocked is not a t
   expect(await hold.release()).toBe(true);
 });
 
-test('a session that is ended on the server has given up its locks by the time that is known', async () => {
+test('a terminated session has released its locks by the time that is reported', async () => {
   const other = new pg.Client({ connectionString: url });
   await other.connect();
   cleanUps.push(() => other.end());
@@ -347,7 +347,7 @@ describe.each(SESSION_MODES)('%s labels', (mode) => {
     await hold.release();
   });
 
-  test('a label of any form is reported, as far as 63 bytes reach', async () => {
+  test('a label with any characters is reported, up to 63 bytes', async () => {
     const store = postgresStore({ ...TIMEOUTS, connection: url, mode });
     cleanUps.push(() => store.close());
     await store.open();
@@ -365,13 +365,13 @@ describe.each(SESSION_MODES)('%s labels', (mode) => {
   });
 });
 
-test('a session whose server takes no writes any more is not used again', async () => {
+test('a connection to a read-only server is not reused', async () => {
   const shared = pool();
   const clients = clientsOf(shared);
   const locks = await engine({ mode: 'table', pool: shared, maxConnections: 1 });
   await clients[0]!.query('SET default_transaction_read_only = on');
   const key = newKey();
-  // Whoever is the first to use it: this, or what clears away old rows.
+  // Either this call or the sweeper is the first to use the connection.
   await take(locks.store, key).then(
     (hold) => hold.release(),
     (error: unknown) => expect(String(error)).toMatch(/read-only, connect to the primary/),
@@ -410,7 +410,7 @@ test('a commit that completes after its call has timed out holds no key, exclusi
   for (const { key } of calls) await (await locks.acquire(key, { wait: 20_000 })).release();
 }, 60_000);
 
-test('an advisory lock that was taken by other means shows its session', async () => {
+test('an advisory lock of another application is reported with its session', async () => {
   const store = postgresStore({ ...TIMEOUTS, connection: url, mode: 'advisory' });
   cleanUps.push(() => store.close());
   await store.open();
@@ -425,7 +425,7 @@ test('an advisory lock that was taken by other means shows its session', async (
   expect(await store.inspect(key)).toEqual({ label: '50%off', waiters: 0 });
 });
 
-test('a statement that the server has undone to end a deadlock is sent again', async () => {
+test('a statement that was rolled back in a deadlock is retried', async () => {
   const table = 'deadlocked';
   // A session checks for a deadlock only once, so the cycle must be complete by then.
   const connection = { connectionString: url, options: '-c deadlock_timeout=2s' };
@@ -460,7 +460,7 @@ test('many advisory locks share one session', async () => {
   for (const hold of holds) expect(await hold.release()).toBe(true);
 });
 
-test('row locks leave no row behind, also not those of a crash', async () => {
+test('row locks leave no rows behind, even after a crash', async () => {
   const table = 'no_rows_left';
   const locks = await engine({ mode: 'row', table });
   const other = await engine({ mode: 'row', table });
@@ -503,7 +503,7 @@ if (hasServer('pgbouncer')) {
     }
 
     for (const poolSize of [20, 1]) {
-      test.each(SESSION_MODES)(`mode %s is refused where transactions are pooled (${poolSize})`, async (mode) => {
+      test.each(SESSION_MODES)(`mode %s is rejected with transaction pooling (${poolSize})`, async (mode) => {
         const store = postgresStore({ connection: await bouncer('transaction', poolSize), mode, commandTimeout: '2s' });
         cleanUps.push(() => store.close());
         const error: unknown = await store.open().catch((reason: unknown) => reason);
@@ -514,7 +514,7 @@ if (hasServer('pgbouncer')) {
       });
     }
 
-    test.each(SESSION_MODES)('mode %s is refused where statements are pooled', async (mode) => {
+    test.each(SESSION_MODES)('mode %s is rejected with statement pooling', async (mode) => {
       const store = postgresStore({ ...TIMEOUTS, connection: await bouncer('statement'), mode });
       cleanUps.push(() => store.close());
       await expect(store.open()).rejects.toMatchObject({
@@ -524,7 +524,7 @@ if (hasServer('pgbouncer')) {
       });
     });
 
-    test.each(SESSION_MODES)('mode %s works where sessions are pooled', async (mode) => {
+    test.each(SESSION_MODES)('mode %s works with session pooling', async (mode) => {
       const connection = await bouncer('session');
       const [a, b] = [await engine({ mode, connection }), await engine({ mode, connection })];
       const key = newKey();
@@ -536,7 +536,7 @@ if (hasServer('pgbouncer')) {
       expect(await (await waiting).release()).toBe(true);
     });
 
-    test('mode table works where transactions are pooled, and then polls', async () => {
+    test('mode table works with transaction pooling, by polling', async () => {
       const connection = await bouncer('transaction');
       const commandTimeout = 1_500;
       const [a, b] = [

@@ -9,7 +9,7 @@ import { REFUSED } from '../../support/servers/refused.js';
 interface Variant {
   readonly fifo: boolean;
   readonly expiry: StoreGuarantees['expiry'];
-  /** What a server that has lost its data has lost. */
+  /** The tables to drop in order to simulate a loss of data. */
   readonly tables: readonly string[];
   readonly maxConnections?: number;
 }

@@ -6,10 +6,10 @@ import { WorkerProcess } from '../../support/workers/worker-process.js';
 export interface Start {
   readonly url: string;
   readonly mode: PostgresMode;
-  /** ms */
+  /** In ms. */
   readonly keepAlive?: number;
-  /** ms after which the server gives up a session that holds something. */
-  readonly silence?: number;
+  /** The idle time after which the server terminates a session that holds locks, in ms. */
+  readonly idleTimeout?: number;
 }
 
 /** One hold; times in ms on the host's monotonic clock. */
@@ -27,17 +27,17 @@ export class Member extends WorkerProcess {
     return new Member(child);
   }
 
-  /** Takes the key and keeps it. Gives the fencing token. */
+  /** Acquires the key and keeps it. Returns the fencing token. */
   hold(key: string, ttl: number): Promise<string> {
     return this.call('hold', key, ttl);
   }
 
-  /** Whether it still has what it took last. */
+  /** Whether it still holds its last lock. */
   holds(): Promise<boolean> {
     return this.call('holds');
   }
 
-  /** So many callers ask at once, each of them for one hold. */
+  /** Starts concurrent callers that each acquire the key once. */
   crowd(key: string, callers: number, hold: number): Promise<Turn[]> {
     return this.call('crowd', key, callers, hold);
   }

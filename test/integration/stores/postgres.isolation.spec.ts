@@ -16,7 +16,7 @@ const cases = modes.flatMap((mode) =>
 );
 
 test.each(cases)(
-  '%s: a database whose transactions are %s by default makes no outage of contention',
+  '%s: contention is not reported as an outage when the default isolation level is %s',
   async (mode, isolation) => {
     const database = `isolation_${mode}_${isolation.replace(' ', '_')}`;
     await backend.query(`CREATE DATABASE ${database}`);

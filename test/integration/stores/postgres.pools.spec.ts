@@ -25,7 +25,7 @@ async function engine(options: Partial<PostgresStoreOptions> = {}): Promise<Test
   return made;
 }
 
-/** A pool, and how often its sessions were asked to listen. */
+/** A pool, and the number of LISTEN statements on its connections. */
 function listenedPool(): { readonly pool: pg.Pool; listens: () => number; unlistens: () => number } {
   const pool = new pg.Pool({ connectionString: server.url, max: 5 });
   let [listens, unlistens] = [0, 0];
@@ -66,12 +66,12 @@ test('consecutive waits share one LISTEN, which ends when no caller waits', asyn
   await until(() => listens() === 2);
 });
 
-/** What PostgreSQL says when it is ready for the first time, and what it says when an administrator ends the session. */
+/** PostgreSQL's first ReadyForQuery message, and its error when an administrator terminates the session. */
 const READY = Buffer.from([0x5a, 0, 0, 0, 5, 0x49]);
 const FIELDS = 'SFATAL\0C57P01\0Mterminating connection due to administrator command\0\0';
 const FATAL = Buffer.concat([Buffer.from([0x45, 0, 0, 0, 4 + FIELDS.length]), Buffer.from(FIELDS)]);
 
-/** Every second session ends as soon as it is there, and says so in the very packet in which it was ready. */
+/** Every second session is terminated at once, in the same packet as its ReadyForQuery. */
 async function endingProxy(): Promise<{ readonly url: string; ended: () => number }> {
   let [sessions, ended] = [0, 0];
   const proxy = createServer((near) => {
@@ -99,7 +99,7 @@ async function endingProxy(): Promise<{ readonly url: string; ended: () => numbe
 }
 
 test.each(['table', 'row', 'advisory'] as const)(
-  '%s: a session that the server ends in the moment it is there is the end of no process',
+  '%s: a session that the server terminates right after connecting does not crash the process',
   async (mode) => {
     const { url, ended } = await endingProxy();
     // An error that nobody handles fails the test.

@@ -52,14 +52,14 @@ test.each(MODES)(
 test('a stopped process loses its session locks, and learns of it when it resumes', async () => {
   const fleet = new Fleet();
   cleanUps.push(() => fleet.end());
-  const silence = 2_000;
+  const idleTimeout = 2_000;
   const check = async (mode: PostgresMode): Promise<void> => {
     const locks = await engine(mode);
-    const member = await fleet.start({ url, mode, keepAlive: 300, silence });
+    const member = await fleet.start({ url, mode, keepAlive: 300, idleTimeout });
     const key = newKey();
     const token = BigInt(await member.hold(key, 60_000));
     // Keep-alive queries carry the session past the server's limit.
-    await sleep(silence + 200);
+    await sleep(idleTimeout + 200);
     expect(await member.holds()).toBe(true);
     member.pause();
     const next = await locks.acquire(key, { wait: 30_000 });
@@ -71,7 +71,7 @@ test('a stopped process loses its session locks, and learns of it when it resume
   await Promise.all([check('row'), check('advisory')]);
 }, 60_000);
 
-test('a session has limits for its silence only, and what it had before when it goes back', async () => {
+test('a session has only idle timeouts, and its settings are restored on release', async () => {
   const client = new pg.Client({ connectionString: url, statement_timeout: 4_321 });
   await client.connect();
   cleanUps.push(() => client.end());

@@ -8,7 +8,7 @@ import { TestEngine } from '../../support/test-engine.js';
 import { TIMEOUTS } from './sql.fixture.js';
 
 const MODES = ['table', 'row', 'advisory'] as const;
-/** Which of the tables each mode has, and what belongs to all. */
+/** The tables of each mode, and the objects that all modes share. */
 const MAIN = { table: '', row: '_row', advisory: '_fence' } as const;
 
 const backend = await PostgresBackend.start();
@@ -41,7 +41,7 @@ async function newSchema(name = newName('schema')): Promise<string> {
   return name;
 }
 
-/** A role that may log in and do nothing else, and how it is reached. */
+/** Creates a role that can only log in, and returns its connection settings. */
 async function newRole(...settings: string[]): Promise<{ readonly role: string; readonly connection: string }> {
   const role = newName('role');
   await backend.query(`CREATE ROLE ${role} LOGIN PASSWORD 'none'`);
@@ -61,7 +61,7 @@ const schemasWith = async (relation: string): Promise<string[]> => {
 };
 
 describe.each(MODES)('%s', (mode) => {
-  test('what the application has SET on the sessions of its pool leads nowhere else', async () => {
+  test('a search_path that the application has SET on pooled sessions is ignored', async () => {
     const [tenant, table] = [await newSchema(), newName('lock')];
     const shared = new pg.Pool({ connectionString: backend.directUrl, max: 2 });
     cleanUps.push(() => shared.end());
@@ -85,7 +85,7 @@ describe.each(MODES)('%s', (mode) => {
     }
   });
 
-  test('the search_path that sessions begin with counts: a role’s, or a connection’s', async () => {
+  test('the default search_path of a role or a connection is used', async () => {
     const [schema, table] = [await newSchema('with-a-dash'), newName('lock')];
     const { role, connection } = await newRole(`search_path = nowhere, "${schema}", public`);
     await backend.query(`GRANT USAGE, CREATE ON SCHEMA "${schema}" TO ${role}`);
@@ -98,7 +98,7 @@ describe.each(MODES)('%s', (mode) => {
     expect(await schemasWith(`${other}${MAIN[mode]}`)).toEqual([`"${schema}"`]);
   });
 
-  test('tables that are further on in the search_path are found there', async () => {
+  test('tables in a later schema of the search_path are found', async () => {
     const [first, second, table] = [await newSchema(), await newSchema(), newName('lock')];
     await backend.query(postgresSchema({ mode, table, schema: second }));
     const options = `-c search_path=${first},${second}`;
@@ -107,7 +107,7 @@ describe.each(MODES)('%s', (mode) => {
     expect(await schemasWith(`${table}${MAIN[mode]}`)).toEqual([second]);
   });
 
-  test('an empty search_path is recognized, and the option named', async () => {
+  test('an empty search_path is reported, with the option to set', async () => {
     const connection = { connectionString: backend.directUrl, options: '-c search_path=' };
     expect(await failure({ mode, connection })).toMatchObject({
       code: LockErrorCode.Options,
@@ -117,7 +117,7 @@ describe.each(MODES)('%s', (mode) => {
     await (await (await engine({ mode, connection, schema })).acquire('one')).release();
   });
 
-  test('what a role may not do is found out at start, and what it is granted is enough', async () => {
+  test('missing privileges are reported at start-up, and granting them is enough', async () => {
     const table = newName('lock');
     const { role, connection } = await newRole();
     await backend.query(postgresSchema({ mode, table }));
@@ -147,7 +147,7 @@ describe.each(MODES)('%s', (mode) => {
     expect(await (await waiting).release()).toBe(true);
   });
 
-  test('a schema or a database that does not exist is a wrong option', async () => {
+  test('a missing schema or database is an options error', async () => {
     for (const options of [
       { schema: 'nowhere', connection: backend.directUrl },
       { connection: backend.directUrl.replace(/[^/]*$/, 'nowhere') },
@@ -160,7 +160,7 @@ describe.each(MODES)('%s', (mode) => {
     }
   });
 
-  test('its description has its mode and its server, and no password', async () => {
+  test('the description contains the mode and the server, but no password', async () => {
     const { port, username, password } = new URL(backend.directUrl);
     const store = postgresStore({ mode, connection: backend.directUrl });
     expect(store.description).toMatch(new RegExp(`^mode ${mode}, [^ ]*:${port}`));
@@ -168,7 +168,7 @@ describe.each(MODES)('%s', (mode) => {
     await store.close();
   });
 
-  test('a schema that the search_path leads to may have a dot in its name', async () => {
+  test('a schema in the search_path may have a dot in its name', async () => {
     const [schema, table] = [await newSchema('with.a.dot'), newName('lock')];
     const { role, connection } = await newRole(`search_path = "${schema}"`);
     await backend.query(`GRANT USAGE, CREATE ON SCHEMA "${schema}" TO ${role}`);
@@ -177,14 +177,14 @@ describe.each(MODES)('%s', (mode) => {
     expect(await schemasWith(`${table}${MAIN[mode]}`)).toEqual([`"${schema}"`]);
   });
 
-  test('a schema may have any name that the search_path may', async () => {
+  test('the schema option accepts any name that the search_path does', async () => {
     const [schema, table] = [await newSchema('b5d63f44-9304 é'), newName('lock')];
     const locks = await engine({ mode, schema, table, connection: backend.directUrl });
     expect(await (await locks.acquire('one')).release()).toBe(true);
     expect(await schemasWith(`${table}${MAIN[mode]}`)).toEqual([`"${schema}"`]);
   });
 
-  test('who may not create tables learns what to do', async () => {
+  test('a role without the CREATE privilege is told what to do', async () => {
     const schema = await newSchema();
     const { role, connection } = await newRole();
     await backend.query(`GRANT USAGE ON SCHEMA ${schema} TO ${role}`);
@@ -195,7 +195,7 @@ describe.each(MODES)('%s', (mode) => {
     });
   });
 
-  test('a server that is read-only is named as such', async () => {
+  test('a read-only server is reported as such', async () => {
     const table = newName('lock');
     const { connection } = await newRole('default_transaction_read_only = on');
     expect(await failure({ mode, table, connection })).toMatchObject({

@@ -1,4 +1,4 @@
-// One process of a fleet: does with its own engine what its parent asks for. See postgres.fleet.ts.
+// One process of a fleet: runs its parent's commands on its own engine. See postgres.fleet.ts.
 import { setTimeout as sleep } from 'node:timers/promises';
 import { DEFAULT_HAND_OFF } from '../../../lib/core/engine/hand-off.js';
 import { LockEngine } from '../../../lib/core/engine/lock.engine.js';
@@ -9,9 +9,9 @@ import type { Start, Turn } from './postgres.fleet.js';
 import { answerCalls } from '../../support/workers/answer-calls.js';
 import { TIMEOUTS } from './sql.fixture.js';
 
-const { url, mode, keepAlive, silence } = JSON.parse(process.argv[2] ?? '{}') as Start;
+const { url, mode, keepAlive, idleTimeout } = JSON.parse(process.argv[2] ?? '{}') as Start;
 const settings = readPostgresOptions({ ...TIMEOUTS, connection: url, mode, keepAlive });
-const store = storeOf({ ...settings, silence: silence ?? settings.silence });
+const store = storeOf({ ...settings, idleTimeout: idleTimeout ?? settings.idleTimeout });
 const engine = new LockEngine({
   stores: new Map([['default', store]]),
   label: `worker:${process.pid}`,

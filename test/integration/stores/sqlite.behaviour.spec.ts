@@ -104,7 +104,7 @@ describe('keys in an SQLite file', () => {
     '😀'.repeat(5_000),
   ];
 
-  it('are different as soon as one code unit is', async () => {
+  it('are distinct if any code unit differs', async () => {
     const store = await opened();
     const holds = await Promise.all(keys.map((key) => hold(store, key)));
     expect(new Set(holds.map(({ fence }) => fence)).size).toBe(keys.length);
@@ -117,7 +117,7 @@ describe('keys in an SQLite file', () => {
 });
 
 describe('a lease in an SQLite file', () => {
-  it('is taken over once it has run out, with a larger fence, and a late release leaves the successor alone', async () => {
+  it('is taken over after it expires, with a larger token, and a late release leaves the successor alone', async () => {
     const store = await opened();
     const late = await hold(store, 'k');
     expect(await store.acquire(request('k'))).toMatchObject({ acquired: false });
@@ -130,7 +130,7 @@ describe('a lease in an SQLite file', () => {
     expect(await next.release()).toBe(true);
   });
 
-  it('that ran out is not ours any more, even when nobody has taken the key', async () => {
+  it('is lost once it expires, even if nobody has acquired the key', async () => {
     const store = await opened();
     const late = await hold(store, 'k');
     ageLeases(HOUR);
@@ -140,7 +140,7 @@ describe('a lease in an SQLite file', () => {
     expect(await late.release()).toBe(false);
   });
 
-  it('is certain from the start of the winning try, less drift, and is moved by a renewal', async () => {
+  it('is valid from the start of the successful attempt, minus drift, and is extended by a renewal', async () => {
     const store = await opened();
     const before = performance.now();
     const held = await hold(store, 'k', { ttl: 10_000 });
@@ -153,7 +153,7 @@ describe('a lease in an SQLite file', () => {
     expect((await store.inspect('k'))!.remaining).toBeGreaterThan(10_000);
   });
 
-  it('starts when the file was free at last, not when the call was made', async () => {
+  it('starts when the file is no longer busy, not when the call was made', async () => {
     const store = await opened();
     const other = stranger();
     other.exec('BEGIN IMMEDIATE');
@@ -164,7 +164,7 @@ describe('a lease in an SQLite file', () => {
     expect((await acquiring).validUntil).toBeGreaterThanOrEqual(freed + 988);
   });
 
-  it('is renewed in batches, each answered by itself and in order, and never made again', async () => {
+  it('is renewed in batches with one ordered result each, and is never recreated', async () => {
     const store = await opened();
     const holds = await Promise.all(Array.from({ length: 1_201 }, (_, index) => hold(store, `k${index}`)));
     await store.forceRelease('k0');
@@ -174,7 +174,7 @@ describe('a lease in an SQLite file', () => {
     expect(count('distributed_lock')).toBe(1_199);
   });
 
-  it('is found again by its owner, with the same fence, when the answer to the win was lost', async () => {
+  it('is granted again to its owner, with the same token, after a lost reply', async () => {
     const store = await opened();
     const first = request('k');
     const won = await store.acquire(first);
@@ -182,7 +182,7 @@ describe('a lease in an SQLite file', () => {
     expect(again).toMatchObject({ acquired: true, hold: { fence: (won as { hold: StoreHold }).hold.fence } });
   });
 
-  it('is found again by its owner although another queues for it', async () => {
+  it('is granted again to its owner although another waits for it', async () => {
     const store = await opened(LASTING_TICKETS);
     const first = request('k');
     await store.acquire(first);
@@ -192,7 +192,7 @@ describe('a lease in an SQLite file', () => {
     await waiting;
   });
 
-  it('gets a larger fence than every one before, over all keys and after the clock was set back', async () => {
+  it('gets a larger token than all earlier ones, across keys and after the clock was set back', async () => {
     const store = await opened();
     let last = 0n;
     for (const key of ['a', 'b', 'a', 'c']) {
@@ -208,7 +208,7 @@ describe('a lease in an SQLite file', () => {
     expect((await hold(store, 'b')).fence).toBeGreaterThan(last + 3_600_000_000n);
   });
 
-  it('tells who holds the key, for how long, how long still, and how many wait', async () => {
+  it('reports its holder, age, remaining time and number of waiters', async () => {
     const store = await opened(LASTING_TICKETS);
     const held = await hold(store, 'k', { ttl: 10_000, label: 'host:1' });
     const controller = new AbortController();
@@ -256,7 +256,7 @@ describe('waiting in an SQLite file', () => {
     expect(performance.now() - start).toBeGreaterThanOrEqual(199);
   });
 
-  it('gets the key when its holder is forced out', async () => {
+  it('gets the key after a forced release', async () => {
     const store = await opened();
     await hold(store, 'k');
     const waiting = waitFor(store, 'k');
@@ -280,7 +280,7 @@ describe('waiting in an SQLite file', () => {
       turns.push(turn(number, number % 2 ? store : other));
       await untilQueued(store, 'k', number + 1);
     }
-    // Free for an instant, but promised to those who wait.
+    // The key is free for an instant, but reserved for the waiters.
     const released = held.release();
     const newcomer = await other.acquire(request('k'));
     await released;
@@ -289,7 +289,7 @@ describe('waiting in an SQLite file', () => {
     expect(order).toEqual([0, 1, 2, 3, 4, 5, 6]);
   });
 
-  it('a refused try without waiting leaves nothing in the queue', async () => {
+  it('a refused attempt without a wait leaves nothing in the queue', async () => {
     const store = await opened();
     await hold(store, 'k');
     await store.acquire(request('k'));
@@ -300,7 +300,7 @@ describe('waiting in an SQLite file', () => {
     ['front', 0],
     ['middle', 1],
     ['back', 2],
-  ])('who gives up at the %s leaves the queue at once', async (_place, leaver) => {
+  ])('a waiter that gives up at the %s leaves the queue at once', async (_place, leaver) => {
     const store = await opened(LASTING_TICKETS);
     const held = await hold(store, 'k');
     const controllers = [0, 1, 2].map(() => new AbortController());
@@ -348,7 +348,7 @@ describe('waiting in an SQLite file', () => {
     expect(await waiting).toMatchObject({ key: 'k' });
   });
 
-  it('keeps its place over a repeated call, and abandon() takes both the place and the lock', async () => {
+  it('keeps its position when it retries, and abandon() removes both the ticket and the lock', async () => {
     const store = await opened(LASTING_TICKETS);
     const held = await hold(store, 'k');
     const first = request('k', { wait: true });
@@ -365,7 +365,7 @@ describe('waiting in an SQLite file', () => {
     expect(await second).toMatchObject({ key: 'k' });
   });
 
-  it('ends when the store is closed, and the process may go on without it', async () => {
+  it('ends when the store is closed, and does not keep the process alive', async () => {
     const store = await opened();
     await hold(store, 'k');
     const waiting = store.acquire(request('k', { wait: true }));
@@ -377,7 +377,7 @@ describe('waiting in an SQLite file', () => {
     expect(await store.inspect('k')).toMatchObject({ label: 'spec' });
   });
 
-  it('tells the engine who holds the key', async () => {
+  it('reports the holder to the engine', async () => {
     const store = await opened();
     await hold(store, 'k', { label: 'host:7' });
     const controller = new AbortController();
@@ -439,7 +439,7 @@ describe('an SQLite file that another connection keeps locked', () => {
     expect(await (await acquiring).release()).toBe(true);
   });
 
-  it('is unavailable at opening too, and opens later', async () => {
+  it('fails to open, and opens once it is unlocked', async () => {
     await opened();
     const other = stranger();
     other.exec('BEGIN EXCLUSIVE');
@@ -451,7 +451,7 @@ describe('an SQLite file that another connection keeps locked', () => {
   });
 });
 
-describe('what is wrong with a file is said when the store is opened', () => {
+describe('opening the store reports a problem with the file', () => {
   const failing = (options?: Partial<SqliteStoreOptions>) =>
     make(options)
       .open()
@@ -493,7 +493,7 @@ describe('what is wrong with a file is said when the store is opened', () => {
     expect(await failing()).toMatchObject({ code: 'LOCK_UNAVAILABLE', retryable: false, cause: expect.anything() });
   });
 
-  it('tables that are missing although they should not be created; the schema then helps', async () => {
+  it('missing tables with createTable: false, until the schema is run', async () => {
     const error = await failing({ createTable: false, table: 'app_locks' });
     expect(error).toBeInstanceOf(LockOptionsError);
     expect(error).toMatchObject({
@@ -506,14 +506,14 @@ describe('what is wrong with a file is said when the store is opened', () => {
     expect(count('app_locks')).toBe(1);
   });
 
-  it('a table of another kind under the same name, which stays as it is', async () => {
+  it('an unrelated table of the same name, which is left unchanged', async () => {
     stranger().exec(`CREATE TABLE users (key TEXT, expires_at INTEGER); INSERT INTO users VALUES ('a', 0)`);
     expect(await failing({ table: 'users' })).toBeInstanceOf(LockOptionsError);
     expect(count('users')).toBe(1);
     expect(stranger().prepare('SELECT name FROM sqlite_schema').pluck().all()).toEqual(['users']);
   });
 
-  it('nothing is wrong when several open a new file at once', async () => {
+  it('no error when several stores open a new file concurrently', async () => {
     const all = await Promise.all(Array.from({ length: 8 }, () => opened()));
     const results = await Promise.all(all.map((store) => store.acquire(request('k'))));
     expect(results.filter(({ acquired }) => acquired)).toHaveLength(1);
@@ -521,7 +521,7 @@ describe('what is wrong with a file is said when the store is opened', () => {
 });
 
 describe('an SQLite file that changes under the store', () => {
-  it('that was removed is made again, and locks of the old one are lost rather than kept by halves', async () => {
+  it('is recreated after it was deleted, and the locks of the old file are lost', async () => {
     const store = await opened();
     const old = await hold(store, 'k');
     for (const name of readdirSync(folder)) rmSync(join(folder, name));
@@ -533,7 +533,7 @@ describe('an SQLite file that changes under the store', () => {
     expect(next.fence!).toBeGreaterThan(old.fence!);
   });
 
-  it('whose table was dropped is set up again by the next call but one', async () => {
+  it('has its dropped table recreated by the second call after the drop', async () => {
     const store = await opened();
     stranger().exec('DROP TABLE distributed_lock');
     await expect(store.acquire(request('k'))).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE' });
@@ -541,10 +541,10 @@ describe('an SQLite file that changes under the store', () => {
   });
 });
 
-describe('what crashed processes left behind', () => {
+describe('rows left by crashed processes', () => {
   const NOW = `CAST(unixepoch('subsec') * 1000 AS INTEGER)`;
 
-  it('is swept when a store opens, without touching what lives', async () => {
+  it('are swept when a store opens, and live rows are kept', async () => {
     await (await opened()).close();
     stranger().exec(`
       WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 400)
@@ -558,7 +558,7 @@ describe('what crashed processes left behind', () => {
     expect(await store.inspect('live')).toMatchObject({ owner: 'o', waiters: 1 });
   });
 
-  it('is swept in steps when there is very much of it', async () => {
+  it('are swept in batches when there are many', async () => {
     await (await opened()).close();
     stranger().exec(`
       WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 1200)
@@ -573,7 +573,7 @@ describe('what crashed processes left behind', () => {
     expect(count('distributed_lock')).toBe(200);
   });
 
-  it('is nothing after many keys came and went', async () => {
+  it('do not accumulate after many keys were locked and released', async () => {
     const store = await opened();
     for (let index = 0; index < 50; index += 1) await (await hold(store, `k${index}`)).release();
     expect(['distributed_lock', 'distributed_lock_waiter'].map(count)).toEqual([0, 0]);
@@ -581,7 +581,7 @@ describe('what crashed processes left behind', () => {
 });
 
 describe("the store's own connection", () => {
-  it('may be made by a class that the user loaded', async () => {
+  it('can be opened with a driver class that the user loaded', async () => {
     let made = 0;
     class Mine extends Database {
       constructor(file: string, options?: Database.Options) {
@@ -612,8 +612,8 @@ const steppedBy = (seconds: number): SqliteStoreOptions['driver'] =>
     }
   } as unknown as SqliteStoreOptions['driver'];
 
-describe('time', () => {
-  it('is the same for processes that see different wall clocks: a step frees no key, and keeps none', async () => {
+describe('the host clock', () => {
+  it('is the same for processes with different wall clocks, so a step neither frees nor keeps a key', async () => {
     const holder = await opened();
     const held = await hold(holder, 'a');
     for (const step of [3_600, -3_600]) {
@@ -628,7 +628,7 @@ describe('time', () => {
     expect(await held.release()).toBe(true);
   });
 
-  it('begins again with each boot: what was held before it is free at once, by larger tokens', async () => {
+  it('restarts at each boot: earlier locks are free at once, and tokens still increase', async () => {
     const before = await opened();
     const old = await hold(before, 'a');
     stranger().exec(`UPDATE distributed_lock_clock SET boot = 'an earlier one', started_at = started_at + 86400000`);
@@ -640,7 +640,7 @@ describe('time', () => {
     expect(await next.release()).toBe(true);
   });
 
-  it('frees nothing in a file of an earlier version, whose times are those of the wall clock', async () => {
+  it('frees nothing in a file that has wall clock times and no clock row', async () => {
     await hold(await opened(), 'a');
     stranger().exec('DROP TABLE distributed_lock_clock');
     expect((await (await opened()).acquire(request('a'))).acquired).toBe(false);

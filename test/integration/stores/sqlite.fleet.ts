@@ -6,12 +6,12 @@ import { TIMEOUTS } from './sql.fixture.js';
 
 export interface RaceOptions {
   readonly key: string;
-  /** A file with a number in it. */
+  /** The path of a counter file. */
   readonly counter: string;
   readonly times: number;
-  /** ms */
+  /** In ms. */
   readonly hold: number;
-  /** ms between two turns */
+  /** The pause between two turns, in ms. */
   readonly pause: number;
   readonly ttl?: number;
 }
@@ -28,7 +28,7 @@ export interface Granted {
   readonly fence: number;
   /** End of the lease, on the same clock as `at`. */
   readonly validUntil: number;
-  /** ms on the host's monotonic clock */
+  /** In ms, on the host's monotonic clock. */
   readonly at: number;
   readonly holder?: string;
 }
@@ -71,9 +71,9 @@ export class Member extends WorkerProcess {
 }
 
 export interface Start {
-  /** Another Node's binary. Default: this one's. */
+  /** The Node binary. Defaults to that of this process. */
   readonly execPath?: string;
-  /** Another user. */
+  /** The user to run as. */
   readonly uid?: number | undefined;
 }
 

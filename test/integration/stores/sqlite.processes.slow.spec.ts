@@ -34,7 +34,7 @@ afterEach(async () => {
 // Needs Linux and CAP_SYS_ADMIN, which root lacks in most containers.
 const canUnshare = spawnSync('unshare', ['--time', '--mount', 'true']).status === 0;
 
-/** A Node that runs as in a container: `unshare` with these arguments comes before it. */
+/** Creates a Node wrapper that simulates a container by running `unshare` with these arguments. */
 function contained(unshare: string): string {
   const script = join(folder, 'contained-node');
   writeFileSync(script, `#!/bin/sh\nexec unshare ${unshare} "${process.execPath}" "$@"\n`);
@@ -53,7 +53,7 @@ function expectOneAfterTheOther(turns: readonly Turn[]): void {
   expect(readFileSync(counter, 'utf8')).toBe(String(turns.length));
 }
 
-/** Waits until so many queue for the key. */
+/** Waits until the key has the given number of waiters. */
 async function queued(by: Member, key: string, waiters: number): Promise<void> {
   await until(async () => (await by.inspect(key))?.waiters === waiters);
 }
@@ -66,7 +66,7 @@ describe('processes that share an SQLite file', () => {
     expectOneAfterTheOther(turns.flat());
   }, 60_000);
 
-  it('are served in the order in which they came, and nobody overtakes', async () => {
+  it('are served in arrival order', async () => {
     const members = await fleet.startAll(5, { filename, ...LASTING_TICKETS });
     const [holder, ...others] = members as [Member, ...Member[]];
     await holder.acquire('k');
@@ -102,7 +102,7 @@ describe('processes that share an SQLite file', () => {
     expect(next.fence).toBeGreaterThan(first.fence);
   }, 60_000);
 
-  it('pass a waiter that was killed', async () => {
+  it('skip a waiter that was killed', async () => {
     const [holder, killed, waiter] = (await fleet.startAll(3, { filename })) as [Member, Member, Member];
     await holder.acquire('k');
     killed.acquire('k').catch(() => undefined);
@@ -114,7 +114,7 @@ describe('processes that share an SQLite file', () => {
     expect(await waiting).toMatchObject({ acquired: true });
   }, 60_000);
 
-  it('are not held up at all by a waiter that gave up', async () => {
+  it('are not delayed by a waiter that gave up', async () => {
     const [holder, waiter] = (await fleet.startAll(2, { filename })) as [Member, Member];
     // Its ticket would outlast the test.
     const leaver = await fleet.start({ filename, pollInterval: HOUR });
@@ -142,7 +142,7 @@ describe('processes that share an SQLite file', () => {
     expect(await waiter.release('k')).toBe(true);
   }, 60_000);
 
-  it('lose nothing when one of them is killed again and again in the middle of its work', async () => {
+  it('lose no update when one of them is repeatedly killed during its work', async () => {
     const [survivor] = (await fleet.startAll(1, { filename })) as [Member];
     const race = { counter, times: 10_000, hold: 0, pause: 0 };
     for (let round = 0; round < 4; round += 1) {
@@ -157,7 +157,7 @@ describe('processes that share an SQLite file', () => {
     }
   }, 60_000);
 
-  it('stay alive while they wait, although nothing else keeps them', async () => {
+  it('stay alive while they wait, with nothing else in the event loop', async () => {
     const script = join(folder, 'alone.mjs');
     writeFileSync(
       script,
@@ -174,9 +174,9 @@ describe('processes that share an SQLite file', () => {
     expect(stdout).toBe('acquired\n');
   }, 60_000);
 
-  it('get an error when the folder may not be written', async () => {
+  it('get an error when the folder is not writable', async () => {
     chmodSync(folder, 0o555);
-    // Permissions mean nothing to root.
+    // Permissions do not apply to root.
     const uid = process.getuid!() === 0 ? 65_534 : undefined;
     await expect(fleet.start({ filename }, { uid })).rejects.toThrow(/LockUnavailableError.*must both be writable/);
     chmodSync(folder, 0o755);
@@ -184,7 +184,7 @@ describe('processes that share an SQLite file', () => {
 });
 
 describe('node:sqlite on Node 22', () => {
-  it('keeps the same promises', async () => {
+  it('gives the same guarantees', async () => {
     const execPath = await nodeRuntime(22);
     const members = await Promise.all(
       [1, 2, 3].map(() => fleet.start({ filename, driver: 'node:sqlite' }, { execPath })),
@@ -215,7 +215,7 @@ describe('node:sqlite on Node 22', () => {
     expectOneAfterTheOther((await Promise.all([builtIn, better, third].map((member) => member.race(race)))).flat());
   }, 240_000);
 
-  it('is recognized by its errors: busy, and not a database', async () => {
+  it('has its busy and not-a-database errors recognized', async () => {
     const execPath = await nodeRuntime(22);
     const broken = join(folder, 'broken.db');
     writeFileSync(broken, 'no database'.repeat(1_000));
@@ -233,7 +233,7 @@ describe('node:sqlite on Node 22', () => {
 
 if (canUnshare) {
   describe('containers of one host that share an SQLite file', () => {
-    it('count one time, whatever their time namespaces and however the wall clock was set meanwhile', async () => {
+    it('share one clock, regardless of time namespaces and wall clock changes', async () => {
       const outside = await fleet.start({ filename });
       await outside.acquire('k');
       // As if the wall clock had been set an hour forward since the file was first opened.
@@ -248,7 +248,7 @@ if (canUnshare) {
       }
     }, 60_000);
 
-    it('free nothing of one another where each is shown a boot id of its own', async () => {
+    it('do not free the locks of others when each has its own boot id', async () => {
       const outside = await fleet.start({ filename });
       await outside.acquire('k');
       const made = join(folder, 'boot_id');

@@ -1,4 +1,4 @@
-// One process of a fleet: does with its own store what its parent asks for. See sqlite.fleet.ts.
+// One process of a fleet: runs its parent's commands on its own store. See sqlite.fleet.ts.
 import { randomBytes } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -53,7 +53,7 @@ const commands = {
     return seen && { ...seen, fence: Number(seen.fence) };
   },
 
-  /** Takes the key again and again and adds 1 to a number in a file, reading and writing apart from one another. */
+  /** Repeatedly acquires the key and increments a counter file, with a separate read and write. */
   async race({ key, counter, times, hold, pause, ttl = 30_000 }: RaceOptions): Promise<Turn[]> {
     const turns: Turn[] = [];
     for (let turn = 0; turn < times; turn += 1) {

@@ -1,4 +1,4 @@
-// A process that adds to a counter under a lock of its transactions. Arguments: server, url, key, times.
+// A process that increments a counter under a transaction lock. Arguments: server, url, key, times.
 import mysql from 'mysql2/promise';
 import pg from 'pg';
 import { lockInTransaction, type TransactionSource } from '../../../lib/transaction/index.js';
@@ -21,7 +21,7 @@ for (let turn = 0; turn < Number(times); turn += 1) {
   await lockInTransaction(tx, key, { wait: '30s' });
   const [row] = await sql(`SELECT value FROM counter WHERE id = '${key}'`);
   await sql(`UPDATE counter SET value = ${row!.value + 1} WHERE id = '${key}'`);
-  // Half of the work is thrown away: a rollback must hand the lock on too.
+  // Half of the transactions roll back, which must also release the lock.
   await sql(turn % 2 === 0 ? 'COMMIT' : 'ROLLBACK');
 }
 process.exit();

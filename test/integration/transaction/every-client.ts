@@ -13,7 +13,7 @@ import { openSession } from '../../../lib/transaction/transaction-session.js';
 import type { MakeClient, TestClient } from './test-client.js';
 import { until } from '../../support/time.js';
 
-/** What has to hold for every library that is recognised, in every mode. The tables must exist. */
+/** Defines the tests for every supported library, in every mode. The tables must exist. */
 export function everyClient(
   name: string,
   make: MakeClient,
@@ -21,7 +21,7 @@ export function everyClient(
   url: () => string,
   shareAnOrigin = false,
 ) {
-  // What becomes of the transaction differs by the server, and only MySQL has no advisory locks.
+  // The state of the transaction depends on the server, and only MySQL has no advisory locks.
   const afterDeadlock = modes.includes('advisory') ? 'usable' : 'rolled-back';
   describe(name, () => {
     let client: TestClient;
@@ -30,7 +30,7 @@ export function everyClient(
     });
     afterAll(() => client.close());
 
-    it('runs a body once for each key, however many transactions ask, and again after a rollback', async () => {
+    it('runs the callback once per key across transactions, and again after a rollback', async () => {
       const id = randomUUID();
       await client.transaction((_, sql) => sql(`INSERT INTO counter (id, value) VALUES ('${id}', 0)`));
       let failures = 2;
@@ -42,7 +42,7 @@ export function everyClient(
             return { paid: 5n, at: new Date(7) };
           }),
         );
-      // MySQL breaks deadlocks between those who waited for a transaction that was rolled back.
+      // MySQL reports deadlocks among the waiters of a transaction that was rolled back.
       const call = (): ReturnType<typeof once> =>
         once().catch((error: unknown) => {
           if (error instanceof LockTransactionError) return call();
@@ -57,7 +57,7 @@ export function everyClient(
       expect(Number(row!['value'])).toBe(1);
     });
 
-    it('runs one body per key for concurrent calls in one transaction', async () => {
+    it('runs one callback per key for concurrent calls in one transaction', async () => {
       const [a, b] = [randomUUID(), randomUUID()];
       let runs = 0;
       const callAll = () =>
@@ -68,7 +68,7 @@ export function everyClient(
       expect(await callAll()).toEqual([1, 1, 2]);
     });
 
-    it('has a record also where old ones are deleted while the body runs', async () => {
+    it('keeps its record when expired records are deleted while the callback runs', async () => {
       const id = randomUUID();
       const once = (retain: number, during = async () => {}) =>
         client.transaction((tx) => onceInTransaction(tx, `old:${id}`, during, { retain }));
@@ -92,7 +92,7 @@ export function everyClient(
     });
 
     describe.each(modes)('%s', (mode) => {
-      it('loses no update of a counter that ten transactions at a time read and write', async () => {
+      it('loses no update of a counter under ten concurrent transactions', async () => {
         const id = randomUUID();
         await client.transaction((_, sql) => sql(`INSERT INTO counter (id, value) VALUES ('${id}', 0)`));
         const add = () =>
@@ -110,7 +110,7 @@ export function everyClient(
         expect(Number(row!['value'])).toBe(20);
       });
 
-      it('is held until the commit, and until the rollback', async () => {
+      it('is held until commit or rollback', async () => {
         for (const end of ['commit', 'rollback'] as const) {
           const key = `held:${randomUUID()}`;
           const other = (): Promise<unknown> =>
@@ -125,7 +125,7 @@ export function everyClient(
         }
       });
 
-      it('leaves the transaction usable when the wait is over', async () => {
+      it('leaves the transaction usable when the wait times out', async () => {
         const key = `usable:${randomUUID()}`;
         const id = randomUUID();
         await client.transaction(async (holder) => {
@@ -145,7 +145,7 @@ export function everyClient(
         expect(Number(row!['value'])).toBe(8);
       });
 
-      it('takes a key that the transaction holds already, at once', async () => {
+      it('acquires at once a key that the transaction already holds', async () => {
         const key = `again:${randomUUID()}`;
         await client.transaction(async (tx) => {
           await lockInTransaction(tx, key, { mode, wait: 0 });
@@ -153,7 +153,7 @@ export function everyClient(
         });
       });
 
-      it('says which of two transactions was chosen to break a deadlock, and what became of it', async () => {
+      it('reports the deadlock victim and the state of its transaction', async () => {
         const keys = [`first:${randomUUID()}`, `second:${randomUUID()}`] as const;
         let ready = 0;
         let start!: () => void;
@@ -209,23 +209,21 @@ export function everyClient(
       }
     });
 
-    it('refuses what is no open transaction, and says what is accepted', async () => {
+    it('rejects anything but an open transaction, and lists what is accepted', async () => {
       for (const [what, tx] of Object.entries(await client.notTransactions())) {
         const refused = lockInTransaction(tx as TransactionSource, 'nobody');
         await expect(refused.catch((error: unknown) => ({ what, error }))).resolves.toMatchObject({
           what,
           error: {
             code: LockErrorCode.Options,
-            message: expect.stringMatching(
-              what === 'a Pool' ? /a Pool of.* Pass a c/ : /Pass|not in a transaction/,
-            ),
+            message: expect.stringMatching(what === 'a Pool' ? /a Pool of.* Pass a c/ : /Pass|not in a transaction/),
           },
         });
       }
     });
 
     if (shareAnOrigin) {
-      it('takes the transactions of one pool for those of one server', async () => {
+      it('recognizes that the transactions of one pool share a server', async () => {
         const origin = (): Promise<object> => client.transaction(async (tx) => openSession(tx).origin);
         const [first, second] = [await origin(), await origin()];
         expect(first).toBe(second);

@@ -30,11 +30,11 @@ async function one(connection: mysql.Connection, text: string): Promise<Record<s
   return (rows as Record<string, unknown>[])[0]!;
 }
 
-/** How a session limits its statements. */
+/** The session's statement timeout setting. */
 const LIMIT = onMysql ? { name: 'max_execution_time', second: 1_000 } : { name: 'max_statement_time', second: 1 };
 const BOUNDS = `SELECT @@innodb_lock_wait_timeout AS rows_, @@${LIMIT.name} AS statements`;
 
-/** Outside of a transaction, a savepoint is forgotten at once. */
+/** Outside a transaction, a savepoint is discarded at once. */
 async function inTransaction(tx: mysql.Connection): Promise<boolean> {
   await tx.query('SAVEPOINT asked');
   return tx.query('ROLLBACK TO SAVEPOINT asked').then(
@@ -43,7 +43,7 @@ async function inTransaction(tx: mysql.Connection): Promise<boolean> {
   );
 }
 
-/** A connection as it would be to MySQL 8, which has no limits on a statement and only whole seconds. */
+/** Makes a connection behave like MySQL 8, which has only a lock wait timeout in whole seconds. */
 function asMysql(connection: mysql.Connection, log: string[] = []) {
   return {
     dialect: 'mysql' as const,
@@ -67,7 +67,7 @@ afterAll(async () => {
 });
 
 describe(`lockInTransaction on ${SERVER_NAME}`, () => {
-  it("leaves the session's time-outs as they were, whether it gets the lock or not", async () => {
+  it("restores the session's timeouts, whether or not it acquires the lock", async () => {
     const key = randomUUID();
     const [holder, tx] = [await begin(), await begin()];
     await tx.query(`SET SESSION innodb_lock_wait_timeout = 17, ${LIMIT.name} = ${19 * LIMIT.second}`);
@@ -80,7 +80,7 @@ describe(`lockInTransaction on ${SERVER_NAME}`, () => {
     await Promise.all([tx.query('COMMIT'), holder.query('COMMIT')]);
   });
 
-  it('waits for ever when asked to', async () => {
+  it('waits without limit for wait: Infinity', async () => {
     const key = randomUUID();
     const [holder, tx] = [await begin(), await begin()];
     await tx.query('SET SESSION innodb_lock_wait_timeout = 1');
@@ -93,7 +93,7 @@ describe(`lockInTransaction on ${SERVER_NAME}`, () => {
     await tx.query('COMMIT');
   });
 
-  it('turns a deadlock into a typed error that tells that the transaction is gone', async () => {
+  it('turns a deadlock into a typed error that reports the rollback', async () => {
     const [a, b] = [randomUUID(), randomUUID()];
     const [first, second] = [await begin(), await begin()];
     await lockInTransaction(first, a);
@@ -111,11 +111,11 @@ describe(`lockInTransaction on ${SERVER_NAME}`, () => {
     await Promise.all([first.query('ROLLBACK'), second.query('ROLLBACK')]);
   });
 
-  it('tells when the server rolls back the whole transaction at a time-out', async () => {
+  it('reports that the server rolled back the whole transaction at a timeout', async () => {
     const tx = await begin();
     const query = async (text: string): Promise<unknown> => {
       if (!text.includes('INSERT')) return tx.query(text);
-      // What innodb_rollback_on_timeout does.
+      // Simulates innodb_rollback_on_timeout.
       await tx.query('ROLLBACK');
       throw Object.assign(new Error('Lock wait timeout exceeded'), { errno: 1205 });
     };
@@ -125,10 +125,10 @@ describe(`lockInTransaction on ${SERVER_NAME}`, () => {
     });
   });
 
-  it('keeps a lock on a row that was there, but not on one of its own, past the way back to an older savepoint', async () => {
+  it('keeps the lock on an existing row, but not on an inserted one, after a rollback to an earlier savepoint', async () => {
     const key = randomUUID();
     const [tx, other] = [await connect(), await begin()];
-    // Under REPEATABLE READ, MySQL keeps the gap of a row that a way back removes, and other new keys would wait.
+    // Under REPEATABLE READ, MySQL keeps a gap lock for a rolled-back insert, and other new keys would wait.
     if (onMysql) await tx.query('SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED');
     await tx.query('START TRANSACTION');
     // With nothing done before the savepoint, InnoDB would roll back the whole transaction, locks included.
@@ -165,7 +165,7 @@ describe(`lockInTransaction on ${SERVER_NAME}`, () => {
     await third.query('COMMIT');
   });
 
-  it('tells a cancelled wait from contention', async () => {
+  it('distinguishes a cancelled wait from contention', async () => {
     const key = randomUUID();
     const [holder, tx] = [await begin(), await begin()];
     await lockInTransaction(holder, key);
@@ -178,7 +178,7 @@ describe(`lockInTransaction on ${SERVER_NAME}`, () => {
     await Promise.all([tx.query('COMMIT'), holder.query('COMMIT')]);
   });
 
-  it('is bounded when the server does not answer at all', async () => {
+  it('times out when the server does not reply', async () => {
     const { hostname, port } = new URL(server.url);
     const proxy = await TcpProxy.start(Number(port), hostname);
     const url = new URL(server.url);
@@ -191,7 +191,7 @@ describe(`lockInTransaction on ${SERVER_NAME}`, () => {
     await proxy.stop();
   });
 
-  it('lets two calls on one connection take turns: the one that times out does not undo the other', async () => {
+  it('serializes two calls on one connection, so that a timeout of one does not undo the other', async () => {
     const [a, b, c] = [randomUUID(), randomUUID(), randomUUID()];
     const [holder, tx] = [await begin(), await begin()];
     await lockInTransaction(holder, b);
@@ -203,7 +203,7 @@ describe(`lockInTransaction on ${SERVER_NAME}`, () => {
     await Promise.all([tx.query('COMMIT'), holder.query('COMMIT')]);
   });
 
-  it('takes a free key however slow the server is', async () => {
+  it('acquires a free key however slow the server is', async () => {
     const [connection, tx] = [await connect(), await begin()];
     for (const statement of transactionSchema('mysql', 'tx_slow')) await connection.query(statement);
     await connection.query('CREATE TRIGGER slow BEFORE INSERT ON tx_slow FOR EACH ROW SET @slept = SLEEP(0.1)');
@@ -214,7 +214,7 @@ describe(`lockInTransaction on ${SERVER_NAME}`, () => {
     await connection.query('DROP TABLE tx_slow, tx_slow_fence');
   });
 
-  it('tells keys apart byte by byte', async () => {
+  it('compares keys byte by byte', async () => {
     const base = randomUUID();
     const long = `${base}${'x'.repeat(100_000)}`;
     const keys = [
@@ -238,7 +238,7 @@ describe(`lockInTransaction on ${SERVER_NAME}`, () => {
     await held.query('ROLLBACK');
   });
 
-  it('says so when its table is missing, and the transaction goes on', async () => {
+  it('reports a missing table, and leaves the transaction usable', async () => {
     const tx = await begin();
     await expect(lockInTransaction(tx, 'k', { table: 'there_is_none' })).rejects.toMatchObject({
       code: LockErrorCode.Unavailable,
@@ -262,7 +262,7 @@ describe(`lockInTransaction on ${SERVER_NAME}`, () => {
       code: LockErrorCode.Options,
       message: expect.stringMatching(new RegExp(`"${table}" is ${engine}.*ALTER TABLE \`${table}\` ENGINE=InnoDB`)),
     });
-    // Each time: only what was found to be right is remembered.
+    // On every call, because only successful checks are cached.
     for (const key of ['k', 'k', 'another']) {
       await expect(lockInTransaction(tx, key, { table: 'tx_isam' })).rejects.toMatchObject(
         refusal('tx_isam', 'MyISAM'),
@@ -281,7 +281,7 @@ describe(`lockInTransaction on ${SERVER_NAME}`, () => {
     await tx.query('DROP TABLE tx_isam, tx_isam_fence, tx_memory, tx_memory_fence');
   });
 
-  it('asks for the engine once for each table and database', async () => {
+  it('checks the engine once per table and database', async () => {
     const tx = await connect();
     for (const statement of transactionSchema('mysql', 'tx_once')) await tx.query(statement);
     await tx.query('CREATE DATABASE tx_other');
@@ -313,7 +313,7 @@ describe(`lockInTransaction on ${SERVER_NAME}`, () => {
 
   // MySQL has no such setting.
   if (!onMysql) {
-    it("warns that the transaction is gone when the row is newer than the session's snapshot", async () => {
+    it("reports the rollback when the row is newer than the session's snapshot", async () => {
       const [key, id] = [randomUUID(), randomUUID()];
       const [other, tx] = [await begin(), await connect()];
       await tx.query('SET SESSION innodb_snapshot_isolation = ON');
@@ -332,7 +332,7 @@ describe(`lockInTransaction on ${SERVER_NAME}`, () => {
     });
   }
 
-  it('says that the transaction goes on where the server has kept it', async () => {
+  it('reports a usable transaction when the server has not rolled it back', async () => {
     const tx = await begin();
     const query = async (text: string): Promise<unknown> => {
       if (!text.includes('INSERT')) return tx.query(text);
@@ -346,7 +346,7 @@ describe(`lockInTransaction on ${SERVER_NAME}`, () => {
     await tx.query('COMMIT');
   });
 
-  it("keeps the caller's savepoints, whatever they are called", async () => {
+  it("keeps the caller's savepoints, whatever their names", async () => {
     const [key, id] = [randomUUID(), randomUUID()];
     const [holder, tx] = [await begin(), await begin()];
     await lockInTransaction(holder, key);
@@ -361,7 +361,7 @@ describe(`lockInTransaction on ${SERVER_NAME}`, () => {
     await holder.query('COMMIT');
   });
 
-  it("waits for as long as it was asked to, past the session's own limit on statements", async () => {
+  it("waits for the full wait despite the session's statement timeout", async () => {
     const key = randomUUID();
     const [holder, tx] = [await begin(), await begin()];
     await tx.query(`SET SESSION ${LIMIT.name} = ${LIMIT.second}`);
@@ -374,7 +374,7 @@ describe(`lockInTransaction on ${SERVER_NAME}`, () => {
     await tx.query('COMMIT');
   });
 
-  it('understands a connection that gives its rows and values in another form', async () => {
+  it('works with a connection that has custom row and value formats', async () => {
     const key = randomUUID();
     const forms = [{ rowsAsArray: true }, { nestTables: true }, { nestTables: '_' }, { typeCast: () => 'nonsense' }];
     const holder = await begin();
@@ -382,7 +382,7 @@ describe(`lockInTransaction on ${SERVER_NAME}`, () => {
     for (const form of forms) {
       const tx = await mysql.createConnection({ uri: server.url, ...(form as object) });
       connections.push(tx);
-      // What this process has read before would be read as it was then.
+      // mysql2 caches row parsers, so a query that has run before would be parsed as it was then.
       mysql.clearParserCache();
       await tx.query('SET SESSION innodb_lock_wait_timeout = 17');
       await tx.query('START TRANSACTION');
@@ -394,7 +394,7 @@ describe(`lockInTransaction on ${SERVER_NAME}`, () => {
     mysql.clearParserCache();
   });
 
-  it('takes a session without autocommit for a transaction', async () => {
+  it('treats a session without autocommit as a transaction', async () => {
     const key = randomUUID();
     const [tx, other] = [await connect(), await begin()];
     await tx.query('SET autocommit = 0');
@@ -405,7 +405,7 @@ describe(`lockInTransaction on ${SERVER_NAME}`, () => {
     await other.query('COMMIT');
   });
 
-  it('opens no snapshot: what is read after the lock is what the last holder committed', async () => {
+  it('opens no snapshot, so reads after the lock see the commit of the last holder', async () => {
     const [key, id] = [randomUUID(), randomUUID()];
     const [holder, tx] = [await begin(), await begin()];
     await lockInTransaction(holder, key);
@@ -418,7 +418,7 @@ describe(`lockInTransaction on ${SERVER_NAME}`, () => {
     await tx.query('COMMIT');
   });
 
-  it('passes on, or ends in a typed deadlock, when the transaction that inserted the row rolls back', async () => {
+  it('passes to a waiter, or fails with a typed deadlock, when the transaction that inserted the row rolls back', async () => {
     const key = randomUUID();
     const first = await begin();
     await lockInTransaction(first, key);
@@ -439,7 +439,7 @@ describe(`lockInTransaction on ${SERVER_NAME}`, () => {
     expect(failed.length).toBeLessThan(5);
   });
 
-  it('passes from one to the next when the row was there, though each of them rolls back', async () => {
+  it('passes from holder to holder on an existing row, although each rolls back', async () => {
     const key = randomUUID();
     const first = await begin();
     await lockInTransaction(first, key);
@@ -468,8 +468,8 @@ describe(`lockInTransaction on ${SERVER_NAME}`, () => {
   });
 });
 
-describe('lockInTransaction as it talks to MySQL 8', () => {
-  it('rounds the wait up to whole seconds, and puts the time-out back', async () => {
+describe('lockInTransaction with the MySQL 8 protocol', () => {
+  it('rounds the wait up to whole seconds, and restores the timeout', async () => {
     const key = randomUUID();
     const [holder, tx] = [await begin(), await begin()];
     await lockInTransaction(holder, key);
@@ -492,7 +492,7 @@ describe('lockInTransaction as it talks to MySQL 8', () => {
     await tx.query('COMMIT');
   });
 
-  it('names the reason when statements are prepared, which MySQL does not do with savepoints', async () => {
+  it('explains that MySQL cannot prepare savepoint statements', async () => {
     const query = async (): Promise<never> => {
       throw Object.assign(new Error('This command is not supported in the prepared statement protocol yet'), {
         errno: 1295,

@@ -33,7 +33,7 @@ async function pay(connection: Database.Database, fail = false, begin = 'BEGIN I
   }
 }
 
-it('runs a body once for each key in a transaction of SQLite, and again after a rollback', async () => {
+it('runs the callback once per key in an SQLite transaction, and again after a rollback', async () => {
   await expect(pay(first, true)).rejects.toThrow('after its effect');
   const paying = pay(first);
   await expect(pay(second, false, 'BEGIN')).rejects.toMatchObject({ code: 'LOCK_CONTENDED' });
@@ -53,7 +53,7 @@ describe('within one transaction', () => {
     constructor(readonly hash: string) {}
   }
 
-  it('runs one body for concurrent calls', async () => {
+  it('runs the callback once for concurrent calls', async () => {
     const calls = ['a', 'b'].map((result) => onceInTransaction(first, 'k', async () => result));
     expect(await Promise.all(calls)).toEqual([
       { first: true, result: 'a' },

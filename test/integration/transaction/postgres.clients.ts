@@ -6,7 +6,7 @@ import { between, type MakeClient, type RunSql } from './test-client.js';
 
 export function poolOf(url: string): pg.Pool {
   const pool = new pg.Pool({ connectionString: url, max: 12 });
-  // Tests end connections: that is no accident here.
+  // The tests terminate connections on purpose.
   pool.on('error', () => undefined);
   return pool;
 }

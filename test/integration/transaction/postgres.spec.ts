@@ -30,7 +30,7 @@ async function begin(client?: pg.Client, how = 'BEGIN'): Promise<pg.Client> {
 const setting = async (client: pg.Client, name: string): Promise<string> =>
   (await client.query(`SHOW ${name}`)).rows[0][name];
 
-/** Until a session waits for a lock. */
+/** Resolves when a session waits for a lock. */
 async function waits(client: pg.Client): Promise<void> {
   const watcher = await connect();
   const pid = (client as unknown as { processID: number }).processID;
@@ -52,7 +52,7 @@ describe.each(['advisory', 'row'] as const)('lockInTransaction on PostgreSQL, %s
   it.each([
     ['binary results', { binary: true }],
     ['parsers that give objects', { types: { getTypeParser: () => (value: unknown) => ({ value }) } }],
-  ])('understands a client with %s', async (_, form) => {
+  ])('works with a client with %s', async (_, form) => {
     const key = randomUUID();
     const holder = await begin();
     await lockInTransaction(holder, key, { mode });
@@ -70,7 +70,7 @@ describe.each(['advisory', 'row'] as const)('lockInTransaction on PostgreSQL, %s
     await holder.query('COMMIT');
   });
 
-  it('leaves lock_timeout as it was, whether it gets the lock or not', async () => {
+  it('restores lock_timeout, whether or not it acquires the lock', async () => {
     const key = randomUUID();
     const holder = await begin();
     await lockInTransaction(holder, key, { mode });
@@ -90,7 +90,7 @@ describe.each(['advisory', 'row'] as const)('lockInTransaction on PostgreSQL, %s
     await holder.query('ROLLBACK');
   });
 
-  it("keeps the caller's savepoints, whatever they are called", async () => {
+  it("keeps the caller's savepoints, whatever their names", async () => {
     const key = randomUUID();
     const [holder, tx] = [await begin(), await begin()];
     await lockInTransaction(holder, key, { mode });
@@ -102,7 +102,7 @@ describe.each(['advisory', 'row'] as const)('lockInTransaction on PostgreSQL, %s
     await holder.query('COMMIT');
   });
 
-  it("waits for ever under a session's shorter lock_timeout when asked to", async () => {
+  it("waits without limit for wait: Infinity, despite the session's lock_timeout", async () => {
     const key = randomUUID();
     const holder = await begin();
     await lockInTransaction(holder, key, { mode });
@@ -129,7 +129,7 @@ describe.each(['advisory', 'row'] as const)('lockInTransaction on PostgreSQL, %s
     await holder.query('COMMIT');
   });
 
-  it('tells a cancelled wait from contention', async () => {
+  it('distinguishes a cancelled wait from contention', async () => {
     const key = randomUUID();
     const holder = await begin();
     await lockInTransaction(holder, key, { mode });
@@ -144,7 +144,7 @@ describe.each(['advisory', 'row'] as const)('lockInTransaction on PostgreSQL, %s
     await holder.query('COMMIT');
   });
 
-  it('turns a deadlock into a typed error; the others go on once the victim rolls back', async () => {
+  it('turns a deadlock into a typed error, and the others continue once the victim rolls back', async () => {
     const [a, b] = [randomUUID(), randomUUID()];
     const [first, second] = [await begin(), await begin()];
     await lockInTransaction(first, a, { mode });
@@ -153,7 +153,7 @@ describe.each(['advisory', 'row'] as const)('lockInTransaction on PostgreSQL, %s
       lockInTransaction(tx, key, { mode, wait: '10s' }).then(
         () => undefined,
         async (error: unknown) => {
-          // The transaction takes statements still.
+          // The transaction still accepts statements.
           await tx.query('SELECT 1');
           await tx.query('ROLLBACK');
           return error;
@@ -167,7 +167,7 @@ describe.each(['advisory', 'row'] as const)('lockInTransaction on PostgreSQL, %s
     await Promise.all([first.query('ROLLBACK'), second.query('ROLLBACK')]);
   });
 
-  it('releases on the way back to a savepoint that is older than the lock, and keeps on its release', async () => {
+  it('is released by a rollback to an earlier savepoint, and kept when that savepoint is released', async () => {
     const key = randomUUID();
     const [tx, other] = [await begin(), await begin()];
     await tx.query('SAVEPOINT mine');
@@ -184,7 +184,7 @@ describe.each(['advisory', 'row'] as const)('lockInTransaction on PostgreSQL, %s
     await Promise.all([tx.query('COMMIT'), other.query('COMMIT')]);
   });
 
-  it('refuses a transaction that has failed, and leaves nothing behind where there is none', async () => {
+  it('rejects an aborted transaction, and leaves nothing held outside a transaction', async () => {
     const tx = await begin();
     await tx.query('SELECT 1 / 0').catch(() => undefined);
     await expect(lockInTransaction(tx, 'k', { mode })).rejects.toMatchObject({
@@ -199,7 +199,7 @@ describe.each(['advisory', 'row'] as const)('lockInTransaction on PostgreSQL, %s
     await tx.query('COMMIT');
   });
 
-  it('reports a connection that is ended while it waits as an outage, and leaves nothing held', async () => {
+  it('reports a connection that is terminated during the wait as an outage, and leaves nothing held', async () => {
     const key = randomUUID();
     const [holder, tx, third] = [await begin(), await begin(), await begin()];
     await lockInTransaction(holder, key, { mode });
@@ -213,7 +213,7 @@ describe.each(['advisory', 'row'] as const)('lockInTransaction on PostgreSQL, %s
     await third.query('COMMIT');
   });
 
-  it('is bounded when the server does not answer at all', async () => {
+  it('times out when the server does not reply', async () => {
     const { hostname, port } = new URL(server.url);
     const proxy = await TcpProxy.start(Number(port), hostname);
     const url = new URL(server.url);
@@ -225,7 +225,7 @@ describe.each(['advisory', 'row'] as const)('lockInTransaction on PostgreSQL, %s
     await proxy.stop();
   });
 
-  it('lets two calls on one connection take turns: the one that times out does not undo the other', async () => {
+  it('serializes two calls on one connection, so that a timeout of one does not undo the other', async () => {
     const [a, b, c] = [randomUUID(), randomUUID(), randomUUID()];
     const [holder, tx] = [await begin(), await begin()];
     await lockInTransaction(holder, b, { mode });
@@ -237,7 +237,7 @@ describe.each(['advisory', 'row'] as const)('lockInTransaction on PostgreSQL, %s
     await Promise.all([tx.query('COMMIT'), holder.query('COMMIT')]);
   });
 
-  it('tells keys apart byte by byte', async () => {
+  it('compares keys byte by byte', async () => {
     const base = randomUUID();
     const long = `${base}${'x'.repeat(5_000)}`;
     const keys = [
@@ -314,7 +314,7 @@ describe.each(['advisory', 'row'] as const)('lockInTransaction on PostgreSQL, %s
 });
 
 describe('the advisory lock', () => {
-  it('is listed under the documented numbers, and does not meet a lock on the same 64 bits', async () => {
+  it('appears under the documented numbers, and does not conflict with a single-key lock on the same 64 bits', async () => {
     const key = `order:${randomUUID()}`;
     const [tx, other] = [await begin(), await connect()];
     await lockInTransaction(tx, key);
@@ -342,7 +342,7 @@ describe('the advisory lock', () => {
 });
 
 describe('the row', () => {
-  it('is locked again when somebody sweeps it away meanwhile', async () => {
+  it('is inserted and locked again when it is deleted during the wait', async () => {
     const key = randomUUID();
     const first = await begin();
     await lockInTransaction(first, key, { mode: 'row' });
@@ -358,7 +358,7 @@ describe('the row', () => {
     await Promise.all([tx.query('COMMIT'), other.query('COMMIT')]);
   });
 
-  it('passes to one of those who wait when the transaction that inserted it rolls back', async () => {
+  it('passes to a waiter when the transaction that inserted it rolls back', async () => {
     const key = randomUUID();
     const first = await begin();
     await lockInTransaction(first, key, { mode: 'row' });
@@ -376,7 +376,7 @@ describe('the row', () => {
     await Promise.all(others);
   });
 
-  it('says so when its table is missing, and the transaction goes on', async () => {
+  it('is reported when its table is missing, and the transaction remains usable', async () => {
     const tx = await begin();
     await expect(lockInTransaction(tx, 'k', { mode: 'row', table: 'there_is_none' })).rejects.toMatchObject({
       code: LockErrorCode.Unavailable,

@@ -8,10 +8,10 @@ it.each([
   ['app', 'other', 0, 'app'],
   [undefined, 'other', 0, 'other'],
   ['App', 'App', 0, 'App'],
-  // Such servers take App and app for the same.
+  // Such servers treat App and app as the same database.
   ['App', 'app', 1, 'app'],
   [undefined, 'App', 2, 'app'],
-])('of a pool with %s, whose session has selected %s (lower_case_table_names %s), it takes %s', async (...args) => {
+])('with a pool for %s, a session that selected %s and lower_case_table_names %s, uses %s', async (...args) => {
   const [configured, selected, folds, found] = args;
   expect(await findDatabase(server(selected, folds), configured)).toBe(found);
 });
@@ -30,7 +30,7 @@ it.each(['8.0.40', '9.6.0', '10.6.4-MariaDB', '10.11.14-MariaDB-0+deb12u2', '11.
   },
 );
 
-it('refuses names that are none, or that statements could not be written with', async () => {
+it('rejects a missing database name, and one that is unsafe in statements', async () => {
   await expect(findDatabase(server(null, 0), undefined)).rejects.toThrow('Add /database to the connection URL');
   for (const name of ['what?', 'me@home', 'two  blanks', 'a\ttab']) {
     await expect(findDatabase(server(null, 0), name)).rejects.toMatchObject({ code: 'LOCK_OPTIONS' });

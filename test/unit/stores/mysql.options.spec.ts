@@ -64,12 +64,12 @@ describe('mysqlStore()', () => {
     { connection: 'mariadb://localhost/app', mode: 'named' },
     { connection: { host: 'localhost', user: 'user', password: 'hunter2' }, table: 'locks', maxConnections: 3 },
     { connection, mode: 'row', keepAlive: '1s', pollInterval: undefined },
-  ])('takes %j without connecting', (options) => {
+  ])('accepts %j without connecting', (options) => {
     expect(problem(options)).toBe('');
   });
 });
 
-describe('a pool of your own', () => {
+describe('the pool option', () => {
   const made = <T extends { end(): unknown }>(client: T): T => {
     ends.push(() => client.end());
     return client;
@@ -82,12 +82,12 @@ describe('a pool of your own', () => {
     expect([limit({}), limit({ maxConnections: 3 }), limit({ mode: 'row' })]).toEqual([5, 3, 13]);
   });
 
-  it('is no wrapper that hides its settings', () => {
+  it('rejects a wrapper that hides its settings', () => {
     const wrapper = { getConnection: nothing, query: nothing, execute: nothing, end: nothing };
     expect(problem({ pool: wrapper })).toContain('pass the pool inside it, or connection');
   });
 
-  it('is no single connection', () => {
+  it('rejects a single connection', () => {
     const connection = callbackMysql.createConnection({ host: '127.0.0.1', port: 1 });
     connection.on('error', () => undefined);
     for (const single of [connection, connection.promise()]) {
@@ -97,7 +97,7 @@ describe('a pool of your own', () => {
   });
 });
 
-describe('where the server is', () => {
+describe('the server address', () => {
   it.each([
     [{ uri: connection }, 'localhost:3306/app'],
     [{ uri: 'mysql://user:hunter2@db:3307' }, 'db:3307'],
@@ -110,7 +110,7 @@ describe('where the server is', () => {
 });
 
 describe('mysqlSchema()', () => {
-  it('gives the statements of one mode, for one table name', () => {
+  it('returns the statements for a mode and a table name', () => {
     const create = (name: string) =>
       expect.stringMatching(new RegExp(`^CREATE TABLE IF NOT EXISTS \`${name}\` .*[^;]$`, 's'));
     expect(mysqlSchema()).toContainEqual(create('distributed_lock_waiter'));

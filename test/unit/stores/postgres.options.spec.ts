@@ -71,14 +71,14 @@ test('the max in connection limits maxConnections', () => {
   expect(readPostgresOptions({ connection }).listens).toBe(true);
 });
 
-test('each mode says what it promises', () => {
+test('each mode reports its guarantees', () => {
   const promises = (mode: 'table' | 'row' | 'advisory') => postgresStore({ connection, mode }).guarantees;
   expect(promises('table')).toMatchObject({ expiry: 'lease', fifo: true });
   expect(promises('row')).toMatchObject({ expiry: 'connection', fifo: false });
   expect(promises('advisory')).toMatchObject({ expiry: 'connection', fifo: true });
 });
 
-test('the schema names what a mode needs and nothing else', () => {
+test('the schema contains only the objects that a mode needs', () => {
   expect(postgresSchema({ table: 'mine', schema: 'app' })).toMatch(/"app"\."mine_waiter"/);
   expect(postgresSchema({ mode: 'advisory' })).not.toContain('CREATE TABLE');
   expect(postgresSchema({ mode: 'row' })).toContain('"distributed_lock_row"');
@@ -93,7 +93,7 @@ test.each([
   ['55P03', true, /lock timeout/],
   ['25006', true, /this server is read-only, connect to the primary/],
   ['57P01', true, /deadlock|terminat|lock timeout/],
-])('an error of class %s is unavailable, and says whether waiting helps', (code, retryable, says) => {
+])('an error of class %s is a LockUnavailableError that says whether a retry can help', (code, retryable, says) => {
   const cause = Object.assign(new Error('deadlock detected, terminated, or lock timeout'), { code });
   const error = toLockError(cause, 'db:5432/shop');
   expect(error).toMatchObject({ code: LockErrorCode.Unavailable, retryable, cause });

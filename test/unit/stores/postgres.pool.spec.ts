@@ -8,12 +8,12 @@ import { PgSessions } from '../../../lib/stores/postgres/postgres.pool.js';
 
 const FATAL = Object.assign(new Error('terminating connection due to administrator command'), { code: '57P01' });
 
-/** What would have ended the process. */
+/** Errors that would have crashed the process. */
 let unheard: unknown[];
 let made: Client[];
-/** How many clients, from the first on, the server ends with the very packet that says that they are ready. */
+/** The number of initial clients that the server terminates in the same packet as their ReadyForQuery. */
 let doomed: number;
-/** Whether clients never get an answer from their server. */
+/** Whether the server never replies to clients. */
 let silent: boolean;
 
 beforeEach(() => {
@@ -40,7 +40,7 @@ class Client extends EventEmitter {
     return { rows: [{ client: this.number }], rowCount: 1 } as unknown as pg.QueryResult;
   }
 
-  /** As pg does when the server says so while nothing is under way. */
+  /** pg does this when the server terminates an idle connection. */
   fail(): void {
     try {
       this.emit('error', FATAL);
@@ -97,7 +97,7 @@ test('a client that arrives after its caller has timed out returns to the pool',
   expect((await sessions.connect(20_000)).client).toBe(first.client);
 });
 
-test('a pool that is exhausted is distinguished from a server that does not answer', async () => {
+test('an exhausted pool is distinguished from an unresponsive server', async () => {
   const sessions = sessionsOf(2);
   await Promise.all([sessions.connect(20_000), sessions.connect(20_000)]);
   await expect(sessions.connect(20)).rejects.toMatchObject({

@@ -15,7 +15,7 @@ const settings = {
   createTable: true,
 };
 
-it('waits for a session that is just going back to its pool, of which it takes up the only connection', async () => {
+it('waits for a session that is being returned to the pool and occupies its only connection', async () => {
   let restore: (() => void) | undefined;
   let made = 0;
   const dialect = {
@@ -41,7 +41,7 @@ it('waits for a session that is just going back to its pool, of which it takes u
   };
   const sessions = new SessionPool(dialect, pool, settings, () => undefined);
   sessions.free(await sessions.forTry('a'));
-  // It has lain idle for long enough.
+  // The session has been idle long enough to be returned.
   while (restore === undefined) await elapse(20);
   const next = Promise.resolve(sessions.forTry('b'));
   let settled = false;

@@ -26,7 +26,7 @@ describe('the options of sqliteStore()', () => {
     });
   });
 
-  it('take a relative path from the working directory of the moment', () => {
+  it('resolve a relative path against the current working directory', () => {
     expect(readSqliteOptions({ filename: 'a.db' }).filename).toBe(`${process.cwd()}/a.db`);
   });
 
@@ -56,18 +56,18 @@ describe('the options of sqliteStore()', () => {
     ['a poll interval of 0', { filename, pollInterval: 0 }, /pollInterval is 0/],
     ['an endless command timeout', { filename, commandTimeout: Infinity }, /commandTimeout is Infinity/],
     ['a duration without sense', { filename, commandTimeout: 'soon' }, /commandTimeout is 'soon'/],
-  ])('refuse %s when the store is made', (_case, options, message) => {
+  ])('reject %s when the store is created', (_case, options, message) => {
     const make = () => sqliteStore(options as SqliteStoreOptions);
     expect(make).toThrow(LockOptionsError);
     expect(make).toThrow(message);
   });
 
-  it('accept durations as text', () => {
+  it('accept durations as strings', () => {
     const { pollInterval, commandTimeout } = readSqliteOptions({ filename, pollInterval: '5ms', commandTimeout: '2s' });
     expect([pollInterval, commandTimeout]).toEqual([5, 2_000]);
   });
 
-  it('sqliteSchema() refuses a name that could not be a table of the store', () => {
+  it('sqliteSchema() rejects an invalid table name', () => {
     expect(() => sqliteSchema('a"; DROP TABLE b')).toThrow(LockOptionsError);
     expect(sqliteSchema('my_locks')).toContain('"my_locks_waiter"');
   });

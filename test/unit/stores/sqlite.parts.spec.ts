@@ -11,7 +11,7 @@ useVirtualTime();
 const failure = (code: string) => Object.assign(new Error(code), { code });
 const nodeFailure = (errcode: number) => Object.assign(new Error('x'), { code: 'ERR_SQLITE_ERROR', errcode });
 
-describe('errors of the drivers', () => {
+describe('driver errors', () => {
   it('are recognized by their primary code, whichever driver they come from', () => {
     expect(resultCode(failure('SQLITE_BUSY_SNAPSHOT'))).toBe('SQLITE_BUSY');
     expect(resultCode(failure('SQLITE_READONLY'))).toBe('SQLITE_READONLY');
@@ -22,7 +22,7 @@ describe('errors of the drivers', () => {
     expect(resultCode(undefined)).toBeUndefined();
   });
 
-  it('count as busy only when another connection is in the way', () => {
+  it('count as busy only when another connection has the database locked', () => {
     expect(['SQLITE_BUSY', 'SQLITE_LOCKED', 'SQLITE_PROTOCOL'].every((code) => isBusy(failure(code)))).toBe(true);
     expect(['SQLITE_FULL', 'SQLITE_IOERR_WRITE', 'SQLITE_ERROR'].some((code) => isBusy(failure(code)))).toBe(false);
   });
@@ -35,19 +35,19 @@ describe('errors of the drivers', () => {
     },
   );
 
-  it('a full disk or a failed read may pass', () => {
+  it('are retryable for a full disk or a failed read', () => {
     expect(toLockError(failure('SQLITE_FULL'), '/tmp/a.db')).toMatchObject({ retryable: true });
     expect(toLockError(failure('SQLITE_IOERR_READ'), '/tmp/a.db')).toMatchObject({ retryable: true });
   });
 
-  it('an error of ours is passed on as it is', () => {
+  it('are passed through if they are already lock errors', () => {
     const error = new LockUnavailableError('x');
     expect(toLockError(error, '/tmp/a.db')).toBe(error);
   });
 });
 
-describe('retrying while another connection is in the way', () => {
-  it('lets the event loop turn between two tries and returns what the first success gives', async () => {
+describe('retrying while the database is busy', () => {
+  it('yields to the event loop between attempts, and returns the first successful result', async () => {
     let tries = 0;
     let turns = 0;
     const spin = setInterval(() => (turns += 1), 1);
@@ -74,19 +74,19 @@ describe('retrying while another connection is in the way', () => {
     expect(performance.now() - start).toBeLessThanOrEqual(65);
   });
 
-  it('does not repeat what failed for another reason', async () => {
+  it('does not retry other errors', async () => {
     const work = jest.fn(() => fail(failure('SQLITE_FULL')));
     await expect(retryWhileBusy(work, 1_000, 'a.db')).rejects.toMatchObject({ code: 'SQLITE_FULL' });
     expect(work).toHaveBeenCalledTimes(1);
   });
 });
 
-describe('how long a waiter sleeps between two looks', () => {
+describe('the delay between two polls', () => {
   const refused = (ahead: number, remaining?: number) =>
     ({ granted: false, ahead, holder: remaining === undefined ? undefined : { remaining } }) as const;
   const rules = { pollInterval: 20, ticketLife: 1_000 };
 
-  it('is the poll interval, give or take a quarter, for the first in the queue', () => {
+  it('is the poll interval with 25% jitter for the first waiter', () => {
     for (let i = 0; i < 50; i += 1) {
       const delay = pollDelay(refused(0, 30_000), rules);
       expect(delay).toBeGreaterThanOrEqual(15);
@@ -94,34 +94,34 @@ describe('how long a waiter sleeps between two looks', () => {
     }
   });
 
-  it('grows with the place in the queue, but never so far that the ticket would lapse', () => {
+  it('grows with the queue position, but never lets the ticket expire', () => {
     expect(pollDelay(refused(4, 30_000), rules)).toBeGreaterThanOrEqual(75);
     expect(pollDelay(refused(1_000, 30_000), rules)).toBe(250);
   });
 
-  it('ends with the lease of the holder', () => {
+  it('ends when the lease of the holder expires', () => {
     expect(pollDelay(refused(3, 5), rules)).toBe(6);
     expect(pollDelay(refused(0, 0.2), rules)).toBeLessThan(2);
   });
 
   it('grows when a process waits for very many keys', () => {
-    expect(pollDelay(refused(0, 30_000), { ...rules, least: 200 })).toBeGreaterThanOrEqual(150);
+    expect(pollDelay(refused(0, 30_000), { ...rules, minInterval: 200 })).toBeGreaterThanOrEqual(150);
   });
 });
 
 describe('the driver', () => {
-  it('is better-sqlite3 where that is installed', async () => {
+  it('is better-sqlite3 if that is installed', async () => {
     const { default: Database } = await import('better-sqlite3');
     expect(await loadDriver(undefined)).toBe(Database);
     expect(await loadDriver('better-sqlite3')).toBe(Database);
   });
 
-  it('may be a class of the user', async () => {
+  it('can be a class that the user supplies', async () => {
     class Own {}
     expect(await loadDriver(Own as never)).toBe(Own);
   });
 
-  it('node:sqlite is refused where Node has none, naming the version that has', async () => {
+  it('node:sqlite is rejected if Node lacks it, with the required version', async () => {
     const had = process.getBuiltinModule;
     process.getBuiltinModule = () => undefined;
     try {

@@ -6,7 +6,7 @@ const tx = { dialect: 'postgres' as const, query: async () => [] };
 const lock = (given: unknown, key: unknown, options?: unknown): Promise<unknown> =>
   lockInTransaction(given as TransactionSource, key as string, options as object);
 
-describe('what lockInTransaction is called with', () => {
+describe('the arguments of lockInTransaction', () => {
   it.each([undefined, null, '', Number.NaN, {}, [], 'half \ud800'])('refuses the key %p', async (key) => {
     await expect(lock(tx, key)).rejects.toMatchObject({ code: LockErrorCode.Key });
   });
@@ -45,19 +45,22 @@ describe('what lockInTransaction is called with', () => {
     });
   });
 
-  it('refuses an adapter that gives no rows', async () => {
+  it('rejects an adapter that returns no rows', async () => {
     await expect(lock(tx, 'k', { mode: 'row' })).rejects.toMatchObject({
       code: LockErrorCode.Options,
       message: expect.stringContaining('no rows'),
     });
   });
 
-  it.each([[[[1]]], [{ rows: [[1]] }], [[[[1]], []]]])('refuses an adapter that gives its rows as %j', async (rows) => {
-    await expect(lock({ ...tx, query: async () => rows }, 'k', { mode: 'row' })).rejects.toMatchObject({
-      code: LockErrorCode.Options,
-      message: expect.stringContaining('rows as objects'),
-    });
-  });
+  it.each([[[[1]]], [{ rows: [[1]] }], [[[[1]], []]]])(
+    'rejects an adapter that returns its rows as %j',
+    async (rows) => {
+      await expect(lock({ ...tx, query: async () => rows }, 'k', { mode: 'row' })).rejects.toMatchObject({
+        code: LockErrorCode.Options,
+        message: expect.stringContaining('rows as objects'),
+      });
+    },
+  );
 
   it('finds the code of the server in the errors that libraries wrap', async () => {
     const inside = Object.assign(new Error('deep'), { code: '25P01' });
@@ -78,7 +81,7 @@ describe('what lockInTransaction is called with', () => {
     }
   });
 
-  it('gives a schema for either dialect, and for no other', () => {
+  it('returns a schema for both dialects, and rejects others', () => {
     expect(transactionSchema('postgres', 'locks').join()).toMatch(/"locks".*"locks_fence"/s);
     expect(transactionSchema('mariadb')).toEqual(transactionSchema('mysql'));
     expect(() => transactionSchema('oracle' as never)).toThrow(/'postgres', 'mysql' or 'mariadb'/);

@@ -7,7 +7,7 @@ import { DataSource } from 'typeorm';
 import { LockErrorCode } from '../../../lib/core/errors/index.js';
 import { lockInTransaction, type TransactionSource } from '../../../lib/transaction/index.js';
 
-/** What is said of something that is no open transaction. */
+/** Returns the error message for a value that is not an open transaction. */
 async function refusal(tx: unknown): Promise<string> {
   const error = await lockInTransaction(tx as TransactionSource, 'k').then(
     () => undefined,
@@ -27,7 +27,7 @@ const kysely = (): Kysely<unknown> =>
     },
   });
 
-describe('what lockInTransaction says of what is no open transaction', () => {
+describe('lockInTransaction rejects values that are not an open transaction', () => {
   it.each(['pg', 'mysql2'])('a Knex instance on %s', async (client) => {
     expect(await refusal(knex({ client }))).toMatch(/tx is a Knex instance.*Pass the trx that knex\.transaction/);
   });
@@ -60,15 +60,13 @@ describe('what lockInTransaction says of what is no open transaction', () => {
     expect(await refusal(trx)).toMatch(/tx is a transaction that has ended already/);
   });
 
-  it('a DataSource of TypeORM, and what it has', async () => {
+  it('a DataSource of TypeORM, its manager and its query runners', async () => {
     const source = new DataSource({ type: 'postgres' });
     expect(await refusal(source)).toMatch(/tx is a DataSource of TypeORM.*Pass the manager that/);
     expect(await refusal(source.manager)).toMatch(/tx is a DataSource's own EntityManager.*Pass the manager that/);
     const runner = source.createQueryRunner();
     const manager = source.createEntityManager(runner);
-    expect(await refusal(runner)).toMatch(
-      /tx is a QueryRunner .* no transaction open.*Pass a QueryRunner between/,
-    );
+    expect(await refusal(runner)).toMatch(/tx is a QueryRunner .* no transaction open.*Pass a QueryRunner between/);
     expect(await refusal(manager)).toMatch(/tx is an EntityManager .* no transaction open.*Pass the manager that/);
     await runner.release();
     expect(await refusal(runner)).toMatch(/tx is a QueryRunner .* ended already.*Pass a QueryRunner between/);
@@ -79,16 +77,14 @@ describe('what lockInTransaction says of what is no open transaction', () => {
     expect(await refusal(new pg.Pool())).toMatch(/tx is a Pool of pg.*Pass a client from pool\.connect\(\)/);
     const pool = mysql.createPool({});
     for (const given of [pool, pool.promise()]) {
-      expect(await refusal(given)).toMatch(
-        /tx is a Pool of mysql2.*Pass a connection from pool\.getConnection\(\)/,
-      );
+      expect(await refusal(given)).toMatch(/tx is a Pool of mysql2.*Pass a connection from pool\.getConnection\(\)/);
     }
     await pool.promise().end();
   });
 });
 
-describe('what lockInTransaction says of a key', () => {
-  it.each([undefined, '', 'half \ud800'])('tells of %p what did not happen', async (key) => {
+describe('the key errors of lockInTransaction', () => {
+  it.each([undefined, '', 'half \ud800'])('say for %p that nothing was locked', async (key) => {
     const tx = { dialect: 'postgres' as const, query: () => Promise.reject(new Error('was asked')) };
     await expect(lockInTransaction(tx, key as string)).rejects.toMatchObject({
       code: LockErrorCode.Key,

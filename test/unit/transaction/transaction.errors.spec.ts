@@ -23,13 +23,13 @@ it.each<[string, Error, { state?: string; errno?: number }]>([
   expect(serverError(given)).toEqual({ state, errno });
 });
 
-it('ends its search in an error that is its own cause', () => {
+it('stops at an error that is its own cause', () => {
   const circle = error('', {});
   circle.cause = circle;
   expect(serverError(circle)).toEqual({ state: undefined, errno: undefined });
 });
 
-it("takes Prisma's code for a transaction that has ended", () => {
+it("recognizes Prisma's code for a transaction that has ended", () => {
   expect(saysTransactionEnded(error('Transaction API error: …', { code: 'P2028' }))).toBe(true);
   expect(saysTransactionEnded(error('…', { code: 'P2010' }))).toBe(false);
 });
