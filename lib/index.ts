@@ -3,6 +3,7 @@ export type { HandOffOptions, LockModuleOptions } from './lock-module.options.js
 export { LockService } from './lock.service.js';
 export { createLockService, type StandaloneLockOptions, type StandaloneLockService } from './lock.standalone.js';
 export type { CampaignOptions } from './core/campaign.js';
+export type { ResumeOptions } from './core/resume.js';
 export type { ListOptions, LockHolder, LockInspection } from './core/lock.inspection.js';
 export {
   DistributedLock,
@@ -54,4 +55,5 @@ export type {
   StoreHolder,
   StoreInspection,
   Timer,
+  TransferRequest,
 } from './core/contract/index.js';

@@ -17,6 +17,7 @@ import {
   type LockOptions,
   type ResolvedLockOptions,
 } from './core/options/index.js';
+import { resume, type ResumeOptions } from './core/resume.js';
 import { registerCopy } from './nest/other-copies.js';
 import { attempt } from './utils/attempt.js';
 
@@ -55,6 +56,18 @@ export class LockService {
       if (error instanceof LockContendedError) return null;
       throw error;
     }
+  }
+
+  /**
+   * Takes over a lock from `lock.detach()`, in any process that uses the same store under the same name. The caller must release it, or detach
+   * it again. The lock gets a new lease and a larger fencing token. The call does not wait: it sends one request for each key.
+   *
+   * @throws LockLostError if the lock has expired or was released, or if the handle was already resumed
+   * @throws LockUnavailableError if the store does not reply. The handle may be spent, in which case the lock is released
+   * @throws LockOptionsError for a malformed handle, or a store that cannot pass locks between processes
+   */
+  resume(handle: string, options?: ResumeOptions): Promise<Lock> {
+    return resume(this.runtime, handle, options);
   }
 
   /**

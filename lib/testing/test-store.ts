@@ -1,4 +1,11 @@
-import type { AcquireRequest, AcquireResult, LockStore, StoreGuarantees, StoreHold } from '../core/contract/index.js';
+import type {
+  AcquireRequest,
+  AcquireResult,
+  LockStore,
+  StoreGuarantees,
+  StoreHold,
+  TransferRequest,
+} from '../core/contract/index.js';
 import type { MemoryStore } from '../stores/memory/memory.store.js';
 
 /** The options of a simulated outage. */
@@ -63,6 +70,12 @@ export class TestStore implements LockStore {
     });
   }
 
+  async transfer(request: TransferRequest): Promise<StoreHold | undefined> {
+    const hold = await this.#ifAvailable(() => this.memory.transfer(request));
+    if (hold !== undefined) this.#observe(hold, request.label);
+    return hold;
+  }
+
   beginOutage({ retry = false }: OutageOptions): void {
     this.endOutage();
     this.#outage.abort(Object.assign(new Error('the test has made the store unavailable'), { retryable: retry }));
@@ -70,6 +83,12 @@ export class TestStore implements LockStore {
 
   endOutage(): void {
     if (this.#outage.signal.aborted) this.#outage = new AbortController();
+  }
+
+  #observe(hold: StoreHold, label: string): void {
+    const release = hold.release.bind(hold);
+    hold.release = () => this.#ifAvailable(release);
+    this.observer.onGranted(hold, label);
   }
 
   /** Runs `work`, or rejects during an outage. */

@@ -50,6 +50,13 @@ describe('the simulation', () => {
     });
   });
 
+  it('finds no violation in the fixed seeds of the detach workload', () => {
+    expect(simulate('--workload', 'detach', '--seeds', '300')).toMatchObject({
+      status: 0,
+      stdout: '300 of 300 seeds passed.\n',
+    });
+  });
+
   it('replays a seed exactly, whichever seeds ran before it', () => {
     const original = histories('--seed', '1', '--seeds', '60');
     const replayed = histories('--seed', '21', '--seeds', '40');

@@ -3,6 +3,7 @@ import fc from 'fast-check';
 import { environments, type Environment } from './environment.js';
 import { Timeline } from './model/timeline.js';
 import { World } from './model/world.js';
+import { detachWorkloads } from './workloads/detach/index.js';
 import { idempotencyWorkloads } from './workloads/idempotency/index.js';
 import { leaderWorkloads } from './workloads/leaders/index.js';
 import { jobWorkloads } from './workloads/jobs/index.js';
@@ -15,6 +16,7 @@ export const WORKLOADS: Readonly<Record<string, fc.Arbitrary<Workload>>> = {
   leaders: leaderWorkloads,
   jobs: jobWorkloads,
   idempotency: idempotencyWorkloads,
+  detach: detachWorkloads,
 };
 
 /** Longer than any delayed message plus the lease that it can win. */

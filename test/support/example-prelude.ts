@@ -77,6 +77,7 @@ export declare class Surroundings {
   readonly feed: Observable<MessageEvent>;
   readonly stock: { count(sku: string): Promise<number>; take(sku: string): Promise<void> };
   readonly shop: Shop;
+  readonly queue: { add(name: string, data: object): Promise<unknown> };
   readonly nestLocks: Locks;
   importFiles(signal: AbortSignal): Promise<void>;
   book(): Promise<void>;

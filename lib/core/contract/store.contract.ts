@@ -85,6 +85,12 @@ export interface AcquireRequest {
   onStatus(status: QueueStatus): void;
 }
 
+/** A change of the owner of an exclusive lock. */
+export interface TransferRequest extends Pick<AcquireRequest, 'key' | 'owner' | 'label' | 'ttl'> {
+  /** The owner token that must hold the key now. */
+  readonly from: string;
+}
+
 /** How an acquisition ended, where it is known. */
 export type AcquireResult =
   | { readonly acquired: true; readonly hold: StoreHold }
@@ -218,6 +224,17 @@ export interface LockStore {
 
   /** Extends leases. @returns outcomes in the same order. Absent where sessions keep locks: they move {@link StoreHold.validUntil} */
   renew?(requests: readonly RenewRequest[]): Promise<RenewOutcome[]>;
+
+  /**
+   * Gives an exclusive lock to a new owner, with a new lease and a new fencing token, ahead of any waiter. The comparison of the owner and its
+   * replacement must be atomic, so that only one of two transfers from the same owner succeeds. Absent where locks end with a session or a
+   * connection; `detach()` and `resume()` are then refused.
+   *
+   * Unless it succeeds, the engine calls {@link abandon} for the new owner.
+   *
+   * @returns the new owner's hold, or `undefined` if `from` has no live lease of the key
+   */
+  transfer?(request: TransferRequest): Promise<StoreHold | undefined>;
 
   /** Who holds the key, or `undefined` when it is free. */
   inspect(key: string): Promise<StoreInspection | undefined>;

@@ -6,6 +6,7 @@ import type {
   RenewRequest,
   StoreHold,
   StoreInspection,
+  TransferRequest,
 } from '../contract/index.js';
 import { show } from '../options/duration.js';
 
@@ -39,13 +40,19 @@ export function checkReleased(store: LockStore, method: 'release()' | 'forceRele
   throw notUnderstood(store, method, answer);
 }
 
+export async function transferred(store: LockStore, request: TransferRequest): Promise<StoreHold | undefined> {
+  const hold = await store.transfer?.(request);
+  if (hold === undefined || isHold(hold, request, store)) return hold;
+  throw notUnderstood(store, 'transfer()', hold);
+}
+
 export async function inspected(store: LockStore, key: string): Promise<StoreInspection | undefined> {
   const found: unknown = await store.inspect(key);
   if (found === undefined || (typeof found === 'object' && found !== null)) return found;
   throw notUnderstood(store, 'inspect()', found);
 }
 
-function isHold(hold: Garbled<StoreHold>, { key, owner }: AcquireRequest, store: LockStore): boolean {
+function isHold(hold: Garbled<StoreHold>, { key, owner }: Pick<StoreHold, 'key' | 'owner'>, store: LockStore): boolean {
   const { fence, validUntil, release } = hold ?? {};
   const fenced = typeof fence === 'bigint' || (fence === undefined && store.guarantees.fencing === 'none');
   return hold?.key === key && hold.owner === owner && fenced && isTime(validUntil) && typeof release === 'function';

@@ -1,11 +1,13 @@
 import { onAbort } from '../../utils/cancellation.js';
 import type { StoreGuarantees } from '../contract/index.js';
 import { LockLostError, LockOptionsError } from '../errors/index.js';
-import type { Duration } from '../options/duration.js';
+import { parseDuration, type Duration } from '../options/duration.js';
 import type { Backend } from './backend.js';
 import type { Caller } from './caller.js';
 import type { Hold } from './hold.js';
 import type { HeldLock } from './lock.js';
+import { encodeHandle } from './transfer.js';
+import type { EngineContext } from './engine.context.js';
 
 /** The holds of one call as one lock, which is lost as soon as any of them is. With `enabled: false` it has keys, but no holds. */
 export class HoldSet implements HeldLock {
@@ -18,6 +20,7 @@ export class HoldSet implements HeldLock {
   #release: Promise<boolean> | undefined;
 
   constructor(
+    private readonly context: EngineContext,
     readonly backend: Backend,
     readonly keys: readonly string[],
     private readonly caller: Caller,
@@ -101,6 +104,33 @@ export class HoldSet implements HeldLock {
     await Promise.all(this.holds.map((hold) => hold.extend(duration)));
     this.throwIfLost();
     return this.remaining();
+  }
+
+  async detach(duration?: Duration): Promise<string> {
+    const place = 'detach()';
+    const ttl = duration === undefined ? undefined : parseDuration(duration, { min: 10 }, 'ttl', place);
+    if (this.beforeRelease !== undefined) {
+      throw new LockOptionsError(`${place}: "${this.key}" is the lock of a leader. Step down with release() instead.`);
+    }
+    for (const hold of this.holds) hold.requireDetachable(place);
+    this.throwIfLost();
+
+    const { backend, keys, store } = this;
+    const detached = this.holds.map((hold) => hold.detach(ttl));
+    void this.release();
+    try {
+      return encodeHandle({ store, keys, owners: await Promise.all(detached) });
+    } catch (error) {
+      // Without a handle, nobody could release the other keys.
+      detached.forEach((owner, index) => {
+        const { key, request } = this.holds[index] as Hold;
+        owner.then(
+          (token) => this.context.cleaner.abandon(backend, key, token, ttl ?? request.ttl),
+          () => undefined,
+        );
+      });
+      throw error;
+    }
   }
 
   /** Gives up this call's share of each hold. A key that a reentrant call also uses stays locked until that call ends. */

@@ -7,8 +7,9 @@ import type { EngineContext } from './engine.context.js';
 import { fencingToken } from './hand-off.js';
 import type { Lease, LeaseListener, Renewal } from './lease.js';
 import { about, type LockEventSubject } from './lock.events.js';
-import type { LockRequest } from './lock.request.js';
+import { limitOf, type LockRequest } from './lock.request.js';
 import type { HoldTrace } from './lock.telemetry.js';
+import { requireTransfer, transfer } from './transfer.js';
 
 /**
  * ```text
@@ -178,6 +179,47 @@ export class Hold implements LeaseListener {
   release(): Promise<boolean> {
     this.#release ??= this.#releaseOnce();
     return this.#release;
+  }
+
+  /** @throws LockOptionsError if the hold cannot be passed to another process */
+  requireDetachable(place: string): void {
+    const refuse = (reason: string): never => {
+      throw new LockOptionsError(`${place}: the lock on "${this.key}" ${reason}.`);
+    };
+    requireTransfer(this.backend, place);
+    if (limitOf(this.request) > 1) refuse('is shared or a permit, but only an exclusive lock can be detached');
+    if (this.isReentered) refuse('is also used by a reentrant call. Detach it in the outermost call, after the others');
+    if (this.request.minHold > 0) refuse('has minHold, which the next process would not observe. Set minHold: 0');
+  }
+
+  /**
+   * Ends the hold, but keeps the key taken in the store for `ttl` ms; by default for at least as long as it would have been.
+   *
+   * @returns the owner token that has the key from now on
+   * @throws LockLostError, LockUnavailableError; the key is then released in the background
+   */
+  async detach(ttl = Math.max(this.request.ttl, Math.ceil(this.remaining()))): Promise<string> {
+    const { context, lease, key } = this;
+    this.throwIfLost();
+    context.pending.add();
+    lease.forget();
+    this.#end('released');
+    const transferred = transfer(context, this.backend, { key, from: lease.storeHold.owner, ttl });
+    this.#release = transferred.then(
+      () => true,
+      () => false,
+    );
+    this.#caller.emit('released', () => ({ ...this.#about, held: this.#heldFor }));
+    try {
+      return (await transferred).owner;
+    } catch (error) {
+      lease.abandon();
+      throw error;
+    } finally {
+      this.#queue.onLeaseEnded(lease);
+      this.trace?.ended();
+      context.pending.done();
+    }
   }
 
   /** Ends the hold and frees the key without waiting for the body, which may hang. */

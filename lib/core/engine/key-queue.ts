@@ -81,6 +81,13 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
     this.#advance();
   }
 
+  /** Grants a resumed lease. Local waiters treat it like the lock of another process, because they may already wait in the store. */
+  adopt(waiter: Waiter, lease: Lease): void {
+    const { caller, request } = waiter;
+    this.#leases.set(lease, undefined);
+    waiter.grant(new Hold(this.context, { queue: this, caller, request, lease, handOffs: 0 }));
+  }
+
   refreshStatus(waiter: Waiter): void {
     const acquirer = this.#acquirerOf(waiter);
     if (this.#exclusiveLease === undefined && acquirer?.isContended) acquirer.refreshStatus();

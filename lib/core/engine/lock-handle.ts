@@ -48,6 +48,10 @@ export class LockHandle implements Lock {
     return this.#lock.release();
   }
 
+  detach(ttl?: Duration): Promise<string> {
+    return this.#lock.detach(ttl);
+  }
+
   async [Symbol.asyncDispose](): Promise<void> {
     await this.release();
   }

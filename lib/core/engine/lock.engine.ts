@@ -30,11 +30,13 @@ import type { HandOffLimits } from './hand-off.js';
 import { HoldSet } from './hold-set.js';
 import type { Hold } from './hold.js';
 import { KeyQueue } from './key-queue.js';
+import { Lease } from './lease.js';
 import { LockHandle } from './lock-handle.js';
 import { about, LockEventHub, type LockEventListener, type LockEventName } from './lock.events.js';
 import type { Lock, LockBody } from './lock.js';
 import { limitOf, type BodyCall, type LockCall, type LockRequest } from './lock.request.js';
 import { guardedTracer, type LockTelemetrySource, type LockTracer, type StoreName } from './lock.telemetry.js';
+import { requireTransfer, transfer } from './transfer.js';
 import { Waiter } from './waiter.js';
 import { Watchdog } from './watchdog.js';
 
@@ -69,6 +71,7 @@ export class LockEngine implements LockTelemetrySource {
   readonly #tasks = new WaitGroup();
   readonly #currentTask = new AsyncContext<{ running: boolean }>();
   readonly #shutdown = new AbortController();
+  #isDrained = false;
   /** A dropped handle is reported, not released: the work under its lock may still be running. */
   readonly #handles = new FinalizationRegistry<Hold>((hold) => {
     if (!hold.held) return;
@@ -207,11 +210,37 @@ export class LockEngine implements LockTelemetrySource {
 
   /** Acquires the keys of a call for a caller that releases them manually. */
   async acquireHandle(call: LockCall): Promise<Lock> {
-    const holds = await this.acquireAll(call);
-    const handle = new LockHandle(holds);
-    for (const hold of holds.holds) this.#handles.register(handle, hold, holds);
-    holds.onReleased(() => this.#handles.unregister(holds));
-    return handle;
+    return this.#handleOf(await this.acquireAll(call));
+  }
+
+  /**
+   * Takes over a detached lock. Keys are transferred in order, so of two concurrent calls only the one that gets the first key continues.
+   *
+   * @param owners the owner token of each key of the call
+   */
+  async resume(call: LockCall, owners: readonly string[]): Promise<Lock> {
+    const { backend, keys, options } = call;
+    const caller = new Caller(this.#context);
+    const holds = new HoldSet(this.#context, backend, keys, caller);
+    if (!options.enabled) return this.#handleOf(holds);
+    requireTransfer(backend, 'resume()');
+    if (owners.length === 0) throw new LockLostError(holds.key, 'it was detached while locking was disabled');
+
+    try {
+      for (const [index, key] of keys.entries()) {
+        const request = { ...requestFor(call, key, keys), handOff: false };
+        holds.holds.push(await this.#resumeKey(backend, request, caller, owners[index] as string));
+      }
+      holds.start();
+      return this.#handleOf(holds);
+    } catch (error) {
+      // The handle is spent, so nobody could resume the remaining keys.
+      for (let index = holds.holds.length; index > 0 && index < keys.length; index += 1) {
+        this.#context.cleaner.abandon(backend, keys[index] as string, owners[index] as string, options.ttl);
+      }
+      void holds.release();
+      throw error;
+    }
   }
 
   /** Acquires all keys of a call or none, under one deadline. */
@@ -220,7 +249,7 @@ export class LockEngine implements LockTelemetrySource {
     // Every process takes keys in the same order, which rules out circular waits.
     const keys = call.keys.length === 1 ? call.keys : [...new Set(call.keys)].sort();
     const caller = new Caller(this.#context);
-    const holds = new HoldSet(backend, keys, caller);
+    const holds = new HoldSet(this.#context, backend, keys, caller);
     if (!options.enabled) return holds;
 
     try {
@@ -285,6 +314,7 @@ export class LockEngine implements LockTelemetrySource {
     for (const admission of this.#admissions.values()) admission.close();
     for (const queue of this.#allQueues()) queue.shutDown(({ isNested }) => !isNested);
     if (this.#isBusy() && timeout > 0) await waitAtMost(timeout, this.#idle());
+    this.#isDrained = true;
     this.claims.close();
     // An abort listener can release another lock, which a nested waiter then takes by hand-off.
     while (holds.count > 0) for (const hold of this.holds) hold.shutDown();
@@ -303,6 +333,36 @@ export class LockEngine implements LockTelemetrySource {
     for (const queue of this.#allQueues()) queue.close();
     await this.#context.cleaner.close();
     await Promise.allSettled([...this.#backends.values()].map((backend) => backend.close()));
+  }
+
+  #handleOf(holds: HoldSet): Lock {
+    const handle = new LockHandle(holds);
+    for (const hold of holds.holds) this.#handles.register(handle, hold, holds);
+    holds.onReleased(() => this.#handles.unregister(holds));
+    return handle;
+  }
+
+  async #resumeKey(backend: Backend, request: LockRequest, caller: Caller, from: string): Promise<Hold> {
+    const context = this.#context;
+    const { key, ttl } = request;
+    this.#refuseDuringShutdown(key);
+    // The shutdown waits for the reply as it does for a holder, because the handle may already be spent.
+    this.#tasks.add();
+    context.pending.add();
+    try {
+      const storeHold = await transfer(context, backend, { key, from, ttl });
+      const lease = new Lease(context, backend, storeHold, { ttl, hasUnconfirmedRequest: false });
+      if (this.#isDrained) {
+        lease.abandon();
+        throw new LockShutdownError(key);
+      }
+      const waiter = new Waiter(context, { backend, caller, request, ancestors: [], isNested: false });
+      (this.#queuesOf(backend).get(key) ?? this.#createQueue(backend, key)).adopt(waiter, lease);
+      return await waiter.promise;
+    } finally {
+      context.pending.done();
+      this.#tasks.done();
+    }
   }
 
   /** Reserves connections for a call with several keys, if the store needs one per key. Resolves to the function that returns them. */

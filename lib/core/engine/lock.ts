@@ -40,6 +40,18 @@ export interface Lock extends AsyncDisposable {
    * @returns `false` when the lock had been lost, or the store did not answer: it is then released in the background
    */
   release(): Promise<boolean>;
+  /**
+   * Gives up the lock without freeing its keys, so that another process or request can continue with `locks.resume(handle)`. From then on
+   * the lock is not renewed, and neither `release()`, the end of the callback nor a shutdown frees it.
+   *
+   * @param ttl how long the keys stay taken unless they are resumed. Default: the lock's `ttl`, or {@link remaining} if that is longer
+   * @returns an opaque, URL-safe handle that can be resumed once
+   * @throws LockOptionsError for a shared, permit, reentered, leader or `minHold` lock, or a store whose locks end with a session or a
+   * connection. The lock is still held
+   * @throws LockLostError if the lock is no longer held
+   * @throws LockUnavailableError if the store does not reply. The lock is released in the background
+   */
+  detach(ttl?: Duration): Promise<string>;
   /** What `JSON.stringify(lock)` and `console.log(lock)` show. */
   toJSON(): LockJson;
 }

@@ -1,4 +1,5 @@
 import {
+  EXCLUSIVE,
   leaseDeadline,
   systemClock,
   type AcquireRequest,
@@ -10,7 +11,9 @@ import {
   type RenewOutcome,
   type RenewRequest,
   type StoreGuarantees,
+  type StoreHold,
   type StoreInspection,
+  type TransferRequest,
 } from '../../core/contract/index.js';
 import { LockOptionsError } from '../../core/errors/index.js';
 import { readOptions, rules, type RulesFor } from '../../core/options/index.js';
@@ -104,6 +107,15 @@ export class MemoryStore implements LockStore {
     });
   }
 
+  async transfer(request: TransferRequest): Promise<StoreHold | undefined> {
+    const state = this.#keys.get(request.key);
+    if (state?.holdOf(request.from)?.limit !== 1) return undefined;
+    // In this order, the key is never free for a waiter.
+    const hold = this.#grant(state, { ...request, mode: EXCLUSIVE });
+    state.release(request.from);
+    return hold;
+  }
+
   async inspect(key: string): Promise<StoreInspection | undefined> {
     return this.look(key);
   }
@@ -143,7 +155,10 @@ export class MemoryStore implements LockStore {
     return state;
   }
 
-  #grant(state: MemoryKey, { key, owner, label, mode, ttl }: AcquireRequest): LeaseHold {
+  #grant(
+    state: MemoryKey,
+    { key, owner, label, mode, ttl }: Omit<AcquireRequest, 'wait' | 'signal' | 'onStatus'>,
+  ): LeaseHold {
     const now = this.#clock.now();
     const holder = { owner, label, limit: mode.limit, since: now, fence: this.#nextFence(), expiresAt: now + ttl };
     const { fence } = state.grantTo(holder);

@@ -1,11 +1,11 @@
-import type { ListedKey, ListRequest, LockMode, StoreInspection } from '../../core/contract/index.js';
+import type { ListedKey, ListRequest, LockMode, StoreInspection, TransferRequest } from '../../core/contract/index.js';
 import { isWrongType } from '../redis-client/redis.errors.js';
 import { renewScript, whole } from '../redis-client/redis.script.js';
 import type { Lease, Releaser } from '../shared/lease.hold.js';
 import { RAW_REPLY, type ReplyHandler } from './redis.call.js';
 import type { TimedReply, RedisConnection } from './redis.connection.js';
 import type { RedisKeys } from './redis.keys.js';
-import { acquireScript, inspectScript, releaseScript, type AcquireReply } from './redis.scripts.js';
+import { acquireScript, inspectScript, releaseScript, transferScript, type AcquireReply } from './redis.scripts.js';
 import { inspectSharedScript, joinScript, leaveScript, renewSharedScript } from './redis.shared.scripts.js';
 
 export interface AcquireCall extends Lease {
@@ -143,6 +143,14 @@ export class RedisLocks {
       calls.flatMap(({ owner, ttl }) => [owner, whole(ttl)]),
       { confirms: () => true },
     );
+  }
+
+  /** Returns the new owner's fencing token, or `undefined` if `from` does not hold the key. */
+  transfer({ key, from, owner, ttl, label }: TransferRequest): Promise<TimedReply<bigint | undefined>> {
+    const keys = [this.keys.lock(key), this.keys.fence(key)];
+    return this.connection.run(transferScript, keys, [from, owner, whole(ttl), label], {
+      confirms: (fence) => fence !== undefined,
+    });
   }
 
   async inspect(key: string): Promise<StoreInspection | undefined> {

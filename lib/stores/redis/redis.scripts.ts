@@ -35,12 +35,14 @@ end
 /** Tokens are timestamps in µs. A smaller number, such as `1` or `0`, must be the reply to another command. */
 const MIN_FENCE = 1_000_000;
 
+function fenceOf(reply: unknown): bigint {
+  const fence = integerOf(reply);
+  if (fence >= MIN_FENCE) return BigInt(fence);
+  throw new Error(`${fence} is not a fencing token`);
+}
+
 export function acquireReply(reply: unknown): AcquireReply {
-  if (!Array.isArray(reply)) {
-    const fence = integerOf(reply);
-    if (fence >= MIN_FENCE) return BigInt(fence);
-    throw new Error(`${fence} is not a fencing token`);
-  }
+  if (!Array.isArray(reply)) return fenceOf(reply);
   const [won, second, third] = listOf(reply, 3);
   if (flagOf(won)) throw new Error('a refusal must begin with 0');
   const [remaining, label] = [integerOf(second), textOf(third)];
@@ -132,6 +134,30 @@ if mine and not granted then
   redis.call('DEL', KEYS[1])
 end
 return mine and 1 or 0
+`,
+);
+
+/**
+ * Gives the lock to a new owner, if the expected owner has it.
+ *
+ * KEYS: 1 lock · 2 fence counter
+ * ARGV: 1 expected owner · 2 new owner · 3 ttl in ms · 4 label
+ * Returns: the new fencing token; nil if the expected owner does not hold the lock.
+ */
+export const transferScript = script(
+  'transfer',
+  (reply) => (reply === null ? undefined : fenceOf(reply)),
+  nextFence,
+  `
+local value = redis.call('GET', KEYS[1])
+if not value or string.sub(value, 1, 33) ~= ARGV[1] .. ':' then
+  return nil
+end
+-- At maxmemory, Redis refuses SET only as the first write of a script.
+redis.call('PEXPIRE', KEYS[1], ARGV[3])
+local text, fence = next_fence(KEYS[2])
+redis.call('SET', KEYS[1], ARGV[2] .. ':' .. text .. ':' .. ARGV[4], 'PX', ARGV[3])
+return fence
 `,
 );
 

@@ -1,17 +1,20 @@
-import type {
-  AcquireRequest,
-  AcquireResult,
-  ListedKey,
-  ListRequest,
-  LockStore,
-  RenewOutcome,
-  RenewRequest,
-  StoreGuarantees,
+import {
+  leaseDeadline,
+  type AcquireRequest,
+  type AcquireResult,
+  type ListedKey,
+  type ListRequest,
+  type LockStore,
+  type RenewOutcome,
+  type RenewRequest,
+  type StoreGuarantees,
+  type StoreHold,
+  type TransferRequest,
 } from '../../core/contract/index.js';
 import { inGroups } from '../../utils/in-chunks.js';
 import { ClientStore } from '../redis-client/client.store.js';
 import { isIoredisCluster, isNodeRedisCluster } from '../redis-client/redis.client.js';
-import { isShared, renewLeases } from '../shared/lease.hold.js';
+import { isShared, LeaseHold, renewLeases } from '../shared/lease.hold.js';
 import { RedisAcquisition } from './redis.acquisition.js';
 import type { RedisSettings } from './redis.options.js';
 import { RedisResources } from './redis.resources.js';
@@ -76,6 +79,13 @@ export class RedisStore extends ClientStore<RedisResources> implements LockStore
           ),
       ),
     );
+  }
+
+  async transfer(request: TransferRequest): Promise<StoreHold | undefined> {
+    const { key, owner, ttl } = request;
+    const { locks } = this.opened.get();
+    const { reply: fence, start } = await locks.transfer(request);
+    return fence === undefined ? undefined : new LeaseHold(key, owner, fence, leaseDeadline(start, ttl), locks);
   }
 
   list(request: ListRequest): Promise<ListedKey[]> {

@@ -4,6 +4,7 @@ import {
   type HolderInfo,
   type RenewOutcome,
   type StoreInspection,
+  type TransferRequest,
 } from '../../core/contract/index.js';
 import { LockUnavailableError } from '../../core/errors/index.js';
 import type { Lease } from '../shared/lease.hold.js';
@@ -18,8 +19,8 @@ export interface QuorumGrant {
   readonly won: true;
   readonly round: number;
   readonly validUntil: number;
-  /** All polls of the nodes. Answers that come later are seen in them, too. */
-  readonly quorums: readonly QuorumCall<VoteReply>[];
+  /** The rounds of voting, including late replies. Absent after a transfer, when any node may have a vote. */
+  readonly quorums?: readonly QuorumCall<VoteReply>[];
 }
 
 export type Outcome = QuorumGrant | { readonly won: false; readonly holder: HolderInfo; readonly split: boolean };
@@ -101,6 +102,25 @@ export class RedlockLocks {
   async abandon(key: string, owner: string): Promise<void> {
     const quorum = await this.#withdraw(key, owner, this.#round, ({ answered }) => answered);
     if (!quorum.answered) throw noQuorum(quorum);
+  }
+
+  /**
+   * Moves the votes of `from` to a new owner. Each node moves its vote once, so two transfers cannot both reach a majority.
+   *
+   * @returns `undefined` if `from` has no majority
+   * @throws LockUnavailableError if too few nodes reply
+   */
+  async transfer(request: TransferRequest): Promise<QuorumGrant | undefined> {
+    const round = this.#round;
+    const validUntil = leaseDeadline(systemClock.now(), request.ttl);
+    const quorum = await poll(this.nodes, {
+      ask: (node) => node.transfer(request, round),
+      decided: (votes) => votes.most(Boolean) !== undefined,
+      thorough: true,
+    });
+    const won = quorum.most(Boolean);
+    if (won === undefined) throw noQuorum(quorum);
+    return won ? { won, round, validUntil } : undefined;
   }
 
   /** In the order of the calls, with the start of the request, from which the leases count. */

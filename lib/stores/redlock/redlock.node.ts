@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import { systemClock } from '../../core/contract/index.js';
+import { systemClock, type TransferRequest } from '../../core/contract/index.js';
 import { LockOptionsError, LockUnavailableError } from '../../core/errors/index.js';
 import { inChunks } from '../../utils/in-chunks.js';
 import type { RecoveringDriver } from '../redis-client/recovering.driver.js';
@@ -13,6 +13,7 @@ import { PLACE } from './redlock.options.js';
 import {
   identityScript,
   lookScript,
+  transferScript,
   voteScript,
   withdrawScript,
   type RedlockNames,
@@ -107,6 +108,11 @@ export class RedlockNode {
     const keys = leases.map(({ key }) => key);
     const args = leases.flatMap(({ owner, ttl }) => [owner, whole(ttl)]);
     return this.#run(renewScript, keys, args);
+  }
+
+  /** Returns whether `from` had the vote. */
+  transfer({ key, from, owner, label, ttl }: TransferRequest, round: number): Promise<boolean> {
+    return this.#run(transferScript, [key], [from, this.settings.names.value(owner, round, label), whole(ttl)]);
   }
 
   look(key: string): Promise<SeenVote | undefined> {

@@ -92,6 +92,26 @@ return {1}
 );
 
 /**
+ * Gives one node's vote to a new owner, if the expected owner has it.
+ *
+ * KEYS: 1 lock
+ * ARGV: 1 expected owner · 2 value to store, which begins with the new owner · 3 ttl in ms
+ * Returns: 1 if the vote was transferred, otherwise 0.
+ */
+export const transferScript = script(
+  'transfer',
+  flagOf,
+  `
+local value = redis.call('GET', KEYS[1])
+if not value or string.sub(value, 1, 32) ~= ARGV[1] then
+  return 0
+end
+redis.call('SET', KEYS[1], ARGV[2], 'PX', ARGV[3])
+return 1
+`,
+);
+
+/**
  * Who has a node's vote. Reads only.
  *
  * KEYS: 1 lock

@@ -8,6 +8,7 @@ import {
   type RenewRequest,
   type StoreGuarantees,
   type StoreHold,
+  type TransferRequest,
 } from '../../core/contract/index.js';
 import { LockUnavailableError } from '../../core/errors/index.js';
 import { inChunks } from '../../utils/in-chunks.js';
@@ -67,10 +68,7 @@ export class RedlockStore extends ClientStore<RedlockResources> implements LockS
       tries += 1;
       const { key, owner, label, ttl } = request;
       const outcome = await resources.locks.acquire({ key, owner, label, ttl });
-      if (outcome.won) {
-        const release = (): Promise<boolean> => this.#release(resources, key, owner, outcome);
-        return new LeaseHold(key, owner, undefined, outcome.validUntil, { release });
-      }
+      if (outcome.won) return this.#holdOf(resources, key, owner, outcome);
       const { holder, split } = outcome;
       if (request.wait) resources.verifyWakeUps();
       splits = split ? splits + 1 : 0;
@@ -102,6 +100,17 @@ export class RedlockStore extends ClientStore<RedlockResources> implements LockS
         return outcomes;
       }),
     );
+  }
+
+  async transfer(request: TransferRequest): Promise<StoreHold | undefined> {
+    const resources = this.opened.get();
+    const grant = await resources.locks.transfer(request);
+    return grant && this.#holdOf(resources, request.key, request.owner, grant);
+  }
+
+  #holdOf(resources: RedlockResources, key: string, owner: string, grant: QuorumGrant): StoreHold {
+    const release = (): Promise<boolean> => this.#release(resources, key, owner, grant);
+    return new LeaseHold(key, owner, undefined, grant.validUntil, { release });
   }
 
   /**

@@ -40,6 +40,8 @@ export interface StoreConformance {
   readonly guarantees: StoreGuarantees;
   /** The lock modes that the store must support. Default: `['exclusive']`. */
   readonly modes?: readonly LockMode['kind'][];
+  /** Whether the store must implement `transfer()`. Default: `true` if its locks expire by a lease. */
+  readonly transfers?: boolean;
   /** Creates a store, with default connection timeouts, for an address that refuses connections (ECONNREFUSED). */
   readonly createRefused: Hook<() => LockStore | Promise<LockStore>>;
   /** The fault injection hooks. Each is implemented or marked as not applicable. */

@@ -11,9 +11,22 @@ import { leases } from './leases.js';
 import { modes } from './modes.js';
 import { outages } from './outages.js';
 import { ownership } from './ownership.js';
+import { transfers } from './transfers.js';
 import { waiting } from './waiting.js';
 
-const STORE_PARTS = [declarations, ownership, leases, waiting, modes, fencing, keys, outages, closing, clientSettings];
+const STORE_PARTS = [
+  declarations,
+  ownership,
+  leases,
+  waiting,
+  modes,
+  transfers,
+  fencing,
+  keys,
+  outages,
+  closing,
+  clientSettings,
+];
 const ENGINE_PARTS = [engine, engineOutages];
 
 /**

@@ -15,6 +15,7 @@ const GIVEN: Readonly<Record<string, string>> = {
     'declare const dataSource: DataSource; declare const id: number; declare const typeOrmOptions: object;',
   'docs/reference/faq.md': 'declare const url: string; declare const connection: string;',
   'docs/reference/lock-service.md': 'declare const dataSource: DataSource;',
+  'docs/guides/detach.md': 'declare const job: Job<{ handle: string }>;',
   'docs/guides/idempotency.md': 'declare const dataSource: DataSource; declare const id: number;',
   'docs/guides/migrating.md': `declare const redis: Redis; declare const redlock: import('redlock').default;`,
   'docs/guides/recipes.md': `declare class Catalog { load(sku: string): Promise<string> }

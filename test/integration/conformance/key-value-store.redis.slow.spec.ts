@@ -59,6 +59,7 @@ const create = (url: string) => new KeyValueStore(new PlainRedis(url));
 storeConformance('a store for a key-value database', {
   createStore: () => create(backend.url),
   guarantees: create(backend.url).guarantees,
+  transfers: false,
   clientSettings: 'not applicable: the client is its own',
   createRefused: () => create(`redis://127.0.0.1:${REFUSED.port}`),
   hooks: backend.hooks(),

@@ -28,6 +28,7 @@ import { hasServer } from '../../support/servers/available.js';
 /** Examples that another test runs, or that need what no test has. A page stands for all of its examples. */
 const NOT_HERE: Readonly<Record<string, string>> = {
   'docs/reference/contract.md': 'test/integration/conformance/key-value-store.redis.slow.spec.ts',
+  'docs/guides/detach.md': 'test/faults/detach.redis.spec.ts',
   'docs/guides/migrating.md': 'test/integration/docs/redis.migrating.slow.spec.ts',
   'docs/safety.md': 'test/integration/docs/sql.spec.ts',
   'INSERT INTO job': 'test/integration/docs/sql.spec.ts',

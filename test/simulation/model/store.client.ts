@@ -11,6 +11,7 @@ import {
   type StoreHold,
   type StoreInspection,
   type Timer,
+  type TransferRequest,
 } from '../../../lib/core/contract/index.js';
 import type { Environment } from '../environment.js';
 import type { Host, Traffic } from './host.js';
@@ -47,6 +48,7 @@ export class StoreClient implements LockStore {
   readonly guarantees: StoreGuarantees;
   readonly capacity: number | undefined;
   readonly renew?: LockStore['renew'];
+  readonly transfer?: LockStore['transfer'];
 
   readonly reports: StatusReport[] = [];
   /** The owners that count against the capacity. */
@@ -71,8 +73,12 @@ export class StoreClient implements LockStore {
       wakeUp: store === 'polling' ? 'poll' : 'push',
       expiry: store === 'session' ? 'session' : 'lease',
     };
-    if (store === 'session') this.#scheduleHeartbeat();
-    else this.renew = (requests) => this.#renew(requests);
+    if (store === 'session') {
+      this.#scheduleHeartbeat();
+    } else {
+      this.renew = (requests) => this.#renew(requests);
+      this.transfer = (request) => this.#transfer(request);
+    }
   }
 
   open(): Promise<void> {
@@ -180,6 +186,18 @@ export class StoreClient implements LockStore {
     }
   }
 
+  async #transfer({ key, from, owner: token, ttl }: TransferRequest): Promise<StoreHold | undefined> {
+    const [previous, owner] = [this.#owner(from), this.#owner(token)];
+    const applicant = { key, owner: owner.name, process: this.host.name, limit: 1 };
+    const validUntil = leaseDeadline(this.host.now(), ttl);
+    const sequence = ++owner.acquiresSent;
+    this.#forget(previous);
+    const grant = await this.#request(`transfer ${key} from ${previous.name} to ${owner.name}`, () =>
+      sequence > owner.acquiresCancelled ? this.server.transfer(previous.name, applicant, ttl) : undefined,
+    );
+    return grant && { key, owner: token, fence: grant.fence, validUntil, release: () => this.#release(owner) };
+  }
+
   #release(owner: Owner): Promise<boolean> {
     const { acquiresSent } = owner;
     this.#forget(owner);
@@ -232,7 +250,10 @@ export class StoreClient implements LockStore {
   #owner(token: string): Owner {
     let owner = this.#owners.get(token);
     if (owner === undefined) {
-      owner = { name: `${this.host.name}/${this.#owners.size + 1}`, acquiresSent: 0, acquiresCancelled: 0 };
+      // The token of a detached lock comes from another process.
+      const name = this.server.ownerNames.get(token) ?? `${this.host.name}/${this.#owners.size + 1}`;
+      this.server.ownerNames.set(token, name);
+      owner = { name, acquiresSent: 0, acquiresCancelled: 0 };
       this.#owners.set(token, owner);
     }
     return owner;

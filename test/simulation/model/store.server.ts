@@ -29,6 +29,8 @@ interface QueueEntry {
 export class StoreServer {
   /** Every grant of the run, including those that have ended. */
   readonly grants: Grant[] = [];
+  /** The readable name of each owner token. */
+  readonly ownerNames = new Map<string, string>();
   #holders: Grant[] = [];
   #queue: QueueEntry[] = [];
 
@@ -93,6 +95,15 @@ export class StoreServer {
     this.#queue = this.#queue.filter(({ applicant }) => applicant.owner !== owner);
     this.#advance();
     return grant !== undefined;
+  }
+
+  /** Replaces a holder ahead of the queue. */
+  transfer(from: string, applicant: Applicant, ttl: number): Grant | undefined {
+    const previous = this.holdersOf(applicant.key).find(({ owner }) => owner === from);
+    if (previous === undefined) return undefined;
+    previous.expiresAt = this.timeline.now;
+    this.#log(previous, 'transferred');
+    return this.#grant(applicant, ttl);
   }
 
   forceRelease(key: string): boolean {

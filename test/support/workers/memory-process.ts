@@ -21,6 +21,7 @@ export function memoryProcess(store: LockStore): LockStore {
     open: () => store.open(),
     abandon: (key, owner) => store.abandon(key, owner),
     renew: (requests) => store.renew!(requests),
+    transfer: (request) => store.transfer!(request),
     inspect: (key) => store.inspect(key),
     forceRelease: (key) => store.forceRelease(key),
     close: async () => closing.abort(new Error('this process has closed its store')),

@@ -48,6 +48,7 @@ describe('the public API', () => {
   const methods = (value: object): string[] => Object.getOwnPropertyNames(Object.getPrototypeOf(value)).sort();
   const FACE = [
     'constructor',
+    'detach',
     'extend',
     'fencingToken',
     'held',
@@ -85,6 +86,7 @@ describe('the public API', () => {
       'list',
       'on',
       'options',
+      'resume',
       'runJob',
       'stores',
       'tryAcquire',

@@ -10,6 +10,7 @@ import {
   type StoreGuarantees,
   type StoreHold,
   type StoreInspection,
+  type TransferRequest,
 } from '../../../core/contract/index.js';
 import { inChunks, inGroups } from '../../../utils/in-chunks.js';
 import { WakeSignal } from '../../../utils/wake-signal.js';
@@ -107,6 +108,16 @@ export class TableStore implements LockStore {
         });
       }),
     );
+  }
+
+  async transfer({ from, ...next }: TransferRequest): Promise<StoreHold | undefined> {
+    const { key, owner, ttl } = next;
+    const start = performance.now();
+    this.#holds.delete(from);
+    const fence = await this.table.replace({ before: from, next, tokens: 1, admitted: [owner], isUrgent: true });
+    return fence === undefined
+      ? undefined
+      : new LeaseHold(key, owner, fence, leaseDeadline(start, ttl), this.#releaser);
   }
 
   inspect(key: string): Promise<StoreInspection | undefined> {

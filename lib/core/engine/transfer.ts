@@ -1,0 +1,90 @@
+import type { StoreHold } from '../contract/index.js';
+import { LockLostError, LockOptionsError, LockUnavailableError } from '../errors/index.js';
+import type { Backend } from './backend.js';
+import { transferred } from './check-answers.js';
+import type { EngineContext } from './engine.context.js';
+import { ownerToken } from './owner-token.js';
+
+/** A lock that no process holds: its store, and the owner token under which the store keeps each key. */
+export interface DetachedLock {
+  readonly store: string;
+  /** Sorted. */
+  readonly keys: readonly string[];
+  /** One for each key. Empty if locking was disabled. */
+  readonly owners: readonly string[];
+}
+
+const OWNER_TOKEN = /^[0-9a-f]{32}$/;
+
+/** Serializes a detached lock as a string that is safe in URLs and headers. */
+export function encodeHandle({ store, keys, owners }: DetachedLock): string {
+  return Buffer.from(JSON.stringify([store, keys, owners])).toString('base64url');
+}
+
+/** @throws LockOptionsError unless `handle` is a result of {@link encodeHandle} */
+export function decodeHandle(handle: unknown, place: string): DetachedLock {
+  const [store, keys, owners] = parseArray(handle);
+  const isValid =
+    typeof store === 'string' &&
+    isStringArray(keys) &&
+    isStringArray(owners) &&
+    keys.length > 0 &&
+    (owners.length === 0 || owners.length === keys.length) &&
+    owners.every((owner) => OWNER_TOKEN.test(owner));
+  if (isValid) return { store, keys, owners };
+  // The value is not shown, because even a damaged handle contains owner tokens.
+  const given = typeof handle === 'string' ? `a malformed string of ${handle.length} characters` : typeof handle;
+  throw new LockOptionsError(`${place}: the handle is ${given}, but must be the string from await lock.detach().`);
+}
+
+/** @throws LockOptionsError if the store cannot keep a lock without its holder */
+export function requireTransfer({ name, store }: Backend, place: string): void {
+  if (store.transfer !== undefined) return;
+  const { expiry } = store.guarantees;
+  const reason = expiry === 'lease' ? 'it does not implement transfer()' : `its locks end with the holder's ${expiry}`;
+  throw new LockOptionsError(
+    `${place}: the store "${name}" (${store.name}) cannot pass a lock to another process, because ${reason}. ` +
+      "Use Redis, Redlock, SQLite, or PostgreSQL or MySQL with mode: 'table'.",
+  );
+}
+
+/**
+ * Moves a key to a new owner token. Both `detach()` and `resume()` do so: a handle can then be used only once, and no request of the
+ * previous holder that is still in flight can affect the lock.
+ *
+ * @throws LockLostError if `from` does not hold the key
+ * @throws LockUnavailableError if the outcome is unknown
+ */
+export async function transfer(
+  { label, cleaner }: EngineContext,
+  backend: Backend,
+  { key, from, ttl }: { readonly key: string; readonly from: string; readonly ttl: number },
+): Promise<StoreHold> {
+  const owner = ownerToken();
+  let failure: Error;
+  try {
+    if (!backend.isOpen) await backend.open();
+    const hold = await transferred(backend.store, { key, from, owner, label, ttl });
+    if (hold !== undefined) return hold;
+    failure = new LockLostError(key, 'it has expired, was released, or was already resumed');
+  } catch (cause) {
+    failure = new LockUnavailableError(`"${key}" was not transferred: ${backend.failure(cause)}`, { key, cause });
+  }
+  // Even a refusal can follow a success, if the client has sent the request twice.
+  cleaner.abandon(backend, key, owner, ttl);
+  throw failure;
+}
+
+function parseArray(handle: unknown): readonly unknown[] {
+  if (typeof handle !== 'string') return [];
+  try {
+    const parsed: unknown = JSON.parse(Buffer.from(handle, 'base64url').toString());
+    return Array.isArray(parsed) ? parsed : [];
+  } catch {
+    return [];
+  }
+}
+
+function isStringArray(value: unknown): value is readonly string[] {
+  return Array.isArray(value) && value.every((item) => typeof item === 'string');
+}
