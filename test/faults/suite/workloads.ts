@@ -6,6 +6,9 @@ import type { Recorder } from './history.js';
 
 /** The lease time of the suite's locks. Faults last for fractions or multiples of it. */
 export const TTL_MS = 1_000;
+
+/** A process that is paused between a grant and its callback loses the lock before the callback starts. */
+const REFUSALS = ['LOCK_CONTENDED', 'LOCK_UNAVAILABLE', 'LOCK_LOST'] as const;
 const SAMPLE_INTERVAL_MS = 50;
 
 type Range = readonly [minMs: number, maxMs: number];
@@ -66,8 +69,7 @@ export class Client {
         await this.#call(workload, caller);
       } catch (error) {
         if (isLockError(error, 'LOCK_SHUTDOWN')) return;
-        const isExpected = (['LOCK_CONTENDED', 'LOCK_UNAVAILABLE'] as const).some((code) => isLockError(error, code));
-        if (!isExpected) throw error;
+        if (!REFUSALS.some((code) => isLockError(error, code))) throw error;
         history.record({ type: 'refused', worker, key: workload.kind, error: String(error), at: history.now() });
       }
       const pause = random.between(...workload.pause);
