@@ -344,7 +344,7 @@ describe('LockModule', () => {
     const app = await compile(LockModule.forRoot({ store, enabled: false }));
     const locks = app.get(LockService);
     await expect(locks.withLock('k', async (lock) => lock.held)).resolves.toBe(true);
-    await expect(locks.withLock('k', async (lock) => lock.fencingToken)).rejects.toThrow(/switched off/);
+    await expect(locks.withLock('k', async (lock) => lock.fencingToken)).rejects.toThrow(/locking is disabled/);
     await expect(locks.withLock('k', async (lock) => locks.current() === lock)).resolves.toBe(true);
     const [first, second] = [await locks.acquire('k'), await locks.tryAcquire('k')];
     expect([first.held, second?.held]).toEqual([true, true]);

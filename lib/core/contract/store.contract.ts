@@ -1,87 +1,105 @@
-/** What one store promises; code reads it as `locks.guarantees()`. */
+/** The guarantees of a store, as returned by `LockService.guarantees()`. */
 export interface StoreGuarantees {
-  /** Renewal and release compare the owner token in the store itself. */
+  /** Whether the store itself verifies the owner token on renewal and release. */
   readonly ownership: boolean;
-  /** Over what fencing tokens increase: all keys of the store (`global`) or the holds of one key. `none`: there are no tokens. */
+  /**
+   * The scope in which fencing tokens increase: across all keys (`global`), or within each key (`per-key`). `none`
+   * means that the store issues no tokens.
+   */
   readonly fencing: 'global' | 'per-key' | 'none';
-  /** A granted lock survives a failover of the store to another node. */
+  /** Whether a granted lock survives a failover to another node. */
   readonly survivesFailover: boolean;
-  /** Waiting processes get the key in the order in which they came. */
+  /** Whether waiting processes acquire the key in arrival order. */
   readonly fifo: boolean;
-  /** Who excludes whom: this thread, this process, the processes of one host, or every process that reaches the store. */
+  /**
+   * The scope of mutual exclusion: one thread, one process, the processes of one host, or every process that can reach
+   * the store.
+   */
   readonly reach: 'thread' | 'process' | 'host' | 'network';
   /**
-   * `lease`: a lock ends when its time runs out. `session`: when its process has sent nothing for the session's time, also over another
-   * connection. `connection`: with the connection that took it.
+   * How the lock of a crashed holder ends.
+   *
+   * - `lease`: when its `ttl` elapses.
+   * - `session`: when the process has been silent for the session timeout. A session survives a reconnection.
+   * - `connection`: when the connection that acquired it closes.
    */
   readonly expiry: 'lease' | 'session' | 'connection';
-  /** How a waiting process learns that its turn has come. `push` has a slow poll as a safety net. */
+  /** How a waiting process learns that the key is free. `push` also polls slowly, in case a notification is lost. */
   readonly wakeUp: 'push' | 'poll';
 }
 
-/** The low bits of a fencing token count hand-offs within a process. A clock in µs above them fits a signed 64-bit column until 2255. */
+/**
+ * The number of low bits of a fencing token that count local hand-offs. With a microsecond timestamp above them, a
+ * token fits a signed 64-bit column until 2255.
+ */
 export const HAND_OFF_BITS = 10n;
 
 /**
- * How a key is taken. A store names in {@link LockStore.modes} which kinds it knows.
+ * The mode in which a key is locked. A store lists the kinds that it supports in {@link LockStore.modes}.
  *
- * One rule covers all kinds: a request is granted when nobody waits before it, and the key would then have no more holders than the
- * `limit` of each of them allows. A mutex is one permit. Shared holders and permit holders exclude each other, because one shared hold can
- * stand for many readers of a process.
+ * One rule covers all kinds: a request is granted if no earlier request is waiting, and the number of holders would not
+ * exceed the `limit` of any of them. An exclusive lock is a single permit. Shared holders and permit holders exclude
+ * each other, because one shared hold can represent many readers in a process.
  */
 export interface LockMode {
   readonly kind: 'exclusive' | 'shared' | 'permits';
-  /** How many may hold the key together while this holder is one of them: 1, `Infinity` for `shared`, or the number of permits. */
+  /**
+   * The maximum number of concurrent holders, including this one: 1 for `exclusive`, `Infinity` for `shared`, or the
+   * number of permits.
+   */
   readonly limit: number;
 }
 
 export const EXCLUSIVE: LockMode = Object.freeze({ kind: 'exclusive', limit: 1 });
 export const SHARED: LockMode = Object.freeze({ kind: 'shared', limit: Infinity });
 
-/** At most `limit` holders at once. One permit is an exclusive lock, and `Infinity` of them a shared one. */
+/** Returns the mode that admits at most `limit` holders. A limit of 1 is exclusive, and `Infinity` is shared. */
 export function modeOf(limit: number): LockMode {
   if (limit === 1) return EXCLUSIVE;
   return limit === Infinity ? SHARED : { kind: 'permits', limit };
 }
 
-/** Who holds a key, as far as the store knows. */
+/** What the store knows about the holder of a contended key. */
 export interface HolderInfo {
-  /** The label its process gave itself: host and process id unless configured. */
+  /** The label of the holding process: its `instance` option, or its host name and process id. */
   readonly label?: string;
   /** Milliseconds until the lease ends unless it is renewed. Absent where the store has no lease. */
   readonly remaining?: number;
 }
 
-/** What a store has reported last to a waiting request. */
+/** The status that a store reports while a request is waiting. */
 export type QueueStatus =
   | {
       readonly kind: 'contended';
       readonly holder?: HolderInfo | undefined;
-      /** `false`: refused so far, and not in the store's queue yet. */
+      /** `false` if the request has been refused, but is not in the store's queue yet. */
       readonly queued?: boolean;
     }
   | { readonly kind: 'unreachable'; readonly cause: unknown };
 
-/** One acquisition. */
+/** The argument of {@link LockStore.acquire}. */
 export interface AcquireRequest {
-  /** Any well-formed non-empty text. Two keys are the same only if every code unit is. */
+  /** A non-empty, well-formed string. Keys must be compared exactly, code unit by code unit. */
   readonly key: string;
-  /** The owner token of this acquisition: 32 lower-case hexadecimal digits, random, never used for another. */
+  /** The owner token: 32 random lower-case hexadecimal digits, unique to this acquisition. */
   readonly owner: string;
-  /** What {@link LockStore.inspect} shows as the holder. */
+  /** The label of the requesting process, which {@link LockStore.inspect} reports as the holder. */
   readonly label: string;
-  /** One of those that the store says it knows. */
+  /** The lock mode. Its kind is always one of {@link LockStore.modes}. */
   readonly mode: LockMode;
   /** The lease time in ms. */
   readonly ttl: number;
   /**
-   * `false`: exactly one try, without an entry in any queue. `true`: queue until granted or until `signal` aborts; a store without a
-   * queue answers `acquired: false`, and the engine asks again.
+   * Whether to wait for the key. If `false`, the store makes exactly one attempt and creates no queue entry. If `true`,
+   * it queues the request until it is granted or `signal` aborts; a store without a queue returns `acquired: false`,
+   * and the engine polls.
    */
   readonly wait: boolean;
-  /** Aborted when nobody waits any more: settle soon, in whatever way. */
+  /** Aborts when no caller is waiting any longer. `acquire()` should then resolve or reject promptly. */
   readonly signal: AbortSignal;
-  /** Reports the status while waiting. The last one decides whether a wait that ran out is contended or unavailable. */
+  /**
+   * Reports the status during the wait. The last status decides whether a timeout counts as contention or as an outage.
+   */
   onStatus(status: QueueStatus): void;
 }
 
@@ -91,83 +109,96 @@ export interface TransferRequest extends Pick<AcquireRequest, 'key' | 'owner' | 
   readonly from: string;
 }
 
-/** How an acquisition ended, where it is known. */
+/** The result of {@link LockStore.acquire}. If the outcome is unknown, the method rejects instead. */
 export type AcquireResult =
   | { readonly acquired: true; readonly hold: StoreHold }
   | {
-      /** Another owner has the key. As the answer to `wait: true` it leaves the waiting to the engine, which asks again for the same owner. */
+      /**
+       * Another owner holds the key. If the request had `wait: true`, the engine polls again with the same owner token.
+       */
       readonly acquired: false;
       readonly holder?: HolderInfo | undefined;
       /**
-       * After how many ms the engine asks again, at least 1. Default: 50, growing to 500, ± 25 %. It asks sooner when this process releases
-       * the key or {@link HolderInfo.remaining} is over, and once more shortly before a wait ends.
+       * The delay before the engine polls again, in ms (at least 1). Default: a backoff from 50 to 500 ms, ± 25%. The
+       * engine polls sooner when this process releases the key or {@link HolderInfo.remaining} has elapsed, and once
+       * more shortly before a wait times out.
        */
       readonly retryIn?: number | undefined;
     };
 
-/** One granted lock in its store. */
+/** A lock that the store has granted. */
 export interface StoreHold {
-  /** Those of the request. */
+  /** The key of the request. */
   readonly key: string;
+  /** The owner token of the request. */
   readonly owner: string;
-  /** The fencing token, below 2^53 and larger than every earlier one of this key. `undefined` where the store has none. */
+  /**
+   * The fencing token: below 2^53, and greater than every earlier token of this key. `undefined` if the store issues
+   * none.
+   */
   readonly fence: bigint | undefined;
   /**
-   * Until when the hold is certain, on the monotonic clock: the start of the request that won or last renewed it, plus the lease time,
-   * less drift. The store moves it forward with each renewal of the lease or the session.
+   * The time until which the lock is certainly valid, on the monotonic clock: the start of the request that acquired or
+   * last renewed it, plus the lease time, minus drift (see `leaseDeadline()`). The store advances it with each renewal
+   * of the lease or the session.
    */
   readonly validUntil: number;
-  /** Set by the engine. A store that learns of a loss (an expired session, a closed connection) calls it, once. */
+  /**
+   * Set by the engine. The store calls it once if it detects a loss, such as an expired session or a closed connection.
+   */
   onLost?: ((cause: unknown) => void) | undefined;
-  /** Releases the key if it is still this owner's. @returns whether it was; rejects when that is unknown: the engine then calls `abandon()` */
+  /**
+   * Releases the key if this owner still holds it, and returns whether it did. Rejects if the outcome is unknown; the
+   * engine then calls {@link LockStore.abandon}.
+   */
   release(): Promise<boolean>;
 }
 
 /** The outcome of one renewal. */
 export type RenewOutcome =
   | 'renewed'
-  /** The key is no longer this owner's. Never re-created. */
+  /** The owner no longer holds the key. A renewal must never re-create it. */
   | 'lost'
-  /** No answer. The engine asks again until the hold's time runs out. */
+  /** The store did not confirm the renewal. The engine retries until the lease expires. */
   | 'unknown';
 
-/** One lease to be extended. */
+/** A request to renew one lease. */
 export interface RenewRequest {
-  /** What {@link LockStore.acquire} gave. */
+  /** The hold that {@link LockStore.acquire} returned. */
   readonly hold: StoreHold;
   /** The lease time in ms, from now. */
   readonly ttl: number;
 }
 
-/** One holder of a key, seen from outside. What a store does not know is absent. */
+/** One holder of a key, as reported by {@link LockStore.inspect}. Fields that the store does not know are omitted. */
 export interface StoreHolder {
-  /** The owner token of its acquisition. Where it is absent there is a label. */
+  /** The holder's owner token. If it is omitted, `label` is required. */
   readonly owner?: string | undefined;
-  /** The label of the process that has it. */
+  /** The label of the holding process. */
   readonly label?: string | undefined;
-  /** ms since the key was granted. */
+  /** The time since the key was granted, in ms. */
   readonly age?: number | undefined;
-  /** ms until the lease ends unless it is renewed. */
+  /** The time until the lease expires unless it is renewed, in ms. */
   readonly remaining?: number | undefined;
-  /** The fencing token of the present hold. */
+  /** The holder's fencing token. */
   readonly fence?: bigint | undefined;
 }
 
-/** A key that is held: its holder or, of several, the one that has had it for the longest time. */
+/** The state of a held key. The inherited fields describe its oldest holder. */
 export interface StoreInspection extends StoreHolder {
-  /** How many processes queue for the key. */
+  /** The number of processes that are queued for the key. */
   readonly waiters?: number | undefined;
-  /** All holders, the oldest first, where the key is held in a mode that allows several. */
+  /** All holders, oldest first, if the key is held in shared or permit mode. */
   readonly holders?: readonly StoreHolder[] | undefined;
   /** The smallest {@link LockMode.limit} of the holders. Default 1. */
   readonly limit?: number | undefined;
 }
 
-/** What {@link LockStore.list} looks for. */
+/** The argument of {@link LockStore.list}. */
 export interface ListRequest {
-  /** Only keys that begin with it. */
+  /** A prefix that the listed keys must start with. */
   readonly prefix: string;
-  /** At most so many keys. */
+  /** The maximum number of keys to return. */
   readonly limit: number;
 }
 
@@ -176,53 +207,76 @@ export interface ListedKey extends StoreInspection {
 }
 
 /**
- * One backend. The engine asks for each key with one exclusive acquisition at a time, and with one for each caller in the other modes. It
- * renews in batches, and cleans up after unknown outcomes.
+ * The interface that a lock backend implements.
  *
- * The store bounds each of its requests in time, so that no method hangs with a dead server. Errors may be of any kind: the engine reports
- * them as `LockUnavailableError` with the original as `cause`. One with `retryable: false` (wrong password) ends a wait at once.
+ * For each key, the engine runs at most one exclusive acquisition at a time; shared and permit acquisitions can be
+ * concurrent. It renews leases in batches, and cleans up after requests with an unknown outcome.
+ *
+ * A store must apply a timeout to each request, so that no method hangs on a dead server. It may throw any error: the
+ * engine reports it as the `cause` of a `LockUnavailableError`. An error with `retryable: false`, such as a wrong
+ * password, ends a wait immediately.
  */
 export interface LockStore {
-  /** The backend's name, for messages: `redis`, `sqlite`. */
+  /** The name of the backend, such as `redis` or `sqlite`. Used in messages. */
   readonly name: string;
   readonly guarantees: StoreGuarantees;
-  /** Its mode and its server, for the log: `mode row, db.internal:5432`. Without secrets. */
+  /**
+   * The store's mode and server for the start-up log, such as `mode row, db.internal:5432`. Must not contain secrets.
+   */
   readonly description?: string | undefined;
-  /** The kinds of {@link LockMode} the store knows. */
+  /** The kinds of {@link LockMode} that the store supports. */
   readonly modes: readonly LockMode['kind'][];
 
-  /** How many keys one process can hold and wait for at once, where each takes a connection. Absent: no limit. */
+  /**
+   * The maximum number of keys that one process can hold or wait for, if each needs a connection. Default: no limit.
+   */
   readonly capacity?: number | undefined;
 
-  /** How many keys one process can wait for at once, where each wait takes a connection. Default: {@link capacity}. */
+  /**
+   * The maximum number of keys that one process can wait for, if each wait needs a connection. Default:
+   * {@link capacity}.
+   */
   readonly waitCapacity?: number | undefined;
 
-  /** Server settings under which locks can be lost, as found by `open()`, and the fix. The module logs them when it starts. */
+  /**
+   * Warnings from `open()` about server settings under which locks can be lost, each with its fix. The module logs them
+   * at start-up.
+   */
   readonly warnings?: readonly string[];
 
-  /** Set by the engine: called with problems found after `open()`, and with their end. */
+  /**
+   * Set by the engine. The store calls it to report a problem found after `open()`, and again when the problem is
+   * resolved.
+   */
   onWarning?: ((warning: string) => void) | undefined;
 
   /**
-   * Connects, checks the configuration and permissions, creates what is missing. Called again after a failure. Rejects soon when the
-   * store is closed meanwhile.
+   * Connects, checks the configuration and permissions, and creates any missing tables or other objects. The engine
+   * calls it again after a failure. Must reject promptly if the store is closed in the meantime.
    *
-   * @param onTrouble called with each failure after which it tries again
+   * @param onRetry called with each error after which the store retries
    */
-  open(onTrouble?: (cause: unknown) => void): Promise<void>;
+  open(onRetry?: (cause: unknown) => void): Promise<void>;
 
   /**
-   * Takes the key. A repeated call with the same owner finds a win whose answer was lost, and keeps its position in a queue.
+   * Acquires a key. A repeated call with the same owner must find a grant whose reply was lost, and keep its position
+   * in the queue.
    *
-   * A hold that was won after `signal` aborted may be returned: the engine releases it. A rejection means that the outcome is unknown;
-   * the engine calls {@link abandon} next, which must take effect after whatever was sent here.
+   * The store may return a hold that was granted after `signal` aborted; the engine releases it. A rejection means that
+   * the outcome is unknown. The engine then calls {@link abandon}, which must take effect after every request that this
+   * call sent.
    */
   acquire(request: AcquireRequest): Promise<AcquireResult>;
 
-  /** Makes sure that the owner neither holds the key nor queues for it. Idempotent. Rejects when that is unknown. */
+  /**
+   * Ensures that the owner neither holds the key nor is queued for it. Idempotent. Rejects if the outcome is unknown.
+   */
   abandon(key: string, owner: string): Promise<void>;
 
-  /** Extends leases. @returns outcomes in the same order. Absent where sessions keep locks: they move {@link StoreHold.validUntil} */
+  /**
+   * Renews leases, and returns their outcomes in the same order. Stores that keep locks alive with a session omit this
+   * method, and advance {@link StoreHold.validUntil} themselves.
+   */
   renew?(requests: readonly RenewRequest[]): Promise<RenewOutcome[]>;
 
   /**
@@ -236,19 +290,21 @@ export interface LockStore {
    */
   transfer?(request: TransferRequest): Promise<StoreHold | undefined>;
 
-  /** Who holds the key, or `undefined` when it is free. */
+  /** Returns the holders of a key, or `undefined` if it is free. */
   inspect(key: string): Promise<StoreInspection | undefined>;
 
-  /** The keys that are held now, in any order. Absent where the store cannot list them. */
+  /** Lists the keys that are currently held, in any order. Omitted if the store cannot list keys. */
   list?(request: ListRequest): Promise<ListedKey[]>;
 
-  /** Takes the key from all its holders and grants it to the next in the queue. `false` when it was free. */
+  /** Removes all holders of a key, and grants it to the next waiter. Returns `false` if the key was free. */
   forceRelease(key: string): Promise<boolean>;
 
   /**
-   * Closes what the store has opened itself, not what it was handed. Leases stay until they expire.
+   * Closes the connections that the store opened itself, but not clients that the application passed in. Leases remain
+   * until they expire.
    *
-   * @param options `keepHolds` asks a store with sessions to let those that hold a key expire, instead of ending them. A store may ignore it
+   * @param options with `keepHolds`, a session store should let sessions that hold a key expire instead of ending them.
+   *   A store may ignore it.
    */
   close(options?: { readonly keepHolds?: boolean }): Promise<void>;
 

@@ -10,21 +10,22 @@ import type {
 } from '../contract/index.js';
 import { show } from '../options/duration.js';
 
-type Garbled<T> = { readonly [K in keyof T]?: unknown } | null | undefined;
+type Unchecked<T> = { readonly [K in keyof T]?: unknown } | null | undefined;
 
-// Each of these throws when an answer is not understood: that is an outage, never contention and never a loss.
+// These functions validate a store's replies. A malformed reply throws, so that it counts as an outage and never as
+// contention or a loss.
 
 export function checkAcquired(
   store: LockStore,
   request: AcquireRequest,
   result: AcquireResult | undefined,
 ): AcquireResult {
-  const { acquired, hold } = (result as { acquired?: unknown; hold?: Garbled<StoreHold> } | null) ?? {};
+  const { acquired, hold } = (result as { acquired?: unknown; hold?: Unchecked<StoreHold> } | null) ?? {};
   if (acquired === false || (acquired === true && isHold(hold, request, store))) return result as AcquireResult;
   throw notUnderstood(store, 'acquire()', result);
 }
 
-/** One outcome for each request; none where there is no `renew()`. */
+/** Renews leases and returns one outcome per request, or an empty array if the store has no `renew()`. */
 export async function renewed(store: LockStore, requests: readonly RenewRequest[]): Promise<RenewOutcome[]> {
   if (store.renew === undefined) return [];
   const outcomes: unknown = await store.renew(requests);
@@ -34,10 +35,10 @@ export async function renewed(store: LockStore, requests: readonly RenewRequest[
   throw notUnderstood(store, 'renew()', outcomes);
 }
 
-/** @returns whether the key was still the hold's, or, for `forceRelease()`, whether anybody had it */
-export function checkReleased(store: LockStore, method: 'release()' | 'forceRelease()', answer: unknown): boolean {
-  if (typeof answer === 'boolean') return answer;
-  throw notUnderstood(store, method, answer);
+/** Returns whether the owner still held the key or, for `forceRelease()`, whether anyone did. */
+export function checkReleased(store: LockStore, method: 'release()' | 'forceRelease()', reply: unknown): boolean {
+  if (typeof reply === 'boolean') return reply;
+  throw notUnderstood(store, method, reply);
 }
 
 export async function transferred(store: LockStore, request: TransferRequest): Promise<StoreHold | undefined> {
@@ -52,17 +53,21 @@ export async function inspected(store: LockStore, key: string): Promise<StoreIns
   throw notUnderstood(store, 'inspect()', found);
 }
 
-function isHold(hold: Garbled<StoreHold>, { key, owner }: Pick<StoreHold, 'key' | 'owner'>, store: LockStore): boolean {
+function isHold(
+  hold: Unchecked<StoreHold>,
+  { key, owner }: Pick<StoreHold, 'key' | 'owner'>,
+  store: LockStore,
+): boolean {
   const { fence, validUntil, release } = hold ?? {};
   const fenced = typeof fence === 'bigint' || (fence === undefined && store.guarantees.fencing === 'none');
   return hold?.key === key && hold.owner === owner && fenced && isTime(validUntil) && typeof release === 'function';
 }
 
-/** Whether it can be compared with: NaN would never be over. */
+/** Returns whether a value is usable as a deadline. NaN is not, because it would never expire. */
 export function isTime(value: unknown): value is number {
   return typeof value === 'number' && !Number.isNaN(value);
 }
 
-function notUnderstood({ name }: LockStore, method: string, answer: unknown): Error {
-  return new Error(`the answer of the ${name} store to ${method} was not understood: ${show(answer)}`);
+function notUnderstood({ name }: LockStore, method: string, reply: unknown): Error {
+  return new Error(`the reply of the ${name} store to ${method} was not understood: ${show(reply)}`);
 }

@@ -9,7 +9,10 @@ import type { HeldLock } from './lock.js';
 import { encodeHandle } from './transfer.js';
 import type { EngineContext } from './engine.context.js';
 
-/** The holds of one call as one lock, which is lost as soon as any of them is. With `enabled: false` it has keys, but no holds. */
+/**
+ * Combines the holds of one call into one lock, which is lost as soon as any of them is. With `enabled: false` it has
+ * keys but no holds.
+ */
 export class HoldSet implements HeldLock {
   readonly holds: Hold[] = [];
   beforeRelease: (() => void) | undefined;
@@ -41,17 +44,15 @@ export class HoldSet implements HeldLock {
   get fencingToken(): bigint {
     const [first] = this.holds;
     if (first === undefined) {
-      throw new LockOptionsError(
-        `There is no fencing token for "${this.key}": locking is switched off (enabled: false).`,
-      );
+      throw new LockOptionsError(`There is no fencing token for "${this.key}": locking is disabled (enabled: false).`);
     }
     if (this.holds.length > 1 && this.guarantees.fencing === 'per-key') {
       throw new LockOptionsError(
-        `The store "${this.store}" numbers each key by itself, so there is no one token for ${this.keys.length} keys. ` +
-          'Lock the keys one inside the other and use the token of each.',
+        `The store "${this.store}" issues fencing tokens per key, so there is no single token for ${this.keys.length} keys. ` +
+          'Lock the keys in nested calls, and use the token of each.',
       );
     }
-    // A reentrant call with further keys may have raised the token of any hold.
+    // A reentrant call with additional keys may have raised the token of any hold.
     return this.holds.reduce((max, { fencingToken }) => (fencingToken > max ? fencingToken : max), first.fencingToken);
   }
 
@@ -64,7 +65,7 @@ export class HoldSet implements HeldLock {
     return !this.#isReleased && this.holds.every(({ held }) => held);
   }
 
-  /** Whether `release()` has been called, on a lost lock or not. */
+  /** Whether `release()` has been called, even if the lock was already lost. */
   get isReleased(): boolean {
     return this.#isReleased;
   }

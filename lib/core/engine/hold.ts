@@ -32,7 +32,7 @@ export interface HoldOptions {
   readonly caller: Caller;
   readonly request: LockRequest;
   readonly lease: Lease;
-  /** The number of local holders that got the lease before. */
+  /** The number of earlier holders of this lease in this process. */
   readonly handOffs: number;
 }
 
@@ -48,12 +48,14 @@ export class Hold implements LeaseListener {
   readonly #caller: Caller;
   readonly #controller = new AbortController();
   #state: HoldState = 'reserved';
-  /** The first caller and the reentrant calls that have entered the hold. */
+  /** The number of calls that use the hold: the first caller, plus reentrant calls. */
   #users = 1;
   #sharedToken: bigint | undefined;
   #minHoldEnd = -Infinity;
   #maxHoldEnd = Infinity;
-  /** The end of a hold with `renew: false` whose store would keep it for the whole session. */
+  /**
+   * The expiry of a hold with `renew: false` on a session store, which would otherwise keep it for the whole session.
+   */
   #ttlEnd = Infinity;
   #limitTimer: Timer | undefined;
   #lostError: LockLostError | undefined;
@@ -95,7 +97,9 @@ export class Hold implements LeaseListener {
     );
   }
 
-  /** Whether the token may stem from another key. A hand-off would then give the next holder a smaller one. */
+  /**
+   * Whether the fencing token may come from another key. If so, a hand-off would give the next holder a smaller one.
+   */
   get sharesToken(): boolean {
     return this.#sharedToken !== undefined;
   }
@@ -108,7 +112,7 @@ export class Hold implements LeaseListener {
     return this.#lostError;
   }
 
-  /** The time until which the key stays taken after a release. */
+  /** The time until which the key stays locked, even after a release. */
   get minHoldEnd(): number {
     return this.#minHoldEnd;
   }
@@ -159,7 +163,7 @@ export class Hold implements LeaseListener {
     this.throwIfLost();
     if (outcome === 'unknown') {
       const { key } = this;
-      throw new LockUnavailableError(`No answer to the extension of the lock on "${key}"`, { key, cause });
+      throw new LockUnavailableError(`The store did not confirm the extension of the lock on "${key}"`, { key, cause });
     }
     return this.remaining();
   }
@@ -222,7 +226,7 @@ export class Hold implements LeaseListener {
     }
   }
 
-  /** Ends the hold and frees the key without waiting for the body, which may hang. */
+  /** Ends the hold and frees the key without waiting for the callback, which may hang. */
   revoke(reason: string): void {
     if (!this.#isActive) return;
     if (this.lease.listeners.length > 1) {
@@ -234,14 +238,14 @@ export class Hold implements LeaseListener {
     this.lease.abandon();
   }
 
-  /** Revokes the hold at shutdown. Its body has started, so the key stays taken for the rest of `minHold`. */
+  /** Revokes the hold at shutdown. Its callback has started, so the key stays locked for the rest of `minHold`. */
   shutDown(): void {
     const reason = 'the application shut down while it was held';
     if (!this.#isActive || this.context.clock.now() >= this.#minHoldEnd) {
       this.revoke(reason);
       return;
     }
-    // A late release by the body must not remove the retained lease.
+    // A late release by the callback must not remove the retained lease.
     this.#release = Promise.resolve(false);
     this.#lose(new LockLostError(this.key, reason), () => void this.#queue.release(this).catch(() => undefined));
   }
@@ -278,7 +282,7 @@ export class Hold implements LeaseListener {
     const now = this.context.clock.now();
     if (!this.lease.check(now)) return;
     if (now >= this.#maxHoldEnd) this.revoke(`it was held for longer than maxHold (${maxHold} ms)`);
-    else if (now >= this.#ttlEnd) this.revoke(`its ttl (${ttl} ms) is over, and renew is off`);
+    else if (now >= this.#ttlEnd) this.revoke(`its ttl (${ttl} ms) has expired, and renew is false`);
   }
 
   #watchLimits(): void {
@@ -292,7 +296,8 @@ export class Hold implements LeaseListener {
 
   async #releaseOnce(): Promise<boolean> {
     if (!this.held) {
-      // The store may still have a lost lease. It was left there because it may have kept others out while the body ran.
+      // The store may still have a lost lease. It was left in place to exclude other owners while the callback was
+      // running.
       if (this.#state === 'lost' && this.lease.listeners.length === 0) this.lease.abandon();
       return false;
     }
@@ -300,7 +305,7 @@ export class Hold implements LeaseListener {
     this.#caller.emit('released', () => ({ ...this.#about, held: this.#heldFor }));
     try {
       if (await this.#queue.release(this)) return true;
-      this.#lostError = new LockLostError(this.key, 'at its release the store no longer had it');
+      this.#lostError = new LockLostError(this.key, 'the store no longer had it when it was released');
       this.#reportLoss(this.#lostError, { atRelease: true });
     } catch (cause) {
       this.#caller.emit('releaseFailed', () => ({ ...this.#about, cause }));

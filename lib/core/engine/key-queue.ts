@@ -73,7 +73,7 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
       this.#queue.push(waiter);
       if (waiter.isSingleAttempt) this.#singleAttempts += 1;
       waiter.start(this);
-      // A single attempt does not sit out the backoff or the wait of an earlier caller.
+      // A single attempt must not wait for an earlier caller's backoff or poll interval.
       if (waiter.isSingleAttempt) this.#acquirerOf(waiter)?.refreshStatus();
     } else {
       waiter.reject(refusal);
@@ -106,7 +106,10 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
     this.#advance();
   }
 
-  /** Leaves the lease of a released hold to the other readers, retains it for `minHold`, hands it off, or releases it in the store. */
+  /**
+   * Disposes of a released hold's lease: leaves it to other readers, retains it for `minHold`, hands it off, or
+   * releases it in the store.
+   */
   release(hold: Hold): Promise<boolean> {
     const { lease } = hold;
     const now = this.context.clock.now();
@@ -116,7 +119,8 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
       this.#retain(lease, hold.minHoldEnd - now);
       return Promise.resolve(true);
     }
-    // Dispatched waiters came before the head of the queue. A permit may pass them, as it passes those of other processes.
+    // Dispatched waiters arrived before the head of the queue. A permit may overtake them, as it overtakes waiters in
+    // other processes.
     const next = this.#dispatched.size === 0 || lease !== this.#exclusiveLease ? this.#queue.head : undefined;
     if (isValid && next !== undefined && canHandOff(hold, next.request, this.context.handOff, now)) {
       this.#grant(next, lease, hold.handOffs + 1);
@@ -211,7 +215,7 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
   #groupFor({ request, isSingleAttempt }: Waiter): Dispatch | undefined {
     for (const dispatch of this.#dispatches) {
       const { acquirer, waiters } = dispatch;
-      // A single attempt needs a reply that is still to come.
+      // A single attempt can join only a request whose reply is still pending.
       if (isSingleAttempt && acquirer.status !== undefined) continue;
       if (canJoinGroup(firstOf(waiters).request, waiters.size, request, this.context.handOff)) return dispatch;
     }
@@ -274,9 +278,9 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
 
   #releaseInStore(lease: Lease): Promise<boolean> {
     const released = lease.release();
-    // The next acquisition is sent right behind the release, which saves a round trip.
+    // The next acquisition is sent without waiting for the reply to the release, which saves a round trip.
     this.onLeaseEnded(lease);
-    // It may overtake the release, so it is repeated after the reply.
+    // That acquisition may overtake the release, so it is repeated after the reply.
     return this.waiters === 0 ? released : released.finally(() => this.#pollNow());
   }
 
@@ -334,7 +338,7 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
       if (!isBlocked || !(all || waiter.isSingleAttempt)) continue;
       const refusal = this.#diagnose(waiter);
       if (this.#remove(waiter)) waiter.reject(refusal);
-      // Shared waiters that reach the head may fit beside the other holder, so they get an attempt of their own.
+      // Shared waiters that reach the head may be compatible with the current holder, so they get their own attempt.
       if (status?.kind === 'contended') this.#advance();
     }
     this.#advance();
@@ -412,7 +416,8 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
       const { status, silentFor } = acquirer;
       return { kind: 'unavailable', cause: status.kind === 'unreachable' ? status.cause : undefined, silentFor };
     }
-    // The first request is still in flight. If it is recent, the store has not failed: what took most of the wait decides.
+    // The first request is still in flight. If it is recent, the store has not failed, so the cause that consumed most
+    // of the wait is reported.
     const { caller, enqueuedAt } = waiter;
     const contendedHere = Math.max(0, this.#takenUntil - enqueuedAt);
     const silentFor = this.context.clock.now() - enqueuedAt - contendedHere;

@@ -4,7 +4,10 @@ import type { HeldLock, Lock, LockJson } from './lock.js';
 
 const INSPECT = Symbol.for('nodejs.util.inspect.custom');
 
-/** The public face of a lock. It hides the engine and the store's client, whose credentials must not reach a log. */
+/**
+ * The {@link Lock} that application code receives. It hides the engine and the store's client, whose credentials must
+ * not reach a log.
+ */
 export class LockHandle implements Lock {
   readonly key: string;
   readonly keys: readonly string[];
@@ -66,7 +69,7 @@ export class LockHandle implements Lock {
   }
 }
 
-/** The fencing token, or `undefined` where there is none. */
+/** Returns a lock's fencing token, or `undefined` if it has none. */
 export function tokenOf(lock: Lock): bigint | undefined {
   try {
     return lock.fencingToken;

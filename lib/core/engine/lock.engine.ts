@@ -72,7 +72,7 @@ export class LockEngine implements LockTelemetrySource {
   readonly #currentTask = new AsyncContext<{ running: boolean }>();
   readonly #shutdown = new AbortController();
   #isDrained = false;
-  /** A dropped handle is reported, not released: the work under its lock may still be running. */
+  /** A garbage-collected handle is reported but not released, because the work under its lock may still be running. */
   readonly #handles = new FinalizationRegistry<Hold>((hold) => {
     if (!hold.held) return;
     this.events.emit('leaked', { ...about(hold.backend, hold.request), held: this.clock.now() - hold.acquiredAt });
@@ -115,7 +115,10 @@ export class LockEngine implements LockTelemetrySource {
     return this.#shutdown.signal;
   }
 
-  /** Whether the caller runs under a lock or as a task. During the shutdown, it may still make the calls that it needs to finish. */
+  /**
+   * Whether the caller runs under a lock or as a task. Such a caller may still acquire locks during shutdown, so that
+   * it can finish.
+   */
   get isNested(): boolean {
     return this.chain.isLocked || (this.#tasks.count > 0 && this.#currentTask.get()?.running === true);
   }
@@ -160,7 +163,10 @@ export class LockEngine implements LockTelemetrySource {
     throw failure.reason;
   }
 
-  /** Runs a body under the keys of a call. Only `onLost: 'throw'` can replace its result, and nothing replaces its error. */
+  /**
+   * Runs a callback while holding the keys of a call. Only `onLost: 'throw'` can replace its result, and nothing
+   * replaces its error.
+   */
   async run<T>(call: BodyCall<T>, body: LockBody<T>): Promise<T> {
     let holds: HoldSet;
     try {
@@ -179,7 +185,7 @@ export class LockEngine implements LockTelemetrySource {
     };
     let result: T;
     try {
-      // Another body may have blocked the event loop since the keys were granted.
+      // Other code may have blocked the event loop since the keys were granted.
       holds.throwIfLost();
       result = await scope.run(traced(holds, body));
     } catch (error) {
@@ -196,7 +202,9 @@ export class LockEngine implements LockTelemetrySource {
     return result;
   }
 
-  /** Runs work that holds no lock, but that the shutdown treats like a holder: it waits for it, and lets it take locks. */
+  /**
+   * Runs work that holds no lock, but that shutdown treats like a holder: it is awaited, and may still acquire locks.
+   */
   async runTask<T>(work: () => Promise<T>): Promise<T> {
     const task = { running: true };
     this.#tasks.add();
@@ -280,7 +288,11 @@ export class LockEngine implements LockTelemetrySource {
     return callStore(backend, key, () => inspected(backend.store, key));
   }
 
-  /** Lists the keys that are held now. @throws LockUnavailableError if the store fails */
+  /**
+   * Lists the keys that are currently held.
+   *
+   * @throws LockUnavailableError if the store fails
+   */
   list(backend: Backend, request: ListRequest): Promise<readonly ListedKey[]> {
     return callStore(backend, `${request.prefix}*`, async () => (await backend.store.list?.(request)) ?? []);
   }
@@ -381,7 +393,7 @@ export class LockEngine implements LockTelemetrySource {
   #reenter({ backend, options }: LockCall, key: string): Hold | undefined {
     const hold = options.reentrant ? this.chain.holdsOf(backend, key)[0] : undefined;
     if (hold === undefined) return undefined;
-    // A new lock would give the ancestor's stale data a token that passes the fence.
+    // Acquiring a new lock instead would let the outer call write stale data with a valid fencing token.
     hold.throwIfLost();
     if (limitOf(hold.request) > limitOf(options)) throw new LockReentrancyError(key, true);
     hold.enter();
@@ -441,7 +453,7 @@ function enforceOnLost({ options }: LockCall, holds: HoldSet, result: unknown): 
   if (lost !== undefined) throw new LockLostError(lost.key ?? '', lost.reason, lost.cause, result);
 }
 
-/** Wraps the body in the tracing span of the last acquired key. A reentrant call is already inside that span. */
+/** Wraps the callback in the tracing span of the last acquired key. A reentrant call is already inside that span. */
 function traced<T>({ holds }: HoldSet, body: LockBody<T>): LockBody<T> {
   const hold = holds.at(-1);
   const trace = hold?.isReentered ? undefined : hold?.trace;

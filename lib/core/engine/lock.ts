@@ -1,43 +1,62 @@
 import type { StoreGuarantees } from '../contract/index.js';
 import type { Duration } from '../options/duration.js';
 
-/** A lock that is held. */
+/** An acquired lock. Disposing of it with `await using` releases it. */
 export interface Lock extends AsyncDisposable {
-  /** The key; of several keys, all of them, sorted and joined by `, `. */
+  /** The locked key. For a lock on several keys, all of them, sorted and joined with `, `. */
   readonly key: string;
+  /** The locked keys, sorted and without duplicates. */
   readonly keys: readonly string[];
-  /** The name the store has in the module. */
+  /** The name of the store in the module. */
   readonly store: string;
+  /** The guarantees of that store. */
   readonly guarantees: StoreGuarantees;
   /**
-   * A token that is larger than that of every earlier holder of the key, and fits a signed 64-bit column. With several keys, the largest of
-   * their tokens. Stamp it on the resource when you read, and require it when you write: see `fencedRow()` and `fencedKey()`.
+   * A token that is greater than that of every earlier holder of the key, and fits a signed 64-bit column. With several
+   * keys, it is the greatest of their tokens. Record it on the resource when you read, and require it when you write:
+   * see `fencedRow()` and `fencedKey()`.
    *
-   * @throws LockOptionsError when the store has no fencing tokens
+   * @throws LockOptionsError if the store issues no fencing tokens, if it issues them per key and the lock has several
+   *   keys, or if locking is disabled
    */
   readonly fencingToken: bigint;
-  /** Aborts, with a `LockLostError` as its reason, when the lock is lost. It needs a turn of the event loop to do so. */
+  /**
+   * A signal that aborts with a `LockLostError` when the lock is lost. It cannot fire while the event loop is blocked,
+   * so call {@link throwIfLost} after long synchronous work.
+   */
   readonly signal: AbortSignal;
-  /** Whether the lock is still certain, by the clock of this moment. */
+  /** Whether the lock is still held. It reads the clock, so it is accurate even after the event loop was blocked. */
   readonly held: boolean;
-  /** ms for which the lock is certain unless it is renewed; 0 once it is not. `Infinity` where it lives as long as a connection. */
+  /**
+   * Returns the number of milliseconds for which the lock is guaranteed without a further renewal: 0 if it is no longer
+   * held, and `Infinity` if nothing but its connection limits it.
+   */
   remaining(): number;
-  /** @throws LockLostError when the lock is no longer held */
+  /**
+   * Checks that the lock is still held, without a request to the store.
+   *
+   * @throws LockLostError if the lock was lost or released
+   */
   throwIfLost(): void;
   /**
-   * Makes the lease last at least `duration` from now, once; default: its ttl. Renewal goes on as before. A lock of a session or a
-   * connection lasts as long as that; only what `renew: false` has limited is extended.
+   * Extends the lease once, so that it lasts at least `duration` from now. Automatic renewal continues as before. A
+   * lock that is bound to a session or a connection already lasts as long as that does, so only a limit set by
+   * `renew: false` is extended.
    *
-   * @returns {@link remaining} afterwards. It is less than `duration` if `maxHold` ends sooner, or if an earlier request for a shorter lease got
-   * no reply and may still reach the store. In the second case the lease is renewed in the background for `duration`
-   * @throws LockLostError when the lock is no longer held
-   * @throws LockUnavailableError when the store gave no answer; the lock is still held for {@link remaining}
+   * @param duration milliseconds, or a string such as `'30s'`. Default: the lock's `ttl`.
+   * @returns the new value of {@link remaining}. It is less than `duration` if `maxHold` ends sooner, or if an
+   *   unconfirmed request for a shorter lease may still reach the store. In the second case, the lease is renewed in
+   *   the background for `duration`.
+   * @throws LockLostError if the lock is no longer held
+   * @throws LockUnavailableError if the store does not reply. The lock is still held for {@link remaining}.
    */
   extend(duration?: Duration): Promise<number>;
   /**
-   * Releases the lock. Never rejects; a second call returns the same. A key that reentrant calls share stays locked until the last of them releases it.
+   * Releases the lock. Never rejects, and repeated calls return the same result. A key that reentrant calls share stays
+   * locked until the last of them releases it.
    *
-   * @returns `false` when the lock had been lost, or the store did not answer: it is then released in the background
+   * @returns `true` if the lock was held until now; `false` if it was already lost, or if the store did not reply, in
+   *   which case the release is retried in the background
    */
   release(): Promise<boolean>;
   /**
@@ -52,21 +71,21 @@ export interface Lock extends AsyncDisposable {
    * @throws LockUnavailableError if the store does not reply. The lock is released in the background
    */
   detach(ttl?: Duration): Promise<string>;
-  /** What `JSON.stringify(lock)` and `console.log(lock)` show. */
+  /** Returns the summary that `JSON.stringify(lock)` and `console.log(lock)` show. */
   toJSON(): LockJson;
 }
 
-/** What a log shows of a lock. */
+/** A summary of a lock that is safe to log. */
 export interface LockJson {
   readonly keys: readonly string[];
   readonly store: string;
   readonly held: boolean;
-  /** As text: JSON has no such numbers. Absent where there is none. */
+  /** The fencing token as a decimal string, because JSON has no bigint. `undefined` if the lock has none. */
   readonly fencingToken: string | undefined;
 }
 
 /** A callback that runs under a lock. */
 export type LockBody<T> = (lock: Lock) => T | Promise<T>;
 
-/** The lock behind a handle. */
+/** The internal object that a `LockHandle` delegates to. */
 export type HeldLock = Omit<Lock, 'toJSON' | typeof Symbol.asyncDispose>;

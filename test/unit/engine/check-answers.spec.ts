@@ -77,7 +77,7 @@ describe('a malformed reply to acquire() is an outage, and any lock it may have 
   it('includes the reply in the error', async () => {
     store.onAcquired = () => 'QUEUED';
     await expect(process.acquire('k', { wait: 0 })).rejects.toThrow(
-      `the answer of the memory store to acquire() was not understood: 'QUEUED'`,
+      `the reply of the memory store to acquire() was not understood: 'QUEUED'`,
     );
   });
 });

@@ -104,7 +104,7 @@ describe('a tracer', () => {
     await store.forceRelease('k');
     expect(await lock.release()).toBe(false);
     await Promise.resolve();
-    expect(story.slice(-2)).toEqual(['2 lost it: at its release the store no longer had it', '2 ended']);
+    expect(story.slice(-2)).toEqual(['2 lost it: the store no longer had it when it was released', '2 ended']);
   });
 });
 
