@@ -50,14 +50,14 @@ export interface OwnClientOptions {
 export async function ownClient(options: OwnClientOptions, packages: ClientPackages = installed): Promise<RedisClient> {
   const { place = 'redisStore' } = options;
   let missing: unknown;
-  let outdated: unknown;
+  let outdated: LockOptionsError | undefined;
   for (const [name, make] of [
     ['ioredis', makeIoredis],
     ['redis', makeNodeRedis],
   ] as const) {
     const found = await findPackage(place, packages[name]);
     if ('failure' in found) {
-      if (found.isOutdated) outdated ??= found.failure;
+      if (found.isOutdated) outdated ??= found.failure as LockOptionsError;
       else missing = found.failure;
       continue;
     }
