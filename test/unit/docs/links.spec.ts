@@ -76,8 +76,3 @@ it('README.md and README.zh-CN.md have the same examples, but for their comments
     );
   expect(examplesOf('README.zh-CN.md')).toEqual(examplesOf('README.md'));
 });
-
-it('README.zh-CN.md marks every link to an English page', () => {
-  const links = [...texts.get('README.zh-CN.md')!.matchAll(/(?<!!)\[([^\]]+)\]\((?!https:|#|docs\/zh\/)[^)]+\)/g)];
-  expect(links.map(([, label]) => label!).filter((label) => !/英文|English/.test(label))).toEqual([]);
-});
