@@ -15,6 +15,8 @@ export default defineConfig({
   srcDir: root,
   srcExclude: ['{etc,lib,sample-app,scripts,test,tools}/**'],
   rewrites,
+  // The link check takes a name without an extension for a page.
+  ignoreDeadLinks: ['/LICENSE'],
   markdown: {
     config: extendMarkdown,
     anchor: { slugify: slug },
