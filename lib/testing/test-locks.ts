@@ -84,12 +84,12 @@ export class TestLocks {
 
   /** Returns whether the key is currently held, by the code under test or a rival. */
   held(key: string): boolean {
-    return this.#memory.look(key) !== undefined;
+    return this.#memory.inspectSync(key) !== undefined;
   }
 
   /** Returns the current holder of the key (a module's `instance` or a rival's name), or `undefined` if it is free. */
   holder(key: string): string | undefined {
-    return this.#memory.look(key)?.label;
+    return this.#memory.inspectSync(key)?.label;
   }
 
   /** The locks that the code under test has acquired, in order. Rivals are not included. */
@@ -126,7 +126,7 @@ export class TestLocks {
    * @throws Error when the code under test does not hold it
    */
   lose(key: string): void {
-    const now = this.#memory.look(key);
+    const now = this.#memory.inspectSync(key);
     const hold = this.#holds.get(key);
     if (hold?.onLost === undefined || hold.owner !== now?.owner) {
       const instead = now === undefined ? 'nobody holds it' : `"${now.label}" holds it, and no callback runs under it`;

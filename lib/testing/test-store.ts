@@ -52,7 +52,7 @@ export class TestStore implements LockStore {
   acquire(request: AcquireRequest): Promise<AcquireResult> {
     return this.#ifAvailable(async () => {
       const { key, owner, label, mode, ttl, wait } = request;
-      const holder = this.memory.look(key)?.owner;
+      const holder = this.memory.inspectSync(key)?.owner;
       const pending = this.memory.acquire({
         ...{ key, owner, label, mode, ttl, wait },
         // A request that does not wait completes synchronously, so no outage can interrupt it.

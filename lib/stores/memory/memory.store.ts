@@ -117,11 +117,11 @@ export class MemoryStore implements LockStore {
   }
 
   async inspect(key: string): Promise<StoreInspection | undefined> {
-    return this.look(key);
+    return this.inspectSync(key);
   }
 
   /** A synchronous {@link inspect}, for tests that check a key in the middle of a synchronous call. */
-  look(key: string): StoreInspection | undefined {
+  inspectSync(key: string): StoreInspection | undefined {
     return this.#keys.get(key)?.inspect();
   }
 
@@ -136,7 +136,7 @@ export class MemoryStore implements LockStore {
   }
 
   async forceRelease(key: string): Promise<boolean> {
-    const found = this.look(key);
+    const found = this.inspectSync(key);
     const owners = (found?.holders ?? [found]).map((holder) => holder?.owner ?? '');
     return owners.map((owner) => this.#release(key, owner)).some(Boolean);
   }

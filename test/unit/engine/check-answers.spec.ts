@@ -68,7 +68,7 @@ describe('a malformed reply to acquire() is an outage, and any lock it may have 
       await expect(process.acquire(key, { wait })).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE' });
       await elapse(5);
       expect(store.abandoned.length).toBe(before + 1);
-      expect(store.look(key)).toBeUndefined();
+      expect(store.inspectSync(key)).toBeUndefined();
       store.onAcquired = undefined;
       expect(await (await process.acquire(key)).release()).toBe(true);
     }
@@ -103,7 +103,7 @@ describe('a malformed reply to renew() is unconfirmed: the lock is held until it
     expect(lost.map(({ error }) => error.message)).toEqual([expect.stringContaining('lease ran out')]);
     expect(await hold.release()).toBe(false);
     await elapse(5);
-    expect(store.look(name)).toBeUndefined();
+    expect(store.inspectSync(name)).toBeUndefined();
   });
 
   it('extend() reports it as unavailable, and the lock is still held', async () => {
@@ -125,7 +125,7 @@ it.each([undefined, null, 1, 'OK'])('a malformed reply to a release is not a los
   expect(lost).toEqual([]);
   expect(failed).toEqual([expect.objectContaining({ message: expect.stringContaining('was not understood') })]);
   await elapse(5);
-  expect(store.look('k')).toBeUndefined();
+  expect(store.inspectSync('k')).toBeUndefined();
 });
 
 it('a malformed reply to inspect() or forceRelease() is not taken for the state of the key', async () => {

@@ -48,7 +48,7 @@ describe.each([
   });
 
   it('is the time until the first permit is free', async () => {
-    const options = { ...COOL_DOWN, mode: { limit: 2 } } as const;
+    const options = { ...COOL_DOWN, mode: { kind: 'permits', limit: 2 } } as const;
     await (await holder.acquire('key', options)).release();
     await elapse(20_900);
     await (await holder.acquire('key', options)).release();
