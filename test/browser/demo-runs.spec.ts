@@ -1,4 +1,4 @@
-// Visitors who are not patient: they press twice, look elsewhere, open a second tab, and take every instance away.
+// Impatient visitors: they double-click, switch scenarios, open a second tab and kill every instance.
 import { afterAll, afterEach, beforeAll, beforeEach, expect, it, jest } from '@jest/globals';
 import type { Locator, Page } from 'playwright-core';
 import { TestBrowser } from './browser.js';
@@ -40,7 +40,7 @@ async function startSlowRun(): Promise<void> {
   await page.getByText('waits for the partner').waitFor();
 }
 
-it('"Run all" stays with its scenario when another one is opened, and goes on after a reload', async () => {
+it('"Run all" continues its scenario when another is opened, and after a reload', async () => {
   // Its runs take longer than the reload, however slow the machine is.
   await page.locator('#all').click();
   await page.locator('tr.running').waitFor();
@@ -49,14 +49,14 @@ it('"Run all" stays with its scenario when another one is opened, and goes on af
   await page.locator('#stop:enabled').waitFor();
   await free(page);
   expect(await problem().isVisible()).toBe(false);
-  // What is left of one scenario is not shown beside another.
+  // The output of one scenario is hidden while another is open.
   expect(await page.locator('#steps').isVisible()).toBe(false);
   await openScenario(page, 'Flash sale');
   expect(await page.locator('#steps').isVisible()).toBe(true);
   expect(await page.locator('#rows :is(.good, .bad)').count()).toBe(6);
 });
 
-it('a second press starts nothing, in no tab, and the run stays under control', async () => {
+it('a second click starts no run in any tab, and the first run can still be stopped', async () => {
   const other = await open('points');
   await openScenario(page, 'Cluster cron');
   await page.locator('#all').dblclick();
@@ -73,7 +73,7 @@ it('a second press starts nothing, in no tab, and the run stays under control', 
   expect(await page.locator('tr.running').count()).toBe(0);
 });
 
-it('says that a paused instance is waited for, and lets it go on with the next run', async () => {
+it('shows that it is waiting for a paused instance, and resumes it for the next run', async () => {
   await startSlowRun();
   await page
     .getByRole('button', { name: /^Pause/ })
@@ -87,7 +87,7 @@ it('says that a paused instance is waited for, and lets it go on with the next r
   await free(page);
 });
 
-it('says where one looks that no instance was left, and finds the inspector of the new ones', async () => {
+it('shows a visible error when all instances have exited, and links to the inspector of the new ones', async () => {
   const before = await demo.inspector();
   await startSlowRun();
   const kill = page.getByRole('button', { name: /^Kill/ });
@@ -104,7 +104,7 @@ it('says where one looks that no instance was left, and finds the inspector of t
   expect((await fetch(await demo.inspector())).status).toBe(200);
 });
 
-it('has a column for buyers whose wait ran out, if there are any', async () => {
+it('shows the "timed out" column only if a buyer timed out', async () => {
   const column = page.getByRole('columnheader', { name: 'timed out' });
   expect(await column.count()).toBe(0);
   const figures = { stock: 30, sold: 20, gaveUp: 17 };
@@ -116,7 +116,7 @@ it('has a column for buyers whose wait ran out, if there are any', async () => {
   expect(await page.locator('#rows tr').nth(2).innerText()).toMatch(/30\s+20\s+17\s+0 ✓/);
 });
 
-it('a tab that was open goes on when the demo is started again', async () => {
+it('an open tab reconnects when the demo is restarted', async () => {
   await startSlowRun();
   await demo.stop();
   await page.getByText('The demo is not responding').waitFor();

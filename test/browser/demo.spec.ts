@@ -22,7 +22,7 @@ afterAll(async () => {
 const count = (sql: string): number => demo.query<{ n: number }>(`SELECT COUNT(*) AS n FROM ${sql}`)[0]!.n;
 const accounts = (last: number): string => `(SELECT id FROM account ORDER BY rowid DESC LIMIT ${last})`;
 
-/** What the last run has left in the database, by the title of the column that shows it. */
+/** Queries for the last run's results in the database, by column title. */
 const TRUTH: Readonly<Record<string, () => number>> = {
   sold: () => count("purchase WHERE item LIKE (SELECT substr(id, 1, 13) || '%' FROM item ORDER BY rowid DESC LIMIT 1)"),
   shipments: () => count('shipment'),
@@ -30,16 +30,16 @@ const TRUTH: Readonly<Record<string, () => number>> = {
   vouchers: () => count(`voucher WHERE account IN ${accounts(1)}`),
 };
 
-/** At most so many of them, the first and the last among them. */
+/** Picks up to `most` evenly spaced items, including the first and the last. */
 function spread<T>(all: readonly T[], most: number): T[] {
   const step = Math.max(1, (all.length - 1) / (most - 1));
   return Array.from({ length: Math.min(most, all.length) }, (_, index) => all[Math.round(index * step)]!);
 }
 
-/** Runs one way. @returns its figures by the titles of their columns */
+/** Runs one strategy, and returns its results by column title. */
 async function run(row: Locator): Promise<Record<string, string>> {
   await row.getByRole('button', { name: /^Run/ }).click();
-  // The press disables all these buttons at once. A run may be over before anybody sees it begin.
+  // The click disables the buttons synchronously. A short run may finish before its start is observed.
   await page.locator('#all:enabled').waitFor();
   const titles = await page.locator('#columns th').allInnerTexts();
   const cells = await row.locator('td').allInnerTexts();
@@ -50,7 +50,7 @@ it.each([
   ['Flash sale', { 0: '✗', 2: '✓' }, 'sold'],
   ['Payment callback', { 0: '✗', 4: '✓' }, 'shipments'],
   ['Points', { 2: '✓', 3: '✗' }, 'transfers'],
-])('%s: shows a fault, its cure, and what is in the database', async (name, verdicts, column) => {
+])('%s: shows a fault, its fix, and results that match the database', async (name, verdicts, column) => {
   await openScenario(page, name);
   for (const [index, verdict] of Object.entries(verdicts)) {
     const row = page.locator('#rows tr').nth(Number(index));
@@ -65,7 +65,7 @@ it.each([
   expect(await page.evaluate<number>(wider)).toBe(0);
 });
 
-it('Cluster cron: shows a fault, its cure, and what is in the database', async () => {
+it('Cluster cron: shows a fault, its fix, and results that match the database', async () => {
   await openScenario(page, 'Cluster cron');
   for (const [index, job] of ['plain', 'report'].entries()) {
     const row = page.locator('#rows tr').nth(index);
@@ -122,7 +122,7 @@ it('runs pitfalls, and shows lists, numbers and booleans in their results', asyn
   expect(await barriersOf(page)).toEqual([]);
 });
 
-it('moves the locks to another store, and leads to the inspector of the application', async () => {
+it('switches to another lock store, and links to the inspector', async () => {
   await openScenario(page, 'Points');
   await page.getByLabel('Lock store').selectOption('redis');
   await page.getByText('Opening redis').waitFor();
@@ -130,12 +130,12 @@ it('moves the locks to another store, and leads to the inspector of the applicat
   expect(await run(page.locator('#rows tr').nth(2))).toMatchObject({ deadlocked: '0', 'balance error': '0' });
   const inspector = await browser.open(await demo.inspector());
   await inspector.locator('#rows tr', { hasText: 'report:tick:' }).first().waitFor();
-  // Who opens the page later sees what has run, where they want to be.
+  // A tab opened later shows the section that its URL names.
   const other = await browser.open(`${demo.url}/#pitfalls`);
   await other.getByRole('button', { name: 'Try it: A bare DEL' }).waitFor();
 });
 
-it('has no barriers on a phone, and asks nothing of other hosts', async () => {
+it('is accessible on a phone, and makes no requests to other hosts', async () => {
   const phone = await browser.open(`${demo.url}/#points`, { viewport: { width: 375, height: 740 } });
   await phone.locator('#rows tr', { hasText: 'transfer: no lock' }).waitFor();
   expect(await barriersOf(phone)).toEqual([]);

@@ -14,7 +14,7 @@ const PHONE = { viewport: { width: 375, height: 740 } };
 describe.each([
   ['Express', () => new ExpressAdapter()],
   ['Fastify', () => new FastifyAdapter()],
-])('the page of the inspector on %s', (_, adapter) => {
+])('the inspector page on %s', (_, adapter) => {
   let browser: TestBrowser;
   let inspected: InspectedApp;
   let locks: LockService;
@@ -53,7 +53,7 @@ describe.each([
 
   const rowOf = (page: Page, text: string) => page.locator('#rows tr', { hasText: text });
 
-  it('shows what is held, and has no barriers on a desk or on a phone', async () => {
+  it('shows the held locks, and is accessible on desktop and phone', async () => {
     await start(true);
     await work();
     const page = await browser.open(inspected.url);

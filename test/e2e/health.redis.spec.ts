@@ -50,7 +50,7 @@ describe('LockHealthIndicator', () => {
     try {
       await app.close();
     } finally {
-      // Whatever a test has left: a server that goes on would keep the whole run from ending.
+      // A server left running by a failed test would keep Jest from exiting.
       await server.stop();
     }
   });
@@ -79,7 +79,7 @@ describe('LockHealthIndicator', () => {
   const up = (backend: string) => ({ status: 'up', backend, responseTime: expect.any(Number) });
   const down = (backend: string, reason: unknown) => ({ ...up(backend), status: 'down', reason });
 
-  it('is up while every store answers, down with the one that does not, and up again', async () => {
+  it('is up while every store responds, down during an outage of one, and up again afterwards', async () => {
     await start({ stores: { default: memoryStore(), jobs: redis() } });
     expect(await check()).toMatchObject({
       status: 200,
@@ -94,7 +94,7 @@ describe('LockHealthIndicator', () => {
         stores: { default: up('memory'), jobs: down('redis', expect.stringMatching(/^[A-Z_]+$/)) },
       },
     });
-    // Nothing that an outsider need not know.
+    // The response must not reveal internal details.
     for (const secret of [PASSWORD, String(server.port), '127.0.0.1']) expect(broken.text).not.toContain(secret);
     await check();
     await server.run();
@@ -108,7 +108,7 @@ describe('LockHealthIndicator', () => {
     expect(lines.join()).not.toContain(PASSWORD);
   });
 
-  it('asks one store where it is configured to', async () => {
+  it('checks only the named store', async () => {
     await start({ stores: { default: memoryStore(), jobs: redis() } });
     await server.kill();
     expect(await check('?store=default')).toMatchObject({ status: 200, locks: { stores: { default: up('memory') } } });
@@ -116,7 +116,7 @@ describe('LockHealthIndicator', () => {
     expect((await check('?store=other')).status).toBe(500);
   });
 
-  it('does not wait for a store that is silent', async () => {
+  it('times out on a store that does not respond', async () => {
     const store = redis(3_600_000);
     await start({ store });
     await server.pause();
@@ -128,7 +128,7 @@ describe('LockHealthIndicator', () => {
     server.resume();
   });
 
-  it('asks a store that could not be opened yet, and nobody where locking is switched off', async () => {
+  it('checks a store that is not open yet, and none when locking is disabled', async () => {
     await server.kill();
     await start({ store: redis(), lazyConnect: true });
     expect((await check()).status).toBe(503);
@@ -141,7 +141,7 @@ describe('LockHealthIndicator', () => {
     expect(await check()).toMatchObject({ status: 200, locks: { status: 'up', enabled: false, stores: {} } });
   });
 
-  it('reads a key and never takes one', async () => {
+  it('inspects a key without locking it', async () => {
     const store = memoryStore();
     const acquire = store.acquire.bind(store);
     let taken = 0;
@@ -154,7 +154,7 @@ describe('LockHealthIndicator', () => {
     expect(taken).toBe(0);
   });
 
-  it('refuses options that it does not know', async () => {
+  it('rejects unknown options', async () => {
     await start({ store: memoryStore() });
     const health = app.get(LockHealthIndicator);
     await expect(health.pingCheck('locks', { wait: 1 } as never)).rejects.toThrow(/no option "wait"/);

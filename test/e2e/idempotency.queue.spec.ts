@@ -23,7 +23,7 @@ async function start(options: Partial<IdempotencyModuleOptions> = {}) {
   return { app, idempotency: app.get(IdempotencyService) };
 }
 
-/** Records whose questions are counted. */
+/** A record store that counts its requests. */
 function counted() {
   const records = memoryRecords();
   return { records, acquire: jest.spyOn(records, 'acquire') };
@@ -31,7 +31,7 @@ function counted() {
 
 const caught = (promise: Promise<unknown>) => promise.catch((error: unknown) => error);
 
-it('asks the store twice for a hundred calls, since one answer is for all of them', async () => {
+it('serves a hundred calls with two store requests', async () => {
   const { records, acquire } = counted();
   const { idempotency } = await start({ records });
   const body = jest.fn(() => elapse(300, 'done'));
@@ -40,7 +40,7 @@ it('asks the store twice for a hundred calls, since one answer is for all of the
   expect([body.mock.calls.length, acquire.mock.calls.length]).toEqual([1, 2]);
 });
 
-it('lets the next in line run when a run has failed, and the others wait on', async () => {
+it('runs the next queued call after a failure, while the others keep waiting', async () => {
   const { idempotency } = await start();
   const ran: number[] = [];
   const calls = Array.from({ length: 6 }, (_, index) =>
@@ -58,7 +58,7 @@ it('lets the next in line run when a run has failed, and the others wait on', as
   expect(results.map(String)).toEqual(['Error: failure 0', 'Error: failure 1', 'Error: failure 2', '3', '3', '3']);
 });
 
-it('lets each call wait for as long as it may, and leaves nothing behind', async () => {
+it("applies each call's own wait, and leaves nothing behind", async () => {
   const { records } = counted();
   const watching = jest.spyOn(records, 'watch');
   const { idempotency } = await start({ records });
@@ -78,7 +78,7 @@ it('lets each call wait for as long as it may, and leaves nothing behind', async
   expect([watching.mock.calls.length, jest.getTimerCount() - before]).toEqual([1, 0]);
 });
 
-it('finds a result without a notification, and a key whose process has died', async () => {
+it('polls for a result whose notification was lost, and for the key of a crashed process', async () => {
   const { records } = counted();
   jest.spyOn(records, 'watch').mockReturnValue({ live: true, stop: () => undefined });
   const { idempotency } = await start({ records });
@@ -91,7 +91,7 @@ it('finds a result without a notification, and a key whose process has died', as
   expect(await idempotency.run('dead', () => 'late')).toBe('taken over');
 });
 
-it('stores what runs when the application shuts down, and refuses what waits or comes', async () => {
+it('stores the results of running calls at shutdown, and rejects waiting and new calls', async () => {
   const records = memoryRecords();
   const complete = jest.spyOn(records, 'complete');
   const close = jest.spyOn(records, 'close').mockImplementation(() => Promise.resolve());
@@ -112,7 +112,7 @@ it('stores what runs when the application shuts down, and refuses what waits or 
   expect(Math.max(...order[0]!)).toBeLessThan(order[1]![0]!);
 });
 
-it('refuses options behind the body', async () => {
+it('rejects options that are passed after the callback', async () => {
   const { idempotency } = await start();
   const run = idempotency.run.bind(idempotency) as (...args: unknown[]) => Promise<unknown>;
   const body = () => 1;
@@ -123,7 +123,7 @@ it('refuses options behind the body', async () => {
   await expect(run('k', { signal: 'x' }, body)).rejects.toThrow(/signal is 'x'/);
 });
 
-it('refuses a lock store in place of records, by its name', async () => {
+it('rejects a lock store passed as records, and names it', async () => {
   const stores = [etcdStore({ hosts: 'http://127.0.0.1:2379' }), memoryStore()];
   for (const records of stores) {
     await expect(start({ records: records as never })).rejects.toThrow(

@@ -27,7 +27,7 @@ import { LockModule } from '../../lib/index.js';
 import { memoryRecords, memoryStore } from '../../lib/stores/memory/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
 
-// What a repeated call gets, and which calls count as one.
+// What a repeated call receives, and which calls count as repeats.
 const closing: (() => Promise<void>)[] = [];
 afterEach(async () => {
   for (const close of closing.splice(0)) await close();
@@ -79,7 +79,7 @@ describe('a stored result', () => {
     expect(await idempotency.run('k', codec, () => new User('bob'))).toStrictEqual(new User('ann'));
   });
 
-  it('is none when the body failed without a reason', async () => {
+  it('is not created when the callback throws undefined', async () => {
     const idempotency = await service();
     // eslint-disable-next-line @typescript-eslint/prefer-promise-reject-errors -- what is tested
     const failed = idempotency.run<unknown>('k', () => Promise.reject());
@@ -100,7 +100,7 @@ describe('a stored result', () => {
     await expect(again).rejects.toMatchObject({ message: 'it is sold', status: 409, name: 'ConflictException' });
   });
 
-  it('is read with a key whose id has dots', async () => {
+  it('is decrypted with a key whose ID contains dots', async () => {
     const idempotency = await service({
       encryption: { keys: { '2026.01': Buffer.alloc(32, 1) }, current: '2026.01' },
     });
@@ -128,7 +128,7 @@ describe('a fingerprint', () => {
       },
     ],
     [new Uint8Array([1]).buffer, new Uint8Array([2]).buffer],
-  ])('tells %p from another value', async (one, other) => {
+  ])('distinguishes %p from another value', async (one, other) => {
     const idempotency = await service();
     await idempotency.run('k', { fingerprint: one }, () => 'first');
     expect(await idempotency.run('k', { fingerprint: one }, () => 'again')).toBe('first');
@@ -137,7 +137,7 @@ describe('a fingerprint', () => {
     });
   });
 
-  it('may come from an async function of a decorator, and is no promise elsewhere', async () => {
+  it('may come from an async function in a decorator, but must not be a promise elsewhere', async () => {
     @Injectable()
     class Payments {
       @Idempotent('pay:<id>', { fingerprint: async (_id: string, amount: number) => amount })
@@ -175,7 +175,7 @@ describe('two methods', () => {
     return Orders;
   }
 
-  it('have one key too if only their parameters have other names', async () => {
+  it('count as having the same key if only their parameter names differ', async () => {
     const providers = [typeWith('order:<id>', 'id'), typeWith('order:<orderId>', 'orderId')];
     await expect(start({ providers })).rejects.toThrow(/have the same key/);
   });
@@ -201,7 +201,7 @@ describe('in a request', () => {
   class Hooks {
     @Inject(Payments) private readonly payments!: Payments;
 
-    /** Answers before the work is done. */
+    /** Responds before the work is done. */
     @Post('early/:id')
     async early(@Param('id') id: string, @Res() response: { send(text: string): void }) {
       response.send('ok');
@@ -245,7 +245,7 @@ describe('in a request', () => {
     return { payments: app.get(Payments), url, post };
   }
 
-  it('a service has no part in the response', async () => {
+  it('an idempotent service method does not affect the response', async () => {
     const { payments, url, post } = await listen();
     expect(await payments.onCallback('0')).toBe('0: 1');
     for (const _ of [1, 2]) expect((await post('hooks/early/7')).status).toBe(201);
@@ -257,7 +257,7 @@ describe('in a request', () => {
     expect(await Promise.all(answers.map((answer) => answer.text()))).toEqual(['0: 1', '7: 2']);
   });
 
-  it('controllers that inherit a route have keys of their own', async () => {
+  it('controllers that inherit a route have separate keys', async () => {
     const { post } = await listen();
     const answers = [await post('orders'), await post('invoices'), await post('orders')];
     expect(await Promise.all(answers.map((answer) => answer.json()))).toEqual(
@@ -265,7 +265,7 @@ describe('in a request', () => {
     );
   });
 
-  it('another file is another request', async () => {
+  it('a different upload counts as a different request', async () => {
     const { post } = await listen();
     const upload = async (text: string) => {
       const form = new FormData();

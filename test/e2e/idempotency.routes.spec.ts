@@ -76,7 +76,7 @@ describe.each(['Express', 'Fastify'])('on %s', (platform) => {
     return { status: response.status, headers: response.headers, body: (await response.json()) as unknown };
   }
 
-  it('answers 409 with Retry-After while the first request runs', async () => {
+  it('responds 409 with Retry-After while the first request runs', async () => {
     const first = post('slow');
     await gate.reached;
     const second = await post('slow');
@@ -86,7 +86,7 @@ describe.each(['Express', 'Fastify'])('on %s', (platform) => {
     expect((await post('slow')).body).toEqual({ run: 1 });
   });
 
-  it('answers a repeated request with the status that Nest has set', async () => {
+  it('replays the status that Nest set', async () => {
     expect(await post('pay')).toMatchObject({ status: 201, body: { paid: 1 } });
     expect(await post('pay')).toMatchObject({ status: 201, body: { paid: 1 } });
   });
@@ -97,12 +97,12 @@ describe.each(['Express', 'Fastify'])('on %s', (platform) => {
     expect([(await post('pay')).body, runs]).toEqual([{ paid: 1 }, 1]);
   });
 
-  it('keeps two routes apart that get the same key', async () => {
+  it('keeps two routes apart when they receive the same key', async () => {
     expect((await post('pay')).body).toEqual({ paid: 1 });
     expect((await post('refund')).body).toEqual({ refunded: 2 });
   });
 
-  it('runs a handler again that has failed, also for a request that waits', async () => {
+  it('reruns a handler that failed, including for a waiting request', async () => {
     const answers = await Promise.all([post('broken'), post('broken'), post('broken')]);
     expect(answers.map(({ status }) => status).sort()).toEqual([201, 201, 500]);
     expect(runs).toBe(2);

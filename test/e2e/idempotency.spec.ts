@@ -57,7 +57,7 @@ describe('IdempotencyService', () => {
     return app.get(IdempotencyService);
   }
 
-  it('runs a body once, and gives all others its result as it was', async () => {
+  it('runs a callback once, and replays its result unchanged to all other calls', async () => {
     const idempotency = await service();
     const result = {
       at: new Date(5),
@@ -79,7 +79,7 @@ describe('IdempotencyService', () => {
     expect(await idempotency.run<unknown>('pay:2', () => Promise.resolve())).toBeUndefined();
   });
 
-  it('runs again after a failure, but not after one that is final', async () => {
+  it('runs again after a failure, unless the failure is final', async () => {
     const idempotency = await service();
     const broken = jest.fn(() => Promise.reject(new Error('down')));
     const refused = jest.fn(() => Promise.reject(new BadRequestException({ reason: 'no money' })));
@@ -99,7 +99,7 @@ describe('IdempotencyService', () => {
     expect(await idempotency.run('k', { storeIf }, () => 'later')).toBe('final');
   });
 
-  it('refuses another payload, and a call during the first one where that is asked for', async () => {
+  it("rejects a different payload, and a concurrent call with inFlight: 'reject'", async () => {
     const idempotency = await service();
     await idempotency.run('k', { fingerprint: { a: 1, b: [2] } }, () => 1);
     expect(await idempotency.run('k', { fingerprint: { b: [2], a: 1 } }, () => 2)).toBe(1);
@@ -113,7 +113,7 @@ describe('IdempotencyService', () => {
     await slow;
   });
 
-  it('keeps the key of a slow body, and frees that of a process that has died', async () => {
+  it('keeps the key during a slow callback, and frees the key of a crashed process', async () => {
     const records = memoryRecords();
     const idempotency = await service({ records, lockTtl: 150 });
     const body = jest.fn(() => elapse(600, 'done'));
@@ -126,7 +126,7 @@ describe('IdempotencyService', () => {
     expect(await idempotency.run('dead', () => 'taken over')).toBe('taken over');
   });
 
-  it('after a cut between the body and its record the next call runs again; after one behind the record it gets the result', async () => {
+  it('runs again after a crash before the record is stored, and replays after a crash that follows it', async () => {
     const records = memoryRecords();
     let cut: 'before' | 'behind' | undefined;
     const complete = records.complete.bind(records);
@@ -149,7 +149,7 @@ describe('IdempotencyService', () => {
     expect(await idempotency.run('behind', body)).toBe(3);
   });
 
-  it('keeps records in several stores by their names', async () => {
+  it('keeps records in several named stores', async () => {
     const idempotency = await service({ records: { default: memoryRecords(), other: memoryRecords() } });
     expect(await idempotency.run('k', () => 'a')).toBe('a');
     expect(await idempotency.run('k', { store: 'other' }, () => 'b')).toBe('b');
@@ -179,7 +179,7 @@ describe('IdempotencyService', () => {
     await expect(service({ replayHeaders: ['Set-Cookie'] })).rejects.toThrow('never replayed');
   });
 
-  it('lets the default decide when storeIf fails, and runs again after what passes', async () => {
+  it('applies the default when storeIf throws, and runs again after a transient error', async () => {
     const idempotency = await service();
     const storeIf = (): boolean => {
       throw new TypeError('no data');
@@ -194,12 +194,12 @@ describe('IdempotencyService', () => {
   it.each([
     [null, /the options are null/],
     [{ fingerprint: () => 1 }, /fingerprint is a function/],
-  ])('refuses wrong options: %p', async (options, message) => {
+  ])('rejects invalid options: %p', async (options, message) => {
     const idempotency = await service();
     await expect(idempotency.run('k', options as never, () => 1)).rejects.toThrow(message);
   });
 
-  it('encrypts results, reads those of an older key, and none of another record', async () => {
+  it('encrypts results, decrypts those of an older key, and rejects content from another record', async () => {
     const records = memoryRecords();
     const [old, next] = [Buffer.alloc(32, 1), Buffer.alloc(32, 2).toString('base64')];
     const before = await service({ records, encryption: { keys: { old }, current: 'old' } });
@@ -326,7 +326,7 @@ describe('@Idempotent', () => {
   }
 
   it.each(['Express', 'Fastify'])(
-    'tells an empty body from a large one, and two large ones apart, on %s',
+    'distinguishes an empty body from a large one, and two large ones, on %s',
     async (platform) => {
       const testing = await start({}, { controllers: [Orders] });
       const bodyLimit = 4_000_000;
@@ -349,7 +349,7 @@ describe('@Idempotent', () => {
   );
 
   it.each(['Express', 'Fastify'])(
-    'answers a repeated request with status, headers and body of the first one, on %s',
+    'replays the status, headers and body of the first response, on %s',
     async (platform) => {
       const testing = await start({}, { controllers: [Orders] });
       const app =

@@ -44,7 +44,7 @@ class OperatorGuard implements CanActivate {
   }
 }
 
-/** As applications have it that wrap all they answer. */
+/** Wraps every response, as many applications do. */
 @Injectable()
 class Wrap implements NestInterceptor {
   intercept(_context: ExecutionContext, next: CallHandler): Observable<unknown> {
@@ -131,7 +131,7 @@ describe.each([
         .catch(reject);
     });
 
-  it('serves a page that loads nothing from elsewhere, behind a global prefix too', async () => {
+  it('serves a page without external resources, also behind a global prefix', async () => {
     await start(LockInspectorModule.forRoot(guarded), 'api');
     const response = await page('/api/admin/locks?x=1');
     expect(response.status).toBe(200);
@@ -153,7 +153,7 @@ describe.each([
     expect((await page('/api/admin/locks/constructor')).status).toBe(404);
   });
 
-  it('lets in only whom the guard lets in', async () => {
+  it('admits only requests that the guard allows', async () => {
     await start(LockInspectorModule.forRoot(guarded));
     for (const path of ['', '/inspector.js']) expect((await fetch(`${origin}/admin/locks${path}`)).status).toBe(403);
     for (const path of ['state', 'release']) {
@@ -161,13 +161,13 @@ describe.each([
     }
   });
 
-  it('shows who holds what, who leads and who runs a job, without a key', async () => {
+  it('shows holders, leaders and jobs without revealing keys', async () => {
     await start(LockInspectorModule.forRoot(guarded));
     await locks.runJob('nightly-export', { tick: new Date() }, () => undefined);
     await using _other = await locks.acquire(`unknown-${SECRET}`);
     await using _order = await locks.acquire(KEY);
     await expect(app.get(Shop).pay(SECRET)).rejects.toThrow(/order/);
-    // That others have a job is no contention.
+    // A job that another instance runs does not count as contention.
     await using _job = await locks.acquire('import');
     await app.get(Shop).importAll();
     const response = await post('state', {});
@@ -190,7 +190,7 @@ describe.each([
     expect(contended).toMatchObject([{ template: 'order:<id>', acquired: 0, contended: 1, lost: 0 }]);
   });
 
-  it('shows keys where it is configured to, finds them by their start, and pages them', async () => {
+  it('shows keys when configured to, and searches them by prefix with paging', async () => {
     await start(LockInspectorModule.forRoot({ ...guarded, keys: true }));
     await Promise.all(Array.from({ length: 250 }, (_, i) => locks.acquire(`order:${i}`)));
     await using _seat = await locks.acquire('seat:1', { mode: 'shared' });
@@ -231,7 +231,7 @@ describe.each([
     );
   });
 
-  it('finds a hidden key by its template or as a whole, but not by its start', async () => {
+  it('finds a hidden key by its template or in full, but not by a prefix', async () => {
     await start(LockInspectorModule.forRoot(guarded));
     await using _order = await locks.acquire(KEY);
     await using _other = await locks.acquire('ordinary');
@@ -304,7 +304,7 @@ describe.each([
     expect((await post('state', {}, { 'content-type': 'text/plain' })).status).toBe(400);
   });
 
-  it('says that a store does not answer', async () => {
+  it('reports a store that does not respond', async () => {
     await start(LockInspectorModule.forRoot(guarded));
     const down = async () => Promise.reject(Object.assign(new Error(SECRET), { code: 'ECONNREFUSED' }));
     store.list = down;
@@ -340,7 +340,7 @@ describe('LockInspectorModule', () => {
     }
   });
 
-  it('names what is wrong with its options', async () => {
+  it('names the invalid option', async () => {
     const refused = (options: object) => expect(start(() => LockInspectorModule.forRoot(options as never))).rejects;
     await refused({ path: '/locks/:id' }).toThrow(/path is '\/locks\/:id', but must be a path of letters/);
     await refused({ guard: 'admin' }).toThrow(

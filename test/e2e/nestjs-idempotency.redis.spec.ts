@@ -7,7 +7,7 @@ import { redisRecords } from '../../lib/stores/redis/index.js';
 import { RedisServer } from '../support/servers/redis/redis-server.js';
 import { silent } from '../support/fakes/silent-logger.js';
 
-// As `IdempotencyStorage` of @nestjs/idempotency, as far as it is used.
+// The part of `IdempotencyStorage` from @nestjs/idempotency that the provider uses.
 @Injectable()
 class IdempotencyStorage {
   source: RecordStore | undefined;
@@ -17,7 +17,7 @@ class IdempotencyStorage {
   }
 }
 
-it('gives @nestjs/idempotency records that are open while the application lives', async () => {
+it('registers a record store with @nestjs/idempotency, and keeps it open until shutdown', async () => {
   const redis = await RedisServer.start();
   try {
     const admin = new Redis(redis.url);

@@ -20,7 +20,7 @@ import { silent } from '../support/fakes/silent-logger.js';
 import { TelemetrySdk } from '../support/telemetry-sdk.js';
 import { manualClock } from '../../lib/testing/index.js';
 
-/** A value that makes a key private; nothing that is exported may hold it. */
+/** Private data in a key, which no exported telemetry may contain. */
 const SECRET = 'jane.doe';
 const KEY = `order:${SECRET}`;
 
@@ -87,7 +87,7 @@ describe('openTelemetry()', () => {
     await app.close();
     const exported = inspect([sdk.spans, await sdk.points()], { depth: 12 });
     await sdk.shutdown();
-    // Whatever a test has done: no key and no part of one leaves the process.
+    // Checked after every test: no part of a key is exported.
     expect(exported).not.toContain(SECRET);
   });
 
@@ -102,7 +102,7 @@ describe('openTelemetry()', () => {
       .setLogger(silent)
       .compile();
     app = module.createNestApplication({ logger: false });
-    // As an instrumentation of the HTTP server does it.
+    // Mimics an HTTP server instrumentation.
     app.use((_: Request, response: Response, next: NextFunction) =>
       trace.getTracer('http').startActiveSpan('request', (span) => {
         response.once('finish', () => span.end());
@@ -147,7 +147,7 @@ describe('openTelemetry()', () => {
     });
   });
 
-  it('counts and measures what was taken and released', async () => {
+  it('counts and times acquisitions and releases', async () => {
     const clock = manualClock();
     await start(openTelemetry(), clock);
     await locks.withLock(KEY, { template: 'order:<id>' }, () => clock.advance(30));
@@ -161,7 +161,7 @@ describe('openTelemetry()', () => {
     expect(hold?.boundaries).toEqual(LOCK_METRICS['distributed_lock.hold.duration'].buckets);
   });
 
-  it('tells contention from the rest, as no error of its own', async () => {
+  it('records contention as an outcome, not as an error', async () => {
     await start();
     await locks.withLock(KEY, async () => expect((await request(`pay/${SECRET}`)).status).toBe(423));
     expect(sdk.span('lock.wait order:<id>')).toMatchObject({
@@ -190,7 +190,7 @@ describe('openTelemetry()', () => {
     expect(await values('distributed_lock.held', 'lost:<id>')).toEqual([[0, undefined]]);
   });
 
-  it('measures a hold once that its release finds lost', async () => {
+  it('records a hold only once when its release finds it lost', async () => {
     await start();
     const lock = await locks.acquire(KEY, { template: 'late' });
     await store.forceRelease(KEY);
@@ -203,7 +203,7 @@ describe('openTelemetry()', () => {
     expect(await values('distributed_lock.hold.duration', 'late')).toEqual([[1, 'released']]);
   });
 
-  it('marks a wait that an outage ended, with the code of the cause and not its words', async () => {
+  it('marks a wait that an outage ended with the code of the cause, not its message', async () => {
     await start();
     store.acquire = () => Promise.reject(Object.assign(new Error(`no answer for ${KEY}`), { code: 'ECONNREFUSED' }));
     expect((await request(`pay/${SECRET}`)).status).toBe(503);
@@ -223,7 +223,7 @@ describe('openTelemetry()', () => {
     expect(await values('distributed_lock.unavailable', 'order:<id>')).toEqual([[1, undefined]]);
   });
 
-  it('counts renewals and releases without an answer', async () => {
+  it('counts renewals and releases that get no reply', async () => {
     const clock = manualClock();
     await start(openTelemetry(), clock);
     const lock = await locks.acquire(KEY, { ttl: 90, template: 'r' });
@@ -241,7 +241,7 @@ describe('openTelemetry()', () => {
     expect(await values('distributed_lock.release_failures', 'r')).toEqual([[1, undefined]]);
   });
 
-  it('keeps the levels of held locks and of calls that wait', async () => {
+  it('tracks the number of held locks and waiting calls', async () => {
     await start();
     const levels = async () => [
       (await at('distributed_lock.held', 'l'))[0]?.value,
@@ -268,7 +268,7 @@ describe('openTelemetry()', () => {
     ]);
   });
 
-  it('knows each key of several by its own template, and a key function by none', async () => {
+  it('reports each of several keys with its own template, and a key function with none', async () => {
     await start();
     await app.get(Payments).transfer('1', '2');
     await app.get(Payments).plain(SECRET);
@@ -318,7 +318,7 @@ describe('openTelemetry()', () => {
     }
   });
 
-  it('makes no spans, or no metrics, where they are switched off, and goes to the providers it is given', async () => {
+  it('can disable spans or metrics, and uses the given providers', async () => {
     await start(openTelemetry({ spans: false }));
     await locks.withLock('k', async () => undefined);
     expect([sdk.spans.length, (await sdk.points()).length > 0]).toEqual([0, true]);
@@ -333,14 +333,14 @@ describe('openTelemetry()', () => {
     await other.shutdown();
   });
 
-  it('costs nothing but itself where no SDK is registered', async () => {
+  it('works when no SDK is registered', async () => {
     await sdk.shutdown();
     await start();
     await expect(locks.withLock('k', async () => 'ran')).resolves.toBe('ran');
     expect(sdk.spans).toEqual([]);
   });
 
-  it('refuses what is no telemetry, and options that it does not know', async () => {
+  it('rejects an invalid telemetry value and unknown options', async () => {
     await start();
     expect(() => openTelemetry({ meter: 1 } as never)).toThrow(/no option "meter". Valid options: spans, metrics/);
     const compile = Test.createTestingModule({

@@ -214,7 +214,7 @@ describe('without Nest', () => {
   });
 });
 
-it('the examples of docs/guides/testing.md are these', () => {
+it('matches the examples in docs/guides/testing.md', () => {
   const [section] = readFileSync('docs/guides/testing.md', 'utf8').split('\n## A store of your own');
   const source = plain(readFileSync('test/e2e/testing.spec.ts', 'utf8'));
   const examples = [...(section ?? '').matchAll(/```ts\n(.*?)```/gs)].map(([, example]) => example!);

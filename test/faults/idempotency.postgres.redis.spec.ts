@@ -17,7 +17,7 @@ const DELIVERIES = 50;
 const DURATION = faultDuration(5_000);
 
 test(
-  'each callback has its effect once, and each delivery the same answer',
+  'each callback takes effect once, and every delivery gets the same response',
   async () => {
     const seed = faultSeed();
     const random = new SeededRandom(seed);
@@ -35,7 +35,7 @@ test(
     const answers: { callback: string; by: Mechanism; answer: string }[] = [];
     let delivering = true;
 
-    /** Until it is answered: the service repeats what was not. */
+    /** Retries until there is a response, as a payment provider does. */
     const deliver = async (callback: string, by: Mechanism): Promise<void> => {
       await sleep(random.between(0, DURATION));
       const deadline = performance.now() + 60_000;

@@ -1,4 +1,4 @@
-// Each mistake must show its damage, and the right way none.
+// Each pitfall must show its fault, and its fix must not.
 import { expect, jest, test } from '@jest/globals';
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';

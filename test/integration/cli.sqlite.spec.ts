@@ -18,7 +18,7 @@ afterAll(async () => {
   backend.stop();
 });
 
-/** Runs the command as an operator does. @param input what is typed. A function is called once a question is there */
+/** Runs the CLI. `input` is the text for stdin, or a function that returns it once the prompt has appeared. */
 async function run(args: readonly string[], input: string | (() => Promise<string>) = '') {
   const command = ['--disable-warning=ExperimentalWarning', compiled('lib/cli/main.ts'), ...args];
   const child = spawn(process.execPath, command, { env: { ...process.env, NODE_OPTIONS: '' } });
@@ -70,7 +70,7 @@ describe('the command line', () => {
     expect(await store.inspect('order:2')).toBeUndefined();
   });
 
-  it('does not release a key that has got another holder since the question', async () => {
+  it('does not release a key whose holder changed after the prompt', async () => {
     await take('late', 'shop-1:100');
     const { status, out } = await run(['release', 'late', '--url', url], async () => {
       await store.forceRelease('late');
@@ -112,7 +112,7 @@ describe('the command line', () => {
     [['list', '--url', url, '--options', '[]'], '--options must be a JSON object'],
     [['list', '--url', url, '--options', '{"filename":"other.db"}'], '"filename", which would replace --url.'],
     [['list', '--ulr', url], '--ulr'],
-  ])('explains a wrong call: %j', async (args, message) => {
+  ])('explains a usage error: %j', async (args, message) => {
     const { status, err } = await run(args);
     expect(err).toContain(message);
     expect(status).toBe(2);

@@ -61,7 +61,7 @@ class Orders {
   }
 }
 
-it('answers a repeated message with the first answer', async () => {
+it('replays the first reply to a repeated message', async () => {
   const transport = { transport: Transport.TCP, options: { host: '127.0.0.1', port: await freePort() } } as const;
   const module = await compile([], { controllers: [Orders] });
   const app = module.createNestMicroservice({ ...transport, logger: silent });
@@ -93,7 +93,7 @@ class Payments {
   }
 }
 
-it('answers a repeated mutation with the first answer', async () => {
+it('replays the first result to a repeated mutation', async () => {
   const graphql = GraphQLModule.forRoot<ApolloDriverConfig>({ driver: ApolloDriver, autoSchemaFile: true });
   const app = (await compile([graphql], { providers: [Payments] })).createNestApplication();
   await app.listen(0, '127.0.0.1');

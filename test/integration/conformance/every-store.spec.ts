@@ -9,7 +9,7 @@ const stores = readdirSync('lib/stores', { withFileTypes: true })
   .filter((entry) => entry.isDirectory() && !PARTS.includes(entry.name))
   .map(({ name }) => name);
 
-test('there are stores', () => {
+test('finds the store folders', () => {
   expect(stores).toEqual(expect.arrayContaining(['memory', 'redis', 'sqlite']));
 });
 

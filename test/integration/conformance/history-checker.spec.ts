@@ -9,7 +9,7 @@ function event(process: string, token: number, type: Kind, at: number, validUnti
 }
 
 describe('the history checker', () => {
-  test('finds nothing wrong with holds that follow one another', () => {
+  test('accepts consecutive holds', () => {
     const report = checkHistory([
       event('b', 2, 'acquired', 20),
       event('a', 1, 'acquired', 0),
@@ -22,7 +22,7 @@ describe('the history checker', () => {
     expect(report.holds.map(({ token }) => token)).toEqual([1n, 2n, 3n]);
   });
 
-  test('finds two holders of one key, and for how long', () => {
+  test('reports two holders of one key, with the length of the overlap', () => {
     const report = checkHistory([
       event('a', 1, 'acquired', 0),
       event('b', 2, 'acquired', 10),
@@ -72,13 +72,13 @@ describe('the history checker', () => {
     expect(report.fenceViolations).toHaveLength(1);
   });
 
-  test('counts a hold as ended when its lease was over, however late its holder wrote that down', () => {
+  test('ends a hold at its lease expiry, however late the end was recorded', () => {
     const stopped = [event('a', 1, 'acquired', 0), event('a', 1, 'lost', 90, 30)];
     expect(checkHistory([...stopped, event('b', 2, 'acquired', 31)]).ok).toBe(true);
     expect(checkHistory([...stopped, event('b', 2, 'acquired', 29)]).overlaps).toHaveLength(1);
   });
 
-  test('does not count a hold that was over before its holder could begin', () => {
+  test('ignores a hold that expired before it began', () => {
     const report = checkHistory([
       event('b', 2, 'acquired', 40),
       event('b', 2, 'released', 60),
@@ -89,17 +89,17 @@ describe('the history checker', () => {
     expect(report.holds).toHaveLength(1);
   });
 
-  test('takes a hold of which no end is known for one that lasts', () => {
+  test('treats a hold without a known end as still active', () => {
     const report = checkHistory([event('a', 1, 'acquired', 0), event('b', 2, 'acquired', 1_000)]);
     expect(report.overlaps).toMatchObject([{ duration: undefined }]);
   });
 
-  test('counts permits: as many at once as each holder allows, and no exclusive one beside another', () => {
+  test('allows as many concurrent holders as the permits, and none beside an exclusive holder', () => {
     const hold = (name: string, token: number, from: number, to: number, limit: number) => [
       { ...event(name, token, 'acquired', from), limit },
       event(name, token, 'released', to),
     ];
-    // Who is first to write it down is not always the first that was granted.
+    // Holders may record their acquisitions in a different order than they were granted.
     const two = [...hold('b', 2, 0, 10, 2), ...hold('a', 1, 1, 11, 2)];
     expect(checkHistory([...two, ...hold('c', 3, 10, 20, 2)]).ok).toBe(true);
     expect(checkHistory([...two, ...hold('c', 3, 9, 20, 2)]).overlaps).toMatchObject([{ second: { process: 'c' } }]);
@@ -108,7 +108,7 @@ describe('the history checker', () => {
     expect(checkHistory([...two, ...hold('c', 1, 12, 20, 1)]).fenceViolations).toHaveLength(1);
   });
 
-  test('collects what happens in one process', () => {
+  test('collects the events of one process', () => {
     const checker = createHistoryChecker();
     checker.record(event('a', 1, 'acquired', 0));
     expect(checker.check().ok).toBe(true);

@@ -9,7 +9,7 @@ import { REFUSED } from '../../support/servers/refused.js';
 const backend = await RedisBackend.start();
 afterAll(() => backend.stop());
 
-/** Redis, of which no more is used than a key-value database has. */
+/** Redis, restricted to the operations of a plain key-value database. */
 class PlainRedis implements KeyValue {
   readonly #client: Redis;
   #trouble: Error | undefined;
@@ -65,7 +65,7 @@ storeConformance('a store for a key-value database', {
   hooks: backend.hooks(),
 });
 
-test('the contract shows this very store', () => {
+test("the store contract page shows this store's code", () => {
   const source = readFileSync('test/support/fakes/key-value.store.ts', 'utf8').replace(
     '../../../lib/index.js',
     'nestjs-distributed-lock',

@@ -24,7 +24,7 @@ test('timers run in the order in which they are due, each at its own time', asyn
   expect(clock.timers).toBe(0);
 });
 
-test('what a timer starts settles before the next timer runs', async () => {
+test('promises that a timer resolves settle before the next timer runs', async () => {
   const clock = manualClock();
   const ran: string[] = [];
   clock.after(1, () => void Promise.resolve().then(() => Promise.resolve().then(() => ran.push('settled'))));
@@ -33,7 +33,7 @@ test('what a timer starts settles before the next timer runs', async () => {
   expect(ran).toEqual(['settled', 'next']);
 });
 
-test('leases, renewals and waits of an engine run out when the test says so', async () => {
+test("an engine's leases, renewals and waits follow the manual clock", async () => {
   const clock = manualClock();
   const store = memoryStore({ clock });
   const options = { label: 'test', handOff: { max: 0, time: 0 }, clock };

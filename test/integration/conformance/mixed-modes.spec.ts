@@ -12,10 +12,10 @@ import { sqliteStore } from '../../../lib/stores/sqlite/index.js';
 import { hasServer } from '../../support/servers/available.js';
 import { sharedRedis } from '../../support/servers/redis/redis-server.js';
 
-/** What a caller does: asks for the key in some mode, or gives up what it has. */
+/** A caller's action: request the key in some mode, or release it. */
 type Step = { readonly caller: number; readonly limit: number };
 
-/** The rule of `LockMode`, in a list: the first ones that all allow as many holders have the key. */
+/** A model of the `LockMode` rule: the longest compatible prefix of the queue holds the key. */
 class Model {
   readonly queue: Step[] = [];
 
@@ -100,7 +100,7 @@ const steps = fc.array(
   { minLength: 5, maxLength: 25 },
 );
 
-describe('a queue of mixed modes has the holders that the rule says', () => {
+describe('a queue of mixed modes grants the key as the model predicts', () => {
   test.each(Object.entries(stores))('%s', async (name, store) => {
     await store.open();
     const seed = Number(process.env['FAULT_SEED'] ?? Date.now() % 2 ** 31);

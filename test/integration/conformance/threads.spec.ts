@@ -30,13 +30,13 @@ async function holders(filename?: string): Promise<number> {
   return acquired;
 }
 
-test('a memory store excludes its own thread only, and says so', async () => {
+test('a memory store excludes only its own thread, and declares that', async () => {
   expect(memoryStore().guarantees.reach).toBe('thread');
   expect(await holders()).toBe(2);
 });
 
 if (hasServer('sqlite')) {
-  test('a store that says more excludes other threads too', async () => {
+  test('a store that declares a wider reach excludes other threads too', async () => {
     const filename = join(folder, 'locks.db');
     expect(sqliteStore({ filename }).guarantees.reach).toBe('host');
     expect(await holders(filename)).toBe(1);

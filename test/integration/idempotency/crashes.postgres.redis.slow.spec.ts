@@ -45,7 +45,7 @@ it.each<[Moment, 'transaction' | 'decorator', { effects: number; runsAgain: bool
   expect(await payments.pay(by, key)).toBe(answer);
 });
 
-test('nothing runs while the store of records is away; a result is returned though it cannot be stored', async () => {
+test('nothing runs while the record store is down, and a result is returned even if it cannot be stored', async () => {
   const redis = await RedisServer.start();
   const records = redisRecords({ url: redis.url, commandTimeout: 2_000 });
   const module = Test.createTestingModule({ imports: [IdempotencyModule.forRoot({ records, lockTtl: 1_000 })] });

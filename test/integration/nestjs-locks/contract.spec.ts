@@ -1,4 +1,4 @@
-// What `@nestjs/locks` asks of a store, on each of ours that can be one. Two processes are two stores on one backend.
+// The store contract of `@nestjs/locks`, on every compatible store. Two stores on one backend represent two processes.
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { randomUUID } from 'node:crypto';
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -157,7 +157,7 @@ describe.each(available)('%s as a store of @nestjs/locks', (_, start) => {
     await until(async () => (await stores[0].acquire(short, 'two', TTL)).acquired);
   });
 
-  it('keeps keys apart exactly, and takes long ones and a month', async () => {
+  it('compares keys exactly, and accepts long keys and a ttl of a month', async () => {
     const base = key();
     const names = ['k', 'K', 'k ', ' k', 'é', 'e\u0301', '__proto__', '🔑', '漢'.repeat(400)].map(
       (name) => `${base}${name}`,
@@ -169,7 +169,7 @@ describe.each(available)('%s as a store of @nestjs/locks', (_, start) => {
   });
 });
 
-it('a store that has no lease or no token is refused by name', () => {
+it('a store without leases or tokens is rejected by name', () => {
   const connection = 'postgres://user@localhost/app';
   expect(() => lockStoreOf(postgresStore({ connection, mode: 'row' }))).toThrow(
     /the postgres store has locks that last as long as a connection/,

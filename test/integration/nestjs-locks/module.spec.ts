@@ -1,4 +1,4 @@
-// The provider beside a registry of the shape that `LocksStorage` of `@nestjs/locks` has.
+// Tests the provider with a registry shaped like `LocksStorage` from `@nestjs/locks`.
 import { expect, it } from '@jest/globals';
 import { Injectable, Module } from '@nestjs/common';
 import { Test } from '@nestjs/testing';

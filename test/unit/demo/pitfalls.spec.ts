@@ -17,7 +17,7 @@ it('the page has every pitfall, in the words of the documentation', async () => 
   });
 });
 
-it('a wrong name of a pitfall is answered with those that there are', () => {
+it('an unknown pitfall name fails with the list of valid names', () => {
   const { status, stderr } = spawnSync(process.execPath, ['tools/demo/pitfalls/index.mjs', 'foo'], {
     env: { ...process.env, NODE_OPTIONS: '' },
     encoding: 'utf8',

@@ -8,11 +8,11 @@ const shown = (text: string, scenario: ScenarioName): string | undefined =>
 const lost = (key: string): string => `The lock on "${key}" is no longer held: its lease ran out`;
 const logged = (text: string): string => `[Nest] 6698  - 12/22/2026, 7:51:15 PM   ERROR [LockModule] ${text}`;
 
-it('a message is shown without what Nest puts before it', () => {
+it("a log message is shown without Nest's prefix", () => {
   expect(shown(logged(lost('stock:item-1')), 'flash-sale')).toBe(lost('stock:item-1'));
 });
 
-it('locks of the jobs are shown in the scenario of the jobs alone', () => {
+it('job locks are shown only in the cron scenario', () => {
   for (const key of ['import', 'report:tick:1000']) {
     expect(shown(logged(lost(key)), 'flash-sale')).toBeUndefined();
     expect(shown(logged(lost(key)), 'cluster-cron')).toBe(lost(key));

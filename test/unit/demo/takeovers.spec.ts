@@ -15,20 +15,20 @@ const said = (...events: DemoEvent[]): (string | undefined)[] => {
   return events.map((event) => takeovers.after(event)).filter((text) => text !== undefined);
 };
 
-it('tells who takes over from an instance that is paused or killed', () => {
+it('reports a takeover from a paused or killed instance', () => {
   expect(said(is('a', 'running'), held('a'), is('a', 'paused'), held('b'), is('b', 'killed'), held('a'))).toEqual([
     'b takes over stock from a, which is paused',
     'a takes over stock from b, which is killed',
   ]);
 });
 
-it('says nothing when a lock was released, or passes on between instances that work', () => {
+it('reports nothing when a lock is released, or passes between running instances', () => {
   expect(said(is('a', 'running'), held('a'), held('b'), held('b'), held(null), is('b', 'killed'), held('a'))).toEqual(
     [],
   );
 });
 
-it('names who takes over also when the key was seen free in between', () => {
+it('reports a takeover even if the key was seen free in between', () => {
   expect(said(held('a'), is('a', 'killed'), held(null), held('b'), held('c'))).toEqual([
     'b takes over stock from a, which is killed',
   ]);

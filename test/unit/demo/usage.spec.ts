@@ -10,7 +10,7 @@ const demo = (...args: readonly string[]) =>
 it.each([
   ['flash-sail', 'There is no scenario "flash-sail"'],
   ['--stoer', "Unknown option '--stoer'"],
-])('what is wrong with %s is the first of two lines, and the second names --help', (word, problem) => {
+])('the error for %s is one line, followed by a hint to --help', (word, problem) => {
   const { status, stderr } = demo(word);
   const [first, ...others] = stderr.split('\n').filter((line) => line !== '');
   expect(first).toContain(problem);
@@ -18,7 +18,7 @@ it.each([
   expect(status).toBe(2);
 });
 
-it('--help has the whole text', () => {
+it('--help prints the usage', () => {
   const { status, stdout } = demo('--help');
   expect(stdout).toMatch(/^Usage: npm run demo/);
   expect(status).toBe(0);

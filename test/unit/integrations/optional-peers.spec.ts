@@ -4,7 +4,7 @@ import { codeOf } from '../../../lib/core/errors/error-code.js';
 import { LockShutdownError, LockUnavailableError } from '../../../lib/index.js';
 import { failureForTerminus10 } from '../../../lib/integrations/terminus/lock.health-indicator.js';
 
-it('throws a store that is down for Terminus 10 alone', async () => {
+it('throws for a store that is down only with Terminus 10', async () => {
   class HealthCheckError extends Error {
     constructor(
       message: string,
@@ -16,14 +16,14 @@ it('throws a store that is down for Terminus 10 alone', async () => {
   const result = { locks: { status: 'down' } };
   const failure = (terminus: object) => failureForTerminus10('locks', result, async () => terminus);
   expect(await failure({ HealthCheckError })).toMatchObject({ message: 'locks is down', causes: result });
-  // 11 has both, 12 the service alone.
+  // Terminus 11 exports both, and 12 only the service.
   expect(await failure({ HealthCheckError, HealthIndicatorService: class {} })).toBeUndefined();
   expect(await failure({ HealthIndicatorService: class {} })).toBeUndefined();
   expect(await failureForTerminus10('locks', result, async () => ({}))).toBeUndefined();
   expect(await failureForTerminus10('locks', result)).toBeUndefined();
 });
 
-it('exports of an error its kind and the code of its cause', () => {
+it('exports only the type of an error and the code of its cause', () => {
   const cause = new Error('denied for "order:7"', { cause: Object.assign(new Error(), { code: 'ECONNREFUSED' }) });
   expect(failureOf(new LockUnavailableError('"order:7" was not locked', { key: 'order:7', cause }))).toEqual({
     outcome: 'unavailable',
@@ -39,7 +39,7 @@ it('exports of an error its kind and the code of its cause', () => {
   }
 });
 
-it('takes for a code what is one word of a fixed vocabulary', () => {
+it('accepts only single identifiers as error codes', () => {
   expect(codeOf({ code: '57P01' })).toBe('57P01');
   expect(codeOf({ code: 'LOCK_UNAVAILABLE', cause: { code: 'ETIMEDOUT' } })).toBe('ETIMEDOUT');
   for (const cause of [undefined, null, 'ETIMEDOUT', { code: 14 }, { code: 'order:7' }, { code: 'x' }]) {

@@ -26,7 +26,7 @@ it('buyByUpdate: an item whose payment was refused can be sold again', async () 
   expect(await left()).toEqual({ stock: 5, sold: 0 });
 });
 
-it('buyByUpdate: after an error that says nothing about the money, the item stays taken', async () => {
+it('buyByUpdate: the item stays reserved when the outcome of the payment is unknown', async () => {
   const sale = await saleWhosePaymentFails(new Error('timeout'));
   await expect(sale.buyByUpdate('lamp', 'purchase-1')).rejects.toThrow('timeout');
   expect(await left()).toEqual({ stock: 4, sold: 1 });

@@ -29,7 +29,7 @@ class OrderService {
 const repository = { save: () => nextTurn() };
 
 describe('withTestLocks()', () => {
-  it('lets an object that new has made lock by its decorated methods', async () => {
+  it('makes the decorated methods of a plain instance lock', async () => {
     const orders = withTestLocks(new OrderService(repository));
     expect(orders).toBeInstanceOf(OrderService);
     expect(await Promise.all(['7', '7', '7'].map((id) => orders.pay(id)))).toEqual(Array(3).fill('paid 7'));
@@ -37,7 +37,7 @@ describe('withTestLocks()', () => {
     expect(withTestLocks(new OrderService(repository))).toEqual(new OrderService(repository));
   });
 
-  it('gives several objects the same locks, whose fate a test may decide', async () => {
+  it('shares locks that the test controls between several objects', async () => {
     const test = testLocks();
     const locks = fakeLockService(test.options);
     const [one, other] = [
@@ -52,7 +52,7 @@ describe('withTestLocks()', () => {
     await expect(other.refund('7')).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE' });
   });
 
-  it('finds the decorated methods that a class inherits, and refuses what has none', async () => {
+  it('finds inherited decorated methods, and rejects an object without any', async () => {
     class Special extends OrderService {}
     expect(await withTestLocks(new Special(repository)).refund('7')).toBe('refunded 7');
     for (const wrong of [new Date(), {}, null, OrderService]) {
@@ -60,7 +60,7 @@ describe('withTestLocks()', () => {
     }
   });
 
-  it('refuses what is no LockService, and names what is', () => {
+  it('rejects a value that is not a LockService, and names the fix', () => {
     for (const wrong of [testLocks(), testLocks().options, {}, null]) {
       expect(() => withTestLocks(new OrderService(repository), wrong as never)).toThrow(
         /must be a LockService.*fakeLockService\(locks\.options\)/,
@@ -68,7 +68,7 @@ describe('withTestLocks()', () => {
     }
   });
 
-  it('is named by the error of an object without it', async () => {
+  it('is suggested by the error of an object that has no locks', async () => {
     await expect(new OrderService(repository).pay('7')).rejects.toThrow(/withTestLocks\(new …\)/);
   });
 });

@@ -13,7 +13,7 @@ beforeEach(() => {
 afterEach(() => services.close());
 
 describe('unavailable()', () => {
-  it('fails a call at once, waiting or not, and says why', async () => {
+  it('fails waiting and non-waiting calls at once, with the cause', async () => {
     const app = service();
     locks.contend('x');
     const waiting = app.acquire('x');
@@ -46,7 +46,7 @@ describe('unavailable()', () => {
     expect((await late).held).toBe(true);
   });
 
-  it('ends a lock that cannot be renewed when its time is up', async () => {
+  it('loses a lock that cannot be renewed when its ttl expires', async () => {
     const clock = manualClock();
     locks = testLocks({ clock });
     const app = service();

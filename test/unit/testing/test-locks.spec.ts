@@ -15,7 +15,7 @@ beforeEach(() => {
 afterEach(() => services.close());
 
 describe('held(), holder() and taken', () => {
-  it('tell who has a key, at once, and what was taken, in order', async () => {
+  it('report the current holder synchronously, and the acquisitions in order', async () => {
     const [a, b] = [service('a'), service('b')];
     const seen: unknown[] = [];
     await a.withLock('x', (lock) => {
@@ -28,7 +28,7 @@ describe('held(), holder() and taken', () => {
     expect(locks.taken.map(({ key, holder }) => `${holder} ${key}`)).toEqual(['a x', 'b y', 'b z']);
   });
 
-  it('count what callers of one process take one after the other', async () => {
+  it('count consecutive acquisitions within one process', async () => {
     const app = service();
     await Promise.all([1, 2, 3].map(() => app.withLock('x', () => undefined)));
     expect(locks.taken).toHaveLength(3);
@@ -44,7 +44,7 @@ describe('held(), holder() and taken', () => {
     expect(locks.holder('x')).toBe('b');
   });
 
-  it('outlast the closing of one service', async () => {
+  it('keep working after one service is closed', async () => {
     const [a, b] = [service('a'), service('b')];
     await a.acquire('x');
     await b.acquire('y');
@@ -54,7 +54,7 @@ describe('held(), holder() and taken', () => {
 });
 
 describe('contend()', () => {
-  it('has the key taken until it is released', async () => {
+  it('holds the key until the rival is released', async () => {
     const app = service();
     const rival = locks.contend('x', 'other:1');
     await expect(app.acquire('x', { wait: 0 })).rejects.toMatchObject({ code: 'LOCK_CONTENDED', holder: 'other:1' });
@@ -66,7 +66,7 @@ describe('contend()', () => {
     expect(locks.taken).toHaveLength(1);
   });
 
-  it('tells when somebody waits, who goes on as soon as it is released', async () => {
+  it('resolves met() when a caller waits, and that caller continues on release', async () => {
     const app = service();
     const rival = locks.contend('x');
     let ran = false;
@@ -78,7 +78,7 @@ describe('contend()', () => {
     expect(ran).toBe(true);
   });
 
-  it('tells when somebody was refused', async () => {
+  it('resolves met() when a caller is refused', async () => {
     const rival = locks.contend('x');
     const refused = service().tryAcquire('x');
     await rival.met();
@@ -93,7 +93,7 @@ describe('contend()', () => {
     expect(locks.held('x')).toBe(false);
   });
 
-  it('does not end with any lease', async () => {
+  it('never expires', async () => {
     const clock = manualClock();
     locks = testLocks({ clock });
     const app = services.start(locks, 'app', { wait: 1_000 });
@@ -119,7 +119,7 @@ describe('contend()', () => {
     }
   });
 
-  it('refuses a key that is held, and says by whom and what to do', async () => {
+  it('rejects a held key, and names the holder and the fix', async () => {
     const lock = await service('app').acquire('x');
     expect(() => locks.contend('x')).toThrow(/contend\("x"\): "app" holds it now.*lose\("x"\) first/);
     await lock.release();
@@ -129,7 +129,7 @@ describe('contend()', () => {
 });
 
 describe('lose()', () => {
-  it('tells the holder at once: held, throwIfLost(), signal and event', async () => {
+  it('notifies the holder at once through held, throwIfLost(), the signal and the event', async () => {
     const app = service();
     const events: string[] = [];
     app.on('lost', ({ key }) => events.push(key));
@@ -144,7 +144,7 @@ describe('lose()', () => {
     expect(locks.held('x')).toBe(false);
   });
 
-  it('wakes a body that waits for its signal, from the test', async () => {
+  it('wakes a callback that awaits its signal', async () => {
     const app = service();
     const running = app.withLock('x', { onLost: 'throw' }, async ({ signal }) => once(signal, 'abort'));
     while (!locks.held('x')) await Promise.resolve();
@@ -153,7 +153,7 @@ describe('lose()', () => {
     await expect(running).rejects.toMatchObject({ code: 'LOCK_LOST' });
   });
 
-  it('lets the next in the queue have the key, or a rival', async () => {
+  it('frees the key for the next waiter or a rival', async () => {
     const [a, b] = [service('a'), service('b')];
     const first = await a.acquire('x');
     const second = b.acquire('x');
@@ -169,7 +169,7 @@ describe('lose()', () => {
     ]);
   });
 
-  it('refuses where the code under test does not hold the key', async () => {
+  it('throws if the code under test does not hold the key', async () => {
     expect(() => locks.lose('x')).toThrow(/lose\("x"\): nobody holds it now/);
     await service().withLock('x', () => undefined);
     expect(() => locks.lose('x')).toThrow(/nobody holds it now/);
@@ -178,7 +178,7 @@ describe('lose()', () => {
   });
 });
 
-it('reset() ends what a test has begun', async () => {
+it('reset() undoes everything that a test set up', async () => {
   const app = service();
   await app.withLock('x', () => undefined);
   locks.contend('x');
@@ -188,7 +188,7 @@ it('reset() ends what a test has begun', async () => {
   expect(await app.withLock('x', () => 'ran')).toBe('ran');
 });
 
-it('claims the guarantees that code under test asks for', async () => {
+it('reports the configured guarantees', async () => {
   locks = testLocks({ guarantees: { reach: 'network', survivesFailover: true } });
   const app = service();
   expect(app.guarantees()).toMatchObject({ reach: 'network', survivesFailover: true, fencing: 'global' });
@@ -205,7 +205,7 @@ it('refuses a rival without a key', () => {
   for (const key of ['', 5, ['x', 'y']]) expect(() => locks.contend(key as never)).toThrow(/contend\(\)/);
 });
 
-it('frees with reset() what minHold keeps', async () => {
+it('reset() frees a key that minHold keeps', async () => {
   const first = service('a');
   expect(await first.withLock('job', { minHold: '1m' }, () => 'ran')).toBe('ran');
   expect(locks.held('job')).toBe(true);
