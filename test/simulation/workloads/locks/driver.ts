@@ -155,9 +155,13 @@ export class Driver {
     return holder;
   }
 
-  #possibleGrants({ process: { host }, keys }: Call, token: bigint): Grant[] {
+  #possibleGrants(call: Call, token: bigint): Grant[] {
+    const { host } = call.process;
+    const { keys } = call;
     const grants = this.world.server.grants.filter(({ process, key }) => process === host.name && keys.includes(key));
-    const named = grants.find(({ fence }) => fence === token >> HAND_OFF_BITS);
+    // A reentered hold can carry the token of another reader of its key, which it got in a call with several keys.
+    const isOwnToken = isExclusive(call) || !mayReenter(call);
+    const named = grants.find(({ fence }) => isOwnToken && fence === token >> HAND_OFF_BITS);
     return grants.filter((grant) => (grant.key === named?.key ? grant === named : grant.expiresAt > host.now()));
   }
 
