@@ -15,8 +15,8 @@ export function logLockEvents(
   logger: LoggerService = new Logger('LockModule'),
   now = () => performance.now(),
 ): void {
-  const warn = throttledLog(LOG_INTERVAL_MS, now, (line) => logger.warn(line));
-  const fail = throttledLog(LOG_INTERVAL_MS, now, (line) => logger.error(line));
+  const warn = throttledLog(LOG_INTERVAL_MS, now, (line) => void logger.warn(line));
+  const fail = throttledLog(LOG_INTERVAL_MS, now, (line) => void logger.error(line));
 
   // Stores with a logged outage, so that their recovery is logged too.
   const unavailableStores = new Set<string>();
@@ -84,7 +84,7 @@ export function logLockEvents(
     if (reason === 'claimed' || reason === 'shutdown') logger.debug?.(line);
     else warn(`${reason} of ${template ?? 'no template'}`, () => line);
   });
-  events.on('storeWarning', ({ store, warning }) => logger.warn(`The store "${store}": ${warning}`));
+  events.on('storeWarning', ({ store, warning }) => void logger.warn(`The store "${store}": ${warning}`));
   events.onError = (error, event) => {
     const what = event === 'tracer' ? 'Lock telemetry' : `A listener of the lock event "${event}"`;
     fail(what, () => `${what} failed: ${describeCause(error)}`);
