@@ -246,3 +246,19 @@ it('serves 2,000 keys at once over one connection with a round trip of 20 ms', a
 
   expect(await releaseAll(await takeAll(store, newKeys(2_000)))).not.toContain(false);
 });
+
+it('does not let a backlog of transfers delay a renewal', async () => {
+  const store = await open({ connection: { connectionString: backend.url, max: 1 } });
+  const [held, ...holds] = await takeAll(store, newKeys(51));
+  let transferred = 0;
+
+  const transfers = holds.map(async ({ key, owner: from }) => {
+    await store.transfer!({ key, from, owner: newOwner(), label: 'next', ttl: HOUR });
+    transferred += 1;
+  });
+  expect(await store.renew!([{ hold: held!, ttl: HOUR }])).toEqual(['renewed']);
+  const ahead = transferred;
+  await Promise.all(transfers);
+
+  expect(ahead).toBeLessThan(holds.length / 2);
+});

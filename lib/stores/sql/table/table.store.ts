@@ -114,7 +114,7 @@ export class TableStore implements LockStore {
     const { key, owner, ttl } = next;
     const start = performance.now();
     this.#holds.delete(from);
-    const fence = await this.table.replace({ before: from, next, tokens: 1, admitted: [owner], isUrgent: true });
+    const fence = await this.table.replace({ before: from, next, tokens: 1, admitted: [owner], isUrgent: false });
     return fence === undefined
       ? undefined
       : new LeaseHold(key, owner, fence, leaseDeadline(start, ttl), this.#releaser);
