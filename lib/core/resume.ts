@@ -1,6 +1,6 @@
 import { EXCLUSIVE } from './contract/index.js';
 import type { Lock } from './engine/lock.js';
-import { decodeHandle } from './engine/transfer.js';
+import { decodeHandle, detachedOwner } from './engine/transfer.js';
 import { checkKeys } from './keys/index.js';
 import type { LockRuntime } from './lock.runtime.js';
 import { checkTemplates, type AcquireOptions } from './options/index.js';
@@ -13,7 +13,7 @@ const OPTION_NAMES: readonly (keyof ResumeOptions)[] = ['ttl', 'renew', 'maxHold
 
 /** Validates a handle and its options, and takes over the lock. */
 export async function resume(runtime: LockRuntime, handle: string, given: ResumeOptions | undefined): Promise<Lock> {
-  const { store, keys, owners } = decodeHandle(handle, PLACE);
+  const { store, keys, secrets } = decodeHandle(handle, PLACE);
   const options = { ...runtime.resolve(given, PLACE, OPTION_NAMES), store, mode: EXCLUSIVE, minHold: 0 };
   const call = {
     backend: runtime.backendFor(options, PLACE),
@@ -21,5 +21,5 @@ export async function resume(runtime: LockRuntime, handle: string, given: Resume
     options,
     template: checkTemplates(options.template, keys, PLACE),
   };
-  return runtime.engine.resume(call, owners);
+  return runtime.engine.resume(call, secrets.map(detachedOwner));
 }

@@ -6,7 +6,7 @@ import type { Backend } from './backend.js';
 import type { Caller } from './caller.js';
 import type { Hold } from './hold.js';
 import type { HeldLock } from './lock.js';
-import { encodeHandle } from './transfer.js';
+import { detachedOwner, encodeHandle } from './transfer.js';
 import type { EngineContext } from './engine.context.js';
 
 /**
@@ -116,21 +116,24 @@ export class HoldSet implements HeldLock {
     for (const hold of this.holds) hold.requireDetachable(place);
     this.throwIfLost();
 
-    const { backend, keys, store } = this;
+    const { context, backend, keys, store } = this;
+    // The shutdown must not close the store before the clean-up below has been scheduled.
+    context.pending.add();
     const detached = this.holds.map((hold) => hold.detach(ttl));
     void this.release();
     try {
-      return encodeHandle({ store, keys, owners: await Promise.all(detached) });
-    } catch (error) {
+      const results = await Promise.allSettled(detached);
+      const failure = results.find((result) => result.status === 'rejected');
+      if (failure === undefined) return encodeHandle({ store, keys, secrets: await Promise.all(detached) });
       // Without a handle, nobody could release the other keys.
-      detached.forEach((owner, index) => {
+      for (const [index, result] of results.entries()) {
+        if (result.status === 'rejected') continue;
         const { key, request } = this.holds[index] as Hold;
-        owner.then(
-          (token) => this.context.cleaner.abandon(backend, key, token, ttl ?? request.ttl),
-          () => undefined,
-        );
-      });
-      throw error;
+        context.cleaner.abandon(backend, key, detachedOwner(result.value), ttl ?? request.ttl);
+      }
+      throw failure.reason;
+    } finally {
+      context.pending.done();
     }
   }
 

@@ -9,7 +9,8 @@ import type { Lease, LeaseListener, Renewal } from './lease.js';
 import { about, type LockEventSubject } from './lock.events.js';
 import { limitOf, type LockRequest } from './lock.request.js';
 import type { HoldTrace } from './lock.telemetry.js';
-import { requireTransfer, transfer } from './transfer.js';
+import { ownerToken } from './owner-token.js';
+import { detachedOwner, requireTransfer, transfer } from './transfer.js';
 
 /**
  * ```text
@@ -199,7 +200,7 @@ export class Hold implements LeaseListener {
   /**
    * Ends the hold, but keeps the key taken in the store for `ttl` ms; by default for at least as long as it would have been.
    *
-   * @returns the owner token that has the key from now on
+   * @returns the secret that resumes the key
    * @throws LockLostError, LockUnavailableError; the key is then released in the background
    */
   async detach(ttl = Math.max(this.request.ttl, Math.ceil(this.remaining()))): Promise<string> {
@@ -208,16 +209,27 @@ export class Hold implements LeaseListener {
     context.pending.add();
     lease.forget();
     this.#end('released');
-    const transferred = transfer(context, this.backend, { key, from: lease.storeHold.owner, ttl });
+    const secret = ownerToken();
+    const transferred = transfer(context, this.backend, {
+      key,
+      from: lease.storeHold.owner,
+      owner: detachedOwner(secret),
+      ttl,
+    });
     this.#release = transferred.then(
       () => true,
       () => false,
     );
     this.#caller.emit('released', () => ({ ...this.#about, held: this.#heldFor }));
     try {
-      return (await transferred).owner;
+      await transferred;
+      return secret;
     } catch (error) {
       lease.abandon();
+      if (error instanceof LockLostError) {
+        this.#lostError = error;
+        this.#reportLoss(error, { atRelease: true });
+      }
       throw error;
     } finally {
       this.#queue.onLeaseEnded(lease);

@@ -36,6 +36,7 @@ import { about, LockEventHub, type LockEventListener, type LockEventName } from 
 import type { Lock, LockBody } from './lock.js';
 import { limitOf, type BodyCall, type LockCall, type LockRequest } from './lock.request.js';
 import { guardedTracer, type LockTelemetrySource, type LockTracer, type StoreName } from './lock.telemetry.js';
+import { ownerToken } from './owner-token.js';
 import { requireTransfer, transfer } from './transfer.js';
 import { Waiter } from './waiter.js';
 import { Watchdog } from './watchdog.js';
@@ -233,7 +234,11 @@ export class LockEngine implements LockTelemetrySource {
     if (!options.enabled) return this.#handleOf(holds);
     requireTransfer(backend, 'resume()');
     if (owners.length === 0) throw new LockLostError(holds.key, 'it was detached while locking was disabled');
+    this.#refuseDuringShutdown(keys[0]);
 
+    // The first transfer spends the handle, so the shutdown waits for the call as it does for a holder.
+    this.#tasks.add();
+    this.#context.pending.add();
     try {
       for (const [index, key] of keys.entries()) {
         const request = { ...requestFor(call, key, keys), handOff: false };
@@ -248,6 +253,9 @@ export class LockEngine implements LockTelemetrySource {
       }
       void holds.release();
       throw error;
+    } finally {
+      this.#context.pending.done();
+      this.#tasks.done();
     }
   }
 
@@ -357,24 +365,15 @@ export class LockEngine implements LockTelemetrySource {
   async #resumeKey(backend: Backend, request: LockRequest, caller: Caller, from: string): Promise<Hold> {
     const context = this.#context;
     const { key, ttl } = request;
-    this.#refuseDuringShutdown(key);
-    // The shutdown waits for the reply as it does for a holder, because the handle may already be spent.
-    this.#tasks.add();
-    context.pending.add();
-    try {
-      const storeHold = await transfer(context, backend, { key, from, ttl });
-      const lease = new Lease(context, backend, storeHold, { ttl, hasUnconfirmedRequest: false });
-      if (this.#isDrained) {
-        lease.abandon();
-        throw new LockShutdownError(key);
-      }
-      const waiter = new Waiter(context, { backend, caller, request, ancestors: [], isNested: false });
-      (this.#queuesOf(backend).get(key) ?? this.#createQueue(backend, key)).adopt(waiter, lease);
-      return await waiter.promise;
-    } finally {
-      context.pending.done();
-      this.#tasks.done();
+    const storeHold = await transfer(context, backend, { key, from, owner: ownerToken(), ttl });
+    const lease = new Lease(context, backend, storeHold, { ttl, hasUnconfirmedRequest: false });
+    if (this.#isDrained) {
+      lease.abandon();
+      throw new LockShutdownError(key);
     }
+    const waiter = new Waiter(context, { backend, caller, request, ancestors: [], isNested: false });
+    (this.#queuesOf(backend).get(key) ?? this.#createQueue(backend, key)).adopt(waiter, lease);
+    return waiter.promise;
   }
 
   /** Reserves connections for a call with several keys, if the store needs one per key. Resolves to the function that returns them. */

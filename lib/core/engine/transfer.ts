@@ -1,38 +1,46 @@
-import type { StoreHold } from '../contract/index.js';
+import { createHash } from 'node:crypto';
+import type { StoreHold, TransferRequest } from '../contract/index.js';
 import { LockLostError, LockOptionsError, LockUnavailableError } from '../errors/index.js';
 import type { Backend } from './backend.js';
 import { transferred } from './check-answers.js';
 import type { EngineContext } from './engine.context.js';
-import { ownerToken } from './owner-token.js';
 
-/** A lock that no process holds: its store, and the owner token under which the store keeps each key. */
+/** A lock that no process holds: its store, its keys, and the secrets that resume them. */
 export interface DetachedLock {
   readonly store: string;
   /** Sorted. */
   readonly keys: readonly string[];
   /** One for each key. Empty if locking was disabled. */
-  readonly owners: readonly string[];
+  readonly secrets: readonly string[];
 }
 
-const OWNER_TOKEN = /^[0-9a-f]{32}$/;
+const SECRET = /^[0-9a-f]{32}$/;
+
+/**
+ * Returns the owner token under which the store keeps a detached key. It is a hash, because owner tokens can be read from the store: a
+ * handle built from one would take the lock from a running holder.
+ */
+export function detachedOwner(secret: string): string {
+  return createHash('sha256').update(secret).digest('hex').slice(0, 32);
+}
 
 /** Serializes a detached lock as a string that is safe in URLs and headers. */
-export function encodeHandle({ store, keys, owners }: DetachedLock): string {
-  return Buffer.from(JSON.stringify([store, keys, owners])).toString('base64url');
+export function encodeHandle({ store, keys, secrets }: DetachedLock): string {
+  return Buffer.from(JSON.stringify([store, keys, secrets])).toString('base64url');
 }
 
 /** @throws LockOptionsError unless `handle` is a result of {@link encodeHandle} */
 export function decodeHandle(handle: unknown, place: string): DetachedLock {
-  const [store, keys, owners] = parseArray(handle);
+  const [store, keys, secrets] = parseArray(handle);
   const isValid =
     typeof store === 'string' &&
     isStringArray(keys) &&
-    isStringArray(owners) &&
+    isStringArray(secrets) &&
     keys.length > 0 &&
-    (owners.length === 0 || owners.length === keys.length) &&
-    owners.every((owner) => OWNER_TOKEN.test(owner));
-  if (isValid) return { store, keys, owners };
-  // The value is not shown, because even a damaged handle contains owner tokens.
+    (secrets.length === 0 || secrets.length === keys.length) &&
+    secrets.every((secret) => SECRET.test(secret));
+  if (isValid) return { store, keys, secrets };
+  // The value is not shown, because even a damaged handle contains secrets.
   const given = typeof handle === 'string' ? `a malformed string of ${handle.length} characters` : typeof handle;
   throw new LockOptionsError(`${place}: the handle is ${given}, but must be the string from await lock.detach().`);
 }
@@ -58,9 +66,8 @@ export function requireTransfer({ name, store }: Backend, place: string): void {
 export async function transfer(
   { label, cleaner }: EngineContext,
   backend: Backend,
-  { key, from, ttl }: { readonly key: string; readonly from: string; readonly ttl: number },
+  { key, from, owner, ttl }: Omit<TransferRequest, 'label'>,
 ): Promise<StoreHold> {
-  const owner = ownerToken();
   let failure: Error;
   try {
     if (!backend.isOpen) await backend.open();

@@ -1,5 +1,11 @@
 import { beforeEach, describe, expect, it } from '@jest/globals';
-import { LockErrorCode, type AcquireOptions, type LockService, type LockStore } from '../../../lib/index.js';
+import {
+  createLockService,
+  LockErrorCode,
+  type AcquireOptions,
+  type LockService,
+  type LockStore,
+} from '../../../lib/index.js';
 import { fakeLockService, testLocks } from '../../../lib/testing/index.js';
 import { VirtualFleet } from '../../support/fakes/virtual-fleet.js';
 
@@ -86,6 +92,49 @@ describe('a detached lock', () => {
     expect(await sender.list()).toEqual([]);
   });
 
+  it('is reported as lost if the store no longer had it', async () => {
+    const lost: unknown[] = [];
+    sender.on('lost', ({ key }) => void lost.push(key));
+    const call = sender.withLock('a', { onLost: 'throw' }, async (lock) => {
+      await fleet.store.forceRelease('a');
+      await expect(lock.detach()).rejects.toMatchObject(LOST);
+    });
+    await expect(call).rejects.toMatchObject(LOST);
+    expect(lost).toEqual(['a']);
+  });
+
+  it('is resumed in full if the shutdown begins between two of its keys', async () => {
+    const handle = await sender.withLock(['a', 'b'], (lock) => lock.detach('10m'));
+    const transfer: LockStore['transfer'] = (request) => fleet.sleep(20).then(() => fleet.store.transfer!(request));
+    const locks = await createLockService({
+      store: fleet.wrapStore({ transfer }),
+      shutdownTimeout: '1m',
+      logger: false,
+    });
+    const resumed = fleet.track(locks.resume(handle));
+    await fleet.clock.advance(10);
+    const closed = locks.close();
+    await fleet.clock.advance(50);
+    expect(resumed).toMatchObject({ value: { keys: ['a', 'b'], held: true } });
+    await resumed.value?.release();
+    await closed;
+  });
+
+  it('frees all of its keys if one transfer fails during the shutdown', async () => {
+    const transfer: LockStore['transfer'] = (request) =>
+      request.key === 'a'
+        ? fleet.store.transfer!(request)
+        : fleet.sleep(20).then(() => Promise.reject(new Error('down')));
+    const locks = await createLockService({ store: fleet.wrapStore({ transfer }), logger: false });
+    const detached = fleet.track(locks.withLock(['a', 'b'], (lock) => lock.detach('10m')));
+    await fleet.clock.advance(10);
+    const closed = locks.close();
+    await fleet.clock.advance(50);
+    await closed;
+    expect(detached.error).toMatchObject({ code: LockErrorCode.Unavailable });
+    expect(await sender.list()).toEqual([]);
+  });
+
   it('works with testLocks()', async () => {
     const locks = testLocks();
     const service = fakeLockService(locks.options);
@@ -133,3 +182,11 @@ it.each([undefined, {}, '', 'not a handle', Buffer.from('["default",["a"],["*"]]
     await expect(receiver.resume(handle as string)).rejects.toThrow('must be the string from await lock.detach()');
   },
 );
+
+it('resume() refuses a handle that was built from an owner token', async () => {
+  const lock = await sender.acquire('a');
+  const { owner } = (await fleet.store.inspect('a'))!;
+  const forged = Buffer.from(JSON.stringify(['default', ['a'], [owner]])).toString('base64url');
+  await expect(receiver.resume(forged)).rejects.toMatchObject(LOST);
+  expect(await lock.release()).toBe(true);
+});
