@@ -30,6 +30,7 @@ const NOT_HERE: Readonly<Record<string, string>> = {
   'docs/reference/contract.md': 'test/integration/conformance/key-value-store.redis.slow.spec.ts',
   'docs/guides/detach.md': 'test/faults/detach.redis.spec.ts',
   'docs/guides/migrating.md': 'test/integration/docs/redis.migrating.slow.spec.ts',
+  'docs/guides/recipes.md': 'test/integration/docs/redis.recipes.spec.ts and postgres.recipes.spec.ts',
   'docs/safety.md': 'test/integration/docs/sql.spec.ts',
   'INSERT INTO job': 'test/integration/docs/sql.spec.ts',
   'docs/guides/testing.md': 'test/e2e/testing.spec.ts',

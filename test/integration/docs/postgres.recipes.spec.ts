@@ -1,0 +1,63 @@
+import { afterAll, expect, it } from '@jest/globals';
+import { Logger } from '@nestjs/common';
+import { DataSource, type QueryRunner } from 'typeorm';
+import { createLockService } from '../../../lib/index.js';
+import { postgresStore } from '../../../lib/stores/postgres/index.js';
+import { examples, runnable } from '../../support/documentation.js';
+import { sharedPostgres } from '../../support/servers/postgres-server.js';
+import { until } from '../../support/time.js';
+
+const cleanUps: (() => unknown)[] = [];
+
+afterAll(async () => {
+  for (const cleanUp of cleanUps.reverse()) await cleanUp();
+});
+
+it('the migration recipe runs a migration once, and no instance continues before it is committed', async () => {
+  Logger.overrideLogger(false);
+  const { url, stop } = await sharedPostgres();
+  cleanUps.push(stop);
+  const example = examples('ts').find(
+    ({ file, code }) => file === 'docs/guides/recipes.md' && code.includes('function migrate('),
+  )!;
+  const load = runnable({ ...example, code: `${example.code}return migrate;` }, { createLockService, postgresStore });
+  const migrate = await (load as () => Promise<(dataSource: DataSource, connection: string) => Promise<void>>)();
+
+  // An empty database, which also separates the sessions of this test from others on a shared server.
+  const admin = await new DataSource({ type: 'postgres', url }).initialize();
+  cleanUps.push(() => admin.destroy());
+  await admin.query('DROP DATABASE IF EXISTS recipes');
+  await admin.query('CREATE DATABASE recipes');
+  const connection = Object.assign(new URL(url), { pathname: '/recipes' }).href;
+  const lockSessions = `SELECT pid FROM pg_stat_activity
+    WHERE datname = 'recipes' AND backend_type = 'client backend' AND application_name <> 'orm'`;
+  let runs = 0;
+  class CreateOrders1700000000000 {
+    async up(runner: QueryRunner): Promise<void> {
+      runs += 1;
+      await runner.query('CREATE TABLE orders (id int)');
+      const waiting = `SELECT 1 FROM pg_locks WHERE locktype = 'advisory' AND NOT granted AND pid IN (${lockSessions})`;
+      await until(async () => (await admin.query(waiting)).length === 2, 30_000);
+    }
+    async down(): Promise<void> {}
+  }
+  const instances: DataSource[] = [];
+  while (instances.length < 3) {
+    const dataSource = new DataSource({
+      type: 'postgres',
+      url: connection,
+      applicationName: 'orm',
+      migrations: [CreateOrders1700000000000],
+    });
+    instances.push(await dataSource.initialize());
+    cleanUps.push(() => dataSource.destroy());
+  }
+
+  const boot = async (dataSource: DataSource): Promise<unknown> => {
+    await migrate(dataSource, connection);
+    return dataSource.query('SELECT * FROM orders');
+  };
+  expect(await Promise.all(instances.map(boot))).toEqual([[], [], []]);
+  expect(runs).toBe(1);
+  await until(async () => (await admin.query(lockSessions)).length === 0);
+}, 90_000);
