@@ -9,19 +9,19 @@ import type { RedisScript } from '../redis-client/redis.script.js';
 import { bounded } from '../shared/bounded.js';
 import { identityScript } from './redlock.scripts.js';
 
-/** Why a node gave no answer. */
+/** The reason why a request to one node has no usable reply. */
 export class NodeFailure extends Error {
   constructor(
-    /** One of our own errors. */
+    /** The failure, converted to a lock error. */
     override readonly cause: Error,
-    /** Whether the request may have been carried out all the same. */
+    /** Whether the request was sent, so that the node may have executed it. */
     readonly sent: boolean,
   ) {
     super(cause.message);
     this.name = 'NodeFailure';
   }
 
-  /** Whether trying again cannot help until somebody changes the configuration. */
+  /** Whether a retry cannot succeed until the configuration changes. */
   get permanent(): boolean {
     return (this.cause as { retryable?: boolean }).retryable === false;
   }
@@ -31,35 +31,35 @@ export interface NodeRequest<T = unknown> {
   readonly script: RedisScript<T>;
   readonly keys: readonly string[];
   readonly args: readonly string[];
-  /** ms, waiting for the connection included. */
+  /** The timeout in ms, including the wait for the connection. */
   readonly timeout: number;
-  /** Whether anybody still wants it by the time that it can be sent. Default: yes. */
+  /** Returns whether the request is still needed once it can be sent. By default, it always is. */
   readonly wanted?: () => boolean;
 }
 
-const FIRST_PROBE = 100;
-const LONGEST_PAUSE = 2_000;
+const INITIAL_BACKOFF_MS = 100;
+const MAX_BACKOFF_MS = 2_000;
 
 const always = () => true;
 const ignore = () => undefined;
 
 /**
- * One node's connection: requests that are bounded in time, sent in the order in which they were asked for.
+ * The connection to one node. It sends requests in order, each with a timeout.
  *
- * A node that did not answer in time counts as silent. Until it answers again, however late, it is sent a probe now and then and
- * nothing else, so that nothing piles up for it and waits for it.
+ * After a timeout, the node counts as silent until any reply arrives. Meanwhile it only receives periodic probes and other requests fail
+ * at once, so that they neither accumulate in the client nor delay their callers.
  */
 export class NodeLink {
   readonly #readiness: Readiness;
   #closed: NodeFailure | undefined;
-  /** Ends the silence, while there is one. */
+  /** Marks the node as responsive again. Set only while the node is silent. */
   #endSilence: (() => void) | undefined;
   #probe: Timer | undefined;
 
   constructor(
     private readonly driver: RedisDriver,
-    /** It answers again. */
-    private readonly onBack: () => void,
+    /** Called when a silent node replies again. */
+    private readonly onRecovered: () => void,
   ) {
     this.#readiness = new Readiness(driver);
   }
@@ -68,13 +68,13 @@ export class NodeLink {
     return this.driver.address;
   }
 
-  /** Whether a request would be sent now and, as far as is known, answered. */
+  /** Whether the node is connected and not silent. */
   get up(): boolean {
     return this.driver.ready && !this.#endSilence && !this.#closed;
   }
 
-  /** Why nothing can be sent now, or `undefined`. */
-  get trouble(): LockUnavailableError | undefined {
+  /** The reason why the client cannot send requests, or `undefined` if it can. */
+  get unavailability(): LockUnavailableError | undefined {
     return this.#readiness.unavailability;
   }
 
@@ -87,12 +87,12 @@ export class NodeLink {
 
   async run<T>(request: NodeRequest<T>): Promise<T> {
     if (this.#closed) throw this.#closed;
-    if (this.#endSilence) throw this.#unsent(this.error('is silent'));
+    if (this.#endSilence) throw this.#unsent(this.error('has not replied since a request timed out'));
     const { timeout, wanted = always } = request;
     if (this.driver.ready) return this.#send(request, timeout, wanted);
     const start = systemClock.now();
     await this.connect({ timeout });
-    if (!wanted()) throw this.#unsent(this.error('was not needed any more'));
+    if (!wanted()) throw this.#unsent(this.error('connected after the other nodes had decided the request'));
     return this.#send(request, Math.max(1, timeout - (systemClock.now() - start)), wanted);
   }
 
@@ -128,7 +128,7 @@ export class NodeLink {
         this.#fallSilent();
         driver.reportTimeout?.();
         this.#watch(pending);
-        return failure(this.error(`did not answer within ${Math.round(bound)} ms`));
+        return failure(this.error(`did not reply within ${Math.round(bound)} ms`));
       },
       failure,
     });
@@ -141,15 +141,15 @@ export class NodeLink {
       this.#endSilence = undefined;
       this.#probe?.cancel();
       unlisten();
-      if (!this.#closed) this.onBack();
+      if (!this.#closed) this.onRecovered();
     };
-    this.#probeAfter(FIRST_PROBE);
+    this.#probeAfter(INITIAL_BACKOFF_MS);
   }
 
-  /** A late answer need not come: the client may have given the request up as well. */
-  #probeAfter(pause: number): void {
-    this.#probe = systemClock.after(pause, () => {
-      this.#probeAfter(Math.min(pause * 2, LONGEST_PAUSE));
+  /** Probes a silent node with backoff. Waiting for the late reply is not enough, because the client may have dropped the request. */
+  #probeAfter(delay: number): void {
+    this.#probe = systemClock.after(delay, () => {
+      this.#probeAfter(Math.min(delay * 2, MAX_BACKOFF_MS));
       if (!this.driver.ready) {
         this.driver.start();
         return;
@@ -159,7 +159,7 @@ export class NodeLink {
     });
   }
 
-  /** Any answer of the server, however late, ends the silence; a client's own errors do not. */
+  /** Marks the node as responsive when the server replies to `call`. An error raised by the client does not count. */
   #watch(call: Promise<unknown>): void {
     call.then(
       () => this.#endSilence?.(),

@@ -1,18 +1,18 @@
 import { systemClock, type Timer } from '../../core/contract/index.js';
 
-/** A vote that a node may have given, and that has to be withdrawn there. */
+/** A vote that a node may have granted, and that must be deleted from it. */
 export interface Withdrawal {
   readonly key: string;
   readonly owner: string;
   readonly round: number;
 }
 
-// Those beyond are left to their leases.
-const MOST = 10_000;
-const AT_ONCE = 100;
-const RETRY = 250;
+/** Beyond this number, the oldest withdrawals are dropped, and their votes expire with their ttl. */
+const MAX_PENDING = 10_000;
+const BATCH_SIZE = 100;
+const RETRY_DELAY_MS = 250;
 
-/** Withdrawals that one node has not answered. They are sent again until it does. */
+/** Retries the withdrawals that one node has not confirmed, until it confirms them. */
 export class PendingWithdrawals {
   readonly #pending = new Map<string, Withdrawal>();
   #flushing = false;
@@ -30,17 +30,17 @@ export class PendingWithdrawals {
     this.#pending.delete(withdrawal.owner);
     this.#pending.set(withdrawal.owner, withdrawal);
     const [oldest] = this.#pending.keys();
-    if (this.#pending.size > MOST && oldest !== undefined) this.#pending.delete(oldest);
+    if (this.#pending.size > MAX_PENDING && oldest !== undefined) this.#pending.delete(oldest);
     this.#retryLater();
   }
 
-  /** Sends all. */
+  /** Sends all pending withdrawals in batches, and schedules a retry if one fails. */
   async flush(): Promise<void> {
     if (this.#flushing) return;
     this.#flushing = true;
     try {
       while (this.#pending.size > 0) {
-        const oldest = [...this.#pending.values()].slice(0, AT_ONCE);
+        const oldest = [...this.#pending.values()].slice(0, BATCH_SIZE);
         await Promise.all(oldest.map((each) => this.#send(each)));
       }
     } catch {
@@ -58,13 +58,13 @@ export class PendingWithdrawals {
 
   async #send(withdrawal: Withdrawal): Promise<void> {
     await this.withdraw(withdrawal);
-    // Unless it was asked for again meanwhile.
+    // A newer withdrawal of the same owner may have been enqueued meanwhile, and must stay.
     if (this.#pending.get(withdrawal.owner) === withdrawal) this.#pending.delete(withdrawal.owner);
   }
 
   #retryLater(): void {
     if (this.#closed) return;
-    this.#retry ??= systemClock.after(RETRY, () => {
+    this.#retry ??= systemClock.after(RETRY_DELAY_MS, () => {
       this.#retry = undefined;
       void this.flush();
     });

@@ -1,16 +1,16 @@
 import { NodeFailure } from './node.link.js';
 import type { RedlockNode } from './redlock.node.js';
 
-/** The answers of all nodes to one question, as far as they have come. */
+/** The replies and failures received so far for one request to all nodes. */
 export class QuorumCall<T> {
-  /** By the node's index in the list. */
+  /** The outcome for each node, by its index; `undefined` while the request is in flight. */
   readonly votes: ({ readonly reply: T } | NodeFailure | undefined)[];
 
   constructor(readonly size: number) {
     this.votes = Array.from({ length: size }, () => undefined);
   }
 
-  /** More than half. */
+  /** The smallest number of nodes that is more than half. */
   get majority(): number {
     return Math.floor(this.size / 2) + 1;
   }
@@ -23,18 +23,18 @@ export class QuorumCall<T> {
     return this.votes.filter((vote) => vote instanceof NodeFailure);
   }
 
-  /** How many have neither answered nor failed yet. */
-  get open(): number {
+  /** The number of nodes that have neither replied nor failed yet. */
+  get pending(): number {
     return this.votes.filter((vote) => vote === undefined).length;
   }
 
-  /** How many have not answered, or not yet. */
+  /** The number of nodes without a reply, whether failed or pending. */
   get unknown(): number {
     return this.size - this.replies.length;
   }
 
-  /** Whether a majority has answered. */
-  get answered(): boolean {
+  /** Whether a majority of the nodes has replied. */
+  get hasQuorum(): boolean {
     return this.replies.length >= this.majority;
   }
 
@@ -42,8 +42,8 @@ export class QuorumCall<T> {
     return this.replies.filter(matches).length;
   }
 
-  /** Whether that is so at a majority of the nodes; `undefined` while it depends on those that have not answered. */
-  most(matches: (reply: T) => boolean): boolean | undefined {
+  /** Returns whether a majority of the nodes gave a matching reply, or `undefined` if that depends on nodes without a reply. */
+  majorityMatches(matches: (reply: T) => boolean): boolean | undefined {
     const votes = this.count(matches);
     if (votes >= this.majority) return true;
     return votes + this.unknown < this.majority ? false : undefined;
@@ -51,33 +51,33 @@ export class QuorumCall<T> {
 }
 
 export interface NodeCall<T> {
-  /** @param wanted whether the answer still matters, for requests that have to wait for a connection */
-  readonly ask: (node: RedlockNode, index: number, wanted: () => boolean) => Promise<T>;
-  /** Whether what is known is enough. Those who have not answered then are not waited for. */
+  /** Sends the request to one node. `wanted` returns `false` once the outcome is decided, for requests that wait for a connection. */
+  readonly request: (node: RedlockNode, index: number, wanted: () => boolean) => Promise<T>;
+  /** Returns whether the replies so far decide the outcome, so that the remaining nodes need not be awaited. */
   readonly decided: (quorum: QuorumCall<T>) => boolean;
-  /** Waits, also when it is decided, for the nodes from which an answer can be expected. Default `false`. */
-  readonly thorough?: boolean;
+  /** Whether to wait for every responsive node even after the outcome is decided. Default `false`. */
+  readonly awaitAll?: boolean;
 }
 
-/** Asks all nodes at once. Never rejects: each node's failure is its vote. */
-export function poll<T>(nodes: readonly RedlockNode[], question: NodeCall<T>): Promise<QuorumCall<T>> {
-  const { ask, decided, thorough = false } = question;
+/** Sends a request to all nodes in parallel. Never rejects: a node's failure is recorded in the result. */
+export function broadcast<T>(nodes: readonly RedlockNode[], call: NodeCall<T>): Promise<QuorumCall<T>> {
+  const { request, decided, awaitAll = false } = call;
   const quorum = new QuorumCall<T>(nodes.length);
-  const expected = new Set(thorough ? nodes.filter(({ up }) => up) : []);
+  const expected = new Set(awaitAll ? nodes.filter(({ up }) => up) : []);
   return new Promise((resolve) => {
-    let over = false;
-    const wanted = (): boolean => !over;
+    let isSettled = false;
+    const wanted = (): boolean => !isSettled;
     nodes.forEach((node, index) => {
-      const came = (vote: { readonly reply: T } | NodeFailure): void => {
+      const record = (vote: { readonly reply: T } | NodeFailure): void => {
         quorum.votes[index] = vote;
         expected.delete(node);
-        if (over || (quorum.open > 0 && (expected.size > 0 || !decided(quorum)))) return;
-        over = true;
+        if (isSettled || (quorum.pending > 0 && (expected.size > 0 || !decided(quorum)))) return;
+        isSettled = true;
         resolve(quorum);
       };
-      ask(node, index, wanted).then(
-        (reply) => came({ reply }),
-        (error: unknown) => came(error instanceof NodeFailure ? error : new NodeFailure(error as Error, true)),
+      request(node, index, wanted).then(
+        (reply) => record({ reply }),
+        (error: unknown) => record(error instanceof NodeFailure ? error : new NodeFailure(error as Error, true)),
       );
     });
   });

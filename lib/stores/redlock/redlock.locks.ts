@@ -9,12 +9,12 @@ import {
 import { LockUnavailableError } from '../../core/errors/index.js';
 import type { Lease } from '../shared/lease.hold.js';
 import { NodeFailure } from './node.link.js';
-import { poll, type NodeCall, type QuorumCall } from './quorum-call.js';
+import { broadcast, type NodeCall, type QuorumCall } from './quorum-call.js';
 import type { RedlockNode, VoteCall } from './redlock.node.js';
 import type { VoteReply, WithdrawReply } from './redlock.scripts.js';
 import { contention, holderSeen, noQuorum } from './redlock.verdict.js';
 
-/** A majority of the votes. */
+/** A lock granted by a majority of the nodes. */
 export interface QuorumGrant {
   readonly won: true;
   readonly round: number;
@@ -33,29 +33,30 @@ const NO_VOTE: WithdrawReply = { had: false, listeners: 0 };
 const had = (withdrawal: WithdrawReply): boolean => withdrawal.had;
 
 /**
- * The quorum: each operation as one question to all nodes at once, decided by a majority of answers.
+ * The Redlock algorithm. Each operation is sent to all nodes in parallel, and decided by a majority of the replies.
+ *
+ * A *vote* is the lock's key on one node. An owner holds the lock while it has the votes of a majority.
  *
  * @see https://redis.io/docs/latest/develop/use/patterns/distributed-locks/
  */
 export class RedlockLocks {
   /**
-   * What the next votes belong to. A withdrawal without an answer may still arrive, at any time: it does not take votes of a
-   * later round.
+   * The round number stored with new votes. It grows after an unconfirmed withdrawal, which may still reach its node at any time and
+   * must not delete a later vote of the same owner.
    */
   #round = 0;
 
   constructor(
     private readonly nodes: readonly RedlockNode[],
-    /** ms. */
-    private readonly nodeTimeout: number,
+    private readonly nodeTimeoutMs: number,
   ) {}
 
   /**
-   * Wins a majority of the votes for the whole lease time, or takes back whatever it has got.
+   * Acquires the votes of a majority, or withdraws the votes that it received.
    *
-   * One round, unless the vote is split and nobody is known to have won: the owner that leads then asks again while the others withdraw.
+   * If the votes are split between several owners, the leading owner retries while the others withdraw.
    *
-   * @throws LockUnavailableError when too few nodes answered, or answered too late
+   * @throws LockUnavailableError if too few nodes reply, or the lease has expired when they do
    */
   async acquire(call: VoteCall): Promise<Outcome> {
     const { ttl, key, owner } = call;
@@ -70,38 +71,41 @@ export class RedlockLocks {
       if (won && validUntil > systemClock.now()) return { won, round, validUntil, quorums };
       const { holder, split, leads } = contention(quorum, owner);
       const delay = 2 ** quorums.length;
-      if (!won && quorum.answered && leads && delay <= Math.min(MAX_SPLIT_PAUSE_MS, this.nodeTimeout / 2)) {
+      if (!won && quorum.hasQuorum && leads && delay <= Math.min(MAX_SPLIT_PAUSE_MS, this.nodeTimeoutMs / 2)) {
         await pause(delay);
         continue;
       }
       await this.#withdraw(key, owner, round, () => true, quorums);
-      if (won) throw new LockUnavailableError(`a majority of the nodes took longer than the ttl (${ttl} ms) to answer`);
-      if (!quorum.answered) throw noQuorum(quorum);
+      if (won)
+        throw new LockUnavailableError(
+          `a majority of the nodes took longer than the ttl (${ttl} ms) to reply. Increase ttl`,
+        );
+      if (!quorum.hasQuorum) throw noQuorum(quorum);
       return { won, holder, split };
     }
   }
 
   /**
-   * Whether it was still the owner's, and how many processes listen for it.
+   * Releases the lock. Returns whether the owner still held it, and how many processes are subscribed to its release.
    *
-   * @throws LockUnavailableError when too few nodes answered
+   * @throws LockUnavailableError if too few nodes reply
    */
   async release(key: string, owner: string, { round, quorums }: QuorumGrant): Promise<WithdrawReply> {
-    const decided = (votes: QuorumCall<WithdrawReply>): boolean => votes.most(had) !== undefined;
+    const decided = (votes: QuorumCall<WithdrawReply>): boolean => votes.majorityMatches(had) !== undefined;
     const quorum = await this.#withdraw(key, owner, round, decided, quorums);
-    const held = quorum.most(had);
+    const held = quorum.majorityMatches(had);
     if (held === undefined) throw noQuorum(quorum);
     return { had: held, listeners: Math.max(...quorum.replies.map(({ listeners }) => listeners)) };
   }
 
   /**
-   * Resolves when so many nodes have no vote of the owner that the others are no quorum; those are asked again until they answer.
+   * Withdraws an owner's votes. Resolves once a majority has confirmed; the other nodes are retried in the background.
    *
-   * @throws LockUnavailableError when fewer answered
+   * @throws LockUnavailableError if too few nodes reply
    */
   async abandon(key: string, owner: string): Promise<void> {
-    const quorum = await this.#withdraw(key, owner, this.#round, ({ answered }) => answered);
-    if (!quorum.answered) throw noQuorum(quorum);
+    const quorum = await this.#withdraw(key, owner, this.#round, ({ hasQuorum }) => hasQuorum);
+    if (!quorum.hasQuorum) throw noQuorum(quorum);
   }
 
   /**
@@ -113,75 +117,75 @@ export class RedlockLocks {
   async transfer(request: TransferRequest): Promise<QuorumGrant | undefined> {
     const round = this.#round;
     const validUntil = leaseDeadline(systemClock.now(), request.ttl);
-    const quorum = await poll(this.nodes, {
-      ask: (node) => node.transfer(request, round),
-      decided: (votes) => votes.most(Boolean) !== undefined,
-      thorough: true,
+    const quorum = await broadcast(this.nodes, {
+      request: (node) => node.transfer(request, round),
+      decided: (votes) => votes.majorityMatches(Boolean) !== undefined,
+      awaitAll: true,
     });
-    const won = quorum.most(Boolean);
+    const won = quorum.majorityMatches(Boolean);
     if (won === undefined) throw noQuorum(quorum);
     return won ? { won, round, validUntil } : undefined;
   }
 
-  /** In the order of the calls, with the start of the request, from which the leases count. */
+  /** Renews leases. Returns their outcomes in order, and the start time of the request, from which the new leases count. */
   async renew(calls: readonly Lease[]): Promise<{ start: number; outcomes: RenewOutcome[] }> {
     const start = systemClock.now();
     const outcomes = (quorum: QuorumCall<boolean[]>): RenewOutcome[] =>
       calls.map((_, index) => {
-        const renewed = quorum.most((reply) => reply[index] === true);
+        const renewed = quorum.majorityMatches((reply) => reply[index] === true);
         if (renewed === undefined) return 'unknown';
         return renewed ? 'renewed' : 'lost';
       });
-    const quorum = await poll(this.nodes, {
-      ask: (node) => node.renew(calls),
-      decided: (votes) => votes.answered && !outcomes(votes).includes('unknown'),
+    const quorum = await broadcast(this.nodes, {
+      request: (node) => node.renew(calls),
+      decided: (votes) => votes.hasQuorum && !outcomes(votes).includes('unknown'),
     });
     return { start, outcomes: outcomes(quorum) };
   }
 
-  /** @throws LockUnavailableError when too few nodes answered */
+  /** @throws LockUnavailableError if too few nodes reply */
   async inspect(key: string): Promise<StoreInspection | undefined> {
-    const quorum = await poll(this.nodes, {
-      ask: (node) => node.look(key),
+    const quorum = await broadcast(this.nodes, {
+      request: (node) => node.inspect(key),
       decided: (votes) => {
         const seen = holderSeen(votes)?.owner;
         return votes.count((vote) => vote?.owner === seen) >= votes.majority;
       },
     });
-    if (!quorum.answered) throw noQuorum(quorum);
+    if (!quorum.hasQuorum) throw noQuorum(quorum);
     return holderSeen(quorum);
   }
 
   /**
-   * Whether somebody may have held it. Votes that were no majority are taken away as well.
+   * Deletes all votes for a key, including those of a minority. Returns whether the key may have had a holder.
    *
-   * @throws LockUnavailableError when somebody may hold it still
+   * @throws LockUnavailableError if too few nodes reply, so that the key may still be held
    */
   async forceRelease(key: string): Promise<boolean> {
-    const quorum = await poll(this.nodes, {
-      ask: (node) => node.clear(key),
-      decided: ({ answered }) => answered,
-      thorough: true,
+    const quorum = await broadcast(this.nodes, {
+      request: (node) => node.clear(key),
+      decided: ({ hasQuorum }) => hasQuorum,
+      awaitAll: true,
     });
-    if (!quorum.answered) throw noQuorum(quorum);
-    return quorum.count(had) > 0 && quorum.most(had) !== false;
+    if (!quorum.hasQuorum) throw noQuorum(quorum);
+    return quorum.count(had) > 0 && quorum.majorityMatches(had) !== false;
   }
 
   #elect(call: VoteCall, round: number): Promise<QuorumCall<VoteReply>> {
-    const timeout = Math.min(this.nodeTimeout, call.ttl);
-    return poll(this.nodes, {
-      ask: (node, _, wanted) => node.vote(call, round, timeout, wanted),
+    const timeout = Math.min(this.nodeTimeoutMs, call.ttl);
+    return broadcast(this.nodes, {
+      request: (node, _, wanted) => node.vote(call, round, timeout, wanted),
       decided: (quorum) => {
         const votes = quorum.count(({ granted }) => granted);
-        return votes >= quorum.majority || (votes + quorum.open < quorum.majority && quorum.answered);
+        return votes >= quorum.majority || (votes + quorum.pending < quorum.majority && quorum.hasQuorum);
       },
     });
   }
 
   /**
-   * Takes all votes of a round back, also those that may have been given without an answer, or are given yet.
+   * Withdraws an owner's votes up to `round`, including those whose reply was lost or is still in flight.
    *
-   * @param quorums where these are given, nodes that cannot have voted in them are not asked
+   * @param quorums the owner's vote requests, if known; nodes that cannot have granted any of them are skipped
    */
   async #withdraw(
     key: string,
@@ -190,18 +194,18 @@ export class RedlockLocks {
     decided: NodeCall<WithdrawReply>['decided'],
     quorums?: readonly QuorumCall<VoteReply>[],
   ): Promise<QuorumCall<WithdrawReply>> {
-    const quorum = await poll(this.nodes, {
-      ask: (node, index) =>
+    const quorum = await broadcast(this.nodes, {
+      request: (node, index) =>
         quorums && !mayHaveVoted(quorums, index) ? Promise.resolve(NO_VOTE) : node.withdraw(key, owner, round),
       decided,
-      thorough: true,
+      awaitAll: true,
     });
     if (quorum.unknown > 0) this.#round = Math.max(this.#round, round + 1);
     return quorum;
   }
 }
 
-/** Whether a node has, may have, or may yet get a vote of the owner's. The last that is known of it counts. */
+/** Returns whether a node may have, or may still grant, a vote for the owner. A later reply overrides earlier outcomes. */
 function mayHaveVoted(quorums: readonly QuorumCall<VoteReply>[], index: number): boolean {
   let may = false;
   for (const { votes } of quorums) {

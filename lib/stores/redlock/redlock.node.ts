@@ -12,7 +12,7 @@ import { PendingWithdrawals } from './pending-withdrawals.js';
 import { PLACE } from './redlock.options.js';
 import {
   identityScript,
-  lookScript,
+  inspectScript,
   transferScript,
   voteScript,
   withdrawScript,
@@ -28,24 +28,23 @@ export interface VoteCall extends Lease {
 
 export interface NodeSettings {
   readonly names: RedlockNames;
-  /** ms that one request may take. */
+  /** The timeout of one request, in ms. */
   readonly nodeTimeout: number;
   readonly pollInterval: number;
-  /** The nodes that were seen, by their run id. */
+  /** The nodes by their Redis `run_id`, shared between them to detect a server that is listed twice. */
   readonly seen: Map<string, RedlockNode>;
 }
 
-/** ms. */
-const BETWEEN_CHECKS = 500;
-const SHORTEST_ECHO = 500;
-const PROBE_TTL = '5000';
+const MIN_CHECK_INTERVAL_MS = 500;
+const MIN_ECHO_TIMEOUT_MS = 500;
+const PROBE_TTL_MS = '5000';
 
-/** One of the independent servers: what it can be asked for, and the votes that must be withdrawn from it. */
+/** One independent Redis server: its lock operations, its start-up check, and the withdrawals that it has yet to confirm. */
 export class RedlockNode {
   readonly link: NodeLink;
   readonly subscriber: Subscriptions;
   readonly #pending = new PendingWithdrawals(({ key, owner, round }) => this.#withdraw(key, owner, round));
-  /** Why it does not vote yet; `undefined` once it does. */
+  /** The reason why the node may not vote; `undefined` once it has passed its start-up check. */
   #problem: Error | undefined;
   #checkedAt = -Infinity;
 
@@ -54,20 +53,24 @@ export class RedlockNode {
     private readonly settings: NodeSettings,
   ) {
     this.link = new NodeLink(driver, () => void this.#pending.flush());
-    this.#problem = this.link.error('was not reached yet');
-    this.subscriber = new Subscriptions(driver, Math.max(settings.nodeTimeout, SHORTEST_ECHO), settings.pollInterval);
+    this.#problem = this.link.error('has not been reached yet');
+    this.subscriber = new Subscriptions(
+      driver,
+      Math.max(settings.nodeTimeout, MIN_ECHO_TIMEOUT_MS),
+      settings.pollInterval,
+    );
   }
 
   get address(): string {
     return this.driver.address;
   }
 
-  /** Whether an answer can be expected. */
+  /** Whether the node has passed its start-up check and is responsive. */
   get up(): boolean {
     return !this.#problem && this.link.up;
   }
 
-  /** Waits for the connection, and for what has to be so before it votes. */
+  /** Connects, and runs the start-up check that the node must pass before it votes. */
   async start(timeout: number, onRetry: (cause: unknown) => void): Promise<void> {
     const deadline = systemClock.now() + timeout;
     await refusingProxies(this.driver, async (checkForProxy) => {
@@ -80,7 +83,7 @@ export class RedlockNode {
     });
   }
 
-  /** @param timeout ms @param wanted whether anybody still wants the vote once it can be asked for */
+  /** Requests the node's vote within `timeout` ms. The request is dropped if `wanted` returns `false` by the time it can be sent. */
   vote(
     { key, owner, label, ttl }: VoteCall,
     round: number,
@@ -91,7 +94,7 @@ export class RedlockNode {
     return this.#run(voteScript, [key], args, { timeout, wanted });
   }
 
-  /** Takes an owner's vote back, later if the node cannot be asked now. */
+  /** Deletes an owner's vote. If that fails, it throws and retries in the background. */
   async withdraw(key: string, owner: string, round: number): Promise<WithdrawReply> {
     try {
       return await this.#withdraw(key, owner, round);
@@ -101,9 +104,9 @@ export class RedlockNode {
     }
   }
 
-  /** For each vote whether it was extended. */
+  /** Renews the votes of several leases, and returns for each whether it was renewed. */
   renew(leases: readonly Lease[]): Promise<boolean[]> {
-    // Votes have no common hash tag.
+    // The keys share no hash tag, so a server that enforces hash slots needs one script call for each.
     if (this.driver.clustered && leases.length > 1) return inChunks(leases, 1, (lease) => this.renew(lease));
     const keys = leases.map(({ key }) => key);
     const args = leases.flatMap(({ owner, ttl }) => [owner, whole(ttl)]);
@@ -115,11 +118,11 @@ export class RedlockNode {
     return this.#run(transferScript, [key], [from, this.settings.names.value(owner, round, label), whole(ttl)]);
   }
 
-  look(key: string): Promise<SeenVote | undefined> {
-    return this.#run(lookScript, [key], []);
+  inspect(key: string): Promise<SeenVote | undefined> {
+    return this.#run(inspectScript, [key], []);
   }
 
-  /** Takes anybody's vote back. */
+  /** Deletes the vote for a key, whoever owns it. */
   clear(key: string): Promise<WithdrawReply> {
     return this.#withdraw(key, '', 0);
   }
@@ -130,7 +133,7 @@ export class RedlockNode {
     this.subscriber.destroy();
   }
 
-  /** Ends the connection where it is ours. */
+  /** Closes the connection if the store created it. */
   disconnect(timeout: number): Promise<void> {
     return this.driver.close(timeout);
   }
@@ -138,7 +141,7 @@ export class RedlockNode {
   async #check(timeout: number): Promise<void> {
     this.#checkedAt = systemClock.now();
     try {
-      await this.#tryOut(timeout);
+      await this.#selfTest(timeout);
       this.#problem = undefined;
     } catch (error) {
       this.#problem = error instanceof NodeFailure ? error.cause : (error as Error);
@@ -147,18 +150,18 @@ export class RedlockNode {
   }
 
   /**
-   * Asks the server who it is, and goes once through everything that it will ever be sent, on a key of its own: a missing
-   * permission, or a replica that cannot be written to, is found when the application starts.
+   * Identifies the server, and runs the lock commands once on a temporary key, so that a missing permission or a read-only replica is
+   * detected at start-up.
    */
-  async #tryOut(timeout: number): Promise<void> {
+  async #selfTest(timeout: number): Promise<void> {
     const { names, seen } = this.settings;
     const probing = { timeout, probing: true };
-    // A proxy may have none.
+    // A proxy may not report a run ID.
     const runId = await this.#run(identityScript, [], [], probing);
     const other = seen.get(runId ?? '') ?? this;
     if (other !== this) {
       throw new LockOptionsError(
-        `${PLACE}: ${other.address} and ${this.address} are the same server. Every node must be a server of its own.`,
+        `${PLACE}: ${other.address} and ${this.address} are the same server. Each node must be a separate Redis server.`,
       );
     }
     if (runId !== undefined) seen.set(runId, this);
@@ -171,17 +174,17 @@ export class RedlockNode {
     const key = `probe:${owner}`;
     const channel = names.channel(key);
     await this.subscriber.confirmed(channel, () => undefined, timeout);
-    await this.#run(voteScript, [key], [owner, '0', owner, PROBE_TTL], probing);
-    await this.#run(renewScript, [key], [owner, PROBE_TTL], probing);
-    await this.#run(lookScript, [key], [], probing);
+    await this.#run(voteScript, [key], [owner, '0', owner, PROBE_TTL_MS], probing);
+    await this.#run(renewScript, [key], [owner, PROBE_TTL_MS], probing);
+    await this.#run(inspectScript, [key], [], probing);
     await this.#run(withdrawScript, [key], [owner, '0', channel], probing);
     this.subscriber.unsubscribe(channel).catch(() => undefined);
   }
 
-  /** A node that could not be reached at the start is checked as soon as it is needed. */
-  #mustBeChecked(): void {
+  /** Throws if the node has not passed its start-up check, and repeats that check in the background. */
+  #requireChecked(): void {
     if (!this.#problem) return;
-    if (systemClock.now() > this.#checkedAt + BETWEEN_CHECKS) {
+    if (systemClock.now() > this.#checkedAt + MIN_CHECK_INTERVAL_MS) {
       this.#check(this.settings.nodeTimeout).catch(() => undefined);
     }
     throw new NodeFailure(this.#problem, false);
@@ -197,7 +200,7 @@ export class RedlockNode {
     args: readonly string[],
     { probing = false, ...options }: Partial<Pick<NodeRequest, 'timeout' | 'wanted'>> & { probing?: boolean } = {},
   ): Promise<T> {
-    if (!probing) this.#mustBeChecked();
+    if (!probing) this.#requireChecked();
     const { names, nodeTimeout: timeout } = this.settings;
     return this.link.run({ timeout, ...options, script, keys: keys.map((key) => names.lock(key)), args });
   }

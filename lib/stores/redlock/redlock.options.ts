@@ -107,7 +107,7 @@ export function readRedlockOptions(given: RedlockStoreOptions): RedlockSettings 
 function nodes<T>(each: Rule<T>): Rule<readonly T[]> {
   return (value, name, place) => {
     if (!Array.isArray(value)) {
-      throw optionError(place, `${name} is ${show(value)}, but must be an array, with one for each node`);
+      throw optionError(place, `${name} is ${show(value)}, but must be an array, with one entry for each node`);
     }
     const list = value.map((item, index) => each(item, `${name}[${index}]`, place));
     // A single node is allowed, to share locks with the redlock package during a migration.
@@ -115,17 +115,17 @@ function nodes<T>(each: Rule<T>): Rule<readonly T[]> {
       throw optionError(
         place,
         `${name} names ${list.length} nodes, but a quorum needs an odd number, 3 or more: ` +
-          'an even one adds a server that may fail, but does not tolerate more failures. For one Redis there is redisStore',
+          'an even number tolerates no more failures than one node fewer. For a single Redis server, use redisStore',
       );
     }
     const twice = list.findIndex((node, index) => list.indexOf(node) !== index);
     if (twice === -1) return list;
-    throw optionError(place, `${name}[${twice}] is in the list twice. Every node must be a server of its own`);
+    throw optionError(place, `${name}[${twice}] is in the list twice. Each node must be a separate Redis server`);
   };
 }
 
 /** Rejects Sentinel clients: a promoted replica may lack a vote of the old primary, and grant it a second time. */
 function sentinelProblem(client: unknown): string | undefined {
   const { sentinels } = ((client as RedisClient).options ?? {}) as { readonly sentinels?: unknown };
-  return sentinels ? 'a Sentinel client, whose master can change' : undefined;
+  return sentinels ? 'a Sentinel client, whose primary can change' : undefined;
 }

@@ -1,10 +1,10 @@
 import { flagOf, integerOf, listOf, textOf } from '../redis-client/redis.replies.js';
 import { script } from '../redis-client/redis.script.js';
 
-/** The physical names below one prefix, and the values that votes are stored as. */
+/** Builds the Redis keys, channels and vote values for one prefix. */
 export class RedlockNames {
   readonly #prefix: string;
-  /** Without a prefix the names and values are those of the `redlock` package, and nothing else is written. */
+  /** Whether the prefix is empty. Keys then match those of the `redlock` package, and values carry no label. */
   readonly plain: boolean;
 
   constructor(prefix: string) {
@@ -16,34 +16,34 @@ export class RedlockNames {
     return this.#prefix + key;
   }
 
-  /** Where a release of the key is published. Clients do not add their `keyPrefix` to channels. */
+  /** Returns the channel on which releases of the key are published. Clients do not add their `keyPrefix` to channels. */
   channel(key: string): string {
     return `${this.#prefix}released:${key}`;
   }
 
-  /** What a vote is stored as. Everything but the owner is left out where it is not needed. */
+  /** Returns the stored value of a vote: `owner:round:label`, `owner:round` without a label, or `owner` if the round is also 0. */
   value(owner: string, round: number, label: string): string {
     if (!this.plain && label !== '') return `${owner}:${round}:${label}`;
     return round === 0 ? owner : `${owner}:${round}`;
   }
 }
 
-/** What one node says when it is asked for its vote. */
+/** One node's reply to a vote request. */
 export type VoteReply = { readonly granted: true } | { readonly granted: false; readonly seen: SeenVote };
 
-/** Whose vote a node has. */
+/** The vote that is stored on one node. */
 export interface SeenVote {
   readonly owner: string;
   readonly label: string | undefined;
-  /** ms until it ends; `Infinity` where it was set without an end. */
+  /** The time until it expires, in ms; `Infinity` if the key has no expiry. */
   readonly remaining: number;
 }
 
-/** What a withdrawal has found. */
+/** One node's reply to a withdrawal. */
 export interface WithdrawReply {
   /** Whether the owner had the vote. */
   readonly had: boolean;
-  /** How many processes listen for it, this one included. */
+  /** The number of processes subscribed to the key's releases, including this one. */
   readonly listeners: number;
 }
 
@@ -51,13 +51,13 @@ const VALUE = /^([0-9a-f]{32})(?::(\d+)(?::(.*))?)?$/s;
 
 function seenVote(value: unknown, remaining: unknown): SeenVote {
   const text = textOf(value);
-  // Others may have written anything.
+  // Another library may have written the key in any format. Its whole value then counts as the owner.
   const [, owner = text, , label] = VALUE.exec(text) ?? [];
   const left = integerOf(remaining);
   return { owner, label: label || undefined, remaining: left >= 0 ? left : Infinity };
 }
 
-/** The round in which a vote was given, 0 where the value does not say: `owner`, `owner:round` or `owner:round:label`. */
+/** A Lua function that returns the round of a stored vote, or 0 if the value has none. */
 const voteRound = `
 local function vote_round(value)
   return tonumber(string.match(value, '^%x+:(%d+)')) or 0
@@ -65,14 +65,14 @@ end
 `;
 
 /**
- * Asks one node for its vote, or for the one it has given already.
+ * Grants the node's vote if the key is free or already belongs to the owner.
  *
- * A vote that was asked for in an earlier round and comes late never replaces a later one: it would be
- * withdrawn together with its own round.
+ * A delayed request from an earlier round does not replace a later vote, because the withdrawal of that earlier round would then
+ * delete it.
  *
  * KEYS: 1 lock
  * ARGV: 1 owner · 2 round · 3 value to store, which begins with the owner · 4 ttl in ms
- * Returns: {1} when the owner has the vote; {0, the holder's remaining ms, the value} when somebody else has it.
+ * Returns: {1} if the vote is granted, otherwise {0, the remaining ms, the stored value}.
  */
 export const voteScript = script(
   'vote',
@@ -112,13 +112,13 @@ return 1
 );
 
 /**
- * Who has a node's vote. Reads only.
+ * Reads the node's vote for a key.
  *
  * KEYS: 1 lock
- * Returns: {value, remaining ms}; nil when nobody has it.
+ * Returns: {value, remaining ms}; nil if the key does not exist.
  */
-export const lookScript = script(
-  'look',
+export const inspectScript = script(
+  'inspect',
   (reply): SeenVote | undefined => {
     if (reply === null) return undefined;
     const [value, remaining] = listOf(reply, 2);
@@ -134,11 +134,11 @@ return {value, redis.call('PTTL', KEYS[1])}
 );
 
 /**
- * Takes an owner's vote back, unless it is of a later round than the one that is meant, and notifies those who wait.
+ * Deletes an owner's vote unless it belongs to a later round, and notifies the waiters.
  *
  * KEYS: 1 lock
- * ARGV: 1 owner, or '' for any · 2 round · 3 channel on which those listen who wait for the lock
- * Returns: 1 and the number of those when the owner had the vote, otherwise 0.
+ * ARGV: 1 owner, or '' for any · 2 round · 3 the waiters' channel
+ * Returns: 1 plus the number of subscribers if the owner had the vote, otherwise 0.
  */
 export const withdrawScript = script(
   'withdraw',
@@ -162,7 +162,7 @@ return 1 + redis.call('PUBLISH', ARGV[3], owner)
 `,
 );
 
-/** Which server this is: its run id from INFO; `undefined` behind a proxy that has none. Also the probe of a silent node: it touches no key. */
+/** Returns the server's `run_id`, or `undefined` behind a proxy that has none. It touches no key, so it also serves to probe a silent node. */
 export const identityScript = script(
   'identity',
   (reply) => /^run_id:(\w+)/m.exec(textOf(reply))?.[1],

@@ -19,7 +19,7 @@ import { within } from '../shared/bounded.js';
 import { LeaseHold, leasesOf } from '../shared/lease.hold.js';
 import type { Opening } from '../shared/opened.js';
 import { toAcquireResult, untilNextPoll, waitLoop, type Refusal } from '../shared/wait-loop.js';
-import { poll } from './quorum-call.js';
+import { broadcast } from './quorum-call.js';
 import { pause, RedlockLocks, type QuorumGrant } from './redlock.locks.js';
 import { RedlockNode } from './redlock.node.js';
 import { PLACE, type RedlockSettings } from './redlock.options.js';
@@ -37,19 +37,19 @@ const GUARANTEES: StoreGuarantees = Object.freeze({
   wakeUp: 'push',
 });
 
-// A script holds the server up for as long as it runs.
+// Redis serves no other client while a script runs, so batches are kept small.
 const RENEWALS_PER_SCRIPT = 100;
-/** ms by which those who have just begun to wait let others go first. */
-const HEAD_START = 3;
-/** ms after a vote that was split; doubled with each further one. */
-const FIRST_BACKOFF = 5;
-/** ms by which others go first after a release, at least: the way of a message, and a round of votes. */
-const SHORTEST_TURN = 5;
+/** The delay before a waiter's first retry. It shrinks by 1 ms with each retry, which favors those that have waited longer. */
+const NEW_WAITER_DELAY_MS = 3;
+/** The base of the exponential backoff after a split vote. */
+const INITIAL_BACKOFF_MS = 5;
+/** The minimum time for which a process yields after a release, so that other waiters can be notified and request their votes. */
+const MIN_YIELD_MS = 5;
 
 /** @see redlockStore */
 export class RedlockStore extends ClientStore<RedlockResources> implements LockStore {
   readonly guarantees = GUARANTEES;
-  /** By key, until when others go first. */
+  /** For each recently released key, a promise that resolves when this process may request it again. */
   readonly #turns = new Map<string, Promise<void>>();
 
   constructor(private readonly settings: RedlockSettings) {
@@ -59,13 +59,12 @@ export class RedlockStore extends ClientStore<RedlockResources> implements LockS
   async acquire(request: AcquireRequest): Promise<AcquireResult> {
     const resources = this.opened.get();
     if (request.wait) await this.#turns.get(request.key);
-    let tries = 0;
+    let attempts = 0;
     let splits = 0;
     const attempt = async (): Promise<StoreHold | Refusal> => {
-      // Those who have waited for longer ask before those who have just begun.
-      const head = HEAD_START + 1 - tries;
-      if (tries > 0 && head > 0) await pause(head);
-      tries += 1;
+      const delay = NEW_WAITER_DELAY_MS + 1 - attempts;
+      if (attempts > 0 && delay > 0) await pause(delay);
+      attempts += 1;
       const { key, owner, label, ttl } = request;
       const outcome = await resources.locks.acquire({ key, owner, label, ttl });
       if (outcome.won) return this.#holdOf(resources, key, owner, outcome);
@@ -73,8 +72,8 @@ export class RedlockStore extends ClientStore<RedlockResources> implements LockS
       if (request.wait) resources.verifyWakeUps();
       splits = split ? splits + 1 : 0;
       const nextPoll = untilNextPoll(this.settings.pollInterval, holder.remaining);
-      // After a split vote very soon, but not all at the same time.
-      const backoff = splits > 0 ? FIRST_BACKOFF * 2 ** splits * Math.random() : Infinity;
+      // After a split vote the key is probably free, so retry soon, with jitter to avoid another split.
+      const backoff = splits > 0 ? INITIAL_BACKOFF_MS * 2 ** splits * Math.random() : Infinity;
       return { holder, retryIn: Math.min(nextPoll, backoff) };
     };
     const first = await attempt();
@@ -94,7 +93,7 @@ export class RedlockStore extends ClientStore<RedlockResources> implements LockS
         chunk.forEach(({ hold, ttl }, index) => {
           if (!(hold instanceof LeaseHold) || outcomes[index] === 'lost') return;
           const deadline = leaseDeadline(start, ttl);
-          // Some nodes may have shortened the lease, though too few have said so.
+          // Even an unconfirmed renewal may have shortened the lease on some nodes.
           hold.validUntil = outcomes[index] === 'renewed' ? deadline : Math.min(hold.validUntil, deadline);
         });
         return outcomes;
@@ -114,35 +113,35 @@ export class RedlockStore extends ClientStore<RedlockResources> implements LockS
   }
 
   /**
-   * Lets other processes go first after a release: one that asks for the key again would always be ahead of those that have yet to
-   * be notified, and a busy process would keep the key to itself.
+   * Releases a key, and delays this process's next request for it if other processes are waiting. Otherwise a busy process would always
+   * reacquire the key before they are notified, and starve them.
    */
   async #release(resources: RedlockResources, key: string, owner: string, grant: QuorumGrant): Promise<boolean> {
     const start = systemClock.now();
     const own = resources.wakeUps.listensFor(key) ? 1 : 0;
     const released = resources.locks.release(key, owner, grant);
-    const giveWay = async (): Promise<void> => {
+    const yieldToWaiters = async (): Promise<void> => {
       const others = await released.then(
         ({ listeners }) => listeners - own,
         () => 0,
       );
-      if (others > 0) await pause(SHORTEST_TURN + 2 * (systemClock.now() - start));
+      if (others > 0) await pause(MIN_YIELD_MS + 2 * (systemClock.now() - start));
       if (this.#turns.get(key) === turn) this.#turns.delete(key);
     };
-    const turn = giveWay();
+    const turn = yieldToWaiters();
     this.#turns.set(key, turn);
     return (await released).had;
   }
 }
 
-/** How long nodes are waited for that are late when a majority is there, in ms. */
-const PATIENCE = 500;
-const ONE_NODE =
-  'there is one node, which is no quorum. Use this only while some instances still lock with the redlock package; then use redisStore.';
+/** How long start-up waits for the remaining nodes once a majority is ready. */
+const SLOW_NODE_GRACE_MS = 500;
+const SINGLE_NODE_WARNING =
+  'redlockStore has a single node, so it tolerates no failure. Switch to redisStore once no instance locks with the redlock package.';
 
-/** Everything that exists from a successful open() to close(). */
+/** The nodes and subscriptions of an open store. */
 class RedlockResources implements ClientResources {
-  /** Of one node alone, and of nodes that take no part yet. */
+  /** Start-up warnings about a single-node setup, or about nodes that cannot vote yet. */
   warnings: readonly string[] = [];
   readonly locks: RedlockLocks;
   readonly wakeUps: RedlockWakeUps;
@@ -157,7 +156,7 @@ class RedlockResources implements ClientResources {
     this.wakeUps = new RedlockWakeUps(subscribers, Math.floor(nodes.length / 2) + 1, (key) => names.channel(key));
   }
 
-  /** Connects to a majority and tries everything out; leaves nothing behind when that fails. */
+  /** Connects to a majority of the nodes and runs their start-up checks. On failure, it closes every connection that it opened. */
   static async open(
     settings: RedlockSettings,
     { signal, onRetry }: Opening,
@@ -184,7 +183,7 @@ class RedlockResources implements ClientResources {
     return this.nodes.map(({ address }) => address).join(', ');
   }
 
-  /** Looks now and then whether messages arrive, while somebody waits for one. */
+  /** Checks that pub/sub messages still arrive from each node. Called while a caller is waiting. */
   verifyWakeUps(): void {
     for (const { subscriber } of this.nodes) void subscriber.verify();
   }
@@ -197,24 +196,25 @@ class RedlockResources implements ClientResources {
 
   async #connect(onRetry: Opening['onRetry']): Promise<void> {
     const started = this.nodes.map((node) => node.start(this.settings.connectTimeout, onRetry));
-    const quorum = await poll(this.nodes, {
-      ask: (_, index) => started[index] as Promise<void>,
-      decided: ({ answered, failures }) => answered || failures.some(({ permanent }) => permanent),
+    const quorum = await broadcast(this.nodes, {
+      request: (_, index) => started[index] as Promise<void>,
+      decided: ({ hasQuorum, failures }) => hasQuorum || failures.some(({ permanent }) => permanent),
     });
-    if (quorum.answered) await within(Promise.allSettled(started), PATIENCE, 'connecting').catch(() => undefined);
+    if (quorum.hasQuorum)
+      await within(Promise.allSettled(started), SLOW_NODE_GRACE_MS, 'connecting').catch(() => undefined);
     const wrong = quorum.failures.find(({ permanent }) => permanent);
     if (wrong) throw wrong.cause;
-    if (!quorum.answered) throw noQuorum(quorum);
+    if (!quorum.hasQuorum) throw noQuorum(quorum);
     const spare = quorum.replies.length - quorum.majority;
-    if (this.nodes.length === 1) this.warnings = [ONE_NODE];
+    if (this.nodes.length === 1) this.warnings = [SINGLE_NODE_WARNING];
     else
       this.warnings = this.nodes.flatMap(({ link }, index) => {
         const vote = quorum.votes[index];
         if (vote && 'reply' in vote) return [];
-        const { message } = vote?.cause ?? link.trouble ?? link.error('was not ready in time');
+        const { message } = vote?.cause ?? link.unavailability ?? link.error('was not ready in time');
         return (
-          `a node takes no part: ${message}. ${quorum.replies.length} of ${this.nodes.length} nodes vote, of which ` +
-          `${spare === 0 ? 'none' : spare} may fail. It is looked at again when it is asked for a vote.`
+          `a node cannot vote: ${message}. ${quorum.replies.length} of ${this.nodes.length} nodes are available, of which ` +
+          `${spare === 0 ? 'none' : spare} may fail. Later lock requests check the node again.`
         );
       });
   }

@@ -3,12 +3,12 @@ import type { WakeSignal } from '../../utils/wake-signal.js';
 import type { Subscriptions } from '../redis-client/redis.subscriptions.js';
 import type { Waiters } from '../shared/wait-loop.js';
 
-/** How long a key's channels are kept after its last waiter, in ms: who waits for a busy key is soon back. */
-const LINGER = 1_000;
-/** How long the messages of the other nodes are waited for once a majority has sent theirs, in ms. */
-const GRACE = 2;
+/** How long a key stays subscribed after its last waiter has left. A contended key usually gets a new waiter soon. */
+const LINGER_MS = 1_000;
+/** How long to wait for the release messages of the remaining nodes once a majority has sent theirs. */
+const GRACE_MS = 2;
 
-/** Those of one process who wait for one key. */
+/** This process's waiters for one key. */
 class Topic {
   readonly wakeSignals = new Set<WakeSignal>();
   linger: Timer | undefined;
@@ -25,8 +25,8 @@ class Topic {
     this.#released[node] = owner;
     const count = this.#released.filter((released) => released === owner).length;
     if (count >= this.size) this.notify();
-    // Votes at all nodes are worth a moment: a bare majority tolerates no further failure.
-    else if (count === this.majority) this.#grace ??= systemClock.after(GRACE, () => this.notify());
+    // Wait briefly for the other nodes, because a lock with a bare majority cannot survive the failure of one of its nodes.
+    else if (count === this.majority) this.#grace ??= systemClock.after(GRACE_MS, () => this.notify());
   }
 
   notify(): void {
@@ -42,8 +42,8 @@ class Topic {
 }
 
 /**
- * Wakes those who wait for a key when a majority of its votes has been released. Each node publishes that on the
- * key's own channel: a process receives nothing of keys that it does not wait for.
+ * Wakes the waiters for a key once a majority of the nodes has published its release. Each key has its own channel, so a process only
+ * receives messages for the keys that it waits for.
  */
 export class RedlockWakeUps implements Waiters {
   readonly #topics = new Map<string, Topic>();
@@ -63,15 +63,15 @@ export class RedlockWakeUps implements Waiters {
   delete({ key }: AcquireRequest, wakeSignal: WakeSignal): void {
     const topic = this.#topics.get(key);
     topic?.wakeSignals.delete(wakeSignal);
-    if (topic?.wakeSignals.size === 0) topic.linger = systemClock.after(LINGER, () => this.#close(key, topic));
+    if (topic?.wakeSignals.size === 0) topic.linger = systemClock.after(LINGER_MS, () => this.#close(key, topic));
   }
 
-  /** Whether this process listens for the key itself. */
+  /** Returns whether this process is subscribed to the key's releases. */
   listensFor(key: string): boolean {
     return this.#topics.has(key);
   }
 
-  /** Ends every wait with `reason`. */
+  /** Rejects all waiters with `reason`. */
   close(reason: unknown): void {
     for (const topic of this.#topics.values()) {
       topic.end();
@@ -86,13 +86,13 @@ export class RedlockWakeUps implements Waiters {
     this.#topics.set(key, topic);
     let confirmed = 0;
     this.subscribers.forEach((subscriber, node) => {
-      // The subscription is renewed by itself when the node is back; the poll bridges the gap.
+      // A failure is ignored: the subscriber resubscribes when the node is back, and polling covers the gap.
       subscriber
         .subscribe(this.channelOf(key), (owner) => topic.released(node, owner))
         .then(
           () => {
             confirmed += 1;
-            // It may have been released before the subscription.
+            // The key may have been released before the subscriptions took effect.
             if (confirmed === this.majority) topic.notify();
           },
           () => undefined,

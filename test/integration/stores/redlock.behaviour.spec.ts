@@ -37,7 +37,7 @@ async function works(a: LockStore, b: LockStore, key: string): Promise<void> {
   const waiting = outcomeOf(b.acquire(asked));
   await until(() => asked.statuses.length > 0);
   expect(asked.statuses).toEqual(asked.statuses.map(() => expect.objectContaining({ kind: 'contended' })));
-  // It listens by now.
+  // The waiter has subscribed by now.
   await sleep(100);
   const released = await outcomeOf(hold.release());
   expect(released).toMatchObject({ value: true });
@@ -52,7 +52,7 @@ describe.each([
   [3, 1, Object.keys(nodeFaults)],
   [5, 2, ['killed']],
 ])('%i nodes', (count, minority, faults) => {
-  it.each(faults)('go on with a minority %s, and use it again when it is back', async (name) => {
+  it.each(faults)('keep locking with a minority %s, and use those nodes again after they recover', async (name) => {
     const fault = nodeFaults[name]!;
     const backend = await fixture.backend(count);
     const options = { urls: backend.urls, pollInterval: NEVER };
@@ -64,7 +64,7 @@ describe.each([
     expect(await before.release()).toBe(true);
     await each(gone, fault.end);
     const peeks = backend.nodes.map((node) => fixture.peek(node));
-    // Votes that were asked of them when they went, or given before, are taken back.
+    // Votes that the nodes granted before or during the fault are withdrawn.
     await Promise.all(['before', 'away-0', 'away-1', 'away-2'].map((key) => allFree(peeks, `lock:${key}`)));
     await until(async () => {
       const hold = await take(a, 'after');
@@ -87,28 +87,28 @@ describe.each([
       const start = performance.now();
       const { error } = await outcomeOf(engine.acquire('other', { wait }));
       expect(error).toMatchObject({ code: 'LOCK_UNAVAILABLE', message: expect.stringContaining('no quorum') });
-      // From before the call: a process that was stopped right after it would count too little.
+      // Measured from before the call, so that a stall right after it cannot shorten the result.
       expect(performance.now() - start).toBeGreaterThanOrEqual(wait - 5);
     }
-    // Held by somebody else, and yet not contended: nobody can tell.
+    // The key is held, but without a quorum the store must report an outage rather than contention.
     expect((await outcomeOf(other.acquire('held', { wait: 0 }))).error).toMatchObject({ code: 'LOCK_UNAVAILABLE' });
     expect(hold.held).toBe(true);
     await each(gone, fault.end);
     const again = await outcomeOf(engine.acquire('other', { wait: 10_000 }));
     expect(again.error).toBeUndefined();
     await again.value!.release();
-    // Killed servers have lost what they had.
+    // Killed servers have lost their votes.
     if (name !== 'killed') expect(await hold.release()).toBe(true);
   });
 });
 
-it('starts with a minority away, and takes it in when it comes', async () => {
+it('starts with a minority down, and uses those nodes once they are up', async () => {
   const backend = await fixture.backend(3);
   const third = backend.nodes[2]!;
   await third.server.kill();
   const { value: store } = await outcomeOf(fixture.open({ urls: backend.urls }));
   expect(store!.warnings).toEqual([
-    expect.stringMatching(/^a node takes no part: redis at .+\. 2 of 3 nodes vote, of which none may fail\./),
+    expect.stringMatching(/^a node cannot vote: redis at .+\. 2 of 3 nodes are available, of which none may fail\./),
   ]);
   await (await take(store!, 'without')).release();
   await third.server.run();
@@ -122,14 +122,14 @@ it('starts with a minority away, and takes it in when it comes', async () => {
   });
 });
 
-it('warns of a node that takes no writes, and of none where all vote', async () => {
+it('warns about a read-only node, and not when all nodes can vote', async () => {
   const { nodes, urls } = await fixture.backend(3);
   expect((await fixture.open({ urls })).warnings).toEqual([]);
   await fixture.peek(nodes[2]!).replicaof('127.0.0.1', nodes[0]!.server.port);
-  expect((await fixture.open({ urls })).warnings).toEqual([expect.stringMatching(/takes no part: .*READONLY/)]);
+  expect((await fixture.open({ urls })).warnings).toEqual([expect.stringMatching(/cannot vote: .*READONLY/)]);
 });
 
-it('does not start without a majority, and starts when asked again', async () => {
+it('fails to open without a majority, and opens on a later attempt', async () => {
   const backend = await fixture.backend(3);
   await each(backend.nodes.slice(1), ({ server }) => server.kill());
   const store = fixture.store({ urls: backend.urls, connectTimeout: '2s' });
@@ -140,8 +140,8 @@ it('does not start without a majority, and starts when asked again', async () =>
   await take(store, 'a');
 });
 
-describe('votes without an answer', () => {
-  it('are taken back when a stopped node goes on, long before their leases end', async () => {
+describe('unconfirmed votes', () => {
+  it('are withdrawn when a paused node resumes, before they expire', async () => {
     const backend = await fixture.backend(3);
     const store = await fixture.open({ urls: backend.urls });
     const third = backend.nodes[2]!;
@@ -152,13 +152,13 @@ describe('votes without an answer', () => {
     await allFree([fixture.peek(third)], 'lock:late');
   });
 
-  it('are taken back after a round that was lost, once the node is back, though its connection is gone', async () => {
+  it('of a lost round are withdrawn after the node reconnects', async () => {
     const backend = await fixture.backend(3);
     const store = await fixture.open({ urls: backend.urls, nodeTimeout: '3s' });
     const peeks = backend.nodes.map((node) => fixture.peek(node));
     const third = backend.nodes[2]!;
     for (const client of peeks.slice(0, 2)) await client.set('lock:late', newOwner(), 'PX', 60_000);
-    // The third votes first, and its answer is lost.
+    // The third node votes first, and its reply is lost.
     await each(backend.nodes.slice(0, 2), ({ server }) => server.pause());
     third.proxy.dropReplies();
     const asked = outcomeOf(store.acquire(request('late', { ttl: 60_000 })));
@@ -171,7 +171,7 @@ describe('votes without an answer', () => {
     await allFree([peeks[2]!], 'lock:late');
   });
 
-  it('are taken back by abandoning, as soon as the rest is no quorum', async () => {
+  it('are withdrawn by abandon(), which resolves once a majority has confirmed', async () => {
     const backend = await fixture.backend(3);
     const store = await fixture.open({ urls: backend.urls });
     const peeks = backend.nodes.map((node) => fixture.peek(node));
@@ -187,7 +187,7 @@ describe('votes without an answer', () => {
     await allFree(peeks, 'lock:abandoned');
   });
 
-  it('do not pile up for a node that is silent', async () => {
+  it('do not accumulate for a silent node', async () => {
     const backend = await fixture.backend(3);
     const store = await fixture.open({ urls: backend.urls });
     const third = backend.nodes[2]!;
@@ -203,13 +203,13 @@ describe('votes without an answer', () => {
     for (let index = 0; index < 200; index += 1) await (await take(store, `late-${index}`)).release();
     third.server.resume();
     await until(async () => (await calls()) > before && (await peek.keys('lock:*')).length === 0);
-    // Of 800 requests those before it counted as silent, what it receives about them later, and a question now and then.
+    // Of 800 requests, the node receives only those sent before the first timeout, their withdrawals, and periodic probes.
     expect((await calls()) - before).toBeLessThan(100);
   });
 });
 
-describe('a withdrawal that comes late', () => {
-  it('leaves the votes of a later round alone, and so does a vote that comes late', async () => {
+describe('a delayed withdrawal', () => {
+  it('does not affect the votes of a later round, and neither does a delayed vote request', async () => {
     const backend = await fixture.backend(3);
     const peek = fixture.peek(backend.nodes[0]!);
     const owner = newOwner();
@@ -222,7 +222,7 @@ describe('a withdrawal that comes late', () => {
     expect(await withdraw(4)).toBe(1);
   });
 
-  it('cannot come from a round that was given up: the next votes of that owner are of a new round', async () => {
+  it('cannot delete the next votes of its owner, which use a new round', async () => {
     const backend = await fixture.backend(3);
     const store = await fixture.open({ urls: backend.urls });
     const peeks = backend.nodes.map((node) => fixture.peek(node));
@@ -231,7 +231,7 @@ describe('a withdrawal that comes late', () => {
     expect((await outcomeOf(take(store, 'k', { owner }))).error).toMatchObject({ code: 'LOCK_UNAVAILABLE' });
     await each(backend.nodes, ({ server }) => server.resume());
     await until(async () => Boolean((await outcomeOf(take(store, 'k', { owner }))).value));
-    // A majority is enough: one node may not have been asked yet.
+    // A majority is enough: one node may not have received the request yet.
     const votes = await Promise.all(peeks.map((peek) => peek.get('lock:k')));
     const given = votes.filter((vote) => vote !== null);
     expect(given.length).toBeGreaterThan(1);
@@ -242,8 +242,8 @@ describe('a withdrawal that comes late', () => {
   });
 });
 
-describe('time', () => {
-  it('counts from when a lock was asked for, however late the answers come', async () => {
+describe('the validity of a lock', () => {
+  it('counts from the start of the request, however late the replies arrive', async () => {
     const backend = await fixture.backend(3);
     const store = await fixture.open({ urls: backend.urls, nodeTimeout: '5s' });
     const slowly = async <T>(ask: () => Promise<T>): Promise<{ asked: number; answer: T }> => {
@@ -261,7 +261,7 @@ describe('time', () => {
     expect(won.answer.validUntil).toBeLessThan(renewed.asked + 10_000);
   });
 
-  it('is up when the nodes answer slower than the ttl: refused as unavailable', async () => {
+  it('has expired when the replies take longer than the ttl, which is reported as unavailable', async () => {
     const backend = await fixture.backend(3);
     const store = await fixture.open({ urls: backend.urls, nodeTimeout: NEVER });
     await each(backend.nodes, ({ server }) => server.pause());
@@ -282,7 +282,7 @@ describe('time', () => {
 });
 
 describe('a split vote', () => {
-  /** A contender for each node that is there, which has the vote of that node, and no answer of the others yet. @param down how many are not */
+  /** Starts one contender for each running node, with that node's vote and no reply from the others yet. @param down the number of nodes that are down */
   async function split(wait: boolean, down = 0) {
     const backend = await fixture.backend(3);
     const alive = backend.nodes.slice(down);
@@ -308,7 +308,7 @@ describe('a split vote', () => {
     return { results, peeks };
   }
 
-  it('of three who each have one node is won by one of them, and then by the others in turn', async () => {
+  it('between three owners is won by one of them, and then by the others in turn', async () => {
     const { results, peeks } = await split(true);
     await Promise.all(
       results.map(async (result) => {
@@ -322,7 +322,7 @@ describe('a split vote', () => {
   it.each([
     ['three who do not wait', 0],
     ['two who do not wait, while the third node is down,', 1],
-  ])('of %s goes to exactly one of them, and leaves nothing of the others', async (_, down) => {
+  ])('of %s goes to exactly one of them, and leaves no votes of the others', async (_, down) => {
     const { results, peeks } = await split(false, down);
     const won = (await Promise.all(results)).flatMap((result) => (result.acquired ? [result.hold] : []));
     expect(won).toHaveLength(1);
@@ -334,7 +334,7 @@ describe('a split vote', () => {
   });
 });
 
-it('never lets two hold one key, whatever happens to a minority and to the connections', async () => {
+it('never grants a key twice under random faults of a minority and of the connections', async () => {
   const backend = await fixture.backend(3);
   const options = { urls: backend.urls, nodeTimeout: '100ms', connectTimeout: '20s' };
   const engines = await Promise.all([1, 2, 3, 4].map(() => fixture.engine(options)));
@@ -353,7 +353,7 @@ it('never lets two hold one key, whatever happens to a minority and to the conne
         }
         if (hold.held) {
           counts.holds += 1;
-          // One process plays all: nobody else runs between a look at the clock and a look at the holders.
+          // All contenders share this process, so none runs between reading the clock and checking the holders.
           const before = holders.get(key);
           if (before !== undefined && before.until > performance.now()) overlaps.push(key);
           const self = { until: performance.now() + hold.remaining() };
@@ -386,7 +386,7 @@ it('never lets two hold one key, whatever happens to a minority and to the conne
 }, 60_000);
 
 describe('a server that is in the list twice', () => {
-  it('is refused at the start', async () => {
+  it('is refused at start-up', async () => {
     const backend = await fixture.backend(2);
     const second = await TcpProxy.start(backend.nodes[0]!.server.port);
     fixture.onEnd(() => second.stop());
@@ -397,7 +397,7 @@ describe('a server that is in the list twice', () => {
     });
   });
 
-  it('has one vote also when the second of them comes later', async () => {
+  it('has only one vote, even if its second address becomes reachable later', async () => {
     const backend = await fixture.backend(2);
     const [first, other] = backend.nodes;
     const second = await TcpProxy.start(first!.server.port);
@@ -419,7 +419,7 @@ describe('a server that is in the list twice', () => {
 });
 
 describe.each(clientFamilies.map((family) => [family.name, family] as const))('clients of %s', (_, family) => {
-  it('stay open and as they were, also when a node was away', async () => {
+  it('stay open and unchanged, even after a node outage', async () => {
     const backend = await fixture.backend(3);
     const users = await Promise.all(backend.urls.map((url) => family.connect({ url })));
     fixture.onEnd(() => users.forEach((user) => user.close()));
@@ -449,11 +449,11 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('c
   });
 });
 
-describe('messages', () => {
-  it('wake a waiting process, also after its connections were gone, and are not asked for longer than needed', async () => {
+describe('release messages', () => {
+  it('wake a waiter even after a reconnect, and are unsubscribed when no waiter is left', async () => {
     const backend = await fixture.backend(3);
     const options = { urls: backend.urls, pollInterval: NEVER };
-    // A store tells of nodes that do not answer for a moment, and asks no more by itself: the engine goes on.
+    // The store reports a brief outage and does not retry; that is the engine's job.
     const [a, b] = await Promise.all([fixture.open(options), fixture.engine(options)]);
     const peek = fixture.peek(backend.nodes[0]!);
     const channels = async (): Promise<number> => ((await peek.pubsub('CHANNELS', '*')) as unknown[]).length;
@@ -475,7 +475,7 @@ describe('messages', () => {
 });
 
 describe('a busy key', () => {
-  it('goes round: a process that releases it and asks again does not keep it to itself', async () => {
+  it('is not monopolized by a process that requests it again right after each release', async () => {
     const backend = await fixture.backend(3);
     const stores = await Promise.all([1, 2, 3].map(() => fixture.open({ urls: backend.urls, pollInterval: NEVER })));
     const turns = [0, 0, 0];
@@ -486,7 +486,7 @@ describe('a busy key', () => {
           const hold = await take(store, 'k', { wait: true });
           turns[index]! += 1;
           await sleep(5);
-          // As the engine does where others of its process wait: the next request is sent right behind the release.
+          // Like the engine with local waiters, send the next request right behind the release.
           void hold.release();
         }
       }),
@@ -507,7 +507,7 @@ describe('permissions', () => {
     });
   const asApp = (backend: RedlockBackend) => backend.urls.map((url) => url.replace('redis://', 'redis://app:secret@'));
 
-  it('that the documentation names are enough', async () => {
+  it('listed in the documentation are sufficient', async () => {
     const backend = await fixture.backend(3);
     await allow(backend, rights);
     const options = { urls: asApp(backend), pollInterval: NEVER };
@@ -517,7 +517,7 @@ describe('permissions', () => {
   });
 
   it.each(['+get', '+pexpire', '+publish', '+subscribe', '+info'])(
-    'without %s are refused at the start',
+    'without %s are refused at start-up',
     async (right) => {
       const backend = await fixture.backend(3);
       await allow(backend, rights.replace(right, ''));

@@ -9,7 +9,7 @@ import { REFUSED } from '../../support/servers/refused.js';
 
 interface Variant {
   readonly nodes: number;
-  /** One family for each node in turn: they may be mixed. */
+  /** The client families, assigned to the nodes in rotation. */
   readonly families: readonly string[];
   readonly prefix: string;
   readonly groups: 'all' | 'store';

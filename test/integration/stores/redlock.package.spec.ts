@@ -63,8 +63,8 @@ async function failure(promise: Promise<unknown>): Promise<Error> {
   );
 }
 
-describe('a fleet of which a part has the redlock package', () => {
-  it('is excluded by our locks, also after a renewal, until they are released', async () => {
+describe('the redlock package beside the store', () => {
+  it('cannot acquire a lock of the store, even after a renewal, until it is released', async () => {
     const store = await openStore();
     const redlock = openPackage();
     const hold = await take(store, key, { ttl: 10_000 });
@@ -78,7 +78,7 @@ describe('a fleet of which a part has the redlock package', () => {
     await until(async () => (await valuesOf(key)).every((value) => value === null));
   });
 
-  it('excludes us, also after a renewal, until it releases', async () => {
+  it('excludes the store, even after a renewal, until it releases', async () => {
     const store = await openStore();
     const lock = await openPackage().lock(key, 10_000);
     expect((await store.inspect(key))?.owner).toBe(lock.value);
@@ -91,7 +91,7 @@ describe('a fleet of which a part has the redlock package', () => {
     await take(store, key);
   });
 
-  it('is waited for: its release by a poll, its crash until its lease has run out', async () => {
+  it('yields a key to a waiter at the next poll after a release, or at expiry after a crash', async () => {
     const store = await openStore({ pollInterval: '100ms' });
     const lock = await openPackage().lock(key, NEVER);
     const waiting = take(store, key, { wait: true });
@@ -106,7 +106,7 @@ describe('a fleet of which a part has the redlock package', () => {
     expect(performance.now() - taken).toBeGreaterThanOrEqual(1_495);
   });
 
-  it('shares locks below a prefix, too', async () => {
+  it('shares locks with a store that has a prefix', async () => {
     const store = await openStore({ prefix: 'lock' });
     const hold = await take(store, key);
     expect(await failure(openPackage().lock(`lock:${key}`, 10_000))).toMatchObject({ name: 'LockError' });
@@ -116,7 +116,7 @@ describe('a fleet of which a part has the redlock package', () => {
     await lock.unlock();
   });
 
-  it('never overlaps with us under contention, and both get their turns', async () => {
+  it('never overlaps with the store under contention, and neither starves', async () => {
     let holders = 0;
     const inside = async (): Promise<void> => {
       expect((holders += 1)).toBe(1);
@@ -151,19 +151,19 @@ describe('a fleet of which a part has the redlock package', () => {
 });
 
 /**
- * What a store needs, asked of the package with node clients that answer within a bound, and of our quorum. The package
- * fails each of these; should a later one pass them, the quorum might be left to it.
+ * Requirements of a store, checked against the package (with a timeout added to its clients) and against the store. The package fails
+ * each of them. If a later version passes, the store could delegate to it.
  */
-describe.each(['the package', 'our quorum'] as const)('%s', (name) => {
-  const ours = name === 'our quorum';
+describe.each(['the package', 'the store'] as const)('%s', (name) => {
+  const ours = name === 'the store';
   const law = ours ? it : it.failing;
   const bound = 1_500;
 
-  /** A lock on the proxied nodes, whichever makes it. */
+  /** Acquires a lock on the proxied nodes, with the implementation under test. */
   async function hold(ttl: number): Promise<{ value: string; renew(): Promise<unknown> }> {
     if (!ours) {
       const redlock = packageRedlock(proxied, { bound });
-      // So that every node knows its scripts.
+      // Load the scripts on every node first.
       await (await (await redlock.lock(`${key}:first`, ttl)).extend(ttl)).unlock();
       const lock: PackageLock = await redlock.lock(key, ttl);
       return { value: lock.value, renew: () => lock.extend(ttl).catch(() => undefined) };
@@ -173,18 +173,18 @@ describe.each(['the package', 'our quorum'] as const)('%s', (name) => {
     return { value: taken.owner, renew: () => store.renew!([{ hold: taken, ttl }]) };
   }
 
-  /** Asks for the key in the name of an owner. Connected already. */
+  /** Connects, and returns a function that requests the key for a given owner. */
   async function acquirer(): Promise<(owner?: string, ttl?: number) => Promise<unknown>> {
     if (ours) {
       const store = await openStore({ urls: backend.urls, nodeTimeout: bound });
       return (owner = newOwner(), ttl = 10_000) => take(store, key, { ttl, owner });
     }
     const redlock = packageRedlock(proxied, { bound });
-    // The one place where a value could be its caller's.
+    // Overriding `_random` is the only way to choose the package's owner token.
     return (owner = newOwner(), ttl = 10_000) => Object.assign(redlock, { _random: () => owner }).lock(key, ttl);
   }
 
-  law('leaves a lock alone that is still certain when a renewal gets too few answers', async () => {
+  law('keeps a valid lock when a renewal gets too few replies', async () => {
     const { value, renew } = await hold(10_000);
     const [, second, third] = backend.nodes;
     await second!.server.pause();
@@ -193,11 +193,11 @@ describe.each(['the package', 'our quorum'] as const)('%s', (name) => {
     second!.server.resume();
     third!.server.resume();
     await new Promise((resolve) => setTimeout(resolve, 300));
-    // Its lease has most of its ten seconds left, and its holder counts on them.
+    // The holder still relies on the rest of its 10 s lease.
     expect(await valuesOf(key)).toEqual([value, value, value]);
   });
 
-  law('finds a win whose answer was lost when the same owner asks again', async () => {
+  law('recognizes a grant whose reply was lost when the same owner retries', async () => {
     const acquire = await acquirer();
     const owner = newOwner();
     for (const client of direct) await client.set(key, owner, 'PX', 10_000);
@@ -205,7 +205,7 @@ describe.each(['the package', 'our quorum'] as const)('%s', (name) => {
     expect(asked).not.toBeInstanceOf(Error);
   });
 
-  law('tells an outage from contention', async () => {
+  law('distinguishes an outage from contention', async () => {
     const acquire = await acquirer();
     await hold(10_000);
     const contended = await failure(acquire());
@@ -215,7 +215,7 @@ describe.each(['the package', 'our quorum'] as const)('%s', (name) => {
     expect(outage.name).not.toBe(contended.name);
   });
 
-  law('refuses a lock whose lease is over when the answers come, whatever the wall clock does meanwhile', async () => {
+  law('refuses a lock that has expired when the replies arrive, even if the wall clock steps back', async () => {
     const acquire = await acquirer();
     for (const { server } of backend.nodes) await server.pause();
     const ttl = 100;

@@ -20,7 +20,7 @@ function refusal(options: unknown): Error {
 }
 
 describe('the options of redlockStore', () => {
-  it('have sensible defaults', () => {
+  it('have the documented defaults', () => {
     expect(readRedlockOptions({ urls })).toEqual({
       sources: urls.map((url) => ({ url, options: {} })),
       prefix: 'lock',
@@ -30,7 +30,7 @@ describe('the options of redlockStore', () => {
     });
   });
 
-  it('take an empty prefix: the names of the redlock package', () => {
+  it('accept an empty prefix, for the key names of the redlock package', () => {
     expect(readRedlockOptions({ urls, prefix: '' }).prefix).toBe('');
   });
 
@@ -61,7 +61,7 @@ describe('the options of redlockStore', () => {
     expect(refusal({ clients: some.map(ioredis) }).message).toMatch(/a quorum needs an odd number, 3 or more/);
   });
 
-  it.each([1, 3, 5, 7])('take %i nodes', (count) => {
+  it.each([1, 3, 5, 7])('accept %i nodes', (count) => {
     expect(redlockStore({ urls: Array.from({ length: count }, (_, index) => `redis://node-${index}`) }).name).toBe(
       'redlock',
     );
@@ -75,11 +75,11 @@ describe('the options of redlockStore', () => {
     expect(refusal({ clients: [client, ioredis(), client] }).message).toMatch(/clients\[2\] is in the list twice/);
   });
 
-  it('take clients of different libraries', () => {
+  it('accept clients of different libraries', () => {
     expect(redlockStore({ clients: [ioredis(), createClient(), ioredis()] }).name).toBe('redlock');
   });
 
-  it('refuse a client of another kind, and say which one it is', () => {
+  it('refuse a client of another kind, and name its index', () => {
     const others: [unknown, RegExp][] = [
       [new pg.Pool(), /clients\[1\] is an object \(Object\), but must be a `Redis` of ioredis/],
       [new Cluster([{ host: 'localhost', port: 1 }], { lazyConnect: true }), /clients\[1\] is a Cluster/],

@@ -4,7 +4,7 @@ import { PendingWithdrawals } from '../../../lib/stores/redlock/pending-withdraw
 import { NodeFailure } from '../../../lib/stores/redlock/node.link.js';
 import {
   identityScript,
-  lookScript,
+  inspectScript,
   RedlockNames,
   voteScript,
   type SeenVote,
@@ -29,25 +29,30 @@ function quorumOf<T>(...votes: (T | NodeFailure)[]): QuorumCall<T> {
   return quorum;
 }
 
-describe('an election that was not won', () => {
+describe('a vote request without a majority', () => {
   it.each<[string, VoteReply[], boolean, boolean]>([
-    ['a majority is somebody else’s', [refused('b'), refused('b'), granted], false, false],
-    ['three have one vote each, and ours is the smallest owner', [granted, refused('b'), refused('c')], true, true],
-    ['three have one vote each, and ours is not', [granted, refused('0'), refused('b')], true, false],
-    ['we have most', [granted, granted, refused('b'), refused('c'), refused('d')], true, true],
-    ['another has most', [granted, refused('b'), refused('b'), refused('c'), refused('d')], true, false],
-    ['we have none', [refused('b'), refused('c'), refused('d')], true, false],
-  ])('when %s', (_, votes, split, leads) => {
+    ['another owner has a majority', [refused('b'), refused('b'), granted], false, false],
+    ['three owners tie, and this one has the smallest token', [granted, refused('b'), refused('c')], true, true],
+    ['three owners tie, and another has the smallest token', [granted, refused('0'), refused('b')], true, false],
+    ['this owner has the most votes', [granted, granted, refused('b'), refused('c'), refused('d')], true, true],
+    [
+      'another owner has the most votes',
+      [granted, refused('b'), refused('b'), refused('c'), refused('d')],
+      true,
+      false,
+    ],
+    ['this owner has no vote', [refused('b'), refused('c'), refused('d')], true, false],
+  ])('determines the split and its leader when %s', (_, votes, split, leads) => {
     expect(contention(quorumOf(...votes), me)).toMatchObject({ split, leads });
   });
 
-  it('goes on while a node does not answer, though somebody may hold the key by way of it', () => {
+  it('counts as split while a node does not reply, although that node may complete another majority', () => {
     const [ours, theirs] = [refused('b'), refused('0')].map((vote) => quorumOf<VoteReply>(granted, vote, failed()));
     expect(contention(ours!, me)).toMatchObject({ split: true, leads: true });
     expect(contention(theirs!, me)).toMatchObject({ split: true, leads: false });
   });
 
-  it('tells who blocks the key, and when a majority could be free', () => {
+  it('reports the holder, and when a majority could be free', () => {
     const votes = [refused('b', 500, 'host'), refused('b', 300, 'host'), refused('c', 100)];
     expect(contention(quorumOf(...votes), me).holder).toEqual({ label: 'host', remaining: 300 });
     expect(contention(quorumOf(granted, refused('b', 500), refused('c', 100)), me).holder).toEqual({ remaining: 100 });
@@ -55,37 +60,35 @@ describe('an election that was not won', () => {
   });
 });
 
-describe('looking at a key', () => {
+describe('inspecting a key', () => {
   it.each<[string, (SeenVote | undefined | NodeFailure)[], string | undefined]>([
-    ['of which one has a majority', [seen('b'), seen('b'), failed()], 'b'],
-    ['of which one may have a majority', [seen('b'), failed(), seen('c')], 'b'],
-    ['of which nobody has a majority', [seen('b'), seen('c'), seen('d')], undefined],
+    ['returns the owner that has a majority', [seen('b'), seen('b'), failed()], 'b'],
+    ['returns an owner that may have a majority', [seen('b'), failed(), seen('c')], 'b'],
+    ['returns nothing if no owner has a majority', [seen('b'), seen('c'), seen('d')], undefined],
   ])('%s', (_, votes, owner) => {
     expect(holderSeen(quorumOf(...votes))?.owner).toBe(owner);
   });
 
-  it('counts its lease until it has no majority any more', () => {
+  it('reports the time until the holder loses its majority', () => {
     expect(holderSeen(quorumOf(seen('b', 900), seen('b', 300), seen('b', 500)))).toMatchObject({ remaining: 500 });
   });
 });
 
 describe('an outage', () => {
-  it('can be waited for unless the configuration of too many nodes is wrong', () => {
+  it('is retryable unless a majority of the nodes is misconfigured', () => {
     expect(noQuorum(quorumOf(granted, failed(), failed(false))).retryable).toBe(true);
     expect(noQuorum(quorumOf(granted, failed(false), failed(false))).retryable).toBe(false);
-    expect(noQuorum(quorumOf(granted, failed(), failed())).message).toBe(
-      'no quorum: 2 of 3 nodes did not answer; away',
-    );
+    expect(noQuorum(quorumOf(granted, failed(), failed())).message).toBe('no quorum: 2 of 3 nodes did not reply; away');
   });
 });
 
 describe('names and values', () => {
-  it('are those of the redlock package without a prefix', () => {
+  it('match those of the redlock package when the prefix is empty', () => {
     const names = new RedlockNames('');
     expect([names.lock('a:b'), names.value(me, 0, 'host'), names.value(me, 2, 'host')]).toEqual(['a:b', me, `${me}:2`]);
   });
 
-  it('tell the label otherwise', () => {
+  it('include the prefix and the label when there is a prefix', () => {
     const names = new RedlockNames('lock');
     expect([names.lock('a:b'), names.value(me, 0, 'h:1'), names.value(me, 0, '')]).toEqual([
       'lock:a:b',
@@ -94,13 +97,13 @@ describe('names and values', () => {
     ]);
   });
 
-  it('are read back, whoever wrote them and whatever kind of reply the client gives', () => {
-    const read = (value: unknown) => lookScript.read([value, '12'], 1);
+  it('are parsed from strings, buffers and values of other libraries', () => {
+    const read = (value: unknown) => inspectScript.read([value, '12'], 1);
     expect(read(me)).toEqual({ owner: me, label: undefined, remaining: 12 });
     expect(read(`${me}:3`)).toEqual({ owner: me, label: undefined, remaining: 12 });
     expect(read(Buffer.from(`${me}:3:h:1`))).toEqual({ owner: me, label: 'h:1', remaining: 12 });
     expect(read('anything: at all')).toEqual({ owner: 'anything: at all', label: undefined, remaining: 12 });
-    expect(lookScript.read(null, 1)).toBeUndefined();
+    expect(inspectScript.read(null, 1)).toBeUndefined();
     expect(voteScript.read([0, -1, me], 1)).toEqual({
       granted: false,
       seen: { owner: me, label: undefined, remaining: Infinity },
@@ -113,7 +116,7 @@ describe('names and values', () => {
 describe('pending withdrawals', () => {
   const withdrawal = (owner: string, round = 0) => ({ key: 'k', owner, round });
 
-  it('are sent when the node is back, each once, and again where that fails', async () => {
+  it('are deduplicated by owner, and retried until the node confirms them', async () => {
     const sent: string[] = [];
     let away = true;
     const pending = new PendingWithdrawals(async ({ owner }) => {
@@ -130,7 +133,7 @@ describe('pending withdrawals', () => {
     pending.close();
   });
 
-  it('never take more than a fixed room', () => {
+  it('are limited to 10,000', () => {
     const pending = new PendingWithdrawals(async () => undefined);
     for (let index = 0; index < 12_000; index += 1) pending.enqueue(withdrawal(`owner ${index}`));
     expect(pending.size).toBe(10_000);
