@@ -13,7 +13,7 @@ import { decoratedClasses } from './discovery/decorated-classes.js';
 import type { LockHandling } from './interceptors/lock.handling.js';
 import { LockInterceptor } from './interceptors/lock.interceptor.js';
 import { unmetScopeRequirement } from './interceptors/scope.requirements.js';
-import { isEvent, isUnconverted, toTransportError } from './interceptors/transport.errors.js';
+import { isEvent, isUnconverted, raiseTransportError } from './interceptors/transport.errors.js';
 
 /*
  * Adds an exception filter, and where necessary `LockInterceptor`, to the handlers of an application.
@@ -45,7 +45,7 @@ interface ExceptionsHandler {
 
 /** The members of Nest's `ContextCreator` subclasses that are used here. */
 interface Creator {
-  readonly container?: { getModules(): ModulesContainer };
+  readonly container?: { getModules(): Modules };
   readonly moduleContext?: string;
   createContext: (this: Creator, instance: object, handler: Handler, kind: string, ...scope: unknown[]) => unknown[];
   create(instance: object, handler: Handler, module: string | undefined, ...scope: unknown[]): ExceptionsHandler;
@@ -59,8 +59,11 @@ export interface EnhancerOptions {
   readonly interceptor?: boolean | undefined;
 }
 
+/** A property rather than a `WeakMap`, because with Nest's `instrument` option a provider may receive a Proxy of the container. */
+const ENHANCERS = Symbol('enhancers');
+type Modules = ModulesContainer & { [ENHANCERS]?: HandlerEnhancers };
+
 const logger = new Logger('LockModule');
-const applications = new WeakMap<ModulesContainer, HandlerEnhancers>();
 let isInstalled = false;
 
 /**
@@ -68,9 +71,9 @@ let isInstalled = false;
  *
  * @param options the options of `LockModule`. Without them, those of an earlier call are kept.
  */
-export function enhanceHandlers(modules: ModulesContainer, http: HttpAdapterHost, options?: EnhancerOptions): void {
-  if (options !== undefined || !applications.has(modules))
-    applications.set(modules, new HandlerEnhancers(modules, http, options ?? {}));
+export function enhanceHandlers(modules: Modules, http: HttpAdapterHost, options?: EnhancerOptions): void {
+  if (options !== undefined || modules[ENHANCERS] === undefined)
+    modules[ENHANCERS] = new HandlerEnhancers(modules, http, options ?? {});
   if (isInstalled) return;
   isInstalled = true;
 
@@ -79,7 +82,7 @@ export function enhanceHandlers(modules: ModulesContainer, http: HttpAdapterHost
   prototype.createContext = function (instance, handler, kind, ...scope) {
     const found = createContext.call(this, instance, handler, kind, ...scope);
     if (kind !== FILTERS && kind !== INTERCEPTORS) return found;
-    const enhancers = this.container && applications.get(this.container.getModules());
+    const enhancers = this.container?.getModules()[ENHANCERS];
     if (enhancers === undefined) return found;
     if (kind === INTERCEPTORS) return enhancers.intercepts(handler) ? [enhancers.interceptor, ...found] : found;
 
@@ -124,7 +127,7 @@ class HandlerEnhancers {
       func: (error, host) => {
         const context = new ExecutionContextHost(host.getArgs(), instance.constructor as Type, handler);
         context.setType(host.getType());
-        const handled = toTransportError(error, context, this.options.handling?.errors).then((exception) => {
+        const handled = raiseTransportError(error, context, this.options.handling?.errors, (exception) => {
           const exceptions = remaining();
           return exceptions.next
             ? exceptions.next(exception, host)

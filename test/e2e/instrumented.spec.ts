@@ -70,6 +70,22 @@ class OrdersController {
   }
 }
 
+@Injectable()
+class Carts {
+  @DistributedLock('cart:<ctx.params.id>', { wait: 0 })
+  async empty(): Promise<void> {}
+}
+
+@Controller('carts')
+class CartsController {
+  constructor(@Inject(Carts) private readonly carts: Carts) {}
+
+  @Post(':id')
+  empty(): Promise<void> {
+    return this.carts.empty();
+  }
+}
+
 @Controller('payments')
 class PaymentsController {
   private charges = 0;
@@ -129,10 +145,22 @@ function bareProxy(instance: unknown): unknown {
     : instance;
 }
 
+/** Like {@link bareProxy}, but also wraps Maps, with their methods bound. */
+function proxyWithMaps(instance: unknown): unknown {
+  if (!types.isMap(instance)) return bareProxy(instance);
+  return new Proxy(instance, {
+    get(target, name) {
+      const value: unknown = Reflect.get(target, name);
+      return typeof value === 'function' ? (value.bind(target) as unknown) : value;
+    },
+  });
+}
+
 describe.each([
   // Without its module, the instrument sends nothing.
   ['@nestjs/observe', createObserveModule().ObserveInstrument!],
   ['a bare Proxy', { instanceDecorator: bareProxy }],
+  ["a Proxy that also wraps Nest's container", { instanceDecorator: proxyWithMaps }],
 ])('behind %s', (_, instrument) => {
   const apps = new Set<INestApplication>();
 
@@ -209,6 +237,13 @@ describe.each([
     await http.post('/orders/7').expect(423).expect('Retry-After', /^\d+$/);
     await http.post('/orders/8').expect(201, { paid: '8' });
     expect(await fleet.store.inspect('order:8')).toBeUndefined();
+  });
+
+  it('a plain handler passes its request to a service, and responds with 423 to contention', async () => {
+    const http = request((await start({ controllers: [CartsController], providers: [Carts] })).getHttpServer());
+    await fleet.occupy('cart:7', 100);
+    await http.post('/carts/7').expect(423).expect('Retry-After', /^\d+$/);
+    await http.post('/carts/8').expect(201);
   });
 
   it('@OnOneInstance runs a tick on one instance', async () => {

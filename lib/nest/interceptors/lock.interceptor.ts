@@ -10,7 +10,7 @@ import {
 import { Observable } from 'rxjs';
 import { LOCK_HANDLING, type LockHandling } from './lock.handling.js';
 import { LockScope } from './lock.scope.js';
-import { toTransportError } from './transport.errors.js';
+import { raiseTransportError } from './transport.errors.js';
 
 /**
  * Opens a scope around a handler. The handler's lock lasts until its stream has completed, failed or been unsubscribed, and is released
@@ -32,7 +32,7 @@ export class LockInterceptor implements NestInterceptor {
       const scope = new LockScope(context, this.handling?.abortOnDisconnect);
       let ended = false;
       const raise = (error: unknown) => {
-        void toTransportError(error, context, this.handling?.errors).then((raised) => subscriber.error(raised));
+        void raiseTransportError(error, context, this.handling?.errors, (raised) => subscriber.error(raised));
       };
       const subscription = resource.runInAsyncScope(() =>
         scope.run(() =>

@@ -12,6 +12,12 @@ const logger = new Logger('LockInterceptor');
  */
 const converted = new WeakSet();
 
+/**
+ * The handler for which a lock error was last left as it is. Callers that await one promise share its error, and another handler must
+ * still convert it.
+ */
+const passedOn = new WeakMap<LockError, { readonly handler: object; readonly type: string }>();
+
 /** Loads the exception class of each optional transport. The `try` lets a bundler ignore a missing package. */
 const exceptions = {
   ws: async () => {
@@ -30,34 +36,54 @@ const exceptions = {
   },
 };
 
-/** Whether `error` is a lock error that has not passed through {@link toTransportError}. */
+/** Whether `error` is a lock error, and not an exception that {@link raiseTransportError} has made of one. */
 export function isUnconverted(error: unknown): error is LockError {
   return isLockError(error) && !converted.has(error);
 }
 
 /**
- * Returns the exception to raise for an error that a handler throws, and sets `Retry-After`. Errors other than lock
- * errors are returned unchanged. Never rejects: if the `errors` option throws, that error is returned.
+ * Calls `raise` with the exception for an error that a handler throws, and sets `Retry-After`. Errors other than lock errors are
+ * passed unchanged. If the `errors` option throws, that error is passed.
+ *
+ * For HTTP, `raise` is called synchronously unless `errors` returns a promise. After an error of a request-scoped provider, Nest does
+ * not wait for the filter, and Fastify would send an empty response first.
  */
-export async function toTransportError(
+export async function raiseTransportError<T>(
   error: unknown,
   context: ExecutionContext,
   errors: LockErrorMapper | undefined,
-): Promise<unknown> {
-  if (!isUnconverted(error)) return error;
+  raise: (exception: unknown) => T,
+): Promise<T> {
+  if (!isUnconverted(error) || wasPassedOn(error, context)) return raise(error);
   let raised: unknown;
   try {
     setRetryAfter(context, error);
-    raised = (await errors?.(error, context)) ?? (await exceptionFor(error, context));
+    raised = errors?.(error, context);
+    if (isThenable(raised)) {
+      setFallbackStatus(context, error);
+      raised = await raised;
+    }
+    raised ??= exceptionFor(error, context);
+    if (isThenable(raised)) raised = await raised;
   } catch (thrown) {
     raised = thrown;
   }
-  if (raised instanceof Error) converted.add(raised);
-  return raised;
+  if (raised === error) passedOn.set(error, { handler: context.getHandler(), type: context.getType() });
+  else if (raised instanceof Error) converted.add(raised);
+  return raise(raised);
+}
+
+function wasPassedOn(error: LockError, context: ExecutionContext): boolean {
+  const last = passedOn.get(error);
+  return last !== undefined && last.handler === context.getHandler() && last.type === context.getType();
+}
+
+function isThenable(value: unknown): value is PromiseLike<unknown> {
+  return typeof (value as Partial<PromiseLike<unknown>> | null | undefined)?.then === 'function';
 }
 
 /** Converts a lock error to the transport's own exception type. Nest logs any other type as an internal error. */
-async function exceptionFor(error: LockError, context: ExecutionContext): Promise<Error> {
+function exceptionFor(error: LockError, context: ExecutionContext): Error | Promise<Error> {
   switch (context.getType<string>()) {
     case 'http':
       return logged(httpException(error), error);
@@ -147,7 +173,7 @@ const QuietError = (common as { IntrinsicException?: new (message: string) => Er
 interface Response {
   readonly headersSent?: boolean;
   /** Node's response, which a Fastify reply wraps. */
-  readonly raw?: { readonly headersSent?: boolean };
+  readonly raw?: { readonly headersSent?: boolean; statusCode: number };
   header?(name: string, value: string): unknown;
   /** Middleware on Fastify receives Node's response, which has no `header()`. */
   setHeader?(name: string, value: string): unknown;
@@ -160,4 +186,11 @@ function setRetryAfter(context: ExecutionContext, { retryAfter }: LockError & { 
   if ((response.raw ?? response).headersSent === true) return;
   if (response.header) response.header('Retry-After', String(retryAfter));
   else response.setHeader?.('Retry-After', String(retryAfter));
+}
+
+/** Keeps Fastify from sending 200 if it responds before the exception is known. */
+function setFallbackStatus(context: ExecutionContext, { statusCode }: LockError): void {
+  if (context.getType() !== 'http') return;
+  const { raw } = context.switchToHttp().getResponse<Response>();
+  if (raw?.headersSent === false) raw.statusCode = statusCode;
 }

@@ -31,7 +31,7 @@ import { DistributedLock, LockLostError, LockService, type LockModuleOptions } f
 import { LockScope } from '../../../lib/nest/interceptors/lock.scope.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { freePort } from '../../support/servers/redis/redis-server.js';
-import { until } from '../../support/time.js';
+import { elapse, until } from '../../support/time.js';
 import { listen, platforms } from './platforms.js';
 import { clientOf } from './rpc-client.js';
 import { ErrorLog, lockModule } from './support.js';
@@ -39,6 +39,7 @@ import { ErrorLog, lockModule } from './support.js';
 @Injectable()
 class Orders {
   readonly scopes: unknown[] = [];
+  #payment: Promise<string> | undefined;
 
   @DistributedLock('secret', { wait: 0 })
   async locked(): Promise<string> {
@@ -48,6 +49,11 @@ class Orders {
   pay(): Promise<string> {
     this.scopes.push(LockScope.current());
     return this.locked();
+  }
+
+  /** All callers share one attempt, and therefore its error. */
+  payOnce(): Promise<string> {
+    return (this.#payment ??= this.locked());
   }
 }
 
@@ -62,6 +68,17 @@ class Locking {
   async use(_request: unknown, _response: unknown, next: () => void): Promise<void> {
     await this.orders.pay();
     next();
+  }
+}
+
+/** Its dependency is created for each request, and takes the lock. */
+@Controller()
+class Checkout {
+  constructor(@Inject('payment') private readonly payment: string) {}
+
+  @Get('checkout')
+  checkout(): string {
+    return this.payment;
   }
 }
 
@@ -152,6 +169,12 @@ async function start({ binding, filter = CatchAll, options, adapter }: Setup = {
       return this.stream();
     }
 
+    @Get('once')
+    @EventPattern('once')
+    once(_order: unknown): Promise<string> {
+      return this.orders.payOnce();
+    }
+
     @EventPattern('paid')
     async paid(_order: unknown): Promise<void> {
       await this.orders.pay();
@@ -190,9 +213,10 @@ async function start({ binding, filter = CatchAll, options, adapter }: Setup = {
       lockModule({ shutdownTimeout: 0, ...options }),
       ...(adapter ? [] : [GraphQLModule.forRoot<ApolloDriverConfig>(graphql)]),
     ],
-    controllers: [Shop],
+    controllers: [Shop, Checkout],
     providers: [
       Orders,
+      { provide: 'payment', scope: Scope.REQUEST, inject: [Orders], useFactory: (orders: Orders) => orders.pay() },
       ...(adapter ? [] : [Gateway, Queries]),
       ...(binding?.endsWith('APP_FILTER') ? [{ provide: APP_FILTER, useClass: filter, scope }] : []),
     ],
@@ -257,7 +281,7 @@ const LOCKED = [423, '1', { statusCode: 423, message: 'Locked' }];
 const LOCKED_MESSAGE = { status: 'error', code: 'LOCK_CONTENDED', message: 'Locked', retryAfter: 1 };
 
 describe.each(platforms.slice(0, 2))('%s', (_name, { adapter }) => {
-  it.each(['pay', 'guarded', 'middleware'])('responds to /%s with 423 and Retry-After', async (path) => {
+  it.each(['pay', 'guarded', 'middleware', 'checkout'])('responds to /%s with 423 and Retry-After', async (path) => {
     await start({ adapter: adapter() });
     expect(await overHttp(path)).toEqual(LOCKED);
     expect(log.errors).toEqual([]);
@@ -279,6 +303,11 @@ describe.each(platforms.slice(0, 2))('%s', (_name, { adapter }) => {
     await start({ adapter: adapter(), binding: 'class' });
     expect(await overHttp('lost')).toEqual([500, null, { caught: 'Internal Server Error' }]);
     expect(log.errors).toMatchObject([{ code: 'LOCK_LOST', key: 'secret' }]);
+  });
+
+  it('does not respond with 200 while an asynchronous errors option is pending', async () => {
+    await start({ adapter: adapter(), options: { errors: () => elapse(5) } });
+    expect((await fetch(`${url}/checkout`)).status).toBe(423);
   });
 
   it('responds when a filter throws', async () => {
@@ -318,6 +347,15 @@ describe('microservices, WebSockets and GraphQL', () => {
     await until(() => log.errors.length > 0);
     await client.close();
     expect(String(log.errors[0])).toContain('"secret" is locked');
+  });
+
+  it('do not keep an error that they share with an HTTP request from being converted', async () => {
+    await start();
+    const client = clientOf(tcp);
+    await lastValueFrom(client.emit('once', {}), { defaultValue: undefined });
+    await until(() => log.errors.length > 0);
+    await client.close();
+    expect(await overHttp('once')).toEqual(LOCKED);
   });
 
   it.each(BINDINGS)('pass their own exception to a catch-all filter bound by %s', async (binding) => {
