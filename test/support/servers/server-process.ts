@@ -69,9 +69,11 @@ export class ServerProcess {
 
   /** Freezes it: connections stay, nothing is answered. Resolves when the last of its threads has stopped. */
   async pause(): Promise<void> {
-    this.#signal('SIGSTOP');
-    // They stop one by one, and any that runs on may still answer.
-    while (this.#pids().some(hasRunningThread)) await sleep(1);
+    // Threads stop one by one, and PostgreSQL may fork a backend after its processes were listed. Either could still reply.
+    do {
+      this.#signal('SIGSTOP');
+      await sleep(1);
+    } while (this.#pids().some(hasRunningThread));
   }
 
   resume(): void {
