@@ -108,6 +108,7 @@ describe('a detached lock', () => {
     const transfer: LockStore['transfer'] = (request) => fleet.sleep(20).then(() => fleet.store.transfer!(request));
     const locks = await createLockService({
       store: fleet.wrapStore({ transfer }),
+      clock: fleet.clock,
       shutdownTimeout: '1m',
       logger: false,
     });
@@ -125,7 +126,7 @@ describe('a detached lock', () => {
       request.key === 'a'
         ? fleet.store.transfer!(request)
         : fleet.sleep(20).then(() => Promise.reject(new Error('down')));
-    const locks = await createLockService({ store: fleet.wrapStore({ transfer }), logger: false });
+    const locks = await createLockService({ store: fleet.wrapStore({ transfer }), clock: fleet.clock, logger: false });
     const detached = fleet.track(locks.withLock(['a', 'b'], (lock) => lock.detach('10m')));
     await fleet.clock.advance(10);
     const closed = locks.close();
