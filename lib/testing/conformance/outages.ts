@@ -82,7 +82,9 @@ export function outages(suite: ConformanceSuite): void {
           [c, hold],
         ] as const) {
           await context.eventually(() => succeeds(store.abandon(left.key, left.owner)), 'abandon() to get through');
-          await context.eventually(() => context.getsKey(a, left.key), 'the key to be free');
+          const { owner: successor } = context.request(left.key);
+          // An attempt that fails may still have won, so every attempt has the same owner.
+          await context.eventually(() => context.getsKey(a, left.key, { owner: successor }), 'the key to be free');
         }
         await context.eventually(() => succeeds(b.inspect(key)), 'the other store to recover');
         assert.equal(await context.isTaken(b, key), true);
