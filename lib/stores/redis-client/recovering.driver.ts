@@ -9,7 +9,7 @@ import type {
   RedisDriver,
   RedisNode,
 } from './redis.driver.js';
-import { isMoved, isReadOnly } from './redis.errors.js';
+import { isMoved, isReadOnly, isTimeout } from './redis.errors.js';
 import { Readiness } from './redis.readiness.js';
 
 /** After a timeout, a connection has this long to reply to a PING before another one is opened. */
@@ -146,8 +146,8 @@ export class RecoveringDriver implements RedisDriver {
     let isSilent = true;
     ping(current).then(
       () => (isSilent = false),
-      // A client whose socket has closed reconnects by itself.
-      () => (isSilent = current.ready),
+      // A client whose socket has closed reconnects by itself. A cluster client even stays ready meanwhile.
+      (error: unknown) => (isSilent = current.ready && isTimeout(error)),
     );
     this.#replace(PING_GRACE_MS + 2 * (this.settings.waitReplicas?.timeout ?? 0), () => isSilent);
   }

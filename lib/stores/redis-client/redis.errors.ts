@@ -99,3 +99,8 @@ function textOf(error: unknown): string {
   // The error for an unknown command repeats its arguments, which may be secret.
   return text.replace(/,? with args beginning with:[^]*$/, '');
 }
+
+/** Whether the client library gave up on a command because of its own timeout setting. */
+export function isTimeout(error: unknown): boolean {
+  return error instanceof Error && /timed out|timeout/i.test(`${error.constructor.name} ${error.message}`);
+}

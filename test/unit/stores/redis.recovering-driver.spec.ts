@@ -9,14 +9,19 @@ useVirtualTime();
 
 const READONLY = new Error("READONLY You can't write against a read only replica.");
 
-/** A connection that replies to PING after `latency` ms. */
-function connection(latency: number) {
-  const command = () => (latency === Infinity ? new Promise(() => undefined) : elapse(latency, 'PONG'));
+/** The time until a connection replies to PING, in ms, or the error with which PING fails. */
+type Latency = number | Error;
+
+function connection(latency: Latency) {
+  const command = (): Promise<unknown> => {
+    if (latency instanceof Error) return Promise.reject(latency);
+    return latency === Infinity ? new Promise(() => undefined) : elapse(latency, 'PONG');
+  };
   return { owned: true, ordered: true, ready: true, masters: async () => [{ command }], destroy: jest.fn() };
 }
 
 /** Creates a driver whose connections have the given latencies, in order. */
-function setUp(...latencies: number[]) {
+function setUp(...latencies: Latency[]) {
   const connections: ReturnType<typeof connection>[] = [];
   const create = (): RedisDriver => {
     connections.push(connection(latencies[connections.length] ?? 1));
@@ -27,10 +32,12 @@ function setUp(...latencies: number[]) {
   return { driver, open };
 }
 
-it.each<[string, number[], boolean[]]>([
+it.each<[string, Latency[], boolean[]]>([
   ['keeps a connection that replies to PING at once', [10], [true]],
   ['keeps a slow connection that replies before the new one', [500, 500], [true, false]],
   ['replaces a silent connection', [Infinity, 10], [false, true]],
+  ['replaces a connection whose PING times out in the client', [new Error('Command timed out'), 10], [false, true]],
+  ['leaves the reconnect to a cluster client whose socket has closed', [new Error('Connection is closed.')], [true]],
   ['tries again if the new connection is silent too', [Infinity, Infinity, 10], [false, false, true]],
 ])('after a timeout, %s', async (_, latencies, expected) => {
   const { driver, open } = setUp(...latencies);
