@@ -91,8 +91,18 @@ export class NodeRedisGroupDriver implements RedisDriver, RedisNode {
     return this.#client.sendCommand(false, [...args]);
   }
 
-  // node-redis keeps a separate pub/sub connection, and resubscribes after a reconnect.
+  /**
+   * Behind Sentinel, each subscriber has a client of its own. The pub/sub connection of a client cannot be replaced, and would stay deaf
+   * if it missed a failover.
+   */
   listener(receive: Receive): ListeningConnection {
+    if (this.clustered) return this.#listener(receive);
+    const own = new NodeRedisGroupDriver(this.template);
+    return Object.assign(own.#listener(receive), { destroy: () => own.destroy() });
+  }
+
+  // node-redis keeps a separate pub/sub connection, and resubscribes after a reconnect.
+  #listener(receive: Receive): ListeningConnection {
     const driver = this as RedisDriver;
     const listener = (message: string, channel: string): void => receive(channel, message);
     const channels = new Set<string>();
