@@ -52,6 +52,8 @@ export default {
       severity: 'error',
       from: {
         path: lib('utils', 'core', 'stores', 'fencing', 'transaction', 'cli', 'testing', 'integrations/opentelemetry'),
+        // Expected errors are HttpExceptions.
+        pathNot: lib('core/errors'),
       },
       to: { path: packages('@nestjs') },
     },

@@ -10,10 +10,10 @@ export {
   type Lockable,
   type LockedMethodDecorator,
 } from './nest/decorators/distributed-lock.decorator.js';
-export type { ContendedCall, DistributedLockOptions, ReturnShape } from './nest/decorators/distributed-lock.options.js';
+export type { ContendedCall, DistributedLockOptions } from './nest/decorators/distributed-lock.options.js';
+export type { ReturnShape } from './nest/metadata/lock.metadata.js';
 export { LockKey } from './nest/decorators/lock-key.decorator.js';
 export { LockInterceptor } from './nest/interceptors/lock.interceptor.js';
-export type { LockErrorMapper, LockHandling } from './nest/interceptors/lock.handling.js';
 export { OnOneInstance, WithoutOverlapping } from './nest/jobs/job.decorators.js';
 export type { JobOptions, OnOneInstanceOptions, RunJobOptions, WithoutOverlappingOptions } from './core/job.js';
 export type { CronJobLike } from './core/job.tick.js';

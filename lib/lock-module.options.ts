@@ -24,7 +24,6 @@ import {
 import { storeRule } from './core/options/store.rule.js';
 import type { LockModuleExtras } from './lock.module.js';
 import type { ContendedCall } from './nest/decorators/distributed-lock.options.js';
-import type { LockErrorMapper, LockHandling } from './nest/interceptors/lock.handling.js';
 
 /**
  * Limits on local hand-off: passing a released lock directly to a waiter in the same process, without a request to the
@@ -66,20 +65,18 @@ export interface LockModuleOptions extends Omit<
    * unreachable. Default `false`.
    */
   readonly lazyConnect?: boolean;
-  /** How long `app.close()` waits for running callbacks to finish before it releases their locks. Default 10 s. */
+  /**
+   * How long a call may wait for a key, and how long it may hold one, once the shutdown has begun. After that, a waiter fails with
+   * `LockShutdownError`, and the `lock.signal` of a holder aborts. Default 10 s.
+   */
   readonly shutdownTimeout?: Duration;
   /** Limits on passing a lock directly between callers in this process. Default `{ max: 100, time: '25ms' }`. */
   readonly handOff?: HandOffOptions;
   /**
    * Whether `lock.signal` of a decorated method also aborts when the client of its request disconnects. The lock is
-   * still held until the method ends. Default `false`.
+   * still held until the method ends. It applies to handlers that have `LockInterceptor`, and to the methods that they call. Default `false`.
    */
   readonly abortOnDisconnect?: boolean;
-  /**
-   * A function that maps a lock error thrown by a handler to the exception that Nest receives. If it returns
-   * `undefined`, the default applies: the transport's own exception, which reveals no key.
-   */
-  readonly errors?: LockErrorMapper;
   /**
    * The label that identifies this process as a holder in stores and errors. 1 to 200 characters. Default
    * `<hostname>:<pid>`.
@@ -126,7 +123,6 @@ const RULES = {
     }),
   ),
   abortOnDisconnect: rules.withDefault(false, rules.bool),
-  errors: rules.optional(rules.func<LockErrorMapper>('a function: (error, context) => exception')),
   instance: rules.withDefault(
     `${hostname()}:${process.pid}`,
     rules.text('a string of 1 to 200 characters', /^.{1,200}$/s),
@@ -140,13 +136,12 @@ const RULES = {
   ...LOCK_DEFAULTS,
 } satisfies RulesFor<LockModuleOptions & LockModuleExtras>;
 
-type Own = 'lazyConnect' | 'shutdownTimeout' | 'handOff' | 'instance' | 'clock' | 'telemetry';
+type Own = 'lazyConnect' | 'abortOnDisconnect' | 'shutdownTimeout' | 'handOff' | 'instance' | 'clock' | 'telemetry';
 
 export interface ResolvedModuleOptions extends Pick<Values<typeof RULES>, Own> {
   readonly stores: ReadonlyMap<string, LockStore>;
   /** The default lock options, including the name of the default store. */
   readonly defaults: ResolvedLockOptions & { readonly store: string };
-  readonly handling: LockHandling;
 }
 
 /** @throws LockOptionsError that names the option, its value and what is allowed */
@@ -160,14 +155,12 @@ export function resolveModuleOptions(options: LockModuleOptions, place = SHAPE.p
   };
   const [name, store] = [defaults.store, stores.get(defaults.store) as LockStore];
   if (defaults.enabled) requireSupport({ name, store }, defaults, place);
-  const { abortOnDisconnect, errors } = values;
   return {
     ...values,
     stores,
     defaults,
     // With locking disabled, an unreachable store must not prevent the application from starting.
     lazyConnect: values.lazyConnect || !defaults.enabled,
-    handling: { abortOnDisconnect, errors },
   };
 }
 

@@ -1,39 +1,33 @@
-import {
-  ConfigurableModuleBuilder,
-  Inject,
-  Logger,
-  Module,
-  type BeforeApplicationShutdown,
-  type DynamicModule,
-  type OnApplicationShutdown,
-} from '@nestjs/common';
-import { DiscoveryModule, HttpAdapterHost, ModulesContainer } from '@nestjs/core';
+import { ConfigurableModuleBuilder, Logger, Module, type DynamicModule, type Provider } from '@nestjs/common';
+import { APP_INTERCEPTOR, DiscoveryModule } from '@nestjs/core';
 import { LockRuntime } from './core/lock.runtime.js';
 import { optionError, requireOptions, rules, show, durationUnitWarnings } from './core/options/index.js';
-import { resolveModuleOptions, type LockModuleOptions, type ResolvedModuleOptions } from './lock-module.options.js';
+import { resolveModuleOptions, type LockModuleOptions } from './lock-module.options.js';
 import { LockService } from './lock.service.js';
 import { startRuntime } from './lock.startup.js';
+import { LockRuntimeRef } from './nest/decorators/locked-method.js';
 import { LockExplorer } from './nest/discovery/lock.explorer.js';
-import { enhanceHandlers } from './nest/handler.enhancers.js';
-import { LOCK_HANDLING, type LockHandling } from './nest/interceptors/lock.handling.js';
+import { LockInterceptorBindingModule } from './nest/discovery/interceptor-binding.module.js';
 import { LockInterceptor } from './nest/interceptors/lock.interceptor.js';
 import { LockScope } from './nest/interceptors/lock.scope.js';
 import { LeaderElections } from './nest/leaders/leader.elections.js';
-import { LockShutdownModule } from './nest/leaders/shutdown-notice.js';
 import { otherCopies } from './nest/other-copies.js';
+import { forwardService, requireSingletonOptions } from './nest/runtime-ref.js';
+import { LockShutdownModule, Shutdown } from './nest/shutdown.module.js';
 
 const logger = new Logger('LockModule');
-const RESOLVED_OPTIONS = Symbol('nestjs-distributed-lock:options');
+const CONFIGURED_SERVICE = Symbol('nestjs-distributed-lock:service');
 
 /** Options that shape the module itself. With `forRootAsync()`, set them next to `useFactory`. */
 export interface LockModuleExtras {
   /** Whether the module is global, so that other modules can use locks without importing it. Default `true`. */
   readonly isGlobal?: boolean;
   /**
-   * Whether {@link LockInterceptor} wraps every handler, so that services can use `<ctx.…>` keys and `abortOnDisconnect`. This slows
-   * every request. Lock errors are converted without it. Default: only if a provider of the application uses one of these features.
+   * Whether {@link LockInterceptor} wraps every handler. Handlers without a lock decorator then get `Retry-After` and the error format of
+   * their transport, and the services that they call can use `<ctx.…>` keys and `abortOnDisconnect`. This slows every request.
+   * Default `false`.
    */
-  readonly interceptor?: boolean | undefined;
+  readonly interceptor?: boolean;
 }
 
 /** The interface of a class passed as `useClass` or `useExisting` to `LockModule.forRootAsync()`. */
@@ -46,22 +40,21 @@ const definition = new ConfigurableModuleBuilder<LockModuleOptions>({ moduleName
   .setFactoryMethodName('createLockOptions')
   .setExtras<LockModuleExtras>(
     // Nest recognizes an extra by its key in these defaults.
-    { isGlobal: true, interceptor: undefined },
-    (module, { isGlobal = true, interceptor }) => {
-      const others = otherCopies(LockService, LockRuntime);
-      const enhancers = {
-        provide: Symbol('nestjs-distributed-lock:enhancers'),
-        inject: [ModulesContainer, HttpAdapterHost, LOCK_HANDLING],
-        useFactory: (modules: ModulesContainer, http: HttpAdapterHost, handling: LockHandling) => {
-          rules.optional(rules.bool)(interceptor, 'interceptor', 'LockModule');
-          enhanceHandlers(modules, http, { handling, interceptor });
-        },
-      };
+    { isGlobal: true, interceptor: false },
+    (module, { isGlobal = true, interceptor = false }) => {
+      rules.bool(interceptor, 'interceptor', 'LockModule');
+      const others = otherCopies(LockService, LockRuntimeRef);
       return {
         ...module,
         global: isGlobal,
-        providers: [...(module.providers ?? []), ...others, enhancers],
-        exports: others.map(({ provide }) => provide),
+        imports: [...(module.imports ?? []), DiscoveryModule, LockShutdownModule, LockInterceptorBindingModule],
+        providers: [
+          ...(module.providers ?? []),
+          ...configuredProviders(),
+          ...others,
+          ...(interceptor ? [{ provide: APP_INTERCEPTOR, useClass: LockInterceptor }] : []),
+        ],
+        exports: [CONFIGURED_SERVICE, LockRuntimeRef, ...others.map(({ provide }) => provide)],
       };
     },
   )
@@ -70,61 +63,58 @@ const definition = new ConfigurableModuleBuilder<LockModuleOptions>({ moduleName
 /** The injection token of the module's options, for tests that replace them: `.overrideProvider(LOCK_MODULE_OPTIONS)`. */
 export const LOCK_MODULE_OPTIONS: string | symbol = definition.MODULE_OPTIONS_TOKEN;
 
-/**
- * Provides `LockService` and enables the lock decorators. Import `LockModule.forRoot({ store })` once, in the root
- * module.
- *
- * The module opens its stores before any provider that uses them starts. On shutdown, it waits up to `shutdownTimeout`
- * for running callbacks, releases their locks, and closes the stores.
- */
-@Module({
-  imports: [DiscoveryModule, LockShutdownModule],
-  providers: [
-    {
-      provide: RESOLVED_OPTIONS,
-      inject: [definition.MODULE_OPTIONS_TOKEN],
-      useFactory: (options: LockModuleOptions) => {
-        const resolved = resolveModuleOptions(options);
-        for (const warning of durationUnitWarnings(options, 'LockModule')) logger.warn(warning);
-        return resolved;
-      },
-    },
+function configuredProviders(): Provider[] {
+  return [
+    { provide: LockRuntimeRef, useFactory: () => new LockRuntimeRef() },
     {
       provide: LockRuntime,
-      inject: [RESOLVED_OPTIONS],
-      useFactory: (options: ResolvedModuleOptions) => startRuntime(options, logger),
+      inject: [LOCK_MODULE_OPTIONS, LockRuntimeRef, Shutdown],
+      useFactory: (options: LockModuleOptions, ref: LockRuntimeRef, shutdown: Shutdown) =>
+        ref.start(() => start(options, ref, shutdown)),
     },
     {
-      provide: LockService,
+      provide: CONFIGURED_SERVICE,
       inject: [LockRuntime],
       useFactory: (runtime: LockRuntime) => new LockService(runtime),
     },
-    {
-      provide: LOCK_HANDLING,
-      inject: [RESOLVED_OPTIONS],
-      useFactory: ({ handling, defaults }: ResolvedModuleOptions) => {
-        // Both options read the request, even for a method that continues after the response has been sent.
-        if (typeof defaults.onContended === 'function' || handling.abortOnDisconnect) LockScope.retainContexts();
-        return handling;
-      },
-    },
-    LockInterceptor,
+    // Replaces the provider of the module without options.
+    { provide: LockService, useExisting: CONFIGURED_SERVICE },
+    requireSingletonOptions('LockModule', LOCK_MODULE_OPTIONS),
     LockExplorer,
     LeaderElections,
-  ],
-  exports: [LockService, LockRuntime, LOCK_HANDLING, LockInterceptor],
-})
-export class LockModule
-  extends definition.ConfigurableModuleClass
-  implements BeforeApplicationShutdown, OnApplicationShutdown
-{
-  constructor(
-    @Inject(LockRuntime) private readonly runtime: LockRuntime,
-    @Inject(RESOLVED_OPTIONS) private readonly options: ResolvedModuleOptions,
-  ) {
-    super();
-  }
+  ];
+}
 
+async function start(given: LockModuleOptions, ref: LockRuntimeRef, shutdown: Shutdown): Promise<LockRuntime> {
+  const options = resolveModuleOptions(given);
+  for (const warning of durationUnitWarnings(given, 'LockModule')) logger.warn(warning);
+  ref.abortOnDisconnect = options.abortOnDisconnect;
+  // Both options read the request, even for a method that continues after the response has been sent.
+  if (typeof options.defaults.onContended === 'function' || options.abortOnDisconnect) LockScope.retainContexts();
+  const runtime = await startRuntime(options, logger);
+  const { engine } = runtime;
+  shutdown.join({ begin: () => engine.beginShutdown(options.shutdownTimeout), close: () => engine.close(0) });
+  return runtime;
+}
+
+/**
+ * Provides `LockService` and enables the lock decorators. Import `LockModule.forRoot({ store })` once, in the root
+ * module. Feature modules need not import it, but may import `LockModule` without options.
+ *
+ * The module opens its stores before any provider that injects `LockService` is created. It grants locks throughout the shutdown, and closes
+ * its stores after the application's last hook.
+ */
+@Module({
+  providers: [
+    forwardService('LockModule', '{ store }', {
+      service: LockService,
+      configured: CONFIGURED_SERVICE,
+      ref: LockRuntimeRef,
+    }),
+  ],
+  exports: [LockService],
+})
+export class LockModule extends definition.ConfigurableModuleClass {
   /**
    * Configures the module with static options. Their values are validated when the application starts.
    *
@@ -151,14 +141,5 @@ export class LockModule
       );
     }
     return super.forRootAsync(options);
-  }
-
-  // Drains in this hook, because the application is still serving the requests that hold locks.
-  beforeApplicationShutdown(): Promise<void> {
-    return this.runtime.engine.drain(this.options.shutdownTimeout);
-  }
-
-  onApplicationShutdown(): Promise<void> {
-    return this.runtime.engine.close(0);
   }
 }

@@ -8,7 +8,7 @@ import { LockContendedError } from './core/errors/index.js';
 import { readJobCall, type RunJobOptions } from './core/job.js';
 import { checkKey } from './core/keys/index.js';
 import { inspect, list, readListOptions, type ListOptions, type LockInspection } from './core/lock.inspection.js';
-import { LockRuntime } from './core/lock.runtime.js';
+import type { LockRuntime } from './core/lock.runtime.js';
 import {
   ACQUIRE_OPTION_NAMES,
   optionsAndBody,
@@ -18,6 +18,7 @@ import {
   type ResolvedLockOptions,
 } from './core/options/index.js';
 import { resume, type ResumeOptions } from './core/resume.js';
+import { LockRuntimeRef } from './nest/decorators/locked-method.js';
 import { registerCopy } from './nest/other-copies.js';
 import { attempt } from './utils/attempt.js';
 
@@ -219,7 +220,7 @@ export class LockService {
 }
 
 registerCopy(LockService);
-registerCopy(LockRuntime);
+registerCopy(LockRuntimeRef);
 
 function acquireHandle(
   runtime: LockRuntime,

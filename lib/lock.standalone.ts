@@ -8,8 +8,8 @@ import { startRuntime } from './lock.startup.js';
 const PLACE = 'createLockService()';
 const loggerRule = rules.having<LoggerService>('false, or a logger such as console', 'log', 'warn', 'error');
 
-/** The options of {@link createLockService}: those of `LockModule.forRoot()`, except for the ones that concern handlers. */
-export interface StandaloneLockOptions extends Omit<LockModuleOptions, 'abortOnDisconnect' | 'errors'> {
+/** The options of {@link createLockService}: those of `LockModule.forRoot()`, except for `abortOnDisconnect`. */
+export interface StandaloneLockOptions extends Omit<LockModuleOptions, 'abortOnDisconnect'> {
   /** The logger for lost locks, outages and store warnings, or `false` for none. Default: Nest's `Logger`. */
   readonly logger?: LoggerService | false;
 }
@@ -17,7 +17,7 @@ export interface StandaloneLockOptions extends Omit<LockModuleOptions, 'abortOnD
 /** A {@link LockService} that its creator must close. */
 export interface StandaloneLockService extends LockService, AsyncDisposable {
   /**
-   * Refuses new calls, gives held locks up to `shutdownTimeout` to be released, releases the rest, and closes the stores. Clients and
+   * Waits up to `shutdownTimeout` for the calls in progress. Then refuses calls, releases the remaining locks, and closes the stores. Clients and
    * pools that were passed to a store stay open. Idempotent. `await using` calls it at the end of the block.
    */
   close(): Promise<void>;
@@ -27,7 +27,7 @@ export interface StandaloneLockService extends LockService, AsyncDisposable {
  * Creates a {@link LockService} without a Nest application, for migrations and scripts, and opens its stores.
  *
  * @throws LockOptionsError if an option is invalid
- * @throws LockUnavailableError if a store cannot be reached, unless `lazyConnect` is set
+ * @throws LockStoreError if a store cannot be reached, unless `lazyConnect` is set
  * @example
  * ```ts
  * await using locks = await createLockService({ store: redisStore({ url }) });

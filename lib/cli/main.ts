@@ -5,6 +5,7 @@ import { parseArgs } from 'node:util';
 import { modeOf, type ListedKey, type StoreHolder, type StoreInspection } from '../core/contract/index.js';
 import { fencingToken } from '../core/engine/hand-off.js';
 import { LockOptionsError } from '../core/errors/index.js';
+import { detailOf } from '../core/errors/lock.error.js';
 import type { LockService } from '../lock.service.js';
 import { createLockService } from '../lock.standalone.js';
 import { printable } from '../utils/printable.js';
@@ -204,7 +205,8 @@ function optionsIn(text: string): object {
 main(process.argv.slice(2)).then(
   (status) => (process.exitCode = status),
   (error: unknown) => {
-    const { message, code } = error as NodeJS.ErrnoException;
+    const { code } = error as NodeJS.ErrnoException;
+    const message = detailOf(error);
     const usage = error instanceof UsageError || code?.startsWith('ERR_PARSE_ARGS');
     console.error(usage ? `${message}\n\n${USAGE}` : message);
     process.exitCode = usage || error instanceof LockOptionsError ? 2 : 1;

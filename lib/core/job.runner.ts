@@ -68,8 +68,7 @@ export class JobRunner {
     };
     // Once providers are being destroyed, a run is likely to fail, and its claim would stop healthy instances from
     // running the tick.
-    const closing = tick === undefined ? engine.shuttingDown : engine.shutdownAnnounced;
-    if (closing.aborted && !engine.isNested) return skip({ reason: 'shutdown' });
+    if (tick !== undefined && engine.shutdownAnnounced.aborted && !engine.isNested) return skip({ reason: 'shutdown' });
 
     // No other instance runs a tick that this one has claimed, so shutdown must not interrupt between the claim and the
     // run.

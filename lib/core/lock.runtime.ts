@@ -10,8 +10,8 @@ import { checkTemplates, resolveOptions, type LockOptions, type ResolvedLockOpti
 /** The module's defaults for every lock. */
 export type LockDefaults = ResolvedLockOptions & { readonly store: string };
 
-/** Internal controls of a call. `signal` overrides the `signal` option. */
-export type CallControls = Pick<BodyCall<unknown>, 'signal' | 'bodySignal' | 'deferRelease'>;
+/** The controls of a call that only decorators use. */
+export type CallControls = Pick<BodyCall<unknown>, 'callerGone' | 'bodySignal' | 'deferRelease' | 'endless'>;
 
 /**
  * The internal provider behind `LockService` and the decorators: validates calls, applies the module's defaults, and passes them to the engine.
@@ -40,7 +40,7 @@ export class LockRuntime {
     givenKeys: string | readonly string[],
     givenOptions: LockOptions | undefined,
     body: LockBody<T>,
-    { signal, bodySignal, deferRelease }: CallControls = {},
+    { callerGone, bodySignal, deferRelease, endless }: CallControls = {},
   ): Promise<T> {
     const place = 'withLock()';
     const keys = checkKeys(givenKeys, place);
@@ -50,7 +50,9 @@ export class LockRuntime {
       keys,
       options,
       template: checkTemplates(options.template, keys, place),
-      signal: signal ?? options.signal,
+      signal: options.signal,
+      callerGone,
+      endless,
       onContended: fallbackFor(options, keys),
       bodySignal,
       deferRelease,

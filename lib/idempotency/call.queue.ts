@@ -1,7 +1,9 @@
 import type { Clock, RecordState, RecordStore, RecordWatch, Timer } from '../core/contract/index.js';
+import type { Activity } from '../core/engine/grace-period.js';
 import { IdempotencyConflictError, IdempotencyMismatchError, LockShutdownError } from '../core/errors/index.js';
 import { jitter } from '../utils/jitter.js';
 import { WakeSignal } from '../utils/wake-signal.js';
+import { recordOutage } from './record-outage.js';
 
 /** A call that either runs its callback or receives the result of an earlier run. */
 export interface Call {
@@ -12,15 +14,13 @@ export interface Call {
   /** How long to wait for a run in flight, in milliseconds. With `0` the call fails at once. */
   readonly wait: number;
   readonly signal?: AbortSignal | undefined;
-  /** Whether a running callback made this call, in which case a shutdown lets it finish. */
-  readonly nested: boolean;
 }
 
 export type Turn =
   /** The call holds the lease, and calls `end` to admit the next one. */
   { readonly state: 'acquired'; readonly end: () => void } | Extract<RecordState, { readonly state: 'completed' }>;
 
-interface Waiter {
+interface Waiter extends Activity {
   readonly call: Call;
   readonly since: number;
   /** The timeout, set once the call is known to wait. */
@@ -61,7 +61,8 @@ export class CallQueue {
   join(call: Call): Promise<Turn> {
     return new Promise((resolve, reject) => {
       const abort = (): void => this.#reject(waiter, call.signal?.reason);
-      const waiter: Waiter = { call, since: this.clock.now(), abort, resolve, reject };
+      const interrupt = (): void => this.#reject(waiter, new LockShutdownError(this.key));
+      const waiter: Waiter = { call, since: this.clock.now(), isRunningWork: false, abort, interrupt, resolve, reject };
       call.signal?.addEventListener('abort', abort);
       this.#waiters.add(waiter);
       this.#check(waiter);
@@ -95,15 +96,14 @@ export class CallQueue {
       this.onEmpty();
     } catch (error) {
       this.onEmpty();
-      for (const waiter of this.#waiters) this.#reject(waiter, error);
+      for (const waiter of this.#waiters) this.#reject(waiter, recordOutage(this.records, this.key, error));
     } finally {
       watch?.stop();
     }
   }
 
-  /** Rejects all waiters except those that a running callback depends on. */
-  shutDown(): void {
-    for (const waiter of this.#waiters) if (!waiter.call.nested) this.#reject(waiter, new LockShutdownError(this.key));
+  get waiters(): Activity[] {
+    return [...this.#waiters];
   }
 
   async #acquire({ owner, fingerprint, lockTtl }: Call): Promise<RecordState> {

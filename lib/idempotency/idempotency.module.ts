@@ -1,18 +1,21 @@
 import {
   ConfigurableModuleBuilder,
   Inject,
+  Injectable,
   Module,
-  type BeforeApplicationShutdown,
-  type OnApplicationShutdown,
   type OnModuleInit,
+  type Provider,
 } from '@nestjs/common';
-import { DiscoveryModule, DiscoveryService, HttpAdapterHost, MetadataScanner, ModulesContainer } from '@nestjs/core';
-import { LockRuntime } from '../core/lock.runtime.js';
-import { enhanceHandlers } from '../nest/handler.enhancers.js';
+import { DiscoveryModule, DiscoveryService, MetadataScanner } from '@nestjs/core';
+import { LockInterceptorBindingModule } from '../nest/discovery/interceptor-binding.module.js';
+import { forwardService, requireSingletonOptions } from '../nest/runtime-ref.js';
+import { LockShutdownModule, Shutdown } from '../nest/shutdown.module.js';
 import { checkIdempotentMethods } from './idempotency.checks.js';
 import { readModuleOptions, type IdempotencyModuleOptions } from './idempotency.options.js';
-import { IdempotencyRuntime } from './idempotency.runtime.js';
+import { IdempotencyRuntime, IdempotencyRuntimeRef } from './idempotency.runtime.js';
 import { IdempotencyService } from './idempotency.service.js';
+
+const CONFIGURED_SERVICE = Symbol('nestjs-distributed-lock:idempotency-service');
 
 const definition = new ConfigurableModuleBuilder<IdempotencyModuleOptions>({ moduleName: 'Idempotency' })
   .setClassMethodName('forRoot')
@@ -20,58 +23,60 @@ const definition = new ConfigurableModuleBuilder<IdempotencyModuleOptions>({ mod
   .setExtras<{ readonly isGlobal?: boolean }>({ isGlobal: true }, (module, { isGlobal = true }) => ({
     ...module,
     global: isGlobal,
+    imports: [...(module.imports ?? []), DiscoveryModule, LockShutdownModule, LockInterceptorBindingModule],
+    providers: [...(module.providers ?? []), ...configuredProviders()],
+    exports: [CONFIGURED_SERVICE, IdempotencyRuntimeRef],
   }))
   .build();
+
+@Injectable()
+class IdempotencyStartup implements OnModuleInit {
+  constructor(
+    @Inject(IdempotencyRuntime) private readonly runtime: IdempotencyRuntime,
+    @Inject(DiscoveryService) private readonly discovery: DiscoveryService,
+    @Inject(MetadataScanner) private readonly scanner: MetadataScanner,
+  ) {}
+
+  /** Opens the record stores. @throws LockOptionsError for an unsupported use of `@Idempotent()` */
+  async onModuleInit(): Promise<void> {
+    checkIdempotentMethods(this.discovery, this.scanner, this.runtime);
+    await this.runtime.open();
+  }
+}
+
+function configuredProviders(): Provider[] {
+  return [
+    { provide: IdempotencyRuntimeRef, useFactory: () => new IdempotencyRuntimeRef() },
+    {
+      provide: IdempotencyRuntime,
+      inject: [definition.MODULE_OPTIONS_TOKEN, IdempotencyRuntimeRef, Shutdown],
+      useFactory: (options: IdempotencyModuleOptions, ref: IdempotencyRuntimeRef, shutdown: Shutdown) =>
+        ref.start(() => {
+          const runtime = new IdempotencyRuntime(readModuleOptions(options));
+          shutdown.join({ begin: () => runtime.beginShutdown(), close: () => runtime.close() });
+          return runtime;
+        }),
+    },
+    { provide: CONFIGURED_SERVICE, useClass: IdempotencyService },
+    // Replaces the provider of the module without options.
+    { provide: IdempotencyService, useExisting: CONFIGURED_SERVICE },
+    requireSingletonOptions('IdempotencyModule', definition.MODULE_OPTIONS_TOKEN),
+    IdempotencyStartup,
+  ];
+}
 
 /**
  * Enables `@Idempotent()` and `IdempotencyService`. Import `IdempotencyModule.forRoot({ records: redisRecords({ url })
  * })` once, in the root module.
  */
 @Module({
-  imports: [DiscoveryModule],
   providers: [
-    {
-      provide: IdempotencyRuntime,
-      inject: [definition.MODULE_OPTIONS_TOKEN],
-      useFactory: (options: IdempotencyModuleOptions) => new IdempotencyRuntime(readModuleOptions(options)),
-    },
-    IdempotencyService,
-    {
-      provide: Symbol('nestjs-distributed-lock:enhancers'),
-      inject: [ModulesContainer, HttpAdapterHost],
-      useFactory: enhanceHandlers,
-    },
+    forwardService('IdempotencyModule', '{ records }', {
+      service: IdempotencyService,
+      configured: CONFIGURED_SERVICE,
+      ref: IdempotencyRuntimeRef,
+    }),
   ],
-  exports: [IdempotencyRuntime, IdempotencyService],
+  exports: [IdempotencyService],
 })
-export class IdempotencyModule
-  extends definition.ConfigurableModuleClass
-  implements OnModuleInit, BeforeApplicationShutdown, OnApplicationShutdown
-{
-  /** @internal */
-  constructor(
-    @Inject(IdempotencyRuntime) private readonly runtime: IdempotencyRuntime,
-    @Inject(DiscoveryService) private readonly discovery: DiscoveryService,
-    @Inject(MetadataScanner) private readonly scanner: MetadataScanner,
-  ) {
-    super();
-  }
-
-  /** Opens the record stores. @throws LockOptionsError for an unsupported use of `@Idempotent()` */
-  async onModuleInit(): Promise<void> {
-    checkIdempotentMethods(this.discovery, this.scanner, this.runtime);
-    // Discovered instead of injected, because LockModule is optional and need not be global.
-    for (const { token, instance } of this.discovery.getProviders())
-      if (token === LockRuntime && instance instanceof LockRuntime) this.runtime.shareShutdownWith(instance.engine);
-    await this.runtime.open();
-  }
-
-  // This hook runs before the HTTP server closes, so running handlers can still send their responses.
-  beforeApplicationShutdown(): Promise<void> {
-    return this.runtime.drain();
-  }
-
-  async onApplicationShutdown(): Promise<void> {
-    await this.runtime.close();
-  }
-}
+export class IdempotencyModule extends definition.ConfigurableModuleClass {}

@@ -78,7 +78,7 @@ export interface IdempotencyModuleOptions extends Omit<
   readonly maxSize?: number;
   /** Response headers to replay besides the standard ones, such as `Content-Type` and `Location`. `Set-Cookie` is refused. */
   readonly replayHeaders?: readonly string[];
-  /** How long `app.close()` waits for running callbacks to finish and their results to be stored. @default '10s' */
+  /** How long a call may wait, and how long `app.close()` waits for a running callback, once the shutdown has begun. @default '10s' */
   readonly shutdownTimeout?: Duration;
   /** The keys for encrypting stored results with AES-256-GCM. Default: no encryption. */
   readonly encryption?: IdempotencyEncryption;

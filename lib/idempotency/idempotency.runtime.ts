@@ -1,11 +1,10 @@
 import { Logger } from '@nestjs/common';
-import { StoreUse, systemClock, type RecordStore } from '../core/contract/index.js';
-import type { LockEngine } from '../core/engine/lock.engine.js';
+import { StoreUse, type RecordStore } from '../core/contract/index.js';
+import { GracePeriod, type Activity } from '../core/engine/grace-period.js';
 import { ownerToken } from '../core/engine/owner-token.js';
 import { LockShutdownError } from '../core/errors/index.js';
 import { optionError, show } from '../core/options/index.js';
-import { AsyncContext } from '../utils/async-context.js';
-import { WakeSignal } from '../utils/wake-signal.js';
+import { RuntimeRef } from '../nest/runtime-ref.js';
 import { CallQueue } from './call.queue.js';
 import { fingerprintOf } from './fingerprint.js';
 import {
@@ -58,23 +57,12 @@ export class IdempotencyRuntime {
   /** The queues of running and waiting calls, by store and key. */
   private readonly queues = new Map<string, CallQueue>();
   private readonly leases = new Set<RecordLease>();
-  private readonly insideCallback = new AsyncContext<true>();
-  /** Uses the system clock, because an injected clock does not advance while its application closes. */
-  private readonly drained = new WakeSignal({ clock: systemClock, keepAlive: true });
-  private draining = false;
-  private readonly engines: LockEngine[] = [];
+  private gracePeriod: GracePeriod | undefined;
+  private isClosed = false;
 
   constructor(readonly settings: IdempotencySettings) {
     this.codec = new RecordCodec(settings.encryption);
     for (const [name, records] of settings.records) this.stores.set(name, new StoreUse(records));
-  }
-
-  /**
-   * Coordinates the shutdown with a lock engine. Whichever module Nest closes first, running idempotent callbacks can
-   * still acquire locks, and lock holders can still make idempotent calls.
-   */
-  shareShutdownWith(engine: LockEngine): void {
-    this.engines.push(engine);
   }
 
   /** Runs or replays a call whose outcome is a value. `runRequest()` is the counterpart for HTTP. */
@@ -106,11 +94,9 @@ export class IdempotencyRuntime {
       lockTtl,
       wait: inFlight === 'reject' ? 0 : wait,
       signal: options.signal,
-      nested: this.insideCallback.get() === true || this.engines.some((engine) => engine.isNested),
     };
     call.signal?.throwIfAborted();
-    const isClosing = this.draining || this.engines.some((engine) => engine.shuttingDown.aborted);
-    if (isClosing && !call.nested) throw new LockShutdownError(key);
+    if (this.isClosed) throw new LockShutdownError(key);
 
     const turn = await this.queueFor(store, records, key).join(call);
     if (turn.state === 'completed') return this.codec.decode(turn.response as string, key);
@@ -122,7 +108,7 @@ export class IdempotencyRuntime {
     this.leases.add(lease);
     return {
       kind: 'claim',
-      execute: () => this.insideCallback.run(true, () => runAsTask(this.engines, execute)),
+      execute,
       shouldRecord: (outcome, byDefault) => {
         try {
           return storeIf ? storeIf(outcome) : byDefault;
@@ -152,12 +138,12 @@ export class IdempotencyRuntime {
     throw optionError(place, `there is no record store ${show(name)}. The module has: ${names}`);
   }
 
-  /** Refuses waiting and new calls, and gives running ones `shutdownTimeout` to finish. */
-  async drain(): Promise<void> {
-    const { shutdownTimeout } = this.settings;
-    this.draining = true;
-    for (const queue of this.queues.values()) queue.shutDown();
-    if (this.queues.size > 0 && shutdownTimeout > 0) await this.drained.sleep(shutdownTimeout);
+  /** Limits every wait to `shutdownTimeout` from now on. Later calls return the same period. */
+  beginShutdown(): GracePeriod {
+    return (this.gracePeriod ??= new GracePeriod(this.settings.shutdownTimeout, () => [
+      ...this.waiters(),
+      ...this.leases,
+    ]));
   }
 
   /** Opens the record stores. */
@@ -167,17 +153,22 @@ export class IdempotencyRuntime {
     await Promise.all(stores.map((store) => store.open()));
   }
 
+  /** Refuses waiting and new calls, and closes the record stores. */
   async close(): Promise<void> {
+    this.isClosed = true;
+    this.gracePeriod?.end();
+    for (const waiter of this.waiters()) waiter.interrupt?.();
     for (const lease of this.leases) lease.end();
     await Promise.all([...this.stores.values()].map((use) => use.close()));
   }
 
+  private waiters(): Activity[] {
+    return [...this.queues.values()].flatMap((queue) => queue.waiters);
+  }
+
   private queueFor(store: string, records: RecordStore, key: string): CallQueue {
     const id = JSON.stringify([store, key]);
-    const onEmpty = (): void => {
-      this.queues.delete(id);
-      if (this.draining && this.queues.size === 0) this.drained.notify();
-    };
+    const onEmpty = (): void => void this.queues.delete(id);
     const queue = this.queues.get(id) ?? new CallQueue(this.settings.clock, records, key, onEmpty);
     this.queues.set(id, queue);
     return queue;
@@ -197,6 +188,6 @@ export class IdempotencyRuntime {
   }
 }
 
-function runAsTask<T>([engine, ...others]: readonly LockEngine[], work: () => Promise<T>): Promise<T> {
-  return engine === undefined ? work() : engine.runTask(() => runAsTask(others, work));
+export class IdempotencyRuntimeRef extends RuntimeRef<IdempotencyRuntime> {
+  protected readonly module = 'IdempotencyModule';
 }

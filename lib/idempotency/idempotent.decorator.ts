@@ -1,22 +1,23 @@
-import { UseInterceptors, type ExecutionContext } from '@nestjs/common';
+import { StreamableFile, type ExecutionContext } from '@nestjs/common';
+import { Stream } from 'node:stream';
 import { isObservable, lastValueFrom } from 'rxjs';
-import { keyResolver } from '../core/keys/index.js';
-import { parametersOf } from '../core/keys/parameters.js';
+import { keyResolver, readsRequest, type MethodInfo } from '../core/keys/index.js';
 import { parseTemplate } from '../core/keys/template.js';
 import { isObject, optionError, requireOptions, rules, show } from '../core/options/index.js';
 import { BodyProbe } from '../nest/decorators/body-probe.js';
 import { decoratedMethod, refuseBareUse } from '../nest/decorators/check-use.js';
 import { injectService, keepIdentity } from '../nest/decorators/distributed-lock.decorator.js';
-import { namedParameters } from '../nest/decorators/lock-key.decorator.js';
-import { locksOf } from '../nest/decorators/lock.metadata.js';
+import { methodInfo } from '../nest/decorators/lock-key.decorator.js';
+import { locksOf } from '../nest/metadata/lock.metadata.js';
 import type { Method } from '../nest/decorators/locked-method.js';
-import { LockInterceptor } from '../nest/interceptors/lock.interceptor.js';
+import { bindInterceptor, requireScope } from '../nest/interceptors/interceptor-binding.js';
 import { LockScope } from '../nest/interceptors/lock.scope.js';
-import { readsRequest, requireScope } from '../nest/interceptors/scope.requirements.js';
+import { httpResponseOf } from '../nest/interceptors/transports.js';
+import { RuntimeRef } from '../nest/runtime-ref.js';
 import { payloadOf, readHeaderKey, targetOf, type HeaderKey } from './header.key.js';
 import { isInsideAnyHandler, isInsideHandler, runRequest } from './http.request.js';
 import { checkCallOptions, type IdempotencyOptions } from './idempotency.options.js';
-import { IdempotencyRuntime } from './idempotency.runtime.js';
+import { IdempotencyRuntimeRef } from './idempotency.runtime.js';
 import { execute } from './outcome.js';
 
 export interface IdempotentOptions extends Omit<IdempotencyOptions, 'fingerprint' | 'signal'> {
@@ -42,11 +43,11 @@ type Identify = (
 ) => Promise<{ readonly key: string; readonly fingerprint: unknown } | undefined>;
 
 const METADATA = Symbol.for('nestjs-distributed-lock:idempotent');
-/** The property under which Nest injects the runtime. Nest prints its description if the provider is missing. */
-export const IDEMPOTENCY_RUNTIME = Symbol.for(
-  'IdempotencyModule is missing. In a test, add `imports: [IdempotencyModule.forRoot({ records: memoryRecords() })]` to createTestingModule(); ' +
-    "memoryRecords is in 'nestjs-distributed-lock/memory'. In an application, import IdempotencyModule.forRoot({ records })",
-);
+const IMPORT_THE_MODULE =
+  'In a test, add `imports: [IdempotencyModule.forRoot({ records: memoryRecords() })]` to createTestingModule(); ' +
+  "memoryRecords is in 'nestjs-distributed-lock/memory'. In an application, import IdempotencyModule.forRoot({ records })";
+/** The property under which Nest injects the {@link IdempotencyRuntimeRef}. Nest prints its description if the provider is missing. */
+export const IDEMPOTENCY_RUNTIME = Symbol.for(`IdempotencyModule is missing. ${IMPORT_THE_MODULE}`);
 
 export const idempotentMethodOf = (method: object): IdempotentMethod | undefined =>
   Reflect.getMetadata(METADATA, method) as IdempotentMethod | undefined;
@@ -81,28 +82,25 @@ export function Idempotent(
     const idempotent = { key, options, place };
     checkUse(idempotent, method);
     refuseStreams(target, name, method, place);
-    const named = namedParameters(target, name);
-    if (typeof key === 'string') refuseUnscopedHeader(key, method, named, place);
+    const info = methodInfo(target, name, method, place);
+    if (typeof key === 'string') refuseUnscopedHeader(key, info);
 
-    const identify = isHeaderKey(key)
-      ? byHeader(key, idempotent)
-      : byArguments(keyResolver(key, { method, named, place }), idempotent);
+    const identify = isHeaderKey(key) ? byHeader(key, idempotent) : byArguments(keyResolver(key, info), idempotent);
     const wrapped = keepIdentity(wrap(method, idempotent, identify, BodyProbe.take(target, name)), method);
     Reflect.defineMetadata(METADATA, idempotent, wrapped);
     Reflect.defineMetadata(METADATA, idempotent, target, name);
     (descriptor as PropertyDescriptor).value = wrapped;
-    injectService(target, IdempotencyRuntime, IDEMPOTENCY_RUNTIME);
-    if (readsRequest(key, { method, named, place })) requireScope(target, name, place);
-    UseInterceptors(LockInterceptor)(target, name, descriptor);
+    injectService(target, IdempotencyRuntimeRef, IDEMPOTENCY_RUNTIME);
+    if (readsRequest(key, info)) requireScope(target, name, place);
+    bindInterceptor(target, name, descriptor);
   };
 }
 
 function wrap(method: Method, idempotent: IdempotentMethod, identify: Identify, probe: BodyProbe | undefined): Method {
   const { options, place } = idempotent;
   return async function (...args) {
-    const runtime = (this as { [IDEMPOTENCY_RUNTIME]?: IdempotencyRuntime } | undefined)?.[IDEMPOTENCY_RUNTIME];
-    if (runtime === undefined)
-      throw optionError(place, 'Nest has not created this object. Get it by injection instead of by `new`');
+    const ref = runtimeRefOf(this, place);
+    const runtime = ref.current ?? (await ref.started(place));
     const scope = LockScope.current();
     // Nest calls a handler even if an interceptor responded while its pipes ran. That run could not be replayed.
     if (
@@ -127,10 +125,22 @@ function wrap(method: Method, idempotent: IdempotentMethod, identify: Identify, 
   };
 }
 
+function runtimeRefOf(self: unknown, place: string): IdempotencyRuntimeRef {
+  const ref = (self as { [IDEMPOTENCY_RUNTIME]?: unknown } | undefined)?.[IDEMPOTENCY_RUNTIME];
+  if (RuntimeRef.isReal(ref)) return ref as IdempotencyRuntimeRef;
+  throw optionError(
+    place,
+    ref === undefined
+      ? 'Nest has not created this object. Get it by injection instead of by `new`'
+      : `IdempotencyModule is missing, and useMocker() has replaced it with a mock that cannot run the method. ${IMPORT_THE_MODULE}`,
+  );
+}
+
 /** Whether Nest calls the method as the handler of an HTTP request. */
 function isRequestFor(idempotent: IdempotentMethod, context: ExecutionContext | undefined): boolean {
   return (
-    context?.getType() === 'http' &&
+    context !== undefined &&
+    httpResponseOf(context) !== undefined &&
     idempotentMethodOf(context.getHandler()) === idempotent &&
     !isInsideHandler(context.getArgByIndex(1))
   );
@@ -175,17 +185,12 @@ function checkUse({ key, options, place }: IdempotentMethod, method: Method): vo
 }
 
 /** Clients choose their headers, so a key made only of headers lets one client receive the response of another. */
-function refuseUnscopedHeader(
-  template: string,
-  method: Method,
-  named: ReadonlyMap<string, number>,
-  place: string,
-): void {
+function refuseUnscopedHeader(template: string, info: MethodInfo): void {
+  const { place } = info;
   const { placeholders } = parseTemplate(template, place);
   const last = placeholders.at(-1);
   if (last === undefined || !placeholders.every(({ text }) => /^ctx\.(raw\.)?headers\./.test(text))) return;
-  // A parameter named ctx takes precedence over the request.
-  if (named.has('ctx') || parametersOf(method, place).has('ctx')) return;
+  if (!readsRequest(template, info)) return;
   throw optionError(
     place,
     'the key consists only of request headers, so one client could receive the response of another. ' +
@@ -195,11 +200,11 @@ function refuseUnscopedHeader(
 
 function refuseStreams(target: object, name: string | symbol, method: Method, place: string): void {
   const declared = Reflect.getMetadata('design:returntype', target, name) as
-    { readonly name?: string; readonly prototype?: { subscribe?: unknown; pipe?: unknown } } | undefined;
-  const { subscribe, pipe } = declared?.prototype ?? {};
-  const isStream = subscribe ?? pipe ?? (declared?.name === 'StreamableFile' || undefined);
+    { readonly prototype?: unknown } | undefined;
+  const prototype = declared?.prototype;
+  const isStream = isObservable(prototype) || prototype instanceof Stream || declared === StreamableFile;
   const isGenerator = Object.prototype.toString.call(method).includes('Generator');
-  if (isStream === undefined && !isGenerator && locksOf(method).every(({ shape }) => shape === 'promise')) return;
+  if (!isStream && !isGenerator && locksOf(method).every(({ shape }) => shape === 'promise')) return;
   throw optionError(
     place,
     'the method returns a stream, which cannot be stored for a repeated call. Return a promise of data',

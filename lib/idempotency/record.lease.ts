@@ -1,4 +1,5 @@
 import type { Clock, RecordStore, Timer } from '../core/contract/index.js';
+import type { Activity } from '../core/engine/grace-period.js';
 import { jitter } from '../utils/jitter.js';
 import type { Call } from './call.queue.js';
 
@@ -7,7 +8,8 @@ const MAX_BACKOFF_MS = 500;
 const TAKEN_OVER = Symbol('taken over');
 
 /** The in-flight record of one call. It is renewed until it is completed or released. */
-export class RecordLease {
+export class RecordLease implements Activity {
+  readonly isRunningWork = true;
   #renewal: Timer | undefined;
   #ended = false;
   /** Whether the lease is known to have expired, so that another call may have run too. */

@@ -3,7 +3,7 @@ import { DiscoveryService, MetadataScanner } from '@nestjs/core';
 import type { LockEventSubject } from '../core/engine/lock.events.js';
 import type { Job } from '../core/job.js';
 import { LockService } from '../lock.service.js';
-import { locksOf } from '../nest/decorators/lock.metadata.js';
+import { locksOf } from '../nest/metadata/lock.metadata.js';
 import { decoratedClasses } from '../nest/discovery/decorated-classes.js';
 import type { Election } from '../nest/leaders/leader-election.decorator.js';
 import { literalsOf, Templates } from './templates.js';

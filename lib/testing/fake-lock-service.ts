@@ -5,8 +5,8 @@ import { LockRuntime } from '../core/lock.runtime.js';
 import { show } from '../core/options/index.js';
 import { resolveModuleOptions, type LockModuleOptions } from '../lock-module.options.js';
 import { LockService } from '../lock.service.js';
-import { locksOf } from '../nest/decorators/lock.metadata.js';
-import { LOCK_RUNTIME } from '../nest/decorators/locked-method.js';
+import { locksOf } from '../nest/metadata/lock.metadata.js';
+import { LOCK_RUNTIME, LockRuntimeRef } from '../nest/decorators/locked-method.js';
 import { testLocks } from './test-locks.js';
 
 const CORRECTNESS_GUARANTEES = { reach: 'network', survivesFailover: true } as const;
@@ -57,7 +57,11 @@ export function withTestLocks<T extends object>(instance: T, locks: LockService 
     );
   }
   // Not enumerable, so that deep equality checks in tests ignore it.
-  return Object.defineProperty(instance, LOCK_RUNTIME, { value: locks.runtime, configurable: true, writable: true });
+  return Object.defineProperty(instance, LOCK_RUNTIME, {
+    value: new LockRuntimeRef(locks.runtime),
+    configurable: true,
+    writable: true,
+  });
 }
 
 function hasLockedMethod(instance: unknown): boolean {

@@ -1,4 +1,4 @@
-import { isLockError, LockErrorCode } from '../core/errors/index.js';
+import { isLockError, LockErrorCode, type LockError } from '../core/errors/index.js';
 import { checkKey } from '../core/keys/index.js';
 import { mysqlDialect } from './mysql.dialect.js';
 import { postgresDialect } from './postgres.dialect.js';
@@ -73,7 +73,7 @@ async function take(lock: TransactionLock, dialect: LockingDialect): Promise<big
   try {
     for (const text of dialect.begin) await lock.run(text);
   } catch (error) {
-    if (isLockError(error)) throw error;
+    if (isForCaller(error)) throw error;
     if (saysTransactionEnded(error)) throw ended(error);
     throw dialect.beginError(error, lock) ?? toLockError(error, key, dialect);
   }
@@ -85,7 +85,12 @@ async function take(lock: TransactionLock, dialect: LockingDialect): Promise<big
   } catch (error) {
     const undone = await lock.undo();
     // LockContendedError promises a usable transaction, so it is thrown only if the savepoint was rolled back.
-    if (isLockError(error) && (undone === undefined || error.code !== LockErrorCode.Contended)) throw error;
+    if (isForCaller(error) && (undone === undefined || error.code !== LockErrorCode.Contended)) throw error;
     throw (await dialect.failureOf(error, lock, undone)) ?? toLockError(error, key, dialect);
   }
+}
+
+/** Whether an error is already the one that the caller receives. A reply that was not understood is still to be reported as an outage. */
+function isForCaller(error: unknown): error is LockError {
+  return isLockError(error) && error.code !== LockErrorCode.Store;
 }

@@ -1,4 +1,5 @@
-import { isLockError } from '../core/errors/index.js';
+import { isLockError, LockUnavailableError } from '../core/errors/index.js';
+import { detailOf } from '../core/errors/lock.error.js';
 import { checkKey } from '../core/keys/index.js';
 import {
   optionError,
@@ -16,7 +17,7 @@ import { isSqlite, sqliteRecord, type SqliteTransaction } from './once-in-sqlite
 import { PLACE, runOnce, type OnceRecord, type OnceResult } from './once.record.js';
 import { DEFAULT_ONCE_TABLE, onceTable } from './once.schema.js';
 import { TransactionLock } from './transaction-lock.js';
-import { openSession } from './transaction-session.js';
+import { openSession, type Row } from './transaction-session.js';
 import type { TransactionSource } from './transaction-source.js';
 import { LockTransactionError, serverError } from './transaction.errors.js';
 import { readTransactionOptions, type TransactionLockOptions } from './transaction.options.js';
@@ -82,13 +83,13 @@ export async function onceInTransaction<T>(
     throw error;
   });
   const record: OnceRecord = {
-    transaction: `${dialect}:${readText(identity['id'], 'id')}`,
+    transaction: `${dialect}:${readColumn(identity, 'id', key)}`,
     table: name,
     async read() {
       await takeLock();
       await reserve(() => session.query(sql.reserve(name, id, hex(readableKey(key)))), key);
       const [row] = await session.query(sql.read(name, id));
-      return row && readText(row['result'], 'result');
+      return row && readColumn(row, 'result', key);
     },
     write: (stored) => session.query(sql.write(name, id, stored, lifetime)),
   };
@@ -114,6 +115,15 @@ async function reserve(insert: () => Promise<unknown>, key: string): Promise<voi
       'aborted',
       { key, cause: error },
     );
+  }
+}
+
+/** @throws LockUnavailableError if the reply is not understood */
+function readColumn(row: Row, column: string, key: string): string {
+  try {
+    return readText(row[column], column);
+  } catch (cause) {
+    throw new LockUnavailableError(`The record of "${key}" could not be read: ${detailOf(cause)}`, { key, cause });
   }
 }
 

@@ -1,4 +1,5 @@
 import { LockUnavailableError, type LockOptionsError } from '../core/errors/index.js';
+import { detailOf } from '../core/errors/lock.error.js';
 import { optionError } from '../core/options/index.js';
 import { PLACE } from './transaction-session.js';
 
@@ -69,10 +70,13 @@ export function toLockError(
 ): LockUnavailableError {
   const { state, errno } = serverError(cause);
   const isOneOf = (codes: readonly unknown[]): boolean => codes.includes(state) || codes.includes(errno);
-  const message = cause instanceof Error ? cause.message : String(cause);
   const hint = isOneOf(missing) ? ' Run the statements of transactionSchema() in a migration.' : '';
   const retryable = !isOneOf([...missing, ...permanent]);
-  return new LockUnavailableError(`"${key}" could not be locked: ${message}.${hint}`, { key, cause, retryable });
+  return new LockUnavailableError(`"${key}" could not be locked: ${detailOf(cause)}.${hint}`, {
+    key,
+    cause,
+    retryable,
+  });
 }
 
 /** The error codes that the server reported. */

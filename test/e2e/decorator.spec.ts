@@ -212,7 +212,6 @@ describe('@DistributedLock on a service', () => {
     expect(await calls()).toEqual([undefined, 'busy: k', [], []]);
     await expect(service.refuse()).rejects.toMatchObject({
       code: 'LOCK_CONTENDED',
-      statusCode: 423,
       holder: 'web-1',
       key: 'k',
     });

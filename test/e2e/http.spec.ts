@@ -25,7 +25,7 @@ import { getEventListeners, once } from 'node:events';
 import { get } from 'node:http';
 import type { AddressInfo, Socket } from 'node:net';
 import { map, throwError, type Observable } from 'rxjs';
-import { DistributedLock, LockModule, LockService, LockUnavailableError, type LockStore } from '../../lib/index.js';
+import { DistributedLock, LockModule, LockService, type LockStore } from '../../lib/index.js';
 import { LockScope } from '../../lib/nest/interceptors/lock.scope.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
@@ -205,7 +205,6 @@ describe.each([
     store.acquire = () => Promise.reject(new Error('no route to host'));
     const response = await fetch(`${url}/contended`);
     expect([response.status, response.headers.get('retry-after')]).toEqual([503, '1']);
-    expect(new LockUnavailableError('').statusCode).toBe(503);
   });
 
   it("does not affect the handler's own errors or its guards", async () => {
@@ -264,7 +263,7 @@ describe.each([
     expect(await (await fetch(`${url}/parallel`)).json()).toEqual({ locks: 20, listeners: 0 });
   });
 
-  it('lets a running handler finish under its lock at app.close(), and refuses waiters', async () => {
+  it('lets a running handler finish under its lock at app.close(), and serves its waiters', async () => {
     const running = fetch(`${url}/slow?n=1`, { headers: { connection: 'close' } });
     await until(async () => !(await free('slow')));
     const waiting = fetch(`${url}/slow?n=2`, { headers: { connection: 'close' } });
@@ -272,32 +271,16 @@ describe.each([
     const lost: unknown[] = [];
     locks.on('lost', (event) => lost.push(event));
     const closed = app.close();
-    const second = await waiting;
+    await nextTurn();
     app.get(Orders).gate.open();
-    const [first] = await Promise.all([running, closed]);
-    expect([first.status, await first.text(), second.status]).toEqual([200, '1', 503]);
+    const [first, second] = await Promise.all([running, waiting, closed]);
+    expect([first.status, await first.text(), second.status]).toEqual([200, '1', 200]);
     expect(lost).toEqual([]);
     await expect(locks.acquire('new')).rejects.toMatchObject({ code: 'LOCK_SHUTDOWN' });
   });
 });
 
-it('revokes the lock of a handler that outlasts shutdownTimeout, and notifies it', async () => {
-  const module = await Test.createTestingModule({
-    imports: [LockModule.forRoot({ store: memoryStore(), shutdownTimeout: 50 })],
-  })
-    .setLogger(silent)
-    .compile();
-  await module.init();
-  const body = module.get(LockService).withLock('k', async ({ signal }) => {
-    await once(signal, 'abort');
-    return (signal.reason as Error).message;
-  });
-  await nextTurn();
-  await module.close();
-  await expect(body).resolves.toMatch(/shut down while it was held/);
-});
-
-it('revokes the lock of a request that outlasts shutdownTimeout while the server still awaits its response', async () => {
+it('aborts the signal of a request that outlasts shutdownTimeout while the server still awaits its response', async () => {
   @Controller()
   class Reports {
     constructor(private readonly locks: LockService) {}
@@ -307,7 +290,7 @@ it('revokes the lock of a request that outlasts shutdownTimeout while the server
     async report(): Promise<string> {
       const { signal } = this.locks.current()!;
       await once(signal, 'abort');
-      return (signal.reason as Error).message;
+      return String(signal.reason);
     }
   }
   const module = await Test.createTestingModule({
@@ -322,6 +305,6 @@ it('revokes the lock of a request that outlasts shutdownTimeout while the server
   const answer = fetch(`http://127.0.0.1:${port}/report`, { headers: { connection: 'close' } });
   await until(async () => (await app.get(LockService).inspect('report')) !== undefined);
   const closed = app.close();
-  expect(await (await answer).text()).toMatch(/shut down while it was held/);
+  expect(await (await answer).text()).toMatch(/^LockShutdownError/);
   await closed;
 });

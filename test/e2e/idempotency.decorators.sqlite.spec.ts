@@ -6,18 +6,10 @@ import { AsyncResource } from 'node:async_hooks';
 import { header, IdempotencyModule, Idempotent } from '../../lib/idempotency/index.js';
 import { DistributedLock, LockModule, LockService, WithoutOverlapping } from '../../lib/index.js';
 import { memoryRecords, memoryStore } from '../../lib/stores/memory/index.js';
+import { shareNestWithCommonJs } from '../support/commonjs-neighbours.js';
 import { silent } from '../support/fakes/silent-logger.js';
 
-// nestjs-cls is CommonJS, and Jest cannot require() Nest's ES modules before Node 24. It receives the real ones.
-for (const name of [
-  'common',
-  'core',
-  'core/injector/injector',
-  'core/errors/exceptions/unknown-dependencies.exception',
-]) {
-  const actual: unknown = await import(`@nestjs/${name}`);
-  jest.doMock(`@nestjs/${name}`, () => actual);
-}
+await shareNestWithCommonJs();
 const { ClsModule } = await import('nestjs-cls');
 const { ClsPluginTransactional, Transactional } = await import('@nestjs-cls/transactional');
 

@@ -91,7 +91,7 @@ it('polls for a result whose notification was lost, and for the key of a crashed
   expect(await idempotency.run('dead', () => 'late')).toBe('taken over');
 });
 
-it('stores the results of running calls at shutdown, and rejects waiting and new calls', async () => {
+it('serves running, waiting and new calls at shutdown, and stores their results before it closes', async () => {
   const records = memoryRecords();
   const complete = jest.spyOn(records, 'complete');
   const close = jest.spyOn(records, 'close').mockImplementation(() => Promise.resolve());
@@ -103,12 +103,13 @@ it('stores the results of running calls at shutdown, and rejects waiting and new
   const waiting = caught(idempotency.run('k', () => 'again'));
   await elapse(10);
   const closed = app.close();
-  expect(await waiting).toMatchObject({ code: 'LOCK_SHUTDOWN' });
-  expect(await caught(idempotency.run('other', () => 'new'))).toMatchObject({ code: 'LOCK_SHUTDOWN' });
-  expect(await running).toBe('done');
+  await elapse(10);
+  expect(await idempotency.run('other', () => 'new')).toBe('new');
+  expect([await running, await waiting]).toEqual(['done', 'done']);
   await closed;
+  expect(await caught(idempotency.run('late', () => 'new'))).toMatchObject({ code: 'LOCK_SHUTDOWN' });
   const order = [complete, close].map(({ mock }) => mock.invocationCallOrder);
-  expect(order[0]).toHaveLength(2);
+  expect(order[0]).toHaveLength(3);
   expect(Math.max(...order[0]!)).toBeLessThan(order[1]![0]!);
 });
 

@@ -68,7 +68,7 @@ describe('a stored result', () => {
     expect(await idempotency.run('k', () => result)).toBe(result);
     await expect(idempotency.run('k', () => 'again')).rejects.toMatchObject({
       code: 'IDEMPOTENCY_NOT_REPLAYABLE',
-      message: expect.stringContaining(reason),
+      detail: expect.stringContaining(reason),
     });
   });
 

@@ -40,13 +40,25 @@ describe.each(['before', 'after'])('a shutdown with LockModule imported %s Idemp
     await Promise.all([app.close(), expect(result).resolves.toBe('booked')]);
   });
 
-  it('refuses new idempotent calls while it waits for a lock holder', async () => {
+  it('serves new idempotent calls while it waits for a lock holder, and refuses them afterwards', async () => {
     const { app, locks, idempotency } = await start();
     const held = locks.withLock('key', () => elapse(1_000));
     await elapse(100);
     const closed = app.close();
     await elapse(100);
-    await expect(idempotency.run('order', () => 'ran')).rejects.toThrow(LockShutdownError);
+    expect(await idempotency.run('order', () => 'ran')).toBe('ran');
     await Promise.all([held, closed]);
+    await expect(idempotency.run('late', () => 'ran')).rejects.toThrow(LockShutdownError);
+  });
+
+  it('waits once for a body that hangs, and ends an unlimited wait for it', async () => {
+    const { app, locks, idempotency } = await start();
+    void idempotency.run('order', () => locks.withLock('key', () => new Promise(() => undefined)));
+    const waiting = idempotency.run('order', { wait: '1h' }, () => 'ran').catch((error: unknown) => error);
+    await elapse(100);
+    const since = performance.now();
+    await app.close();
+    expect(Math.floor((performance.now() - since) / 1_000)).toBe(10);
+    expect(await waiting).toBeInstanceOf(LockShutdownError);
   });
 });

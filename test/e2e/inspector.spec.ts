@@ -166,7 +166,7 @@ describe.each([
     await locks.runJob('nightly-export', { tick: new Date() }, () => undefined);
     await using _other = await locks.acquire(`unknown-${SECRET}`);
     await using _order = await locks.acquire(KEY);
-    await expect(app.get(Shop).pay(SECRET)).rejects.toThrow(/order/);
+    await expect(app.get(Shop).pay(SECRET)).rejects.toMatchObject({ key: expect.stringContaining('order') });
     // A job that another instance runs does not count as contention.
     await using _job = await locks.acquire('import');
     await app.get(Shop).importAll();

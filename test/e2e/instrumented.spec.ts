@@ -24,7 +24,7 @@ import {
   LockKey,
   LockModule,
   LockService,
-  LockShutdownError,
+  type LockModuleExtras,
   OnOneInstance,
   WithoutOverlapping,
   type LockModuleOptions,
@@ -164,7 +164,10 @@ describe.each([
 ])('behind %s', (_, instrument) => {
   const apps = new Set<INestApplication>();
 
-  async function start(metadata: ModuleMetadata = {}, options: LockModuleOptions = {}): Promise<INestApplication> {
+  async function start(
+    metadata: ModuleMetadata = {},
+    options: LockModuleOptions & LockModuleExtras = {},
+  ): Promise<INestApplication> {
     const lockModule = LockModule.forRoot({
       store: fleet.wrapStore({ list: (query) => fleet.store.list!(query) }),
       clock: fleet.clock,
@@ -240,7 +243,9 @@ describe.each([
   });
 
   it('a plain handler passes its request to a service, and responds with 423 to contention', async () => {
-    const http = request((await start({ controllers: [CartsController], providers: [Carts] })).getHttpServer());
+    const http = request(
+      (await start({ controllers: [CartsController], providers: [Carts] }, { interceptor: true })).getHttpServer(),
+    );
     await fleet.occupy('cart:7', 100);
     await http.post('/carts/7').expect(423).expect('Retry-After', /^\d+$/);
     await http.post('/carts/8').expect(201);
@@ -295,15 +300,15 @@ describe.each([
     expect(terms).toBe(2);
   });
 
-  it('shutdown rejects waiters and lets the holder finish', async () => {
+  it('shutdown lets the holder and its waiter finish', async () => {
     const app = await start();
     const locks = app.get(LockService);
     const holder = fleet.track(locks.withLock('a', (lock) => fleet.sleep(100).then(() => lock.held)));
-    const waiter = fleet.track(locks.acquire('a'));
+    const waiter = fleet.track(locks.withLock('a', () => 'ran'));
     await fleet.clock.advance(0);
     await Promise.all([stop(app), fleet.clock.advance(100)]);
     expect(holder.value).toBe(true);
-    expect(waiter.error).toBeInstanceOf(LockShutdownError);
+    expect(waiter.value).toBe('ran');
     expect(await fleet.store.inspect('a')).toBeUndefined();
   });
 

@@ -121,7 +121,7 @@ describe('LockModule', () => {
     expect(count.opened).toBe(0);
     await expect(locks.acquire('k')).rejects.toMatchObject({
       code: 'LOCK_UNAVAILABLE',
-      message: expect.stringContaining('no route to host'),
+      detail: expect.stringContaining('no route to host'),
     });
     await expect(locks.inspect('k')).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE' });
     reachable = true;
@@ -134,7 +134,7 @@ describe('LockModule', () => {
     const app = await compile(LockModule.forRoot({ store, lazyConnect: true, wait: '20s' }));
     await expect(app.get(LockService).acquire('k')).rejects.toMatchObject({
       code: 'LOCK_UNAVAILABLE',
-      message: expect.stringContaining('the driver is missing'),
+      detail: expect.stringContaining('the driver is missing'),
     });
     await app.close();
   });
@@ -148,7 +148,7 @@ describe('LockModule', () => {
     ['a directory that is not there', () => sqliteStore({ filename: '/nowhere/at/all/locks.db' }), /nowhere/],
   ])('reports at bootstrap what is wrong with %s', async (_, store, message) => {
     const error = await failure(compile(LockModule.forRoot({ store: store() })));
-    expect(error).toMatchObject({ code: 'LOCK_UNAVAILABLE', message: expect.stringMatching(message) });
+    expect(error).toMatchObject({ code: 'LOCK_STORE', message: expect.stringMatching(message) });
     expect(inspect(error, { depth: 10, showHidden: true })).not.toContain('s3cret');
   });
 
@@ -207,8 +207,10 @@ describe('LockModule', () => {
     const [locks, jobs] = [app.get(LockService), app.get(Jobs)];
     expect(await jobs.run()).toBe('run');
     expect(await locks.withLock('k', async (lock) => lock.held)).toBe(true);
-    await expect(jobs.runLocked()).rejects.toThrow(/there is no store, because locking is disabled \(enabled: false\)/);
-    await expect(locks.inspect('k')).rejects.toThrow(/there is no store/);
+    await expect(jobs.runLocked()).rejects.toMatchObject({
+      detail: expect.stringContaining('there is no store, because locking is disabled (enabled: false)'),
+    });
+    await expect(locks.inspect('k')).rejects.toMatchObject({ detail: expect.stringContaining('there is no store') });
     await app.close();
   });
 

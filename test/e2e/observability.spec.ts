@@ -304,7 +304,7 @@ describe('openTelemetry()', () => {
       if (result.acquired) result.hold.release = () => Promise.reject(new Error('no answer'));
       return result;
     };
-    await expect(locks.tryAcquire('down')).rejects.toThrow('down');
+    await expect(locks.tryAcquire('down')).rejects.toMatchObject({ detail: expect.stringContaining('down') });
     await locks.withLock('r', (lock) => lock.extend('5m'));
     store.renew = () => Promise.reject(new Error('no answer'));
     await locks.withLock('r', { ttl: 90 }, () => clock.advance(60));

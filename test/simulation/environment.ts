@@ -38,7 +38,7 @@ export interface Fault {
   readonly kind: (typeof FAULT_KINDS)[number];
   readonly process: number;
   readonly at: number;
-  /** For a shutdown, the time that running callbacks get to finish. A crash is permanent. */
+  /** For a shutdown, the time that each wait and hold gets to finish. A crash is permanent. */
   readonly duration: number;
 }
 

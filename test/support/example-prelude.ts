@@ -17,6 +17,7 @@ export {
   ParseIntPipe,
   Post,
   Sse,
+  UseInterceptors,
   type ArgumentsHost,
   type CanActivate,
   type ExceptionFilter,
@@ -95,6 +96,7 @@ export declare class ConfigService {
   getOrThrow(name: string): string;
 }
 export declare function Transactional(): MethodDecorator;
+export declare class TransactionInterceptor {}
 
 export declare class OrderService {
   pay(orderId: string): Promise<void>;

@@ -4,14 +4,16 @@ import type { ExecutionContext } from '@nestjs/common';
 import { expect, it } from '@jest/globals';
 import { LockScope } from '../../lib/nest/interceptors/lock.scope.js';
 
-it('retains nothing of its handler after it ends, even if background work retains the scope', async () => {
+const rpcContext = () => ({ getType: () => 'rpc', getHandler: () => rpcContext }) as unknown as ExecutionContext;
+
+it('retains nothing of its handler after it closes, even if background work retains the scope', async () => {
   setFlagsFromString('--expose-gc');
   const collect = runInNewContext('gc') as () => void;
-  const scope = new LockScope({ getType: () => 'rpc' } as ExecutionContext);
+  const scope = new LockScope(rpcContext());
   const ended = (): WeakRef<object> => {
     const result = {};
     scope.run(() => scope.deferRelease(() => Promise.resolve(result)));
-    void scope.end();
+    void scope.close();
     return new WeakRef(result);
   };
   const result = ended();
@@ -21,10 +23,10 @@ it('retains nothing of its handler after it ends, even if background work retain
   expect(scope.aborted).toBe(true);
 });
 
-it('keeps its request after it ends if contexts are retained', async () => {
+it('keeps its request after it closes if contexts are retained', async () => {
   LockScope.retainContexts();
-  const context = { getType: () => 'rpc' } as ExecutionContext;
+  const context = rpcContext();
   const scope = new LockScope(context);
-  void scope.run(() => scope.end());
+  void scope.run(() => scope.close());
   expect(scope.context).toBe(context);
 });

@@ -166,7 +166,7 @@ function describeMachine() {
 try {
   process.exitCode = await main();
 } catch (error) {
-  console.error(`The benchmark failed: ${error.message}`);
+  console.error(`The benchmark failed: ${error.detail ?? error.message}`);
   process.exitCode = 1;
 } finally {
   await cleanUp();

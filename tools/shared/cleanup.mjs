@@ -10,7 +10,7 @@ export async function cleanUp() {
     try {
       await undo.pop()();
     } catch (error) {
-      console.error(`While cleaning up: ${error.message}`);
+      console.error(`While cleaning up: ${error.detail ?? error.message}`);
     }
   }
 }

@@ -212,8 +212,8 @@ export interface ListedKey extends StoreInspection {
  * For each key, the engine runs at most one exclusive acquisition at a time; shared and permit acquisitions can be
  * concurrent. It renews leases in batches, and cleans up after requests with an unknown outcome.
  *
- * A store must apply a timeout to each request, so that no method hangs on a dead server. It may throw any error: the
- * engine reports it as the `cause` of a `LockUnavailableError`. An error with `retryable: false`, such as a wrong
+ * A store must apply a timeout to each request, so that no method hangs on a dead server. It may throw any error, such as
+ * `LockStoreError`: the engine reports it as the `cause` of a `LockUnavailableError`. An error with `retryable: false`, such as a wrong
  * password, ends a wait immediately.
  */
 export interface LockStore {

@@ -8,6 +8,7 @@ import {
   type HolderInfo,
   type QueueStatus,
 } from '../contract/index.js';
+import { detailOf } from '../errors/lock.error.js';
 import type { Backend } from './backend.js';
 import { checkAcquired, inspected } from './check-answers.js';
 import type { EngineContext } from './engine.context.js';
@@ -205,7 +206,7 @@ export class Acquirer {
     const givenUp = new Promise<never>((_, reject) => (giveUp = reject));
     const onTimeout = (): void => {
       const { lastOpenError: cause } = backend;
-      const detail = cause instanceof Error ? `: ${cause.message}` : '';
+      const detail = cause instanceof Error ? `: ${detailOf(cause)}` : '';
       giveUp(new Error(`it was not open within ${SINGLE_ATTEMPT_CONNECT_MS} ms${detail}`, { cause }));
     };
     const timer = wait > 0 ? undefined : this.context.clock.after(SINGLE_ATTEMPT_CONNECT_MS, onTimeout);

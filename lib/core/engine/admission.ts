@@ -3,9 +3,10 @@ import { Fifo, type Queued } from '../../utils/fifo.js';
 import type { Clock } from '../contract/index.js';
 import { LockShutdownError, LockUnavailableError } from '../errors/index.js';
 import type { Backend } from './backend.js';
-import type { LockRequest } from './lock.request.js';
+import type { Activity } from './grace-period.js';
+import type { LockCall } from './lock.request.js';
 
-interface Candidate extends Queued<Candidate> {
+interface Candidate extends Queued<Candidate>, Activity {
   readonly keys: readonly string[];
   admit(): void;
   refuse(reason: unknown): void;
@@ -33,20 +34,28 @@ export class Admission {
    * @returns a function that frees the reservation
    * @throws LockUnavailableError if the keys exceed the capacity, or the connections are not free within `wait` ms
    */
-  enter(keys: readonly string[], wait: number, signal: LockRequest['signal']): Promise<() => void> {
+  enter(
+    keys: readonly string[],
+    wait: number,
+    { signal, callerGone }: Pick<LockCall, 'signal' | 'callerGone'>,
+  ): Promise<() => void> {
     const weight = keys.length;
     if (weight > this.capacity) {
       return Promise.reject(this.#error(keys, `${weight} keys exceed that limit`, false));
     }
     if (signal?.aborted) return Promise.reject(signal.reason as Error);
+    const isBlocked = this.#queue.head !== undefined || weight > this.#free;
+    if (isBlocked && callerGone?.aborted) return Promise.reject(callerGone.reason as Error);
     return new Promise((resolve, reject) => {
       const end = (): void => {
         timer?.cancel();
-        stopListening?.();
+        for (const unsubscribe of subscriptions) unsubscribe?.();
         this.#queue.remove(candidate);
       };
       const candidate: Candidate = {
         keys,
+        isRunningWork: false,
+        interrupt: () => candidate.refuse(new LockShutdownError(keys[0])),
         admit: () => {
           end();
           this.#free -= weight;
@@ -63,12 +72,18 @@ export class Admission {
       };
       const why = `other multi-key calls occupied the connections for ${Math.round(wait)} ms`;
       const onTimeout = (): void => candidate.refuse(this.#error(keys, why, true));
-      const stopListening = signal && onAbort(signal, () => candidate.refuse(signal.reason));
+      const subscriptions = [signal, callerGone].map(
+        (each) => each && onAbort(each, () => candidate.refuse(each.reason)),
+      );
       // This timer keeps the process alive, because a caller is waiting on it.
       const timer = wait === Infinity ? undefined : this.clock.after(wait, onTimeout, true);
       this.#queue.push(candidate);
       this.#admitNext();
     });
+  }
+
+  get waiters(): Activity[] {
+    return [...this.#queue];
   }
 
   /** Rejects all waiting calls with `LockShutdownError`. */

@@ -1,6 +1,7 @@
 import { keepAliveUntil } from '../../utils/keep-alive.js';
 import { StoreUse, type LockStore, type StoreGuarantees } from '../contract/index.js';
 import { LockOptionsError } from '../errors/index.js';
+import { detailOf } from '../errors/lock.error.js';
 import type { ResolvedLockOptions } from '../options/index.js';
 import { LockEventHub } from './lock.events.js';
 
@@ -29,8 +30,7 @@ export class Backend {
 
   /** Formats a store failure for an error message. */
   failure(cause: unknown): string {
-    const reason = cause instanceof Error ? cause.message : String(cause);
-    return `the store "${this.name}" (${this.store.name}) failed: ${reason}`;
+    return `the store "${this.name}" (${this.store.name}) failed: ${detailOf(cause)}`;
   }
 
   /** Warns once if the store cannot keep a key for `minHold` after this process has exited. */

@@ -1,9 +1,10 @@
 import type { Timer } from '../contract/index.js';
-import { LockLostError, LockOptionsError, LockUnavailableError } from '../errors/index.js';
+import { LockLostError, LockOptionsError, LockShutdownError, LockUnavailableError } from '../errors/index.js';
 import { parseDuration, type Duration } from '../options/duration.js';
 import type { Backend } from './backend.js';
 import type { Caller } from './caller.js';
 import type { EngineContext } from './engine.context.js';
+import type { Activity } from './grace-period.js';
 import { fencingToken } from './hand-off.js';
 import type { Lease, LeaseListener, Renewal } from './lease.js';
 import { about, type LockEventSubject } from './lock.events.js';
@@ -38,7 +39,7 @@ export interface HoldOptions {
 }
 
 /** One caller's ownership of one key. */
-export class Hold implements LeaseListener {
+export class Hold implements LeaseListener, Activity {
   readonly request: LockRequest;
   readonly lease: Lease;
   readonly handOffs: number;
@@ -248,6 +249,15 @@ export class Hold implements LeaseListener {
     }
     this.lease.lose(reason);
     this.lease.abandon();
+  }
+
+  get isRunningWork(): boolean {
+    return this.request.endless !== true;
+  }
+
+  /** Asks the callback to stop because of a shutdown. The key stays locked, because the callback may go on regardless. */
+  interrupt(): void {
+    if (this.#isActive) this.#caller.run(() => this.#controller.abort(new LockShutdownError(this.key)));
   }
 
   /** Revokes the hold at shutdown. Its callback has started, so the key stays locked for the rest of `minHold`. */

@@ -58,6 +58,10 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
     return [...this.#leases.keys()];
   }
 
+  get allWaiters(): Waiter[] {
+    return [...this.#dispatched.keys(), ...this.#queue];
+  }
+
   get holds(): Hold[] {
     return this.leases.flatMap(({ listeners }) => listeners).filter((listener) => listener instanceof Hold);
   }
@@ -98,9 +102,13 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
     this.#advance();
   }
 
-  /** Refuses the waiters that match with `LockShutdownError`. */
-  shutDown(matches: (waiter: Waiter) => boolean): void {
-    for (const waiter of [...this.#dispatched.keys(), ...this.#queue].filter(matches)) {
+  isBlocked(waiter: Waiter): boolean {
+    return this.#isTakenLocally(waiter) || this.#acquirerOf(waiter)?.status !== undefined;
+  }
+
+  /** Refuses all waiters with `LockShutdownError`. */
+  shutDown(): void {
+    for (const waiter of this.allWaiters) {
       if (this.#remove(waiter)) waiter.reject({ kind: 'cancelled', reason: new LockShutdownError(this.key) });
     }
     this.#advance();
@@ -334,8 +342,7 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
     if (!all && this.#singleAttempts === 0) return;
     for (const waiter of [...this.#queue]) {
       const status = this.#acquirerOf(waiter)?.status;
-      const isBlocked = this.#isTakenLocally(waiter) || status !== undefined;
-      if (!isBlocked || !(all || waiter.isSingleAttempt)) continue;
+      if (!this.isBlocked(waiter) || !(all || waiter.isSingleAttempt)) continue;
       const refusal = this.#diagnose(waiter);
       if (this.#remove(waiter)) waiter.reject(refusal);
       // Shared waiters that reach the head may be compatible with the current holder, so they get their own attempt.

@@ -26,6 +26,7 @@ import { checkReleased, inspected } from './check-answers.js';
 import { Claims } from './claims.js';
 import { Cleaner } from './cleaner.js';
 import type { EngineContext } from './engine.context.js';
+import { GracePeriod, type Activity } from './grace-period.js';
 import type { HandOffLimits } from './hand-off.js';
 import { HoldSet } from './hold-set.js';
 import type { Hold } from './hold.js';
@@ -69,10 +70,10 @@ export class LockEngine implements LockTelemetrySource {
   readonly #queues = new Map<Backend, KeyMap<KeyQueue>>();
   readonly #admissions = new Map<Backend, Admission>();
   readonly #announcement = new AbortController();
-  readonly #tasks = new WaitGroup();
-  readonly #currentTask = new AsyncContext<{ running: boolean }>();
-  readonly #shutdown = new AbortController();
-  #isDrained = false;
+  readonly #tasks = new Set<Activity>();
+  readonly #currentTask = new AsyncContext<Activity>();
+  #gracePeriod: GracePeriod | undefined;
+  #isClosed = false;
   /** A garbage-collected handle is reported but not released, because the work under its lock may still be running. */
   readonly #handles = new FinalizationRegistry<Hold>((hold) => {
     if (!hold.held) return;
@@ -106,22 +107,15 @@ export class LockEngine implements LockTelemetrySource {
     return [...this.#backends.values()].map(({ name, store }) => ({ name, backend: store.name }));
   }
 
-  /** Aborts when the application begins to shut down. Locks can still be acquired until {@link shuttingDown} aborts. */
+  /** Aborts when the application begins to shut down. Locks can still be acquired until the engine closes. */
   get shutdownAnnounced(): AbortSignal {
     return this.#announcement.signal;
   }
 
-  /** Aborts when the engine starts to refuse new calls. */
-  get shuttingDown(): AbortSignal {
-    return this.#shutdown.signal;
-  }
-
-  /**
-   * Whether the caller runs under a lock or as a task. Such a caller may still acquire locks during shutdown, so that
-   * it can finish.
-   */
+  /** Whether the caller runs under a lock or as a task, and is therefore part of work that has already started. */
   get isNested(): boolean {
-    return this.chain.isLocked || (this.#tasks.count > 0 && this.#currentTask.get()?.running === true);
+    const task = this.#currentTask.get();
+    return this.chain.isLocked || (task !== undefined && this.#tasks.has(task));
   }
 
   /** The number of keys that this process holds or waits for. */
@@ -189,8 +183,11 @@ export class LockEngine implements LockTelemetrySource {
       // Other code may have blocked the event loop since the keys were granted.
       holds.throwIfLost();
       result = await scope.run(traced(holds, body));
+      // An interceptor can still roll back at this point, but not at the deferred release.
+      if (call.deferRelease !== undefined && !holds.held) enforceOnLost(call, holds, result);
     } catch (error) {
-      await release();
+      if (call.deferRelease === undefined) await release();
+      else call.deferRelease(() => release().then(() => undefined));
       throw error;
     }
 
@@ -203,17 +200,14 @@ export class LockEngine implements LockTelemetrySource {
     return result;
   }
 
-  /**
-   * Runs work that holds no lock, but that shutdown treats like a holder: it is awaited, and may still acquire locks.
-   */
+  /** Runs work that holds no lock, but that the shutdown waits for as it does for a holder. */
   async runTask<T>(work: () => Promise<T>): Promise<T> {
-    const task = { running: true };
-    this.#tasks.add();
+    const task: Activity = { isRunningWork: true };
+    this.#tasks.add(task);
     try {
       return await this.#currentTask.run(task, work);
     } finally {
-      task.running = false;
-      this.#tasks.done();
+      this.#tasks.delete(task);
     }
   }
 
@@ -234,10 +228,11 @@ export class LockEngine implements LockTelemetrySource {
     if (!options.enabled) return this.#handleOf(holds);
     requireTransfer(backend, 'resume()');
     if (owners.length === 0) throw new LockLostError(holds.key, 'it was detached while locking was disabled');
-    this.#refuseDuringShutdown(keys[0]);
+    this.#refuseIfClosed(keys[0]);
 
     // The first transfer spends the handle, so the shutdown waits for the call as it does for a holder.
-    this.#tasks.add();
+    const task: Activity = { isRunningWork: true };
+    this.#tasks.add(task);
     this.#context.pending.add();
     try {
       for (const [index, key] of keys.entries()) {
@@ -255,7 +250,7 @@ export class LockEngine implements LockTelemetrySource {
       throw error;
     } finally {
       this.#context.pending.done();
-      this.#tasks.done();
+      this.#tasks.delete(task);
     }
   }
 
@@ -326,28 +321,27 @@ export class LockEngine implements LockTelemetrySource {
     this.#announcement.abort(new LockShutdownError());
   }
 
-  /** Refuses new calls, gives holders up to `timeout` ms to finish, and then revokes their locks. */
-  async drain(timeout: number): Promise<void> {
-    const { holds } = this.#context;
+  /** Announces the shutdown, and limits every wait and hold to `timeout` ms from now on. Later calls return the same period. */
+  beginShutdown(timeout: number): GracePeriod {
     this.announceShutdown();
-    this.#shutdown.abort(new LockShutdownError());
-    for (const admission of this.#admissions.values()) admission.close();
-    for (const queue of this.#allQueues()) queue.shutDown(({ isNested }) => !isNested);
-    if (this.#isBusy() && timeout > 0) await waitAtMost(timeout, this.#idle());
-    this.#isDrained = true;
-    this.claims.close();
-    // An abort listener can release another lock, which a nested waiter then takes by hand-off.
-    while (holds.count > 0) for (const hold of this.holds) hold.shutDown();
-    for (const queue of this.#allQueues()) queue.shutDown(() => true);
+    return (this.#gracePeriod ??= new GracePeriod(timeout, () => this.#activities()));
   }
 
-  /** Drains the engine, then closes the stores. */
+  /** Serves calls for up to `timeout` ms, until none is left. Then refuses calls, revokes the remaining locks, and closes the stores. */
   close(timeout: number): Promise<void> {
     return keepAliveUntil(this.#close(timeout));
   }
 
   async #close(timeout: number): Promise<void> {
-    await this.drain(timeout);
+    const { holds } = this.#context;
+    this.announceShutdown();
+    if (timeout > 0) await GracePeriod.idle([this.beginShutdown(timeout)]);
+    this.#gracePeriod?.end();
+    this.#isClosed = true;
+    this.claims.close();
+    for (const admission of this.#admissions.values()) admission.close();
+    for (const queue of this.#allQueues()) queue.shutDown();
+    while (holds.count > 0) for (const hold of this.holds) hold.shutDown();
     // A request in flight may still win its key, which must be released while the store is open.
     await this.#context.pending.idle();
     for (const queue of this.#allQueues()) queue.close();
@@ -367,25 +361,26 @@ export class LockEngine implements LockTelemetrySource {
     const { key, ttl } = request;
     const storeHold = await transfer(context, backend, { key, from, owner: ownerToken(), ttl });
     const lease = new Lease(context, backend, storeHold, { ttl, hasUnconfirmedRequest: false });
-    if (this.#isDrained) {
+    if (this.#isClosed) {
       lease.abandon();
       throw new LockShutdownError(key);
     }
-    const waiter = new Waiter(context, { backend, caller, request, ancestors: [], isNested: false });
+    const waiter = new Waiter(context, { backend, caller, request, ancestors: [] });
     (this.#queuesOf(backend).get(key) ?? this.#createQueue(backend, key)).adopt(waiter, lease);
     return waiter.promise;
   }
 
   /** Reserves connections for a call with several keys, if the store needs one per key. Resolves to the function that returns them. */
-  #admit({ backend, options, signal }: LockCall, keys: readonly string[]): Promise<() => void> | undefined {
+  #admit(call: LockCall, keys: readonly string[]): Promise<() => void> | undefined {
+    const { backend, options } = call;
     const admission = this.#admissions.get(backend);
     if (admission === undefined) return undefined;
     const needed = keys.filter((key) => this.chain.holdsOf(backend, key).length === 0);
     // A call that queues behind its own ancestor must time out on that key, not on the ancestor's connections.
     const waitsForAncestor = !options.reentrant && needed.length < keys.length;
     if (needed.length < 2 || waitsForAncestor) return undefined;
-    this.#refuseDuringShutdown(needed[0]);
-    return admission.enter(needed, options.wait, signal);
+    this.#refuseIfClosed(needed[0]);
+    return admission.enter(needed, options.wait, call);
   }
 
   /** Enters the call chain's own hold of the key, if there is one and the call is reentrant. */
@@ -401,25 +396,25 @@ export class LockEngine implements LockTelemetrySource {
 
   #enqueue(backend: Backend, request: LockRequest, caller: Caller): Promise<Hold> {
     const { key } = request;
-    this.#refuseDuringShutdown(key);
+    this.#refuseIfClosed(key);
     const ancestors = this.chain.holdsOf(backend, key);
-    const waiter = new Waiter(this.#context, { backend, caller, request, ancestors, isNested: this.isNested });
+    const waiter = new Waiter(this.#context, { backend, caller, request, ancestors });
     const queues = this.#queuesOf(backend);
     queues.get(key)?.checkExpiry();
     (queues.get(key) ?? this.#createQueue(backend, key)).enqueue(waiter);
     return waiter.promise;
   }
 
-  #refuseDuringShutdown(key: string | undefined): void {
-    if (this.shuttingDown.aborted && !this.isNested) throw new LockShutdownError(key);
+  #refuseIfClosed(key: string | undefined): void {
+    if (this.#isClosed) throw new LockShutdownError(key);
   }
 
-  #isBusy(): boolean {
-    return this.#context.holds.count + this.#tasks.count > 0;
-  }
-
-  async #idle(): Promise<void> {
-    while (this.#isBusy()) await Promise.all([this.#context.holds.idle(), this.#tasks.idle()]);
+  #activities(): Activity[] {
+    const waiters = this.#allQueues().flatMap((queue) => queue.allWaiters);
+    const admissions = [...this.#admissions.values()].flatMap((admission) => admission.waiters);
+    // A caller that awaits its release may go on to the next lock.
+    const releases = this.pendingCount > 0 ? [{ isRunningWork: false }] : [];
+    return [...waiters, ...admissions, ...this.holds, ...this.#tasks, ...releases];
   }
 
   #createQueue(backend: Backend, key: string): KeyQueue {
@@ -444,7 +439,8 @@ function requestFor(call: LockCall, key: string, distinctKeys: readonly string[]
   const { mode, ttl, renew, wait, maxHold, minHold, maxWaiters } = call.options;
   const template = typeof call.template === 'object' ? call.template[call.keys.indexOf(key)] : call.template;
   const handOff = distinctKeys.length === 1;
-  return { key, mode, ttl, renew, wait, maxHold, minHold, maxWaiters, handOff, template, signal: call.signal };
+  const { signal, callerGone, endless } = call;
+  return { key, mode, ttl, renew, wait, maxHold, minHold, maxWaiters, handOff, template, signal, callerGone, endless };
 }
 
 function enforceOnLost({ options }: LockCall, holds: HoldSet, result: unknown): void {
@@ -466,15 +462,4 @@ async function callStore<T>(backend: Backend, key: string, operation: () => Prom
   } catch (cause) {
     throw new LockUnavailableError(`Could not inspect or release "${key}": ${backend.failure(cause)}`, { key, cause });
   }
-}
-
-/** Uses the system clock, because an injected clock does not advance while its application closes. */
-function waitAtMost(timeout: number, promise: Promise<void>): Promise<void> {
-  return new Promise((resolve) => {
-    const timer = systemClock.after(timeout, resolve, true);
-    void promise.then(() => {
-      timer.cancel();
-      resolve();
-    });
-  });
 }

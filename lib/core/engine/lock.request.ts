@@ -19,20 +19,22 @@ export interface LockRequest extends KeyOptions {
   /** Whether the caller may receive a lease by hand-off, and pass it on. */
   readonly handOff: boolean;
   /** Cancels the wait. */
-  readonly signal?: AbortSignal | Cancellation | undefined;
+  readonly signal?: AbortSignal | undefined;
+  /** Aborts when nobody awaits the result any longer. Unlike `signal`, it cancels only a call that cannot get its key at once. */
+  readonly callerGone?: AbortSignal | Cancellation | undefined;
+  /** Whether the hold may last until a server disconnects its client. The shutdown does not wait for it before the servers close. */
+  readonly endless?: boolean | undefined;
   /** The key template for events and telemetry, such as `order:<orderId>`. */
   readonly template?: string | undefined;
 }
 
 /** A request for one or more keys, all or none. */
-export interface LockCall {
+export interface LockCall extends Pick<LockRequest, 'signal' | 'callerGone' | 'endless'> {
   readonly backend: Backend;
   readonly keys: readonly string[];
   readonly options: KeyOptions & Pick<ResolvedLockOptions, 'reentrant' | 'onLost' | 'enabled'>;
   /** One template for all keys, or one for each. */
   readonly template?: string | readonly string[] | undefined;
-  /** Cancels the wait. */
-  readonly signal?: LockRequest['signal'];
 }
 
 /** A call that runs a callback while holding its keys. */
@@ -44,7 +46,7 @@ export interface BodyCall<T> extends LockCall {
   /** Called before the keys are released, whether by the callback or after it. Must be idempotent. */
   readonly beforeRelease?: (() => void) | undefined;
   /**
-   * Takes over the release after the body has succeeded, to hold the keys for longer. With `onLost: 'throw'`, `release` rejects if the lock
+   * Takes over the release after the body has ended, to hold the keys for longer. With `onLost: 'throw'`, `release` rejects if the lock
    * was lost.
    */
   readonly deferRelease?: ((release: () => Promise<void>) => void) | undefined;

@@ -21,8 +21,8 @@ export interface Lock extends AsyncDisposable {
    */
   readonly fencingToken: bigint;
   /**
-   * A signal that aborts with a `LockLostError` when the lock is lost. It cannot fire while the event loop is blocked,
-   * so call {@link throwIfLost} after long synchronous work.
+   * A signal that aborts with a `LockLostError` when the lock is lost, or with a `LockShutdownError` when it outlasts
+   * `shutdownTimeout` during a shutdown. It cannot fire while the event loop is blocked, so call {@link throwIfLost} after long synchronous work.
    */
   readonly signal: AbortSignal;
   /** Whether the lock is still held. It reads the clock, so it is accurate even after the event loop was blocked. */

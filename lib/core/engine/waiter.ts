@@ -1,10 +1,11 @@
 import { onAbort } from '../../utils/cancellation.js';
 import type { Queued } from '../../utils/fifo.js';
 import type { Timer } from '../contract/index.js';
-import { LockContendedError, LockReentrancyError, LockUnavailableError } from '../errors/index.js';
+import { LockContendedError, LockReentrancyError, LockShutdownError, LockUnavailableError } from '../errors/index.js';
 import type { Backend } from './backend.js';
 import type { Caller } from './caller.js';
 import type { EngineContext } from './engine.context.js';
+import type { Activity } from './grace-period.js';
 import type { Hold } from './hold.js';
 import { about } from './lock.events.js';
 import { limitOf, type LockRequest } from './lock.request.js';
@@ -17,6 +18,8 @@ import type { WaitTrace } from './lock.telemetry.js';
 const MIN_REFRESHED_WAIT_MS = 600;
 const MAX_REFRESH_LEAD_MS = 1_000;
 const NESTED_WAIT_WARNING_MS = 1_000;
+/** How often a waiter whose caller has gone checks whether the store has refused its key. */
+const ORPHAN_POLL_MS = 10;
 
 /** The reason why a wait ends without the key. */
 export type Refusal =
@@ -34,6 +37,8 @@ export type Refusal =
   | { readonly kind: 'cancelled'; readonly reason: unknown };
 
 export interface WaiterQueue {
+  /** Whether the key is known to be taken, or the store to be unreachable. */
+  isBlocked(waiter: Waiter): boolean;
   /** Called shortly before the timeout. */
   refreshStatus(waiter: Waiter): void;
   /** Ends the wait. By default, the refusal is derived from the store's last status. */
@@ -44,20 +49,18 @@ export interface WaiterOptions {
   readonly backend: Backend;
   readonly caller: Caller;
   readonly request: LockRequest;
-  /** Whether the caller runs under any lock. Such a caller may continue during a shutdown. */
-  readonly isNested: boolean;
   /** The holds of the same key in the caller's own async call chain, innermost first. */
   readonly ancestors: readonly Hold[];
 }
 
 /** One caller's wait for one key. */
-export class Waiter implements Queued<Waiter> {
+export class Waiter implements Queued<Waiter>, Activity {
   before: Waiter | undefined;
   behind: Waiter | undefined;
 
   readonly caller: Caller;
   readonly request: LockRequest;
-  readonly isNested: boolean;
+  readonly isRunningWork = false;
   readonly enqueuedAt: number;
   readonly promise: Promise<Hold>;
 
@@ -68,15 +71,17 @@ export class Waiter implements Queued<Waiter> {
   #reject!: (reason: unknown) => void;
   #timer: Timer | undefined;
   #warningTimer: Timer | undefined;
+  #orphanTimer: Timer | undefined;
   #stopListening: (() => void) | undefined;
+  #stopWatchingCaller: (() => void) | undefined;
+  #queue: WaiterQueue | undefined;
 
   constructor(
     private readonly context: EngineContext,
-    { backend, caller, request, isNested, ancestors }: WaiterOptions,
+    { backend, caller, request, ancestors }: WaiterOptions,
   ) {
     this.caller = caller;
     this.request = request;
-    this.isNested = isNested;
     this.#backend = backend;
     this.#ancestors = ancestors;
     this.enqueuedAt = context.clock.now();
@@ -103,7 +108,8 @@ export class Waiter implements Queued<Waiter> {
 
   /** Starts the timeout, and listens to the caller's signal. */
   start(queue: WaiterQueue): void {
-    const { wait, signal } = this.request;
+    const { wait, signal, callerGone } = this.request;
+    this.#queue = queue;
     if (wait > 0 && wait !== Infinity) this.#startTimeout(queue);
     if (this.#ancestors.length > 0 && wait > NESTED_WAIT_WARNING_MS) {
       this.#warningTimer = this.context.clock.after(NESTED_WAIT_WARNING_MS, () => this.#warnOfNesting());
@@ -111,6 +117,18 @@ export class Waiter implements Queued<Waiter> {
     if (signal !== undefined) {
       this.#stopListening = onAbort(signal, () => queue.refuse(this, { kind: 'cancelled', reason: signal.reason }));
     }
+    if (callerGone === undefined) return;
+    const leaveIfBlocked = (): void => {
+      if (queue.isBlocked(this)) queue.refuse(this, { kind: 'cancelled', reason: callerGone.reason });
+      else this.#orphanTimer = this.context.clock.after(ORPHAN_POLL_MS, leaveIfBlocked);
+    };
+    if (callerGone.aborted) leaveIfBlocked();
+    else this.#stopWatchingCaller = onAbort(callerGone, leaveIfBlocked);
+  }
+
+  /** Ends the wait because of a shutdown. */
+  interrupt(): void {
+    this.#queue?.refuse(this, { kind: 'cancelled', reason: new LockShutdownError(this.request.key) });
   }
 
   grant(hold: Hold): void {
@@ -203,6 +221,8 @@ export class Waiter implements Queued<Waiter> {
   #stop(): void {
     this.#timer?.cancel();
     this.#warningTimer?.cancel();
+    this.#orphanTimer?.cancel();
     this.#stopListening?.();
+    this.#stopWatchingCaller?.();
   }
 }

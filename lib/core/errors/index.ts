@@ -1,2 +1,2 @@
-export { LockError, LockErrorCode } from './lock.error.js';
+export { LockErrorCode, LockException, type LockError } from './lock.error.js';
 export * from './lock.errors.js';

@@ -1,7 +1,10 @@
-/** The stable error codes. Prefer them to `instanceof`, which fails when two copies of this package are installed. */
+import { HttpException } from '@nestjs/common';
+
+/** The stable error codes. Check them with `isLockError()`, because an application's own error can have the same `code`. */
 export const LockErrorCode = {
   Contended: 'LOCK_CONTENDED',
   Unavailable: 'LOCK_UNAVAILABLE',
+  Store: 'LOCK_STORE',
   Lost: 'LOCK_LOST',
   Key: 'LOCK_KEY',
   Reentrancy: 'LOCK_REENTRANCY',
@@ -16,19 +19,59 @@ export const LockErrorCode = {
 
 export type LockErrorCode = (typeof LockErrorCode)[keyof typeof LockErrorCode];
 
-/**
- * The property of a transport exception that refers to the lock error it replaces. The symbol is global, so that other
- * copies of this package recognise it.
- */
-export const REPLACES = Symbol.for('nestjs-distributed-lock:stands-for');
+/** An error of this package: either a {@link LockException} or a plain `Error`. `isLockError()` recognizes both. */
+export interface LockError extends Error {
+  readonly code: LockErrorCode;
+  /** The key that the error concerns, if any. */
+  readonly key: string | undefined;
+}
 
-/** The base class of all errors that this package throws. */
-export abstract class LockError extends Error {
+/** Marks the errors of this package with their kind. The symbol is global, so that other copies of the package recognize them. */
+const BRAND = Symbol.for('nestjs-distributed-lock:error');
+
+/**
+ * The base class of the errors that a correct application can expect, such as contention or an outage. It is an `HttpException`, and
+ * its `message` and response are safe to send to a client. {@link detail}, `stack` and `toString()` are for logs.
+ */
+export abstract class LockException extends HttpException implements LockError {
   abstract readonly code: LockErrorCode;
-  /** The HTTP status that Nest responds with, unless an exception filter handles the error. */
-  abstract readonly statusCode: number;
-  /** Makes Nest 12 send the standard status text instead of the message, which may contain keys and causes. */
-  readonly expose = false;
+  /** The key that the error concerns, if any. */
+  readonly key: string | undefined;
+  /** The suggested delay before a retry, in whole seconds, or `undefined` if a retry cannot help. */
+  readonly retryAfter: number | undefined;
+  /** The description for the developer. It can contain the key, the holder and the address of the store. */
+  declare readonly detail: string;
+
+  protected constructor(
+    status: number,
+    message: string,
+    detail: string,
+    { key, cause }: { readonly key?: string | undefined; readonly cause?: unknown } = {},
+  ) {
+    // With an object as the response, Nest's Apollo driver would replace the code in `extensions`.
+    super(message, status);
+    this.key = key;
+    // Not enumerable, because the stack already shows it.
+    Object.defineProperty(this, 'detail', { value: detail });
+    if (cause !== undefined)
+      Object.defineProperty(this, 'cause', { value: cause, enumerable: false, writable: true, configurable: true });
+    this.stack = String(this.stack).replace(/^.*/, () => this.toString());
+  }
+
+  /** The fields that are safe to send besides the message. GraphQL servers add them to the error in their response. */
+  get extensions(): { readonly code: LockErrorCode; readonly retryAfter?: number } {
+    const { code, retryAfter } = this;
+    return retryAfter === undefined ? { code } : { code, retryAfter };
+  }
+
+  override toString(): string {
+    return `${this.name}: ${this.detail}`;
+  }
+}
+
+/** The base class of the errors that need a developer's attention. They have no status, so Nest logs them and responds with 500. */
+export abstract class PlainLockError extends Error implements LockError {
+  abstract readonly code: LockErrorCode;
   /** The key that the error concerns, if any. */
   readonly key: string | undefined;
 
@@ -37,21 +80,23 @@ export abstract class LockError extends Error {
     this.name = new.target.name;
     this.key = key;
   }
+}
 
-  // Lets `@Catch()` and `instanceof` match a transport exception as the lock error that it replaces.
-  static override [Symbol.hasInstance](value: unknown): boolean {
-    const replaced = (value as { [REPLACES]?: unknown } | null | undefined)?.[REPLACES];
-    const isInstance = Function.prototype[Symbol.hasInstance];
-    return isInstance.call(this, value) || isInstance.call(this, replaced);
-  }
+Object.defineProperty(LockException.prototype, BRAND, { value: 'exception' });
+Object.defineProperty(PlainLockError.prototype, BRAND, { value: 'plain' });
 
-  /** An alias of {@link statusCode}. Nest 12 requires both to recognise an error with an HTTP status. */
-  get status(): number {
-    return this.statusCode;
-  }
+/** Returns the kind of an error of this package, or `undefined` for any other value. */
+export function brandOf(error: unknown): 'exception' | 'plain' | undefined {
+  const brand = (error as { [BRAND]?: unknown } | null | undefined)?.[BRAND];
+  return brand === 'exception' || brand === 'plain' ? brand : undefined;
+}
 
-  /** The GraphQL error extensions. They are used for errors that bypass the interceptor, such as those from a guard. */
-  get extensions(): { readonly code: LockErrorCode } {
-    return { code: this.code };
-  }
+export function isLockException(error: unknown): error is LockException {
+  return brandOf(error) === 'exception';
+}
+
+/** Returns the description of any error for a log or another error's message. */
+export function detailOf(error: unknown): string {
+  if (isLockException(error)) return error.detail;
+  return error instanceof Error ? error.message : String(error);
 }

@@ -1,14 +1,13 @@
-import { LockError, LockErrorCode } from './lock.error.js';
+import { brandOf, LockErrorCode, LockException, PlainLockError, type LockError } from './lock.error.js';
 
 /** Another owner holds the key, and it did not become free within `wait`. HTTP status 423. */
-export class LockContendedError extends LockError {
+export class LockContendedError extends LockException {
   readonly code = LockErrorCode.Contended;
-  readonly statusCode = 423;
   /**
    * The suggested delay before a retry, in whole seconds; sent as `Retry-After`. For a lock with `minHold`, it estimates the rest of that
    * time. Otherwise it is 1, because the holder may release at any moment.
    */
-  readonly retryAfter: number;
+  override readonly retryAfter: number;
   /** The label of the process that holds the lock, if the store reports it. */
   readonly holder: string | undefined;
   /** The time spent waiting, in milliseconds. */
@@ -29,12 +28,14 @@ export class LockContendedError extends LockError {
     /** The time for which the key is expected to stay taken, in ms. */
     readonly retryIn?: number | undefined;
   }) {
-    // The message omits the holder, because Nest 10 and 11 send it to HTTP clients.
+    const locked = `"${key}" is locked by ${holder ?? 'another owner'}`;
     super(
+      423,
+      'Locked',
       maxWaiters === undefined
-        ? `"${key}" is locked by another owner; gave up after ${Math.round(waited)} ms`
-        : `"${key}" is locked by another owner, and ${maxWaiters} callers in this process are already waiting for it (maxWaiters)`,
-      key,
+        ? `${locked}; gave up after ${Math.round(waited)} ms`
+        : `${locked}, and ${maxWaiters} callers in this process are already waiting for it (maxWaiters)`,
+      { key },
     );
     this.holder = holder;
     this.waited = waited;
@@ -46,14 +47,13 @@ export class LockContendedError extends LockError {
  * The store did not respond or returned an error, so the state of the key is unknown. `cause` holds the underlying
  * error. HTTP status 503.
  */
-export class LockUnavailableError extends LockError {
+export class LockUnavailableError extends LockException {
   readonly code = LockErrorCode.Unavailable;
-  readonly statusCode = 503;
   /** The number of seconds to wait before a retry. Sent as the `Retry-After` header. */
-  readonly retryAfter = 1;
+  override readonly retryAfter = 1;
 
   constructor(
-    reason: string,
+    detail: string,
     options: {
       readonly key?: string | undefined;
       readonly cause?: unknown;
@@ -61,7 +61,7 @@ export class LockUnavailableError extends LockError {
       readonly retryable?: boolean;
     } = {},
   ) {
-    super(reason, options.key, options.cause);
+    super(503, 'Service Unavailable', detail, options);
     this.retryable = options.retryable ?? true;
   }
 
@@ -69,10 +69,32 @@ export class LockUnavailableError extends LockError {
   readonly retryable: boolean;
 }
 
-/** The lock ended before its holder released it, so another owner may now hold the key. HTTP status 500. */
-export class LockLostError extends LockError {
+/**
+ * A store failed: it could not be reached, refused a request or sent an unexpected reply. It prevents the application from starting.
+ * Afterwards, callers receive a {@link LockUnavailableError} with this error as its `cause`.
+ */
+export class LockStoreError extends PlainLockError {
+  readonly code = LockErrorCode.Store;
+  /** Whether a retry can succeed without a change to the configuration. */
+  readonly retryable: boolean;
+
+  constructor(
+    message: string,
+    options: {
+      readonly key?: string | undefined;
+      readonly cause?: unknown;
+      /** `false` if a retry cannot succeed until the configuration is changed. Default `true`. */
+      readonly retryable?: boolean;
+    } = {},
+  ) {
+    super(message, options.key, options.cause);
+    this.retryable = options.retryable ?? true;
+  }
+}
+
+/** The lock ended before its holder released it, so another owner may now hold the key. */
+export class LockLostError extends PlainLockError {
   readonly code = LockErrorCode.Lost;
-  readonly statusCode = 500;
   /** The callback's return value, if `onLost: 'throw'` replaced it with this error. */
   declare readonly result: unknown;
 
@@ -89,21 +111,18 @@ export class LockLostError extends LockError {
 }
 
 /**
- * The key is invalid or could not be derived from the arguments. Nothing was locked, and the callback did not run. HTTP
- * status 500.
+ * The key is invalid or could not be derived from the arguments. Nothing was locked, and the callback did not run.
  */
-export class LockKeyError extends LockError {
+export class LockKeyError extends PlainLockError {
   readonly code = LockErrorCode.Key;
-  readonly statusCode = 500;
 }
 
 /**
  * A call waited for a key that its own async call chain holds until `wait` expired, or a reentrant call tried to
- * upgrade a shared lock. HTTP status 500.
+ * upgrade a shared lock.
  */
-export class LockReentrancyError extends LockError {
+export class LockReentrancyError extends PlainLockError {
   readonly code = LockErrorCode.Reentrancy;
-  readonly statusCode = 500;
 
   /** @param shared whether the call chain holds a shared lock and requested an exclusive one */
   constructor(key: string, shared = false) {
@@ -118,12 +137,10 @@ export class LockReentrancyError extends LockError {
 }
 
 /**
- * An option or an argument is invalid, or an API was misused. The message names the value, the place and the fix. HTTP
- * status 500.
+ * An option or an argument is invalid, or an API was misused. The message names the value, the place and the fix.
  */
-export class LockOptionsError extends LockError {
+export class LockOptionsError extends PlainLockError {
   readonly code = LockErrorCode.Options;
-  readonly statusCode = 500;
   /** Always `false`. When a store throws this error, all waiting callers fail immediately. */
   readonly retryable = false;
 
@@ -132,18 +149,15 @@ export class LockOptionsError extends LockError {
   }
 }
 
-/** The application is shutting down and accepts no new lock requests. HTTP status 503. */
-export class LockShutdownError extends LockError {
+/** The application has closed, or is shutting down and the call has outlasted `shutdownTimeout`. HTTP status 503. */
+export class LockShutdownError extends LockException {
   readonly code = LockErrorCode.Shutdown;
-  readonly statusCode = 503;
   /** The number of seconds to wait before a retry. Sent as the `Retry-After` header. */
-  readonly retryAfter = 1;
+  override readonly retryAfter = 1;
 
   constructor(key?: string) {
-    super(
-      `${key === undefined ? 'The lock module' : `"${key}" was not locked: the lock module`} is shutting down`,
-      key,
-    );
+    const detail = `The application is shutting down${key === undefined ? '' : `, so the call for "${key}" was ended`}`;
+    super(503, 'Service Unavailable', detail, { key });
   }
 }
 
@@ -151,31 +165,34 @@ export class LockShutdownError extends LockError {
  * The resource rejected the fencing token, usually because a later holder has claimed the resource. Nothing was
  * written. HTTP status 409.
  */
-export class LockFencedError extends LockError {
+export class LockFencedError extends LockException {
   readonly code = LockErrorCode.Fenced;
-  readonly statusCode = 409;
 
   constructor(
-    reason: string,
+    detail: string,
     /** The rejected fencing token. */
     readonly fencingToken: bigint,
   ) {
-    super(reason);
+    super(409, 'Conflict', detail);
     // Not enumerable, because `JSON.stringify()` throws on a bigint, which would break the logging of this error.
     Object.defineProperty(this, 'fencingToken', { value: fencingToken, enumerable: false });
   }
 }
 
 /** The fencing headers of a request are missing or do not contain a valid token. HTTP status 400. */
-export class FencingHeaderError extends LockError {
+export class FencingHeaderError extends LockException {
   readonly code = LockErrorCode.FencingHeader;
-  readonly statusCode = 400;
+
+  constructor(detail: string) {
+    super(400, 'Bad Request', detail);
+  }
 }
 
 /** Maps each error code to its error class. */
 export interface LockErrorsByCode {
   readonly LOCK_CONTENDED: LockContendedError;
   readonly LOCK_UNAVAILABLE: LockUnavailableError;
+  readonly LOCK_STORE: LockStoreError;
   readonly LOCK_LOST: LockLostError;
   readonly LOCK_KEY: LockKeyError;
   readonly LOCK_REENTRANCY: LockReentrancyError;
@@ -189,36 +206,42 @@ export interface LockErrorsByCode {
 }
 
 /**
- * Returns whether `error` is a {@link LockError} and, if `code` is given, whether it has that code. Unlike
- * `instanceof`, it also recognises errors from another copy of this package.
+ * Returns whether `error` was thrown by this package and, if `code` is given, whether it has that code. Unlike
+ * `instanceof`, it also recognizes errors from another copy of the package. Another error with the same `code` does not match.
  */
 export function isLockError(error: unknown): error is LockError;
 export function isLockError<C extends LockErrorCode>(error: unknown, code: C): error is LockErrorsByCode[C];
 export function isLockError(error: unknown, code?: LockErrorCode): error is LockError {
-  const found = (error as { code?: unknown } | null | undefined)?.code;
-  const known = typeof found === 'string' && (Object.values(LockErrorCode) as string[]).includes(found);
-  return known && error instanceof Error && (code === undefined || found === code);
+  return brandOf(error) !== undefined && (code === undefined || (error as LockError).code === code);
 }
 
 /** Another call with the same idempotency key is in flight, and did not complete within `wait`. HTTP status 409. */
-export class IdempotencyConflictError extends LockError {
+export class IdempotencyConflictError extends LockException {
   readonly code = LockErrorCode.IdempotencyConflict;
-  readonly statusCode = 409;
   /** The number of seconds to wait before a retry. Sent as the `Retry-After` header. */
-  readonly retryAfter = 1;
+  override readonly retryAfter = 1;
 
   constructor(key: string, waited: number) {
-    super(`another call with the idempotency key "${key}" is in flight; gave up after ${Math.round(waited)} ms`, key);
+    super(
+      409,
+      'A request with this idempotency key is still being processed',
+      `another call with the idempotency key "${key}" is in flight; gave up after ${Math.round(waited)} ms`,
+      { key },
+    );
   }
 }
 
 /** The idempotency key was already used with a different payload. HTTP status 422. */
-export class IdempotencyMismatchError extends LockError {
+export class IdempotencyMismatchError extends LockException {
   readonly code = LockErrorCode.IdempotencyMismatch;
-  readonly statusCode = 422;
 
   constructor(key: string) {
-    super(`the idempotency key "${key}" was already used with a different payload`, key);
+    super(
+      422,
+      'This idempotency key was already used with a different request',
+      `the idempotency key "${key}" was already used with a different payload`,
+      { key },
+    );
   }
 }
 
@@ -226,14 +249,15 @@ export class IdempotencyMismatchError extends LockError {
  * A call with this idempotency key has completed, but its outcome cannot be replayed. The operation does not run again,
  * so do not retry. HTTP status 410.
  */
-export class IdempotencyNotReplayableError extends LockError {
+export class IdempotencyNotReplayableError extends LockException {
   readonly code = LockErrorCode.IdempotencyNotReplayable;
-  readonly statusCode = 410;
 
   constructor(key: string, reason: string) {
     super(
+      410,
+      'The request with this idempotency key was processed, but its response is not available',
       `the call with the idempotency key "${key}" has completed, but its outcome cannot be replayed: ${reason}`,
-      key,
+      { key },
     );
   }
 }

@@ -3,7 +3,7 @@ import { show } from '../options/duration.js';
 import { checkKeys } from './check-key.js';
 import { valueEncoder } from './key-value.js';
 import { refuseEmptySegment } from './lock-key.js';
-import { parametersOf, property, type Parameters, type ReadArgument } from './parameters.js';
+import { declaredParameters, parametersOf, property, type Parameters, type ReadArgument } from './parameters.js';
 import { parseTemplate, type Placeholder } from './template.js';
 
 type AnyFunction = (...args: never[]) => unknown;
@@ -25,6 +25,8 @@ export interface MethodInfo {
   readonly method: AnyFunction;
   /** The parameter positions, by the names assigned with `@LockKey`. */
   readonly named: ReadonlyMap<string, number>;
+  /** The number of parameters in the source, if the compiler has recorded it. */
+  readonly arity?: number | undefined;
   /** The location of the method, for error messages. */
   readonly place: string;
 }
@@ -36,6 +38,7 @@ const FOREIGN_PLACEHOLDER = new RegExp(
   String.raw`(\{(?:${NAME}|\d+${PATH})\}|(?:[#$]|(?<![\p{ID_Continue}$]):)${NAME})`,
   'u',
 );
+const PARAMETER_PATH = new RegExp(String.raw`^(?:${NAME}|\d+${PATH})$`, 'u');
 const SEGMENT = new RegExp(`(:${NAME})`, 'u');
 
 /**
@@ -57,6 +60,26 @@ export function keyResolver(source: KeySource, info: MethodInfo): ResolveKeys {
   const [only] = resolvers;
   if (only !== undefined && resolvers.length === 1) return (call) => [only(call)];
   return (call) => resolvers.map((resolve) => resolve(call));
+}
+
+/** Whether a key has a `<ctx.…>` placeholder that refers to the request. A parameter named `ctx` takes precedence. */
+export function readsRequest(key: unknown, { method, named, place }: MethodInfo): boolean {
+  const hasPlaceholder = [key].flat().some((template) => typeof template === 'string' && template.includes('<ctx.'));
+  return hasPlaceholder && !named.has('ctx') && !parametersOf(method, place).has('ctx');
+}
+
+/** Returns a warning for each key that is only the name of a parameter. Other libraries substitute such a name. */
+export function literalKeyWarnings(source: KeySource, info: MethodInfo): string[] {
+  if (typeof source === 'function') return [];
+  const parameters = (): Parameters => parametersOf(info.method, info.place);
+  return [source]
+    .flat()
+    .filter((key) => PARAMETER_PATH.test(key) && isParameter(key.split('.')[0] as string, info, parameters))
+    .map(
+      (key) =>
+        `${info.place}: the key '${key}' is plain text, so all calls share one lock. Write '<${key}>' for the value of the parameter, ` +
+        `or pass a function to keep the literal text: () => '${key}'.`,
+    );
 }
 
 function templateResolver(template: unknown, info: MethodInfo, parameters: () => Parameters): (call: Call) => string {
@@ -99,10 +122,29 @@ function reader(placeholder: Placeholder, info: MethodInfo, parameters: () => Pa
   if (position !== undefined) return ({ args }) => follow(args[position]);
   if (root === 'this' && path.length > 0) return ({ self }) => follow(self);
   const read = parameters().get(root);
-  if (read === undefined && root === 'ctx' && path.length > 0)
+  if (read === undefined && root === 'ctx' && path.length > 0) {
+    refuseHiddenContext(placeholder, info);
     return ({ request }) => follow(request() ?? refuseMissingRequest(placeholder, info));
+  }
   const parameter = requireReadable(read, placeholder, info, parameters());
   return ({ args }) => follow(parameter(args));
+}
+
+/** Rejects `<ctx.…>` if a parameter whose name was lost may be called `ctx`. Reading the request instead would give one argument two keys. */
+function refuseHiddenContext({ text }: Placeholder, { method, named, arity, place }: MethodInfo): void {
+  const { names, isComplete } = declaredParameters(method);
+  const marked = new Set(named.values());
+  // Without the compiler's count, a method with hidden names is taken to have one parameter at least.
+  const count = arity ?? Math.max(names.length, method.length, isComplete ? 0 : 1);
+  const isRenamed = (name: string): boolean => isOneLetter(name) || /^ctx\$?\d+$/.test(name);
+  const hidden = Array.from({ length: count }, (_, position) => position).find(
+    (position) => !marked.has(position) && (names[position]?.some(isRenamed) ?? true),
+  );
+  if (hidden === undefined) return;
+  throw new LockKeyError(
+    `${place}: <${text}> could be the request or parameter ${hidden}, whose name another decorator or a bundler may have changed. ` +
+      "If a parameter is meant, mark it with @LockKey('ctx'). If the request is meant, give every parameter another name with @LockKey().",
+  );
 }
 
 function refuseMissingRequest({ text }: Placeholder, { place }: MethodInfo): never {
@@ -135,7 +177,7 @@ function requireReadable(
   throw new LockKeyError(
     `${place}: the method has no parameter "${root}" for <${text}>` +
       (names === '' ? `, and no parameter name could be read (it takes ${method.length})` : `; available: ${names}`) +
-      `. A minifier, an old compile target or another decorator may have removed the names. ${fixes}`,
+      `. A bundler, an old compile target or another decorator may have changed or removed the names. ${fixes}`,
   );
 }
 

@@ -26,6 +26,20 @@ export function parametersOf(method: AnyFunction, place: string): Parameters {
   return new Map(params.flatMap((pattern, index) => namesIn(pattern, (args) => args[index], [index, place])));
 }
 
+/**
+ * Returns the names that each position declares, and whether those are all of the function's parameters. A wrapper takes a rest parameter
+ * or reads `arguments`, and a Proxy has no source.
+ */
+export function declaredParameters(method: AnyFunction): { readonly names: string[][]; readonly isComplete: boolean } {
+  const source = String(wrapped.get(method) ?? method);
+  const params = parseFunction(source)?.params;
+  const positional = params?.filter(({ type }) => type !== 'RestElement') ?? [];
+  return {
+    names: positional.map((pattern, index) => namesIn(pattern, 'computed', [index, '']).map(([name]) => name)),
+    isComplete: positional.length === params?.length && !/\.apply\([^,]+, arguments\)|\.\.\.arguments\b/.test(source),
+  };
+}
+
 export function property(value: unknown, name: string): unknown {
   return value === undefined || value === null ? undefined : (value as Record<string, unknown>)[name];
 }

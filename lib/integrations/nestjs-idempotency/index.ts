@@ -1,6 +1,7 @@
 import { Logger, type FactoryProvider, type OnApplicationShutdown, type Type } from '@nestjs/common';
 import { StoreUse, type RecordStore } from '../../core/contract/index.js';
 import { ownerToken } from '../../core/engine/owner-token.js';
+import { recordOutage } from '../../idempotency/record-outage.js';
 
 export type { RecordState, RecordStore, RecordWatch } from '../../core/contract/index.js';
 
@@ -44,6 +45,8 @@ export function provideIdempotencyStore(
  */
 function nonReentrant(records: RecordStore): RecordStore {
   const requested = new Set<string>();
+  const acquire: RecordStore['acquire'] = (key, ...rest) =>
+    records.acquire(key, ...rest).catch((error: unknown) => Promise.reject(recordOutage(records, key, error)));
   const idOf = (key: string, owner: string): string => JSON.stringify([key, owner]);
   return {
     name: records.name,
@@ -54,14 +57,14 @@ function nonReentrant(records: RecordStore): RecordStore {
       if (requested.has(id)) {
         // Only the store knows whether the lease has expired, and it reveals that only to a different owner.
         const observer = ownerToken();
-        const found = await records.acquire(key, observer, fingerprint, lockTtl);
+        const found = await acquire(key, observer, fingerprint, lockTtl);
         if (found.state !== 'acquired') return found;
         await records.release(key, observer);
       }
       requested.add(id);
       let found;
       try {
-        found = await records.acquire(key, owner, fingerprint, lockTtl);
+        found = await acquire(key, owner, fingerprint, lockTtl);
         return found;
       } finally {
         if (found?.state !== 'acquired') requested.delete(id);

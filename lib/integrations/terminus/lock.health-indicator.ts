@@ -1,6 +1,7 @@
 import { Inject, Injectable, Logger } from '@nestjs/common';
 import type { StoreName } from '../../core/engine/lock.telemetry.js';
 import { codeOf } from '../../core/errors/error-code.js';
+import { detailOf } from '../../core/errors/lock.error.js';
 import { optionError, readOptions, rules, show, type Duration, type RulesFor } from '../../core/options/index.js';
 import { LockService } from '../../lock.service.js';
 import { bounded } from '../../stores/shared/bounded.js';
@@ -111,7 +112,7 @@ export class LockHealthIndicator {
 /** Returns the message of the underlying client error. */
 function reasonOf(error: unknown): string {
   const { cause = error } = error as { cause?: unknown };
-  return cause instanceof Error ? cause.message : String(cause);
+  return detailOf(cause);
 }
 
 function ping(request: () => Promise<unknown>, timeout: number): Promise<PingResult> {

@@ -7,6 +7,7 @@ const RULES = {
   ...lockRulesExcept('signal'),
   condition: rules.optional(rules.func("a function of the method's arguments")),
   returns: rules.optional(rules.oneOf('promise', 'observable', 'asyncIterable')),
+  endless: rules.optional(rules.bool),
   abortOnDisconnect: rules.optional(rules.bool),
 } satisfies RulesFor<DistributedLockOptions>;
 

@@ -1,20 +1,24 @@
 import 'reflect-metadata';
-import { Inject, Logger, UseInterceptors, type Type } from '@nestjs/common';
-import type { Observable } from 'rxjs';
+import { Inject, Logger, type Type } from '@nestjs/common';
+import { isObservable, type Observable } from 'rxjs';
 import { LockOptionsError } from '../../core/errors/index.js';
-import { keepParameters, keyResolver, type KeySource } from '../../core/keys/index.js';
-import { LockRuntime } from '../../core/lock.runtime.js';
+import {
+  keepParameters,
+  keyResolver,
+  literalKeyWarnings,
+  readsRequest,
+  type KeySource,
+} from '../../core/keys/index.js';
 import { checkTemplates, show, durationUnitWarnings } from '../../core/options/index.js';
-import { LockInterceptor } from '../interceptors/lock.interceptor.js';
+import { bindInterceptor, requireScope } from '../interceptors/interceptor-binding.js';
 import { LockScope } from '../interceptors/lock.scope.js';
-import { readsRequest, requireScope } from '../interceptors/scope.requirements.js';
 import { BodyProbe } from './body-probe.js';
 import { checkDecoratorOptions, decoratedMethod, refuseBareUse } from './check-use.js';
-import type { DistributedLockOptions, ReturnShape } from './distributed-lock.options.js';
-import { namedParameters } from './lock-key.decorator.js';
-import { addLockMetadata } from './lock.metadata.js';
+import type { DistributedLockOptions } from './distributed-lock.options.js';
+import { methodInfo } from './lock-key.decorator.js';
+import { addLockMetadata, type ReturnShape } from '../metadata/lock.metadata.js';
 import { lockedAsyncIterable } from './locked-async-iterable.js';
-import { LOCK_RUNTIME, type Method } from './locked-method.js';
+import { LOCK_RUNTIME, LockRuntimeRef, type Method } from './locked-method.js';
 import { lockedObservable } from './locked-observable.js';
 import { lockedPromise } from './locked-promise.js';
 
@@ -58,7 +62,7 @@ const LOCKED = { promise: lockedPromise, observable: lockedObservable, asyncIter
  * Runs a method under a distributed lock, so that calls with the same key do not overlap, in any process.
  *
  * The lock is held until the returned promise settles, or until the returned Observable or async iterable ends. On a
- * handler, it is held until the handler's stream ends, and is released before the response is sent.
+ * handler, it also covers the interceptors of the method and its class, and is released before the response is sent.
  *
  * Placeholders are resolved from the arguments that the method receives, after pipes:
  *
@@ -94,8 +98,15 @@ function lockedBy(key: KeySource, options: object) {
     const use = `@DistributedLock(${typeof key === 'function' ? '…' : show(key)})`;
     const method = decoratedMethod(use, target, name, descriptor);
     const place = `${use} on ${target.constructor.name}.${String(name)}`;
-    const { condition, returns, abortOnDisconnect, onContended, ...rest } = checkDecoratorOptions(options, place);
-    const info = { method, named: namedParameters(target, name), place };
+    const {
+      condition,
+      returns,
+      endless = false,
+      abortOnDisconnect,
+      onContended,
+      ...rest
+    } = checkDecoratorOptions(options, place);
+    const info = methodInfo(target, name, method, place);
     const keysOf = keyResolver(key, info);
     const given = {
       ...rest,
@@ -103,7 +114,8 @@ function lockedBy(key: KeySource, options: object) {
       ...(typeof onContended === 'string' && { onContended }),
     };
     if (typeof key !== 'function') checkTemplates(given.template, [key].flat(), place);
-    for (const warning of durationUnitWarnings(given, place)) logger.warn(warning);
+    for (const warning of [...durationUnitWarnings(given, place), ...literalKeyWarnings(key, info)])
+      logger.warn(warning);
     const shape = returns ?? returnShape(target, name, method, place);
     refuseAsync(method, shape, place);
     if (abortOnDisconnect || readsRequest(key, info)) requireScope(target, name, place);
@@ -117,15 +129,17 @@ function lockedBy(key: KeySource, options: object) {
       probe,
       condition,
       abortOnDisconnect,
+      endless,
+      isShapeDeclared: returns !== undefined,
       onContended: typeof onContended === 'function' ? onContended : undefined,
       // Frozen, so that they are validated only once.
       options: Object.freeze(given),
       keysOf,
     });
     descriptor.value = keepIdentity(locked, method);
-    addLockMetadata(locked, { id, place, shape, options: given });
+    addLockMetadata(locked, { id, place, shape, endless, options: given });
     injectService(target);
-    UseInterceptors(LockInterceptor)(target, name, descriptor);
+    bindInterceptor(target, name, descriptor);
   };
 }
 
@@ -151,9 +165,8 @@ export function returnShape(target: object, name: string | symbol, method: Metho
   if (kind === '[object GeneratorFunction]') {
     throw new LockOptionsError(`${place}: a synchronous generator cannot wait for a lock. Make it an async generator.`);
   }
-  const declared = Reflect.getMetadata('design:returntype', target, name) as
-    { prototype?: { subscribe?: unknown } } | undefined;
-  return typeof declared?.prototype?.subscribe === 'function' ? 'observable' : 'promise';
+  const declared = Reflect.getMetadata('design:returntype', target, name) as { prototype?: unknown } | undefined;
+  return isObservable(declared?.prototype) ? 'observable' : 'promise';
 }
 
 const wrappedMethods = new WeakMap<object, Method>();
@@ -180,7 +193,7 @@ export function keepIdentity(locked: Method, method: Method): Method {
 const injected = new WeakMap<object, Set<symbol>>();
 
 /** Makes Nest inject a service into a property of the class. Repeated calls for the same property have no effect. */
-export function injectService(target: object, service: Type = LockRuntime, property = LOCK_RUNTIME): void {
+export function injectService(target: object, service: Type = LockRuntimeRef, property = LOCK_RUNTIME): void {
   const properties = injected.get(target) ?? new Set();
   if (properties.has(property)) return;
   injected.set(target, properties.add(property));

@@ -1,14 +1,12 @@
 import type { ExecutionContext } from '@nestjs/common';
 import type { ContendedInfo, LockOptions } from '../../core/options/index.js';
-
-/** The kind of value that a locked method returns. */
-export type ReturnShape = 'promise' | 'observable' | 'asyncIterable';
+import type { ReturnShape } from '../metadata/lock.metadata.js';
 
 /** The first argument of a decorated method's `onContended` function. */
 export interface ContendedCall extends ContendedInfo {
   /**
    * The execution context of the current handler. It is available if `LockInterceptor` wraps the handler: the handler
-   * itself is locked, or the module sets `interceptor: true`.
+   * itself is locked, or the application binds the interceptor.
    */
   readonly context: ExecutionContext | undefined;
 }
@@ -36,7 +34,12 @@ export interface DistributedLockOptions<
   /**
    * The kind of value that the method returns. By default it is inferred from the declared return type, which requires
    * `emitDecoratorMetadata`. Set it if the method returns an Observable that its signature does not declare, or returns
-   * an async iterable without being an async generator.
+   * an async iterable without being an async generator. With `'promise'`, any result is returned as it is, after the release.
    */
   readonly returns?: ReturnShape;
+  /**
+   * Whether the returned Observable is a feed that ends only when its subscriber leaves. It then releases the lock as soon as that happens.
+   * Otherwise, the lock is held until the work in flight has ended. Default: `true` for a handler with `@Sse()`, otherwise `false`.
+   */
+  readonly endless?: boolean;
 }

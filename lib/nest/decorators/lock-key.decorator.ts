@@ -1,4 +1,5 @@
 import { LockOptionsError } from '../../core/errors/index.js';
+import type { MethodInfo } from '../../core/keys/index.js';
 import { show } from '../../core/options/index.js';
 
 const NAMED = Symbol('nestjs-distributed-lock:named-parameters');
@@ -27,7 +28,18 @@ export function LockKey(name: string): ParameterDecorator {
 }
 
 /** Returns the positions of the parameters named with `@LockKey`. */
-export function namedParameters(target: object, method: string | symbol): ReadonlyMap<string, number> {
+function namedParameters(target: object, method: string | symbol): ReadonlyMap<string, number> {
   const named = Reflect.getOwnMetadata(NAMED, target, method) as ReadonlyMap<string, number> | undefined;
   return named ?? new Map<string, number>();
+}
+
+/** Collects what is known about the parameters of a decorated method. */
+export function methodInfo(
+  target: object,
+  name: string | symbol,
+  method: MethodInfo['method'],
+  place: string,
+): MethodInfo {
+  const types = Reflect.getOwnMetadata('design:paramtypes', target, name) as readonly unknown[] | undefined;
+  return { method, named: namedParameters(target, name), arity: types?.length, place };
 }

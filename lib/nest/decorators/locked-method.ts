@@ -1,10 +1,12 @@
+import type { ExecutionContext } from '@nestjs/common';
 import type { ResolveKeys } from '../../core/keys/index.js';
-import type { CallControls, LockRuntime } from '../../core/lock.runtime.js';
+import type { LockRuntime } from '../../core/lock.runtime.js';
 import { optionError, show, type ContendedInfo, type LockOptions } from '../../core/options/index.js';
 import { LockScope } from '../interceptors/lock.scope.js';
+import { RuntimeRef } from '../runtime-ref.js';
 import type { BodyProbe } from './body-probe.js';
 import type { ContendedCall } from './distributed-lock.options.js';
-import { locksOf } from './lock.metadata.js';
+import { isEndless } from '../metadata/lock.metadata.js';
 
 export type Method = (this: unknown, ...args: never[]) => unknown;
 
@@ -17,6 +19,9 @@ export interface LockedMethod {
   readonly keysOf: ResolveKeys;
   readonly condition: ((...args: never[]) => boolean) | undefined;
   readonly abortOnDisconnect: boolean | undefined;
+  readonly endless: boolean;
+  /** Whether the `returns` option is set, so that the result need not be checked. */
+  readonly isShapeDeclared: boolean;
   /** The `onContended` option, if it is a function. */
   readonly onContended: ((info: ContendedCall, ...args: never[]) => unknown) | undefined;
   readonly options: LockOptions;
@@ -24,22 +29,27 @@ export interface LockedMethod {
 
 /** One call of a locked method, with its keys resolved. */
 export interface LockedCall {
-  /** The handler's scope, if this call is the handler itself. It cancels the wait when the client disconnects. */
+  /** The handler's scope, if this call is the handler itself. The lock is then held until that scope releases it. */
   readonly scope: LockScope | undefined;
-  withLock(
-    body: () => unknown,
-    controls?: { readonly signal?: AbortSignal; readonly deferRelease?: CallControls['deferRelease'] },
-  ): Promise<unknown>;
+  /** @param unsubscribed aborts when the caller no longer awaits the result. A handler's scope reports that by itself */
+  withLock(body: () => unknown, unsubscribed?: AbortSignal): Promise<unknown>;
 }
 
+export class LockRuntimeRef extends RuntimeRef<LockRuntime> {
+  protected readonly module = 'LockModule';
+  /** The module's default for the option. */
+  abortOnDisconnect = false;
+}
+
+const IMPORT_THE_MODULE =
+  'In a test, add `imports: [LockModule.forRoot(testLocks().options)]` to createTestingModule(); ' +
+  "testLocks is in 'nestjs-distributed-lock/testing'. In an application, import LockModule.forRoot({ store })";
+
 /**
- * The property under which Nest injects the runtime into classes with locked methods. The ESM and CommonJS builds share it, and Nest prints
- * its description if the provider is missing.
+ * The property under which Nest injects the {@link LockRuntimeRef} into classes with locked methods. The ESM and CommonJS builds share it,
+ * and Nest prints its description if the provider is missing.
  */
-export const LOCK_RUNTIME = Symbol.for(
-  'LockModule is missing. In a test, add `imports: [LockModule.forRoot(testLocks().options)]` to createTestingModule(); ' +
-    "testLocks is in 'nestjs-distributed-lock/testing'. In an application, import LockModule.forRoot({ store })",
-);
+export const LOCK_RUNTIME = Symbol.for(`LockModule is missing. ${IMPORT_THE_MODULE}`);
 
 const currentRequest = (): unknown => LockScope.current()?.request();
 
@@ -47,54 +57,71 @@ const currentRequest = (): unknown => LockScope.current()?.request();
 export function lockedCall(locked: LockedMethod, self: unknown, args: readonly never[]): LockedCall | undefined {
   const { id, place, condition, keysOf, probe } = locked;
   probe.withhold();
-  const runtime = runtimeOf(self, place);
+  const ref = runtimeRefOf(self, place);
   const needed: unknown = condition === undefined || condition.apply(self, [...args]);
   if (needed === false) return undefined;
   if (needed !== true) throw optionError(place, `condition returned ${show(needed)}, but must return true or false`);
 
   const keys = keysOf({ self, args, request: currentRequest });
   const current = LockScope.current();
-  const scope = current?.claim(id, locksOf) ? current : undefined;
+  const scope = current?.claim(id) ? current : undefined;
   return {
     scope,
-    withLock: (body, { signal, deferRelease } = {}) =>
-      runtime.withLock(keys, optionsFor(locked, runtime, args), body, {
-        signal: scope && signal ? AbortSignal.any([scope.signal, signal]) : (signal ?? scope),
-        bodySignal: disconnectSignal(locked),
-        deferRelease,
-      }),
+    async withLock(body, unsubscribed) {
+      const runtime = ref.current ?? (await ref.started(place));
+      const released = scope?.releaseEarlierAttempt();
+      if (released !== undefined) await released;
+      const context = LockScope.current()?.context;
+      try {
+        return await runtime.withLock(keys, optionsFor(locked, runtime, context, args), body, {
+          callerGone: scope ?? unsubscribed,
+          bodySignal: (locked.abortOnDisconnect ?? ref.abortOnDisconnect) ? LockScope.current()?.signal : undefined,
+          deferRelease: scope && ((release) => scope.deferRelease(release)),
+          endless: locked.endless || (scope !== undefined && lastsWithClient(context)),
+        });
+      } catch (error) {
+        scope?.unclaim(id);
+        throw error;
+      }
+    },
   };
 }
 
 /**
- * Returns the runtime that Nest has injected into an object.
+ * Returns the reference that Nest has injected into an object.
  *
- * @throws LockOptionsError if there is none
+ * @throws LockOptionsError if there is none, or it is a mock
  */
-export function runtimeOf(self: unknown, place: string): LockRuntime {
-  const runtime = (self as { [LOCK_RUNTIME]?: LockRuntime } | null | undefined)?.[LOCK_RUNTIME];
-  if (runtime !== undefined) return runtime;
+export function runtimeRefOf(self: unknown, place: string): LockRuntimeRef {
+  if (self === undefined || self === null)
+    throw optionError(place, 'the method was called without its object. Call it as service.method(), or bind it');
+  const ref = (self as { [LOCK_RUNTIME]?: unknown })[LOCK_RUNTIME];
+  if (RuntimeRef.isReal(ref)) return ref as LockRuntimeRef;
   throw optionError(
     place,
-    self === undefined || self === null
-      ? 'the method was called without its object. Call it as service.method(), or bind it'
-      : 'Nest has not created this object, so it cannot take locks. Make its class a provider or ' +
+    ref === undefined
+      ? 'Nest has not created this object, so it cannot take locks. Make its class a provider or ' +
           'controller and get it by injection instead of by `new`; or, in a unit test, wrap it: withTestLocks(new …), from ' +
-          "'nestjs-distributed-lock/testing'",
+          "'nestjs-distributed-lock/testing'"
+      : `LockModule is missing, and useMocker() has replaced it with a mock that cannot run the method. ${IMPORT_THE_MODULE}`,
   );
 }
 
 /** Returns the method's options, with the execution context and the arguments bound to an `onContended` function. */
-function optionsFor(locked: LockedMethod, { defaults }: LockRuntime, args: readonly never[]): LockOptions {
+function optionsFor(
+  locked: LockedMethod,
+  { defaults }: LockRuntime,
+  context: ExecutionContext | undefined,
+  args: readonly never[],
+): LockOptions {
   const { options } = locked;
   const fallback: LockedMethod['onContended'] | string =
     locked.onContended ?? options.onContended ?? defaults.onContended;
   if (typeof fallback !== 'function') return options;
-  const context = LockScope.current()?.context;
   return { ...options, onContended: (info: ContendedInfo): unknown => fallback({ ...info, context }, ...args) };
 }
 
-function disconnectSignal({ abortOnDisconnect }: LockedMethod): AbortSignal | undefined {
-  const scope = LockScope.current();
-  return (abortOnDisconnect ?? scope?.abortOnDisconnect) ? scope?.signal : undefined;
+/** Whether a handler may stream for as long as its client is connected. */
+function lastsWithClient(context: ExecutionContext | undefined): boolean {
+  return context !== undefined && (context.getType() === 'ws' || isEndless(context.getHandler()));
 }

@@ -2,7 +2,7 @@ import { Inject, Injectable, Logger, type OnModuleInit } from '@nestjs/common';
 import { DiscoveryService, MetadataScanner } from '@nestjs/core';
 import type { Job } from '../../core/job.js';
 import { LockRuntime } from '../../core/lock.runtime.js';
-import { locksOf } from '../decorators/lock.metadata.js';
+import { locksOf } from '../metadata/lock.metadata.js';
 import { KeyClaims, scheduledLockWarning } from '../jobs/job.checks.js';
 import { isScheduled, observeCronJobs } from '../jobs/job.schedule.js';
 import { decoratedClasses, type DecoratedClass } from './decorated-classes.js';

@@ -1,5 +1,6 @@
 import type { ExecutionContext } from '@nestjs/common';
 import { SharedListener } from '../../utils/shared-listener.js';
+import { httpResponseOf } from './transports.js';
 
 /** An HTTP/1 or HTTP/2 response, or a socket. It emits `close` when the client disconnects. */
 interface Connection {
@@ -69,11 +70,8 @@ function wasResponseSent(connection: Connection): boolean {
 
 function connectionOf(context: ExecutionContext | undefined): Connection | undefined {
   switch (context?.getType<string>()) {
-    case 'http': {
-      // Avoids `switchToHttp()`, which allocates three functions per call.
-      const response = context.getArgByIndex<Connection & Wrapped<Connection>>(1);
-      return response.raw ?? response;
-    }
+    case 'http':
+      return httpResponseOf(context);
     case 'graphql': {
       const { res, reply, req } = context.getArgByIndex<GraphqlContext | undefined>(2) ?? {};
       return res?.raw ?? res ?? reply?.raw ?? req?.res ?? req?.raw?.stream ?? req?.socket;

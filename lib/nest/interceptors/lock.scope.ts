@@ -3,7 +3,9 @@ import { systemClock } from '../../core/contract/index.js';
 import { AsyncContext } from '../../utils/async-context.js';
 import type { Cancellation } from '../../utils/cancellation.js';
 import { DueQueue, type Due } from '../../utils/due-queue.js';
+import { locksOf } from '../metadata/lock.metadata.js';
 import { isClientGone, onClientGone } from './client.connection.js';
+import { httpResponseOf } from './transports.js';
 
 /**
  * How long a call waits before it listens for a disconnect. Most waits are shorter, and adding the listener costs more
@@ -11,7 +13,15 @@ import { isClientGone, onClientGone } from './client.connection.js';
  */
 const DISCONNECT_WATCH_DELAY_MS = 10;
 
+type Release = () => Promise<unknown>;
+
+/** One call of a handler by Nest, which all of its scopes share. */
+interface HandlerCall {
+  latest?: LockScope;
+}
+
 const scopes = new AsyncContext<LockScope>();
+const calls = new WeakMap<ExecutionContext, HandlerCall>();
 
 /** Scopes that start listening for a disconnect if they are still waiting when the delay has elapsed. */
 const waiting = new DueQueue<LockScope>(systemClock, (now) => {
@@ -19,53 +29,94 @@ const waiting = new DueQueue<LockScope>(systemClock, (now) => {
 });
 
 /**
- * The state of one handler call: its request, its client connection, and the locks that are held until it ends. The
- * scope aborts when nobody awaits the response any longer. Every locked request creates one, so its members are
- * allocated lazily.
+ * One pass of a handler call through `LockInterceptor`: its request, its client connection, and the locks that it still holds.
+ *
+ * If the interceptor is bound several times, the scopes nest. The handler's locks belong to the innermost one. Each scope that closes passes
+ * them to the next one out, and the outermost releases them. They therefore cover all interceptors in between, such as a transaction.
+ *
+ * A scope aborts when nobody awaits the response any longer. Every locked request creates one, so its members are allocated lazily.
  */
 export class LockScope implements Cancellation, Due {
   static #retainsContexts = false;
 
-  /** The route handler of an HTTP request. Unlike `context`, it remains available after the scope ends. */
+  /** The route handler of an HTTP request. Unlike `context`, it remains available after the scope closes. */
   readonly routeHandler: object | undefined;
+  /** Called when an inner interceptor calls the handler again although the scope was abandoned. */
+  onLateAttempt: (() => void) | undefined;
   dueAt = 0;
   slot = 0;
+  readonly #call: HandlerCall;
+  readonly #handler: object;
+  readonly #outer: LockScope | undefined;
+  /** The scope of the latest attempt. An interceptor that retries makes several. */
+  #inner: LockScope | undefined;
+  #context: ExecutionContext | undefined;
+  #isClosed = false;
+  /** Whether the subscriber of this scope, or of an outer one, has unsubscribed. */
+  #isAbandoned = false;
+  #hasWork = false;
   #claimed: symbol[] | undefined;
-  #release: (() => Promise<unknown>) | undefined;
-  #ended = false;
+  #releases: Release[] | undefined;
   #reason: HttpException | undefined;
   /** The abort callbacks of calls that are waiting for one of the handler's locks. */
   #callbacks: Set<() => void> | undefined;
   #controller: AbortController | undefined;
   #unwatchClient: (() => void) | undefined;
-  #context: ExecutionContext | undefined;
-  /**
-   * The handler, if the scope ended because the client disconnected. A later call of it is still claimed, and therefore
-   * aborted.
-   */
-  #lateHandler: object | undefined;
 
-  constructor(
-    context: ExecutionContext,
-    /** The module's default for `abortOnDisconnect`. */
-    readonly abortOnDisconnect = false,
-  ) {
+  constructor(context: ExecutionContext) {
+    const call = calls.get(context) ?? {};
+    if (call.latest === undefined) calls.set(context, call);
+    const outer = LockScope.#enclosing(call);
+    call.latest = this;
+    this.#call = call;
+    this.#outer = outer;
     this.#context = context;
-    this.routeHandler = context.getType() === 'http' ? context.getHandler() : undefined;
-  }
-
-  /** The execution context. It is `undefined` after the scope ends, unless {@link retainContexts} was called. */
-  get context(): ExecutionContext | undefined {
-    return this.#context;
+    this.#handler = context.getHandler();
+    this.routeHandler = httpResponseOf(context) && this.#handler;
+    if (outer === undefined) return;
+    outer.#inner = this;
+    if (outer.#isAbandoned) {
+      this.abandon();
+      outer.onLateAttempt?.();
+    }
   }
 
   static current(): LockScope | undefined {
     return scopes.get();
   }
 
-  /** Makes every scope keep its context after the end, for methods that read the request after the response has been sent. */
+  /** Makes every scope keep its context after it closes, for methods that read the request after the response has been sent. */
   static retainContexts(): void {
     LockScope.#retainsContexts = true;
+  }
+
+  /** Returns the scope in which a new scope of the call opens. */
+  static #enclosing(call: HandlerCall): LockScope | undefined {
+    const current = scopes.get();
+    // Only the async context tells a retry inside an abandoned scope from one outside. An interceptor with callbacks can lose it.
+    const isKnown = current !== undefined && current.#call === call;
+    let scope = isKnown ? current : call.latest;
+    while (scope !== undefined && (scope.#isAbandoned ? !isKnown : scope.#isClosed)) scope = scope.#outer;
+    return scope;
+  }
+
+  /** The execution context. It is `undefined` after the scope closes, unless {@link retainContexts} was called. */
+  get context(): ExecutionContext | undefined {
+    return this.#context;
+  }
+
+  get outer(): LockScope | undefined {
+    return this.#outer;
+  }
+
+  /** Whether the handler has requested one of its locks. */
+  get hasWork(): boolean {
+    return this.#hasWork;
+  }
+
+  /** Whether the interceptors have stopped waiting for the handler. */
+  get ended(): boolean {
+    return this.#isClosed || this.#isAbandoned;
   }
 
   run<T>(callback: () => T): T {
@@ -73,48 +124,63 @@ export class LockScope implements Cancellation, Due {
   }
 
   /**
-   * Claims a lock for this scope, which then holds it until it ends. Succeeds only for the first call of the handler
-   * itself.
+   * Claims a lock for this scope, which then holds it until it closes. Succeeds only for Nest's call of the handler itself.
+   *
+   * @throws the abort reason if an interceptor is still waiting for the handler of an abandoned request. Nothing would report
+   *   the end of its work, so the lock could not cover it
    */
-  claim(lock: symbol, locksOf: (handler: object) => readonly { readonly id: symbol }[]): boolean {
-    const handler = this.#ended ? this.#lateHandler : this.#context?.getHandler();
-    if (handler === undefined || this.#claimed?.includes(lock) || !locksOf(handler).some(({ id }) => id === lock))
-      return false;
+  claim(lock: symbol): boolean {
+    if (this.#isClosed && !this.#isAbandoned) return false;
+    if (this.#claimed?.includes(lock) || !locksOf(this.#handler).some(({ id }) => id === lock)) return false;
+    if (this.#isAbandoned && !this.#isClosed && !this.#hasWork) throw this.reason;
     (this.#claimed ??= []).push(lock);
+    this.#noteWork();
     return true;
   }
 
-  /** Registers the release of one of the handler's locks, to be run by {@link end}. */
-  deferRelease(release: () => Promise<unknown>): void {
-    const others = this.#release;
-    // An inner interceptor has already responded while the handler kept running, so the lock is released now.
-    if (this.#ended) release().catch(() => undefined);
-    else this.#release = others === undefined ? release : () => Promise.all([others(), release()]);
+  /** Lets the next call claim a lock whose call has failed, because another decorator may retry it. */
+  unclaim(lock: symbol): void {
+    this.#claimed = this.#claimed?.filter((id) => id !== lock);
   }
 
-  /** Ends the scope and releases the handler's locks. Must be called once. Returns `undefined` if there are none. */
-  end(): Promise<unknown> | undefined {
-    this.#ended = true;
+  /** Takes over the release of one of the handler's locks. */
+  deferRelease(release: Release): void {
+    const holder = this.#holder;
+    if (holder === undefined) release().catch(() => undefined);
+    else (holder.#releases ??= []).push(release);
+  }
+
+  /** Releases the locks of an earlier attempt, for which the next one would otherwise wait. Returns `undefined` if there are none. */
+  releaseEarlierAttempt(): Promise<unknown> | undefined {
+    return this.#release()?.catch(() => undefined);
+  }
+
+  /** Handles an unsubscription: the handler stops waiting for a contended lock. */
+  abandon(): void {
+    this.#isAbandoned = true;
+    this.#abort();
+    this.#inner?.abandon();
+  }
+
+  /**
+   * Closes the scope, and releases its locks or passes them to the outer scope. Returns `undefined` unless it releases any. Idempotent.
+   * With `onLost: 'throw'`, the promise rejects if a lock was lost.
+   */
+  close(): Promise<unknown> | undefined {
+    this.#isClosed = true;
+    this.onLateAttempt = undefined;
     this.#unwatchClient?.();
     this.#unwatchClient = undefined;
     waiting.remove(this);
-    if (this.#reason !== undefined) this.#lateHandler = this.#context?.getHandler();
-    if (!LockScope.#retainsContexts) {
-      // The scope lives as long as any promise created in it. Retaining the request that long slows garbage collection.
-      this.#context = undefined;
-    }
+    // The scope lives as long as any promise created in it. Retaining the request that long slows garbage collection.
+    if (!LockScope.#retainsContexts) this.#context = undefined;
     // An inner interceptor, such as a timeout, has responded while the handler is still waiting for its lock.
     if (this.#hasWaiters) this.#abort(respondedEarly());
-    const release = this.#release;
-    // Cleared, because the function retains the handler's arguments and result.
-    this.#release = undefined;
-    return release?.();
-  }
 
-  /** Handles an unsubscription: cancels the wait for the handler's locks, and releases those that it holds. */
-  leave(): void {
-    this.#abort(clientDisconnected());
-    this.end()?.catch(() => undefined);
+    const holder = this.#holder;
+    if (holder === undefined) return this.#release();
+    for (const release of this.#releases?.splice(0) ?? []) holder.deferRelease(release);
+    return undefined;
   }
 
   /**
@@ -126,7 +192,7 @@ export class LockScope implements Cancellation, Due {
     if (context === undefined) return undefined;
     switch (context.getType<string>()) {
       case 'http':
-        return context.switchToHttp().getRequest();
+        return this.routeHandler && context.switchToHttp().getRequest();
       case 'ws':
         return context.switchToWs().getClient();
       case 'graphql': {
@@ -138,13 +204,8 @@ export class LockScope implements Cancellation, Due {
     }
   }
 
-  /** Whether the interceptors have stopped waiting for the handler. */
-  get ended(): boolean {
-    return this.#ended;
-  }
-
   get aborted(): boolean {
-    return this.#ended || this.#reason !== undefined;
+    return this.#isClosed || this.#reason !== undefined;
   }
 
   get reason(): unknown {
@@ -158,10 +219,6 @@ export class LockScope implements Cancellation, Due {
     return () => callbacks.delete(callback);
   }
 
-  get #hasWaiters(): boolean {
-    return this.#callbacks !== undefined && this.#callbacks.size > 0;
-  }
-
   /** Aborts when the client disconnects, for `abortOnDisconnect`. */
   get signal(): AbortSignal {
     if (this.#controller === undefined) {
@@ -172,24 +229,48 @@ export class LockScope implements Cancellation, Due {
     return this.#controller.signal;
   }
 
-  #watchClient(): void {
-    if (this.#unwatchClient !== undefined || this.slot !== 0) return;
-    // Deferred like an event, because the caller has not finished subscribing yet.
-    if (isClientGone(this.#context)) queueMicrotask(() => this.#abort(clientDisconnected()));
-    else waiting.set(this, systemClock.now() + DISCONNECT_WATCH_DELAY_MS);
-  }
-
   /** Checks whether the client disconnected during the delay, and otherwise starts listening. */
   onDue(): void {
     if (!this.#hasWaiters && this.#controller === undefined) return;
-    if (isClientGone(this.#context)) this.#abort(clientDisconnected());
-    else this.#unwatchClient = onClientGone(this.#context, () => this.#abort(clientDisconnected()));
+    if (isClientGone(this.#context)) this.#abort();
+    else this.#unwatchClient = onClientGone(this.#context, () => this.#abort());
   }
 
-  #abort(reason: HttpException): void {
+  /** The scope that holds this one's locks from now on. An attempt that was superseded must not keep its successor waiting. */
+  get #holder(): LockScope | undefined {
+    if (!this.#isClosed) return this;
+    const outer = this.#outer;
+    return outer !== undefined && outer.#inner === this ? outer.#holder : undefined;
+  }
+
+  get #hasWaiters(): boolean {
+    return this.#callbacks !== undefined && this.#callbacks.size > 0;
+  }
+
+  #noteWork(): void {
+    this.#hasWork = true;
+    if (this.#outer !== undefined) this.#outer.#noteWork();
+  }
+
+  #release(): Promise<unknown> | undefined {
+    const releases = this.#releases;
+    // Cleared, because the functions retain the handler's arguments and result.
+    this.#releases = undefined;
+    if (releases === undefined) return undefined;
+    return releases.length === 1 ? releases[0]?.() : Promise.all(releases.map((release) => release()));
+  }
+
+  #watchClient(): void {
+    if (this.#unwatchClient !== undefined || this.slot !== 0) return;
+    // Deferred like an event, because the caller has not finished subscribing yet.
+    if (isClientGone(this.#context)) queueMicrotask(() => this.#abort());
+    else waiting.set(this, systemClock.now() + DISCONNECT_WATCH_DELAY_MS);
+  }
+
+  #abort(reason?: HttpException): void {
     if (this.#reason !== undefined) return;
-    this.#reason = reason;
-    this.#controller?.abort(reason);
+    this.#reason = reason ?? clientDisconnected();
+    this.#controller?.abort(this.#reason);
     this.#callbacks?.forEach((callback) => callback());
   }
 }

@@ -1,7 +1,7 @@
 import { LockOptionsError } from '../../core/errors/index.js';
 import type { Job } from '../../core/job.js';
 import type { ResolvedLockOptions } from '../../core/options/index.js';
-import type { LockMetadata } from '../decorators/lock.metadata.js';
+import type { LockMetadata } from '../metadata/lock.metadata.js';
 import { isScheduled } from './job.schedule.js';
 
 /** Detects jobs and elections that use the same key by accident, and would therefore block each other. */

@@ -3,7 +3,7 @@ import { optionError } from '../../core/options/index.js';
 import { BodyProbe } from '../decorators/body-probe.js';
 import { decoratedMethod, refuseBareUse } from '../decorators/check-use.js';
 import { injectService, keepIdentity, returnShape } from '../decorators/distributed-lock.decorator.js';
-import { runtimeOf, type Method } from '../decorators/locked-method.js';
+import { runtimeRefOf, type Method } from '../decorators/locked-method.js';
 import { streamShapeOf } from '../decorators/locked-promise.js';
 import { currentTick } from './job.schedule.js';
 
@@ -51,7 +51,8 @@ function jobDecorator(kind: JobKind, use: string, given: unknown): MethodDecorat
     const body = probe.passingOnTo(method);
     const wrapped: Method = async function (...args) {
       probe.withhold();
-      const { jobs } = runtimeOf(this, place);
+      const ref = runtimeRefOf(this, place);
+      const { jobs } = ref.current ?? (await ref.started(place));
       // The schedule metadata is on the outermost wrapper, which may belong to another decorator.
       const outermost = Reflect.get(Object.getPrototypeOf(this) as object, name) as Method;
       const tick = job.onOneInstance && currentTick(outermost, jobs);

@@ -2,10 +2,10 @@ import { Inject, Injectable, Logger, type OnApplicationBootstrap, type OnModuleI
 import { DiscoveryService } from '@nestjs/core';
 import { Campaign } from '../../core/campaign.js';
 import { LockOptionsError } from '../../core/errors/index.js';
+import { detailOf } from '../../core/errors/lock.error.js';
 import { LockRuntime } from '../../core/lock.runtime.js';
 import { Candidate, type Participant } from './candidate.js';
 import { electionOf, type Election } from './leader-election.decorator.js';
-import { ShutdownNotice } from './shutdown-notice.js';
 
 /** Finds the providers with `@LeaderElection()` and lets them campaign while the application runs. */
 @Injectable()
@@ -16,10 +16,7 @@ export class LeaderElections implements OnModuleInit, OnApplicationBootstrap {
   constructor(
     @Inject(DiscoveryService) private readonly discovery: DiscoveryService,
     @Inject(LockRuntime) private readonly runtime: LockRuntime,
-    @Inject(ShutdownNotice) notice: ShutdownNotice,
-  ) {
-    notice.listeners.add(() => runtime.engine.announceShutdown());
-  }
+  ) {}
 
   /** @throws LockOptionsError if a provider cannot be a candidate, or the options of an election cannot be met */
   async onModuleInit(): Promise<void> {
@@ -76,9 +73,8 @@ export class LeaderElections implements OnModuleInit, OnApplicationBootstrap {
 
   private newCandidate(election: Election, campaign: Campaign): Candidate {
     const candidate = new Candidate(this.runtime.engine, campaign, (what, error) => {
-      const text = error instanceof Error ? error.message : String(error);
       this.logger.error(
-        `Election "${election.key}": ${what}: ${text}`,
+        `Election "${election.key}": ${what}: ${detailOf(error)}`,
         error instanceof Error ? error.stack : undefined,
       );
     });

@@ -2,6 +2,7 @@ import { Logger, type LoggerService } from '@nestjs/common';
 import { inspect } from 'node:util';
 import type { StoreGuarantees } from '../../core/contract/index.js';
 import type { LockEventHub } from '../../core/engine/lock.events.js';
+import { detailOf } from '../../core/errors/lock.error.js';
 
 /**
  * The minimum time between two log lines of one kind. An outage fails every call and renewal, which would flood the
@@ -101,7 +102,7 @@ function describeReach({ reach, survivesFailover }: StoreGuarantees): string {
 
 function describeCause(cause: unknown): string {
   if (cause === undefined) return 'no response in time';
-  return cause instanceof Error ? cause.message : inspect(cause);
+  return cause instanceof Error ? detailOf(cause) : inspect(cause);
 }
 
 /**

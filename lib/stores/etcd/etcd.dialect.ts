@@ -1,5 +1,5 @@
 import type { ListedKey, ListRequest, StoreInspection, StoreHolder } from '../../core/contract/index.js';
-import { LockUnavailableError, type LockError } from '../../core/errors/index.js';
+import { LockStoreError, type LockError } from '../../core/errors/index.js';
 import { unlessAborted } from '../../utils/unless-aborted.js';
 import { holdersIn } from '../shared/holder-limit.js';
 import type { Opening } from '../shared/opened.js';
@@ -74,13 +74,13 @@ export class EtcdDialect implements QueueDialect<EtcdSession, EtcdClause> {
     try {
       await unlessAborted(probe(this.#requests, this.#names, connectTimeout, onRetry), signal);
     } catch (error) {
-      if (signal.aborted) this.#requests.closed = signal.reason as LockUnavailableError;
+      if (signal.aborted) this.#requests.closed = signal.reason as LockStoreError;
       this.#endpoints.close();
       throw unreached(this.address, connectTimeout, error);
     }
   }
 
-  async close(reason: LockUnavailableError, keepHolds = false): Promise<void> {
+  async close(reason: LockStoreError, keepHolds = false): Promise<void> {
     await this.#sessions.close(reason, keepHolds);
     this.#watches.close();
     this.#requests.closed = reason;
@@ -182,7 +182,7 @@ class EtcdHolders {
       // If a request was retried, its first attempt may have removed the entry.
       if (removals.some(({ reply, repeated }) => reply.succeeded || repeated)) return true;
     }
-    throw new LockUnavailableError(`etcd: the holder changed during each of ${MAX_ATTEMPTS} attempts to remove it`);
+    throw new LockStoreError(`etcd: the holder changed during each of ${MAX_ATTEMPTS} attempts to remove it`);
   }
 
   /** Returns the entries that hold the key, and the holder limit of each. */

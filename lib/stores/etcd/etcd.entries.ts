@@ -1,4 +1,4 @@
-import { LockUnavailableError } from '../../core/errors/index.js';
+import { LockStoreError } from '../../core/errors/index.js';
 import { blockersOf } from '../shared/holder-limit.js';
 import { holderIn } from '../shared/queue/entry.value.js';
 import type { Entered, Entry, QueuePosition, QueueClaim } from '../shared/queue/queue.dialect.js';
@@ -53,7 +53,7 @@ export class EtcdEntries {
       if (entered) return entered;
       alone = !claim.wait;
     }
-    throw new LockUnavailableError(`etcd: the queue changed during each of ${MAX_ATTEMPTS} attempts to join it`);
+    throw new LockStoreError(`etcd: the queue changed during each of ${MAX_ATTEMPTS} attempts to join it`);
   }
 
   async poll(claim: QueueClaim, entry: Entry): Promise<QueuePosition> {
@@ -111,7 +111,7 @@ export class EtcdEntries {
       // After a retry, the first attempt may still arrive.
       if (!removal.repeated) record.openRemovals -= 1;
       if (removal.reply || !removal.repeated || entry === undefined) return removal.reply;
-      throw new LockUnavailableError(
+      throw new LockStoreError(
         'etcd: a reply was lost, so it is unknown whether the lock was still held at its release',
       );
     });

@@ -1,4 +1,4 @@
-import { isLockError, LockUnavailableError, type LockError } from '../../core/errors/index.js';
+import { isLockError, LockStoreError, type LockError } from '../../core/errors/index.js';
 
 // gRPC status codes. The error messages of etcd3 start with them.
 const CANCELLED = 1;
@@ -58,7 +58,7 @@ export function toLockError(error: unknown, address: string): LockError {
   const code = codeOf(error);
   const text = textOf(error);
   const permanent = code === PERMISSION_DENIED || code === UNIMPLEMENTED || PERMANENT.test(text);
-  return new LockUnavailableError(`etcd at ${address}: ${text}`, { cause: clean(error), retryable: !permanent });
+  return new LockStoreError(`etcd at ${address}: ${text}`, { cause: clean(error), retryable: !permanent });
 }
 
 /**
@@ -71,7 +71,7 @@ export function unreached(address: string, timeout: number, failure: unknown): u
   const late = isDeadline(cause);
   if (!(late || codeOf(cause) === UNAVAILABLE) || text.includes('etcdserver:')) return failure;
   const problem = late ? `did not reply within ${timeout} ms` : `cannot be reached within ${timeout} ms: ${text}`;
-  return new LockUnavailableError(`etcd at ${address} ${problem}`, { cause });
+  return new LockStoreError(`etcd at ${address} ${problem}`, { cause });
 }
 
 /** Whether the call timed out. */

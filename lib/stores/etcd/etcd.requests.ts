@@ -1,5 +1,5 @@
 import { systemClock } from '../../core/contract/index.js';
-import type { LockError, LockUnavailableError } from '../../core/errors/index.js';
+import type { LockError, LockStoreError } from '../../core/errors/index.js';
 import { inChunks } from '../../utils/in-chunks.js';
 import { bounded } from '../shared/bounded.js';
 import type { Opening } from '../shared/opened.js';
@@ -38,7 +38,7 @@ export function mayHaveBeenApplied(error: unknown): boolean {
 /** Sends requests with a timeout. A silent member uses up only part of it, which leaves time to try the others. */
 export class EtcdRequests {
   /** Set when the store closes. Requests fail with this error from then on. */
-  closed: LockUnavailableError | undefined;
+  closed: LockStoreError | undefined;
 
   constructor(
     readonly endpoints: EtcdEndpoints,
@@ -49,7 +49,7 @@ export class EtcdRequests {
   /**
    * Sends a request, and retries transient failures for up to `timeout` ms.
    * @param onRetry called with each failure that is retried
-   * @throws LockUnavailableError
+   * @throws LockStoreError
    */
   request<T>(send: Send<T>, timeout = this.commandTimeout, onRetry?: OnRetry): Promise<TimedReply<T>> {
     if (this.closed) return Promise.reject(this.closed);

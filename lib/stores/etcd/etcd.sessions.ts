@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { leaseDeadline, systemClock } from '../../core/contract/index.js';
-import { LockUnavailableError } from '../../core/errors/index.js';
+import { LockStoreError } from '../../core/errors/index.js';
 import { isLeaseGone, isLeaseTaken } from './etcd.errors.js';
 import type { EtcdNames } from './etcd.names.js';
 import { get, leaseTime, put, remove } from './etcd.protocol.js';
@@ -47,7 +47,7 @@ export class EtcdSessions {
       if (session.alive) return session;
       session.end(new Error('etcd has not confirmed the session in time'));
     }
-    throw new LockUnavailableError(
+    throw new LockStoreError(
       `etcd: a lease of ${seconds} s expired before its creation was confirmed. Use a longer ttl`,
     );
   }
@@ -62,7 +62,7 @@ export class EtcdSessions {
   }
 
   /** Ends all sessions, here and in etcd. With `keepHolds`, those that hold a key are left to expire in etcd. */
-  async close(reason: LockUnavailableError, keepHolds = false): Promise<void> {
+  async close(reason: LockStoreError, keepHolds = false): Promise<void> {
     this.#closed = true;
     await Promise.allSettled(this.#byTime.values());
     const live = [...this.#existing].filter(({ ended }) => !ended);
@@ -132,7 +132,7 @@ export class EtcdSessions {
         await this.requests.revokeLease(lease);
         return;
       } catch (error) {
-        if (this.#closed || !(error as LockUnavailableError).retryable || isLeaseGone(error)) return;
+        if (this.#closed || !(error as LockStoreError).retryable || isLeaseGone(error)) return;
       }
       await sleep(systemClock, REVOKE_RETRY_DELAY_MS, { keepAlive: false });
     }
@@ -170,11 +170,11 @@ async function checkVersion(requests: EtcdRequests, timeout: number): Promise<vo
     ({ version } = (await requests.request((client, options) => client.maintenance.status(options), timeout)).reply);
   } catch (error) {
     // Only newer versions restrict the status to administrators.
-    if ((error as LockUnavailableError).retryable) throw error;
+    if ((error as LockStoreError).retryable) throw error;
     return;
   }
   if (!/^3\.[0-3]\./.test(version)) return;
-  throw new LockUnavailableError(
+  throw new LockStoreError(
     `etcd at ${requests.endpoints.address} has version ${version}, but locks need 3.4 or later. Upgrade etcd`,
     { retryable: false },
   );

@@ -1,4 +1,4 @@
-import { LockUnavailableError } from '../../core/errors/index.js';
+import { LockStoreError } from '../../core/errors/index.js';
 import { MYSQL_PLAIN } from '../sql/plain-results.js';
 import { PooledConnection } from '../sql/pooled.connection.js';
 import { notUnderstood, readBigint, readNumber, readRows } from '../sql/read-value.js';
@@ -76,7 +76,7 @@ export class MysqlConnection extends PooledConnection<CoreConnection, MysqlReply
     this.#clean = (serverStatus & (IN_TRANSACTION | AUTOCOMMIT)) === AUTOCOMMIT;
     if (this.#clean) return;
     this.destroy();
-    throw new LockUnavailableError(
+    throw new LockStoreError(
       `mysql at ${this.address}: a new connection is within a transaction, or has autocommit off. ` +
         "Switch autocommit on, on the server and in the pool's connection listeners, or pass connection instead of pool",
     );
@@ -85,7 +85,7 @@ export class MysqlConnection extends PooledConnection<CoreConnection, MysqlReply
 
 /**
  * @param isQuery whether the statement returns rows
- * @throws LockUnavailableError when the reply does not match the kind of statement
+ * @throws LockStoreError when the reply does not match the kind of statement
  */
 function readReply(reply: MysqlReply, isQuery: boolean): SqlResult {
   if (isQuery) return { rows: readRows(reply), changes: 0 };

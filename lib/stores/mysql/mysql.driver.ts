@@ -1,4 +1,4 @@
-import { LockUnavailableError, LockOptionsError } from '../../core/errors/index.js';
+import { LockStoreError, LockOptionsError } from '../../core/errors/index.js';
 import { loadPackage, optionalPackage, type OptionalPackage } from '../../core/load-package.js';
 import { within } from '../shared/bounded.js';
 import { ClientPool } from '../sql/client.pool.js';
@@ -72,8 +72,8 @@ export class MysqlDriver extends ClientPool<CorePool, CoreConnection, MysqlConne
     return undefined;
   }
 
-  timeoutError(timeout: number): LockUnavailableError {
-    return new LockUnavailableError(`mysql at ${this.address}: no connection within ${timeout} ms`);
+  timeoutError(timeout: number): LockStoreError {
+    return new LockStoreError(`mysql at ${this.address}: no connection within ${timeout} ms`);
   }
 }
 

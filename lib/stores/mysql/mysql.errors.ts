@@ -1,4 +1,4 @@
-import { LockUnavailableError, isLockError, type LockError } from '../../core/errors/index.js';
+import { LockStoreError, isLockError, type LockError } from '../../core/errors/index.js';
 import { NotPrimaryError } from '../sql/sql.connection.js';
 
 /** Deadlock, lock wait timeout and snapshot conflict. The statement was rolled back, and can be retried. */
@@ -63,7 +63,7 @@ export function toLockError(error: unknown, address: string): LockError {
   const code = (Object(error) as { code?: unknown }).code;
   const permanent =
     (PERMANENT.has(number) && !isReadOnly(error)) || (typeof code === 'string' && PERMANENT_CODES.has(code));
-  return new LockUnavailableError(`mysql at ${address}: ${textOf(error)}${hintOf(error)}`, {
+  return new LockStoreError(`mysql at ${address}: ${textOf(error)}${hintOf(error)}`, {
     cause: clean(error),
     retryable: !permanent,
   });

@@ -1,4 +1,4 @@
-import { LockOptionsError, LockUnavailableError, isLockError, type LockError } from '../../core/errors/index.js';
+import { LockOptionsError, LockStoreError, isLockError, type LockError } from '../../core/errors/index.js';
 
 /** Returns the SQLSTATE of a server error. See https://www.postgresql.org/docs/current/errcodes-appendix.html */
 function sqlState(error: unknown): string | undefined {
@@ -70,7 +70,7 @@ export function toLockError(error: unknown, address: string): LockError {
   const advice = adviceOn(state, message);
   const text = `PostgreSQL at ${address} failed: ${reason ? `${reason}: ` : ''}${message}${advice ? ` (${advice})` : ''}`;
   if (MISSING.has(state ?? '')) return new LockOptionsError(text, error);
-  return new LockUnavailableError(text, { cause: error, retryable: reason === undefined });
+  return new LockStoreError(text, { cause: error, retryable: reason === undefined });
 }
 
 function adviceOn(state: string | undefined, message: string): string | undefined {

@@ -1,4 +1,4 @@
-import { LockUnavailableError } from '../../core/errors/index.js';
+import { LockStoreError } from '../../core/errors/index.js';
 import { loadPackage, optionalPackage, type OptionalPackage } from '../../core/load-package.js';
 import { ClientPool } from '../sql/client.pool.js';
 import { driverClass } from '../sql/pool-template.js';
@@ -76,9 +76,9 @@ export class PgSessions extends ClientPool<OwnPool, PgClient, PgConnection> {
     return idleCount > 0 || totalCount < options.max ? undefined : totalCount;
   }
 
-  timeoutError(timeout: number, inUse?: number): LockUnavailableError {
+  timeoutError(timeout: number, inUse?: number): LockStoreError {
     const within = `within ${Math.round(timeout)} ms`;
-    return new LockUnavailableError(
+    return new LockStoreError(
       inUse === undefined
         ? `no connection to PostgreSQL at ${this.address} ${within}`
         : `all ${inUse} connections of the store to PostgreSQL at ${this.address} are in use, or still connecting: ` +

@@ -1,4 +1,4 @@
-import { LockOptionsError, LockUnavailableError } from '../../core/errors/index.js';
+import { LockOptionsError, LockStoreError } from '../../core/errors/index.js';
 import { notOpenError } from '../shared/store-state.js';
 import { readBoolean } from '../sql/read-value.js';
 import type { RunSql, SqlPool } from '../sql/sql.connection.js';
@@ -37,7 +37,7 @@ export class PostgresSetup implements TableSetup {
   }
 
   /**
-   * @throws LockOptionsError when the server is too old or there is no such schema; LockUnavailableError when the
+   * @throws LockOptionsError when the server is too old or there is no such schema; LockStoreError when the
    *   server is read-only
    */
   async find(pool: SqlPool): Promise<void> {
@@ -47,7 +47,7 @@ export class PostgresSetup implements TableSetup {
       await checkVersion((text, params) => connection.query(text, params, commandTimeout), address);
       const { rows } = await connection.query(this.#schemaQuery(), [], commandTimeout);
       const { schema, read_only: readOnly } = rows[0] ?? {};
-      if (readOnly === 'on') throw new LockUnavailableError(`PostgreSQL at ${address} cannot be used: ${READ_ONLY}`);
+      if (readOnly === 'on') throw new LockStoreError(`PostgreSQL at ${address} cannot be used: ${READ_ONLY}`);
       if (this.settings.schema === undefined && !this.#settled) this.#take(this.#usable(schema));
     } finally {
       connection.release();

@@ -1,5 +1,5 @@
 import type { LockMode, StoreInspection } from '../../core/contract/index.js';
-import type { LockUnavailableError } from '../../core/errors/index.js';
+import type { LockStoreError } from '../../core/errors/index.js';
 import { Opened, type Opening } from '../shared/opened.js';
 
 /** The resources that exist between a successful `open()` and `close()`. */
@@ -12,7 +12,7 @@ export interface ClientResources {
     inspect(key: string): Promise<StoreInspection | undefined>;
     forceRelease(key: string): Promise<boolean>;
   };
-  close(reason: LockUnavailableError): Promise<void>;
+  close(reason: LockStoreError): Promise<void>;
 }
 
 /** The base class of the Redis and Redlock stores. */

@@ -1,4 +1,4 @@
-import { LockUnavailableError } from '../../core/errors/index.js';
+import { LockStoreError } from '../../core/errors/index.js';
 import { OWN_CONNECTION_OPTIONS, retryStrategy } from './client.options.js';
 import {
   withFailureReason,
@@ -48,7 +48,7 @@ export class IoredisClusterDriver extends IoredisConnection<IoredisCluster> impl
     const client = this.client.nodes('master').find((node) => addressOf(node) === address);
     if (client) return Promise.resolve(new IoredisDriver(client, false));
     this.relocate();
-    return Promise.reject(new LockUnavailableError(`redis at ${this.address}: no node is known for slot ${slot}`));
+    return Promise.reject(new LockStoreError(`redis at ${this.address}: no node is known for slot ${slot}`));
   }
 
   masters(): Promise<RedisNode[]> {

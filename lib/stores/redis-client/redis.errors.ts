@@ -1,4 +1,4 @@
-import { LockUnavailableError } from '../../core/errors/index.js';
+import { LockStoreError } from '../../core/errors/index.js';
 import type { RedisScript } from './redis.script.js';
 
 // Errors that a retry cannot fix until the configuration changes.
@@ -49,7 +49,7 @@ export function isMoved(error: unknown): boolean {
   return /^(MOVED|ASK|TRYAGAIN)\b/.test(textOf(error));
 }
 
-/** Converts an error of a client library to a {@link LockUnavailableError}. */
+/** Converts an error of a client library to a {@link LockStoreError}. */
 export function toLockError(
   error: unknown,
   address: string,
@@ -57,12 +57,12 @@ export function toLockError(
     script,
     retryable = !isPermanent(error),
   }: { script?: RedisScript | undefined; retryable?: boolean | undefined } = {},
-): LockUnavailableError {
-  if (error instanceof LockUnavailableError) return error;
+): LockStoreError {
+  if (error instanceof LockStoreError) return error;
   const text = textOf(error);
   const command = script ? commandOf(text, script) : '';
   const advice = ADVICE.find(([pattern]) => pattern.test(text))?.[1] ?? '';
-  return new LockUnavailableError(`redis at ${address}: ${text}${command}${advice}`, {
+  return new LockStoreError(`redis at ${address}: ${text}${command}${advice}`, {
     cause: clean(error),
     retryable,
   });

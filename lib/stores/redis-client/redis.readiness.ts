@@ -1,5 +1,5 @@
 import { systemClock } from '../../core/contract/index.js';
-import { LockUnavailableError } from '../../core/errors/index.js';
+import { LockStoreError } from '../../core/errors/index.js';
 import { unlessAborted } from '../../utils/unless-aborted.js';
 import { bounded } from '../shared/bounded.js';
 import type { RedisDriver } from './redis.driver.js';
@@ -63,7 +63,7 @@ export class Readiness {
    * Records the error of another connection to the same server. Returns why this client is unusable too, or `undefined`
    * if it is ready.
    */
-  recordError(error: unknown): LockUnavailableError | undefined {
+  recordError(error: unknown): LockStoreError | undefined {
     if (!this.driver.ready && error !== undefined && !isVague(error)) this.#lastError = error;
     return this.unavailability;
   }
@@ -101,17 +101,17 @@ export class Readiness {
   }
 
   /** The reason why the client is unusable, or `undefined` if it is ready. */
-  get unavailability(): LockUnavailableError | undefined {
+  get unavailability(): LockStoreError | undefined {
     return this.driver.ready ? undefined : this.#unreachableError();
   }
 
-  #unreachableError(): LockUnavailableError {
+  #unreachableError(): LockStoreError {
     if (this.driver.ended) return this.#closed();
     const cause = clean(this.#lastError);
     const why = cause === undefined ? '' : `: ${cause.message}`;
     const silent = cause === undefined || /time-?d?\s?out|ETIMEDOUT/i.test(cause.message);
     const waited = silent ? `; ${this.#silenceHint}` : '';
-    return new LockUnavailableError(
+    return new LockStoreError(
       `redis at ${this.driver.address} is not reachable (status ${this.driver.status})${why}${waited}`,
       { cause },
     );
@@ -124,8 +124,8 @@ export class Readiness {
       : 'waited for the first reply. If the port accepts connections, it may require TLS (try rediss://), or may not be a Redis port';
   }
 
-  #closed(): LockUnavailableError {
-    return new LockUnavailableError(
+  #closed(): LockStoreError {
+    return new LockStoreError(
       `redis at ${this.driver.address} is not connected (status ${this.driver.status}): ${this.driver.advice}`,
       { cause: clean(this.#lastError) },
     );

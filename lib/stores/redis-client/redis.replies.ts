@@ -1,4 +1,4 @@
-import { LockUnavailableError } from '../../core/errors/index.js';
+import { LockStoreError } from '../../core/errors/index.js';
 import { show } from '../../core/options/duration.js';
 import type { RedisScript } from './redis.script.js';
 
@@ -42,7 +42,7 @@ export function flagsOf(reply: unknown, keys: number): boolean[] {
 /**
  * Parses the reply of a script.
  *
- * @throws LockUnavailableError if the reply is malformed. The script may have run, or may still run.
+ * @throws LockStoreError if the reply is malformed. The script may have run, or may still run.
  */
 export function parseReply<T>(
   server: { readonly address: string },
@@ -59,7 +59,7 @@ export function parseReply<T>(
       : `${(cause as Error).message}. Check the client for a reply transformer, a type mapping or a patched command`;
     const shown = show(typeof reply === 'string' ? reply.slice(0, 60) : reply);
     const message = `redis at ${server.address} returned an unexpected reply to the ${name} script (${shown}): ${why}.`;
-    throw new LockUnavailableError(message, { cause, retryable: queued });
+    throw new LockStoreError(message, { cause, retryable: queued });
   }
 }
 

@@ -1,5 +1,5 @@
 import { systemClock, type Timer } from '../../core/contract/index.js';
-import { LockUnavailableError } from '../../core/errors/index.js';
+import { LockStoreError } from '../../core/errors/index.js';
 import { bounded } from '../shared/bounded.js';
 import { retryStrategy } from './client.options.js';
 import type { ListeningConnection, RedisDriver } from './redis.driver.js';
@@ -69,7 +69,7 @@ export class Subscriptions {
     const { address } = this.driver;
     return bounded(() => this.subscribe(channel, listener), {
       timeout,
-      late: () => new LockUnavailableError(`redis at ${address} did not confirm a subscription within ${timeout} ms`),
+      late: () => new LockStoreError(`redis at ${address} did not confirm a subscription within ${timeout} ms`),
       failure: (error) => toLockError(error, address),
     });
   }

@@ -1,5 +1,5 @@
 import { connect } from 'node:net';
-import { LockUnavailableError } from '../../core/errors/index.js';
+import { LockStoreError } from '../../core/errors/index.js';
 import type { Endpoint, RedisDriver } from './redis.driver.js';
 import { isPermanent } from './redis.errors.js';
 import { flagOf } from './redis.replies.js';
@@ -17,7 +17,7 @@ const PROXY_CHECK_TIMEOUT_MS = 500;
  * clustered if it does.
  *
  * @param run runs {@link slotsScript} on the names of the given lock keys
- * @throws LockUnavailableError if the server is one of several nodes of a cluster
+ * @throws LockStoreError if the server is one of several nodes of a cluster
  */
 export async function detectHashSlots(
   driver: RedisDriver,
@@ -36,7 +36,7 @@ export async function detectHashSlots(
     await Promise.all(keys.map((key) => run([key])));
   } catch (cause) {
     if (!String(cause).includes('MOVED')) throw cause;
-    throw new LockUnavailableError(
+    throw new LockStoreError(
       `redis at ${driver.address} is one of several nodes of a cluster, and redirects some keys to the others (MOVED). ${fix}`,
       { cause, retryable: false },
     );
@@ -59,7 +59,7 @@ export function refusingProxies<T>(driver: RedisDriver, start: (onRetry: () => v
       const message =
         `redis at ${address} replies to PING but closes the connection at SUBSCRIBE, as twemproxy (nutcracker) does. ` +
         'Proxies without pub/sub are not supported. Connect to the Redis server directly.';
-      reject(new LockUnavailableError(message, { retryable: false }));
+      reject(new LockStoreError(message, { retryable: false }));
     };
     start(() => void (firstCheck ??= check())).then(resolve, async (error: unknown) => {
       if (!isPermanent(error)) await check();

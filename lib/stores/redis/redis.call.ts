@@ -1,5 +1,5 @@
 import { systemClock } from '../../core/contract/index.js';
-import type { LockUnavailableError } from '../../core/errors/index.js';
+import type { LockStoreError } from '../../core/errors/index.js';
 import type { RedisDriver, RedisNode } from '../redis-client/redis.driver.js';
 import { isNoScript, isReadOnly } from '../redis-client/redis.errors.js';
 import { parseReply } from '../redis-client/redis.replies.js';
@@ -44,8 +44,8 @@ export interface CallConnection {
   readonly driver: Pick<RedisDriver, 'reportError'>;
   /** The number of calls that await a reply. */
   inFlight: number;
-  late(pending: Promise<unknown>, key?: string): LockUnavailableError;
-  failure(error: unknown, script: RedisScript, key?: string): LockUnavailableError;
+  late(pending: Promise<unknown>, key?: string): LockStoreError;
+  failure(error: unknown, script: RedisScript, key?: string): LockStoreError;
 }
 
 /** One script call with a timeout, including its retry after NOSCRIPT or READONLY. */
@@ -106,14 +106,14 @@ export class ScriptCall<T, R> extends BoundedCall<unknown, R> implements Delayed
     return this.handler.onReply(parseReply(connection, script, reply, keys.length), this.#start);
   }
 
-  protected late(pending: Promise<unknown>): LockUnavailableError {
+  protected late(pending: Promise<unknown>): LockStoreError {
     this.#isLate = true;
     this.connection.inFlight -= 1;
     const timeout = this.connection.late(pending, this.keys[0]);
     return this.#refusal === undefined ? timeout : this.connection.failure(this.#refusal, this.script);
   }
 
-  protected failure(error: unknown): LockUnavailableError {
+  protected failure(error: unknown): LockStoreError {
     this.connection.inFlight -= 1;
     this.connection.driver.reportError?.(error, this.#start);
     return this.connection.failure(error, this.script, this.keys[0]);

@@ -1,5 +1,5 @@
 import { systemClock } from '../../core/contract/index.js';
-import { LockUnavailableError } from '../../core/errors/index.js';
+import { LockStoreError } from '../../core/errors/index.js';
 import type { RedisDriver } from '../redis-client/redis.driver.js';
 import { isMoved, toLockError } from '../redis-client/redis.errors.js';
 import { Readiness } from '../redis-client/redis.readiness.js';
@@ -38,7 +38,7 @@ export class RedisConnection implements CallConnection {
   readonly #lateCalls = new Map<string, Promise<unknown>>();
   readonly #replicas: ReplicaConfirmations | undefined;
   readonly #batcher: ScriptBatches;
-  #closed: LockUnavailableError | undefined;
+  #closed: LockStoreError | undefined;
 
   constructor(
     readonly driver: RedisDriver,
@@ -122,7 +122,7 @@ export class RedisConnection implements CallConnection {
     const lateCalls = this.#lateCalls.get(key);
     // On an ordered connection, a new request cannot be overtaken.
     if (lateCalls === undefined || this.driver.ordered) return;
-    const late = () => new LockUnavailableError(`redis at ${this.address}: an earlier request may still be executed`);
+    const late = () => new LockStoreError(`redis at ${this.address}: an earlier request may still be executed`);
     await bounded(() => lateCalls, { timeout: this.settings.commandTimeout, late });
   }
 
@@ -178,13 +178,13 @@ export class RedisConnection implements CallConnection {
   }
 
   /** Returns the error for a call that timed out, and tracks the call so that clean-up of its key can wait for it. */
-  late(pending?: Promise<unknown>, key?: string): LockUnavailableError {
+  late(pending?: Promise<unknown>, key?: string): LockStoreError {
     const { address, ordered, owned } = this.driver;
     // The user's client may resend the request when it reconnects, even after the store has moved to another
     // connection.
     if (pending !== undefined && key !== undefined && !(ordered && owned)) this.#remember(key, pending);
     this.driver.reportTimeout?.();
-    return new LockUnavailableError(`redis at ${address} did not reply within ${this.settings.commandTimeout} ms`);
+    return new LockStoreError(`redis at ${address} did not reply within ${this.settings.commandTimeout} ms`);
   }
 
   #remember(key: string, lateCall: Promise<unknown>): void {
@@ -195,7 +195,7 @@ export class RedisConnection implements CallConnection {
   }
 
   /** Converts a client's error to the error that callers see. */
-  failure(error: unknown, script?: RedisScript, key?: string): LockUnavailableError {
+  failure(error: unknown, script?: RedisScript, key?: string): LockStoreError {
     const { address, clustered } = this.driver;
     const moved = clustered && isMoved(error);
     if (moved && key !== undefined) this.driver.relocate?.(key);

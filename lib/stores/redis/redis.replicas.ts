@@ -1,4 +1,4 @@
-import { LockUnavailableError } from '../../core/errors/index.js';
+import { LockStoreError } from '../../core/errors/index.js';
 import type { RedisNode } from '../redis-client/redis.driver.js';
 import { integerOf, textOf } from '../redis-client/redis.replies.js';
 
@@ -43,7 +43,7 @@ export class ReplicaConfirmations {
     const { count, timeout } = this.settings;
     const acknowledged = await this.#enqueue(node, await before);
     if (acknowledged >= count) return;
-    throw new LockUnavailableError(
+    throw new LockStoreError(
       `redis at ${this.server.address}: ${acknowledged} of ${count} replicas confirmed the lock within ${timeout} ms (waitReplicas)`,
     );
   }
@@ -69,7 +69,7 @@ export class ReplicaConfirmations {
       identityOf(node),
     ]);
     if (after === connection) return integerOf(acknowledged);
-    throw new LockUnavailableError(
+    throw new LockStoreError(
       `redis at ${this.server.address}: the connection was lost before replicas confirmed the lock`,
     );
   }

@@ -1,17 +1,17 @@
-import { LockUnavailableError } from '../../core/errors/index.js';
+import { LockStoreError } from '../../core/errors/index.js';
 import type { RedisConnection } from './redis.connection.js';
 
 /**
  * Checks the server's version, if its user may read it.
  *
  * @param key selects the cluster node
- * @throws LockUnavailableError if it is older than 6.2, which added SET with GET and CLIENT INFO
+ * @throws LockStoreError if it is older than 6.2, which added SET with GET and CLIENT INFO
  */
 export async function requireVersion(connection: RedisConnection, key: string): Promise<void> {
   const info = await connection.command(key, 'INFO', 'server').catch(() => '');
   const [, version, major, minor] = /^redis_version:((\d+)\.(\d+)\S*)/m.exec(String(info)) ?? [];
   if (version === undefined || Number(major) > 6 || (Number(major) === 6 && Number(minor) >= 2)) return;
-  throw new LockUnavailableError(
+  throw new LockStoreError(
     `redis at ${connection.address} has version ${version}, but the store needs Redis 6.2 or later, or Valkey. Upgrade the server.`,
     { retryable: false },
   );

@@ -1,5 +1,5 @@
 import { systemClock, type Timer } from '../../core/contract/index.js';
-import { LockUnavailableError } from '../../core/errors/index.js';
+import { LockStoreError } from '../../core/errors/index.js';
 import { attempt } from '../../utils/attempt.js';
 import type { RedisDriver } from '../redis-client/redis.driver.js';
 import { isNoScript, toLockError } from '../redis-client/redis.errors.js';
@@ -74,7 +74,7 @@ export class NodeLink {
   }
 
   /** The reason why the client cannot send requests, or `undefined` if it can. */
-  get unavailability(): LockUnavailableError | undefined {
+  get unavailability(): LockStoreError | undefined {
     return this.#readiness.unavailability;
   }
 
@@ -102,8 +102,8 @@ export class NodeLink {
     this.#readiness.close(reason);
   }
 
-  error(problem: string): LockUnavailableError {
-    return new LockUnavailableError(`redis at ${this.address} ${problem}`);
+  error(problem: string): LockStoreError {
+    return new LockStoreError(`redis at ${this.address} ${problem}`);
   }
 
   #send<T>({ script, keys, args, timeout: bound }: NodeRequest<T>, timeout: number, wanted: () => boolean): Promise<T> {

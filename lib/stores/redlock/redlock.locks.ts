@@ -6,7 +6,7 @@ import {
   type StoreInspection,
   type TransferRequest,
 } from '../../core/contract/index.js';
-import { LockUnavailableError } from '../../core/errors/index.js';
+import { LockStoreError } from '../../core/errors/index.js';
 import type { Lease } from '../shared/lease.hold.js';
 import { NodeFailure } from './node.link.js';
 import { broadcast, type NodeCall, type QuorumCall } from './quorum-call.js';
@@ -56,7 +56,7 @@ export class RedlockLocks {
    *
    * If the votes are split between several owners, the leading owner retries while the others withdraw.
    *
-   * @throws LockUnavailableError if too few nodes reply, or the lease has expired when they do
+   * @throws LockStoreError if too few nodes reply, or the lease has expired when they do
    */
   async acquire(call: VoteCall): Promise<Outcome> {
     const { ttl, key, owner } = call;
@@ -77,9 +77,7 @@ export class RedlockLocks {
       }
       await this.#withdraw(key, owner, round, () => true, quorums);
       if (won)
-        throw new LockUnavailableError(
-          `a majority of the nodes took longer than the ttl (${ttl} ms) to reply. Increase ttl`,
-        );
+        throw new LockStoreError(`a majority of the nodes took longer than the ttl (${ttl} ms) to reply. Increase ttl`);
       if (!quorum.hasQuorum) throw noQuorum(quorum);
       return { won, holder, split };
     }
@@ -88,7 +86,7 @@ export class RedlockLocks {
   /**
    * Releases the lock. Returns whether the owner still held it, and how many processes are subscribed to its release.
    *
-   * @throws LockUnavailableError if too few nodes reply
+   * @throws LockStoreError if too few nodes reply
    */
   async release(key: string, owner: string, { round, quorums }: QuorumGrant): Promise<WithdrawReply> {
     const decided = (votes: QuorumCall<WithdrawReply>): boolean => votes.majorityMatches(had) !== undefined;
@@ -101,7 +99,7 @@ export class RedlockLocks {
   /**
    * Withdraws an owner's votes. Resolves once a majority has confirmed; the other nodes are retried in the background.
    *
-   * @throws LockUnavailableError if too few nodes reply
+   * @throws LockStoreError if too few nodes reply
    */
   async abandon(key: string, owner: string): Promise<void> {
     const quorum = await this.#withdraw(key, owner, this.#round, ({ hasQuorum }) => hasQuorum);
@@ -112,7 +110,7 @@ export class RedlockLocks {
    * Moves the votes of `from` to a new owner. Each node moves its vote once, so two transfers cannot both reach a majority.
    *
    * @returns `undefined` if `from` has no majority
-   * @throws LockUnavailableError if too few nodes reply
+   * @throws LockStoreError if too few nodes reply
    */
   async transfer(request: TransferRequest): Promise<QuorumGrant | undefined> {
     const round = this.#round;
@@ -143,7 +141,7 @@ export class RedlockLocks {
     return { start, outcomes: outcomes(quorum) };
   }
 
-  /** @throws LockUnavailableError if too few nodes reply */
+  /** @throws LockStoreError if too few nodes reply */
   async inspect(key: string): Promise<StoreInspection | undefined> {
     const quorum = await broadcast(this.nodes, {
       request: (node) => node.inspect(key),
@@ -159,7 +157,7 @@ export class RedlockLocks {
   /**
    * Deletes all votes for a key, including those of a minority. Returns whether the key may have had a holder.
    *
-   * @throws LockUnavailableError if too few nodes reply, so that the key may still be held
+   * @throws LockStoreError if too few nodes reply, so that the key may still be held
    */
   async forceRelease(key: string): Promise<boolean> {
     const quorum = await broadcast(this.nodes, {

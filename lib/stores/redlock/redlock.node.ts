@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { systemClock, type TransferRequest } from '../../core/contract/index.js';
-import { LockOptionsError, LockUnavailableError } from '../../core/errors/index.js';
+import { LockOptionsError, LockStoreError } from '../../core/errors/index.js';
 import { inChunks } from '../../utils/in-chunks.js';
 import type { RecoveringDriver } from '../redis-client/recovering.driver.js';
 import { renewScript, whole, type RedisScript } from '../redis-client/redis.script.js';
@@ -127,7 +127,7 @@ export class RedlockNode {
     return this.#withdraw(key, '', 0);
   }
 
-  close(reason: LockUnavailableError): void {
+  close(reason: LockStoreError): void {
     this.#pending.close();
     this.link.close(reason);
     this.subscriber.destroy();

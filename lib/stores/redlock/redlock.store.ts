@@ -10,7 +10,7 @@ import {
   type StoreHold,
   type TransferRequest,
 } from '../../core/contract/index.js';
-import { LockUnavailableError } from '../../core/errors/index.js';
+import { LockStoreError } from '../../core/errors/index.js';
 import { inChunks } from '../../utils/in-chunks.js';
 import { unlessAborted } from '../../utils/unless-aborted.js';
 import { ClientStore, type ClientResources } from '../redis-client/client.store.js';
@@ -174,7 +174,7 @@ class RedlockResources implements ClientResources {
       for (const { subscriber } of nodes) subscriber.report(warn);
       return resources;
     } catch (error) {
-      await resources.close(new LockUnavailableError('the redlock store could not be opened', { cause: error }));
+      await resources.close(new LockStoreError('the redlock store could not be opened', { cause: error }));
       throw error;
     }
   }
@@ -188,7 +188,7 @@ class RedlockResources implements ClientResources {
     for (const { subscriber } of this.nodes) void subscriber.verify();
   }
 
-  async close(reason: LockUnavailableError): Promise<void> {
+  async close(reason: LockStoreError): Promise<void> {
     this.wakeUps.close(reason);
     for (const node of this.nodes) node.close(reason);
     await Promise.all(this.nodes.map((node) => node.disconnect(this.settings.nodeTimeout)));

@@ -1,5 +1,5 @@
 import type { HolderInfo, StoreInspection } from '../../core/contract/index.js';
-import { LockUnavailableError } from '../../core/errors/index.js';
+import { LockStoreError } from '../../core/errors/index.js';
 import type { QuorumCall } from './quorum-call.js';
 import type { SeenVote, VoteReply } from './redlock.scripts.js';
 
@@ -41,10 +41,10 @@ export function holderSeen(quorum: QuorumCall<SeenVote | undefined>): StoreInspe
 }
 
 /** Creates the error for too few replies. It is retryable unless permanent failures alone prevent a majority. */
-export function noQuorum({ failures, size }: QuorumCall<unknown>): LockUnavailableError {
+export function noQuorum({ failures, size }: QuorumCall<unknown>): LockStoreError {
   const permanent = failures.filter((failure) => failure.permanent);
   const cause = (permanent[0] ?? failures[0])?.cause;
-  return new LockUnavailableError(
+  return new LockStoreError(
     `no quorum: ${failures.length} of ${size} nodes did not reply` + (cause ? `; ${cause.message}` : ''),
     { cause, retryable: permanent.length <= (size - 1) / 2 },
   );

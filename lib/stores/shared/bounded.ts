@@ -1,4 +1,4 @@
-import { LockUnavailableError } from '../../core/errors/index.js';
+import { LockStoreError } from '../../core/errors/index.js';
 import { attempt } from '../../utils/attempt.js';
 import { clearDeadline, setDeadline, type Expirable } from './deadline.js';
 
@@ -134,6 +134,6 @@ export function bounded<T, R = T>(call: () => Promise<T>, bound: Bound<T, R>): P
 export function within<T>(promise: Promise<T>, timeout: number, what: string): Promise<T> {
   return bounded(() => promise, {
     timeout,
-    late: () => new LockUnavailableError(`${what} got no reply within ${Math.round(timeout)} ms`),
+    late: () => new LockStoreError(`${what} got no reply within ${Math.round(timeout)} ms`),
   });
 }

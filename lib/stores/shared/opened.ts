@@ -1,4 +1,4 @@
-import type { LockUnavailableError } from '../../core/errors/index.js';
+import type { LockStoreError } from '../../core/errors/index.js';
 import { attempt } from '../../utils/attempt.js';
 import { closedError, notOpenError } from './store-state.js';
 
@@ -14,7 +14,7 @@ export interface Openable<T> {
   /** The store's name. */
   readonly name: string;
   make(opening: Opening): Promise<T>;
-  end(opened: T, closed: LockUnavailableError): Promise<void>;
+  end(opened: T, closed: LockStoreError): Promise<void>;
 }
 
 /** Manages the resources that a store opens once and keeps until it is closed. A failed `open()` may be retried. */
@@ -31,7 +31,7 @@ export class Opened<T> {
     return this.#current;
   }
 
-  /** @throws LockUnavailableError if the store is closed or not open yet */
+  /** @throws LockStoreError if the store is closed or not open yet */
   get(): T {
     if (this.#closing) throw closedError(this.lifecycle.name);
     if (this.#current === undefined) throw notOpenError(this.lifecycle.name);

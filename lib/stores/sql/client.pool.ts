@@ -1,5 +1,5 @@
 import { isPromise } from 'node:util/types';
-import { LockUnavailableError } from '../../core/errors/index.js';
+import { LockStoreError } from '../../core/errors/index.js';
 import { within } from '../shared/bounded.js';
 import { clearDeadline, setDeadline, type Expirable } from '../shared/deadline.js';
 import { connectListeners, type PoolEvents } from './pool-template.js';
@@ -69,7 +69,7 @@ export abstract class ClientPool<
   /** Returns the number of connections if all are in use, and `undefined` otherwise. */
   abstract inUse(pool: Pool): number | undefined;
   /** Creates the error for a checkout timeout. @param inUse the result of {@link inUse} when the checkout began */
-  abstract timeoutError(timeout: number, inUse: number | undefined): LockUnavailableError;
+  abstract timeoutError(timeout: number, inUse: number | undefined): LockStoreError;
 
   async close(): Promise<void> {
     this.#closed = true;
@@ -106,7 +106,7 @@ export abstract class ClientPool<
     return error instanceof NotPrimaryError || this.isReadOnlyError(error);
   }
 
-  giveUp(checkout: Checkout<Connection>, error: LockUnavailableError): void {
+  giveUp(checkout: Checkout<Connection>, error: LockStoreError): void {
     if (this.#waiting.delete(checkout)) checkout.take(error);
   }
 
@@ -216,8 +216,8 @@ export abstract class ClientPool<
     }
   }
 
-  #closedError(): LockUnavailableError {
-    return new LockUnavailableError(`the connections to ${this.address} were closed`, { retryable: false });
+  #closedError(): LockStoreError {
+    return new LockStoreError(`the connections to ${this.address} were closed`, { retryable: false });
   }
 }
 

@@ -1,4 +1,4 @@
-import { LockUnavailableError } from '../../core/errors/index.js';
+import { LockStoreError } from '../../core/errors/index.js';
 import { clearDeadline, setDeadline, type Expirable } from '../shared/deadline.js';
 import { readBoolean } from './read-value.js';
 import { NotPrimaryError, type SqlConnection, type SqlResult } from './sql.connection.js';
@@ -103,7 +103,7 @@ export abstract class PooledConnection<Client extends PooledClient, Reply> imple
 
   /** Fails the connection because no reply arrived within `timeout` ms. */
   giveUp(timeout: number): void {
-    this.#fail(new LockUnavailableError(`${this.server} did not reply within ${Math.round(timeout)} ms`));
+    this.#fail(new LockStoreError(`${this.server} did not reply within ${Math.round(timeout)} ms`));
   }
 
   release(): void {

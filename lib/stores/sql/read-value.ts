@@ -1,4 +1,4 @@
-import { LockUnavailableError } from '../../core/errors/index.js';
+import { LockStoreError } from '../../core/errors/index.js';
 
 // Depending on its configuration, a driver returns a big integer as a string, number or bigint, and a boolean as a
 // string or number. These readers accept every equivalent form. Any other value is an error, because it leaves the
@@ -8,7 +8,7 @@ const TRUE = new Set<unknown>([true, 't', 'true', 1, 1n, '1']);
 const FALSE = new Set<unknown>([false, 'f', 'false', 0, 0n, '0']);
 const INTEGER = /^-?\d+$/;
 
-/** @throws LockUnavailableError when `rows` is not an array of objects */
+/** @throws LockStoreError when `rows` is not an array of objects */
 export function readRows(rows: unknown): readonly Readonly<Record<string, unknown>>[] {
   if (!Array.isArray(rows)) throw notUnderstood(rows, 'rows');
   for (const row of rows as readonly unknown[]) {
@@ -17,7 +17,7 @@ export function readRows(rows: unknown): readonly Readonly<Record<string, unknow
   return rows as Readonly<Record<string, unknown>>[];
 }
 
-/** @throws LockUnavailableError when `value` is not an integer */
+/** @throws LockStoreError when `value` is not an integer */
 export function readBigint(value: unknown, column: string): bigint {
   const given = textOf(value);
   if (typeof given === 'bigint') return given;
@@ -26,7 +26,7 @@ export function readBigint(value: unknown, column: string): bigint {
   throw notUnderstood(value, column);
 }
 
-/** @throws LockUnavailableError when `value` is not a finite number */
+/** @throws LockStoreError when `value` is not a finite number */
 export function readNumber(value: unknown, column: string): number {
   const given = textOf(value);
   const number = typeof given === 'number' || typeof given === 'bigint' || isFilled(given) ? Number(given) : NaN;
@@ -34,7 +34,7 @@ export function readNumber(value: unknown, column: string): number {
   throw notUnderstood(value, column);
 }
 
-/** @throws LockUnavailableError when `value` is not a boolean in any known form */
+/** @throws LockStoreError when `value` is not a boolean in any known form */
 export function readBoolean(value: unknown, column: string): boolean {
   const given = textOf(value);
   if (TRUE.has(given)) return true;
@@ -42,7 +42,7 @@ export function readBoolean(value: unknown, column: string): boolean {
   throw notUnderstood(value, column);
 }
 
-/** @throws LockUnavailableError when `value` is not a string or a buffer */
+/** @throws LockStoreError when `value` is not a string or a buffer */
 export function readText(value: unknown, column: string): string {
   const given = textOf(value);
   if (typeof given === 'string') return given;
@@ -68,9 +68,9 @@ function isFilled(value: unknown): value is string {
 }
 
 /** Creates the error for a column whose value has an unexpected type. */
-export function notUnderstood(value: unknown, column: string): LockUnavailableError {
+export function notUnderstood(value: unknown, column: string): LockStoreError {
   const seen = value === undefined ? 'is missing' : `is ${describe(value)}`;
-  return new LockUnavailableError(
+  return new LockStoreError(
     `the reply of the database was not understood: "${column}" ${seen}. Check the pool and the driver for custom type parsers or result formats.`,
   );
 }

@@ -1,5 +1,5 @@
 import { realpathSync, statSync } from 'node:fs';
-import { LockOptionsError, LockUnavailableError } from '../../core/errors/index.js';
+import { LockOptionsError, LockStoreError } from '../../core/errors/index.js';
 import { closedError } from '../shared/store-state.js';
 import { loadDriver, type SqliteDatabase } from './sqlite.driver.js';
 import { isBusy, resultCode, toLockError, whyNotOpened } from './sqlite.errors.js';
@@ -32,7 +32,7 @@ export class SqliteConnection {
       const onSession = (): T => {
         // The connection may have been closed between retries.
         if (this.#session === undefined)
-          throw new LockUnavailableError('The SQLite lock store was closed during the operation');
+          throw new LockStoreError('The SQLite lock store was closed during the operation');
         return work(this.#session);
       };
       return await retryWhileBusy(onSession, commandTimeout, filename);
@@ -78,7 +78,7 @@ export class SqliteConnection {
     const { filename, commandTimeout } = this.settings;
     const Driver = await loadDriver(this.settings.driver);
     const problem = whyNotOpened(filename);
-    if (problem !== undefined) throw new LockUnavailableError(problem, { retryable: false });
+    if (problem !== undefined) throw new LockStoreError(problem, { retryable: false });
     let database: SqliteDatabase | undefined;
     try {
       const opened = (database = new Driver(filename, { timeout: 0 }));
@@ -169,7 +169,7 @@ export async function retryWhileBusy<T>(work: () => T, timeout: number, filename
       if (!isBusy(error)) throw error;
       const waited = performance.now() - start;
       if (waited >= timeout) {
-        throw new LockUnavailableError(
+        throw new LockStoreError(
           `The lock database ${filename} is kept locked by another connection; gave up after ${Math.round(waited)} ms`,
           { cause: error },
         );

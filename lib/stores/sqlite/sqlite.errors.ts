@@ -1,6 +1,6 @@
 import { accessSync, constants, statSync } from 'node:fs';
 import { dirname } from 'node:path';
-import { LockUnavailableError, isLockError, type LockError } from '../../core/errors/index.js';
+import { LockStoreError, isLockError, type LockError } from '../../core/errors/index.js';
 
 // node:sqlite reports result codes as numbers. https://www.sqlite.org/rescode.html
 const NAMES: Partial<Record<number, string>> = {
@@ -34,9 +34,9 @@ export function isBusy(error: unknown): boolean {
 export function toLockError(error: unknown, filename: string): LockError {
   if (isLockError(error)) return error;
   const reason = permanentReason(resultCode(error), filename);
-  if (reason !== undefined) return new LockUnavailableError(reason, { cause: error, retryable: false });
+  if (reason !== undefined) return new LockStoreError(reason, { cause: error, retryable: false });
   const message = error instanceof Error ? error.message : String(error);
-  return new LockUnavailableError(`The lock database ${filename} failed: ${message}`, { cause: error });
+  return new LockStoreError(`The lock database ${filename} failed: ${message}`, { cause: error });
 }
 
 function permanentReason(code: string | undefined, filename: string): string | undefined {

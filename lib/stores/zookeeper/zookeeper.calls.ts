@@ -1,4 +1,4 @@
-import { LockUnavailableError } from '../../core/errors/index.js';
+import { LockStoreError } from '../../core/errors/index.js';
 import { show } from '../../core/options/duration.js';
 import { bounded } from '../shared/bounded.js';
 import type { ClientCalls, Done, Stat } from './zookeeper.client.js';
@@ -107,13 +107,12 @@ export class Calls {
       new Promise((resolve, reject) => {
         start((error, value) => (error ? reject(error) : resolve(value)));
       });
-    const late = (): Error =>
-      new LockUnavailableError(`zookeeper at ${this.address} did not reply within ${timeout} ms`);
+    const late = (): Error => new LockStoreError(`zookeeper at ${this.address} did not reply within ${timeout} ms`);
     return bounded(call, { timeout, late });
   }
 
-  #malformedReply(call: string, reply: string): LockUnavailableError {
-    return new LockUnavailableError(
+  #malformedReply(call: string, reply: string): LockStoreError {
+    return new LockStoreError(
       `zookeeper at ${this.address}: unexpected reply to ${call}: ${reply}. Check the client for a wrapper or a patch that changes replies`,
       { retryable: false },
     );

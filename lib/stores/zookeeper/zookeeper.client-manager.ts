@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { LockUnavailableError } from '../../core/errors/index.js';
+import { LockStoreError } from '../../core/errors/index.js';
 import { unlessAborted } from '../../utils/unless-aborted.js';
 import type { Opening } from '../shared/opened.js';
 import { isConnected, type ClientCalls } from './zookeeper.client.js';
@@ -18,7 +18,7 @@ export class ClientManager {
   /** Set in open(). */
   #keeper!: ZookeeperSessionKeeper;
   #connecting: Promise<ZookeeperSessionKeeper> | undefined;
-  #closed: LockUnavailableError | undefined;
+  #closed: LockStoreError | undefined;
 
   constructor(private readonly settings: ZookeeperSettings) {
     this.address = settings.connectionString ?? addressOf(settings.client);
@@ -37,7 +37,7 @@ export class ClientManager {
       await unlessAborted(keeper.session(this.settings.connectTimeout), signal);
       await unlessAborted(probe(connection), signal);
     } catch (error) {
-      await connection.close(new LockUnavailableError(`zookeeper at ${this.address} could not be opened`));
+      await connection.close(new LockStoreError(`zookeeper at ${this.address} could not be opened`));
       throw toLockError(error, this.address);
     } finally {
       connection.onRetry = undefined;
@@ -73,7 +73,7 @@ export class ClientManager {
   }
 
   /** @param cleanUp removes the store's nodes if the session belongs to the user's client and stays open */
-  async close(reason: LockUnavailableError, cleanUp: Using<void>): Promise<void> {
+  async close(reason: LockStoreError, cleanUp: Using<void>): Promise<void> {
     this.#closed = reason;
     await this.#connecting?.catch(() => undefined);
     const { connection } = this.#keeper;

@@ -1,6 +1,6 @@
 import { EventEmitter, once } from 'node:events';
 import { systemClock } from '../../core/contract/index.js';
-import { LockUnavailableError, type LockError } from '../../core/errors/index.js';
+import { LockStoreError, type LockError } from '../../core/errors/index.js';
 import { within } from '../shared/bounded.js';
 import { Calls, type NodeData } from './zookeeper.calls.js';
 import { CLIENT_STATE, isConnected, MANAGER_STATE, type ClientCalls } from './zookeeper.client.js';
@@ -99,7 +99,7 @@ export class ZookeeperConnection {
    * @param problem the part of the error message that follows the address
    */
   fail(problem: string, retryable = true): void {
-    this.#end(new LockUnavailableError(`zookeeper at ${this.address}${problem}`, { retryable }));
+    this.#end(new LockStoreError(`zookeeper at ${this.address}${problem}`, { retryable }));
     if (this.owned) kill(this.client);
   }
 
@@ -160,13 +160,13 @@ export class ZookeeperConnection {
     this.listener?.ended(cause);
   }
 
-  unreachable(timeout?: number): LockUnavailableError {
+  unreachable(timeout?: number): LockStoreError {
     const cause = this.#failure;
     const inTime = timeout === undefined ? '' : ` within ${timeout} ms`;
     const why = cause === undefined ? '' : `: ${cause.message}`;
     const advice = this.owned ? '' : '. The store does not connect a client that you pass in: call client.connect()';
     const problem = `zookeeper at ${this.address} cannot be reached${inTime}${why}${advice}`;
-    return new LockUnavailableError(problem, { cause });
+    return new LockStoreError(problem, { cause });
   }
 
   #advice(): string {

@@ -1,5 +1,5 @@
 import type { HolderInfo, ListedKey, ListRequest, StoreHolder, StoreInspection } from '../../core/contract/index.js';
-import { LockUnavailableError, type LockError } from '../../core/errors/index.js';
+import { LockStoreError, type LockError } from '../../core/errors/index.js';
 import { blockersOf, holdersIn } from '../shared/holder-limit.js';
 import type { Opening } from '../shared/opened.js';
 import { holderIn, parseEntryValue } from '../shared/queue/entry.value.js';
@@ -63,7 +63,7 @@ export class ZookeeperDialect implements QueueDialect<ZookeeperSession, Zookeepe
         if (appended) return this.#entered(connection.calls, claim, ...appended);
       }
     }
-    throw new LockUnavailableError(
+    throw new LockStoreError(
       `zookeeper at ${this.address}: the lock's node was deleted during each of ${MAX_ATTEMPTS} attempts to create it`,
     );
   }
@@ -122,7 +122,7 @@ export class ZookeeperDialect implements QueueDialect<ZookeeperSession, Zookeepe
     return [`${this.#keyNodes.pathOf(key)}/${id}`, -1];
   }
 
-  close(reason: LockUnavailableError): Promise<void> {
+  close(reason: LockStoreError): Promise<void> {
     return this.#clients.close(reason, (connection) => this.#entries.removeAll(connection));
   }
 

@@ -1,4 +1,4 @@
-import { isLockError, LockUnavailableError, type LockError } from '../../core/errors/index.js';
+import { isLockError, LockStoreError, type LockError } from '../../core/errors/index.js';
 
 export const ZK = {
   connectionLoss: -4,
@@ -49,7 +49,7 @@ export function toLockError(error: unknown, address: string): LockError {
   if (isLockError(error)) return error;
   const code = codeOf(error);
   const text = error instanceof Error ? error.message.replace(/^Exception: /, '') : String(error);
-  return new LockUnavailableError(`zookeeper at ${address}: ${text}${HINTS[code ?? 0] ?? ''}`, {
+  return new LockStoreError(`zookeeper at ${address}: ${text}${HINTS[code ?? 0] ?? ''}`, {
     cause: error,
     retryable: code === undefined || !PERMANENT.includes(code),
   });

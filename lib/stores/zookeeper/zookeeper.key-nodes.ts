@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { posix } from 'node:path';
-import { LockUnavailableError } from '../../core/errors/index.js';
+import { LockStoreError } from '../../core/errors/index.js';
 import { MODE, type Calls } from './zookeeper.calls.js';
 import type { ZookeeperConnection } from './zookeeper.connection.js';
 import { codeOf, ZK } from './zookeeper.errors.js';
@@ -75,7 +75,7 @@ export class KeyNodes {
         const code = codeOf(error);
         if (code === ZK.noNode && top && chroot) {
           const problem = `zookeeper at ${address}: the chroot "${chroot}" does not exist. Create it first`;
-          throw new LockUnavailableError(problem, { retryable: false });
+          throw new LockStoreError(problem, { retryable: false });
         }
         // An existing root is usable even without the permission to create it.
         if (code !== ZK.nodeExists && code !== ZK.noAuth) throw error;

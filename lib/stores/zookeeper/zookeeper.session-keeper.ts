@@ -1,5 +1,5 @@
 import { leaseDeadline, systemClock, type Timer } from '../../core/contract/index.js';
-import { LockUnavailableError, type LockError } from '../../core/errors/index.js';
+import { LockStoreError, type LockError } from '../../core/errors/index.js';
 import { LiveSession, type EntryHold } from '../shared/queue/live.session.js';
 import { Changes, type ConnectionListener, type ZookeeperConnection } from './zookeeper.connection.js';
 import { codeOf, ZK } from './zookeeper.errors.js';
@@ -27,9 +27,7 @@ export class ZookeeperSession extends LiveSession {
   constructor(readonly connection: ZookeeperConnection) {
     super(
       () =>
-        new LockUnavailableError(
-          `zookeeper at ${connection.address} did not confirm the session within the session timeout`,
-        ),
+        new LockStoreError(`zookeeper at ${connection.address} did not confirm the session within the session timeout`),
     );
   }
 }
@@ -76,7 +74,7 @@ export class ZookeeperSessionKeeper implements ConnectionListener {
     if (!this.current?.alive && !connection.ended) await this.#changes.next(timeout);
     if (this.current?.alive) return this.current;
     if (!connection.connected) throw connection.ended ?? connection.unreachable(timeout);
-    throw new LockUnavailableError(`zookeeper at ${connection.address} has confirmed no session within ${timeout} ms`);
+    throw new LockStoreError(`zookeeper at ${connection.address} has confirmed no session within ${timeout} ms`);
   }
 
   connected(since: number): void {

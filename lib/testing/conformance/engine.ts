@@ -115,7 +115,7 @@ export function engine(suite: ConformanceSuite): void {
       const keys = Array.from({ length: capacity + 1 }, (_, index) => `${key}:${index}`);
       const refused = assert.rejects(
         process.run(keys, () => assert.fail('the callback ran')),
-        { code: LockErrorCode.Unavailable, retryable: false, message: new RegExp(`${capacity} keys at once`) },
+        { code: LockErrorCode.Unavailable, retryable: false, detail: new RegExp(`${capacity} keys at once`) },
       );
       await context.completes(refused, 'the refusal');
     });

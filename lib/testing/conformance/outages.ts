@@ -156,5 +156,5 @@ async function waiterGetsKey(context: ConformanceContext, key: string, fault: ()
 function chainOf(error: unknown): string {
   if (!(error instanceof Error)) return String(error);
   const { code } = error as { code?: unknown };
-  return `${error.message} ${String(code)} · ${chainOf(error.cause)}`;
+  return `${String(error)} ${String(code)} · ${chainOf(error.cause)}`;
 }

@@ -1,9 +1,8 @@
-// A lock error from a service behind a handler that has no interceptor, in every transport.
+// A lock error from a service behind a handler that has no lock decorator, in every transport.
 import { afterEach, describe, expect, it } from '@jest/globals';
 import { ApolloDriver, type ApolloDriverConfig } from '@nestjs/apollo';
 import {
   Catch,
-  ConflictException,
   Controller,
   Get,
   HttpException,
@@ -14,6 +13,7 @@ import {
   Sse,
   UseFilters,
   UseGuards,
+  UseInterceptors,
   type ArgumentsHost,
   type ExceptionFilter,
   type INestApplication,
@@ -27,11 +27,17 @@ import { Test } from '@nestjs/testing';
 import { SubscribeMessage, WebSocketGateway, WsException } from '@nestjs/websockets';
 import { concat, defer, lastValueFrom, of, throwError, type Observable } from 'rxjs';
 import { io } from 'socket.io-client';
-import { DistributedLock, LockLostError, LockService, type LockModuleOptions } from '../../../lib/index.js';
+import {
+  DistributedLock,
+  LockInterceptor,
+  LockLostError,
+  LockService,
+  type LockModuleOptions,
+} from '../../../lib/index.js';
 import { LockScope } from '../../../lib/nest/interceptors/lock.scope.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { freePort } from '../../support/servers/redis/redis-server.js';
-import { elapse, until } from '../../support/time.js';
+import { until } from '../../support/time.js';
 import { listen, platforms } from './platforms.js';
 import { clientOf } from './rpc-client.js';
 import { ErrorLog, lockModule } from './support.js';
@@ -106,18 +112,12 @@ class CatchAll implements ExceptionFilter {
   }
 }
 
-@Catch()
-class Rethrowing implements ExceptionFilter {
-  catch(error: unknown): never {
-    throw error;
-  }
-}
-
 const BINDINGS = ['method', 'class', 'useGlobalFilters()', 'APP_FILTER', 'a request-scoped APP_FILTER'] as const;
 
 interface Setup {
   readonly binding?: (typeof BINDINGS)[number];
-  readonly filter?: new () => ExceptionFilter;
+  /** Whether the handlers have `@UseInterceptors(LockInterceptor)`. */
+  readonly intercepted?: boolean;
   readonly options?: Partial<LockModuleOptions>;
   /** Default: Express, with GraphQL. */
   readonly adapter?: object;
@@ -129,11 +129,13 @@ let tcp: TcpOptions;
 const log = new ErrorLog();
 
 /** Starts a hybrid application in which the key is taken. */
-async function start({ binding, filter = CatchAll, options, adapter }: Setup = {}): Promise<void> {
-  const filterOn = (place: string) => UseFilters(...(binding === place ? [filter] : []));
+async function start({ binding, intercepted = false, options, adapter }: Setup = {}): Promise<void> {
+  const filterOn = (place: string) => UseFilters(...(binding === place ? [CatchAll] : []));
+  const intercept = UseInterceptors(...(intercepted ? [LockInterceptor] : []));
 
   @Controller()
   @filterOn('class')
+  @intercept
   class Shop {
     @Inject(Orders) private readonly orders!: Orders;
 
@@ -174,15 +176,11 @@ async function start({ binding, filter = CatchAll, options, adapter }: Setup = {
     once(_order: unknown): Promise<string> {
       return this.orders.payOnce();
     }
-
-    @EventPattern('paid')
-    async paid(_order: unknown): Promise<void> {
-      await this.orders.pay();
-    }
   }
 
   @WebSocketGateway()
   @filterOn('class')
+  @intercept
   class Gateway {
     @Inject(Orders) private readonly orders!: Orders;
 
@@ -195,6 +193,7 @@ async function start({ binding, filter = CatchAll, options, adapter }: Setup = {
 
   @Resolver()
   @filterOn('class')
+  @intercept
   class Queries {
     @Inject(Orders) private readonly orders!: Orders;
 
@@ -218,7 +217,7 @@ async function start({ binding, filter = CatchAll, options, adapter }: Setup = {
       Orders,
       { provide: 'payment', scope: Scope.REQUEST, inject: [Orders], useFactory: (orders: Orders) => orders.pay() },
       ...(adapter ? [] : [Gateway, Queries]),
-      ...(binding?.endsWith('APP_FILTER') ? [{ provide: APP_FILTER, useClass: filter, scope }] : []),
+      ...(binding?.endsWith('APP_FILTER') ? [{ provide: APP_FILTER, useClass: CatchAll, scope }] : []),
     ],
   })
   class App {
@@ -233,7 +232,7 @@ async function start({ binding, filter = CatchAll, options, adapter }: Setup = {
   app = adapter ? module.createNestApplication(adapter as never) : module.createNestApplication();
   app.useLogger(log);
   app.useWebSocketAdapter(new IoAdapter(app));
-  if (binding === 'useGlobalFilters()') app.useGlobalFilters(new filter());
+  if (binding === 'useGlobalFilters()') app.useGlobalFilters(new CatchAll());
   tcp = { transport: Transport.TCP, options: { host: '127.0.0.1', port: await freePort() } };
   app.connectMicroservice(tcp, { inheritAppConfig: binding !== undefined });
   await app.startAllMicroservices();
@@ -277,42 +276,38 @@ async function overGraphql(): Promise<unknown> {
   return (JSON.parse(text) as { errors: unknown[] }).errors[0];
 }
 
-const LOCKED = [423, '1', { statusCode: 423, message: 'Locked' }];
+const LOCKED = { statusCode: 423, message: 'Locked' };
 const LOCKED_MESSAGE = { status: 'error', code: 'LOCK_CONTENDED', message: 'Locked', retryAfter: 1 };
+const LOCKED_FIELD = { message: 'Locked', extensions: { code: 'LOCK_CONTENDED', retryAfter: 1 } };
 
 describe.each(platforms.slice(0, 2))('%s', (_name, { adapter }) => {
-  it.each(['pay', 'guarded', 'middleware', 'checkout'])('responds to /%s with 423 and Retry-After', async (path) => {
+  it.each(['pay', 'guarded', 'middleware', 'checkout'])('responds to /%s with 423', async (path) => {
     await start({ adapter: adapter() });
-    expect(await overHttp(path)).toEqual(LOCKED);
+    expect(await overHttp(path)).toEqual([423, null, LOCKED]);
     expect(log.errors).toEqual([]);
     expect(app.get(Orders).scopes).toEqual([undefined]);
   });
 
+  it('adds Retry-After with the interceptor', async () => {
+    await start({ adapter: adapter(), intercepted: true });
+    expect(await overHttp()).toEqual([423, '1', LOCKED]);
+  });
+
   it.each(BINDINGS)('passes an HttpException to a catch-all filter bound by %s', async (binding) => {
     await start({ adapter: adapter(), binding });
-    expect(await overHttp()).toEqual([423, '1', { caught: 'Locked' }]);
+    expect(await overHttp()).toEqual([423, null, { caught: 'Locked' }]);
   });
 
   it('responds with 503 when the store is down', async () => {
     const store = Object.assign(memoryStore(), { acquire: () => Promise.reject(new Error('no route')) });
     await start({ adapter: adapter(), options: { store } });
-    expect(await overHttp()).toEqual([503, '1', { statusCode: 503, message: 'Service Unavailable' }]);
+    expect(await overHttp()).toEqual([503, null, { statusCode: 503, message: 'Service Unavailable' }]);
   });
 
   it('logs a lost lock, and keeps its key from the client', async () => {
-    await start({ adapter: adapter(), binding: 'class' });
-    expect(await overHttp('lost')).toEqual([500, null, { caught: 'Internal Server Error' }]);
+    await start({ adapter: adapter() });
+    expect(await overHttp('lost')).toEqual([500, null, { statusCode: 500, message: 'Internal server error' }]);
     expect(log.errors).toMatchObject([{ code: 'LOCK_LOST', key: 'secret' }]);
-  });
-
-  it('does not respond with 200 while an asynchronous errors option is pending', async () => {
-    await start({ adapter: adapter(), options: { errors: () => elapse(5) } });
-    expect((await fetch(`${url}/checkout`)).status).toBe(423);
-  });
-
-  it('responds when a filter throws', async () => {
-    await start({ adapter: adapter(), binding: 'method', filter: Rethrowing });
-    expect(await overHttp()).toEqual(LOCKED);
   });
 
   it('keeps the key out of server-sent events', async () => {
@@ -324,65 +319,39 @@ describe.each(platforms.slice(0, 2))('%s', (_name, { adapter }) => {
 });
 
 describe('microservices, WebSockets and GraphQL', () => {
-  it('receive the error in their own form', async () => {
+  it('treat the error like any HttpException without the interceptor', async () => {
     await start();
-    expect(await overTcp()).toEqual(LOCKED_MESSAGE);
-    expect(await overWebSocket()).toEqual(LOCKED_MESSAGE);
-    expect(await overGraphql()).toMatchObject({
-      message: 'Locked',
-      extensions: { code: 'LOCK_CONTENDED', retryAfter: 1 },
-    });
+    const internal = { status: 'error', message: 'Internal server error' };
+    expect(await overTcp()).toEqual(internal);
+    expect(await overWebSocket()).toMatchObject(internal);
+    expect(await overGraphql()).toMatchObject(LOCKED_FIELD);
     expect(app.get(Orders).scopes).toEqual([undefined, undefined, undefined]);
   });
 
-  it('end a stream of messages with the error', async () => {
-    await start();
+  it('receive the error in their own form with the interceptor', async () => {
+    await start({ intercepted: true });
+    expect(await overTcp()).toEqual(LOCKED_MESSAGE);
     expect(await overTcp('failing stream')).toEqual(LOCKED_MESSAGE);
+    expect(await overWebSocket()).toEqual(LOCKED_MESSAGE);
+    expect(await overGraphql()).toMatchObject(LOCKED_FIELD);
   });
 
-  it('log the error of an event in full', async () => {
-    await start();
-    const client = clientOf(tcp);
-    await lastValueFrom(client.emit('paid', {}), { defaultValue: undefined });
-    await until(() => log.errors.length > 0);
-    await client.close();
-    expect(String(log.errors[0])).toContain('"secret" is locked');
-  });
-
-  it('do not keep an error that they share with an HTTP request from being converted', async () => {
-    await start();
+  it('log the error of an event in full, and leave it usable for a request that shares it', async () => {
+    await start({ intercepted: true });
     const client = clientOf(tcp);
     await lastValueFrom(client.emit('once', {}), { defaultValue: undefined });
     await until(() => log.errors.length > 0);
     await client.close();
-    expect(await overHttp('once')).toEqual(LOCKED);
+    expect(String(log.errors[0])).toContain('"secret" is locked by holder-1');
+    expect(await overHttp('once')).toEqual([423, '1', LOCKED]);
   });
 
   it.each(BINDINGS)('pass their own exception to a catch-all filter bound by %s', async (binding) => {
-    await start({ binding });
+    await start({ binding, intercepted: true });
     const caught = { caught: 'Locked', known: true };
     expect(await overTcp()).toEqual(caught);
     expect(await overGraphql()).toMatchObject({ message: 'caught Locked' });
     // Nest does not apply global filters to gateways.
     expect(await overWebSocket()).toEqual(binding === 'method' || binding === 'class' ? caught : LOCKED_MESSAGE);
   });
-});
-
-it("calls the module's errors option once for each error, with the handler's context", async () => {
-  const calls: string[] = [];
-  await start({
-    options: {
-      errors: async (_error, context) => {
-        const type = context.getType<string>();
-        calls.push(`${type} ${context.getClass().name}.${context.getHandler().name}`);
-        if (type === 'rpc') throw new RpcException({ code: 10 });
-        return type === 'ws' ? new WsException({ busy: true }) : new ConflictException('busy');
-      },
-    },
-  });
-  expect(await overHttp()).toMatchObject([409, '1', { message: 'busy' }]);
-  expect(await overTcp()).toEqual({ code: 10 });
-  expect(await overWebSocket()).toEqual({ busy: true });
-  expect(await overGraphql()).toMatchObject({ message: 'busy' });
-  expect(calls).toEqual(['http Shop.pay', 'rpc Shop.pay', 'ws Gateway.pay', 'graphql Queries.pay']);
 });

@@ -68,7 +68,7 @@ it('locks field resolvers with interceptors disabled, and still responds with th
   expect(await ask()).toMatchObject({ data: { clock: { last: 2 } } });
   await using _held = await app.get(LockService).acquire('ticks');
   const { errors } = await ask();
-  expect(errors?.map(({ extensions }) => extensions)).toEqual([{ code: 'LOCK_CONTENDED' }]);
+  expect(errors?.map(({ extensions }) => extensions)).toEqual([{ code: 'LOCK_CONTENDED', retryAfter: 1 }]);
 });
 
 it('holds the lock of a subscription from its first value to its end', async () => {

@@ -167,10 +167,8 @@ describe.each([
     });
   });
 
-  it('logs an internal error and hides its details from the client', async () => {
-    const answer = await ask('{ user }');
-    expect(answer.errors).toMatchObject([{ message: 'Internal Server Error', extensions: { code: 'LOCK_KEY' } }]);
-    expect(JSON.stringify(answer)).not.toMatch(/DistributedLock\(/);
+  it('logs a programming error, and reports it like any other plain error', async () => {
+    expect((await ask('{ user }')).errors).toMatchObject([{ extensions: { code: 'INTERNAL_SERVER_ERROR' } }]);
     expect(log.errors).toMatchObject([{ code: 'LOCK_KEY', message: expect.stringContaining('Orders.user') }]);
   });
 
@@ -212,17 +210,5 @@ describe.each([
     const one = await mostFor(['order(id: 1) { id }']);
     expect(one).toBeGreaterThan(0);
     expect(await mostFor(Array.from({ length: 15 }, (_, i) => `f${i}: order(id: ${i}) { id }`))).toBe(one);
-  });
-
-  it("raises the exception from the module's errors option", async () => {
-    await stop();
-    await start({
-      errors: ({ code }, context) =>
-        new GraphQLError(`${context.getType()} ${code}`, { extensions: { code: 'TRY_LATER' } }),
-    });
-    await using _held = await locks.acquire('order:7');
-    expect((await ask('mutation { pay(id: 7) { id } }')).errors).toMatchObject([
-      { message: 'graphql LOCK_CONTENDED', extensions: { code: 'TRY_LATER' } },
-    ]);
   });
 });

@@ -1,7 +1,6 @@
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import {
   Catch,
-  ConflictException,
   Controller,
   Get,
   HttpException,
@@ -10,6 +9,7 @@ import {
   NotFoundException,
   Sse,
   UseFilters,
+  UseInterceptors,
   type ArgumentsHost,
   type ExceptionFilter,
   type INestApplication,
@@ -21,7 +21,7 @@ import {
   DistributedLock,
   isLockError,
   LockContendedError,
-  LockError,
+  LockException,
   LockFencedError,
   LockInterceptor,
   LockService,
@@ -65,6 +65,7 @@ class Orders {
   }
 
   @Get('by-hand')
+  @UseInterceptors(LockInterceptor)
   async byHand(): Promise<string> {
     return this.locks.withLock('quick', { wait: 20 }, () => 'ran');
   }
@@ -153,19 +154,13 @@ describe.each(platforms)('errors on %s', (_, { adapter, open }) => {
     await ask('quick');
     const [error] = seen.errors as [LockContendedError];
     expect(error).toBeInstanceOf(HttpException);
-    expect(error).toBeInstanceOf(LockError);
+    expect(error).toBeInstanceOf(LockException);
     expect(error).toBeInstanceOf(LockContendedError);
     expect(error).not.toBeInstanceOf(LockUnavailableError);
     expect(isLockError(error, 'LOCK_CONTENDED')).toBe(true);
-    expect([error.key, error.holder, error.statusCode, error.status, error.retryAfter]).toEqual([
-      'quick',
-      'holder-1',
-      423,
-      423,
-      1,
-    ]);
+    expect([error.key, error.holder, error.getStatus(), error.retryAfter]).toEqual(['quick', 'holder-1', 423, 1]);
     expect(error.waited).toBeGreaterThan(10);
-    expect((error.cause as Error).message).toMatch(/"quick" is locked by another owner/);
+    expect(error.stack).toMatch(/^LockContendedError: "quick" is locked by holder-1/);
   });
 
   it('responds with 503 and Retry-After when the store is unavailable, and with 409 when a token is stale', async () => {
@@ -184,7 +179,7 @@ describe.each(platforms)('errors on %s', (_, { adapter, open }) => {
 
   it('responds with 500 to an internal error, and logs it', async () => {
     const { status, body } = await ask('mistake');
-    expect([status, JSON.parse(body)]).toEqual([500, { statusCode: 500, message: 'Internal Server Error' }]);
+    expect([status, JSON.parse(body)]).toEqual([500, { statusCode: 500, message: 'Internal server error' }]);
     expect(log.errors).toMatchObject([{ code: 'LOCK_KEY', message: expect.stringContaining('Orders.mistake') }]);
   });
 
@@ -201,42 +196,5 @@ describe.each(platforms)('errors on %s', (_, { adapter, open }) => {
     const { status, body } = await ask('stream');
     expect([status, /data: first/.test(body), /quick|holder-1/.test(body)]).toEqual([200, true, false]);
     await until(() => keysOf(app).free('stream'));
-  });
-
-  it("raises the exception from the module's errors option, whether it is returned or thrown", async () => {
-    await app.close();
-    seen = await start({
-      errors: async (error, context) => {
-        if (isLockError(error, 'LOCK_CONTENDED')) return new ConflictException(`${context.getType()} busy`);
-        if (isLockError(error, 'LOCK_FENCED')) throw new NotFoundException('thrown');
-        return undefined;
-      },
-    });
-    await using _held = await locks.acquire('quick');
-    for (const path of ['quick', 'by-hand']) {
-      const { status, body } = await ask(path);
-      expect([status, JSON.parse(body).message]).toEqual([409, 'http busy']);
-    }
-    expect((await ask('fenced')).status).toBe(404);
-    expect((await ask('mistake')).status).toBe(500);
-  });
-
-  it('keeps the result of the errors option when an unconfigured interceptor wraps the handler', async () => {
-    await app.close();
-    const module = await Test.createTestingModule({
-      imports: [lockModule({ errors: (error) => error })],
-      controllers: [Orders],
-    })
-      .setLogger(log)
-      .compile();
-    app = module.createNestApplication(adapter() as never, { logger: log });
-    seen = new Seen(app.getHttpAdapter());
-    app.useGlobalFilters(seen).useGlobalInterceptors(new LockInterceptor());
-    url = await listen(app);
-    await using _held = await app.get(LockService).acquire('quick');
-    expect((await ask('quick')).status).toBe(423);
-    expect(seen.errors[0]).not.toBeInstanceOf(HttpException);
-    expect((await ask('by-hand')).status).toBe(423);
-    expect(seen.errors[1]).toBeInstanceOf(HttpException);
   });
 });

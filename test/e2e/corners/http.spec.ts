@@ -196,9 +196,9 @@ describe.each(platforms)('a client that disconnects, on %s', (_, { adapter, open
     expect(await open(url, 'waits').answer).toMatchObject({ status: 200, body: 'ran' });
   });
 
-  it('prevents the handler if it disconnected before a free lock was requested', async () => {
+  it('does not prevent the handler if its key is free', async () => {
     await leaveDuring('late');
-    expect([orders.runs, await keys.free('waits')]).toEqual([0, true]);
+    expect([orders.runs, await keys.free('waits')]).toEqual([1, true]);
   });
 
   it('does not abort a running handler unless the decorator sets abortOnDisconnect', async () => {

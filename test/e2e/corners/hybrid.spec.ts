@@ -42,7 +42,7 @@ let url: string;
 
 async function start(inheritAppConfig: boolean, options?: { wait: number }): Promise<void> {
   const module = await Test.createTestingModule({
-    imports: [lockModule(options)],
+    imports: [lockModule({ ...options, interceptor: true })],
     controllers: [Orders],
   })
     .setLogger(silent)
@@ -90,13 +90,13 @@ it('responds in the error format of each transport', async () => {
   expect([response.status, response.headers.get('retry-after')]).toEqual([423, '1']);
 });
 
-it.each([true, false])(
-  'converts the errors of handlers without the decorator, with inheritAppConfig: %s',
-  async (inherit) => {
-    await stop();
-    await start(inherit);
-    await using _held = await app.get(LockService).acquire('by hand');
-    await expect(overTcp('by hand', {})).rejects.toMatchObject({ code: 'LOCK_CONTENDED' });
-    expect((await overHttp('by-hand')).status).toBe(423);
-  },
-);
+it.each([
+  [true, { code: 'LOCK_CONTENDED' }],
+  [false, { message: 'Internal server error' }],
+])('applies interceptor: true to its microservices only with inheritAppConfig, which is %s', async (inherit, error) => {
+  await stop();
+  await start(inherit);
+  await using _held = await app.get(LockService).acquire('by hand');
+  await expect(overTcp('by hand', {})).rejects.toMatchObject(error);
+  expect((await overHttp('by-hand')).status).toBe(423);
+});

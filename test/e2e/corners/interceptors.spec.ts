@@ -169,19 +169,19 @@ describe.each(platforms.slice(0, 2))('other interceptors on a locked handler, on
     expect(await answer('instead')).toEqual([200, 'fallback']);
   });
 
-  it.each(['free', 'held'])(
-    'prevent a handler that is called after a timeout from waiting or running: its key is %s',
-    async (key) => {
-      const held = key === 'held' ? await locks.acquire('late') : undefined;
-      expect(await timeOut('late/1', pipeGate.reached)).toEqual([408, '']);
-      pipeGate.open();
-      await nextTurn();
-      expect(await waiters('late')).toBe(0);
-      await held?.release();
-      await nextTurn();
-      expect(app.get(Orders).runs).toBe(0);
-    },
-  );
+  it.each([
+    ['free', 1],
+    ['held', 0],
+  ])('keep a handler that is called after a timeout from waiting: its key is %s', async (key, runs) => {
+    const held = key === 'held' ? await locks.acquire('late') : undefined;
+    expect(await timeOut('late/1', pipeGate.reached)).toEqual([408, '']);
+    pipeGate.open();
+    await nextTurn();
+    expect(await waiters('late')).toBe(0);
+    await held?.release();
+    await nextTurn();
+    expect([app.get(Orders).runs, await locks.inspect('late')]).toEqual([runs, undefined]);
+  });
 
   it('pass their AsyncLocalStorage to the handler, even if it is entered only for next.handle()', async () => {
     expect(await answer('tenant')).toEqual([200, 'tenant']);

@@ -112,7 +112,7 @@ describe.each([
       // LockInterceptor is added to the other interceptors.
       expect([
         name,
-        name === '__interceptors__' ? found.filter((it: unknown) => it !== LockInterceptor) : found,
+        name === '__interceptors__' ? found.filter((it: unknown) => !(it instanceof LockInterceptor)) : found,
       ]).toEqual([name, wanted]);
     }
   });

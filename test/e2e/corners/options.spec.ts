@@ -5,7 +5,6 @@ import { silent } from '../../support/fakes/silent-logger.js';
 import { lockModule } from './support.js';
 
 it.each<[object, RegExp]>([
-  [{ errors: 5 }, /LockModule: errors is 5, but must be a function/],
   [{ abortOnDisconnect: 'yes' }, /LockModule: abortOnDisconnect is 'yes', but must be true or false/],
 ])('the module refuses %o', async (options, message) => {
   const module = Test.createTestingModule({ imports: [lockModule(options as Partial<LockModuleOptions>)] });

@@ -98,46 +98,46 @@ const ask = async (path: string, headers: Record<string, string> = {}) => {
 };
 const LOCKED = [423, '1', '{"statusCode":423,"message":"Locked"}'];
 
-describe.each(platforms.slice(0, 2))('a locked service behind a plain controller on %s', (_name, { adapter }) => {
-  it.each([
-    ['forRoot()', LockModule.forRoot({ store: memoryStore() })],
-    ['forRootAsync()', LockModule.forRootAsync({ useFactory: () => ({ store: memoryStore() }) })],
-  ])('responds to a contended key with 423 and Retry-After, and logs nothing, with %s', async (_place, module) => {
-    const locks = await start([module], adapter());
-    const held = await locks.acquire('order');
-    expect(await ask('pay')).toEqual(LOCKED);
-    expect(await ask('request/pay')).toEqual(LOCKED);
-    expect(log.errors).toEqual([]);
-    await held.release();
-    expect(await ask('pay')).toEqual([200, null, 'order']);
-    expect(await ask('request/pay')).toEqual([200, null, 'order']);
-  });
+describe.each(platforms.slice(0, 2))(
+  'a locked service behind a plain controller, with interceptor: true, on %s',
+  (_name, { adapter }) => {
+    it.each([
+      ['forRoot()', LockModule.forRoot({ store: memoryStore(), interceptor: true })],
+      ['forRootAsync()', LockModule.forRootAsync({ useFactory: () => ({ store: memoryStore() }), interceptor: true })],
+    ])('responds to a contended key with 423 and Retry-After, and logs nothing, with %s', async (_place, module) => {
+      const locks = await start([module], adapter());
+      const held = await locks.acquire('order');
+      expect(await ask('pay')).toEqual(LOCKED);
+      expect(await ask('request/pay')).toEqual(LOCKED);
+      expect(log.errors).toEqual([]);
+      await held.release();
+      expect(await ask('pay')).toEqual([200, null, 'order']);
+      expect(await ask('request/pay')).toEqual([200, null, 'order']);
+    });
 
-  it('releases the lock when the service method ends, not when the handler does', async () => {
-    await start([LockModule.forRoot({ store: memoryStore() })], adapter());
-    expect(await ask('twice')).toEqual([200, null, '["order","free between"]']);
-  });
+    it('releases the lock when the service method ends, not when the handler does', async () => {
+      await start([LockModule.forRoot({ store: memoryStore(), interceptor: true })], adapter());
+      expect(await ask('twice')).toEqual([200, null, '["order","free between"]']);
+    });
 
-  it('resolves request values in its keys', async () => {
-    await start([LockModule.forRoot({ store: memoryStore() })], adapter());
-    expect(await ask('user', { user: '5' })).toEqual([200, null, 'user:5']);
-  });
-});
+    it('resolves request values in its keys', async () => {
+      await start([LockModule.forRoot({ store: memoryStore(), interceptor: true })], adapter());
+      expect(await ask('user', { user: '5' })).toEqual([200, null, 'user:5']);
+    });
+  },
+);
 
-it.each([
-  ['forRoot()', LockModule.forRoot({ store: memoryStore(), interceptor: false })],
-  ['forRootAsync()', LockModule.forRootAsync({ useFactory: () => ({ store: memoryStore() }), interceptor: false })],
-])('converts errors, but refuses <ctx.…> keys, with interceptor: false of %s', async (_place, module) => {
-  const locks = await start([module]);
+it('responds with 423, but refuses <ctx.…> keys, without the interceptor', async () => {
+  const locks = await start([LockModule.forRoot({ store: memoryStore() })]);
   await using _held = await locks.acquire('order');
-  expect(await ask('pay')).toEqual(LOCKED);
+  expect(await ask('pay')).toEqual([423, null, LOCKED[2]]);
   expect(log.errors).toEqual([]);
   expect((await ask('user', { user: '5' }))[0]).toBe(500);
   expect(log.errors).toMatchObject([{ code: 'LOCK_KEY', message: expect.stringContaining('LockInterceptor') }]);
 });
 
 it('responds the same way when the module is not global, and alongside another LockModule', async () => {
-  const local = LockModule.forRoot({ store: memoryStore(), isGlobal: false });
+  const local = LockModule.forRoot({ store: memoryStore(), isGlobal: false, interceptor: true });
   @Module({ imports: [LockModule.forRoot({ store: memoryStore(), isGlobal: false })] })
   class Other {}
   const locks = await start([local, { module: Other }]);

@@ -10,12 +10,13 @@ import {
   type DynamicModule,
   type INestApplication,
   type Provider,
+  type Type,
 } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { IdempotencyModule, Idempotent } from '../../../lib/idempotency/index.js';
 import { DistributedLock, LockInterceptor, LockModule } from '../../../lib/index.js';
 import { LockScope } from '../../../lib/nest/interceptors/lock.scope.js';
-import { memoryRecords, memoryStore } from '../../../lib/stores/memory/index.js';
+import { memoryRecords } from '../../../lib/stores/memory/index.js';
 import { listen } from './platforms.js';
 import { ErrorLog, lockModule } from './support.js';
 
@@ -67,13 +68,11 @@ class Shop {
   async plain(): Promise<object> {
     return { scoped: LockScope.current() !== undefined, result: await this.service.run() };
   }
-
-  @Get('intercepted')
-  @UseInterceptors(LockInterceptor)
-  intercepted(): Promise<object> {
-    return this.plain();
-  }
 }
+
+@Controller('intercepted')
+@UseInterceptors(LockInterceptor)
+class InterceptedShop extends Shop {}
 
 @Controller()
 class LockedShop {
@@ -84,7 +83,7 @@ class LockedShop {
 
 class Log extends ErrorLog {
   readonly lines: string[] = [];
-  override log(line?: unknown): void {
+  override warn(line?: unknown): void {
     this.lines.push(String(line));
   }
 }
@@ -93,10 +92,10 @@ let app: INestApplication;
 let url: string;
 let log: Log;
 
-async function start(module: DynamicModule, useClass: new () => object): Promise<void> {
+async function start(module: DynamicModule, useClass: new () => object, ...others: Type[]): Promise<void> {
   log = new Log();
   const providers: Provider[] = [{ provide: 'service', useClass }];
-  const controllers = module.module === LockModule ? [Shop, LockedShop] : [Shop];
+  const controllers = module.module === LockModule ? [Shop, LockedShop, ...others] : [Shop];
   const compiled = await Test.createTestingModule({ imports: [module], controllers, providers })
     .setLogger(log)
     .compile();
@@ -110,7 +109,7 @@ afterEach(async () => {
 });
 
 const get = async (path: string): Promise<unknown> => (await fetch(`${url}/${path}`)).json();
-const notices = () => log.lines.filter((line) => line.includes('wraps every handler'));
+const notices = () => log.lines.filter((line) => line.includes('needs the current request'));
 
 it('opens no scope for a plain handler if only handlers need their request', async () => {
   await start(lockModule(), Plain);
@@ -123,22 +122,22 @@ it.each([
   ['ByRequest.run', lockModule(), ByRequest],
   ['ByRequest.run', lockModule(), Inheriting],
   ['Aborting.run', lockModule(), Aborting],
-  ['abortOnDisconnect', lockModule({ abortOnDisconnect: true }), Plain],
   ['Once.run', IdempotencyModule.forRoot({ records: memoryRecords() }), Once],
-])('opens a scope for every handler, and logs that %s needs it', async (cause, module, service) => {
+])('warns at start-up that %s needs the interceptor', async (cause, module, service) => {
   await start(module, service);
-  expect(notices()).toEqual([expect.stringContaining(cause)]);
-  expect(await get('plain')).toEqual({ scoped: true, result: 'ran' });
+  expect(notices()).toEqual([expect.stringMatching(`${cause} .*@UseInterceptors.LockInterceptor.*interceptor: true`)]);
 });
 
 it('opens a scope for every handler with interceptor: true', async () => {
-  await start(LockModule.forRoot({ store: memoryStore(), interceptor: true }), Plain);
+  await start(lockModule({ interceptor: true }), ByRequest);
   expect(await get('plain')).toEqual({ scoped: true, result: 'ran' });
+  expect(notices()).toEqual([]);
 });
 
-it('opens a scope only where it is bound with interceptor: false', async () => {
-  await start(LockModule.forRoot({ store: memoryStore(), interceptor: false }), ByRequest);
-  expect(await get('intercepted')).toEqual({ scoped: true, result: 'ran' });
+it('opens a scope only where the application binds the interceptor', async () => {
+  await start(lockModule(), ByRequest, InterceptedShop);
+  expect(await get('intercepted/plain')).toEqual({ scoped: true, result: 'ran' });
   expect(await get('plain')).toMatchObject({ statusCode: 500 });
   expect(log.errors).toMatchObject([{ code: 'LOCK_KEY' }]);
+  expect(notices()).toEqual([]);
 });

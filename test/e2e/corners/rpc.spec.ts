@@ -1,5 +1,13 @@
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
-import { Catch, Controller, Inject, Injectable, UseFilters, type ExceptionFilter } from '@nestjs/common';
+import {
+  Catch,
+  Controller,
+  Inject,
+  Injectable,
+  UseFilters,
+  UseInterceptors,
+  type ExceptionFilter,
+} from '@nestjs/common';
 import {
   EventPattern,
   MessagePattern,
@@ -10,7 +18,13 @@ import {
 } from '@nestjs/microservices';
 import { Test } from '@nestjs/testing';
 import { firstValueFrom, throwError, type Observable } from 'rxjs';
-import { DistributedLock, LockContendedError, LockService, type LockModuleOptions } from '../../../lib/index.js';
+import {
+  DistributedLock,
+  LockInterceptor,
+  LockService,
+  type LockContendedError,
+  type LockModuleOptions,
+} from '../../../lib/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { freePort, RedisServer } from '../../support/servers/redis/redis-server.js';
 import { clientOf, type Client } from './rpc-client.js';
@@ -19,9 +33,10 @@ import { hasServer } from '../../support/servers/available.js';
 import { Gate, nextTurn, until } from '../../support/time.js';
 
 @Injectable()
-@Catch(LockContendedError)
+@Catch(RpcException)
 class Busy implements ExceptionFilter {
-  catch({ key, holder }: LockContendedError): Observable<never> {
+  catch({ cause }: RpcException): Observable<never> {
+    const { key, holder } = cause as LockContendedError;
     return throwError(() => ({ busy: key, holder }));
   }
 }
@@ -48,6 +63,7 @@ class Orders {
   }
 
   @MessagePattern('by hand')
+  @UseInterceptors(LockInterceptor)
   async byHand(): Promise<string> {
     return this.locks.withLock('quick', { wait: 20 }, () => 'ran');
   }
@@ -163,8 +179,7 @@ describe.each(Object.entries(transports))('microservice handlers over %s', (_, m
   it('logs an internal error and hides its details from the client', async () => {
     await expect(ask('pay', {})).rejects.toEqual({
       status: 'error',
-      code: 'LOCK_KEY',
-      message: 'Internal Server Error',
+      message: 'Internal server error',
     });
     expect(log.errors).toMatchObject([{ code: 'LOCK_KEY' }]);
   });
@@ -204,13 +219,6 @@ describe.each(Object.entries(transports))('microservice handlers over %s', (_, m
     await held.release();
     client.emit('refused', {});
     await until(() => events.runs === 1);
-  });
-
-  it("raises the exception from the module's errors option", async () => {
-    await stop();
-    await start({ errors: ({ code }, context) => new RpcException(`${context.getType()} ${code}`) });
-    await using _held = await locks.acquire('quick');
-    await expect(ask('quick')).rejects.toEqual({ status: 'error', message: 'rpc LOCK_CONTENDED' });
   });
 });
 

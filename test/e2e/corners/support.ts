@@ -1,11 +1,11 @@
 import type { DynamicModule, INestApplicationContext, LoggerService } from '@nestjs/common';
 import { concat, defer, of, switchMap, type Observable } from 'rxjs';
-import { LockModule, LockService, type LockModuleOptions } from '../../../lib/index.js';
+import { LockModule, LockService, type LockModuleExtras, type LockModuleOptions } from '../../../lib/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { elapse, type Gate } from '../../support/time.js';
 
 /** A lock module with its own store. The default wait outlasts any test, so it never ends by timeout. */
-export function lockModule(options: Partial<LockModuleOptions> = {}): DynamicModule {
+export function lockModule(options: Partial<LockModuleOptions> & LockModuleExtras = {}): DynamicModule {
   return LockModule.forRoot({
     store: memoryStore(),
     wait: '1h',

@@ -1,5 +1,13 @@
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
-import { Catch, Inject, Injectable, ParseIntPipe, UseFilters, type INestApplication } from '@nestjs/common';
+import {
+  Catch,
+  Inject,
+  Injectable,
+  ParseIntPipe,
+  UseFilters,
+  UseInterceptors,
+  type INestApplication,
+} from '@nestjs/common';
 import { IoAdapter } from '@nestjs/platform-socket.io';
 import { Test } from '@nestjs/testing';
 import {
@@ -10,16 +18,23 @@ import {
   WsException,
 } from '@nestjs/websockets';
 import { once } from 'node:events';
-import { map, type Observable } from 'rxjs';
+import { interval, map, NEVER, type Observable } from 'rxjs';
 import { io, type Socket } from 'socket.io-client';
-import { DistributedLock, LockContendedError, LockService, type LockModuleOptions } from '../../../lib/index.js';
+import {
+  DistributedLock,
+  LockInterceptor,
+  LockService,
+  type LockContendedError,
+  type LockModuleOptions,
+} from '../../../lib/index.js';
 import { ErrorLog, Gauge, gatedStream, keysOf, lockModule } from './support.js';
 import { Gate, until } from '../../support/time.js';
 
 @Injectable()
-@Catch(LockContendedError)
-class Busy extends BaseWsExceptionFilter<LockContendedError> {
-  override catch({ key, holder }: LockContendedError, host: Parameters<BaseWsExceptionFilter['catch']>[1]): void {
+@Catch(WsException)
+class Busy extends BaseWsExceptionFilter<WsException> {
+  override catch({ cause }: WsException, host: Parameters<BaseWsExceptionFilter['catch']>[1]): void {
+    const { key, holder } = cause as LockContendedError;
     host.switchToWs().getClient<{ emit: (event: string, data: unknown) => void }>().emit('busy', { key, holder });
   }
 }
@@ -45,6 +60,7 @@ class Orders {
   }
 
   @SubscribeMessage('by hand')
+  @UseInterceptors(LockInterceptor)
   async byHand(): Promise<string> {
     return this.locks.withLock('quick', { wait: 20 }, () => 'ran');
   }
@@ -70,6 +86,18 @@ class Orders {
   @DistributedLock('stream')
   stream(): Observable<object> {
     return gatedStream(this.gate).pipe(map((data) => ({ event: 'tick', data })));
+  }
+
+  @SubscribeMessage('ticks')
+  @DistributedLock('ticks')
+  ticks(): Observable<number> {
+    return interval(5);
+  }
+
+  @SubscribeMessage('feed')
+  @DistributedLock('feed', { endless: true })
+  feed(): Observable<never> {
+    return NEVER;
   }
 
   @SubscribeMessage('work')
@@ -150,7 +178,7 @@ describe('WebSocket gateways', () => {
   it('logs an internal error and hides its details from the client', async () => {
     const exception = next('exception');
     client.emit('mistake', {});
-    expect(await exception).toEqual({ status: 'error', code: 'LOCK_KEY', message: 'Internal Server Error' });
+    expect(await exception).toMatchObject({ status: 'error', message: 'Internal server error' });
     expect(log.errors).toMatchObject([{ code: 'LOCK_KEY' }]);
   });
 
@@ -166,11 +194,29 @@ describe('WebSocket gateways', () => {
     await until(() => ticks.length === 3);
   });
 
-  it('releases the lock of a stream when its client disconnects', async () => {
+  it.each(['ticks', 'feed'])(
+    'releases the lock of the endless stream "%s" when its client disconnects',
+    async (name) => {
+      const { free } = keysOf(app);
+      client.emit(name, {});
+      await until(async () => !(await free(name)));
+      client.disconnect();
+      await until(() => free(name));
+    },
+  );
+
+  it('holds the lock of a stream whose client has disconnected until its step in flight has ended', async () => {
     const { free } = keysOf(app);
+    const { gate, heard } = app.get(Orders);
     client.emit('stream', {});
-    await until(async () => !(await free('stream')));
+    // This handler shows when the server has seen the disconnect.
+    client.emit('work', {});
+    await gate.reached;
+    await until(() => heard.length === 1);
     client.disconnect();
+    await until(() => free('work'));
+    expect(await free('stream')).toBe(false);
+    gate.open();
     await until(() => free('stream'));
   });
 
@@ -193,16 +239,5 @@ describe('WebSocket gateways', () => {
     await until(() => heard.length === 2);
     expect(heard[1]).toMatch(/client disconnected/);
     await until(() => keysOf(app).free('work'));
-  });
-
-  it("raises the exception from the module's errors option", async () => {
-    await stop();
-    await start({ errors: ({ code }, context) => new WsException(`${context.getType()} ${code}`) });
-    await using _held = await locks.acquire('quick');
-    for (const event of ['quick', 'by hand']) {
-      const exception = next('exception');
-      client.emit(event, {});
-      expect(await exception).toMatchObject({ status: 'error', message: 'ws LOCK_CONTENDED' });
-    }
   });
 });

@@ -3,6 +3,7 @@ import { randomInt } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
+import { detailOf } from '../../../lib/core/errors/lock.error.js';
 import { positiveInteger } from '../../support/arguments.js';
 import { hasServer } from '../../support/servers/available.js';
 import { RESULTS_FOLDER, TABLE_HEADER, tableRow, type Result } from './results.js';
@@ -81,6 +82,6 @@ async function main(): Promise<void> {
 for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => process.exit(1));
 
 await main().catch((error: unknown) => {
-  console.error(error instanceof Error ? error.message : error);
+  console.error(detailOf(error));
   process.exit(1);
 });

@@ -1,6 +1,7 @@
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { detailOf } from '../../../lib/core/errors/lock.error.js';
 import { lostUpdates } from '../../support/checkers.js';
 import { RedisServer } from '../../support/servers/redis/redis-server.js';
 import { SeededRandom } from '../../support/workers/seeded-random.js';
@@ -55,7 +56,7 @@ export async function runTarget(target: Target, options: RunOptions): Promise<Re
     const schedule = new Schedule(fleet, file, new SeededRandom(seed));
     const aborted = await schedule.run(nemeses, seconds, options.nemeses?.length ?? 1).then(
       () => [],
-      (error: unknown) => [error instanceof Error ? error.message : String(error)],
+      (error: unknown) => [detailOf(error)],
     );
     await fleet.stop();
 

@@ -20,7 +20,6 @@ const GIVEN: Readonly<Record<string, string>> = {
   'docs/guides/migrating.md': `declare const redis: Redis; declare const redlock: import('redlock').default;`,
   'docs/guides/recipes.md': `declare class Catalog { load(sku: string): Promise<string> }
     declare class Mailer { sendCode(userId: number): Promise<void> }`,
-  'docs/guides/nest.md': 'declare const url: string;',
   'docs/guides/observability.md': `declare const pager: { page(text: string): void }; declare const locks: LockService;
     declare const id: number; declare const from: number; declare const to: number;`,
   'docs/safety.md': `declare const lock: Lock; declare const db: Queryable; declare const redis: Redis;

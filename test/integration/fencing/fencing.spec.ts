@@ -13,7 +13,7 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import pg from 'pg';
 import { DataSource, type DataSourceOptions } from 'typeorm';
-import { isLockError, LockErrorCode, LockFencedError } from '../../../lib/core/errors/index.js';
+import { isLockError, LockErrorCode, LockException, LockFencedError } from '../../../lib/core/errors/index.js';
 import {
   fencedKey,
   fencedRow,
@@ -47,7 +47,7 @@ function closing<T extends Record<Method, () => unknown>, Method extends string>
   return resource;
 }
 
-const refusal = (message: RegExp) => ({ code: LockErrorCode.Fenced, message: expect.stringMatching(message) });
+const refusal = (detail: RegExp) => ({ code: LockErrorCode.Fenced, detail: expect.stringMatching(detail) });
 const account = (db: FenceDatabase, token: bigint, id = 1) =>
   fencedRow<{ balance: number }>(db, token, { table: 'account', where: { id } });
 
@@ -444,7 +444,8 @@ describe('fencing across HTTP', () => {
     const server = createServer((request, response) => {
       handle(request).then(
         (result) => response.end(JSON.stringify(result)),
-        (error: unknown) => response.writeHead(isLockError(error) ? error.statusCode : 500).end(String(error)),
+        (error: unknown) =>
+          response.writeHead(error instanceof LockException ? error.getStatus() : 500).end(String(error)),
       );
     });
     await once(closing(server, 'close').listen(0, '127.0.0.1'), 'listening');

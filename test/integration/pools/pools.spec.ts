@@ -153,7 +153,7 @@ if (hasServer('better-sqlite3')) {
       const shared = await opened(sqliteStore({ database, commandTimeout: 50 }));
       const separate = await opened(sqliteStore({ filename: join(folder, 'locks.db') }));
       database.exec('BEGIN IMMEDIATE');
-      await expect(take(shared, 'key')).rejects.toMatchObject({ code: LockErrorCode.Unavailable });
+      await expect(take(shared, 'key')).rejects.toMatchObject({ code: LockErrorCode.Store });
       expect(await (await take(separate, 'key')).release()).toBe(true);
       database.exec('ROLLBACK');
     });

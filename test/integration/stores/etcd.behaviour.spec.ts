@@ -360,7 +360,7 @@ describe('when replies are lost', () => {
     const hold = await take(store, 'another key');
     const late = client.holdBack(Infinity);
     const asked = request(key, { wait: true });
-    expect(await failureOf(store.acquire(asked))).toMatchObject({ code: 'LOCK_UNAVAILABLE' });
+    expect(await failureOf(store.acquire(asked))).toMatchObject({ code: 'LOCK_STORE' });
     client.pass();
     await store.abandon(key, asked.owner);
     expect((await late()).succeeded).toBe(false);
@@ -409,8 +409,8 @@ describe('when replies are lost', () => {
     const hold = await take(store, key, { ttl: SHORT_TTL });
     const kept = await take(store, 'another key', { ttl: SHORT_TTL });
     client.holdBack(Infinity);
-    expect(await failureOf(hold.release())).toMatchObject({ code: 'LOCK_UNAVAILABLE' });
-    expect(await failureOf(store.abandon(key, hold.owner))).toMatchObject({ code: 'LOCK_UNAVAILABLE' });
+    expect(await failureOf(hold.release())).toMatchObject({ code: 'LOCK_STORE' });
+    expect(await failureOf(store.abandon(key, hold.owner))).toMatchObject({ code: 'LOCK_STORE' });
     client.pass();
     const next = await granted(other.acquire(request(key, { wait: true })));
     expect(kept.validUntil).toBeGreaterThan(performance.now());
@@ -445,7 +445,7 @@ describe('when replies are lost', () => {
     backend.proxy.blackHole();
     const failing = [store.acquire(request('another')), hold.release(), store.inspect(key)].map(failureOf);
     await until(() => under.size >= 4);
-    for (const error of failing) expect(await error).toMatchObject({ code: 'LOCK_UNAVAILABLE' });
+    for (const error of failing) expect(await error).toMatchObject({ code: 'LOCK_STORE' });
     await until(() => under.size <= 1);
   });
 
@@ -549,7 +549,7 @@ describe('a supplied client', () => {
       change = (reply) => ({ ...reply, ...changed });
       await expect(locks.acquire(key, { wait: 0 })).rejects.toMatchObject({
         code: 'LOCK_UNAVAILABLE',
-        message: expect.stringContaining('unexpected reply'),
+        detail: expect.stringContaining('unexpected reply'),
       });
       change = (reply) => reply;
       await until(async () => (await other.inspect(key)) === undefined);
@@ -574,7 +574,7 @@ describe('a supplied client', () => {
       return changed ? { ...reply, deleted: undefined } : reply;
     }) as never;
     const store = await open({ client });
-    const outage = { code: 'LOCK_UNAVAILABLE', message: expect.stringContaining('unexpected reply') };
+    const outage = { code: 'LOCK_STORE', message: expect.stringContaining('unexpected reply') };
     const hold = await take(store, key, { ttl: SHORT_TTL });
     const lost: unknown[] = [];
     hold.onLost = (cause) => lost.push(cause);
@@ -611,7 +611,7 @@ describe('open()', () => {
     const free = await portOfNobody();
     for (const hosts of [`http://127.0.0.1:${free}`, [`http://127.0.0.1:${free}`, `http://localhost:${free}`]]) {
       const error = await opened(hosts);
-      expect(error).toMatchObject({ code: 'LOCK_UNAVAILABLE', retryable: true });
+      expect(error).toMatchObject({ code: 'LOCK_STORE', retryable: true });
       expect(error.message).toMatch(
         /^etcd at http:\/\/127\.0\.0\.1:\d+.* cannot be reached within 1500 ms: .*ECONNREFUSED/,
       );
@@ -640,7 +640,7 @@ describe('open()', () => {
       });
       const port = await listening(server);
       const error = await opened(`http://127.0.0.1:${port}`);
-      expect(error).toMatchObject({ code: 'LOCK_UNAVAILABLE', retryable: true, cause: expect.any(Error) });
+      expect(error).toMatchObject({ code: 'LOCK_STORE', retryable: true, cause: expect.any(Error) });
       expect(error.message).toContain(said);
       expect(error.message).not.toMatch(/DEADLINE_EXCEEDED|LB pick|name resolution/);
     }
@@ -683,7 +683,7 @@ describe('permissions and TLS', () => {
       [{ auth, prefix: 'elsewhere' }, /permission denied/],
     ] as const) {
       const error = await failureOf(open({ hosts: server.url, ...wrong }));
-      expect(error).toMatchObject({ code: 'LOCK_UNAVAILABLE', retryable: false });
+      expect(error).toMatchObject({ code: 'LOCK_STORE', retryable: false });
       expect(error.message).toMatch(message);
       expect(`${error.stack} ${JSON.stringify(error)} ${JSON.stringify(error.cause)}`).not.toMatch(/hunter2|horse/);
     }
@@ -702,7 +702,7 @@ describe('permissions and TLS', () => {
     const store = await open({ hosts: server.url, credentials: { rootCertificate: readFileSync(tls.cert) } });
     expect(await (await take(store, key)).release()).toBe(true);
     const error = await failureOf(open({ hosts: server.url, connectTimeout: '500ms' }));
-    expect(error).toMatchObject({ code: 'LOCK_UNAVAILABLE' });
+    expect(error).toMatchObject({ code: 'LOCK_STORE' });
   });
 });
 

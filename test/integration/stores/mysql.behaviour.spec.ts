@@ -281,7 +281,7 @@ describe.each(MODES)('mode %s', (mode) => {
       const store = mysqlStore({ ...TIMEOUTS, connection, mode });
       ends.push(() => store.close());
       const error = (await store.open().catch((reason: unknown) => reason)) as Error;
-      expect(error).toMatchObject({ code: 'LOCK_UNAVAILABLE', retryable: false });
+      expect(error).toMatchObject({ code: 'LOCK_STORE', retryable: false });
       const place = `mysql at 127.0.0.1:${url.port}/test: `;
       const reasons = [`${place}Access denied`];
       // MySQL 8.4 returns either error for an unknown user.
@@ -394,7 +394,7 @@ describe('mode table', () => {
     const store = await open({ table });
     await take(store, key, { ttl: HOUR });
     await admin.query(`DELETE FROM ${table}_fence`);
-    const gone = { code: 'LOCK_UNAVAILABLE', retryable: false, message: expect.stringContaining('lacks the row') };
+    const gone = { code: 'LOCK_STORE', retryable: false, message: expect.stringContaining('lacks the row') };
     await expect(store.acquire(request(key))).rejects.toMatchObject(gone);
     await (await take(await open({ table }), 'other')).release();
   });
@@ -471,7 +471,7 @@ describe.each(SESSIONS)('mode %s', (mode) => {
     await untilBlocked(admin, 2);
     const refused: unknown = await store.acquire(request('contended', { wait: true })).catch((error: unknown) => error);
     expect(String(refused)).toContain('maxConnections');
-    expect(refused).toMatchObject({ code: 'LOCK_UNAVAILABLE' });
+    expect(refused).toMatchObject({ code: 'LOCK_STORE' });
     abort.abort();
     await Promise.all(waits);
     await hold.release();
@@ -536,7 +536,7 @@ describe('server errors', () => {
     [1213, 'The server detected a deadlock'],
   ])('%i is a typed, retryable error', (errno, hint) => {
     const error = toLockError(Object.assign(new Error('Deadlock found'), { errno, sql: 'SELECT secret' }), 'host:1/db');
-    expect(error).toMatchObject({ code: 'LOCK_UNAVAILABLE', retryable: true, message: expect.stringContaining(hint) });
+    expect(error).toMatchObject({ code: 'LOCK_STORE', retryable: true, message: expect.stringContaining(hint) });
     expect(JSON.stringify(error.cause)).not.toContain('secret');
   });
 });

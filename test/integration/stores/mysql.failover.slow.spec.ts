@@ -327,7 +327,10 @@ describe('lockInTransaction()', () => {
     const old = await begin(urlOf(user));
     await servers.switchover();
 
-    await expect(lockInTransaction(old, newKey())).rejects.toThrow('connect to the primary');
+    await expect(lockInTransaction(old, newKey())).rejects.toHaveProperty(
+      'detail',
+      expect.stringContaining('connect to the primary'),
+    );
   });
 
   it('frees the key of a vanished host after wait_timeout', async () => {

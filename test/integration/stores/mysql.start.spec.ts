@@ -221,7 +221,7 @@ describe.each(MODES)('a user with limited privileges, in mode %s', (mode) => {
   it('is told what to do without the CREATE privilege', async () => {
     await grant(RIGHTS[mode]);
     expect(await refusal({ mode, table: `${table}_none`, connection: limited })).toMatchObject({
-      code: 'LOCK_UNAVAILABLE',
+      code: 'LOCK_STORE',
       retryable: false,
       message: expect.stringContaining('Grant CREATE, or run mysqlSchema() as a migration and set createTable: false'),
     });
@@ -233,7 +233,7 @@ describe.each(MODES)('a user with limited privileges, in mode %s', (mode) => {
     ends.push(() => admin.query('SET GLOBAL read_only = 0'));
     for (const createTable of [true, false]) {
       expect(await refusal({ mode, table, connection: limited, createTable })).toMatchObject({
-        code: 'LOCK_UNAVAILABLE',
+        code: 'LOCK_STORE',
         message: expect.stringContaining('This server is read-only: connect to the primary'),
       });
     }
@@ -241,7 +241,7 @@ describe.each(MODES)('a user with limited privileges, in mode %s', (mode) => {
 });
 
 describe.each(MODES)('a misconfigured application pool, in mode %s', (mode) => {
-  const WITHIN = { code: 'LOCK_UNAVAILABLE', message: expect.stringContaining('within a transaction') };
+  const WITHIN = { code: 'LOCK_STORE', message: expect.stringContaining('within a transaction') };
 
   it.each(['SET autocommit = 0', 'START TRANSACTION'])('is rejected at start-up: %s', async (set) => {
     expect(await refusal({ mode, pool: newPool({}, [set]) })).toMatchObject(WITHIN);

@@ -276,7 +276,7 @@ describe.each(SESSION_MODES)('%s sessions', (mode) => {
     const second = wait();
     await until(async () => (await blockedSessions()) === 2);
     await expect(wait()).rejects.toMatchObject({
-      code: LockErrorCode.Unavailable,
+      code: LockErrorCode.Store,
       message: expect.stringContaining('maxConnections'),
     });
     await hold.release();

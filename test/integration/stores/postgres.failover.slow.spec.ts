@@ -206,7 +206,7 @@ describe('a switchover that keeps connections on the demoted server', () => {
     await untilQueued(holder, 'key');
     await cluster.switchover();
     await holder.close();
-    expect(await outcome).toMatchObject({ code: LockErrorCode.Unavailable, retryable: true });
+    expect(await outcome).toMatchObject({ code: LockErrorCode.Store, retryable: true });
   });
 
   test.each(['row', 'advisory'] as const)('inspects and releases on the new primary in mode %s', async (mode) => {
@@ -344,7 +344,7 @@ describe.each(['advisory', 'row'] as const)('lockInTransaction() in mode %s', (m
     for (const wait of [0, 5_000]) {
       await expect(lockInTransaction(tx, 'key', { mode, table, wait })).rejects.toMatchObject({
         code: LockErrorCode.Unavailable,
-        message: expect.stringContaining('connect to the primary'),
+        detail: expect.stringContaining('connect to the primary'),
       });
     }
   });

@@ -49,7 +49,7 @@ test.each(cases)(
             holders -= 1;
             await hold.release();
           } catch (error) {
-            expect(String(error)).toMatch(/is locked by another owner/);
+            expect(String(error)).toMatch(/^LockContendedError: "hot" is locked by (test|another owner);/);
             answers.contended += 1;
           }
         }

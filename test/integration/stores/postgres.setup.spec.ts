@@ -189,7 +189,7 @@ describe.each(MODES)('%s', (mode) => {
     const { role, connection } = await newRole();
     await backend.query(`GRANT USAGE ON SCHEMA ${schema} TO ${role}`);
     expect(await failure({ mode, schema, connection })).toMatchObject({
-      code: LockErrorCode.Unavailable,
+      code: LockErrorCode.Store,
       retryable: false,
       message: expect.stringMatching(/permission denied for schema.*grant CREATE on the schema.*postgresSchema\(\)/),
     });
@@ -199,7 +199,7 @@ describe.each(MODES)('%s', (mode) => {
     const table = newName('lock');
     const { connection } = await newRole('default_transaction_read_only = on');
     expect(await failure({ mode, table, connection })).toMatchObject({
-      code: LockErrorCode.Unavailable,
+      code: LockErrorCode.Store,
       message: expect.stringContaining('this server is read-only, connect to the primary'),
     });
   });

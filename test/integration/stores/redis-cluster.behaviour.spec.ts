@@ -167,7 +167,7 @@ describe.each(families)('a cluster with %s', (family) => {
     const waiter = await fixture.queue(alive, fixture.key);
     await dead.close();
     await lost.done;
-    expect(lost.settled.error).toMatchObject({ code: 'LOCK_UNAVAILABLE' });
+    expect(lost.settled.error).toMatchObject({ code: 'LOCK_STORE' });
     await hold.release();
     await waiter.done;
     expect(await waiter.settled.hold!.release()).toBe(true);

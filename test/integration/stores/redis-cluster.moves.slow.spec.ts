@@ -123,7 +123,7 @@ describe.each(families)('a changing cluster with %s', (family) => {
         () => takeAndLeave(held).catch(contended),
       ]) {
         await call().catch((error: unknown) => {
-          expect(error).toMatchObject({ code: 'LOCK_UNAVAILABLE', retryable: true });
+          expect(error).toMatchObject({ code: 'LOCK_STORE', retryable: true });
         });
       }
       await sleep(50);

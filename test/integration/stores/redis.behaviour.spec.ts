@@ -110,7 +110,7 @@ describe('names in Redis', () => {
     const store = await open();
     await redis.rpush(`{${prefix}:${key}}`, 'x');
     await expect(store.acquire(request(key))).rejects.toMatchObject({
-      code: 'LOCK_UNAVAILABLE',
+      code: 'LOCK_STORE',
       retryable: false,
       message: expect.stringContaining('WRONGTYPE'),
     });
@@ -220,7 +220,7 @@ describe('the hand-off', () => {
     await dead.close();
     await lost.done;
     await unsubscribed();
-    expect(lost.settled.error).toMatchObject({ code: 'LOCK_UNAVAILABLE', retryable: false });
+    expect(lost.settled.error).toMatchObject({ code: 'LOCK_STORE', retryable: false });
     // The dead process could not remove its queue entry.
     expect(await redis.llen(`{${prefix}:${key}}:queue`)).toBe(2);
     await hold.release();
@@ -486,13 +486,13 @@ describe('the store', () => {
   it('opens and closes once, and refuses work before and after', async () => {
     fresh();
     const store = redisStore({ url: server.url, prefix });
-    await expect(store.acquire(request(key))).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE' });
+    await expect(store.acquire(request(key))).rejects.toMatchObject({ code: 'LOCK_STORE' });
     await Promise.all([store.open(), store.open()]);
     await store.open();
     await Promise.all([store.close(), store.close()]);
     await store.close();
-    await expect(store.acquire(request(key))).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE', retryable: false });
-    await expect(store.open()).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE' });
+    await expect(store.acquire(request(key))).rejects.toMatchObject({ code: 'LOCK_STORE', retryable: false });
+    await expect(store.open()).rejects.toMatchObject({ code: 'LOCK_STORE' });
     await until(async () => ((await redis.pubsub('CHANNELS', `${prefix}:wake:*`)) as string[]).length === 0);
   });
 

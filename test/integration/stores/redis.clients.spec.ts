@@ -193,7 +193,7 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
     cleanUps.push(() => guarded.stop());
     const user = await connect(family, { url: guarded.url, password: 'hunter2-secret' });
     const error = await failureOf(storeOf(user, { connectTimeout: '2s' }).open());
-    expect(error).toMatchObject({ code: 'LOCK_UNAVAILABLE' });
+    expect(error).toMatchObject({ code: 'LOCK_STORE' });
     // node-redis gives up at a refused password: from then on the client is closed.
     expect(inspect(error)).toMatch(/WRONGPASS|is not connected/);
     expect(inspect(error, { depth: 20, showHidden: true })).not.toMatch(/hunter2|correct-horse/);
@@ -204,7 +204,7 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
     cleanUps.push(() => guarded.stop());
     const user = await connect(family, { url: guarded.url });
     const error = await failureOf(storeOf(user, { connectTimeout: '2s' }).open());
-    expect(error).toMatchObject({ code: 'LOCK_UNAVAILABLE', retryable: false });
+    expect(error).toMatchObject({ code: 'LOCK_STORE', retryable: false });
     expect(error.message).toContain('NOAUTH');
   });
 
@@ -261,7 +261,7 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
     await admin.send(...aclOf('poor'), `-${command}`);
     const user = await connect(family, { url: server.url, username: 'poor', password: 'password' });
     const error = await failureOf(storeOf(user).open());
-    expect(error).toMatchObject({ code: 'LOCK_UNAVAILABLE', retryable: false });
+    expect(error).toMatchObject({ code: 'LOCK_STORE', retryable: false });
     expect(error.message.toLowerCase()).toContain(command);
     await admin.send('ACL', 'DELUSER', 'poor');
     await admin.send('FLUSHALL');
@@ -273,7 +273,7 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
       await admin.send(...aclOf(`bound${index}`), ...rule);
       const user = await connect(family, { url: server.url, username: `bound${index}`, password: 'password' });
       const error = await failureOf(storeOf(user).open());
-      expect(error).toMatchObject({ code: 'LOCK_UNAVAILABLE', retryable: false });
+      expect(error).toMatchObject({ code: 'LOCK_STORE', retryable: false });
     }
   });
 
@@ -283,7 +283,7 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
     const user = await connect(family, { url: replica.url });
     await until(async () => String(await user.send('INFO', 'replication')).includes('master_link_status:up'));
     const error = await failureOf(storeOf(user).open());
-    expect(error).toMatchObject({ code: 'LOCK_UNAVAILABLE' });
+    expect(error).toMatchObject({ code: 'LOCK_STORE' });
     expect(error.message).toContain('READONLY');
   });
 

@@ -95,7 +95,7 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
       outcomeOf(store.forceRelease('b')),
     ]);
     for (const { error } of results) {
-      expect(error).toMatchObject({ code: 'LOCK_UNAVAILABLE', retryable: true });
+      expect(error).toMatchObject({ code: 'LOCK_STORE', retryable: true });
     }
     expect(results[0].error?.message).toMatch(/^redis at 127\.0\.0\.1:\d+ is not reachable \(status \w+\)/);
     expect(await store.renew!([{ hold, ttl: 1_000 }])).toEqual(['unknown']);
@@ -128,7 +128,7 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
       outcomeOf(store.renew!([{ hold, ttl: 1_000 }])),
       outcomeOf(hold.release()),
     ]);
-    expect(results[0].error).toMatchObject({ code: 'LOCK_UNAVAILABLE', retryable: true });
+    expect(results[0].error).toMatchObject({ code: 'LOCK_STORE', retryable: true });
     expect(results[0].error?.message).toMatch(/did not reply within 1500 ms/);
     expect(results[3].value).toEqual(['unknown']);
     const abandoned = outcomeOf(store.abandon('b', owner));
@@ -171,7 +171,7 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
     const store = redisStore({ client: user.client, connectTimeout: '300ms' });
     cleanUps.push(() => store.close());
     const { error } = await outcomeOf(store.open());
-    expect(error).toMatchObject({ code: 'LOCK_UNAVAILABLE', retryable: true });
+    expect(error).toMatchObject({ code: 'LOCK_STORE', retryable: true });
   });
 });
 
@@ -189,7 +189,7 @@ describe('a waiting process', () => {
     const behind = outcomeOf(direct.acquire(later));
     await until(() => later.statuses.length > 0);
     proxy.cut();
-    expect((await waiting).error).toMatchObject({ code: 'LOCK_UNAVAILABLE', retryable: true });
+    expect((await waiting).error).toMatchObject({ code: 'LOCK_STORE', retryable: true });
     proxy.heal();
     // Retries with the same owner, as the engine does.
     let again = request('a', { wait: true, owner: asked.owner });
@@ -233,7 +233,7 @@ describe('a waiting process', () => {
     const closed = await outcomeOf(store.close());
     expect(closed.error).toBeUndefined();
     for (const settled of await Promise.all([asleep, unconnected])) {
-      expect(settled.error).toMatchObject({ code: 'LOCK_UNAVAILABLE', retryable: false });
+      expect(settled.error).toMatchObject({ code: 'LOCK_STORE', retryable: false });
     }
   });
 
@@ -313,7 +313,7 @@ describe('a client created by the store', () => {
     const proxy = await startProxy(server);
     const store = redisStore({ url: `redis://:wr0ng-secret@127.0.0.1:${proxy.port}` });
     const error = (await outcomeOf(store.open())).error;
-    expect(error).toMatchObject({ code: 'LOCK_UNAVAILABLE', retryable: false });
+    expect(error).toMatchObject({ code: 'LOCK_STORE', retryable: false });
     expect(error?.message).toContain('WRONGPASS');
     expect(inspect(error, { depth: 20, showHidden: true })).not.toContain('wr0ng');
     await until(() => proxy.connections === 0);
@@ -355,7 +355,7 @@ it.each(clientFamilies.map((family) => [family.name, family] as const))(
     const behind = later.acquire(second);
     await until(() => second.statuses.length > 0);
     await failNextScript(user);
-    expect(await failing).toMatchObject({ code: 'LOCK_UNAVAILABLE' });
+    expect(await failing).toMatchObject({ code: 'LOCK_STORE' });
     // The lock is released while the waiter pauses between attempts, as it does in the engine.
     await hold.release();
     await new Promise((resolve) => setTimeout(resolve, 200));

@@ -45,7 +45,7 @@ async function eventually<T>(call: () => Promise<T>): Promise<T> {
       result = await call();
       return true;
     } catch (error) {
-      expect(error).toMatchObject({ code: 'LOCK_UNAVAILABLE', retryable: true });
+      expect(error).toMatchObject({ code: 'LOCK_STORE', retryable: true });
       return false;
     }
   });

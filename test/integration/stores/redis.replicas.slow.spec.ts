@@ -104,7 +104,7 @@ describe('a master with a replica', () => {
       await replica.pause();
       try {
         const refused = expect(take(store, key)).rejects.toMatchObject({
-          code: 'LOCK_UNAVAILABLE',
+          code: 'LOCK_STORE',
           message: expect.stringMatching(/0 of 1 replicas confirmed the lock within 1500 ms \(waitReplicas\)/),
           retryable: true,
         });

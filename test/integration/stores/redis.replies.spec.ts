@@ -70,7 +70,7 @@ describe.each(cases)('%s, in an open transaction of its client', (_, make) => {
     const hold = await take(store, 'held');
     const asked = request('free');
     await sendAll(fixture, 'MULTI');
-    const queued = { code: 'LOCK_UNAVAILABLE', message: expect.stringMatching(/QUEUED.*open MULTI/), retryable: true };
+    const queued = { code: 'LOCK_STORE', message: expect.stringMatching(/QUEUED.*open MULTI/), retryable: true };
     await expect(store.acquire(asked)).rejects.toMatchObject(queued);
     await expect(store.inspect('held')).rejects.toMatchObject(queued);
     await expect(store.forceRelease('other')).rejects.toMatchObject(queued);
@@ -177,7 +177,7 @@ describe.each(transformers)('with a reply transformer of %s', (name, Command, _,
   };
   afterEach(() => setReplyTransformer.call(Command, 'evalsha', (result) => result));
   const foreign = {
-    code: 'LOCK_UNAVAILABLE',
+    code: 'LOCK_STORE',
     message: expect.stringMatching(/unexpected reply.*a reply transformer/),
     retryable: false,
   };

@@ -86,7 +86,7 @@ describe.each([
     for (const wait of [0, 2_000]) {
       const start = performance.now();
       const { error } = await outcomeOf(engine.acquire('other', { wait }));
-      expect(error).toMatchObject({ code: 'LOCK_UNAVAILABLE', message: expect.stringContaining('no quorum') });
+      expect(error).toMatchObject({ code: 'LOCK_UNAVAILABLE', detail: expect.stringContaining('no quorum') });
       // Measured from before the call, so that a stall right after it cannot shorten the result.
       expect(performance.now() - start).toBeGreaterThanOrEqual(wait - 5);
     }
@@ -134,7 +134,7 @@ it('fails to open without a majority, and opens on a later attempt', async () =>
   await each(backend.nodes.slice(1), ({ server }) => server.kill());
   const store = fixture.store({ urls: backend.urls, connectTimeout: '2s' });
   const { error } = await outcomeOf(store.open());
-  expect(error).toMatchObject({ code: 'LOCK_UNAVAILABLE', retryable: true });
+  expect(error).toMatchObject({ code: 'LOCK_STORE', retryable: true });
   await each(backend.nodes.slice(1), ({ server }) => server.run());
   await store.open();
   await take(store, 'a');
@@ -179,7 +179,7 @@ describe('unconfirmed votes', () => {
     const { owner } = await take(store, 'abandoned', { ttl: 60_000 });
     second!.proxy.cut();
     third!.proxy.cut();
-    expect((await outcomeOf(store.abandon('abandoned', owner))).error).toMatchObject({ code: 'LOCK_UNAVAILABLE' });
+    expect((await outcomeOf(store.abandon('abandoned', owner))).error).toMatchObject({ code: 'LOCK_STORE' });
     second!.proxy.heal();
     await until(async () => !(await outcomeOf(store.abandon('abandoned', owner))).error);
     expect(await peeks[2]!.exists('lock:abandoned')).toBe(1);
@@ -228,7 +228,7 @@ describe('a delayed withdrawal', () => {
     const peeks = backend.nodes.map((node) => fixture.peek(node));
     const owner = newOwner();
     await each(backend.nodes, ({ server }) => server.pause());
-    expect((await outcomeOf(take(store, 'k', { owner }))).error).toMatchObject({ code: 'LOCK_UNAVAILABLE' });
+    expect((await outcomeOf(take(store, 'k', { owner }))).error).toMatchObject({ code: 'LOCK_STORE' });
     await each(backend.nodes, ({ server }) => server.resume());
     await until(async () => Boolean((await outcomeOf(take(store, 'k', { owner }))).value));
     // A majority is enough: one node may not have received the request yet.
@@ -267,7 +267,7 @@ describe('the validity of a lock', () => {
     await each(backend.nodes, ({ server }) => server.pause());
     const asked = outcomeOf(store.acquire(request('slow', { ttl: 1_000 })));
     const { error } = await asked;
-    expect(error).toMatchObject({ code: 'LOCK_UNAVAILABLE' });
+    expect(error).toMatchObject({ code: 'LOCK_STORE' });
     await each(backend.nodes, ({ server }) => server.resume());
   });
 
@@ -414,7 +414,7 @@ describe('a server that is in the list twice', () => {
     other!.proxy.cut();
     await take(store, 'warm').catch(() => undefined);
     await until(async () => Boolean((await outcomeOf(store.acquire(request('k')))).error));
-    expect((await outcomeOf(store.acquire(request('k')))).error).toMatchObject({ code: 'LOCK_UNAVAILABLE' });
+    expect((await outcomeOf(store.acquire(request('k')))).error).toMatchObject({ code: 'LOCK_STORE' });
   });
 });
 

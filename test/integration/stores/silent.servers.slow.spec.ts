@@ -95,7 +95,7 @@ describe.each(Object.entries(stores))(
       const store = make(1_500);
       try {
         await expect(Promise.resolve(store.open())).rejects.toMatchObject({
-          code: 'LOCK_UNAVAILABLE',
+          code: 'LOCK_STORE',
           message: expect.stringMatching(open),
         });
       } finally {
@@ -109,7 +109,7 @@ describe.each(Object.entries(stores))(
       try {
         await expect(engine.acquire('a', { wait: 1_500 })).rejects.toMatchObject({
           code: 'LOCK_UNAVAILABLE',
-          message: expect.stringMatching(call),
+          detail: expect.stringMatching(call),
         });
       } finally {
         await engine.close();

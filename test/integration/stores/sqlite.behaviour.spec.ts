@@ -371,7 +371,7 @@ describe('waiting in an SQLite file', () => {
     const waiting = store.acquire(request('k', { wait: true }));
     await untilQueued(store, 'k');
     await store.close();
-    await expect(waiting).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE', retryable: false });
+    await expect(waiting).rejects.toMatchObject({ code: 'LOCK_STORE', retryable: false });
     await expect(store.acquire(request('k'))).rejects.toThrow(/closed/);
     await store.open();
     expect(await store.inspect('k')).toMatchObject({ label: 'spec' });
@@ -410,7 +410,7 @@ describe('an SQLite file that another connection keeps locked', () => {
     const took = performance.now() - start;
     for (const result of results) {
       expect(result).toMatchObject({
-        reason: { code: 'LOCK_UNAVAILABLE', retryable: true, cause: { code: 'SQLITE_BUSY' } },
+        reason: { code: 'LOCK_STORE', retryable: true, cause: { code: 'SQLITE_BUSY' } },
       });
     }
     expect(took).toBeGreaterThanOrEqual(300);
@@ -444,7 +444,7 @@ describe('an SQLite file that another connection keeps locked', () => {
     const other = stranger();
     other.exec('BEGIN EXCLUSIVE');
     const store = make({ commandTimeout: '100ms' });
-    await expect(store.open()).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE', retryable: true });
+    await expect(store.open()).rejects.toMatchObject({ code: 'LOCK_STORE', retryable: true });
     other.exec('COMMIT');
     await store.open();
     expect(await hold(store, 'k')).toMatchObject({ key: 'k' });
@@ -462,7 +462,7 @@ describe('opening the store reports a problem with the file', () => {
 
   it('a folder that does not exist', async () => {
     expect(await failing({ filename: join(folder, 'none/locks.db') })).toMatchObject({
-      code: 'LOCK_UNAVAILABLE',
+      code: 'LOCK_STORE',
       retryable: false,
       message: expect.stringContaining(`does not exist: ${folder}/none`),
     });
@@ -477,7 +477,7 @@ describe('opening the store reports a problem with the file', () => {
   it('a file that is not a database', async () => {
     writeFileSync(filename, 'name;price\n'.repeat(1_000));
     expect(await failing()).toMatchObject({
-      code: 'LOCK_UNAVAILABLE',
+      code: 'LOCK_STORE',
       retryable: false,
       message: expect.stringContaining('is not an SQLite database'),
       cause: expect.objectContaining({ code: 'SQLITE_NOTADB' }),
@@ -490,7 +490,7 @@ describe('opening the store reports a problem with the file', () => {
     const size = (store.pragma('page_size', { simple: true }) as number) * 2;
     store.close();
     writeFileSync(filename, Buffer.alloc(size, 0xee), { flag: 'r+' });
-    expect(await failing()).toMatchObject({ code: 'LOCK_UNAVAILABLE', retryable: false, cause: expect.anything() });
+    expect(await failing()).toMatchObject({ code: 'LOCK_STORE', retryable: false, cause: expect.anything() });
   });
 
   it('missing tables with createTable: false, until the schema is run', async () => {
@@ -536,7 +536,7 @@ describe('an SQLite file that changes under the store', () => {
   it('has its dropped table recreated by the second call after the drop', async () => {
     const store = await opened();
     stranger().exec('DROP TABLE distributed_lock');
-    await expect(store.acquire(request('k'))).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE' });
+    await expect(store.acquire(request('k'))).rejects.toMatchObject({ code: 'LOCK_STORE' });
     expect(await hold(store, 'k')).toMatchObject({ key: 'k' });
   });
 });

@@ -178,7 +178,7 @@ describe('processes that share an SQLite file', () => {
     chmodSync(folder, 0o555);
     // Permissions do not apply to root.
     const uid = process.getuid!() === 0 ? 65_534 : undefined;
-    await expect(fleet.start({ filename }, { uid })).rejects.toThrow(/LockUnavailableError.*must both be writable/);
+    await expect(fleet.start({ filename }, { uid })).rejects.toThrow(/LockStoreError.*must both be writable/);
     chmodSync(folder, 0o755);
   }, 60_000);
 });
@@ -220,12 +220,12 @@ describe('node:sqlite on Node 22', () => {
     const broken = join(folder, 'broken.db');
     writeFileSync(broken, 'no database'.repeat(1_000));
     await expect(fleet.start({ filename: broken, driver: 'node:sqlite' }, { execPath })).rejects.toThrow(
-      /LockUnavailableError.*is not an SQLite database/,
+      /LockStoreError.*is not an SQLite database/,
     );
     const member = await fleet.start({ filename, driver: 'node:sqlite', commandTimeout: 100 }, { execPath });
     const other = new Database(filename);
     other.exec('BEGIN IMMEDIATE');
-    await expect(member.acquire('k')).rejects.toThrow(/LockUnavailableError.*another connection/);
+    await expect(member.acquire('k')).rejects.toThrow(/LockStoreError.*another connection/);
     other.close();
     expect(await member.acquire('k')).toMatchObject({ acquired: true });
   }, 240_000);

@@ -322,7 +322,7 @@ describe('the queue', () => {
     (await take(store, newKey())).onLost = () => (lost = true);
     backend.proxy.dropReplies();
     const failed = expect(store.acquire(request(key, { owner }))).rejects.toMatchObject({
-      code: LockErrorCode.Unavailable,
+      code: LockErrorCode.Store,
     });
     await until(async () => (await entries(root, key)).some((name) => name.startsWith(owner)));
     backend.proxy.cut();
@@ -395,7 +395,7 @@ describe('permissions', () => {
     const hold = await take(store, key);
     expect(await children(root)).toEqual([]);
     const stranger = made({ root });
-    await expect(stranger.open()).rejects.toMatchObject({ code: LockErrorCode.Unavailable, retryable: false });
+    await expect(stranger.open()).rejects.toMatchObject({ code: LockErrorCode.Store, retryable: false });
     const colleague = await open({ root, ...secret });
     expect((await colleague.acquire(request(key))).acquired).toBe(false);
     expect(await hold.release()).toBe(true);
@@ -403,7 +403,7 @@ describe('permissions', () => {
 
   test('a creator ACL requires an authenticated client', async () => {
     const opened = made({ root: newRoot(), acl: ACL.CREATOR_ALL_ACL }).open();
-    await expect(opened).rejects.toMatchObject({ code: LockErrorCode.Unavailable, retryable: false });
+    await expect(opened).rejects.toMatchObject({ code: LockErrorCode.Store, retryable: false });
   });
 
   test('the credentials are sent ahead of everything on a new connection', async () => {
@@ -458,7 +458,7 @@ describe('permissions', () => {
     const chroot = newRoot();
     const store = made({ connectionString: `${backend.directUrl}${chroot}`, root: '/deep/locks' });
     await expect(store.open()).rejects.toMatchObject({
-      code: LockErrorCode.Unavailable,
+      code: LockErrorCode.Store,
       retryable: false,
       message: expect.stringContaining(`the chroot "${chroot}" does not exist`),
     });
@@ -482,7 +482,7 @@ describe('permissions', () => {
     await create(`${limited}/zookeeper_stats`, 'count=1,bytes=0');
     const hold = await take(store, newKey()).catch((error: unknown) => error);
     expect(hold).toMatchObject({
-      code: LockErrorCode.Unavailable,
+      code: LockErrorCode.Store,
       cause: { message: expect.stringContaining('-125') },
     });
     await remove(`${limited}/zookeeper_limits`);
@@ -609,7 +609,7 @@ describe('a supplied client', () => {
     const refused = acquire(key, { wait: 300 });
     await expect(refused).rejects.toMatchObject({
       code: LockErrorCode.Unavailable,
-      message: expect.stringContaining('create a new client'),
+      detail: expect.stringContaining('create a new client'),
     });
     await expect(refused).rejects.toMatchObject({ retryable: true });
   });
@@ -668,7 +668,7 @@ describe('a supplied client', () => {
     const key = newKey();
     await (await locks.acquire(key)).release();
     const { getChildren, getData } = yours;
-    const outage = { code: LockErrorCode.Unavailable, message: expect.stringContaining('unexpected reply') };
+    const outage = { code: LockErrorCode.Unavailable, detail: expect.stringContaining('unexpected reply') };
 
     yours.getChildren = ((path: string, watcher: never, done: (error: null, names: unknown) => void) =>
       getChildren.call(yours, path, watcher, (error) => done(error as null, undefined))) as never;
@@ -679,7 +679,10 @@ describe('a supplied client', () => {
 
     yours.getData = ((path: string, watcher: never, done: (error: null, data: unknown, stat: unknown) => void) =>
       getData.call(yours, path, watcher, (error, data) => done(error as null, data, {}))) as never;
-    await expect(locks.store.inspect(key)).rejects.toMatchObject(outage);
+    await expect(locks.store.inspect(key)).rejects.toMatchObject({
+      code: LockErrorCode.Store,
+      message: outage.detail,
+    });
     Object.assign(yours, { getData });
     expect(await locks.store.inspect(key)).toMatchObject({ owner: hold.owner });
     expect(await hold.release()).toBe(true);
@@ -689,7 +692,7 @@ describe('a supplied client', () => {
     const unconnected = createClient(backend.directUrl);
     const opened = made({ client: unconnected, connectTimeout: 100 }).open();
     await expect(opened).rejects.toMatchObject({
-      code: LockErrorCode.Unavailable,
+      code: LockErrorCode.Store,
       retryable: true,
       message: expect.stringContaining('client.connect()'),
     });

@@ -243,7 +243,7 @@ describe(`lockInTransaction on ${SERVER_NAME}`, () => {
     await expect(lockInTransaction(tx, 'k', { table: 'there_is_none' })).rejects.toMatchObject({
       code: LockErrorCode.Unavailable,
       retryable: false,
-      message: expect.stringContaining('transactionSchema()'),
+      detail: expect.stringContaining('transactionSchema()'),
     });
     expect(await inTransaction(tx)).toBe(true);
     await tx.query('COMMIT');
@@ -325,7 +325,7 @@ describe(`lockInTransaction on ${SERVER_NAME}`, () => {
       await expect(lockInTransaction(tx, key)).rejects.toMatchObject({
         reason: 'conflict',
         transaction: 'rolled-back',
-        message: expect.stringMatching(/whole transaction has been rolled back.*committed immediately/),
+        detail: expect.stringMatching(/whole transaction has been rolled back.*committed immediately/),
       });
       expect(await inTransaction(tx)).toBe(false);
       expect(await one(tx, `SELECT COUNT(*) AS count FROM counter WHERE id = '${id}'`)).toMatchObject({ count: 0 });
@@ -341,7 +341,7 @@ describe(`lockInTransaction on ${SERVER_NAME}`, () => {
     await expect(lockInTransaction({ dialect: 'mysql', query }, 'k')).rejects.toMatchObject({
       reason: 'conflict',
       transaction: 'usable',
-      message: expect.not.stringContaining('committed immediately'),
+      detail: expect.not.stringContaining('committed immediately'),
     });
     await tx.query('COMMIT');
   });

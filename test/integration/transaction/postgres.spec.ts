@@ -381,7 +381,7 @@ describe('the row', () => {
     await expect(lockInTransaction(tx, 'k', { mode: 'row', table: 'there_is_none' })).rejects.toMatchObject({
       code: LockErrorCode.Unavailable,
       retryable: false,
-      message: expect.stringContaining('transactionSchema()'),
+      detail: expect.stringContaining('transactionSchema()'),
     });
     await tx.query('SELECT 1');
     await tx.query('COMMIT');

@@ -14,7 +14,7 @@ for (const [maker, other] of [builds, builds.toReversed()]) {
   const errors = errorsOf(maker);
   assert.equal(errors.length, Object.keys(maker.LockErrorCode).length, 'an error for each code');
   for (const error of errors) {
-    assert.equal(error instanceof other.LockError, false, 'of the other build, and yet an instance');
+    assert.equal(error instanceof other[error.name], false, 'of the other build, and yet an instance');
     for (const { isLockError } of [maker, other]) {
       assert.ok(isLockError(error), `${error.name} is not recognised`);
       assert.ok(isLockError(error, error.code), `${error.name} is not recognised by ${error.code}`);
@@ -31,7 +31,7 @@ for (const [maker, other] of [builds, builds.toReversed()]) {
 /** Creates one error of each class. Constructors that expect a message convert the argument to a string. */
 function errorsOf(build) {
   return Object.values(build)
-    .filter((value) => typeof value === 'function' && value.prototype instanceof build.LockError)
+    .filter((value) => typeof value === 'function' && value !== build.LockException && value.prototype instanceof Error)
     .map((Class) => new Class({ key: 'order:1', waited: 0 }));
 }
 

@@ -2,9 +2,9 @@ import { Campaign } from '../../../lib/core/campaign.js';
 import { LockEngine } from '../../../lib/core/engine/lock.engine.js';
 import { LockRuntime } from '../../../lib/core/lock.runtime.js';
 import { readModuleOptions, type IdempotencyModuleOptions } from '../../../lib/idempotency/idempotency.options.js';
-import { IdempotencyRuntime } from '../../../lib/idempotency/idempotency.runtime.js';
+import { IdempotencyRuntime, IdempotencyRuntimeRef } from '../../../lib/idempotency/idempotency.runtime.js';
 import { IDEMPOTENCY_RUNTIME } from '../../../lib/idempotency/idempotent.decorator.js';
-import { LOCK_RUNTIME } from '../../../lib/nest/decorators/locked-method.js';
+import { LOCK_RUNTIME, LockRuntimeRef } from '../../../lib/nest/decorators/locked-method.js';
 import { Candidate, type Participant } from '../../../lib/nest/leaders/candidate.js';
 import { LockService } from '../../../lib/lock.service.js';
 import { DEFAULT_LOCK_OPTIONS } from '../../../lib/core/options/index.js';
@@ -22,6 +22,9 @@ export class Process {
   #idempotency: IdempotencyRuntime | undefined;
   #closed: Promise<void> | undefined;
   shutdownAt = Infinity;
+  shutdownTimeout = 0;
+  /** When the work that was running at `shutdownAt` had ended, and `close()` was called. */
+  closingAt = Infinity;
   /** The error of the wall clock, in ms. */
   clockOffset = 0;
 
@@ -49,7 +52,10 @@ export class Process {
 
   /** Gives an object with decorated methods what Nest would inject. */
   inject<T extends object>(service: T): T {
-    return Object.assign(service, { [LOCK_RUNTIME]: this.#runtime, [IDEMPOTENCY_RUNTIME]: this.#idempotency });
+    return Object.assign(service, {
+      [LOCK_RUNTIME]: new LockRuntimeRef(this.#runtime),
+      [IDEMPOTENCY_RUNTIME]: new IdempotencyRuntimeRef(this.#idempotency),
+    });
   }
 
   /** Does what `@LeaderElection()` does for a provider. Resolves after the shutdown has been announced. */
@@ -69,13 +75,21 @@ export class Process {
   }
 
   shutDown(timeout: number): Promise<void> {
-    this.shutdownAt = Math.min(this.shutdownAt, this.host.now());
-    return (this.#closed ??= this.#engine.close(timeout));
+    return (this.#closed ??= this.#shutDown(timeout));
   }
 
   /** Cuts the process off for good. Its engine is closed, unseen by the store, only to free its timers. */
   crash(): Promise<void> {
     this.host.crashed = true;
     return this.shutDown(0);
+  }
+
+  /** Goes through the same phases as the hooks of a Nest application. */
+  async #shutDown(timeout: number): Promise<void> {
+    this.shutdownAt = this.host.now();
+    this.shutdownTimeout = timeout;
+    if (timeout > 0) await this.#engine.beginShutdown(timeout).finishRunning();
+    this.closingAt = this.host.now();
+    await this.#engine.close(timeout);
   }
 }

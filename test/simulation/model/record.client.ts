@@ -1,5 +1,5 @@
 import type { RecordStore } from '../../../lib/core/contract/index.js';
-import { LockUnavailableError } from '../../../lib/core/errors/index.js';
+import { LockStoreError } from '../../../lib/core/errors/index.js';
 import type { Host, Traffic } from './host.js';
 
 /** Connects a process to a record store through its network. */
@@ -8,7 +8,7 @@ export function recordClient(host: Host, server: RecordStore, timeout: number): 
     new Promise<T>((resolve, reject) => {
       const timer = host.after(timeout, () => {
         host.log(`timeout of ${name}`);
-        reject(new LockUnavailableError(`${name} timed out`));
+        reject(new LockStoreError(`${name} timed out`));
       });
       const reply = (value: T) =>
         host.receive(() => {

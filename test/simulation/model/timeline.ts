@@ -3,12 +3,12 @@ import FakeTimers from '@sinonjs/fake-timers';
 import type { Timer } from '../../../lib/core/contract/index.js';
 import { SeededRandom } from '../../support/workers/seeded-random.js';
 
-/** The virtual time, the randomness and the history of one run. Replaces `setTimeout` and `Math.random` until restored. */
+/** The virtual time, the randomness and the history of one run. Replaces `setTimeout`, `performance` and `Math.random` until restored. */
 export class Timeline {
   readonly history: string[] = [];
   readonly random: SeededRandom;
   // Installed globally, because the shutdown timeout does not use the engine's clock.
-  readonly #clock = FakeTimers.install({ now: 0, toFake: ['setTimeout', 'clearTimeout'] });
+  readonly #clock = FakeTimers.install({ now: 0, toFake: ['setTimeout', 'clearTimeout', 'performance'] });
   readonly #mathRandom = Math.random;
   readonly #due: (() => void)[] = [];
 

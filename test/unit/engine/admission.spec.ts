@@ -1,3 +1,5 @@
+import { IncomingMessage, ServerResponse } from 'node:http';
+import { Socket } from 'node:net';
 import type { ExecutionContext } from '@nestjs/common';
 import { expect, it } from '@jest/globals';
 import { Admission } from '../../../lib/core/engine/admission.js';
@@ -14,22 +16,22 @@ const admissionFor = (capacity: number) =>
 
 it('refuses all waiters on close, even if a refusal admits another', async () => {
   const admission = admissionFor(2);
-  await admission.enter(['held'], Infinity, undefined);
-  const calls = [['a', 'b'], ['c'], ['d', 'e'], ['f', 'g']].map((keys) => admission.enter(keys, Infinity, undefined));
+  await admission.enter(['held'], Infinity, {});
+  const calls = [['a', 'b'], ['c'], ['d', 'e'], ['f', 'g']].map((keys) => admission.enter(keys, Infinity, {}));
   admission.close();
   const ends = await Promise.allSettled(calls);
   expect(ends.map(({ status }) => status)).toEqual(['rejected', 'fulfilled', 'rejected', 'rejected']);
 });
 
-it('refuses a call whose client disconnected before the wait', async () => {
+it('refuses a blocked call whose client disconnected before the wait', async () => {
   const admission = admissionFor(1);
-  const leave = await admission.enter(['held'], Infinity, undefined);
-  const response = { destroyed: true, once: () => undefined };
+  const leave = await admission.enter(['held'], Infinity, {});
+  const response = new ServerResponse(new IncomingMessage(new Socket())).destroy();
   const context = { getType: () => 'http', getHandler: () => undefined, getArgByIndex: () => response };
   const scope = new LockScope(context as unknown as ExecutionContext);
-  await expect(admission.enter(['a'], Infinity, scope)).rejects.toThrow('the client disconnected');
+  await expect(admission.enter(['a'], Infinity, { callerGone: scope })).rejects.toThrow('the client disconnected');
   leave();
-  await expect(admission.enter(['b'], Infinity, undefined)).resolves.toBeDefined();
+  await expect(admission.enter(['b'], Infinity, {})).resolves.toBeDefined();
 });
 
 it('admits the next call only after keys that outlast their callback are released', async () => {
@@ -40,7 +42,10 @@ it('admits the next call only after keys that outlast their callback are release
   await expect(locks.withLock(['a', 'b'], {}, body, { deferRelease: (given) => (release = given) })).resolves.toBe(
     'result',
   );
-  await expect(locks.withLock(['c', 'd'], {}, body)).rejects.toThrow('2 keys at once');
+  await expect(locks.withLock(['c', 'd'], {}, body)).rejects.toHaveProperty(
+    'detail',
+    expect.stringContaining('2 keys at once'),
+  );
   await release();
   await expect(locks.withLock(['c', 'd'], {}, body)).resolves.toBe('result');
 });
@@ -55,13 +60,13 @@ it('does not reserve connections for keys that the caller already holds', async 
 
 it('a signal that cancels several waits leaves the other waiters in the queue', async () => {
   const admission = admissionFor(4);
-  const leave = await admission.enter(['x', 'y'], Infinity, undefined);
+  const leave = await admission.enter(['x', 'y'], Infinity, {});
   const call = new AbortController();
   const ended = [
-    admission.enter(['a', 'b', 'c'], Infinity, call.signal),
-    admission.enter(['d', 'e'], Infinity, call.signal),
+    admission.enter(['a', 'b', 'c'], Infinity, { signal: call.signal }),
+    admission.enter(['d', 'e'], Infinity, { signal: call.signal }),
   ];
-  const other = admission.enter(['f', 'g', 'h', 'i'], Infinity, undefined);
+  const other = admission.enter(['f', 'g', 'h', 'i'], Infinity, {});
   call.abort();
   const [first, second] = await Promise.allSettled(ended);
   expect(first?.status).toBe('rejected');

@@ -76,8 +76,9 @@ describe('a malformed reply to acquire() is an outage, and any lock it may have 
 
   it('includes the reply in the error', async () => {
     store.onAcquired = () => 'QUEUED';
-    await expect(process.acquire('k', { wait: 0 })).rejects.toThrow(
-      `the reply of the memory store to acquire() was not understood: 'QUEUED'`,
+    await expect(process.acquire('k', { wait: 0 })).rejects.toHaveProperty(
+      'detail',
+      expect.stringContaining(`the reply of the memory store to acquire() was not understood: 'QUEUED'`),
     );
   });
 });

@@ -141,7 +141,7 @@ describe('maxWaiters', () => {
     const first = locks.acquire('k', { maxWaiters: 1 });
     await expect(locks.acquire('k', { maxWaiters: 1 })).rejects.toMatchObject({
       code: 'LOCK_CONTENDED',
-      message: expect.stringContaining('1 callers'),
+      detail: expect.stringContaining('1 callers'),
     });
     await lock.release();
     await (await first).release();
@@ -386,7 +386,7 @@ describe('a lease that expires before the reply arrives', () => {
     };
     await expect(locks.acquire('k', { wait: 200 })).rejects.toMatchObject({
       code: 'LOCK_UNAVAILABLE',
-      message: expect.stringContaining('longer than the ttl'),
+      detail: expect.stringContaining('longer than the ttl'),
     });
     expect(tries).toBeLessThan(20);
   });
@@ -425,14 +425,14 @@ describe('hand-off within the process', () => {
 });
 
 describe('shutdown', () => {
-  it('lets a running callback acquire further locks, and refuses all other callers', async () => {
+  it('lets a running callback acquire further locks, and refuses callers after the close', async () => {
     let closing!: Promise<void>;
     await locks.withLock('k', async () => {
       closing = engine.close(1000);
       await expect(locks.withLock('nested', async () => 'ran')).resolves.toBe('ran');
     });
     await closing;
-    await expect(locks.acquire('k')).rejects.toMatchObject({ code: 'LOCK_SHUTDOWN', statusCode: 503 });
+    await expect(locks.acquire('k')).rejects.toMatchObject({ code: 'LOCK_SHUTDOWN', status: 503 });
   });
 });
 

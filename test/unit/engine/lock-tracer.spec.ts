@@ -166,7 +166,7 @@ describe('events', () => {
       await locks.forceRelease('k:1');
     });
     store.acquire = () => Promise.reject(new Error('down'));
-    await expect(locks.acquire('k', options)).rejects.toThrow('down');
+    await expect(locks.acquire('k', options)).rejects.toHaveProperty('detail', expect.stringContaining('down'));
     expect(heard).toEqual([
       ['acquired', 'k', 'k:<id>'],
       ['acquired', 'k:1', 'k:<id>'],

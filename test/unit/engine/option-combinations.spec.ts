@@ -3,8 +3,8 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import {
+  isLockError,
   LockContendedError,
-  LockError,
   LockLostError,
   type AcquireRequest,
   type Lock,
@@ -88,7 +88,7 @@ describe('several keys', () => {
     const call = fleet.track(remote.withLock(keys, { wait: 500 }, jest.fn()));
     await fleet.clock.advance(3_000);
     expect(call.settledAt).toBeLessThanOrEqual(500);
-    expect(call.error).toBeInstanceOf(LockError);
+    expect(isLockError(call.error)).toBe(true);
     expect(await locks.list()).toEqual([]);
   });
 });

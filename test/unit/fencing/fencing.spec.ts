@@ -52,7 +52,7 @@ describe('fencedRow()', () => {
       .update({ balance: 1 })
       .catch((reason: unknown) => reason);
     expect(error).toHaveProperty('fencingToken', 7n);
-    expect(JSON.parse(JSON.stringify(error))).toMatchObject({ code: 'LOCK_FENCED', statusCode: 409 });
+    expect(JSON.parse(JSON.stringify(error))).toMatchObject({ code: 'LOCK_FENCED', status: 409 });
   });
 });
 
@@ -81,8 +81,8 @@ describe('fencingHeaders() and fencingFrom()', () => {
     expect(() => fencingFrom(headers)).toThrow(
       expect.objectContaining({
         code: LockErrorCode.FencingHeader,
-        statusCode: 400,
-        message: expect.stringMatching(message),
+        status: 400,
+        detail: expect.stringMatching(message),
       }),
     );
   });

@@ -1,7 +1,7 @@
 import { EventEmitter } from 'node:events';
 import { afterEach, describe, expect, it, jest } from '@jest/globals';
 import { EXCLUSIVE } from '../../../lib/core/contract/index.js';
-import { LockUnavailableError } from '../../../lib/core/errors/index.js';
+import { LockStoreError } from '../../../lib/core/errors/index.js';
 import { failureOf, toLockError, unreached } from '../../../lib/stores/etcd/etcd.errors.js';
 import { EtcdEntries } from '../../../lib/stores/etcd/etcd.entries.js';
 import { EtcdNames, entryValue } from '../../../lib/stores/etcd/etcd.names.js';
@@ -19,7 +19,7 @@ import { afterBlocking, inRealTime, useVirtualTime } from '../../support/virtual
 useVirtualTime();
 
 const names = new EtcdNames('lock');
-const closed = new LockUnavailableError('closed', { retryable: false });
+const closed = new LockStoreError('closed', { retryable: false });
 const ends: (() => unknown)[] = [];
 afterEach(async () => {
   for (const end of ends.splice(0)) await end();
@@ -334,7 +334,7 @@ describe('requests', () => {
     const start = performance.now();
     const failing = requestsOf(etcd).request(() => new Promise(() => undefined));
     const error: unknown = await failing.catch((reason: unknown) => reason);
-    expect(error).toMatchObject({ code: 'LOCK_UNAVAILABLE', retryable: true });
+    expect(error).toMatchObject({ code: 'LOCK_STORE', retryable: true });
     expect(mayHaveBeenApplied(error)).toBe(true);
     expect(performance.now() - start).toBeLessThan(1_200);
   });
@@ -363,7 +363,7 @@ describe('requests', () => {
       started?.({ cancel: () => (cancelled += 1) });
       return new Promise(() => undefined);
     }, 100);
-    await expect(late).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE' });
+    await expect(late).rejects.toMatchObject({ code: 'LOCK_STORE' });
     expect(cancelled).toBe(0);
     await until(() => cancelled >= sent);
   });
@@ -431,7 +431,7 @@ describe('errors', () => {
     ['Execution prevented because the circuit breaker is open', true, true],
   ])('%s', (message, transient, retryable) => {
     expect(failureOf(new Error(message)).transient).toBe(transient);
-    expect(toLockError(new Error(message), 'etcd')).toMatchObject({ code: 'LOCK_UNAVAILABLE', retryable });
+    expect(toLockError(new Error(message), 'etcd')).toMatchObject({ code: 'LOCK_STORE', retryable });
   });
 
   it.each([

@@ -93,9 +93,9 @@ test.each([
   ['55P03', true, /lock timeout/],
   ['25006', true, /this server is read-only, connect to the primary/],
   ['57P01', true, /deadlock|terminat|lock timeout/],
-])('an error of class %s is a LockUnavailableError that says whether a retry can help', (code, retryable, says) => {
+])('an error of class %s is a LockStoreError that says whether a retry can help', (code, retryable, says) => {
   const cause = Object.assign(new Error('deadlock detected, terminated, or lock timeout'), { code });
   const error = toLockError(cause, 'db:5432/shop');
-  expect(error).toMatchObject({ code: LockErrorCode.Unavailable, retryable, cause });
+  expect(error).toMatchObject({ code: LockErrorCode.Store, retryable, cause });
   expect(error.message).toMatch(says);
 });

@@ -85,14 +85,14 @@ test('connect() times out if the server ends every connection', async () => {
   const error: unknown = await sessionsOf(2)
     .connect(50)
     .catch((reason: unknown) => reason);
-  expect(error).toMatchObject({ code: LockErrorCode.Unavailable, message: expect.stringContaining('within 50 ms') });
+  expect(error).toMatchObject({ code: LockErrorCode.Store, message: expect.stringContaining('within 50 ms') });
   expect(unheard).toEqual([]);
 });
 
 test('a client that arrives after its caller has timed out returns to the pool', async () => {
   const sessions = sessionsOf(1);
   const first = await sessions.connect(20_000);
-  await expect(sessions.connect(10)).rejects.toMatchObject({ code: LockErrorCode.Unavailable });
+  await expect(sessions.connect(10)).rejects.toMatchObject({ code: LockErrorCode.Store });
   first.release();
   expect((await sessions.connect(20_000)).client).toBe(first.client);
 });
@@ -101,7 +101,7 @@ test('an exhausted pool is distinguished from an unresponsive server', async () 
   const sessions = sessionsOf(2);
   await Promise.all([sessions.connect(20_000), sessions.connect(20_000)]);
   await expect(sessions.connect(20)).rejects.toMatchObject({
-    code: LockErrorCode.Unavailable,
+    code: LockErrorCode.Store,
     retryable: true,
     message: expect.stringMatching(/all 2 connections of the store .*in use.* within 20 ms/),
   });

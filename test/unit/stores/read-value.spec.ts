@@ -9,7 +9,7 @@ import {
 } from '../../../lib/stores/sql/read-value.js';
 
 const notUnderstood = expect.objectContaining({
-  code: 'LOCK_UNAVAILABLE',
+  code: 'LOCK_STORE',
   message: expect.stringMatching(/not understood: "column"/),
 });
 const thrownBy = (read: () => unknown): unknown => {
@@ -67,11 +67,11 @@ describe('what is in no such form is no answer', () => {
   });
 
   it.each([undefined, null, {}, 'rows', 1])('%p are no rows', (rows) => {
-    expect(thrownBy(() => readRows(rows))).toMatchObject({ code: 'LOCK_UNAVAILABLE' });
+    expect(thrownBy(() => readRows(rows))).toMatchObject({ code: 'LOCK_STORE' });
   });
 
   it.each([[[['a']]], [['a']], [[undefined]], [[null]]])('%p has a row that is no object', (rows) => {
-    expect(thrownBy(() => readRows(rows))).toMatchObject({ code: 'LOCK_UNAVAILABLE' });
+    expect(thrownBy(() => readRows(rows))).toMatchObject({ code: 'LOCK_STORE' });
   });
 
   it('a missing column is not NULL', () => {

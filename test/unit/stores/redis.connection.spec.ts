@@ -105,7 +105,7 @@ describe('a request', () => {
       throw new Error('the client is closed');
     };
     await expect(new RedisConnection(driver, { commandTimeout: 60 }).run(echoScript, [], [])).rejects.toMatchObject({
-      code: 'LOCK_UNAVAILABLE',
+      code: 'LOCK_STORE',
       message: 'redis at host:1: the client is closed',
     });
   });

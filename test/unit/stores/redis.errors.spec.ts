@@ -11,7 +11,7 @@ describe('a client error', () => {
     });
     const ours = toLockError(error, 'host:1');
     expect(ours).toMatchObject({
-      code: 'LOCK_UNAVAILABLE',
+      code: 'LOCK_STORE',
       retryable: false,
       message: 'redis at host:1: WRONGPASS invalid username-password pair',
       cause: { name: 'ReplyError', message: error.message },

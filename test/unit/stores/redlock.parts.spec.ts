@@ -11,11 +11,11 @@ import {
   type VoteReply,
 } from '../../../lib/stores/redlock/redlock.scripts.js';
 import { contention, holderSeen, noQuorum } from '../../../lib/stores/redlock/redlock.verdict.js';
-import { LockUnavailableError } from '../../../lib/core/errors/index.js';
+import { LockStoreError } from '../../../lib/core/errors/index.js';
 import { until } from '../../support/time.js';
 
 const me = 'a'.repeat(32);
-const failed = (retryable = true) => new NodeFailure(new LockUnavailableError('away', { retryable }), true);
+const failed = (retryable = true) => new NodeFailure(new LockStoreError('away', { retryable }), true);
 const granted: VoteReply = { granted: true };
 const seen = (owner: string, remaining = 1_000, label?: string): SeenVote => ({ owner, label, remaining });
 const refused = (owner: string, remaining?: number, label?: string): VoteReply => ({

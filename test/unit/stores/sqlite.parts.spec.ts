@@ -1,5 +1,5 @@
 import { describe, expect, it, jest } from '@jest/globals';
-import { LockOptionsError, LockUnavailableError } from '../../../lib/core/errors/index.js';
+import { LockOptionsError, LockStoreError } from '../../../lib/core/errors/index.js';
 import { loadDriver } from '../../../lib/stores/sqlite/sqlite.driver.js';
 import { pollDelay } from '../../../lib/stores/sql/table/table.waiters.js';
 import { retryWhileBusy } from '../../../lib/stores/sqlite/sqlite.connection.js';
@@ -31,7 +31,7 @@ describe('driver errors', () => {
     '%s is final, and keeps its cause',
     (code) => {
       const cause = failure(code);
-      expect(toLockError(cause, '/tmp/a.db')).toMatchObject({ code: 'LOCK_UNAVAILABLE', retryable: false, cause });
+      expect(toLockError(cause, '/tmp/a.db')).toMatchObject({ code: 'LOCK_STORE', retryable: false, cause });
     },
   );
 
@@ -41,7 +41,7 @@ describe('driver errors', () => {
   });
 
   it('are passed through if they are already lock errors', () => {
-    const error = new LockUnavailableError('x');
+    const error = new LockStoreError('x');
     expect(toLockError(error, '/tmp/a.db')).toBe(error);
   });
 });
@@ -65,11 +65,11 @@ describe('retrying while the database is busy', () => {
     expect(turns).toBeGreaterThan(2);
   });
 
-  it('gives up after the timeout, as unavailable and with the cause', async () => {
+  it('gives up after the timeout, as a store error with the cause', async () => {
     const start = performance.now();
     const cause = failure('SQLITE_BUSY');
     const trying = retryWhileBusy(() => fail(cause), 60, 'a.db');
-    await expect(trying).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE', retryable: true, cause });
+    await expect(trying).rejects.toMatchObject({ code: 'LOCK_STORE', retryable: true, cause });
     expect(performance.now() - start).toBeGreaterThanOrEqual(60);
     expect(performance.now() - start).toBeLessThanOrEqual(65);
   });

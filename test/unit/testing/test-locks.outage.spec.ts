@@ -21,12 +21,15 @@ describe('unavailable()', () => {
     locks.unavailable();
     await expect(waiting).rejects.toMatchObject({
       code: 'LOCK_UNAVAILABLE',
-      message: expect.stringContaining('the test has made the store unavailable'),
+      detail: expect.stringContaining('the test has made the store unavailable'),
     });
     for (const wait of [0, 5_000]) {
       await expect(app.acquire('y', { wait })).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE' });
     }
-    await expect(app.withLock('y', { wait: 0, onContended: 'skip' }, () => 'ran')).rejects.toThrow(/unavailable/);
+    await expect(app.withLock('y', { wait: 0, onContended: 'skip' }, () => 'ran')).rejects.toHaveProperty(
+      'detail',
+      expect.stringContaining('unavailable'),
+    );
     await expect(app.inspect('y')).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE' });
     locks.available();
     expect(await app.withLock('y', () => 'ran')).toBe('ran');

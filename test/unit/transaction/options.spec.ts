@@ -1,6 +1,11 @@
 import { describe, expect, it } from '@jest/globals';
 import { LockErrorCode } from '../../../lib/core/errors/index.js';
-import { lockInTransaction, transactionSchema, type TransactionSource } from '../../../lib/transaction/index.js';
+import {
+  lockInTransaction,
+  onceInTransaction,
+  transactionSchema,
+  type TransactionSource,
+} from '../../../lib/transaction/index.js';
 
 const tx = { dialect: 'postgres' as const, query: async () => [] };
 const lock = (given: unknown, key: unknown, options?: unknown): Promise<unknown> =>
@@ -61,6 +66,29 @@ describe('the arguments of lockInTransaction', () => {
       });
     },
   );
+
+  it.each([
+    ['lockInTransaction', (given: TransactionSource) => lockInTransaction(given, 'k')],
+    ['onceInTransaction', (given: TransactionSource) => onceInTransaction(given, 'k', () => 'ran')],
+  ])('%s() reports a reply that it does not understand as an outage', async (_, call) => {
+    await expect(call({ ...tx, query: async () => [{}] })).rejects.toMatchObject({
+      code: LockErrorCode.Unavailable,
+      key: 'k',
+      detail: expect.stringContaining('not understood'),
+      cause: expect.objectContaining({ code: LockErrorCode.Store }),
+    });
+  });
+
+  it('describes the contention if the savepoint cannot be rolled back afterwards', async () => {
+    const query = async (text: string) => {
+      if (text.startsWith('ROLLBACK')) throw new Error('the connection was closed');
+      return [{ taken: 'false', read_only: 'false' }];
+    };
+    await expect(lock({ ...tx, query }, 'k', { mode: 'advisory', wait: 0 })).rejects.toMatchObject({
+      code: LockErrorCode.Unavailable,
+      detail: expect.stringContaining('"k" is locked by another owner'),
+    });
+  });
 
   it('finds the code of the server in the errors that libraries wrap', async () => {
     const inside = Object.assign(new Error('deep'), { code: '25P01' });

@@ -114,7 +114,7 @@ try {
 } catch (error) {
   if (!isInterrupted()) {
     progress.printLogs();
-    console.error(`The demo failed: ${error.message}`);
+    console.error(`The demo failed: ${error.detail ?? error.message}`);
   }
   process.exitCode = 1;
 } finally {

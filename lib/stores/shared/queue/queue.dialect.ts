@@ -5,7 +5,7 @@ import type {
   ListRequest,
   StoreInspection,
 } from '../../../core/contract/index.js';
-import type { LockError, LockUnavailableError } from '../../../core/errors/index.js';
+import type { LockError, LockStoreError } from '../../../core/errors/index.js';
 import type { Opening } from '../opened.js';
 import type { LiveSession } from './live.session.js';
 
@@ -94,6 +94,6 @@ export interface QueueDialect<S extends LiveSession = LiveSession, C = unknown> 
    * Ends the sessions, which releases their locks, and closes the clients that the dialect created.
    * @param keepHolds see `LockStore.close()`
    */
-  close(reason: LockUnavailableError, keepHolds?: boolean): Promise<void>;
+  close(reason: LockStoreError, keepHolds?: boolean): Promise<void>;
   toLockError(error: unknown): LockError;
 }

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { LockUnavailableError, isLockError } from '../../../core/errors/index.js';
+import { LockStoreError, isLockError } from '../../../core/errors/index.js';
 import { within } from '../../shared/bounded.js';
 import { READ_ONLY_RETRIES, type SqlConnection, type SqlPool } from '../sql.connection.js';
 import type { SessionQuery, SessionDialect } from './session.dialect.js';
@@ -119,7 +119,7 @@ export class SessionPool {
     while (this.#size >= maxConnections) {
       const [leaving] = this.#leaving;
       if (leaving === undefined) {
-        throw new LockUnavailableError(
+        throw new LockStoreError(
           `the ${this.dialect.name} store has all of its ${maxConnections} sessions in use (maxConnections): ` +
             'held locks and waits each need a session. Raise maxConnections',
         );

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ListedKey, ListRequest, StoreGuarantees, StoreInspection } from '../../../core/contract/index.js';
-import { LockUnavailableError } from '../../../core/errors/index.js';
+import { LockStoreError } from '../../../core/errors/index.js';
 import type { Lease } from '../../shared/lease.hold.js';
 import { keyHash, readableKey } from '../key-hash.js';
 import { readBigint, readNumber, readText, unlessNull } from '../read-value.js';
@@ -315,7 +315,7 @@ function hashedOwner({ key, owner }: Release): HashedOwner {
 }
 
 function readKeyRow(row: Values | undefined): Omit<KeySnapshot, 'queue'> {
-  if (row === undefined) throw new LockUnavailableError(NO_ROW, { retryable: false });
+  if (row === undefined) throw new LockStoreError(NO_ROW, { retryable: false });
   return {
     now: readNumber(row['now'], 'now'),
     owner: unlessNull(row['owner'], 'owner', readText),

@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import type { AcquireRequest, HolderInfo, StoreHolder, StoreInspection } from '../../../core/contract/index.js';
-import { LockUnavailableError } from '../../../core/errors/index.js';
+import { LockStoreError } from '../../../core/errors/index.js';
 import type { WakeSignal } from '../../../utils/wake-signal.js';
 import { hasRoom, holdersIn } from '../../shared/holder-limit.js';
 import type { Lease } from '../../shared/lease.hold.js';
@@ -306,7 +306,7 @@ function liveHolders(state: Row): Holder[] {
   try {
     entries = JSON.parse(state.label) as typeof entries;
   } catch (cause) {
-    throw new LockUnavailableError('the holders of a shared lock cannot be read: is the column "label" too short?', {
+    throw new LockStoreError('the holders of a shared lock cannot be read: is the column "label" too short?', {
       cause,
     });
   }

@@ -41,7 +41,8 @@ function start({ world }: History, stage: Stage, call: (process: Process) => Pro
     if (process.host.crashed) return;
     await call(process).catch((error: unknown) => {
       if (!isLockError(error) || !REFUSALS.includes(error.code)) throw error;
-      process.host.log(error.message);
+      if (error.code === LockErrorCode.Shutdown && process.shutdownAt === Infinity) throw error;
+      process.host.log(String(error));
     });
   });
 }

@@ -62,7 +62,8 @@ export const jobWorkloads = plans.map(({ maxDelay, duration, instances }): Workl
         return host.sleep(duration);
       });
     } catch (error) {
-      if (isLockError(error, 'LOCK_SHUTDOWN')) tick.mayBeLost = true;
+      const isOutOfTime = host.now() >= process.shutdownAt + process.shutdownTimeout;
+      if (isLockError(error, 'LOCK_SHUTDOWN') && isOutOfTime) tick.mayBeLost = true;
       else if (!isLockError(error, 'LOCK_UNAVAILABLE')) throw error;
     }
     if (maxDelay === SHORT_DELAY_MS && process.wallClock() >= tick.time + maxDelay) tick.mayBeLost = true;

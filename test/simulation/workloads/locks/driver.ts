@@ -141,17 +141,21 @@ export class Driver {
       validUntil: now + lock.remaining(),
       extendedUntil: 0,
       lostAt: Infinity,
+      interruptedAt: Infinity,
       releasedAt: Infinity,
     };
     call.holder = holder;
     call.waitEndedAt = now;
     this.records.holders.push(holder);
     host.log(`${call.name} holds until ${holder.validUntil}, token ${token}`);
-    lock.signal.addEventListener('abort', () => {
-      holder.lostAt = host.now();
+    const onAbort = (): void => {
+      holder[isLockError(lock.signal.reason, LockErrorCode.Shutdown) ? 'interruptedAt' : 'lostAt'] = host.now();
       host.log(`${call.name} ${String(lock.signal.reason)}`);
       this.#notified('abort', call);
-    });
+    };
+    // A shutdown can interrupt a hold before the call has its last key, or before it reenters the hold.
+    if (lock.signal.aborted) onAbort();
+    else lock.signal.addEventListener('abort', onAbort);
     return holder;
   }
 

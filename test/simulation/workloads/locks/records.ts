@@ -48,8 +48,10 @@ export interface Holder {
   validUntil: number;
   /** The latest end that a successful `extend()` has asked for, less clock drift; 0 without one. */
   extendedUntil: number;
-  /** When `lock.signal` aborted. */
+  /** When `lock.signal` aborted because the lock was lost. */
   lostAt: number;
+  /** When `lock.signal` aborted because of a shutdown. The holder keeps its keys. */
+  interruptedAt: number;
   /** When the holder called `release()` or its callback ended. */
   releasedAt: number;
   outcome?: 'returned' | 'threw';

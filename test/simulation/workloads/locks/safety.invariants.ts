@@ -85,9 +85,12 @@ export const SAFETY_INVARIANTS: Record<string, Invariant<Records>> = {
   },
 
   *'the signal aborts when the lease ends'({ holders }) {
-    for (const { call, validUntil, lostAt, releasedAt } of holders) {
+    for (const { call, validUntil, lostAt, interruptedAt, releasedAt } of holders) {
       const deadline = validUntil + TIMER_TOLERANCE_MS;
-      if (Math.min(lostAt, releasedAt) > deadline && !call.process.host.wasPaused(validUntil, deadline)) {
+      if (
+        Math.min(lostAt, interruptedAt, releasedAt) > deadline &&
+        !call.process.host.wasPaused(validUntil, deadline)
+      ) {
         yield `the lease of ${call.name} ended at ${validUntil}, and its signal aborted at ${lostAt}`;
       }
     }

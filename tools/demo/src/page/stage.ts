@@ -1,4 +1,5 @@
 import { ConflictException, ServiceUnavailableException } from '@nestjs/common';
+import { LockException } from 'nestjs-distributed-lock';
 import { concat, defer, from, Subject, type Observable } from 'rxjs';
 import type { Demo, DemoEvent, RunResult, ScenarioName } from '../harness/demo.contract.js';
 import { openDemo } from '../harness/open-demo.js';
@@ -125,7 +126,8 @@ export class Stage {
 
   #fail(error: unknown): void {
     console.error(error);
-    this.#liveEvents.next({ type: 'failed', text: (error as Error).message });
+    const text = error instanceof LockException ? error.detail : (error as Error).message;
+    this.#liveEvents.next({ type: 'failed', text });
   }
 
   #seen(happened: DemoEvent): void {

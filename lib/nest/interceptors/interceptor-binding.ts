@@ -1,0 +1,70 @@
+// Decides which handlers have `LockInterceptor`, and where it stands among their other interceptors.
+import 'reflect-metadata';
+import { UseInterceptors, type NestInterceptor } from '@nestjs/common';
+import { locksOf } from '../metadata/lock.metadata.js';
+import { LockInterceptor } from './lock.interceptor.js';
+import { LockScope } from './lock.scope.js';
+
+/** The metadata that `@UseInterceptors()` writes. */
+const INTERCEPTORS = '__interceptors__';
+const REQUIRES_SCOPE = Symbol.for('nestjs-distributed-lock:requires-scope');
+
+/** The metadata by which Nest recognizes routes, message handlers, gateway handlers and resolvers. */
+const HANDLER_METADATA = [
+  'path',
+  'microservices:pattern',
+  'websockets:message_mapping',
+  'graphql:resolver_type',
+  'graphql:resolve_property',
+];
+
+const forMethod = new LockInterceptor();
+/** Leaves the other handlers of its class as they are. */
+const forClass: NestInterceptor = {
+  intercept: (context, next) =>
+    locksOf(context.getHandler()).length > 0 ? forMethod.intercept(context, next) : next.handle(),
+};
+
+/** Returns the interceptors of a class or a method. */
+export function interceptorsOf(target: object): unknown[] {
+  return (Reflect.getMetadata(INTERCEPTORS, target) ?? []) as unknown[];
+}
+
+/** Whether an interceptor is a `LockInterceptor` that no decorator of this package has bound. */
+export function isBoundByApplication(interceptor: unknown): boolean {
+  return interceptor === LockInterceptor || (interceptor instanceof LockInterceptor && interceptor !== forMethod);
+}
+
+/** Binds the interceptor to a decorated method, once. It has an effect only if Nest calls the method as a handler. */
+export function bindInterceptor(target: object, name: string | symbol, descriptor: PropertyDescriptor): void {
+  if (!interceptorsOf(descriptor.value as object).includes(forMethod))
+    UseInterceptors(forMethod)(target, name, descriptor);
+}
+
+/** Records that a method works only within the {@link LockScope} of a request. */
+export function requireScope(prototype: object, name: string | symbol, place: string): void {
+  // Stored on the prototype, because another decorator may replace the function.
+  Reflect.defineMetadata(REQUIRES_SCOPE, place, prototype, name);
+  LockScope.retainContexts();
+}
+
+/**
+ * Puts the interceptor before each interceptor of a locked handler, and before the handler. One at the outside would not suffice: after a
+ * timeout in between, it could not tell when the transaction further in has committed.
+ */
+export function encloseInterceptors(type: object, methods: readonly object[]): void {
+  const locked = methods.filter((method) => locksOf(method).length > 0);
+  if (locked.length === 0) return;
+  const interleaved = (target: object, ours: NestInterceptor): unknown[] =>
+    interceptorsOf(target).flatMap((each) => (each === ours ? [] : [ours, each]));
+  for (const method of locked)
+    Reflect.defineMetadata(INTERCEPTORS, [...interleaved(method, forMethod), forMethod], method);
+  if (interceptorsOf(type).length > 0) Reflect.defineMetadata(INTERCEPTORS, interleaved(type, forClass), type);
+}
+
+/** Returns the location of a method that requires a scope but does not open one, because it is not a handler. */
+export function unmetScopeRequirement(prototype: object, name: string, method: object): string | undefined {
+  const opensScope =
+    interceptorsOf(method).includes(forMethod) && HANDLER_METADATA.some((key) => Reflect.hasMetadata(key, method));
+  return opensScope ? undefined : (Reflect.getMetadata(REQUIRES_SCOPE, prototype, name) as string | undefined);
+}

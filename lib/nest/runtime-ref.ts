@@ -1,0 +1,109 @@
+import type { FactoryProvider, InjectionToken } from '@nestjs/common';
+import { DiscoveryService } from '@nestjs/core';
+import { systemClock } from '../core/contract/index.js';
+import { LockOptionsError } from '../core/errors/index.js';
+import { optionError } from '../core/options/index.js';
+
+/** How long a call during start-up waits for the options of its module. If they depend on that call, they never arrive. */
+const OPTIONS_TIMEOUT_MS = 10_000;
+
+const BRAND = Symbol.for('nestjs-distributed-lock:runtime-ref');
+
+/**
+ * What Nest injects into a class with decorated methods. It has no dependencies, so the module's options can depend on such a class
+ * without a cycle.
+ *
+ * Like every provider, it has no `#private` members: instrumentation wraps providers in a Proxy, through which those cannot be read.
+ */
+export abstract class RuntimeRef<T> {
+  readonly [BRAND] = true;
+  /** The name of the module, for messages. */
+  protected abstract readonly module: string;
+  private starting: Promise<T> | undefined;
+  private readonly waiters = new Set<(starting: Promise<T>) => void>();
+
+  /** @param current the runtime, or `undefined` until the module has started */
+  constructor(public current?: T) {}
+
+  /** Whether Nest has injected a real reference, as opposed to a mock from `useMocker()`. */
+  static isReal(value: unknown): boolean {
+    return (value as Partial<RuntimeRef<unknown>> | null | undefined)?.[BRAND] === true;
+  }
+
+  /** Starts the runtime, and passes it or the failure to the calls that wait for it. */
+  start(create: () => T | Promise<T>): Promise<T> {
+    const starting = (this.starting = (async () => (this.current = await create()))());
+    for (const resolve of this.waiters) resolve(starting);
+    this.waiters.clear();
+    return starting;
+  }
+
+  /**
+   * Waits for the runtime, for a call that a provider makes while Nest creates it.
+   *
+   * @throws LockOptionsError if the module does not receive its options in time
+   */
+  started(place: string): Promise<T> {
+    if (this.starting !== undefined) return this.starting;
+    return new Promise((resolve, reject) => {
+      const problem =
+        `the method was called during start-up, but ${this.module} did not receive its options within ${OPTIONS_TIMEOUT_MS / 1_000} s. ` +
+        'If they depend on this call, make it in onModuleInit() instead. They must not depend on a request-scoped provider either';
+      const timer = systemClock.after(OPTIONS_TIMEOUT_MS, () => reject(optionError(place, problem)), true);
+      this.waiters.add((starting) => {
+        timer.cancel();
+        resolve(starting);
+      });
+    });
+  }
+}
+
+/** Returns a provider that fails the start-up if Nest would create a module's options, and therefore its stores, for each request. */
+export function requireSingletonOptions(module: string, options: InjectionToken): FactoryProvider {
+  return {
+    provide: Symbol(`${module}:singleton-options`),
+    inject: [DiscoveryService],
+    useFactory: (discovery: DiscoveryService) => ({
+      // Nest knows the scope of a provider only after it has resolved all dependencies.
+      onModuleInit(): void {
+        const providers = discovery.getProviders().filter(({ token }) => token === options);
+        if (providers.every((provider) => provider.isDependencyTreeStatic())) return;
+        throw new LockOptionsError(
+          `${module}.forRootAsync(): the options depend on a request-scoped provider, so each request would open its own stores. ` +
+            "Inject only singletons. To separate tenants, put the tenant into the key, as in 'order:<this.tenant>:<orderId>'.",
+        );
+      },
+    }),
+  };
+}
+
+/**
+ * Returns the provider for a module that is imported without `forRoot()`, as in a feature module. It passes on the service of the
+ * configured module, which must be global.
+ *
+ * @param configured the token under which the configured module exports the service
+ * @param ref the token of its {@link RuntimeRef}
+ */
+export function forwardService(
+  module: string,
+  example: string,
+  { service, configured, ref }: Record<'service' | 'configured' | 'ref', InjectionToken>,
+): FactoryProvider {
+  return {
+    provide: service,
+    inject: [
+      { token: configured, optional: true },
+      { token: ref, optional: true },
+    ],
+    useFactory: (found: unknown, runtime: RuntimeRef<unknown> | undefined) => {
+      if (!RuntimeRef.isReal(runtime)) {
+        throw new LockOptionsError(
+          `${module} is imported without options. Import ${module}.forRoot(${example}) once, in the root module. With isGlobal: false, ` +
+            'import the module that this call returns wherever you need it.',
+        );
+      }
+      // Nest hides the failure of an optional dependency.
+      return found ?? runtime?.started(module);
+    },
+  };
+}

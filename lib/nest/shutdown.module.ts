@@ -1,0 +1,93 @@
+import {
+  Inject,
+  Module,
+  type BeforeApplicationShutdown,
+  type OnApplicationShutdown,
+  type OnModuleDestroy,
+} from '@nestjs/common';
+import { ModulesContainer } from '@nestjs/core';
+import { GracePeriod } from '../core/engine/grace-period.js';
+
+export interface ShutdownParticipant {
+  /** Stops what must stop early, and returns the period in which calls are still served. Must be idempotent. */
+  begin(): GracePeriod;
+  /** Refuses further calls, ends those in progress, and closes the stores. Must be idempotent. */
+  close(): Promise<void>;
+}
+
+/**
+ * Shuts down the locks and the idempotency records of an application around its own hooks:
+ *
+ * 1. Before the first `onModuleDestroy()`, leaders and ticks stop, because such a hook may await a leader's work.
+ * 2. After the last `beforeApplicationShutdown()`, running work can finish while the application's connections are usually still open.
+ * 3. After the last `onApplicationShutdown()`, the stores close. Until then, a consumer such as BullMQ still starts work.
+ */
+export class Shutdown {
+  private readonly participants: ShutdownParticipant[] = [];
+
+  join(participant: ShutdownParticipant): void {
+    this.participants.push(participant);
+  }
+
+  begin(): GracePeriod[] {
+    return this.participants.map((participant) => participant.begin());
+  }
+
+  async finishRunning(): Promise<void> {
+    await Promise.all(this.begin().map((period) => period.finishRunning()));
+  }
+
+  async close(): Promise<void> {
+    await GracePeriod.idle(this.begin());
+    await Promise.all(this.participants.map((participant) => participant.close()));
+  }
+}
+
+/** The hooks that one of the two sentinels has received, and the other not yet. */
+class PendingHooks extends Set<string> {}
+
+/**
+ * Nest calls a hook on one module after the other, sorted by their distance from the root, in a direction that depends on its version.
+ * With one sentinel at each end, the first to be called precedes all other modules, and the second follows them.
+ */
+abstract class SentinelModule implements OnModuleDestroy, BeforeApplicationShutdown, OnApplicationShutdown {
+  @Inject(Shutdown) private readonly shutdown!: Shutdown;
+  @Inject(PendingHooks) private readonly pending!: PendingHooks;
+
+  constructor(modules: ModulesContainer, distance: number) {
+    for (const module of modules.values()) if (Object.is(module.metatype, new.target)) module.distance = distance;
+  }
+
+  onModuleDestroy(): void {
+    this.shutdown.begin();
+  }
+
+  async beforeApplicationShutdown(): Promise<void> {
+    if (this.isLast('beforeApplicationShutdown')) await this.shutdown.finishRunning();
+  }
+
+  async onApplicationShutdown(): Promise<void> {
+    if (this.isLast('onApplicationShutdown')) await this.shutdown.close();
+  }
+
+  private isLast(hook: string): boolean {
+    if (this.pending.delete(hook)) return true;
+    this.pending.add(hook);
+    return false;
+  }
+}
+
+@Module({ providers: [Shutdown, PendingHooks], exports: [Shutdown, PendingHooks] })
+class LockShutdownCoreModule extends SentinelModule {
+  constructor(@Inject(ModulesContainer) modules: ModulesContainer) {
+    super(modules, Infinity);
+  }
+}
+
+/** Provides {@link Shutdown}. */
+@Module({ imports: [LockShutdownCoreModule], exports: [LockShutdownCoreModule] })
+export class LockShutdownModule extends SentinelModule {
+  constructor(@Inject(ModulesContainer) modules: ModulesContainer) {
+    super(modules, -Infinity);
+  }
+}

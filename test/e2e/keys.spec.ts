@@ -1,0 +1,164 @@
+// Keys of decorated methods, where another decorator, a bundler or the database disagrees about what a name or a value is.
+import { afterEach, describe, expect, it, jest } from '@jest/globals';
+import { Injectable, Logger, type Type } from '@nestjs/common';
+import { Test } from '@nestjs/testing';
+import { ObjectId } from 'bson';
+import { transformSync } from 'esbuild';
+import { Idempotent } from '../../lib/idempotency/index.js';
+import { DistributedLock, lockKey, LockKey, LockService } from '../../lib/index.js';
+import { shareNestWithCommonJs } from '../support/commonjs-neighbours.js';
+import { silent } from '../support/fakes/silent-logger.js';
+import { elapse } from '../support/time.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+import { lockModule } from './corners/support.js';
+
+await shareNestWithCommonJs();
+const { Transactional } = await import('@nestjs-cls/transactional');
+
+useVirtualTime();
+afterEach(() => void jest.restoreAllMocks());
+
+async function start<T>(provider: Type<T>) {
+  const app = await Test.createTestingModule({ imports: [lockModule()], providers: [provider] })
+    .setLogger(silent)
+    .compile();
+  return { instance: app.get(provider), locks: app.get(LockService), [Symbol.asyncDispose]: () => app.close() };
+}
+
+/** Decorates `pay()` of a class as esbuild emits it, without any type metadata. */
+function decorateCompiled(source: string, decorator: unknown, options: { minify?: boolean } = {}): void {
+  const { code } = transformSync(`(() => { ${source}; result.Orders = Orders })()`, options);
+  const result: { Orders?: Type } = {};
+  new Function('result', code)(result);
+  const prototype = result.Orders!.prototype as object;
+  (decorator as MethodDecorator)(prototype, 'pay', Object.getOwnPropertyDescriptor(prototype, 'pay')!);
+}
+
+const Wrapped: MethodDecorator = (_target, _name, descriptor: PropertyDescriptor) => {
+  const method = descriptor.value as (...args: unknown[]) => unknown;
+  descriptor.value = function (this: unknown, ...args: unknown[]) {
+    return method.apply(this, args);
+  };
+};
+
+describe('<ctx.…> on a method whose parameter names are hidden', () => {
+  const AMBIGUOUS = /<ctx\.user\.id> could be the request or parameter \d.*@LockKey\('ctx'\)/;
+
+  describe.each([
+    ['@DistributedLock', DistributedLock('user:<ctx.user.id>') as MethodDecorator],
+    ['@Idempotent', Idempotent('user:<ctx.user.id>')],
+  ])('under %s', (_, Keyed) => {
+    it.each([
+      ['@Transactional()', Transactional() as MethodDecorator],
+      ['a wrapper function', Wrapped],
+    ])('is refused above %s when the class loads', (_name, Hiding) => {
+      expect(() => {
+        class Orders {
+          @Keyed
+          @Hiding
+          async pay(@LockKey('id') _id: string, _ctx: object): Promise<void> {}
+        }
+        return Orders;
+      }).toThrow(AMBIGUOUS);
+    });
+
+    it.each([
+      ['minified', 'class Orders { async pay(ctx) { return ctx } }', { minify: true }],
+      ['renamed', 'const ctx = 1; class Orders { async pay(ctx) { return ctx } }; result.ctx = ctx', {}],
+      ['wrapped without type metadata', 'class Orders { async pay(...args) {} }', {}],
+    ])('is refused if the method is %s', (_name, source, options) => {
+      expect(() => decorateCompiled(source, Keyed, options)).toThrow(AMBIGUOUS);
+    });
+  });
+
+  it('reads the parameter that @LockKey names, and is accepted if no parameter can be meant', async () => {
+    @Injectable()
+    class Orders {
+      @DistributedLock('user:<ctx.user.id>')
+      @Wrapped
+      async byParameter(@LockKey('ctx') _context: object): Promise<unknown> {
+        return app.locks.current()?.key;
+      }
+
+      @DistributedLock('user:<ctx.user.id>')
+      @Wrapped
+      async withNames(@LockKey('id') _id: string): Promise<void> {}
+
+      @DistributedLock('user:<ctx.user.id>')
+      @Wrapped
+      async withoutParameters(): Promise<void> {}
+    }
+    await using app: Awaited<ReturnType<typeof start<Orders>>> = await start(Orders);
+    expect(await app.instance.byParameter({ user: { id: 7 } })).toBe('user:7');
+    await expect(app.instance.withNames('1')).rejects.toThrow('the call has no request');
+  });
+});
+
+it('names the fix when esbuild has renamed a parameter without minifying', () => {
+  const source = 'const order = 1; class Orders { async pay(order) { return order } }; result.order = order';
+  expect(() => decorateCompiled(source, DistributedLock('order:<order.id>'))).toThrow(
+    /available: <order2>\. A bundler.*<0>.*@LockKey\('order'\)/,
+  );
+});
+
+it.each([
+  ['orderId', true],
+  ['dto.id', true],
+  ['0', true],
+  ['nightly', false],
+  ['dto.id:all', false],
+])("warns of the key '%s', which another library would substitute: %s", (key, isWarned) => {
+  const warn = jest.spyOn(Logger.prototype, 'warn').mockImplementation(() => undefined);
+  decorateCompiled('class Orders { async pay(orderId, dto) {} }', DistributedLock(key));
+  expect(warn.mock.calls.flat()).toEqual(isWarned ? [expect.stringContaining(`Write '<${key}>'`)] : []);
+});
+
+it('names the fix for an ObjectId, and the fix works', async () => {
+  @Injectable()
+  class Orders {
+    @DistributedLock('order:<_id>')
+    async byTemplate(_id: ObjectId): Promise<void> {}
+
+    @DistributedLock((id: ObjectId) => lockKey`order:${id.toString()}`)
+    async byFunction(_id: ObjectId): Promise<unknown> {
+      return app.locks.current()?.key;
+    }
+  }
+  await using app: Awaited<ReturnType<typeof start<Orders>>> = await start(Orders);
+  const id = new ObjectId();
+  await expect(app.instance.byTemplate(id)).rejects.toThrow(
+    'ObjectId, convert it in a key function: (id) => lockKey`order:${id.toString()}`',
+  );
+  expect(await app.instance.byFunction(id)).toBe(`order:${id.toHexString()}`);
+});
+
+it.each([
+  ['asSent', 2],
+  ['canonical', 1],
+] as const)('one UUID in upper and lower case redeems a coupon through %s() %d times', async (method, times) => {
+  @Injectable()
+  class Coupons {
+    readonly redeemed: string[] = [];
+
+    @DistributedLock('coupon:<id>')
+    asSent(id: string): Promise<void> {
+      return this.redeem(id);
+    }
+
+    @DistributedLock((id: string) => lockKey`coupon:${id.toLowerCase()}`)
+    canonical(id: string): Promise<void> {
+      return this.redeem(id);
+    }
+
+    /** Compares as a `uuid` column does. */
+    private async redeem(id: string): Promise<void> {
+      if (this.redeemed.includes(id.toLowerCase())) return;
+      await elapse(10);
+      this.redeemed.push(id.toLowerCase());
+    }
+  }
+  await using app = await start(Coupons);
+  const id = '9b2f6c1e-7d4a-4e0b-a3c5-5f8e1d2c7b6a';
+  await Promise.all([id, id.toUpperCase()].map((each) => app.instance[method](each)));
+  expect(app.instance.redeemed).toHaveLength(times);
+});

@@ -1,0 +1,359 @@
+// The lock of a handler lasts as long as its work, whatever surrounds the handler and whoever stops waiting for it.
+import { describe, expect, it } from '@jest/globals';
+import {
+  Controller,
+  Get,
+  Inject,
+  Injectable,
+  UseInterceptors,
+  type CallHandler,
+  type ExecutionContext,
+  type NestInterceptor,
+  type Provider,
+} from '@nestjs/common';
+import { APP_INTERCEPTOR, ExternalContextCreator } from '@nestjs/core';
+import { Test } from '@nestjs/testing';
+import fc from 'fast-check';
+import { AsyncResource } from 'node:async_hooks';
+import type { Socket } from 'node:net';
+import { concatMap, defer, from, lastValueFrom, mergeMap, NEVER, of, retry, tap, timeout, Observable } from 'rxjs';
+import { DistributedLock, LockInterceptor, LockService } from '../../lib/index.js';
+import { LockScope } from '../../lib/nest/interceptors/lock.scope.js';
+import { silent } from '../support/fakes/silent-logger.js';
+import { elapse, Gate, until } from '../support/time.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+import { listen, platforms } from './corners/platforms.js';
+import { keysOf, lockModule } from './corners/support.js';
+
+describe('a handler among interceptors', () => {
+  useVirtualTime();
+
+  /** One call of the handler. It reads the balance, and its transaction writes it. */
+  interface Deposit {
+    readonly duration: number;
+    /** The number of attempts that fail before one succeeds. */
+    failures: number;
+    pending?: number | undefined;
+  }
+
+  class Account {
+    balance = 0;
+    commits = 0;
+
+    async deposit(deposit: Deposit): Promise<string> {
+      const read = this.balance;
+      await elapse(deposit.duration);
+      if (deposit.failures-- > 0) throw new Error('the attempt failed');
+      deposit.pending = read + 1;
+      return 'deposited';
+    }
+
+    async commit(deposit: Deposit): Promise<void> {
+      const { pending } = deposit;
+      if (pending === undefined) return;
+      deposit.pending = undefined;
+      await elapse(7);
+      this.balance = pending;
+      this.commits += 1;
+    }
+  }
+
+  type Intercept = (
+    next: CallHandler,
+    commit: () => Promise<void>,
+  ) => Observable<unknown> | Promise<Observable<unknown>>;
+
+  // Created outside of any call, like the callbacks of a connection pool.
+  const pool = new AsyncResource('pool');
+
+  const TRANSACTIONS: Record<string, Intercept> = {
+    operators: (next, commit) => next.handle().pipe(concatMap((result) => commit().then(() => result))),
+    promise: (next, commit) => from(lastValueFrom(next.handle()).then((result) => commit().then(() => result))),
+    async: async (next, commit) => {
+      await elapse(3);
+      const result: unknown = await lastValueFrom(next.handle());
+      await commit();
+      return of(result);
+    },
+    callback: (next, commit) =>
+      from(pool.runInAsyncScope(() => lastValueFrom(next.handle())).then((result) => commit().then(() => result))),
+  };
+  const OTHERS: Record<string, Intercept> = {
+    log: (next) => next.handle().pipe(tap(() => undefined)),
+    retry: (next) => next.handle().pipe(retry(2)),
+  };
+  const TIMEOUT: Intercept = (next) => next.handle().pipe(timeout(25));
+
+  const setups = fc.record({
+    transaction: fc.constantFrom(...Object.keys(TRANSACTIONS)),
+    outside: fc.array(fc.constantFrom('timeout', ...Object.keys(OTHERS)), { maxLength: 3 }),
+    inside: fc.array(fc.constantFrom(...Object.keys(OTHERS)), { maxLength: 2 }),
+    // Where the list is divided into global, controller and method interceptors.
+    cuts: fc.tuple(fc.nat(5), fc.nat(5)),
+    isLockAbove: fc.boolean(),
+    shape: fc.constantFrom('promise', 'observable', 'promise of an observable'),
+    deposits: fc.array(fc.record({ at: fc.nat(40), duration: fc.nat(40), failures: fc.nat(1) }), {
+      minLength: 2,
+      maxLength: 4,
+    }),
+  });
+
+  it('never loses an update that a transaction interceptor commits, and leaves its key free', async () => {
+    await fc.assert(
+      fc.asyncProperty(setups, async ({ transaction, outside, inside, cuts, isLockAbove, shape, deposits }) => {
+        const account = new Account();
+        const all = [
+          ...outside.map((name) => OTHERS[name] ?? TIMEOUT),
+          TRANSACTIONS[transaction]!,
+          ...inside.map((name) => OTHERS[name]!),
+        ].map((intercept): NestInterceptor => ({
+          intercept: (context, next) => intercept(next, () => account.commit(context.getArgByIndex(0))),
+        }));
+        const [first, second] = [Math.min(...cuts), Math.max(...cuts)];
+        // The documented set-up for global interceptors.
+        const globals = all
+          .slice(0, first)
+          .flatMap((each, index) => (index === outside.length ? [new LockInterceptor(), each] : [each]));
+        const decorators = [
+          DistributedLock('account', { returns: shape === 'observable' ? 'observable' : 'promise' }) as MethodDecorator,
+          UseInterceptors(...all.slice(second)),
+        ];
+
+        @Injectable()
+        @UseInterceptors(...all.slice(first, second))
+        class Accounts {
+          deposit(deposit: Deposit): unknown {
+            const observable = defer(() => account.deposit(deposit));
+            if (shape === 'promise') return account.deposit(deposit);
+            return shape === 'observable' ? observable : Promise.resolve(observable);
+          }
+        }
+        const descriptor = Object.getOwnPropertyDescriptor(Accounts.prototype, 'deposit');
+        const decorated = Reflect.decorate(
+          isLockAbove ? decorators : decorators.toReversed(),
+          Accounts.prototype,
+          'deposit',
+          descriptor,
+        );
+        Object.defineProperty(Accounts.prototype, 'deposit', decorated);
+
+        const providers: Provider[] = [
+          Accounts,
+          ...globals.map((useValue) => ({ provide: APP_INTERCEPTOR, useValue })),
+        ];
+        const app = await Test.createTestingModule({ imports: [lockModule({ wait: '10s' })], providers })
+          .setLogger(silent)
+          .compile();
+        await app.init();
+        const accounts = app.get(Accounts);
+        const handler = app.get(ExternalContextCreator).create(accounts, accounts.deposit as never, 'deposit');
+        let contended = 0;
+        app.get(LockService).on('contended', () => (contended += 1));
+
+        const results = await Promise.allSettled(
+          deposits.map(({ at, ...deposit }) => elapse(at).then(() => handler(deposit))),
+        );
+        await elapse(30_000);
+        expect({ balance: account.balance, contended, isFree: await keysOf(app).free('account') }).toEqual({
+          balance: account.commits,
+          contended: 0,
+          isFree: true,
+        });
+        if (!outside.includes('timeout')) {
+          const canRetry = [...outside, ...inside].includes('retry');
+          expect(results.map(({ status }) => status === 'fulfilled')).toEqual(
+            deposits.map(({ failures }) => canRetry || failures === 0),
+          );
+        }
+        await app.close();
+      }),
+      { numRuns: 300 },
+    );
+  });
+
+  it('can be retried by a decorator above its lock', async () => {
+    const Retry: MethodDecorator = (_target, _name, descriptor: PropertyDescriptor) => {
+      const method = descriptor.value as () => Promise<unknown>;
+      descriptor.value = new Proxy(method, { apply: (_, self) => method.call(self).catch(() => method.call(self)) });
+      for (const key of Reflect.getOwnMetadataKeys(method))
+        Reflect.defineMetadata(key, Reflect.getMetadata(key, method), descriptor.value as object);
+    };
+    @Injectable()
+    class Accounts {
+      attempts = 0;
+
+      @Retry
+      @DistributedLock('account', { wait: 0 })
+      async deposit(): Promise<number> {
+        if ((this.attempts += 1) === 1) throw new Error('the attempt failed');
+        return this.attempts;
+      }
+    }
+    const app = await Test.createTestingModule({ imports: [lockModule()], providers: [Accounts] })
+      .setLogger(silent)
+      .compile();
+    const accounts = app.get(Accounts);
+    expect(await app.get(ExternalContextCreator).create(accounts, accounts.deposit, 'deposit')()).toBe(2);
+    expect(await keysOf(app).free('account')).toBe(true);
+    await app.close();
+  });
+
+  it('waits for its key, or fails with the lock error, when ExternalContextCreator calls it with arguments that are no request', async () => {
+    @Injectable()
+    class Consumer {
+      @DistributedLock('order', { wait: '1s', abortOnDisconnect: true })
+      async consume(_message: unknown, _extra?: unknown): Promise<string> {
+        return 'consumed';
+      }
+    }
+    const app = await Test.createTestingModule({ imports: [lockModule()], providers: [Consumer] })
+      .setLogger(silent)
+      .compile();
+    const consumer = app.get(Consumer);
+    const handler = app.get(ExternalContextCreator).create(consumer, consumer.consume, 'consume');
+    for (const args of [[], [{}], [{}, null], [{}, { header: 1, destroyed: true }]]) {
+      const held = await app.get(LockService).acquire('order');
+      await expect(handler(...args)).rejects.toMatchObject({ code: 'LOCK_CONTENDED' });
+      void elapse(100).then(() => held.release());
+      expect(await handler(...args)).toBe('consumed');
+    }
+    await app.close();
+  });
+});
+
+describe('the Observable of a service whose subscriber leaves', () => {
+  useVirtualTime();
+
+  @Injectable()
+  class Feeds {
+    @DistributedLock('key')
+    step(): Observable<void> {
+      return defer(() => elapse(100));
+    }
+
+    @DistributedLock('key', { endless: true })
+    feed(): Observable<void> {
+      return NEVER;
+    }
+  }
+
+  it.each([
+    ['step', false],
+    ['feed', true],
+  ] as const)('%s() has released its lock right away: %s', async (name, isFree) => {
+    const app = await Test.createTestingModule({ imports: [lockModule()], providers: [Feeds] })
+      .setLogger(silent)
+      .compile();
+    const subscription = app.get(Feeds)[name]().subscribe();
+    await elapse(10);
+    subscription.unsubscribe();
+    await elapse(10);
+    expect(await keysOf(app).free('key')).toBe(isFree);
+    await elapse(100);
+    expect(await keysOf(app).free('key')).toBe(true);
+    await app.close();
+  });
+});
+
+describe.each(platforms.slice(0, 2))('on %s', (_, { adapter, open }) => {
+  let gate: Gate;
+  let balance: number;
+  let paid: number;
+
+  async function pay(): Promise<string> {
+    if (balance < 100) return 'refused';
+    await gate.pass();
+    balance -= 100;
+    paid += 100;
+    return 'paid';
+  }
+
+  @Injectable()
+  class Payments {
+    @DistributedLock('account')
+    pay(): Observable<string> {
+      return defer(pay);
+    }
+  }
+
+  class PassThrough implements NestInterceptor {
+    intercept(_context: ExecutionContext, next: CallHandler): Observable<unknown> {
+      return next.handle();
+    }
+  }
+
+  @Controller()
+  @UseInterceptors(PassThrough)
+  class Shop {
+    @Inject(Payments) private readonly payments!: Payments;
+
+    @Get('declared')
+    @DistributedLock('account')
+    declared(): Observable<string> {
+      return defer(pay);
+    }
+
+    @Get('async')
+    @DistributedLock('account')
+    async undeclared(): Promise<Observable<string>> {
+      return defer(pay);
+    }
+
+    @Get('concurrent')
+    @DistributedLock('account')
+    concurrent(): Observable<unknown> {
+      return of(
+        () => elapse(60),
+        () => pay() as Promise<unknown>,
+      ).pipe(mergeMap((step) => step()));
+    }
+
+    @Get('service')
+    service(): Observable<string> {
+      return this.payments.pay();
+    }
+
+    @Get('plain')
+    plain(): string {
+      return LockScope.current() === undefined ? 'no scope' : 'a scope';
+    }
+  }
+
+  async function start() {
+    [gate, balance, paid] = [new Gate(), 100, 0];
+    const module = await Test.createTestingModule({
+      imports: [lockModule()],
+      controllers: [Shop],
+      providers: [Payments],
+    })
+      .setLogger(silent)
+      .compile();
+    const app = module.createNestApplication(adapter() as never, { logger: false });
+    return { app, url: await listen(app) };
+  }
+
+  it.each(['declared', 'async', 'concurrent', 'service'])(
+    'a client that disconnects from /%s and sends again pays once',
+    async (path) => {
+      const { app, url } = await start();
+      const connected = new Promise<Socket>((resolve) => app.getHttpServer().once('connection', resolve));
+      const first = open(url, path);
+      await gate.reached;
+      first.leave();
+      const socket = await connected;
+      await until(() => socket.closed);
+      await elapse(100);
+      const second = open(url, path);
+      await until(async () => (await keysOf(app).waiting('account')) === 1, 5_000).finally(() => gate.open());
+      expect((await second.answer).status).toBe(200);
+      expect([paid, balance]).toEqual([100, 0]);
+      await app.close();
+    },
+  );
+
+  it('a route without a lock opens no scope, even beside a locked one under a controller interceptor', async () => {
+    const { app, url } = await start();
+    expect((await open(url, 'plain').answer).body).toBe('no scope');
+    await app.close();
+  });
+});

@@ -1,0 +1,160 @@
+import { describe, expect, it } from '@jest/globals';
+import { Global, Inject, Module, type DynamicModule, type Type } from '@nestjs/common';
+import { Test } from '@nestjs/testing';
+import { Redis } from 'ioredis';
+import { LockModule, LockService, LockShutdownError, type Lock } from '../../lib/index.js';
+import { memoryStore } from '../../lib/stores/memory/index.js';
+import { redisStore } from '../../lib/stores/redis/index.js';
+import { silent } from '../support/fakes/silent-logger.js';
+import { hasServer } from '../support/servers/available.js';
+import { RedisServer } from '../support/servers/redis/redis-server.js';
+import { elapse, Gate } from '../support/time.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+const HOOKS = ['onModuleDestroy', 'beforeApplicationShutdown', 'onApplicationShutdown'] as const;
+type Hook = (typeof HOOKS)[number];
+
+/** A global module, which Nest 11 and 12 close last, with one hook. */
+function withHook(hook: Hook, callback: (locks: LockService) => unknown): Type {
+  @Global()
+  @Module({})
+  class Hooked {
+    @Inject(LockService) private readonly locks!: LockService;
+
+    [hook](): unknown {
+      return callback(this.locks);
+    }
+  }
+  return Hooked;
+}
+
+async function start(...imports: (DynamicModule | Type)[]) {
+  const app = await (await Test.createTestingModule({ imports }).setLogger(silent).compile()).init();
+  return { app, locks: app.get(LockService) };
+}
+
+describe('a shutdown', () => {
+  useVirtualTime();
+
+  const secondsOf = async (promise: Promise<unknown>): Promise<number> => {
+    const since = performance.now();
+    await promise;
+    return Math.floor((performance.now() - since) / 1_000);
+  };
+
+  describe.each(HOOKS)('with the hook %s()', (hook) => {
+    it.each(['before', 'after'])(
+      'grants locks to a module that is imported %s it, also after shutdownTimeout',
+      async (order) => {
+        const results: unknown[] = [];
+        const hooked = withHook(hook, async (locks) => {
+          await elapse(30_000);
+          const work = () => locks.withLock('key', (lock) => elapse(1_000).then(() => !lock.signal.aborted));
+          results.push(...(await Promise.all([work(), work()])));
+        });
+        const imports = [hooked, LockModule.forRoot({ store: memoryStore() })];
+        const { app, locks } = await start(...(order === 'before' ? imports : imports.reverse()));
+        await app.close();
+        expect(results).toEqual([true, true]);
+        await expect(locks.acquire('key')).rejects.toThrow(LockShutdownError);
+      },
+    );
+
+    it('ends an unlimited wait that the hook awaits', async () => {
+      const store = memoryStore();
+      const other = await start(LockModule.forRoot({ store }));
+      const held = await other.locks.acquire('key');
+      let error: unknown;
+      const hooked = withHook(hook, (locks) =>
+        locks.acquire('key', { wait: Infinity }).catch((thrown: unknown) => (error = thrown)),
+      );
+      const { app } = await start(LockModule.forRoot({ store }), hooked);
+      expect(await secondsOf(app.close())).toBe(10);
+      expect(error).toBeInstanceOf(LockShutdownError);
+      await held.release();
+      await other.app.close();
+    });
+
+    it('keeps the key of long work that the hook awaits, and only aborts its signal', async () => {
+      const { app, locks } = await start(
+        LockModule.forRoot({ store: memoryStore() }),
+        withHook(hook, () => work),
+      );
+      const work: Promise<unknown> = locks.withLock('key', (lock) =>
+        elapse(60_000).then(() => [lock.held, lock.signal.reason as unknown]),
+      );
+      await app.close();
+      expect(await work).toEqual([true, expect.any(LockShutdownError)]);
+    });
+  });
+
+  it('takes no time without calls', async () => {
+    const { app } = await start(LockModule.forRoot({ store: memoryStore() }));
+    const since = performance.now();
+    await app.close();
+    expect(performance.now() - since).toBe(0);
+  });
+
+  it('lets running work finish before the first onApplicationShutdown() hook', async () => {
+    const order: string[] = [];
+    const { app, locks } = await start(
+      LockModule.forRoot({ store: memoryStore() }),
+      withHook('onApplicationShutdown', () => order.push('closed')),
+    );
+    void locks.withLock('key', () => elapse(2_000).then(() => order.push('finished')));
+    await elapse(10);
+    await app.close();
+    expect(order).toEqual(['finished', 'closed']);
+  });
+
+  it('takes the lock from a holder that hangs, after one shutdownTimeout', async () => {
+    const { app, locks } = await start(LockModule.forRoot({ store: memoryStore() }));
+    const lock: Lock = await locks.acquire('key');
+    expect(await secondsOf(app.close())).toBe(10);
+    expect(lock.held).toBe(false);
+  });
+
+  it('ends although calls never stop', async () => {
+    const { app, locks } = await start(LockModule.forRoot({ store: memoryStore() }));
+    const loop = (async () => {
+      for (;;) await locks.withLock('key', () => elapse(100));
+    })().catch((error: unknown) => error);
+    await elapse(10);
+    expect(await secondsOf(app.close())).toBe(10);
+    expect(await loop).toBeInstanceOf(LockShutdownError);
+  });
+});
+
+if (hasServer('redis')) {
+  it.each(HOOKS)(
+    'a Redis client that the application closes in %s() fails later calls with the reason, and the shutdown ends',
+    async (hook) => {
+      const server = await RedisServer.start({ args: ['--requirepass', 's3cret'] });
+      const client = new Redis(server.url, { password: 's3cret' });
+      const gate = new Gate();
+      let errors: unknown[] = [];
+      const hooked = withHook(hook, async (locks) => {
+        await client.quit();
+        gate.open();
+        const results = await Promise.allSettled([0, Infinity].map((wait) => locks.acquire(`late:${wait}`, { wait })));
+        errors = results.map((result) => result.status === 'rejected' && String(result.reason));
+      });
+      try {
+        const { app, locks } = await start(
+          LockModule.forRoot({ store: redisStore({ client }), shutdownTimeout: '1s' }),
+          hooked,
+        );
+        const running = locks.withLock('key', () => gate.pass().then(() => 'finished'));
+        await gate.reached;
+        await app.close();
+        expect(await running).toBe('finished');
+        expect(errors).toEqual([
+          expect.stringMatching(/^LockUnavailableError.*closed/),
+          expect.stringMatching(/^LockShutdownError/),
+        ]);
+      } finally {
+        await server.stop();
+      }
+    },
+  );
+}

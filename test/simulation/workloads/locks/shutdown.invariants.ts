@@ -1,0 +1,81 @@
+import { LockErrorCode } from '../../../../lib/index.js';
+import type { Process } from '../../model/process.js';
+import type { Invariant } from '../workload.js';
+import { mayReenter, queuesOnArrival, type Call, type Records } from './records.js';
+
+/** The interval at which a shutdown notices new activities, and those whose time is up. */
+const POLL_INTERVAL_MS = 20;
+
+/** The invariants of a shutdown, which hold under any fault. */
+export const SHUTDOWN_INVARIANTS: Record<string, Invariant<Records>> = {
+  *'a shutdown refuses a call only after its timeout, or after the process was idle'(records) {
+    for (const call of records.calls.filter(({ outcome }) => outcome === LockErrorCode.Shutdown)) {
+      const { name, process, calledAt, waitEndedAt } = call;
+      const deadline = Math.min(timeoutOf(process, calledAt), closingDeadline(process));
+      if (waitEndedAt < deadline && calledAt < firstIdleTime(records, process)) {
+        yield `${name} was refused at ${waitEndedAt}, before ${deadline}`;
+      }
+    }
+  },
+
+  *'a shutdown interrupts a holder only after its timeout'({ holders }) {
+    for (const { call, startedAt, interruptedAt } of holders) {
+      // The time of a hold counts from its grant, which can precede the callback.
+      const since = mayReenter(call) ? 0 : call.keys.length > 1 ? call.calledAt : startedAt;
+      if (interruptedAt < timeoutOf(call.process, since)) yield `${call.name} was interrupted at ${interruptedAt}`;
+    }
+  },
+
+  *'a shutdown ends each wait after its timeout'({ calls }) {
+    for (const call of calls) {
+      const { name, process, calledAt, waitEndedAt } = call;
+      // A call for several keys has the timeout for each of them.
+      const own = queuesOnArrival(call) ? timeoutOf(process, calledAt) + 2 * POLL_INTERVAL_MS : Infinity;
+      const deadline = Math.min(own, Math.max(calledAt, closingDeadline(process) + POLL_INTERVAL_MS));
+      if (waitEndedAt > deadline) yield `${name} waited until ${waitEndedAt}, after ${deadline}`;
+    }
+  },
+
+  *'a shutdown aborts the signal of each holder after its timeout'({ holders }) {
+    for (const { call, startedAt, lostAt, interruptedAt, releasedAt } of holders) {
+      const deadline = timeoutOf(call.process, startedAt) + 2 * POLL_INTERVAL_MS;
+      if (Math.min(lostAt, interruptedAt, releasedAt) > deadline) yield `${call.name} still ran at ${deadline}`;
+    }
+  },
+
+  *'running work delays the close by at most the timeout'({ world }) {
+    for (const { host, shutdownAt, shutdownTimeout, closingAt } of world.processes) {
+      if (closingAt > shutdownAt + shutdownTimeout + POLL_INTERVAL_MS) yield `${host.name} closed at ${closingAt}`;
+    }
+  },
+
+  *'a closed process holds no lock'({ holders }) {
+    for (const { call, validUntil, releasedAt } of holders) {
+      const deadline = closingDeadline(call.process) + POLL_INTERVAL_MS;
+      if (Math.min(validUntil, releasedAt) > deadline) yield `${call.name} still held its lock at ${deadline}`;
+    }
+  },
+};
+
+/** Returns when the time of a wait or a hold that began at `since` is up. */
+const timeoutOf = ({ shutdownAt, shutdownTimeout }: Process, since: number): number =>
+  Math.max(since, shutdownAt) + shutdownTimeout;
+
+/** Returns when a process closes even if it is still busy. */
+const closingDeadline = ({ closingAt, shutdownTimeout }: Process): number => closingAt + shutdownTimeout;
+
+/** Returns the first time from `closingAt` at which a process has no wait and no hold with time left. */
+function firstIdleTime({ calls }: Records, process: Process): number {
+  let time = process.closingAt;
+  for (const call of calls) {
+    if (call.process === process && call.calledAt < time) time = Math.max(time, busyUntil(call));
+  }
+  return time;
+}
+
+function busyUntil({ process, calledAt, waitEndedAt, holder }: Call): number {
+  const end = holder
+    ? Math.min(holder.releasedAt, holder.lostAt, holder.interruptedAt, holder.validUntil)
+    : waitEndedAt;
+  return Math.min(end, timeoutOf(process, calledAt));
+}
