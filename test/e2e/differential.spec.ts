@@ -1,0 +1,425 @@
+// Runs one application without the package and with a lock on a free key, and compares what can be observed from the outside.
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { ApolloDriver, type ApolloDriverConfig } from '@nestjs/apollo';
+import { BullModule, getQueueToken, Processor, WorkerHost } from '@nestjs/bullmq';
+import {
+  Catch,
+  ConflictException,
+  Controller,
+  Get,
+  HttpException,
+  Inject,
+  Injectable,
+  InternalServerErrorException,
+  Param,
+  Sse,
+  UseFilters,
+  UseInterceptors,
+  type ArgumentsHost,
+  type CallHandler,
+  type ExecutionContext,
+  type INestApplication,
+  type NestInterceptor,
+} from '@nestjs/common';
+import { APP_FILTER, ExternalContextCreator } from '@nestjs/core';
+import { Args, GraphQLModule, Query, Resolver } from '@nestjs/graphql';
+import { MessagePattern, Payload, RpcException, Transport, type TcpOptions } from '@nestjs/microservices';
+import { Test } from '@nestjs/testing';
+import * as Sentry from '@sentry/nestjs';
+import { SentryGlobalFilter, SentryModule } from '@sentry/nestjs/setup';
+import { Queue, type Job } from 'bullmq';
+import type { Socket } from 'node:net';
+import { Readable } from 'node:stream';
+import { catchError, defer, finalize, lastValueFrom, NEVER, startWith, throwError, Observable } from 'rxjs';
+import { DistributedLock, LockService } from '../../lib/index.js';
+import { hasServer } from '../support/servers/available.js';
+import { freePort, RedisServer } from '../support/servers/redis/redis-server.js';
+import { elapse, Gate, nextTurn, until } from '../support/time.js';
+import { listen, platforms, type Platform } from './corners/platforms.js';
+import { clientOf } from './corners/rpc-client.js';
+import { ErrorLog, lockModule } from './corners/support.js';
+
+/** An error of the application that resembles one of the package. */
+class OrderError extends Error {
+  readonly code = 'IDEMPOTENCY_CONFLICT';
+}
+
+class Newsletter {
+  readonly name = 'weekly';
+  subscribe(): void {}
+}
+
+const OUTCOMES: Record<string, () => unknown> = {
+  object: () => ({ paid: true }),
+  nothing: () => undefined,
+  entity: () => new Newsletter(),
+  exception: () => Promise.reject(new ConflictException('already paid')),
+  'rpc-exception': () => Promise.reject(new RpcException({ code: 5 })),
+  bug: () => Promise.reject(new TypeError('a bug')),
+  lookalike: () => Promise.reject(new OrderError('a duplicate order')),
+  'lookalike-contended': () =>
+    Promise.reject(Object.assign(new Error('mine'), { code: 'LOCK_CONTENDED', retryAfter: 9 })),
+};
+
+@Catch(OrderError)
+class OrderFilter {
+  catch({ message }: OrderError, host: ArgumentsHost): unknown {
+    if (host.getType() === 'rpc') return throwError(() => ({ filtered: message }));
+    host
+      .switchToHttp()
+      .getResponse<{ status(status: number): { send(body: object): void } }>()
+      .status(409)
+      .send({ filtered: message });
+    return undefined;
+  }
+}
+
+class Translate implements NestInterceptor {
+  intercept(_context: ExecutionContext, next: CallHandler): Observable<unknown> {
+    const translate = (error: Error) =>
+      error instanceof HttpException ? error : new InternalServerErrorException(error.message);
+    return next.handle().pipe(catchError((error: Error) => throwError(() => translate(error))));
+  }
+}
+
+const reported: string[] = [];
+let redis: RedisServer | undefined;
+const PASSWORD = 's3cret';
+
+beforeAll(async () => {
+  Sentry.init({
+    dsn: 'http://public@127.0.0.1:1/1',
+    defaultIntegrations: false,
+    // Jest does not support module hooks.
+    enableRuntimeChannelInjection: false,
+    beforeSend: ({ exception }) => {
+      reported.push(String(exception?.values?.at(-1)?.type));
+      return null;
+    },
+  });
+  if (hasServer('redis')) redis = await RedisServer.start({ args: ['--requirepass', PASSWORD] });
+});
+afterAll(() => Promise.all([Sentry.close(), redis?.stop()]));
+
+type Application = Awaited<ReturnType<typeof start>>;
+
+/** Starts the application. Without `isLocked`, it contains nothing of the package. */
+async function start(isLocked: boolean, { adapter, open }: Platform) {
+  const Locked = (key: string): MethodDecorator =>
+    isLocked ? (DistributedLock(key) as MethodDecorator) : () => undefined;
+  const gate = new Gate();
+  const effects: string[] = [];
+  const act = async (outcome: string): Promise<unknown> => {
+    await nextTurn();
+    if (outcome === 'gated') await gate.pass();
+    effects.push(outcome);
+    return OUTCOMES[outcome]?.();
+  };
+
+  @Injectable()
+  class Orders {
+    @Locked('service:<outcome>')
+    act(outcome: string): Promise<unknown> {
+      return act(outcome);
+    }
+
+    @Locked('service-stream:<outcome>')
+    observe(outcome: string): Observable<unknown> {
+      return defer(() => act(outcome));
+    }
+
+    @Locked('export')
+    async export(): Promise<Readable> {
+      return Readable.from(['a', 'b']);
+    }
+  }
+
+  @Controller()
+  @UseFilters(OrderFilter)
+  class Shop {
+    @Inject(Orders) private readonly orders!: Orders;
+
+    @Get('plain/:outcome')
+    plain(@Param('outcome') outcome: string): Promise<unknown> {
+      return act(outcome);
+    }
+
+    @Get('handler/:outcome')
+    @Locked('handler:<outcome>')
+    handler(@Param('outcome') outcome: string): Promise<unknown> {
+      return act(outcome);
+    }
+
+    @Get('intercepted/:outcome')
+    @Locked('intercepted:<outcome>')
+    @UseInterceptors(Translate)
+    intercepted(@Param('outcome') outcome: string): Promise<unknown> {
+      return act(outcome);
+    }
+
+    @Get('stream/:outcome')
+    @Locked('stream:<outcome>')
+    stream(@Param('outcome') outcome: string): Observable<unknown> {
+      return defer(() => act(outcome));
+    }
+
+    @Get('service/:outcome')
+    service(@Param('outcome') outcome: string): Promise<unknown> {
+      return this.orders.act(outcome);
+    }
+
+    @Get('service-stream/:outcome')
+    serviceStream(@Param('outcome') outcome: string): Observable<unknown> {
+      return this.orders.observe(outcome);
+    }
+
+    @Get('export')
+    async export(): Promise<unknown> {
+      return (await this.orders.export()).toArray();
+    }
+
+    @Get('missing-key')
+    @Locked('user:<ctx.user.id>')
+    async missingKey(): Promise<void> {}
+
+    @Sse('events')
+    @Locked('events')
+    events(): Observable<unknown> {
+      return NEVER.pipe(
+        startWith({ data: 'first' }),
+        finalize(() => effects.push('unsubscribed')),
+      );
+    }
+
+    @MessagePattern('act')
+    @Locked('message:<outcome>')
+    message(@Payload() outcome: string): Promise<unknown> {
+      return act(outcome);
+    }
+  }
+
+  @Resolver()
+  class Queries {
+    @Query('act')
+    @Locked('query:<outcome>')
+    async act(@Args('outcome') outcome: string): Promise<string | undefined> {
+      return JSON.stringify(await act(outcome));
+    }
+  }
+
+  @Processor('orders')
+  class Worker extends WorkerHost {
+    @Locked('job:<job.id>')
+    override process(job: Job<string>): Promise<unknown> {
+      return act(job.data);
+    }
+  }
+
+  const log = new ErrorLog();
+  const connection = { host: '127.0.0.1', port: redis?.port ?? 0, password: PASSWORD };
+  const prefix = `bull-${await freePort()}`;
+  const module = await Test.createTestingModule({
+    imports: [
+      SentryModule.forRoot(),
+      ...(isLocked ? [lockModule({ wait: '1s' })] : []),
+      GraphQLModule.forRoot<ApolloDriverConfig>({
+        driver: ApolloDriver,
+        // Otherwise Apollo closes the HTTP server in onModuleDestroy().
+        stopOnApplicationShutdown: true,
+        typeDefs: 'type Query { act(outcome: String!): String }',
+      }),
+      ...(redis ? [BullModule.forRoot({ connection, prefix }), BullModule.registerQueue({ name: 'orders' })] : []),
+    ],
+    controllers: [Shop],
+    providers: [Orders, Queries, ...(redis ? [Worker] : []), { provide: APP_FILTER, useClass: SentryGlobalFilter }],
+  })
+    .setLogger(log)
+    .compile();
+  const app: INestApplication = module.createNestApplication(adapter() as never, { logger: log });
+  const tcp: TcpOptions = { transport: Transport.TCP, options: { host: '127.0.0.1', port: await freePort() } };
+  app.connectMicroservice(tcp);
+  await app.startAllMicroservices();
+  const url = await listen(app);
+  const sockets: Socket[] = [];
+  app.getHttpServer().on('connection', (socket: Socket) => sockets.push(socket));
+  let closing: Promise<void> | undefined;
+
+  return {
+    app,
+    gate,
+    effects,
+    log,
+    orders: app.get(Orders),
+    close: () => (closing ??= app.close()),
+    open: (path: string) => open(url, path),
+    /** Resolves when the server has noticed that all clients have disconnected. */
+    disconnected: () => until(() => sockets.every(({ closed }) => closed)).then(() => elapse(30)),
+    async http(path: string): Promise<unknown> {
+      const { status, headers, body } = await open(url, path).answer;
+      return { status, body, headers: { ...headers, date: undefined } };
+    },
+    async graphql(outcome: string): Promise<unknown> {
+      const body = JSON.stringify({ query: `{ act(outcome: "${outcome}") }` });
+      const headers = { 'content-type': 'application/json', connection: 'close' };
+      const response = await fetch(`${url}/graphql`, { method: 'POST', headers, body });
+      return [response.status, await response.json()];
+    },
+    async message(outcome: string): Promise<unknown> {
+      const client = clientOf(tcp);
+      const reply = lastValueFrom(client.send('act', outcome), { defaultValue: 'none' });
+      return Promise.allSettled([reply]).finally(() => client.close());
+    },
+    queue: () => app.get<Queue>(getQueueToken('orders')),
+    /** Counts the jobs through a connection of its own, which outlives the application. */
+    async jobCounts(): Promise<Record<string, number>> {
+      const queue = new Queue('orders', { connection, prefix });
+      return queue.getJobCounts('completed', 'failed', 'waiting').finally(() => queue.close());
+    },
+  };
+}
+
+describe.each(platforms.slice(0, 2))('an application on %s', (_, platform) => {
+  /** Runs a scenario on both applications, requires the same observations, and returns the scenario's result. */
+  async function compare<T>(scenario: (application: Application) => Promise<T>): Promise<T> {
+    const observe = async (isLocked: boolean) => {
+      const application = await start(isLocked, platform);
+      reported.length = 0;
+      try {
+        const result = await scenario(application);
+        await Sentry.flush();
+        return {
+          result,
+          effects: application.effects,
+          logged: application.log.errors.map(String),
+          reported: [...reported],
+        };
+      } finally {
+        await application.close();
+      }
+    };
+    const expected = await observe(false);
+    expect(await observe(true)).toEqual(expected);
+    return expected.result;
+  }
+
+  async function forEachOutcome(call: (outcome: string) => Promise<unknown>): Promise<Record<string, unknown>> {
+    const results: Record<string, unknown> = {};
+    for (const outcome of Object.keys(OUTCOMES)) results[outcome] = await call(outcome);
+    return results;
+  }
+
+  const ROUTES = ['plain', 'handler', 'intercepted', 'stream', 'service', 'service-stream'];
+
+  it.each(ROUTES)('has the same results and errors on the route /%s', async (route) => {
+    const results = await compare(({ http }) => forEachOutcome((outcome) => http(`${route}/${outcome}`)));
+    expect(results).toMatchObject({ object: { status: 200 }, exception: { status: 409 }, bug: { status: 500 } });
+    if (route !== 'intercepted') expect(reported).toContain('TypeError');
+  });
+
+  it('returns the same Readable from a service', async () => {
+    expect(await compare(({ http }) => http('export'))).toMatchObject({ body: '["a","b"]' });
+  });
+
+  it('has the same results and errors in GraphQL', async () => {
+    const results = await compare(({ graphql }) => forEachOutcome(graphql));
+    expect(results['object']).toEqual([200, { data: { act: '{"paid":true}' } }]);
+  });
+
+  it('has the same results and errors in a microservice', async () => {
+    const results = await compare(({ message }) => forEachOutcome(message));
+    expect(results['lookalike']).toEqual([{ status: 'rejected', reason: { filtered: 'a duplicate order' } }]);
+  });
+
+  it('has the same results and errors when a library calls a method through ExternalContextCreator', async () => {
+    const results = await compare(({ app, orders }) => {
+      const handler = app.get(ExternalContextCreator).create(orders, orders.act as never, 'act');
+      return forEachOutcome((outcome) => Promise.allSettled([handler(outcome)]));
+    });
+    expect(results['object']).toEqual([{ status: 'fulfilled', value: { paid: true } }]);
+  });
+
+  it.each(ROUTES)('finishes the same work on /%s after a disconnect', async (route) => {
+    await compare(async ({ open, gate, effects, disconnected, http }) => {
+      const { leave } = open(`${route}/gated`);
+      await gate.reached;
+      leave();
+      await disconnected();
+      gate.open();
+      await until(() => effects.length === 1);
+      return http(`${route}/gated`);
+    });
+  });
+
+  it('ends an event stream with its client', async () => {
+    await compare(async ({ open, effects }) => {
+      const { begun, leave } = open('events');
+      await begun;
+      leave();
+      await until(() => effects.includes('unsubscribed'));
+    });
+  });
+
+  it('serves the same requests during a shutdown', async () => {
+    const results = await compare(async ({ app, gate, close, http, graphql, message }) => {
+      const running = http('handler/gated');
+      await gate.reached;
+      const during: unknown[] = [];
+      // As an application does that waits for its load balancer.
+      Object.assign(app.get(SentryModule), {
+        async beforeApplicationShutdown() {
+          during.push(await http('service/object'), await graphql('object'), await message('object'));
+          gate.open();
+        },
+      });
+      await close();
+      return [await running, ...during];
+    });
+    expect(results).toHaveLength(4);
+    expect(results[0]).toMatchObject({ status: 200 });
+  });
+
+  if (hasServer('redis')) {
+    it('completes and fails the same jobs', async () => {
+      const results = await compare(({ queue }) =>
+        forEachOutcome(async (outcome) => {
+          const added = await queue().add('act', outcome);
+          await until(async () => ['completed', 'failed'].includes(await added.getState()));
+          const { returnvalue, failedReason } = (await queue().getJob(added.id!))!;
+          return { returnvalue: returnvalue as unknown, failedReason };
+        }),
+      );
+      expect(results).toMatchObject({ object: { returnvalue: { paid: true } }, bug: { failedReason: 'a bug' } });
+    });
+
+    it('leaves the remaining jobs in their queue at a shutdown', async () => {
+      const result = await compare(async ({ app, queue, gate, effects, close, jobCounts }) => {
+        await queue().addBulk(
+          Array.from({ length: 200 }, (_, index) => ({ name: 'act', data: index === 0 ? 'gated' : 'object' })),
+        );
+        await gate.reached;
+        Object.assign(app.get(SentryModule), { onModuleDestroy: () => gate.open() });
+        await close();
+        const { completed = 0, failed, waiting = 0 } = await jobCounts();
+        // How many jobs start before the worker closes is a matter of timing.
+        const ran = effects.splice(0).length;
+        return { failed, unaccounted: 200 - completed - waiting, ranWithoutCompleting: ran - completed };
+      });
+      expect(result).toEqual({ failed: 0, unaccounted: 0, ranWithoutCompleting: 0 });
+    });
+  }
+
+  it('reports a programming error to Sentry, but not contention', async () => {
+    const { app, http, close } = await start(true, platform);
+    reported.length = 0;
+    const held = await app.get(LockService).acquire('intercepted:object');
+    expect(await http('intercepted/object')).toMatchObject({
+      status: 423,
+      body: '{"statusCode":423,"message":"Locked"}',
+    });
+    await held.release();
+    expect(await http('missing-key')).toMatchObject({ status: 500, body: expect.not.stringContaining('user') });
+    await close();
+    await Sentry.flush();
+    expect(reported).toEqual(['LockKeyError']);
+  });
+});
