@@ -85,6 +85,14 @@ export class WorkerProcess<Commands extends object = object> {
     await this.kill();
   }
 
+  /** Sends SIGTERM, and waits until the process has ended. */
+  async terminate(): Promise<void> {
+    this.#expectedEnd = true;
+    const exit = once(this.child, 'exit');
+    this.child.kill('SIGTERM');
+    await exit;
+  }
+
   /** @returns when it was dead at the latest, in ns */
   async kill(): Promise<bigint> {
     this.#expectedEnd = true;
