@@ -16,7 +16,8 @@ import { forwardService, requireSingletonOptions } from './nest/runtime-ref.js';
 import { LockShutdownModule, Shutdown } from './nest/shutdown.module.js';
 
 const logger = new Logger('LockModule');
-const CONFIGURED_SERVICE = Symbol('nestjs-distributed-lock:service');
+// A string, because Nest 12 cannot report a dependency cycle through a symbol.
+const CONFIGURED_SERVICE = 'LockService of LockModule.forRoot()';
 
 /** Options that shape the module itself. With `forRootAsync()`, set them next to `useFactory`. */
 export interface LockModuleExtras {

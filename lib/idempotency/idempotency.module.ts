@@ -15,7 +15,8 @@ import { readModuleOptions, type IdempotencyModuleOptions } from './idempotency.
 import { IdempotencyRuntime, IdempotencyRuntimeRef } from './idempotency.runtime.js';
 import { IdempotencyService } from './idempotency.service.js';
 
-const CONFIGURED_SERVICE = Symbol('nestjs-distributed-lock:idempotency-service');
+// A string, because Nest 12 cannot report a dependency cycle through a symbol.
+const CONFIGURED_SERVICE = 'IdempotencyService of IdempotencyModule.forRoot()';
 
 const definition = new ConfigurableModuleBuilder<IdempotencyModuleOptions>({ moduleName: 'Idempotency' })
   .setClassMethodName('forRoot')

@@ -43,8 +43,10 @@ export class Shutdown {
   }
 }
 
-/** The hooks that one of the two sentinels has received, and the other not yet. */
-class PendingHooks extends Set<string> {}
+/** The distance of the sentinel that Nest calls first. It is known once the shutdown has begun. */
+class HookOrder {
+  first: number | undefined;
+}
 
 /**
  * Nest calls a hook on one module after the other, sorted by their distance from the root, in a direction that depends on its version.
@@ -52,32 +54,35 @@ class PendingHooks extends Set<string> {}
  */
 abstract class SentinelModule implements OnModuleDestroy, BeforeApplicationShutdown, OnApplicationShutdown {
   @Inject(Shutdown) private readonly shutdown!: Shutdown;
-  @Inject(PendingHooks) private readonly pending!: PendingHooks;
+  @Inject(HookOrder) private readonly order!: HookOrder;
 
-  constructor(modules: ModulesContainer, distance: number) {
+  constructor(
+    modules: ModulesContainer,
+    private readonly distance: number,
+  ) {
     for (const module of modules.values()) if (Object.is(module.metatype, new.target)) module.distance = distance;
   }
 
   onModuleDestroy(): void {
+    this.order.first ??= this.distance;
     this.shutdown.begin();
   }
 
   async beforeApplicationShutdown(): Promise<void> {
-    if (this.isLast('beforeApplicationShutdown')) await this.shutdown.finishRunning();
+    if (this.isLast) await this.shutdown.finishRunning();
   }
 
   async onApplicationShutdown(): Promise<void> {
-    if (this.isLast('onApplicationShutdown')) await this.shutdown.close();
+    if (this.isLast) await this.shutdown.close();
   }
 
-  private isLast(hook: string): boolean {
-    if (this.pending.delete(hook)) return true;
-    this.pending.add(hook);
-    return false;
+  /** Does not count calls, because Nest 10 and 11 run overlapping shutdowns side by side. */
+  private get isLast(): boolean {
+    return this.order.first !== this.distance;
   }
 }
 
-@Module({ providers: [Shutdown, PendingHooks], exports: [Shutdown, PendingHooks] })
+@Module({ providers: [Shutdown, HookOrder], exports: [Shutdown, HookOrder] })
 class LockShutdownCoreModule extends SentinelModule {
   constructor(@Inject(ModulesContainer) modules: ModulesContainer) {
     super(modules, Infinity);

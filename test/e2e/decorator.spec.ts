@@ -90,6 +90,18 @@ describe('@DistributedLock on a service', () => {
     expect([Reflect.getMetadata('above', pay), Reflect.getMetadata('below', pay)]).toEqual([1, 2]);
   });
 
+  it('keeps the properties with which another decorator has marked the function', () => {
+    const mark = Symbol('mark');
+    const Marked: MethodDecorator = (_target, _name, { value }) =>
+      void Object.defineProperty(value, mark, { value: true });
+    class Service {
+      @DistributedLock('order')
+      @Marked
+      async pay(): Promise<void> {}
+    }
+    expect(Reflect.get(Service.prototype.pay, mark)).toBe(true);
+  });
+
   it("rethrows the method's error unchanged", async () => {
     const error = new NotFoundException('no such order');
     @Injectable()

@@ -30,7 +30,7 @@ import { SentryGlobalFilter, SentryModule } from '@sentry/nestjs/setup';
 import { Queue, type Job } from 'bullmq';
 import type { Socket } from 'node:net';
 import { Readable } from 'node:stream';
-import { catchError, defer, finalize, lastValueFrom, NEVER, startWith, throwError, Observable } from 'rxjs';
+import { catchError, defer, finalize, lastValueFrom, NEVER, startWith, throwError, toArray, Observable } from 'rxjs';
 import { DistributedLock, LockService } from '../../lib/index.js';
 import { hasServer } from '../support/servers/available.js';
 import { freePort, RedisServer } from '../support/servers/redis/redis-server.js';
@@ -266,7 +266,7 @@ async function start(isLocked: boolean, { adapter, open }: Platform) {
     },
     async message(outcome: string): Promise<unknown> {
       const client = clientOf(tcp);
-      const reply = lastValueFrom(client.send('act', outcome), { defaultValue: 'none' });
+      const reply = lastValueFrom(client.send('act', outcome).pipe(toArray()));
       return Promise.allSettled([reply]).finally(() => client.close());
     },
     queue: () => app.get<Queue>(getQueueToken('orders')),

@@ -94,6 +94,18 @@ describe('<ctx.…> on a method whose parameter names are hidden', () => {
   });
 });
 
+it('reads the parameters of a method that uses import.meta', () => {
+  expect(() => {
+    class Orders {
+      @DistributedLock('order:<id>')
+      async pay(id: string): Promise<string> {
+        return import.meta.url + id;
+      }
+    }
+    return Orders;
+  }).not.toThrow();
+});
+
 it('names the fix when esbuild has renamed a parameter without minifying', () => {
   const source = 'const order = 1; class Orders { async pay(order) { return order } }; result.order = order';
   expect(() => decorateCompiled(source, DistributedLock('order:<order.id>'))).toThrow(

@@ -16,7 +16,20 @@ import { Test } from '@nestjs/testing';
 import fc from 'fast-check';
 import { AsyncResource } from 'node:async_hooks';
 import type { Socket } from 'node:net';
-import { concatMap, defer, from, lastValueFrom, mergeMap, NEVER, of, retry, tap, timeout, Observable } from 'rxjs';
+import {
+  concatMap,
+  defer,
+  firstValueFrom,
+  from,
+  lastValueFrom,
+  mergeMap,
+  NEVER,
+  of,
+  retry,
+  tap,
+  timeout,
+  Observable,
+} from 'rxjs';
 import { DistributedLock, LockInterceptor, LockService } from '../../lib/index.js';
 import { LockScope } from '../../lib/nest/interceptors/lock.scope.js';
 import { silent } from '../support/fakes/silent-logger.js';
@@ -169,6 +182,28 @@ describe('a handler among interceptors', () => {
       }),
       { numRuns: 300 },
     );
+  });
+
+  it('is not aborted by an interceptor that takes only its first value', async () => {
+    let signal: AbortSignal | undefined;
+    @Injectable()
+    class Accounts {
+      @Inject(LockService) private readonly locks!: LockService;
+
+      @DistributedLock('account', { abortOnDisconnect: true })
+      @UseInterceptors({
+        intercept: (_context, next) => from(firstValueFrom(next.handle()).then(() => signal?.aborted)),
+      })
+      async deposit(): Promise<void> {
+        signal = this.locks.current()?.signal;
+      }
+    }
+    const app = await Test.createTestingModule({ imports: [lockModule()], providers: [Accounts] })
+      .setLogger(silent)
+      .compile();
+    const accounts = app.get(Accounts);
+    expect(await app.get(ExternalContextCreator).create(accounts, accounts.deposit, 'deposit')()).toBe(false);
+    await app.close();
   });
 
   it('can be retried by a decorator above its lock', async () => {

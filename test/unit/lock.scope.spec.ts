@@ -9,7 +9,7 @@ const rpcContext = () => ({ getType: () => 'rpc', getHandler: () => rpcContext }
 it('retains nothing of its handler after it closes, even if background work retains the scope', async () => {
   setFlagsFromString('--expose-gc');
   const collect = runInNewContext('gc') as () => void;
-  const scope = new LockScope(rpcContext());
+  const scope = new LockScope(rpcContext(), {});
   const ended = (): WeakRef<object> => {
     const result = {};
     scope.run(() => scope.deferRelease(() => Promise.resolve(result)));
@@ -26,7 +26,7 @@ it('retains nothing of its handler after it closes, even if background work reta
 it('keeps its request after it closes if contexts are retained', async () => {
   LockScope.retainContexts();
   const context = rpcContext();
-  const scope = new LockScope(context);
+  const scope = new LockScope(context, {});
   void scope.run(() => scope.close());
   expect(scope.context).toBe(context);
 });

@@ -48,7 +48,11 @@ export function property(value: unknown, name: string): unknown {
 function parseFunction(source: string): FunctionNode | undefined {
   for (const text of [`({${source}})`, `(${source})`]) {
     try {
-      const program = parse(text, { ecmaVersion: 'latest', checkPrivateFields: false });
+      const program = parse(text, {
+        ecmaVersion: 'latest',
+        checkPrivateFields: false,
+        allowImportExportEverywhere: true,
+      });
       return findFunction(program);
     } catch {
       // Tries the next form.

@@ -137,7 +137,7 @@ function lockedBy(key: KeySource, options: object) {
       keysOf,
     });
     descriptor.value = keepIdentity(locked, method);
-    addLockMetadata(locked, { id, place, shape, endless, options: given });
+    addLockMetadata(target, name, locked, { id, place, shape, endless, options: given });
     injectService(target);
     bindInterceptor(target, name, descriptor);
   };
@@ -177,12 +177,14 @@ export function layersOf(method: object): object[] {
   return inner ? [method, ...layersOf(inner)] : [method];
 }
 
-/** Copies a method's name, length and metadata to its wrapper, so that the order of decorators does not matter. */
+/** Copies a method's properties and metadata to its wrapper, so that the order of decorators does not matter. */
 export function keepIdentity(locked: Method, method: Method): Method {
   keepParameters(locked, method);
   wrappedMethods.set(locked, method);
-  for (const property of ['name', 'length'] as const) {
-    Object.defineProperty(locked, property, { value: method[property], configurable: true });
+  // Besides the name and the length, these are the marks of other decorators: Sentry would wrap an unmarked method again.
+  for (const property of Reflect.ownKeys(method)) {
+    if (property === 'prototype' || property === 'arguments' || property === 'caller') continue;
+    Object.defineProperty(locked, property, Object.getOwnPropertyDescriptor(method, property) as PropertyDescriptor);
   }
   for (const key of Reflect.getOwnMetadataKeys(method) as unknown[]) {
     Reflect.defineMetadata(key, Reflect.getOwnMetadata(key, method), locked);

@@ -6,6 +6,7 @@ import {
   isBoundByApplication,
   unmetScopeRequirement,
 } from '../interceptors/interceptor-binding.js';
+import { restoreLockMetadata } from '../metadata/lock.metadata.js';
 import { decoratedClasses } from './decorated-classes.js';
 
 const logger = new Logger('LockModule');
@@ -19,11 +20,13 @@ export class LockInterceptorBindingModule implements OnModuleInit {
     @Inject(ApplicationConfig) private readonly config: ApplicationConfig,
   ) {
     // All decorators have been applied by now, and Nest has not yet read the interceptors of any handler.
-    for (const { type, methods } of decoratedClasses(discovery, scanner))
+    for (const { type, methods } of decoratedClasses(discovery, scanner)) {
+      for (const { name, method } of methods) restoreLockMetadata(type.prototype, name, method);
       encloseInterceptors(
         type,
         methods.map(({ method }) => method),
       );
+    }
   }
 
   /** Warns of methods that need a request, unless the application binds the interceptor itself. Who calls them cannot be known. */

@@ -1,6 +1,7 @@
 // Decides which handlers have `LockInterceptor`, and where it stands among their other interceptors.
 import 'reflect-metadata';
-import { UseInterceptors, type NestInterceptor } from '@nestjs/common';
+import { UseInterceptors, type CallHandler, type ExecutionContext } from '@nestjs/common';
+import type { Observable } from 'rxjs';
 import { locksOf } from '../metadata/lock.metadata.js';
 import { LockInterceptor } from './lock.interceptor.js';
 import { LockScope } from './lock.scope.js';
@@ -18,12 +19,17 @@ const HANDLER_METADATA = [
   'graphql:resolve_property',
 ];
 
-const forMethod = new LockInterceptor();
+/** The interceptor that a decorator binds. Each position has an instance of its own, by which a scope recognizes a retry. */
+class MethodInterceptor extends LockInterceptor {}
+
 /** Leaves the other handlers of its class as they are. */
-const forClass: NestInterceptor = {
-  intercept: (context, next) =>
-    locksOf(context.getHandler()).length > 0 ? forMethod.intercept(context, next) : next.handle(),
-};
+class ClassInterceptor extends MethodInterceptor {
+  override intercept(context: ExecutionContext, next: CallHandler): Observable<unknown> {
+    return locksOf(context.getHandler()).length > 0 ? super.intercept(context, next) : next.handle();
+  }
+}
+
+const isBoundByDecorator = (interceptor: unknown): boolean => interceptor instanceof MethodInterceptor;
 
 /** Returns the interceptors of a class or a method. */
 export function interceptorsOf(target: object): unknown[] {
@@ -32,13 +38,15 @@ export function interceptorsOf(target: object): unknown[] {
 
 /** Whether an interceptor is a `LockInterceptor` that no decorator of this package has bound. */
 export function isBoundByApplication(interceptor: unknown): boolean {
-  return interceptor === LockInterceptor || (interceptor instanceof LockInterceptor && interceptor !== forMethod);
+  return (
+    interceptor === LockInterceptor || (interceptor instanceof LockInterceptor && !isBoundByDecorator(interceptor))
+  );
 }
 
 /** Binds the interceptor to a decorated method, once. It has an effect only if Nest calls the method as a handler. */
 export function bindInterceptor(target: object, name: string | symbol, descriptor: PropertyDescriptor): void {
-  if (!interceptorsOf(descriptor.value as object).includes(forMethod))
-    UseInterceptors(forMethod)(target, name, descriptor);
+  if (!interceptorsOf(descriptor.value as object).some(isBoundByDecorator))
+    UseInterceptors(new MethodInterceptor())(target, name, descriptor);
 }
 
 /** Records that a method works only within the {@link LockScope} of a request. */
@@ -55,16 +63,16 @@ export function requireScope(prototype: object, name: string | symbol, place: st
 export function encloseInterceptors(type: object, methods: readonly object[]): void {
   const locked = methods.filter((method) => locksOf(method).length > 0);
   if (locked.length === 0) return;
-  const interleaved = (target: object, ours: NestInterceptor): unknown[] =>
-    interceptorsOf(target).flatMap((each) => (each === ours ? [] : [ours, each]));
+  const interleaved = (target: object, Ours: typeof MethodInterceptor): unknown[] =>
+    interceptorsOf(target).flatMap((each) => (isBoundByDecorator(each) ? [] : [new Ours(), each]));
   for (const method of locked)
-    Reflect.defineMetadata(INTERCEPTORS, [...interleaved(method, forMethod), forMethod], method);
-  if (interceptorsOf(type).length > 0) Reflect.defineMetadata(INTERCEPTORS, interleaved(type, forClass), type);
+    Reflect.defineMetadata(INTERCEPTORS, [...interleaved(method, MethodInterceptor), new MethodInterceptor()], method);
+  if (interceptorsOf(type).length > 0) Reflect.defineMetadata(INTERCEPTORS, interleaved(type, ClassInterceptor), type);
 }
 
 /** Returns the location of a method that requires a scope but does not open one, because it is not a handler. */
 export function unmetScopeRequirement(prototype: object, name: string, method: object): string | undefined {
   const opensScope =
-    interceptorsOf(method).includes(forMethod) && HANDLER_METADATA.some((key) => Reflect.hasMetadata(key, method));
+    interceptorsOf(method).some(isBoundByDecorator) && HANDLER_METADATA.some((key) => Reflect.hasMetadata(key, method));
   return opensScope ? undefined : (Reflect.getMetadata(REQUIRES_SCOPE, prototype, name) as string | undefined);
 }

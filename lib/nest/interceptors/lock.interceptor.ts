@@ -24,7 +24,7 @@ export class LockInterceptor implements NestInterceptor {
     const resource = new AsyncResource('LockScope');
     return new Observable((subscriber) =>
       resource.runInAsyncScope(() => {
-        const scope = new LockScope(context);
+        const scope = new LockScope(context, this);
         const start = (): void => scope.run(() => relay(scope, context, next.handle(), subscriber));
         const released = scope.outer?.releaseEarlierAttempt();
         if (released === undefined) start();
@@ -56,6 +56,28 @@ function relay(
     else void exceptionFor(context, error).then((exception) => subscriber.error(exception));
   };
   let isSettled = false;
+  // A value waits for a completion that follows at once. The last one is then sent after the release, and together with the completion,
+  // on which the clients of microservices depend.
+  const pending: unknown[] = [];
+  const flush = (): void => {
+    if (pending.length > 0) subscriber.next(pending.pop());
+  };
+  const emit = (value: unknown): void => {
+    flush();
+    pending.push(value);
+    if (scope.hasWork) queueMicrotask(() => isSettled || flush());
+    else flush();
+  };
+  const settle = (end: () => void, onLost: (error: unknown) => void): void => {
+    isSettled = true;
+    const deliver = (): void => {
+      flush();
+      end();
+    };
+    const released = scope.close();
+    if (released === undefined) deliver();
+    else released.then(deliver, onLost);
+  };
 
   subscriber.add(() => {
     if (isSettled) return;
@@ -67,25 +89,17 @@ function relay(
 
   const values = source.pipe(
     takeWhile((value) => {
-      subscriber.next(value);
+      emit(value);
       return !subscriber.closed || !sendsEveryValue(context);
     }),
   );
   work.add(
     values.subscribe({
       error: (error: unknown) => {
-        isSettled = true;
         const rethrow = (): void => fail(error);
-        const released = scope.close();
-        if (released === undefined) rethrow();
-        else released.then(rethrow, rethrow);
+        settle(rethrow, rethrow);
       },
-      complete: () => {
-        isSettled = true;
-        const released = scope.close();
-        if (released === undefined) subscriber.complete();
-        else released.then(() => subscriber.complete(), fail);
-      },
+      complete: () => settle(() => subscriber.complete(), fail),
     }),
   );
 }

@@ -47,6 +47,8 @@ export class LockScope implements Cancellation, Due {
   slot = 0;
   readonly #call: HandlerCall;
   readonly #handler: object;
+  /** The interceptor that opened the scope, which identifies its position among the handler's interceptors. */
+  readonly #opener: object;
   readonly #outer: LockScope | undefined;
   /** The scope of the latest attempt. An interceptor that retries makes several. */
   #inner: LockScope | undefined;
@@ -63,12 +65,13 @@ export class LockScope implements Cancellation, Due {
   #controller: AbortController | undefined;
   #unwatchClient: (() => void) | undefined;
 
-  constructor(context: ExecutionContext) {
+  constructor(context: ExecutionContext, opener: object) {
     const call = calls.get(context) ?? {};
     if (call.latest === undefined) calls.set(context, call);
-    const outer = LockScope.#enclosing(call);
+    const outer = LockScope.#enclosing(call, opener);
     call.latest = this;
     this.#call = call;
+    this.#opener = opener;
     this.#outer = outer;
     this.#context = context;
     this.#handler = context.getHandler();
@@ -91,13 +94,17 @@ export class LockScope implements Cancellation, Due {
   }
 
   /** Returns the scope in which a new scope of the call opens. */
-  static #enclosing(call: HandlerCall): LockScope | undefined {
-    const current = scopes.get();
-    // Only the async context tells a retry inside an abandoned scope from one outside. An interceptor with callbacks can lose it.
-    const isKnown = current !== undefined && current.#call === call;
-    let scope = isKnown ? current : call.latest;
-    while (scope !== undefined && (scope.#isAbandoned ? !isKnown : scope.#isClosed)) scope = scope.#outer;
-    return scope;
+  static #enclosing(call: HandlerCall, opener: object): LockScope | undefined {
+    let scope = scopes.get();
+    if (scope !== undefined && scope.#call === call) {
+      // A retry can start in the async context of the attempt that failed.
+      while (scope !== undefined && scope.#isClosed && !scope.#isAbandoned) scope = scope.#outer;
+      return scope;
+    }
+    // This is the first scope, or an interceptor with callbacks has lost the async context. A position that recurs is a retry.
+    for (scope = call.latest; scope !== undefined; scope = scope.#outer)
+      if (scope.#opener === opener) return scope.#outer;
+    return call.latest;
   }
 
   /** The execution context. It is `undefined` after the scope closes, unless {@link retainContexts} was called. */

@@ -16,8 +16,20 @@ export interface LockMetadata {
   readonly options: LockOptions;
 }
 
-export function addLockMetadata(method: object, lock: LockMetadata): void {
-  Reflect.defineMetadata(LOCKS, [...locksOf(method), lock], method);
+/** Records a lock on the method's function, and on its prototype in case another decorator replaces that function. */
+export function addLockMetadata(prototype: object, name: string | symbol, method: object, lock: LockMetadata): void {
+  const locks = [...((Reflect.getOwnMetadata(LOCKS, prototype, name) ?? []) as LockMetadata[]), lock];
+  Reflect.defineMetadata(LOCKS, locks, prototype, name);
+  Reflect.defineMetadata(LOCKS, locks, method);
+}
+
+/** Records the locks of a method on its final function, which a decorator may have replaced without copying its metadata. */
+export function restoreLockMetadata(prototype: object | null, name: string, method: object): void {
+  let owner = prototype;
+  // An override is not locked, so the search ends at the class that declares the method.
+  while (owner !== null && !Object.hasOwn(owner, name)) owner = Reflect.getPrototypeOf(owner);
+  const locks: unknown = owner && Reflect.getOwnMetadata(LOCKS, owner, name);
+  if (locks) Reflect.defineMetadata(LOCKS, locks, method);
 }
 
 /** Returns the locks that a method runs under, outermost last. */

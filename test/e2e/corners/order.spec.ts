@@ -71,10 +71,10 @@ class Orders {
     return `${id} under ${this.locks.current()?.key}`;
   }
 
-  @Get('wrong/:id')
+  @Get('above/:id')
   @Transactional()
   @DistributedLock('order:<id>', { wait: '50ms' })
-  async wrong(@Param('id') id: string): Promise<string> {
+  async above(@Param('id') id: string): Promise<string> {
     return `${id} under ${this.locks.current()?.key}`;
   }
 
@@ -118,11 +118,11 @@ describe('other decorators that wrap the method', () => {
     expect(happened).toEqual(['acquired', 'begin', 'commit', 'released']);
   });
 
-  it('a transaction above the lock is committed after the release, which is the wrong order, but it still locks and responds with 423', async () => {
-    expect(await (await fetch(`${url}/wrong/7`)).text()).toBe('7 under order:7');
-    expect(happened).toEqual(['begin', 'acquired', 'released', 'commit']);
+  it('a transaction above the lock of a handler is committed before the release too, although it drops the metadata', async () => {
+    expect(await (await fetch(`${url}/above/7`)).text()).toBe('7 under order:7');
+    expect(happened).toEqual(['begin', 'acquired', 'commit', 'released']);
     await using _held = await app.get(LockService).acquire('order:7');
-    expect((await fetch(`${url}/wrong/7`)).status).toBe(423);
+    expect((await fetch(`${url}/above/7`)).status).toBe(423);
   });
 
   it('parameter names removed by an inner decorator cause an error when the class is defined', () => {

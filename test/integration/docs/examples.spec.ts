@@ -53,6 +53,12 @@ const withServers = here.filter(
     (hasServer('postgres') || !/postgres|dataSource/i.test(code)),
 );
 
+class PassThrough {
+  intercept(_context: unknown, next: { handle(): unknown }): unknown {
+    return next.handle();
+  }
+}
+
 const PRELUDE = readFileSync('test/support/example-prelude.ts', 'utf8');
 const cleanUps: (() => unknown)[] = [];
 /** What an example has made by `LockModule.forRoot()`, and put into no module. */
@@ -131,7 +137,12 @@ function declared(locks: LockService): Record<string, unknown> {
       connection: postgresUrl,
     },
     ...{ TypeOrmModule: { forRoot: () => ({ module: class {} }) }, typeOrmOptions: {} },
-    ...{ Transactional: () => () => undefined, pager: { page: done }, consumePrices: () => sleep(5) },
+    ...{
+      Transactional: () => () => undefined,
+      TransactionInterceptor: PassThrough,
+      pager: { page: done },
+      consumePrices: () => sleep(5),
+    },
     ...{ OrderService, OrderDto: Declared, Order: Declared, OrderPaid: Declared, PayOrder: Declared, Shop: Declared },
   };
 }

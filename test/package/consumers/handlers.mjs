@@ -2,24 +2,18 @@
 import 'reflect-metadata';
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { isDeepStrictEqual } from 'node:util';
 import * as common from '@nestjs/common';
 import * as core from '@nestjs/core';
 import { concatMap } from 'rxjs';
 
 const { Catch, Controller, Get, HttpException, Inject, Module, UseInterceptors } = common;
 
-/** Returns the members of the prototypes of Nest's classes, and of their base classes. */
-function prototypeMembers(...classes) {
-  const members = [];
-  for (const { prototype } of classes.filter((value) => typeof value === 'function')) {
-    for (let object = prototype; object && object !== Object.prototype; object = Object.getPrototypeOf(object))
-      members.push(Object.getOwnPropertyDescriptors(object));
-  }
-  return members;
-}
-
-const nestClasses = [common, core, await import('@nestjs/core/helpers/context-creator.js')].flatMap(Object.values);
-const before = prototypeMembers(...nestClasses);
+const nestClasses = [common, core, await import('@nestjs/core/helpers/context-creator.js')]
+  .flatMap(Object.values)
+  .filter((value) => value?.prototype !== undefined);
+const membersOf = ({ prototype }) => Object.getOwnPropertyDescriptors(prototype);
+const before = nestClasses.map(membersOf);
 const { DistributedLock, LockModule, LockService } = await import('nestjs-distributed-lock');
 const { memoryStore } = await import('nestjs-distributed-lock/memory');
 
@@ -94,4 +88,5 @@ assert.deepEqual(await call('refund'), [500, null, { statusCode: 500, message: '
 await call('deposit');
 assert.deepEqual(order, ['method', 'controller', 'released']);
 
-assert.deepEqual(prototypeMembers(...nestClasses), before, 'a prototype of Nest was modified');
+const modified = nestClasses.filter((type, index) => !isDeepStrictEqual(membersOf(type), before[index]));
+assert.deepEqual(modified, []);

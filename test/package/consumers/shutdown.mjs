@@ -50,3 +50,12 @@ assert.deepEqual(
 );
 assert.equal(abandoned.held, false);
 await assert.rejects(locks.acquire('key'), { code: 'LOCK_SHUTDOWN' });
+
+// Nest 10 and 11 run two overlapping shutdowns side by side. The stores close when the first has called all hooks.
+seen.length = 0;
+const twice = await NestFactory.createApplicationContext(
+  locking({ imports: [LockModule.forRoot({ store: memoryStore() })] }),
+  { logger: false },
+);
+await Promise.allSettled([twice.close(), twice.close()]);
+assert.ok(seen.some(([hook]) => hook === 'onApplicationShutdown'));

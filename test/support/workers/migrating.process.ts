@@ -10,6 +10,7 @@ import { redlockStore } from 'nestjs-distributed-lock/redlock';
 import { withTestLocks } from 'nestjs-distributed-lock/testing';
 import { createRequire } from 'node:module';
 import { resolve } from 'node:path';
+import { LOCK_RUNTIME } from '../../../lib/nest/decorators/locked-method.js';
 import { examples, pages, runnable, type Example } from '../documentation.js';
 
 /* eslint-disable @typescript-eslint/no-explicit-any -- Half of these packages have no types, or types of another Nest. */
@@ -81,10 +82,12 @@ const murlock = load('murlock');
 const OrderService = runnable(below('murlock')[0]!, murlock) as new () => object;
 const WithBoth = runnable(below('murlock')[2]!, { ...murlock, DistributedLock }) as new () => object;
 for (const each of [OrderService, WithBoth]) common.Injectable()(each);
+// This application runs on another copy of Nest, so it cannot import LockModule. It receives what that module would inject.
+const ref = Reflect.get(withTestLocks(new WithBoth(), locks), LOCK_RUNTIME) as object;
 class MurLockApp {}
 common.Module({
   imports: [murlock.MurLockModule.forRoot({ redisOptions: { url }, wait: 100, maxAttempts: 1, logLevel: 'error' })],
-  providers: [OrderService, WithBoth, { provide: locks.runtime.constructor, useValue: locks.runtime }],
+  providers: [OrderService, WithBoth, { provide: ref.constructor, useValue: ref }],
 })(MurLockApp);
 const murApp = await core.NestFactory.createApplicationContext(MurLockApp, { logger: ['error'] });
 await Object.assign(murApp.get(OrderService), { shop: shopFor('murlock, old') }).pay('7');

@@ -28,7 +28,7 @@ it('refuses a blocked call whose client disconnected before the wait', async () 
   const leave = await admission.enter(['held'], Infinity, {});
   const response = new ServerResponse(new IncomingMessage(new Socket())).destroy();
   const context = { getType: () => 'http', getHandler: () => undefined, getArgByIndex: () => response };
-  const scope = new LockScope(context as unknown as ExecutionContext);
+  const scope = new LockScope(context as unknown as ExecutionContext, {});
   await expect(admission.enter(['a'], Infinity, { callerGone: scope })).rejects.toThrow('the client disconnected');
   leave();
   await expect(admission.enter(['b'], Infinity, {})).resolves.toBeDefined();
