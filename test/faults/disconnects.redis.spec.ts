@@ -64,7 +64,7 @@ test(
     expect(Math.min(served, contended, left)).toBeGreaterThan(0);
     for (const { gone } of after) {
       expect(Math.min(gone.waiting, gone.inBody)).toBeGreaterThan(0);
-      // Who has left gives up the place in the queue, unless the lock was on its way at that very moment.
+      // A client that leaves a held key gives up its place, unless the key is handed over before the disconnect is noticed.
       expect(gone.before).toBeLessThan(gone.waiting / 20);
     }
 

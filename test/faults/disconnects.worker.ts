@@ -22,7 +22,7 @@ export interface Report {
   /** Keys that have a holder or a waiter. */
   readonly taken: readonly string[];
   readonly bodies: { readonly begun: number; readonly ended: number };
-  /** Clients that disconnected: while waiting for the lock, during the handler, and before a handler that ran nevertheless. */
+  /** Clients that disconnected: while waiting for the lock, during the handler, and while their key was held here, but whose handler ran nevertheless. */
   readonly gone: { readonly waiting: number; readonly inBody: number; readonly before: number };
   /** Responses that were not garbage collected, and so retain their requests, scopes and listeners. */
   readonly answersAlive: number;
@@ -46,6 +46,9 @@ process.on('warning', (warning) => warnings.push(warning.message));
 const bodies = { begun: 0, ended: 0 };
 const gone = { waiting: 0, inBody: 0, before: 0 };
 const begun = new WeakSet<Request>();
+/** Requests whose client left while another request of this process held their key. A free key lets the handler run. */
+const leftTheQueue = new WeakSet<Request>();
+const running = new Set<string>();
 let answersAlive = 0;
 const collected = new FinalizationRegistry(() => (answersAlive -= 1));
 
@@ -60,8 +63,10 @@ class Items {
   ): Promise<string> {
     bodies.begun += 1;
     begun.add(request);
-    if (request.res?.destroyed) gone.before += 1;
+    if (leftTheQueue.has(request)) gone.before += 1;
+    running.add(id);
     await sleep(time);
+    running.delete(id);
     bodies.ended += 1;
     return id;
   }
@@ -80,6 +85,7 @@ app.use((request: Request, response: Response, next: NextFunction) => {
   response.once('close', () => {
     if (response.writableFinished) return;
     gone[begun.has(request) ? 'inBody' : 'waiting'] += 1;
+    if (running.has(request.path.split('/')[2]!)) leftTheQueue.add(request);
   });
   next();
 });
