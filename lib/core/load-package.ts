@@ -1,4 +1,5 @@
 import { LockOptionsError } from './errors/index.js';
+import { detailOf } from './errors/lock.error.js';
 
 /** The outcome of importing a package: its exports, or the error. */
 export type Imported = { readonly names: object } | { readonly failure: unknown; readonly isOutdated?: true };
@@ -51,7 +52,7 @@ export async function findPackage(place: string, { name, exports, load, minimum 
   const imported = await load();
   if ('failure' in imported) {
     if (isMissing(name, imported.failure)) return imported;
-    throw notLoaded(place, name, reasonOf(imported.failure), imported.failure);
+    throw notLoaded(place, name, detailOf(imported.failure), imported.failure);
   }
   // If Node cannot detect the named exports of a CommonJS package, they are on its default export.
   const { default: inner } = imported.names as { default?: object };
@@ -84,11 +85,7 @@ export async function loadPackage<Names extends object>(
 /** Returns whether the package itself is missing, as opposed to one of its dependencies. */
 function isMissing(name: string, error: unknown): boolean {
   const { code } = Object(error) as { code?: unknown };
-  return (code === 'ERR_MODULE_NOT_FOUND' || code === 'MODULE_NOT_FOUND') && reasonOf(error).includes(`'${name}'`);
-}
-
-function reasonOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
+  return (code === 'ERR_MODULE_NOT_FOUND' || code === 'MODULE_NOT_FOUND') && detailOf(error).includes(`'${name}'`);
 }
 
 function notLoaded(place: string, name: string, reason: string, cause?: unknown): LockOptionsError {

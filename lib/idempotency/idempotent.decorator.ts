@@ -12,7 +12,6 @@ import { locksOf } from '../nest/metadata/lock.metadata.js';
 import type { Method } from '../nest/decorators/locked-method.js';
 import { bindInterceptor, requireScope } from '../nest/interceptors/interceptor-binding.js';
 import { LockScope } from '../nest/interceptors/lock.scope.js';
-import { httpResponseOf } from '../nest/interceptors/transports.js';
 import { RuntimeRef } from '../nest/runtime-ref.js';
 import { payloadOf, readHeaderKey, targetOf, type HeaderKey } from './header.key.js';
 import { isInsideAnyHandler, isInsideHandler, runRequest } from './http.request.js';
@@ -110,7 +109,7 @@ function wrap(method: Method, idempotent: IdempotentMethod, identify: Identify, 
       !isInsideAnyHandler()
     )
       throw scope.reason;
-    const request = isRequestFor(idempotent, scope?.context) ? scope?.context : undefined;
+    const request = requestFor(idempotent, scope);
     const identity = await identify(this, args, request);
     if (identity === undefined) return method.apply(this, args);
 
@@ -136,14 +135,12 @@ function runtimeRefOf(self: unknown, place: string): IdempotencyRuntimeRef {
   );
 }
 
-/** Whether Nest calls the method as the handler of an HTTP request. */
-function isRequestFor(idempotent: IdempotentMethod, context: ExecutionContext | undefined): boolean {
-  return (
-    context !== undefined &&
-    httpResponseOf(context) !== undefined &&
-    idempotentMethodOf(context.getHandler()) === idempotent &&
-    !isInsideHandler(context.getArgByIndex(1))
-  );
+/** Returns the execution context if Nest calls the method as the handler of an HTTP request. */
+function requestFor(idempotent: IdempotentMethod, scope: LockScope | undefined): ExecutionContext | undefined {
+  const { context, routeHandler } = scope ?? {};
+  if (context === undefined || routeHandler === undefined || idempotentMethodOf(routeHandler) !== idempotent)
+    return undefined;
+  return isInsideHandler(context.getArgByIndex(1)) ? undefined : context;
 }
 
 function byArguments(keysOf: ReturnType<typeof keyResolver>, { options, place }: IdempotentMethod): Identify {

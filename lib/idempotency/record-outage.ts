@@ -1,10 +1,9 @@
 import type { RecordStore } from '../core/contract/index.js';
 import { LockUnavailableError } from '../core/errors/index.js';
-import { detailOf } from '../core/errors/lock.error.js';
+import { detailOf, isRetryable } from '../core/errors/lock.error.js';
 
 /** Returns the error that a caller receives when a record store has failed. */
 export function recordOutage(records: RecordStore, key: string, cause: unknown): LockUnavailableError {
-  const { retryable = true } = Object(cause) as { retryable?: boolean };
   const detail = `The call for "${key}" did not run: the record store (${records.name}) failed: ${detailOf(cause)}`;
-  return new LockUnavailableError(detail, { key, cause, retryable });
+  return new LockUnavailableError(detail, { key, cause, retryable: isRetryable(cause) });
 }

@@ -32,7 +32,9 @@ export abstract class RuntimeRef<T> {
 
   /** Starts the runtime, and passes it or the failure to the calls that wait for it. */
   start(create: () => T | Promise<T>): Promise<T> {
-    const starting = (this.starting = (async () => (this.current = await create()))());
+    const createAndKeep = async (): Promise<T> => (this.current = await create());
+    const starting = createAndKeep();
+    this.starting = starting;
     for (const resolve of this.waiters) resolve(starting);
     this.waiters.clear();
     return starting;
@@ -95,15 +97,15 @@ export function forwardService(
       { token: configured, optional: true },
       { token: ref, optional: true },
     ],
-    useFactory: (found: unknown, runtime: RuntimeRef<unknown> | undefined) => {
-      if (!RuntimeRef.isReal(runtime)) {
+    useFactory: (found: unknown, runtimeRef: RuntimeRef<unknown> | undefined) => {
+      if (!RuntimeRef.isReal(runtimeRef)) {
         throw new LockOptionsError(
           `${module} is imported without options. Import ${module}.forRoot(${example}) once, in the root module. With isGlobal: false, ` +
             'import the module that this call returns wherever you need it.',
         );
       }
-      // Nest hides the failure of an optional dependency.
-      return found ?? runtime?.started(module);
+      // Nest injects `undefined` for an optional dependency that failed to start. `started()` then rejects with that failure.
+      return found ?? runtimeRef?.started(module);
     },
   };
 }

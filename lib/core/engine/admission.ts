@@ -9,6 +9,7 @@ import type { LockCall } from './lock.request.js';
 interface Candidate extends Queued<Candidate>, Activity {
   readonly keys: readonly string[];
   admit(): void;
+  interrupt(): void;
   refuse(reason: unknown): void;
 }
 
@@ -89,7 +90,7 @@ export class Admission {
   /** Rejects all waiting calls with `LockShutdownError`. */
   close(): void {
     // Re-reads the head each time, because a refusal can admit other calls and so remove them from the queue.
-    for (let next = this.#queue.head; next; next = this.#queue.head) next.refuse(new LockShutdownError(next.keys[0]));
+    for (let next = this.#queue.head; next; next = this.#queue.head) next.interrupt();
   }
 
   #admitNext(): void {

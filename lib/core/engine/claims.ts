@@ -2,6 +2,7 @@ import { sleep } from '../../utils/clock.js';
 import { jitter } from '../../utils/jitter.js';
 import { EXCLUSIVE, type AcquireRequest, type StoreHold, type Timer } from '../contract/index.js';
 import { LockShutdownError, LockUnavailableError } from '../errors/index.js';
+import { isRetryable } from '../errors/lock.error.js';
 import type { Backend } from './backend.js';
 import { checkAcquired, inspected } from './check-answers.js';
 import type { EngineContext } from './engine.context.js';
@@ -47,7 +48,7 @@ export class Claims {
         return await this.#attempt(backend, request);
       } catch (cause) {
         if (cause instanceof LockShutdownError) throw cause;
-        const { retryable = true } = Object(cause) as { retryable?: boolean };
+        const retryable = isRetryable(cause);
         if (!retryable || isOverdue()) {
           cleaner.abandon(backend, key, owner, ttl);
           events.emit('unavailable', { key, template, store: backend.name, waited: clock.now() - startedAt, cause });

@@ -15,8 +15,6 @@ export interface EngineContext {
   readonly events: LockEventHub;
   readonly watchdog: Watchdog;
   readonly cleaner: Cleaner;
-  /** Holds that are neither released nor lost. */
-  readonly holds: WaitGroup;
   /** Store operations that must finish before the stores are closed. */
   readonly pending: WaitGroup;
   tracer: LockTracer | undefined;

@@ -73,7 +73,6 @@ export class Hold implements LeaseListener, Activity {
     this.lease = lease;
     this.handOffs = handOffs;
     this.acquiredAt = context.clock.now();
-    context.holds.add();
     lease.assign(this, request);
   }
 
@@ -350,7 +349,6 @@ export class Hold implements LeaseListener, Activity {
     this.#state = state;
     this.#limitTimer?.cancel();
     this.lease.unassign(this);
-    this.context.holds.done();
   }
 
   #reportLoss(error: LockLostError, { atRelease }: { readonly atRelease: boolean }): void {

@@ -90,7 +90,6 @@ export class LockEngine implements LockTelemetrySource {
       events: this.events,
       watchdog: new Watchdog(clock),
       cleaner: new Cleaner(clock),
-      holds: new WaitGroup(),
       pending: new WaitGroup(),
       tracer: undefined,
     };
@@ -333,15 +332,15 @@ export class LockEngine implements LockTelemetrySource {
   }
 
   async #close(timeout: number): Promise<void> {
-    const { holds } = this.#context;
     this.announceShutdown();
     if (timeout > 0) await GracePeriod.idle([this.beginShutdown(timeout)]);
     this.#gracePeriod?.end();
     this.#isClosed = true;
     this.claims.close();
     for (const admission of this.#admissions.values()) admission.close();
+    // Waiters first, so that a lock that an abort listener releases is not handed off to one.
     for (const queue of this.#allQueues()) queue.shutDown();
-    while (holds.count > 0) for (const hold of this.holds) hold.shutDown();
+    for (const hold of this.holds) hold.shutDown();
     // A request in flight may still win its key, which must be released while the store is open.
     await this.#context.pending.idle();
     for (const queue of this.#allQueues()) queue.close();

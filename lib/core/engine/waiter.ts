@@ -19,7 +19,7 @@ const MIN_REFRESHED_WAIT_MS = 600;
 const MAX_REFRESH_LEAD_MS = 1_000;
 const NESTED_WAIT_WARNING_MS = 1_000;
 /** How often a waiter whose caller has gone checks whether the store has refused its key. */
-const ORPHAN_POLL_MS = 10;
+const CALLER_GONE_POLL_MS = 10;
 
 /** The reason why a wait ends without the key. */
 export type Refusal =
@@ -71,7 +71,7 @@ export class Waiter implements Queued<Waiter>, Activity {
   #reject!: (reason: unknown) => void;
   #timer: Timer | undefined;
   #warningTimer: Timer | undefined;
-  #orphanTimer: Timer | undefined;
+  #callerGoneTimer: Timer | undefined;
   #stopListening: (() => void) | undefined;
   #stopWatchingCaller: (() => void) | undefined;
   #queue: WaiterQueue | undefined;
@@ -120,7 +120,7 @@ export class Waiter implements Queued<Waiter>, Activity {
     if (callerGone === undefined) return;
     const leaveIfBlocked = (): void => {
       if (queue.isBlocked(this)) queue.refuse(this, { kind: 'cancelled', reason: callerGone.reason });
-      else this.#orphanTimer = this.context.clock.after(ORPHAN_POLL_MS, leaveIfBlocked);
+      else this.#callerGoneTimer = this.context.clock.after(CALLER_GONE_POLL_MS, leaveIfBlocked);
     };
     if (callerGone.aborted) leaveIfBlocked();
     else this.#stopWatchingCaller = onAbort(callerGone, leaveIfBlocked);
@@ -221,7 +221,7 @@ export class Waiter implements Queued<Waiter>, Activity {
   #stop(): void {
     this.#timer?.cancel();
     this.#warningTimer?.cancel();
-    this.#orphanTimer?.cancel();
+    this.#callerGoneTimer?.cancel();
     this.#stopListening?.();
     this.#stopWatchingCaller?.();
   }

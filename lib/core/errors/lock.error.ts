@@ -100,3 +100,9 @@ export function detailOf(error: unknown): string {
   if (isLockException(error)) return error.detail;
   return error instanceof Error ? error.message : String(error);
 }
+
+/** Whether a retry can succeed after a store has thrown `error`. A store denies that with `retryable: false`. */
+export function isRetryable(error: unknown): boolean {
+  const { retryable = true } = Object(error) as { retryable?: boolean };
+  return retryable;
+}

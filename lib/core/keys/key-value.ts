@@ -1,5 +1,6 @@
 import { LockKeyError } from '../errors/index.js';
 import { show } from '../options/duration.js';
+import { isObject } from '../options/rules.js';
 
 /** The types of value that can be interpolated into a key. */
 export type KeyValue = string | number | bigint | boolean;
@@ -28,10 +29,10 @@ export function valueEncoder(next: string): EncodeValue {
 
 function textOf(value: unknown, name: string, place: string): string {
   if (typeof value === 'string' ? value !== '' && value.isWellFormed() : isScalar(value)) return String(value);
-  const isObject = typeof value === 'object' && value !== null && !Array.isArray(value);
-  const fix = isObject
-    ? 'Name one of its properties. For an ID object such as an ObjectId, convert it in a key function: (id) => lockKey`order:${id.toString()}`. '
-    : '';
+  const fix =
+    isObject(value) && !Array.isArray(value)
+      ? 'Name one of its properties. For an ID object such as an ObjectId, convert it in a key function: (id) => lockKey`order:${id.toString()}`. '
+      : '';
   throw new LockKeyError(
     `${place}: ${name} is ${show(value)}, but must be a non-empty string, a finite number, a bigint or a boolean. ` +
       `${fix}Nothing was locked.`,

@@ -1,4 +1,5 @@
 import { systemClock, type Timer } from '../../core/contract/index.js';
+import { detailOf } from '../../core/errors/lock.error.js';
 import type { EtcdStream, EtcdWatchReply } from './etcd.client.js';
 import type { EtcdEndpoints } from './etcd.endpoints.js';
 
@@ -98,14 +99,14 @@ export class EtcdWatches {
       const open: OpenStream = { host, stream, pending: [], byId: new Map(), repliedAt: systemClock.now() };
       this.#open = open;
       stream.on('data', (reply) => this.#received(open, reply));
-      stream.on('error', (error) => this.#reopen(open, reasonOf(error), TOLERATED_FAILURES_WHILE_DOWN));
+      stream.on('error', (error) => this.#reopen(open, detailOf(error), TOLERATED_FAILURES_WHILE_DOWN));
       stream.on('end', () => this.#reopen(open, 'its stream has ended', TOLERATED_FAILURES_WHILE_DOWN));
       for (const watch of this.#watches) this.#register(open, watch);
       if (this.#watches.size === 0) this.#drop();
       else this.#checkLater();
     } catch (error) {
       this.#opening = false;
-      this.#retry(reasonOf(error), TOLERATED_FAILURES_WHILE_DOWN);
+      this.#retry(detailOf(error), TOLERATED_FAILURES_WHILE_DOWN);
     }
   }
 
@@ -194,10 +195,6 @@ export class EtcdWatches {
       this.#reopen(open, `there was no reply within ${this.settings.timeout} ms`, TOLERATED_FAILURES);
     });
   }
-}
-
-function reasonOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
 }
 
 /** Ends the stream before cancelling it. In the other order, etcd3 closes all connections to the member. */

@@ -1,6 +1,7 @@
 import { accessSync, constants, statSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { LockStoreError, isLockError, type LockError } from '../../core/errors/index.js';
+import { detailOf } from '../../core/errors/lock.error.js';
 
 // node:sqlite reports result codes as numbers. https://www.sqlite.org/rescode.html
 const NAMES: Partial<Record<number, string>> = {
@@ -35,7 +36,7 @@ export function toLockError(error: unknown, filename: string): LockError {
   if (isLockError(error)) return error;
   const reason = permanentReason(resultCode(error), filename);
   if (reason !== undefined) return new LockStoreError(reason, { cause: error, retryable: false });
-  const message = error instanceof Error ? error.message : String(error);
+  const message = detailOf(error);
   return new LockStoreError(`The lock database ${filename} failed: ${message}`, { cause: error });
 }
 
