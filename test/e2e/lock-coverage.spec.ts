@@ -124,9 +124,11 @@ describe('a handler among interceptors', () => {
         }));
         const [first, second] = [Math.min(...cuts), Math.max(...cuts)];
         // The documented set-up for global interceptors.
+        const needsInterceptor = (index: number) =>
+          index === outside.length || (transaction === 'callback' && index > outside.length);
         const globals = all
           .slice(0, first)
-          .flatMap((each, index) => (index === outside.length ? [new LockInterceptor(), each] : [each]));
+          .flatMap((each, index) => (needsInterceptor(index) ? [new LockInterceptor(), each] : [each]));
         const decorators = [
           DistributedLock('account', { returns: shape === 'observable' ? 'observable' : 'promise' }) as MethodDecorator,
           UseInterceptors(...all.slice(second)),
