@@ -52,7 +52,8 @@ export async function findPackage(place: string, { name, exports, load, minimum 
   const imported = await load();
   if ('failure' in imported) {
     if (isMissing(name, imported.failure)) return imported;
-    throw notLoaded(place, name, detailOf(imported.failure), imported.failure);
+    // The cause has the further lines, such as Node's require stack.
+    throw notLoaded(place, name, detailOf(imported.failure).replace(/\n.*/s, ''), imported.failure);
   }
   // If Node cannot detect the named exports of a CommonJS package, they are on its default export.
   const { default: inner } = imported.names as { default?: object };

@@ -66,7 +66,7 @@ describe.each(uses)('%s with %s', (place, name, advice, use) => {
     const failure = Object.assign(new Error(message), { code });
     await expect(use(failing(name, failure))).rejects.toMatchObject({
       code: 'LOCK_OPTIONS',
-      message: `${place}: ${name} could not be loaded: ${message}`,
+      message: `${place}: ${name} could not be loaded: ${message.split('\n')[0]}`,
       cause: failure,
     });
   });

@@ -1,4 +1,5 @@
 import { HttpException } from '@nestjs/common';
+import { printable } from '../../utils/printable.js';
 
 /** The stable error codes. Check them with `isLockError()`, because an application's own error can have the same `code`. */
 export const LockErrorCode = {
@@ -39,7 +40,7 @@ export abstract class LockException extends HttpException implements LockError {
   readonly key: string | undefined;
   /** The suggested delay before a retry, in whole seconds, or `undefined` if a retry cannot help. */
   readonly retryAfter: number | undefined;
-  /** The description for the developer. It can contain the key, the holder and the address of the store. */
+  /** The description for the developer. It can contain the key, the holder and the address of the store. Control characters are escaped. */
   declare readonly detail: string;
 
   protected constructor(
@@ -52,7 +53,7 @@ export abstract class LockException extends HttpException implements LockError {
     super(message, status);
     this.key = key;
     // Not enumerable, because the stack already shows it.
-    Object.defineProperty(this, 'detail', { value: detail });
+    Object.defineProperty(this, 'detail', { value: printable(detail) });
     if (cause !== undefined)
       Object.defineProperty(this, 'cause', { value: cause, enumerable: false, writable: true, configurable: true });
     this.stack = String(this.stack).replace(/^.*/, () => this.toString());
@@ -76,7 +77,8 @@ export abstract class PlainLockError extends Error implements LockError {
   readonly key: string | undefined;
 
   constructor(message: string, key?: string, cause?: unknown) {
-    super(message, cause === undefined ? undefined : { cause });
+    // The message can contain a key that a client has chosen.
+    super(printable(message), cause === undefined ? undefined : { cause });
     this.name = new.target.name;
     this.key = key;
   }

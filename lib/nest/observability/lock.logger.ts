@@ -3,6 +3,7 @@ import { inspect } from 'node:util';
 import type { StoreGuarantees } from '../../core/contract/index.js';
 import type { LockEventHub } from '../../core/engine/lock.events.js';
 import { detailOf } from '../../core/errors/lock.error.js';
+import { printable } from '../../utils/printable.js';
 
 /**
  * The minimum time between two log lines of one kind. An outage fails every call and renewal, which would flood the
@@ -16,8 +17,11 @@ export function logLockEvents(
   logger: LoggerService = new Logger('LockModule'),
   now = () => performance.now(),
 ): void {
-  const warn = throttledLog(LOG_INTERVAL_MS, now, (line) => void logger.warn(line));
-  const fail = throttledLog(LOG_INTERVAL_MS, now, (line) => void logger.error(line));
+  // Keys can come from clients, and must not forge log lines.
+  const write = (level: 'debug' | 'log' | 'warn' | 'error', line: string): void =>
+    void logger[level]?.(printable(line));
+  const warn = throttledLog(LOG_INTERVAL_MS, now, (line) => write('warn', line));
+  const fail = throttledLog(LOG_INTERVAL_MS, now, (line) => write('error', line));
 
   // Stores with a logged outage, so that their recovery is logged too.
   const unavailableStores = new Set<string>();
@@ -32,7 +36,7 @@ export function logLockEvents(
       return `${what}: ${describeCause(cause)}`;
     });
   const logRecovery = ({ store }: { readonly store: string }): void => {
-    if (unavailableStores.delete(store)) logger.log(`The store "${store}" is available again.`);
+    if (unavailableStores.delete(store)) write('log', `The store "${store}" is available again.`);
     if (unavailableStores.size > 0) return;
     stopListening?.();
     stopListening = undefined;
@@ -40,7 +44,7 @@ export function logLockEvents(
 
   events.on('storeOpened', ({ store, backend, description, guarantees }) => {
     const what = description === undefined ? backend : `${backend}, ${description}`;
-    logger.log(`The store "${store}" is open: ${what}. ${describeReach(guarantees)}`);
+    write('log', `The store "${store}" is open: ${what}. ${describeReach(guarantees)}`);
   });
   events.on('renewed', logRecovery);
   events.on('leaked', ({ key, template, held }) => {
@@ -58,7 +62,7 @@ export function logLockEvents(
   });
   events.on('lost', ({ error, held }) => {
     const why = error.cause === undefined ? '' : `: ${describeCause(error.cause)}`;
-    logger.error(`${error.message}${why} (after ${Math.round(held)} ms)`);
+    write('error', `${error.message}${why} (after ${Math.round(held)} ms)`);
   });
   events.on('renewalFailed', (event) => {
     const left = `the lock expires in ${Math.round(event.remaining)} ms`;
@@ -72,7 +76,7 @@ export function logLockEvents(
     outage('acquisition', event, `"${event.key}" was not locked: the store "${event.store}" is unavailable`);
   });
   events.on('contended', ({ key, waited, holder }) => {
-    logger.debug?.(`"${key}" was not locked within ${Math.round(waited)} ms: ${holder ?? 'another owner'} holds it`);
+    write('debug', `"${key}" was not locked within ${Math.round(waited)} ms: ${holder ?? 'another owner'} holds it`);
   });
   events.on('jobSkipped', ({ key, template, reason, holder = 'another instance' }) => {
     const explanation = {
@@ -82,10 +86,10 @@ export function logLockEvents(
       late: 'this instance reached the tick more than maxDelay after its scheduled time',
     }[reason];
     const line = `Skipped the job "${key}": ${explanation}.`;
-    if (reason === 'claimed' || reason === 'shutdown') logger.debug?.(line);
+    if (reason === 'claimed' || reason === 'shutdown') write('debug', line);
     else warn(`${reason} of ${template ?? 'no template'}`, () => line);
   });
-  events.on('storeWarning', ({ store, warning }) => void logger.warn(`The store "${store}": ${warning}`));
+  events.on('storeWarning', ({ store, warning }) => write('warn', `The store "${store}": ${warning}`));
   events.onError = (error, event) => {
     const what = event === 'tracer' ? 'Lock telemetry' : `A listener of the lock event "${event}"`;
     fail(what, () => `${what} failed: ${describeCause(error)}`);

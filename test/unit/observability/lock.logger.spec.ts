@@ -1,6 +1,6 @@
 import { beforeEach, expect, it } from '@jest/globals';
 import type { Logger } from '@nestjs/common';
-import type { StoreGuarantees } from '../../../lib/index.js';
+import { LockContendedError, LockLostError, type StoreGuarantees } from '../../../lib/index.js';
 import { LockEventHub } from '../../../lib/core/engine/lock.events.js';
 import { logLockEvents } from '../../../lib/nest/observability/lock.logger.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
@@ -34,6 +34,20 @@ it('logs contention at debug level only', () => {
     ['debug', '"order:7" was not locked within 5000 ms: host:1 holds it'],
     ['debug', '"order:7" was not locked within 0 ms: another owner holds it'],
   ]);
+});
+
+it('escapes the control characters of a key, in log lines and in errors', () => {
+  const key = 'order:7\n[Nest] forged \u001b[2J';
+  const lost = new LockLostError(key, 'gone');
+  events.emit('contended', { ...about, key, waited: 0, holder: undefined });
+  events.emit('unavailable', { ...outage, key });
+  events.emit('jobSkipped', { ...about, key, scheduledAt: 0, reason: 'overlap' });
+  const contended = new LockContendedError({ key, waited: 0 });
+  const texts = [...lines.map(([, line]) => line), lost.message, contended.detail, String(contended.stack)];
+  expect(texts).toEqual(
+    Array.from({ length: 6 }, () => expect.stringContaining('order:7\\u000a[Nest] forged \\u001b[2J')),
+  );
+  expect([lost.key, contended.key]).toEqual([key, key]);
 });
 
 it('logs each lost lock as an error, and outages as warnings', () => {
