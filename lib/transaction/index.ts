@@ -11,7 +11,7 @@ export type {
   TransactionSource,
 } from './transaction-source.js';
 export { onceInTransaction, type OnceOptions } from './once-in-transaction.js';
-export type { OnceResult } from './once.record.js';
+export type { OnceResult, PlainData } from './once.record.js';
 export type { ResultCodec } from '../core/options/result-codec.js';
 export { onceSchema } from './once.schema.js';
 export type { SqliteTransaction } from './once-in-sqlite.js';

@@ -3,10 +3,14 @@ import { checkKey } from '../core/keys/index.js';
 import { mysqlDialect } from './mysql.dialect.js';
 import { postgresDialect } from './postgres.dialect.js';
 import { RELEASE_SAVEPOINT, TransactionLock, type LockingDialect } from './transaction-lock.js';
-import { ended, openSession, PLACE } from './transaction-session.js';
+import { ended, openSession, type TransactionSession } from './transaction-session.js';
 import type { TransactionSource } from './transaction-source.js';
 import { saysTransactionEnded, toLockError } from './transaction.errors.js';
-import { readTransactionOptions, type TransactionLockOptions } from './transaction.options.js';
+import {
+  readTransactionOptions,
+  type TransactionLockOptions,
+  type TransactionLockSettings,
+} from './transaction.options.js';
 
 /** A lock that is held until its transaction ends. It has no release method. */
 export interface TransactionHold {
@@ -50,12 +54,22 @@ export async function lockInTransaction(
   key: string,
   options: TransactionLockOptions = {},
 ): Promise<TransactionHold> {
-  checkKey(key, PLACE);
-  const session = openSession(tx);
-  const lock = new TransactionLock(session, key, readTransactionOptions(options, session.dialect));
-  const dialect = session.dialect === 'postgres' ? postgresDialect : mysqlDialect;
-  const fencingToken = await afterOthers(session.connection, () => take(lock, dialect));
+  const place = 'lockInTransaction()';
+  checkKey(key, place);
+  const session = openSession(tx, place);
+  const fencingToken = await lockInSession(session, key, readTransactionOptions(options, session.dialect, place));
   return { key, fencingToken };
+}
+
+/** Acquires the lock, and returns its fencing token if the settings ask for one. */
+export function lockInSession(
+  session: TransactionSession,
+  key: string,
+  settings: TransactionLockSettings,
+): Promise<bigint | undefined> {
+  const lock = new TransactionLock(session, key, settings);
+  const dialect = session.dialect === 'postgres' ? postgresDialect : mysqlDialect;
+  return afterOthers(session.connection, () => take(lock, dialect));
 }
 
 /** Serializes the calls on one connection. Savepoints nest, so concurrent calls could roll back each other's locks. */
@@ -74,7 +88,7 @@ async function take(lock: TransactionLock, dialect: LockingDialect): Promise<big
     for (const text of dialect.begin) await lock.run(text);
   } catch (error) {
     if (isForCaller(error)) throw error;
-    if (saysTransactionEnded(error)) throw ended(error);
+    if (saysTransactionEnded(error)) throw ended(lock.settings.place, error);
     throw dialect.beginError(error, lock) ?? toLockError(error, key, dialect);
   }
   try {

@@ -6,7 +6,6 @@ import { IS_READ_ONLY } from '../stores/mysql/primary.js';
 import { TOKEN_ROWS } from '../stores/mysql/tokens.js';
 import { readBigint, readBoolean, readNumber, readText } from '../stores/sql/read-value.js';
 import { SET_SAVEPOINT, UNDO_TO_SAVEPOINT, type LockingDialect, type TransactionLock } from './transaction-lock.js';
-import { PLACE } from './transaction-session.js';
 import { deadlock, LockTransactionError, notInTransaction, serverError } from './transaction.errors.js';
 
 // https://dev.mysql.com/doc/mysql-errors/8.0/en/server-error-reference.html and https://mariadb.com/kb/en/mariadb-error-codes/
@@ -34,12 +33,12 @@ export const mysqlDialect: LockingDialect = {
   // A missing table or column privilege, an unknown column, a read-only server, a read-only transaction.
   permanent: [1142, 1143, 1054, 1290, 1792],
 
-  beginError(error: unknown, { key }: TransactionLock): LockError | undefined {
+  beginError(error: unknown, { key, settings: { place } }: TransactionLock): LockError | undefined {
     const { errno } = serverError(error);
-    if (errno === NO_SAVEPOINT) return notInTransaction(key, 'START TRANSACTION', error);
+    if (errno === NO_SAVEPOINT) return notInTransaction(place, key, 'START TRANSACTION', error);
     if (errno !== NOT_PREPARED) return undefined;
     return optionError(
-      PLACE,
+      place,
       "tx.query() prepares its statements, and MySQL does not prepare SAVEPOINT. Send them as text (with Prisma's adapter-mariadb: useTextProtocol: true)",
       error,
     );
@@ -196,7 +195,7 @@ async function checkEngines(lock: TransactionLock, session: MysqlSession): Promi
     const name = `${session.database}.${table}`;
     if (known.has(name)) continue;
     const problem = engineProblem(await lock.one(engineQuery('DATABASE()', table)));
-    if (problem !== undefined) throw new LockOptionsError(`${PLACE}: ${problem}`);
+    if (problem !== undefined) throw new LockOptionsError(`${lock.settings.place}: ${problem}`);
     known.add(name);
   }
 }

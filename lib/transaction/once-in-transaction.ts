@@ -12,7 +12,7 @@ import {
 import { checkCodec, type ResultCodec } from '../core/options/result-codec.js';
 import { keyHash, readableKey } from '../stores/sql/key-hash.js';
 import { readText } from '../stores/sql/read-value.js';
-import { lockInTransaction } from './lock-in-transaction.js';
+import { lockInSession } from './lock-in-transaction.js';
 import { isSqlite, sqliteRecord, type SqliteTransaction } from './once-in-sqlite.js';
 import { PLACE, runOnce, type OnceRecord, type OnceResult } from './once.record.js';
 import { DEFAULT_ONCE_TABLE, onceTable } from './once.schema.js';
@@ -47,19 +47,32 @@ const MISSING_TABLE = ['42P01', 1146];
  *
  * @param tx the same as for `lockInTransaction()`, or a better-sqlite3 or `node:sqlite` connection after `BEGIN
  *   IMMEDIATE`
- * @param body must return plain data, unless `serialize` and `deserialize` are set
- * @throws LockOptionsError when the result is not plain data; roll back
+ * @param body its result is stored for repeated calls if it is plain data, or if `serialize` and `deserialize` are set. For any other
+ *   result, such as an entity or TypeORM's `UpdateResult`, they receive `undefined`
+ * @throws LockOptionsError when `serialize` does not return plain data; roll back
  * @throws LockContendedError when the first transaction did not end within `wait`; the transaction remains usable
  * @throws LockTransactionError when another transaction has committed the same key meanwhile (`REPEATABLE READ`,
  *   `SERIALIZABLE`); retry the transaction
  * @throws any error of the callback; roll back, and a later call runs it again
  */
+export function onceInTransaction<T>(
+  tx: TransactionSource | SqliteTransaction,
+  key: string,
+  body: () => T | Promise<T>,
+  options: OnceOptions<T> & Required<ResultCodec<T>>,
+): Promise<OnceResult<T, T>>;
+export function onceInTransaction<T>(
+  tx: TransactionSource | SqliteTransaction,
+  key: string,
+  body: () => T | Promise<T>,
+  options?: OnceOptions<T>,
+): Promise<OnceResult<T>>;
 export async function onceInTransaction<T>(
   tx: TransactionSource | SqliteTransaction,
   key: string,
   body: () => T | Promise<T>,
   options: OnceOptions<T> = {},
-): Promise<OnceResult<T>> {
+): Promise<OnceResult<T, unknown>> {
   checkKey(key, PLACE);
   if (typeof body !== 'function') throw optionError(PLACE, `the body is ${show(body)}, but must be a function`);
   refuseUnknown(requireOptions(options, PLACE, EXAMPLE), { place: PLACE, example: EXAMPLE }, OPTION_NAMES);
@@ -70,15 +83,16 @@ export async function onceInTransaction<T>(
   if (isSqlite(tx)) {
     return runOnce(sqliteRecord(tx, { key, table: onceTable('sqlite', table, PLACE), lifetime }), key, body, codec);
   }
-  const session = openSession(tx);
+  const session = openSession(tx, PLACE);
   const { dialect } = session;
   const name = onceTable(dialect, table, PLACE);
-  const takeLock = () => lockInTransaction(tx, `once:${key}`, lock);
+  const settings = readTransactionOptions(lock, dialect, PLACE);
+  const takeLock = () => lockInSession(session, `once:${key}`, settings);
   const sql = dialect === 'postgres' ? POSTGRES : MYSQL;
   const id = keyHash(key).toString('hex');
-  const statements = new TransactionLock(session, key, readTransactionOptions(lock, dialect));
+  const statements = new TransactionLock(session, key, settings);
   const identity = await statements.one(sql.identify).catch(async (error: unknown) => {
-    // lockInTransaction() explains what is wrong with a transaction, and a driver's error does not.
+    // Taking the lock explains what is wrong with a transaction, and a driver's error does not.
     if (!isLockError(error)) await takeLock();
     throw error;
   });

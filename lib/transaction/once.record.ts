@@ -1,6 +1,7 @@
 import { deserialize, serialize } from 'node:v8';
 import { IdempotencyNotReplayableError } from '../core/errors/index.js';
 import { optionError } from '../core/options/index.js';
+import { findNonData } from '../core/options/plain-data.js';
 import { fromData, toData, type ResultCodec } from '../core/options/result-codec.js';
 import { AsyncContext } from '../utils/async-context.js';
 
@@ -9,13 +10,30 @@ export const PLACE = 'onceInTransaction()';
 /** Stored instead of a result. It is not base64, so no result can equal it. */
 const NOT_REPLAYABLE = '-';
 
-/** The result of `onceInTransaction()`. */
-export interface OnceResult<T> {
-  /** Whether this call ran the callback. `false` means that the stored result was replayed. */
-  readonly first: boolean;
-  /** The callback's return value, from this call or from the first one. */
-  readonly result: T;
-}
+/** The values that are stored without `serialize`. */
+export type PlainData =
+  | string
+  | number
+  | bigint
+  | boolean
+  | null
+  | undefined
+  | Date
+  | RegExp
+  | ArrayBuffer
+  | ArrayBufferView
+  | readonly PlainData[]
+  | ReadonlySet<PlainData>
+  | ReadonlyMap<PlainData, PlainData>
+  | { readonly [name: string]: PlainData };
+
+/**
+ * The result of `onceInTransaction()`: whether this call ran the callback, and what the callback returned. A repeated call receives
+ * `undefined` in place of a result that is not plain data. TypeScript cannot distinguish an interface from a class, so the type includes
+ * `undefined` for both.
+ */
+export type OnceResult<T, Replayed = T extends PlainData ? T : T | undefined> =
+  { readonly first: true; readonly result: T } | { readonly first: false; readonly result: Replayed };
 
 /** The row of one key, as one transaction sees it. */
 export interface OnceRecord {
@@ -43,7 +61,7 @@ export async function runOnce<T>(
   key: string,
   body: () => T | Promise<T>,
   codec: ResultCodec<T>,
-): Promise<OnceResult<T>> {
+): Promise<OnceResult<T, unknown>> {
   const self = { transaction: record.transaction, row: `${record.table}:${key}`, running: true };
   const enclosing = (enclosingCalls.get() ?? []).filter(({ running }) => running);
   const rows = enclosing.filter(({ transaction }) => transaction === self.transaction).map(({ row }) => row);
@@ -68,13 +86,15 @@ async function replayOrRun<T>(
   key: string,
   body: () => T | Promise<T>,
   codec: ResultCodec<T>,
-): Promise<OnceResult<T>> {
+): Promise<OnceResult<T, unknown>> {
   const found = await record.read();
   if (found !== undefined) return replay(found, key, codec);
   const result = await body();
   let stored = NOT_REPLAYABLE;
   try {
-    stored = serialize(await toData(result, codec, PLACE)).toString('base64');
+    // Drivers and ORMs return class instances, which most callers ignore.
+    const isOmitted = codec.serialize === undefined && findNonData(result, 'result') !== undefined;
+    stored = serialize(isOmitted ? undefined : await toData(result, codec, PLACE)).toString('base64');
   } finally {
     // Also after an error, because the caller may catch it and commit the effect.
     await record.write(stored);
@@ -82,7 +102,7 @@ async function replayOrRun<T>(
   return { first: true, result };
 }
 
-async function replay<T>(stored: string, key: string, codec: ResultCodec<T>): Promise<OnceResult<T>> {
-  if (stored === NOT_REPLAYABLE) throw new IdempotencyNotReplayableError(key, 'the result was not plain data');
-  return { first: false, result: (await fromData(deserialize(Buffer.from(stored, 'base64')), codec)) as T };
+async function replay<T>(stored: string, key: string, codec: ResultCodec<T>): Promise<OnceResult<T, unknown>> {
+  if (stored === NOT_REPLAYABLE) throw new IdempotencyNotReplayableError(key, 'its result could not be serialized');
+  return { first: false, result: await fromData(deserialize(Buffer.from(stored, 'base64')), codec) };
 }

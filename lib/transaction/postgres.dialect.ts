@@ -29,9 +29,9 @@ export const postgresDialect: LockingDialect = {
   // A missing privilege, a read-only transaction, an unknown column.
   permanent: ['42501', '25006', '42703'],
 
-  beginError(error: unknown, { key }: TransactionLock): LockError | undefined {
+  beginError(error: unknown, { key, settings: { place } }: TransactionLock): LockError | undefined {
     const { state } = serverError(error);
-    if (state === NO_TRANSACTION) return notInTransaction(key, 'BEGIN', error);
+    if (state === NO_TRANSACTION) return notInTransaction(place, key, 'BEGIN', error);
     if (state !== ABORTED_TRANSACTION) return undefined;
     return new LockTransactionError(
       `"${key}" was not locked: an earlier statement of the transaction has failed, and only a rollback is possible now.`,

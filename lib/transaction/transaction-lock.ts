@@ -2,7 +2,7 @@ import { systemClock } from '../core/contract/index.js';
 import { LockContendedError, LockUnavailableError, type LockError } from '../core/errors/index.js';
 import { optionError } from '../core/options/index.js';
 import { keyHash, readableKey } from '../stores/sql/key-hash.js';
-import { PLACE, type Row, type TransactionSession } from './transaction-session.js';
+import type { Row, TransactionSession } from './transaction-session.js';
 import type { TransactionLockSettings } from './transaction.options.js';
 
 /** The server-specific parts of a transaction lock. */
@@ -94,11 +94,14 @@ export class TransactionLock {
   async one(text: string, wait?: number): Promise<Row> {
     const [row] = await this.run(text, wait);
     if (row === undefined) {
-      throw optionError(PLACE, 'tx.query() returned no rows for a SELECT. It must return the rows from the server');
+      throw optionError(
+        this.settings.place,
+        'tx.query() returned no rows for a SELECT. It must return the rows from the server',
+      );
     }
     // Array rows are mistaken for [rows, fields], which leaves a column value in place of the row.
     if (typeof row !== 'object' || Array.isArray(row)) {
-      throw optionError(PLACE, 'tx.query() returned a row as an array. It must return rows as objects');
+      throw optionError(this.settings.place, 'tx.query() returned a row as an array. It must return rows as objects');
     }
     return row;
   }

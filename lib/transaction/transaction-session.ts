@@ -4,8 +4,6 @@ import { methodsMissing, optionError, show } from '../core/options/index.js';
 import { MYSQL_PLAIN, PG_PLAIN } from '../stores/sql/plain-results.js';
 import { isShape, type Shape } from '../stores/sql/pool-owner.js';
 
-export const PLACE = 'lockInTransaction()';
-
 export type Row = Readonly<Record<string, unknown>>;
 
 /** A uniform interface to the transaction objects of the supported libraries. */
@@ -17,6 +15,9 @@ export interface TransactionSession {
   readonly origin: object;
   query(text: string): Promise<readonly Row[]>;
 }
+
+/** The session of a transaction, or the reason why an object of a known library is not an open transaction. */
+type Detection = TransactionSession | string;
 
 const ACCEPTED =
   'a Client or PoolClient of pg, a connection of mysql2, an EntityManager or QueryRunner of TypeORM, ' +
@@ -35,18 +36,19 @@ const SOURCES = [adapter, typeorm, kysely, knex, pg, mysql2];
  *
  * @throws LockOptionsError when it is unsupported or has no open transaction
  */
-export function openSession(tx: unknown): TransactionSession {
+export function openSession(tx: unknown, place: string): TransactionSession {
   for (const source of SOURCES) {
-    const session = source(tx);
-    if (session) return session;
+    const found = source(tx);
+    if (typeof found === 'string') throw optionError(place, found);
+    if (found) return found;
   }
-  throw refused(show(tx));
+  throw optionError(place, refused(show(tx)));
 }
 
 /** Creates the error for a transaction that has already ended. @param cause the library's error */
-export function ended(cause: unknown): LockOptionsError {
+export function ended(place: string, cause: unknown): LockOptionsError {
   return optionError(
-    PLACE,
+    place,
     'tx is a transaction that has ended already. Pass one that is open, and await the call within its callback',
     cause,
   );
@@ -59,49 +61,49 @@ export function dialectOf(name: unknown): TransactionSession['dialect'] | undefi
   return /^(mysql|mysql2|mariadb|aurora-mysql)$/.test(name) ? 'mysql' : undefined;
 }
 
-function adapter(tx: unknown): TransactionSession | undefined {
+function adapter(tx: unknown): Detection | undefined {
   if (!has(tx, 'query') || typeof tx['dialect'] !== 'string') return undefined;
   const dialect = dialectOf(tx['dialect']);
-  if (dialect === undefined) throw refused(`an adapter for the dialect ${show(tx['dialect'])}`);
+  if (dialect === undefined) return refused(`an adapter for the dialect ${show(tx['dialect'])}`);
   return session(dialect, tx, tx, (text) => call(tx, 'query', text));
 }
 
 /** Adapts TypeORM's transactional EntityManager and its QueryRunner. */
-function typeorm(tx: unknown): TransactionSession | undefined {
-  if (has(tx, 'createQueryRunner', 'initialize')) throw notATransaction('a DataSource of TypeORM', MANAGER);
+function typeorm(tx: unknown): Detection | undefined {
+  if (has(tx, 'createQueryRunner', 'initialize')) return notATransaction('a DataSource of TypeORM', MANAGER);
   if (has(tx, 'query', 'startTransaction', 'commitTransaction')) return queryRunner(tx, 'a QueryRunner', RUNNER);
   if (!has(tx, 'query', 'transaction', 'getRepository')) return undefined;
   const { queryRunner: runner } = tx;
-  if (!has(runner, 'query')) throw notATransaction("a DataSource's own EntityManager of TypeORM", MANAGER);
+  if (!has(runner, 'query')) return notATransaction("a DataSource's own EntityManager of TypeORM", MANAGER);
   return queryRunner(runner, 'an EntityManager', MANAGER);
 }
 
-function queryRunner(runner: Shape, what: string, instead: string): TransactionSession {
+function queryRunner(runner: Shape, what: string, instead: string): Detection {
   if (runner['isReleased'] === true)
-    throw refused(`${what} of TypeORM that is released: its transaction has ended already`, instead);
-  if (runner['isTransactionActive'] === false) throw refused(`${what} of TypeORM with no transaction open`, instead);
+    return refused(`${what} of TypeORM that is released: its transaction has ended already`, instead);
+  if (runner['isTransactionActive'] === false) return refused(`${what} of TypeORM with no transaction open`, instead);
   // `dataSource` in TypeORM 1, `connection` before.
   const source = runner['dataSource'] ?? runner['connection'];
   const type = isShape(source) && isShape(source['options']) ? source['options']['type'] : undefined;
   const dialect = dialectOf(type);
-  if (dialect === undefined) throw refused(`${what} of TypeORM on ${String(type)}`);
+  if (dialect === undefined) return refused(`${what} of TypeORM on ${String(type)}`);
   return session(dialect, runner, source, (text) => call(runner, 'query', text));
 }
 
 /** Adapts Kysely's Transaction and ControlledTransaction. */
-function kysely(tx: unknown): TransactionSession | undefined {
+function kysely(tx: unknown): Detection | undefined {
   if (!has(tx, 'executeQuery', 'getExecutor')) return undefined;
-  if (tx['isTransaction'] !== true) throw notATransaction('a Kysely instance', KYSELY);
+  if (tx['isTransaction'] !== true) return notATransaction('a Kysely instance', KYSELY);
   // Only a ControlledTransaction has these flags. Other ended transactions fail at the first statement.
   if (tx['isCommitted'] === true || tx['isRolledBack'] === true) {
-    throw refused('a Transaction of Kysely that has ended already', KYSELY);
+    return refused('a Transaction of Kysely that has ended already', KYSELY);
   }
   const executor = call(tx, 'getExecutor');
   // One object for all transactions of a Kysely instance.
   const source = isShape(executor) ? executor['adapter'] : undefined;
   const dialect = dialectOfAdapter(source);
   if (dialect === undefined) {
-    throw refused(
+    return refused(
       'a Transaction of Kysely whose adapter does not show which database it uses',
       "{ dialect: 'postgres' | 'mysql', query: (text) => trx.executeQuery(CompiledQuery.raw(text)) }",
     );
@@ -127,34 +129,34 @@ function compiled(sql: string): object {
 }
 
 /** Adapts Knex's Transaction, including nested ones. */
-function knex(tx: unknown): TransactionSession | undefined {
+function knex(tx: unknown): Detection | undefined {
   if (!has(tx, 'raw', 'transaction') || !isShape(tx['client'])) return undefined;
-  if (tx['isTransaction'] !== true) throw notATransaction('a Knex instance', KNEX);
+  if (tx['isTransaction'] !== true) return notATransaction('a Knex instance', KNEX);
   if (has(tx, 'isCompleted') && call(tx, 'isCompleted') === true) {
-    throw refused('a Transaction of Knex that has ended already', KNEX);
+    return refused('a Transaction of Knex that has ended already', KNEX);
   }
   // The config is one object for all transactions of a Knex instance.
   const { dialect: name, config } = tx['client'];
   const dialect = dialectOf(name);
-  if (dialect === undefined) throw refused(`a Transaction of Knex on ${String(name)}`);
+  if (dialect === undefined) return refused(`a Transaction of Knex on ${String(name)}`);
   return session(dialect, tx, config, (text) => call(tx, 'raw', text));
 }
 
 /** Adapts pg's Client, PoolClient and native Client. */
-function pg(tx: unknown): TransactionSession | undefined {
+function pg(tx: unknown): Detection | undefined {
   if (!has(tx, 'query')) return undefined;
   if (has(tx, 'connect') && 'totalCount' in tx) {
-    throw notATransaction('a Pool of pg', 'a client from pool.connect() after its BEGIN');
+    return notATransaction('a Pool of pg', 'a client from pool.connect() after its BEGIN');
   }
   if (!('connectionParameters' in tx)) return undefined;
   return session('postgres', tx, tx, (text) => call(tx, 'query', { ...PG_PLAIN, text }));
 }
 
 /** Adapts the connections of `mysql2` (callback API) and `mysql2/promise`. */
-function mysql2(tx: unknown): TransactionSession | undefined {
+function mysql2(tx: unknown): Detection | undefined {
   if (!has(tx, 'query', 'execute')) return undefined;
   if (has(tx, 'getConnection')) {
-    throw notATransaction('a Pool of mysql2', 'a connection from pool.getConnection() after its beginTransaction()');
+    return notATransaction('a Pool of mysql2', 'a connection from pool.getConnection() after its beginTransaction()');
   }
   // A promise connection is a wrapper, so the callback connection inside it is the identity.
   const { connection } = tx;
@@ -199,10 +201,10 @@ function call(target: Shape, method: string, ...args: readonly unknown[]): unkno
 }
 
 /** @param instead the alternative that the error message suggests */
-function refused(what: string, instead = ACCEPTED): LockOptionsError {
-  return optionError(PLACE, `tx is ${what}. Pass ${instead}`);
+function refused(what: string, instead = ACCEPTED): string {
+  return `tx is ${what}. Pass ${instead}`;
 }
 
-function notATransaction(what: string, instead: string): LockOptionsError {
+function notATransaction(what: string, instead: string): string {
   return refused(`${what}, which runs each statement on any connection`, instead);
 }

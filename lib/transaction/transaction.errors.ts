@@ -1,7 +1,6 @@
 import { LockUnavailableError, type LockOptionsError } from '../core/errors/index.js';
 import { detailOf } from '../core/errors/lock.error.js';
 import { optionError } from '../core/options/index.js';
-import { PLACE } from './transaction-session.js';
 
 /**
  * The reason why the lock was not acquired.
@@ -54,9 +53,9 @@ export function deadlock(key: string, state: TransactionState, advice: string, c
 }
 
 /** @param begin the statement that opens a transaction */
-export function notInTransaction(key: string, begin: string, cause: unknown): LockOptionsError {
+export function notInTransaction(place: string, key: string, begin: string, cause: unknown): LockOptionsError {
   return optionError(
-    PLACE,
+    place,
     `tx is not in a transaction, so the lock on "${key}" would end at once. Run ${begin} first, ` +
       'or pass the transaction that your library opened',
     cause,

@@ -8,7 +8,6 @@ import {
   type Values,
 } from '../core/options/index.js';
 import { lockTables, type LockTables } from '../stores/sql/table-names.js';
-import { PLACE } from './transaction-session.js';
 import { DEFAULT_TABLE } from './transaction.schema.js';
 
 /**
@@ -52,7 +51,6 @@ export interface TransactionLockOptions {
   readonly commandTimeout?: Duration;
 }
 
-const SHAPE = { place: PLACE, example: "{ wait: '5s' }" };
 const RULES = {
   wait: rules.withDefault(5_000, rules.duration({ min: 0, infinite: true })),
   mode: rules.optional(rules.oneOf('advisory', 'row')),
@@ -64,21 +62,24 @@ const RULES = {
 export interface TransactionLockSettings extends Omit<Values<typeof RULES>, 'mode' | 'table'> {
   readonly mode: TransactionLockMode;
   readonly tables: LockTables;
+  /** The function that the application has called, for error messages. */
+  readonly place: string;
 }
 
 /** @throws LockOptionsError naming the invalid option */
 export function readTransactionOptions(
   options: TransactionLockOptions,
   dialect: 'postgres' | 'mysql',
+  place: string,
 ): TransactionLockSettings {
   const {
     mode = dialect === 'postgres' ? 'advisory' : 'row',
     table: tables,
     ...settings
-  } = readOptions(SHAPE, RULES, options);
-  if (mode === 'row' || dialect === 'postgres') return { ...settings, mode, tables };
+  } = readOptions({ place, example: "{ wait: '5s' }" }, RULES, options);
+  if (mode === 'row' || dialect === 'postgres') return { ...settings, mode, tables, place };
   throw optionError(
-    PLACE,
+    place,
     `mode is ${show(mode)}, but must be 'row' on MySQL and MariaDB: GET_LOCK() is tied to the session, and a commit would not release it`,
   );
 }

@@ -1,4 +1,4 @@
-import { types } from 'node:util';
+import { findNonData } from './plain-data.js';
 import { func, optionError } from './rules.js';
 
 /** Converts a result that is not plain data, such as an entity. Set both functions or neither. */
@@ -11,7 +11,6 @@ export interface ResultCodec<T = unknown> {
   /* eslint-enable @typescript-eslint/no-invalid-void-type */
 }
 
-const BUILT_IN = /^(Array|Date|RegExp|Map|Set|Buffer|ArrayBuffer|(Big)?(Int|Uint|Float)\d+(Clamped)?Array)$/;
 const converter = func('a function, because serialize and deserialize are set together');
 
 /** @throws LockOptionsError unless both functions are set, or neither */
@@ -35,25 +34,4 @@ export async function toData(result: unknown, { serialize }: ResultCodec, place:
 
 export function fromData(data: unknown, { deserialize }: ResultCodec): unknown {
   return deserialize ? deserialize(data) : data;
-}
-
-/** Describes the first part of `value` that a structured clone would change or refuse. */
-export function findNonData(value: unknown, path: string, seen = new Set<object>()): string | undefined {
-  if (typeof value === 'function' || typeof value === 'symbol') return `${path} is a ${typeof value}`;
-  if (typeof value !== 'object' || value === null || seen.has(value)) return undefined;
-  seen.add(value);
-  // Prototypes are not compared by identity, which differs between realms.
-  const prototype = Object.getPrototypeOf(value) as { readonly constructor?: { readonly name: string } } | null;
-  const type = prototype?.constructor?.name ?? 'Object';
-  const isLiteral = prototype === null || Object.getPrototypeOf(prototype) === null;
-  // Fake timers replace Date with a subclass.
-  const isBuiltIn = BUILT_IN.test(type) || prototype === Date.prototype;
-  if (!isLiteral && !isBuiltIn) return `${path} is an instance of ${type}`;
-  if (ArrayBuffer.isView(value)) return undefined;
-  if (isLiteral && 'toJSON' in value && typeof value.toJSON === 'function') return `${path}.toJSON is a function`;
-  for (const [name, item] of Object.entries(types.isMap(value) || types.isSet(value) ? [...value] : value)) {
-    const problem = findNonData(item, `${path}.${name}`, seen);
-    if (problem !== undefined) return problem;
-  }
-  return undefined;
 }

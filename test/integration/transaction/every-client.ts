@@ -219,17 +219,20 @@ export function everyClient(
             message: expect.stringMatching(what === 'a Pool' ? /a Pool of.* Pass a c/ : /Pass|not in a transaction/),
           },
         });
+        await expect(onceInTransaction(tx as TransactionSource, 'nobody', () => 1)).rejects.toThrow(
+          /^onceInTransaction\(\): /,
+        );
       }
     });
 
     if (shareAnOrigin) {
       it('recognizes that the transactions of one pool share a server', async () => {
-        const origin = (): Promise<object> => client.transaction(async (tx) => openSession(tx).origin);
+        const origin = (): Promise<object> => client.transaction(async (tx) => openSession(tx, 'test').origin);
         const [first, second] = [await origin(), await origin()];
         expect(first).toBe(second);
         const another = await make(url());
         try {
-          expect(await another.transaction(async (tx) => openSession(tx).origin)).not.toBe(first);
+          expect(await another.transaction(async (tx) => openSession(tx, 'test').origin)).not.toBe(first);
         } finally {
           await another.close();
         }

@@ -80,9 +80,16 @@ describe('within one transaction', () => {
     );
   });
 
-  it('refuses an entity, and does not run again unless the caller rolls back', async () => {
+  it('returns an entity to the first call only, and does not store it', async () => {
     const call = () => onceInTransaction(first, 'k', () => new User('secret'));
-    await expect(call()).rejects.toThrow('result is an instance of User');
+    expect(await call()).toStrictEqual({ first: true, result: new User('secret') });
+    expect(await call()).toStrictEqual({ first: false, result: undefined });
+  });
+
+  it('refuses what serialize returns unless it is plain data, and does not run again unless the caller rolls back', async () => {
+    const codec = { serialize: (user: User) => user, deserialize: (user: User) => user };
+    const call = () => onceInTransaction(first, 'k', () => new User('secret'), codec);
+    await expect(call()).rejects.toThrow('serialize(result) is an instance of User');
     await expect(call()).rejects.toMatchObject({ code: 'IDEMPOTENCY_NOT_REPLAYABLE' });
   });
 
