@@ -6,6 +6,7 @@ import { resolveModuleOptions, type LockModuleOptions } from './lock-module.opti
 import { LockService } from './lock.service.js';
 import { startRuntime } from './lock.startup.js';
 import { LockRuntimeRef } from './nest/decorators/locked-method.js';
+import { LockJobsModule } from './nest/discovery/jobs.module.js';
 import { LockExplorer } from './nest/discovery/lock.explorer.js';
 import { LockInterceptorBindingModule } from './nest/discovery/interceptor-binding.module.js';
 import { LockInterceptor } from './nest/interceptors/lock.interceptor.js';
@@ -13,7 +14,7 @@ import { LockScope } from './nest/interceptors/lock.scope.js';
 import { LeaderElections } from './nest/leaders/leader.elections.js';
 import { otherCopies } from './nest/other-copies.js';
 import { forwardService, requireSingletonOptions } from './nest/runtime-ref.js';
-import { LockShutdownModule, Shutdown } from './nest/shutdown.module.js';
+import { LockLifecycleModule, Shutdown } from './nest/lifecycle.module.js';
 
 const logger = new Logger('LockModule');
 // A string, because Nest 12 cannot report a dependency cycle through a symbol.
@@ -48,7 +49,13 @@ const definition = new ConfigurableModuleBuilder<LockModuleOptions>({ moduleName
       return {
         ...module,
         global: isGlobal,
-        imports: [...(module.imports ?? []), DiscoveryModule, LockShutdownModule, LockInterceptorBindingModule],
+        imports: [
+          ...(module.imports ?? []),
+          DiscoveryModule,
+          LockLifecycleModule,
+          LockInterceptorBindingModule,
+          LockJobsModule,
+        ],
         providers: [
           ...(module.providers ?? []),
           ...configuredProviders(),

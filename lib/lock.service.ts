@@ -110,7 +110,8 @@ export class LockService {
   async runJob<T>(key: string, options: RunJobOptions, body: () => T | Promise<T>): Promise<T | undefined> {
     const { given, run } = optionsAndBody<RunJobOptions, typeof body>(options, body, 'runJob');
     const { job, tick } = readJobCall(key, given);
-    return this.runtime.jobs.run(job, tick, run);
+    const { jobs } = this.runtime;
+    return jobs.runTick(job, tick, () => jobs.run(job, tick.time, run));
   }
 
   /**
@@ -162,8 +163,8 @@ export class LockService {
   }
 
   /**
-   * Lists the keys that are currently held, in no particular order, and at most `limit` of them (default 100). Some
-   * stores truncate keys to 1,000 characters.
+   * Lists the keys that are currently held, in no particular order, and at most `limit` of them (default 100). The
+   * claims of jobs are not locks, and are not listed. Some stores truncate keys to 1,000 characters.
    *
    * @throws LockOptionsError if the store cannot list its keys
    * @throws LockUnavailableError if the store fails or does not reply

@@ -6,6 +6,7 @@ import { modeOf, type ListedKey, type StoreHolder, type StoreInspection } from '
 import { fencingToken } from '../core/engine/hand-off.js';
 import { LockOptionsError } from '../core/errors/index.js';
 import { detailOf } from '../core/errors/lock.error.js';
+import { CLAIM_PREFIX, parseClaimKey } from '../core/job.tick.js';
 import type { LockService } from '../lock.service.js';
 import { createLockService } from '../lock.standalone.js';
 import { printable } from '../utils/printable.js';
@@ -15,6 +16,7 @@ const USAGE = `Usage: nestjs-distributed-lock <command> --url URL [options]
 
 Commands:
   list [PREFIX]   list the held keys and their holders
+  jobs            list the jobs whose last tick is still claimed, with the instance that claimed it
   inspect KEY     show the holder of a key
   release KEY     force-release a key, after confirmation
 
@@ -23,9 +25,11 @@ Options:
                   Default: the environment variable LOCK_URL
   --options JSON  the application's other store options, such as '{"prefix":"shop"}' or '{"table":"locks"}'
   --limit N       list: the maximum number of keys. Default 100
-  --json          list, inspect: print JSON, for scripts
+  --json          list, jobs, inspect: print JSON, for scripts
   --yes           release: skip the confirmation
   --help          show this help`;
+
+const MAX_CLAIMS = 100_000;
 
 class UsageError extends Error {}
 
@@ -40,6 +44,7 @@ const OPTIONS = {
 
 const OPTIONS_BY_COMMAND = {
   list: ['url', 'options', 'limit', 'json'],
+  jobs: ['url', 'options', 'json'],
   inspect: ['url', 'options', 'json'],
   release: ['url', 'options', 'yes'],
 };
@@ -49,10 +54,11 @@ async function main(args: string[]): Promise<number> {
   const { values, positionals, tokens } = parseArgs({ args, options: OPTIONS, allowPositionals: true, tokens: true });
   const [command, key = '', extra] = positionals;
   if (values.help) return print(USAGE);
-  if (command !== 'list' && command !== 'inspect' && command !== 'release') {
+  if (command !== 'list' && command !== 'jobs' && command !== 'inspect' && command !== 'release') {
     throw new UsageError(command === undefined ? 'Specify a command.' : `There is no command "${command}".`);
   }
-  if (command !== 'list' && key === '') throw new UsageError(`Specify the key: ${command} KEY.`);
+  if (command === 'jobs' && key !== '') throw new UsageError(`jobs takes no argument, but "${key}" follows it.`);
+  if (command !== 'list' && command !== 'jobs' && key === '') throw new UsageError(`Specify the key: ${command} KEY.`);
   if (extra !== undefined) {
     throw new UsageError(
       `${command} takes one argument, but "${extra}" follows "${key}". Run it once for each, or quote a key that has spaces.`,
@@ -71,6 +77,7 @@ async function main(args: string[]): Promise<number> {
   const locks = await createLockService({ store, logger: false });
   try {
     if (command === 'list') return await list(locks, { prefix: key, limit }, values.json);
+    if (command === 'jobs') return await jobs(locks, values.json);
     const found = await inspect(locks, key);
     if (found === undefined) return print(values.json ? 'null' : `"${key}" is free.${hintFor(key)}`, 1);
     const seen = { ...found, key };
@@ -96,13 +103,45 @@ async function list(
 ): Promise<number> {
   const { engine } = locks.runtime;
   // One extra key shows whether the list is complete.
-  const found = await engine.list(locks.runtime.backend(undefined, 'list'), { prefix, limit: limit + 1 });
+  const found = await engine.list(locks.runtime.backend(undefined, 'list'), {
+    prefix,
+    exclude: CLAIM_PREFIX,
+    limit: limit + 1,
+  });
   const keys = [...found].sort((a, b) => (a.key < b.key ? -1 : 1)).slice(0, limit);
   if (found.length > limit)
     console.error(`More keys are held than the ${limit} listed. Raise --limit, or use a longer prefix.`);
   if (asJson) return print(json(keys.map(shown)));
   if (keys.length === 0) return print(`No key is held.${hintFor(prefix)}`);
   return print(tableOf(keys));
+}
+
+/** Shows the newest claim of each job. A store knows neither older ticks nor schedules. */
+async function jobs({ runtime }: LockService, asJson: boolean): Promise<number> {
+  const claims = await runtime.engine.list(runtime.backend(undefined, 'jobs'), {
+    prefix: CLAIM_PREFIX,
+    limit: MAX_CLAIMS,
+  });
+  if (claims.length === MAX_CLAIMS)
+    console.error(`Only ${MAX_CLAIMS} claims were read, so jobs and ticks may be missing.`);
+  const ticks = claims
+    .map(({ key, label }) => ({ ...parseClaimKey(key), instance: label ?? null }))
+    .sort((a, b) => (a.time ?? 0) - (b.time ?? 0));
+  const rows = [...new Map(ticks.map((tick) => [tick.jobKey, tick])).values()]
+    .sort((a, b) => (a.jobKey < b.jobKey ? -1 : 1))
+    .map(({ jobKey, time, instance }) => ({
+      job: jobKey,
+      lastTick: time === undefined ? 'start-up' : new Date(time).toISOString(),
+      instance,
+    }));
+  if (asJson) return print(json(rows));
+  if (rows.length === 0) return print('No tick is claimed. A claim expires after maxDelay + maxClockSkew.');
+  return print(
+    aligned([
+      ['JOB', 'LAST TICK', 'INSTANCE'],
+      ...rows.map(({ job, lastTick, instance }) => [printable(job), lastTick, printable(instance ?? '-')]),
+    ]),
+  );
 }
 
 /** Suggests the escaped form of a key, because decorators and `lockKey` percent-encode the values in it. */
@@ -113,7 +152,10 @@ function hintFor(key: string): string {
 }
 
 function tableOf(keys: readonly ListedKey[]): string {
-  const rows = [['KEY', 'HOLDER', 'AGE', 'REMAINING', 'TOKEN', 'WAITERS', 'MODE'], ...keys.flatMap(linesOf)];
+  return aligned([['KEY', 'HOLDER', 'AGE', 'REMAINING', 'TOKEN', 'WAITERS', 'MODE'], ...keys.flatMap(linesOf)]);
+}
+
+function aligned(rows: readonly (readonly string[])[]): string {
   const widths = rows[0]?.map((_, column) => Math.max(...rows.map((row) => row[column]?.length ?? 0))) ?? [];
   const padded = rows.map((row) => row.map((cell, column) => cell.padEnd(widths[column] ?? 0)).join('  '));
   return padded.map((line) => line.trimEnd()).join('\n');
@@ -183,7 +225,7 @@ function seconds(duration: number | undefined): string {
 }
 
 /** Serializes tokens as strings, because JSON numbers cannot represent them exactly. */
-function json(value: StoreHolder | readonly StoreHolder[]): string {
+function json(value: object): string {
   return JSON.stringify(value, (_, each: unknown) => (typeof each === 'bigint' ? String(each) : each), 2);
 }
 

@@ -1,8 +1,7 @@
-import { AsyncContext } from '../utils/async-context.js';
 import type { Backend } from './engine/backend.js';
 import type { LockEventSubject, LockEvents } from './engine/lock.events.js';
-import { claimKey, type JobSettings } from './job.js';
-import type { Tick } from './job.tick.js';
+import type { JobSettings } from './job.js';
+import { claimKey, type Tick } from './job.tick.js';
 import type { LockRuntime } from './lock.runtime.js';
 import { optionError, UNTIL_RELEASED, type ContendedInfo, type LockOptions } from './options/index.js';
 
@@ -10,14 +9,12 @@ type Skip = Pick<LockEvents['jobSkipped'], 'reason' | 'holder'>;
 
 /** Runs the jobs of one application: claims the tick, takes the lock against overlap, and reports the outcome. */
 export class JobRunner {
-  /** Returns the tick for which the scheduler has started the current async call chain. */
-  readonly trigger = new AsyncContext<(() => Tick) | undefined>();
   readonly #warned = new Set<Backend>();
 
   /** @param wallClock returns the scheduler's current time, in milliseconds since the epoch */
   constructor(
     private readonly runtime: LockRuntime,
-    readonly wallClock: () => number,
+    private readonly wallClock: () => number,
   ) {}
 
   /**
@@ -25,7 +22,7 @@ export class JobRunner {
    *
    * @throws LockOptionsError if the store is missing or unsuitable
    */
-  check(job: JobSettings): Backend {
+  check(job: Omit<JobSettings, 'key'>): Backend {
     const { runtime } = this;
     const backend = runtime.backendFor(runtime.resolve(lockOptions(job), job.name), job.name);
     if (job.onOneInstance === undefined || !runtime.defaults.enabled) return backend;
@@ -48,44 +45,52 @@ export class JobRunner {
   }
 
   /**
-   * Runs the body unless the call is skipped. A call without a tick claims nothing, and takes the job's lock instead.
+   * Claims a tick, and makes its call unless the tick is skipped. The call is expected to reach {@link run}.
    *
-   * @returns the body's result, or `undefined` if the call was skipped
-   * @throws LockUnavailableError if the store fails: the body has not run
+   * @returns the call's result, or `undefined` if the tick was skipped
+   * @throws LockUnavailableError if the store fails: the call has not been made
    */
-  async run<T>(job: JobSettings, tick: Tick | undefined, body: () => T | Promise<T>): Promise<T | undefined> {
+  async runTick<T>(job: JobSettings, tick: Tick, call: () => T | Promise<T>): Promise<T | undefined> {
     const { engine } = this.runtime;
     const backend = this.check(job);
-    const about: LockEventSubject = { key: job.key, store: backend.name, template: job.template };
-    const skip = (why: Skip): T | undefined => {
-      engine.events.emit('jobSkipped', { ...about, scheduledAt: tick?.time, ...why });
-      return undefined;
-    };
-    const start = (): T | Promise<T> => {
-      engine.events.emit('jobStarted', { ...about, scheduledAt: tick?.time });
-      // Only this instance runs the body of a claimed tick, so the jobs that it calls need no claim.
-      return tick === undefined ? body() : this.trigger.run(undefined, body);
-    };
-    // Once providers are being destroyed, a run is likely to fail, and its claim would stop healthy instances from
-    // running the tick.
-    if (tick !== undefined && engine.shutdownAnnounced.aborted && !engine.isNested) return skip({ reason: 'shutdown' });
-
+    const isStopping = engine.shutdownAnnounced.aborted && !engine.isNested;
     // No other instance runs a tick that this one has claimed, so shutdown must not interrupt between the claim and the
     // run.
     return engine.runTask(async () => {
-      if (tick !== undefined) {
-        const refusal = await this.#claim(backend, job, tick);
-        if (refusal !== undefined) return skip(refusal);
-        if (job.withoutOverlapping === undefined) return start();
-      }
-      const onContended = ({ holder }: ContendedInfo) => skip({ reason: 'overlap', holder });
-      return this.runtime.withLock(job.key, { ...lockOptions(job), onContended }, start);
+      const skip = await this.#claim(backend, job, tick, isStopping);
+      if (skip === undefined) return call();
+      engine.events.emit('jobSkipped', { ...subjectOf(job, backend), scheduledAt: tick.time, ...skip });
+      return undefined;
     });
   }
 
+  /**
+   * Runs the body, under the job's lock if it must not overlap.
+   *
+   * @param scheduledAt the time of the tick for events, or `undefined` for a direct call
+   * @returns the body's result, or `undefined` if another run holds the lock
+   * @throws LockUnavailableError if the store fails: the body has not run
+   */
+  async run<T>(job: JobSettings, scheduledAt: number | undefined, body: () => T | Promise<T>): Promise<T | undefined> {
+    const { engine } = this.runtime;
+    const about = { ...subjectOf(job, this.check(job)), scheduledAt };
+    const start = async (): Promise<T> => {
+      engine.events.emit('jobStarted', about);
+      return body();
+    };
+    if (job.withoutOverlapping === undefined) return engine.runTask(start);
+    const onContended = ({ holder }: ContendedInfo): void =>
+      engine.events.emit('jobSkipped', { ...about, reason: 'overlap', holder });
+    return this.runtime.withLock(job.key, { ...lockOptions(job), onContended }, start);
+  }
+
   /** Returns the reason to skip the tick, if there is one. */
-  async #claim(backend: Backend, job: JobSettings, tick: Tick): Promise<Skip | undefined> {
-    if (job.onOneInstance === undefined || !this.runtime.defaults.enabled) return undefined;
+  async #claim(backend: Backend, job: JobSettings, tick: Tick, isStopping: boolean): Promise<Skip | undefined> {
+    if (job.onOneInstance === undefined) return undefined;
+    // Once providers are being destroyed, a run is likely to fail, and its claim would stop healthy instances from
+    // running the tick.
+    if (isStopping) return { reason: 'shutdown' };
+    if (!this.runtime.defaults.enabled) return undefined;
     const { maxDelay, maxClockSkew } = job.onOneInstance;
     const deadline = tick.time + tick.window + maxDelay;
     const isOverdue = (): boolean => this.wallClock() >= deadline;
@@ -93,7 +98,7 @@ export class JobRunner {
 
     // The claim lasts until the deadline has passed on the slowest clock.
     const ttl = Math.ceil(deadline - Math.min(tick.time, this.wallClock()) + maxClockSkew);
-    const key = claimKey(job.key, tick.id);
+    const key = claimKey(job.key, tick);
     const claim = await this.runtime.engine.claims.claim(backend, { key, template: job.template, ttl, isOverdue });
     if (!claim.won) return { reason: 'claimed', holder: claim.holder };
     // After the deadline, the key may have been free because an earlier claim had expired.
@@ -101,8 +106,12 @@ export class JobRunner {
   }
 }
 
+function subjectOf({ key, template }: JobSettings, backend: Backend): LockEventSubject {
+  return { key, store: backend.name, template };
+}
+
 /** Overrides the module defaults that would let runs overlap, queue or end early. */
-function lockOptions({ store, template, withoutOverlapping }: JobSettings): LockOptions {
+function lockOptions({ store, template, withoutOverlapping }: Omit<JobSettings, 'key'>): LockOptions {
   const { ttl, maxHold = Infinity } = withoutOverlapping ?? {};
   return { ...UNTIL_RELEASED, store, template, ttl, maxHold, mode: 'exclusive', reentrant: false, wait: 0 };
 }

@@ -28,13 +28,23 @@ interface CronTime {
 
 const CRON_RESOLUTION_MS = 1_000;
 
-export function tickAt(time: number): Tick {
-  return { id: String(time), time, window: 0 };
+/** The prefix of all claims. No lock key can start with it, because `checkKey()` takes it for a placeholder. */
+export const CLAIM_PREFIX = '<tick>:';
+
+/** Returns the key under which a tick of a job is claimed. */
+export function claimKey(jobKey: string, tick: Tick): string {
+  return `${CLAIM_PREFIX}${jobKey}:${tick.id}`;
 }
 
-/** Returns the tick of a cron job whose schedule is unknown, and which is less than a second late. */
-export function punctualTick(now: number): Tick {
-  return tickAt(now - (now % CRON_RESOLUTION_MS));
+/** Reverses {@link claimKey}. The claim of a timeout has no time. */
+export function parseClaimKey(key: string): { readonly jobKey: string; readonly time: number | undefined } {
+  const end = key.lastIndexOf(':');
+  const time = Number(key.slice(end + 1));
+  return { jobKey: key.slice(CLAIM_PREFIX.length, end), time: Number.isNaN(time) ? undefined : time };
+}
+
+export function tickAt(time: number): Tick {
+  return { id: String(time), time, window: 0 };
 }
 
 /**
@@ -69,4 +79,10 @@ export function cronTick(job: Pick<CronJobLike, 'cronTime'>, firedAt: Date): Tic
   let last = nextAfter(now - lookBack);
   for (let next = nextAfter(last); last < next && next <= now; next = nextAfter(last)) last = next;
   return tickAt(last);
+}
+
+/** Returns the next scheduled time of a running cron job, in ms since the epoch. */
+export function nextCronTime(job: Pick<CronJobLike, 'cronTime'>): number {
+  const schedule = job.cronTime as CronTime;
+  return (typeof schedule.source === 'string' ? schedule.sendAt() : schedule.source).toMillis();
 }

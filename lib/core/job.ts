@@ -1,13 +1,14 @@
 import 'reflect-metadata';
 import { cronTick, tickAt, type CronJobLike, type Tick } from './job.tick.js';
-import { checkKey, checkText } from './keys/index.js';
+import { checkKey, checkText, NameTemplate } from './keys/index.js';
 import { optionError, readOptions, rules, type Duration, type RulesFor } from './options/index.js';
 
 /** Options common to both job decorators. On a method that has both, they can be set on either one. */
 export interface JobOptions {
   /**
    * The job's key. Default: `Class.method`. Set it for a job that must not run twice: renaming or minifying the class changes the default,
-   * and both versions then run the job during a deploy.
+   * and both versions then run the job during a deploy. If a class is provided several times, distinguish its instances with a property,
+   * as in `'sync:<this.region>'`.
    */
   readonly key?: string;
   /** The name of the store, if the module has several. */
@@ -70,11 +71,6 @@ const RUN_JOB_RULES = {
   template: rules.optional(rules.text("a string such as 'report:<tenant>'", /./s)),
 } satisfies RulesFor<RunJobOptions>;
 
-/** Returns the key under which a tick of a job is claimed. */
-export function claimKey(jobKey: string, tickId: string): string {
-  return `${jobKey}:tick:${tickId}`;
-}
-
 /**
  * Validates the arguments of `LockService.runJob()`.
  *
@@ -110,44 +106,48 @@ function readTick(value: unknown, name: string, place: string): Tick {
 
 function checkJobKey(value: unknown, name: string, place: string): string {
   const key = checkText(value, `${place}: ${name}`);
-  if (!/<[^<>]+>/.test(key)) return key;
+  if (!NameTemplate.dependsOnCall(key)) return key;
   throw optionError(
     place,
-    `the key is "${key}", but a job's key cannot be a template. Use LockService.runJob() for a job that is named at run time, ` +
+    `the key is "${key}", but a job's key can have only <this.…> placeholders. Use LockService.runJob() for a job that is named at run time, ` +
       `or @DistributedLock("${key}", { wait: 0, onContended: 'skip' }) for one lock per argument`,
   );
 }
 
 /** One decorated method. Both decorators of a method describe the same job, whatever is between them. */
-export class Job implements JobSettings {
+export class Job {
   onOneInstance: JobSettings['onOneInstance'];
   withoutOverlapping: JobSettings['withoutOverlapping'];
   givenKey: string | undefined;
+  key: NameTemplate;
   store: string | undefined;
 
   /** @param name `Class.method` */
-  constructor(readonly name: string) {}
-
-  /** Returns the job of a method, or of the method that it overrides and may call. */
-  static of(prototype: object, method: string | symbol): Job | undefined {
-    return Reflect.getMetadata(JOB, prototype, method) as Job | undefined;
+  constructor(readonly name: string) {
+    this.key = new NameTemplate(name, name);
   }
 
-  /** Like {@link of}, but ignores base classes. */
+  /** Returns the job of a method, followed by the jobs of the methods that it overrides. */
+  static allOf(object: object | null, method: string | symbol): Job[] {
+    if (object === null || !Reflect.hasMetadata(JOB, object, method)) return [];
+    const job = Job.declaredBy(object, method);
+    const inherited = Job.allOf(Reflect.getPrototypeOf(object), method);
+    return job ? [job, ...inherited] : inherited;
+  }
+
+  /** Like {@link allOf}, but ignores base classes. */
   static declaredBy(prototype: object, method: string | symbol): Job | undefined {
     return Reflect.getOwnMetadata(JOB, prototype, method) as Job | undefined;
   }
 
-  get key(): string {
-    return this.givenKey ?? this.name;
-  }
-
   get template(): string {
-    return this.key;
+    return this.key.text;
   }
 
-  get claimTemplate(): string {
-    return claimKey(this.key, '<time>');
+  /** @throws LockKeyError if a `<this.…>` placeholder has no valid value */
+  settingsFor(instance: unknown): JobSettings {
+    const { name, store, template, onOneInstance, withoutOverlapping } = this;
+    return { name, key: this.key.resolve(instance), store, template, onOneInstance, withoutOverlapping };
   }
 
   /**
@@ -175,6 +175,7 @@ export class Job implements JobSettings {
       throw optionError(place, `its ${name} is "${here}", but the other decorator of the method says "${there}"`);
     };
     this.givenKey = agreed('key', key, this.givenKey);
+    if (key !== undefined) this.key = new NameTemplate(key, place);
     this.store = agreed('store', store, this.store);
   }
 }

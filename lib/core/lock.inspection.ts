@@ -2,6 +2,7 @@ import type { ListRequest, StoreHolder, StoreInspection } from './contract/index
 import type { Backend } from './engine/backend.js';
 import { fencingToken } from './engine/hand-off.js';
 import type { LockEngine } from './engine/lock.engine.js';
+import { CLAIM_PREFIX } from './job.tick.js';
 import { optionError, readOptions, rules, type RulesFor } from './options/index.js';
 
 /** One holder of a key, as reported by the store. A field is `undefined` if the store does not provide it. */
@@ -69,7 +70,7 @@ export async function list(engine: LockEngine, backend: Backend, request: ListRe
       `the store "${name}" (${store.name}) cannot list its keys. Use inspect() for a single key`,
     );
   }
-  const found = await engine.list(backend, request);
+  const found = await engine.list(backend, { ...request, exclude: CLAIM_PREFIX });
   return found.map((each) => toInspection(engine, backend, each.key, each));
 }
 

@@ -7,6 +7,8 @@ import { recordOutage } from './record-outage.js';
 
 /** A call that either runs its callback or receives the result of an earlier run. */
 export interface Call {
+  /** The key for error messages. */
+  readonly key: string;
   readonly owner: string;
   readonly fingerprint: string;
   /** The lease time in milliseconds. */
@@ -61,7 +63,7 @@ export class CallQueue {
   join(call: Call): Promise<Turn> {
     return new Promise((resolve, reject) => {
       const abort = (): void => this.#reject(waiter, call.signal?.reason);
-      const interrupt = (): void => this.#reject(waiter, new LockShutdownError(this.key));
+      const interrupt = (): void => this.#reject(waiter, new LockShutdownError(call.key));
       const waiter: Waiter = { call, since: this.clock.now(), isRunningWork: false, abort, interrupt, resolve, reject };
       call.signal?.addEventListener('abort', abort);
       this.#waiters.add(waiter);
@@ -96,7 +98,7 @@ export class CallQueue {
       this.onEmpty();
     } catch (error) {
       this.onEmpty();
-      for (const waiter of this.#waiters) this.#reject(waiter, recordOutage(this.records, this.key, error));
+      for (const waiter of this.#waiters) this.#reject(waiter, recordOutage(this.records, waiter.call.key, error));
     } finally {
       watch?.stop();
     }
@@ -151,8 +153,8 @@ export class CallQueue {
     if (this.#running === undefined) return;
     const { call, since } = waiter;
     const waited = this.clock.now() - since;
-    if (call.fingerprint !== this.#running) this.#reject(waiter, new IdempotencyMismatchError(this.key));
-    else if (waited >= call.wait) this.#reject(waiter, new IdempotencyConflictError(this.key, waited));
+    if (call.fingerprint !== this.#running) this.#reject(waiter, new IdempotencyMismatchError(call.key));
+    else if (waited >= call.wait) this.#reject(waiter, new IdempotencyConflictError(call.key, waited));
     else {
       const onTimeout = (): void => {
         waiter.timer = undefined;

@@ -1,42 +1,97 @@
 import { createHash } from 'node:crypto';
 import { types } from 'node:util';
-import { hasMethod, optionError } from '../core/options/index.js';
+import { optionError } from '../core/options/index.js';
+import { bytesOf, describeNonData, typeOf } from '../core/options/plain-data.js';
 
-/** Returns the SHA-256 of a value, regardless of property order. @throws LockOptionsError for streams and cycles */
-export function fingerprintOf(value: unknown, place: string): string {
-  // Wrapped in an array, because JSON.stringify(undefined) does not return a string.
-  return digestOf(JSON.stringify([canonical(value, place, [])]));
+/** A longer encoding is replaced by its digest, so that nesting does not copy it at every level. */
+const MAX_INLINE_LENGTH = 256;
+
+/** An object whose members are being encoded. */
+interface Container {
+  readonly object: object;
+  /** The built-in type, such as `Array` or `Map`. */
+  readonly type: string;
+  readonly members: readonly unknown[];
+  readonly encoded: string[];
+}
+
+/**
+ * Returns the SHA-256 of plain data, regardless of the order of properties and of the entries of maps and sets. The cost is linear in the
+ * size of the data, apart from sorting those. Clients choose its depth, so this is not recursive.
+ *
+ * @returns `''` for `undefined`, which stands for a call without a fingerprint
+ * @throws LockOptionsError for anything else, because its content may be hidden, as in `#private` fields
+ */
+export function fingerprintOf(data: unknown, place: string): string {
+  if (data === undefined) return '';
+  const refuse = (problem: string): never => {
+    throw optionError(
+      place,
+      `the fingerprint contains ${problem}, so calls cannot be compared. Set fingerprint to plain data that identifies the content, such as { id, amount }`,
+    );
+  };
+  /** The digests of large objects, so that one with many references is encoded once. */
+  const digests = new Map<object, string>();
+  const ancestors: Container[] = [];
+  let current: Container = { object: [], type: 'Array', members: [data], encoded: [] };
+
+  for (;;) {
+    const { members, encoded } = current;
+    if (encoded.length === members.length) {
+      let encoding = encodeContainer(current);
+      if (encoding.length > MAX_INLINE_LENGTH) digests.set(current.object, (encoding = `#${digestOf(encoding)}`));
+      const parent = ancestors.pop();
+      if (parent === undefined) return digestOf(encoding);
+      parent.encoded.push(encoding);
+      current = parent;
+      continue;
+    }
+    const value = members[encoded.length];
+    const problem = describeNonData(value);
+    if (problem !== undefined) refuse(problem);
+    const known = typeof value === 'object' && value !== null ? digests.get(value) : encodePrimitive(value);
+    if (known !== undefined) {
+      encoded.push(known);
+      continue;
+    }
+    ancestors.push(current);
+    // Floyd's cycle detection: a path that runs in a circle comes to repeat the object at half its length.
+    if (value === ancestors[ancestors.length >> 1]?.object) refuse('a circular reference');
+    current = containerOf(value as object, refuse);
+  }
 }
 
 const digestOf = (data: string | Uint8Array): string => createHash('sha256').update(data).digest('hex');
 
-const bytesOf = (value: ArrayBufferLike | ArrayBufferView): Uint8Array =>
-  ArrayBuffer.isView(value) ? new Uint8Array(value.buffer, value.byteOffset, value.byteLength) : new Uint8Array(value);
+function encodePrimitive(value: unknown): string {
+  if (typeof value === 'string') return JSON.stringify(value);
+  if (typeof value === 'bigint') return `${value}n`;
+  return Object.is(value, -0) ? '-0' : String(value);
+}
 
-const hasNoOrder = (value: object): boolean =>
-  types.isMap(value) || types.isSet(value) || value instanceof URLSearchParams;
+function containerOf(object: object, refuse: (problem: string) => never): Container {
+  if (Object.getOwnPropertySymbols(object).length > 0) refuse('a property whose name is a symbol');
+  const type = typeOf(object);
+  return { object, type, members: membersOf(object, type, refuse), encoded: [] };
+}
 
-function canonical(value: unknown, place: string, parents: readonly object[]): unknown {
-  if (typeof value === 'bigint') return { bigint: String(value) };
-  if (typeof value !== 'object' || value === null) return value;
-  if (parents.includes(value) || hasMethod(value, Symbol.asyncIterator) || hasMethod(value, 'arrayBuffer')) {
-    throw optionError(
-      place,
-      'the payload contains a stream or a circular reference, so calls cannot be compared. Set fingerprint to plain data that identifies the content',
-    );
+function membersOf(object: object, type: string, refuse: (problem: string) => never): readonly unknown[] {
+  if (type === 'Object') {
+    const members: unknown[] = [];
+    for (const name of Object.getOwnPropertyNames(object).sort()) members.push(name, Reflect.get(object, name));
+    return members;
   }
-  const path = [...parents, value];
-  const ordered = (item: unknown): unknown => canonical(item, place, path);
-  if (Array.isArray(value)) return value.map(ordered);
-  if (types.isAnyArrayBuffer(value) || ArrayBuffer.isView(value)) return { bytes: digestOf(bytesOf(value)) };
-  if (typeof (value as { toJSON?: unknown }).toJSON === 'function') return value;
-  if (Symbol.iterator in value) {
-    const each = [...(value as Iterable<unknown>)].map(ordered);
-    return { each: hasNoOrder(value) ? each.map((item) => JSON.stringify([item])).sort() : each };
-  }
-  return Object.fromEntries(
-    Object.entries(value)
-      .sort(([a], [b]) => (a < b ? -1 : 1))
-      .map(([name, each]) => [name, ordered(each)]),
-  );
+  if (Array.isArray(object))
+    return Object.keys(object).length === object.length ? object : refuse('an array with holes or named properties');
+  const bytes = bytesOf(object);
+  if (bytes !== undefined) return [digestOf(bytes)];
+  if (Object.keys(object).length > 0) refuse(`a ${type} with properties`);
+  if (types.isMap(object) || types.isSet(object)) return [...object];
+  if (types.isDate(object)) return [object.getTime()];
+  return types.isRegExp(object) ? [String(object)] : refuse(`an instance of ${type}`);
+}
+
+function encodeContainer({ type, encoded }: Container): string {
+  if (type === 'Map' || type === 'Set') encoded.sort();
+  return `${type}(${encoded.join()})`;
 }

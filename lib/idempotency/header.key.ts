@@ -1,13 +1,14 @@
 import { BadRequestException, type ExecutionContext } from '@nestjs/common';
 import { createHash } from 'node:crypto';
 import { createReadStream } from 'node:fs';
+import type { Readable } from 'node:stream';
 import { LockKeyError } from '../core/errors/index.js';
 import { isObject, optionError, readOptions, rules, show, type RulesFor } from '../core/options/index.js';
 
 export interface HeaderKeyOptions {
   /**
    * The owner of a key: a function of the Express or Fastify request that returns, for example, the user's id. If it returns
-   * none, the request fails with `LockKeyError`. With `'global'`, every client that sends a key receives that key's response.
+   * none, the request is refused with status 400. With `'global'`, every client that sends a key receives that key's response.
    */
   readonly scope: 'global' | ((request: never) => string | number | undefined | Promise<string | number | undefined>);
   /** Whether a request without the header is refused with status 400. Otherwise it runs without a record. @default false */
@@ -17,6 +18,11 @@ export interface HeaderKeyOptions {
 /** An idempotency key that the client sends. Created by {@link header}. */
 export interface HeaderKey extends HeaderKeyOptions {
   readonly header: string;
+}
+
+interface NodeRequest extends Readable {
+  readonly complete: boolean;
+  readonly httpVersionMajor: number;
 }
 
 interface HttpRequest {
@@ -33,6 +39,7 @@ interface HttpRequest {
   readonly file?: unknown;
   readonly files?: unknown;
   // Fastify
+  readonly raw?: NodeRequest;
   readonly routeOptions?: { readonly url?: string };
 }
 
@@ -105,18 +112,18 @@ export function targetOf(context: ExecutionContext): unknown {
 
 /** Returns the body and the uploads of a request. @throws LockOptionsError if their content is not available */
 export async function payloadOf(context: ExecutionContext, place: string): Promise<unknown> {
-  const { headers, body, file, files, readableEnded } = context.getArgByIndex<HttpRequest>(0);
+  const request = context.getArgByIndex<HttpRequest>(0);
+  const { headers, body, file, files, readableEnded } = request;
   const unavailable = (what: string) =>
     optionError(
       place,
       `${what}, so a repeated request cannot be compared with the first. Set fingerprint to a function that identifies the content`,
     );
   const uploads = [file, ...(isObject(files) ? Object.values(files).flat() : [])].filter(isObject);
-  const hasContent = Number(headers['content-length']) > 0 || headers['transfer-encoding'] !== undefined;
   // Express 4 sets an empty object for a body that it has not parsed.
   const isUnparsed =
     body === undefined || (readableEnded === false && isObject(body) && Object.keys(body).length === 0);
-  if (hasContent && isUnparsed && uploads.length === 0)
+  if (isUnparsed && uploads.length === 0 && (await hasContent(request)))
     throw unavailable(`the body of type ${show(headers['content-type'])} has not been parsed`);
 
   const contents = uploads.map(async ({ fieldname, originalname, buffer, path }) => {
@@ -128,4 +135,23 @@ export async function payloadOf(context: ExecutionContext, place: string): Promi
     return [fieldname, originalname, hash.digest('hex')];
   });
   return [body, await Promise.all(contents)];
+}
+
+/** Whether a request has a body. If its length is not declared, this waits for its first byte or its end, and consumes nothing. */
+async function hasContent(request: HttpRequest): Promise<boolean> {
+  const { headers } = request;
+  const stream = request.raw ?? (request as unknown as NodeRequest);
+  if (headers['content-length'] !== undefined) return Number(headers['content-length']) > 0;
+  if (headers['transfer-encoding'] === undefined && stream.httpVersionMajor !== 2) return false;
+  const hasData = (): boolean => stream.readableDidRead || stream.readableLength > 0;
+  if (hasData() || stream.complete || stream.destroyed) return hasData();
+  await new Promise<void>((resolve) => {
+    const events = ['readable', 'end', 'close'];
+    const onEvent = (): void => {
+      for (const event of events) stream.off(event, onEvent);
+      resolve();
+    };
+    for (const event of events) stream.on(event, onEvent);
+  });
+  return hasData();
 }

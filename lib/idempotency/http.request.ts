@@ -4,7 +4,7 @@ import type { LockScope } from '../nest/interceptors/lock.scope.js';
 import { AsyncContext } from '../utils/async-context.js';
 import { WakeSignal } from '../utils/wake-signal.js';
 import { observeResponse, replaceResponse, whenClosed, type HttpResponse } from './http.response.js';
-import { fingerprintOfCall, type Claim, type IdempotencyRuntime, type IdempotentCall } from './idempotency.runtime.js';
+import type { Claim, IdempotencyRuntime, IdempotentCall } from './idempotency.runtime.js';
 import {
   execute,
   isRetryableStatus,
@@ -48,7 +48,7 @@ interface Attempt {
 }
 
 const handling = new AsyncContext<HttpResponse>();
-const requests = new WeakMap<HttpResponse, { readonly fingerprint: string; readonly last: Promise<Attempt> }>();
+const lastAttempts = new WeakMap<HttpResponse, Promise<Attempt>>();
 
 /** Whether the caller is any idempotent route handler, or code that it called. */
 export const isInsideAnyHandler = (): boolean => handling.get() !== undefined;
@@ -63,18 +63,16 @@ export async function runRequest(
   scope: LockScope,
   response: HttpResponse,
 ): Promise<unknown> {
-  const earlier = requests.get(response);
-  // An earlier attempt may have modified the request's body.
-  const fingerprint = earlier?.fingerprint ?? fingerprintOfCall(call);
+  const earlier = lastAttempts.get(response);
   // Attempts take turns, because a request would otherwise wait for its own lease.
   const takeTurn = async (): Promise<Attempt> => {
-    const previous = await earlier?.last.catch(() => undefined);
+    const previous = await earlier?.catch(() => undefined);
     if (previous?.execution.state === 'completed') return previous;
     await previous?.giveUp?.();
-    return replayOrExecute(runtime, call, fingerprint, scope, response);
+    return replayOrExecute(runtime, call, scope, response);
   };
   const last = takeTurn();
-  requests.set(response, { fingerprint, last });
+  lastAttempts.set(response, last);
   const attempt = await last;
   attempt.delivered ||= !scope.ended;
   return unwrap(attempt.execution);
@@ -83,11 +81,10 @@ export async function runRequest(
 async function replayOrExecute(
   runtime: IdempotencyRuntime,
   call: IdempotentCall,
-  fingerprint: string,
   scope: LockScope,
   response: HttpResponse,
 ): Promise<Attempt> {
-  const claim = await runtime.claim(call, fingerprint);
+  const claim = await runtime.claim(call);
   if (claim.kind === 'response') {
     replaceResponse(response, claim);
     throw new IdempotentReplay(claim.status);

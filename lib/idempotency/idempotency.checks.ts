@@ -1,11 +1,21 @@
 import 'reflect-metadata';
 import type { DiscoveryService, MetadataScanner } from '@nestjs/core';
 import { types } from 'node:util';
+import { NameTemplate, type NamedInstance } from '../core/keys/index.js';
 import { optionError } from '../core/options/index.js';
 import { layersOf } from '../nest/decorators/distributed-lock.decorator.js';
 import { decoratedClasses } from '../nest/discovery/decorated-classes.js';
 import type { IdempotencyRuntime } from './idempotency.runtime.js';
-import { idempotentMethodIn, idempotentMethodOf, isHeaderKey } from './idempotent.decorator.js';
+import { idempotentMethodIn, idempotentMethodOf, type Operation } from './idempotent.decorator.js';
+import { refuseUnscopedHeader, routeParameters } from './operation.js';
+
+/** An idempotent method on one instance of its class. */
+interface OperationInstance extends NamedInstance {
+  /** `Class.method`, with the class that is provided. */
+  readonly label: string;
+  readonly module: string | undefined;
+  readonly operation: Operation;
+}
 
 /** Rejects unsupported uses of `@Idempotent()` that can be detected only after all decorators have been applied. */
 export function checkIdempotentMethods(
@@ -14,13 +24,13 @@ export function checkIdempotentMethods(
   runtime: IdempotencyRuntime,
 ): void {
   const hasClsTransactions = discovery.getProviders().some(({ name }) => String(name).includes('TransactionHost'));
-  const templates = new Map<string, { readonly type: object; readonly label: string }>();
+  const operations: OperationInstance[] = [];
 
-  for (const { type, methods } of decoratedClasses(discovery, scanner)) {
+  for (const { type, registrations, methods } of decoratedClasses(discovery, scanner)) {
     for (const { name, method } of methods) {
       const idempotent = idempotentMethodOf(method) ?? idempotentMethodIn(type.prototype, name);
       if (idempotent === undefined) continue;
-      const { key, options, place } = idempotent;
+      const { operation, options, place } = idempotent;
       runtime.recordsOf(options.store ?? runtime.settings.store, place);
 
       if (Reflect.hasMetadata('path', method) && idempotentMethodOf(method) === undefined) {
@@ -29,7 +39,7 @@ export function checkIdempotentMethods(
           'a decorator above it replaces the handler without copying its metadata, so responses cannot be recorded. Place @Idempotent() above that decorator',
         );
       }
-      if (isHeaderKey(key) && !Reflect.hasMetadata('path', method)) {
+      if (operation === undefined && !Reflect.hasMetadata('path', method)) {
         throw optionError(
           place,
           "a header() key identifies a request, but the method is not a route handler. Move the decorator to the handler, or use a key such as 'pay:<id>'",
@@ -49,18 +59,27 @@ export function checkIdempotentMethods(
         );
       }
 
-      // Templates with `<this.…>` can give different keys in different classes, so they are not compared.
-      if (typeof key !== 'string' || key.includes('<this.')) continue;
-      const label = `${type.name}.${name}`;
-      const shape = key.replace(/<[^<>]*>/g, '<>');
-      const other = templates.get(shape);
-      if (other !== undefined && (other.type !== type || other.label !== label)) {
-        throw optionError(
-          place,
-          `${other.label} and ${label} have the same key, so one would return the result of the other. Give each its own key`,
-        );
-      }
-      templates.set(shape, { type, label });
+      if (operation === undefined) continue;
+      if (Reflect.hasMetadata('path', method))
+        refuseUnscopedHeader(operation.key, operation.info, routeParameters(type, name));
+      for (const { instance, module } of registrations)
+        operations.push({ name: operation.name, instance, label: `${type.name}.${name}`, module, operation });
     }
+  }
+  refuseSharedNames(operations);
+}
+
+function refuseSharedNames(operations: readonly OperationInstance[]): void {
+  for (const [index, one] of operations.entries()) {
+    const other = operations
+      .slice(index + 1)
+      .find((each) => NameTemplate.mayClash(one, each) && !(one.operation.shared && each.operation.shared));
+    if (other === undefined) continue;
+    const problem =
+      other.label === one.label && other.operation === one.operation
+        ? `the class is provided twice, by ${one.module} and ${other.module}, so one instance would return the result of the other. ` +
+          "Provide it once, or add the property that distinguishes its instances to the template or the name, as in 'sync:<this.region>'"
+        : `${one.label} and ${other.label} have the same key or name, so one would return the result of the other. Give each its own`;
+    throw optionError(other.operation.info.place, `${problem}. If only one of them is to run, set shared: true`);
   }
 }

@@ -9,7 +9,7 @@ import {
 import { DiscoveryModule, DiscoveryService, MetadataScanner } from '@nestjs/core';
 import { LockInterceptorBindingModule } from '../nest/discovery/interceptor-binding.module.js';
 import { forwardService, requireSingletonOptions } from '../nest/runtime-ref.js';
-import { LockShutdownModule, Shutdown } from '../nest/shutdown.module.js';
+import { LockLifecycleModule, Shutdown, Startup, type StartupParticipant } from '../nest/lifecycle.module.js';
 import { checkIdempotentMethods } from './idempotency.checks.js';
 import { readModuleOptions, type IdempotencyModuleOptions } from './idempotency.options.js';
 import { IdempotencyRuntime, IdempotencyRuntimeRef } from './idempotency.runtime.js';
@@ -24,24 +24,31 @@ const definition = new ConfigurableModuleBuilder<IdempotencyModuleOptions>({ mod
   .setExtras<{ readonly isGlobal?: boolean }>({ isGlobal: true }, (module, { isGlobal = true }) => ({
     ...module,
     global: isGlobal,
-    imports: [...(module.imports ?? []), DiscoveryModule, LockShutdownModule, LockInterceptorBindingModule],
+    imports: [...(module.imports ?? []), DiscoveryModule, LockLifecycleModule, LockInterceptorBindingModule],
     providers: [...(module.providers ?? []), ...configuredProviders()],
     exports: [CONFIGURED_SERVICE, IdempotencyRuntimeRef],
   }))
   .build();
 
 @Injectable()
-class IdempotencyStartup implements OnModuleInit {
+class IdempotencyStartup implements OnModuleInit, StartupParticipant {
   constructor(
     @Inject(IdempotencyRuntime) private readonly runtime: IdempotencyRuntime,
     @Inject(DiscoveryService) private readonly discovery: DiscoveryService,
     @Inject(MetadataScanner) private readonly scanner: MetadataScanner,
-  ) {}
+    @Inject(Startup) startup: Startup,
+  ) {
+    startup.join(this);
+  }
 
-  /** Opens the record stores. @throws LockOptionsError for an unsupported use of `@Idempotent()` */
+  /** Opens the record stores. */
   async onModuleInit(): Promise<void> {
-    checkIdempotentMethods(this.discovery, this.scanner, this.runtime);
     await this.runtime.open();
+  }
+
+  /** @throws LockOptionsError for an unsupported use of `@Idempotent()` */
+  afterInit(): void {
+    checkIdempotentMethods(this.discovery, this.scanner, this.runtime);
   }
 }
 

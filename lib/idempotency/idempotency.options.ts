@@ -40,8 +40,8 @@ export interface IdempotencyOptions<T = unknown> extends ResultCodec<T> {
   /** How long to wait for a call in flight before failing with `IdempotencyConflictError`. @default '30s' */
   readonly wait?: Duration;
   /**
-   * A value, such as the payload, that must equal the first call's. Otherwise the call fails with
-   * `IdempotencyMismatchError`.
+   * Plain data, such as the payload, that must equal the first call's. Otherwise the call fails with
+   * `IdempotencyMismatchError`. A class instance is refused with `LockOptionsError`, because its content may be hidden.
    */
   readonly fingerprint?: unknown;
   /** The name of the record store, if the module has several. @default 'default' */
@@ -63,6 +63,11 @@ export interface IdempotencyEncryption {
   readonly keys: Readonly<Record<string, Buffer | string>>;
   /** The ID of the key that encrypts new records. */
   readonly current: string;
+  /**
+   * Whether to replay records that were stored before encryption was enabled. Otherwise their repeats fail with status 410. Remove it once
+   * they have expired, because anyone who can write to the store can forge such a record. @default false
+   */
+  readonly allowUnencrypted?: boolean;
 }
 
 export interface IdempotencyModuleOptions extends Omit<
@@ -74,7 +79,7 @@ export interface IdempotencyModuleOptions extends Omit<
    * includes `default`.
    */
   readonly records: RecordStore | Readonly<Record<string, RecordStore>>;
-  /** The largest result that is stored, in bytes. A larger one is returned, and repeated calls fail with status 410. @default 1_000_000 */
+  /** The largest result or response body that is stored, in bytes of UTF-8. A larger one is returned, and repeated calls fail with status 410. @default 1_000_000 */
   readonly maxSize?: number;
   /** Response headers to replay besides the standard ones, such as `Content-Type` and `Location`. `Set-Cookie` is refused. */
   readonly replayHeaders?: readonly string[];
@@ -87,6 +92,11 @@ export interface IdempotencyModuleOptions extends Omit<
    * of the process.
    */
   readonly clock?: Clock;
+  /**
+   * Whether a method whose key comes from the request runs without a record if there is no request, for unit tests. Otherwise such a call
+   * fails. `testIdempotency()` sets it. @default false
+   */
+  readonly allowDirectCalls?: boolean;
 }
 
 const CALL_RULES = {
@@ -143,10 +153,12 @@ const RULES = {
   },
   shutdownTimeout: rules.durationOr('10s', 0),
   clock: rules.withDefault(systemClock, rules.clock),
+  allowDirectCalls: rules.withDefault(false, rules.bool),
   encryption: rules.optional(
     nested('{ keys, current }', {
       keys: rules.must<IdempotencyEncryption['keys']>('an object that maps IDs to keys', () => undefined),
       current: rules.text('the id of a key', /./),
+      allowUnencrypted: rules.withDefault(false, rules.bool),
     }),
   ),
 } satisfies RulesFor<IdempotencyModuleOptions>;

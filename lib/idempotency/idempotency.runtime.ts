@@ -4,9 +4,10 @@ import { GracePeriod, type Activity } from '../core/engine/grace-period.js';
 import { ownerToken } from '../core/engine/owner-token.js';
 import { LockShutdownError } from '../core/errors/index.js';
 import { optionError, show } from '../core/options/index.js';
-import { RuntimeRef } from '../nest/runtime-ref.js';
+import { sizeOf } from '../core/options/plain-data.js';
+import { RuntimeRef, runtimeSlot } from '../nest/runtime-ref.js';
+import { printable } from '../utils/printable.js';
 import { CallQueue } from './call.queue.js';
-import { fingerprintOf } from './fingerprint.js';
 import {
   readCallOptions,
   type IdempotencyOptions,
@@ -21,22 +22,31 @@ import {
   toStored,
   unwrap,
   type Execution,
+  type NotReplayable,
   type StoredOutcome,
 } from './outcome.js';
 import { RecordCodec } from './record.codec.js';
 import { RecordLease } from './record.lease.js';
 
-export interface IdempotentCall {
+/** What makes two calls the same. */
+export interface CallIdentity {
+  /** The name of a decorated method's operation. Operations share no records with each other, or with `run()`, which has none. */
+  readonly operation?: string;
   readonly key: string;
+  /** The digest that a repeated call must match. */
+  readonly fingerprint: string;
+}
+
+export interface IdempotentCall extends CallIdentity {
   readonly options: IdempotencyOptions;
   /** The call site that error messages name: `run()`, or the decorator and its method. */
   readonly place: string;
   readonly execute: () => Promise<Execution>;
 }
 
-/** Returns the digest that a repeated call must match. */
-export const fingerprintOfCall = ({ options, place }: IdempotentCall): string =>
-  options.fingerprint === undefined ? '' : fingerprintOf(options.fingerprint, place);
+/** No key of `run()` can start like that of an operation, because `checkKey()` takes the prefix for a placeholder. */
+const recordKeyOf = ({ operation, key }: CallIdentity): string =>
+  operation === undefined ? key : `<operation>:${JSON.stringify([operation, key])}`;
 
 /** The right to run the callback for a key. It ends with `record()` or `release()`. No method rejects. */
 export interface Claim {
@@ -57,6 +67,7 @@ export class IdempotencyRuntime {
   /** The queues of running and waiting calls, by store and key. */
   private readonly queues = new Map<string, CallQueue>();
   private readonly leases = new Set<RecordLease>();
+  private readonly warned = new Set<string>();
   private gracePeriod: GracePeriod | undefined;
   private isClosed = false;
 
@@ -84,13 +95,15 @@ export class IdempotencyRuntime {
   }
 
   /** Waits until the key has a completed record, or this call may run its callback. */
-  async claim(idempotentCall: IdempotentCall, fingerprint?: string): Promise<Claim | StoredOutcome> {
-    const { key, options, place, execute } = idempotentCall;
+  async claim(idempotentCall: IdempotentCall): Promise<Claim | StoredOutcome> {
+    const { key, fingerprint, options, place, execute } = idempotentCall;
+    const recordKey = recordKeyOf(idempotentCall);
     const { store, lockTtl, inFlight, wait, retain, storeIf } = readCallOptions(this.settings, options, place);
     const records = this.recordsOf(store, place);
     const call = {
+      key,
       owner: ownerToken(),
-      fingerprint: fingerprint ?? fingerprintOfCall(idempotentCall),
+      fingerprint,
       lockTtl,
       wait: inFlight === 'reject' ? 0 : wait,
       signal: options.signal,
@@ -98,10 +111,10 @@ export class IdempotencyRuntime {
     call.signal?.throwIfAborted();
     if (this.isClosed) throw new LockShutdownError(key);
 
-    const turn = await this.queueFor(store, records, key).join(call);
-    if (turn.state === 'completed') return this.codec.decode(turn.response as string, key);
+    const turn = await this.queueFor(store, records, recordKey).join(call);
+    if (turn.state === 'completed') return this.decode(turn.response as string, recordKey, place);
 
-    const lease = new RecordLease(this.settings.clock, records, key, call, () => {
+    const lease = new RecordLease(this.settings.clock, records, recordKey, call, () => {
       this.leases.delete(lease);
       turn.end();
     });
@@ -113,18 +126,18 @@ export class IdempotencyRuntime {
         try {
           return storeIf ? storeIf(outcome) : byDefault;
         } catch (error) {
-          this.logger.error(`${place}: storeIf failed, so the default applies: ${String(error)}`);
+          this.logger.error(`${place}: storeIf failed, so the default applies: ${printable(String(error))}`);
           return byDefault;
         }
       },
       record: async (outcome) => {
-        const content = this.encode(outcome, key, place);
+        const content = this.encode(outcome, recordKey, place);
         const recorded = await lease.complete(content, retain);
         if (lease.lost)
           this.logger.warn(`${place}: the lease expired, so another call with the same key may have run too.`);
         if (recorded === undefined)
           this.logger.error(`${place}: the record could not be stored, so a repeated call may run again.`);
-        return recorded === undefined || recorded === content ? undefined : this.codec.decode(recorded, key);
+        return recorded === undefined || recorded === content ? undefined : this.decode(recorded, recordKey, place);
       },
       release: () => lease.release(),
     };
@@ -136,6 +149,13 @@ export class IdempotencyRuntime {
     if (records !== undefined) return records;
     const names = [...this.settings.records.keys()].join(', ');
     throw optionError(place, `there is no record store ${show(name)}. The module has: ${names}`);
+  }
+
+  /** Logs a warning once. Clients can cause it with every request, so `kind` must not depend on them. */
+  warnOnce(kind: string, warning: string): void {
+    if (this.warned.has(kind)) return;
+    this.warned.add(kind);
+    this.logger.warn(printable(warning));
   }
 
   /** Limits every wait to `shutdownTimeout` from now on. Later calls return the same period. */
@@ -177,17 +197,39 @@ export class IdempotencyRuntime {
   /** Falls back to a record without an outcome, because the callback must not run again. */
   private encode(outcome: StoredOutcome, key: string, place: string): string {
     if (outcome.kind === 'not-replayable') {
-      this.logger.warn(`${place}: repeated calls will fail, because the outcome cannot be replayed: ${outcome.reason}`);
+      const reason = printable(outcome.reason);
+      this.logger.warn(`${place}: repeated calls will fail, because the outcome cannot be replayed: ${reason}`);
       return this.codec.encode(outcome, key);
     }
+    const { maxSize } = this.settings;
     try {
-      return this.codec.encode(outcome, key, this.settings.maxSize);
+      const size = sizeOfOutcome(outcome);
+      if (size > maxSize) throw new Error(`it has ${size} bytes, but maxSize is ${maxSize}`);
+      return this.codec.encode(outcome, key);
     } catch (error) {
       return this.encode(notReplayable((error as Error).message), key, place);
     }
   }
+
+  /** An unreadable record, such as one whose encryption key was removed, still shows that the callback has run. */
+  private decode(content: string, key: string, place: string): StoredOutcome {
+    try {
+      return this.codec.decode(content, key);
+    } catch (error) {
+      const reason = `its record cannot be read: ${(error as Error).message}`;
+      this.logger.warn(`${place}: a repeated call has failed, because ${printable(reason)}`);
+      return notReplayable(reason);
+    }
+  }
+}
+
+function sizeOfOutcome(outcome: Exclude<StoredOutcome, NotReplayable>): number {
+  if (outcome.kind === 'response') return Buffer.byteLength(outcome.body ?? '');
+  return sizeOf(outcome.kind === 'result' ? outcome.data : outcome.response);
 }
 
 export class IdempotencyRuntimeRef extends RuntimeRef<IdempotencyRuntime> {
   protected readonly module = 'IdempotencyModule';
 }
+
+export const IDEMPOTENCY_RUNTIME = runtimeSlot('IdempotencyModule', '{ records }', 'testIdempotency()');

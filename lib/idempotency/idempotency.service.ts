@@ -1,7 +1,8 @@
 import { Inject, Injectable } from '@nestjs/common';
 import { checkKey } from '../core/keys/index.js';
 import { optionsAndBody } from '../core/options/index.js';
-import type { IdempotencyOptions } from './idempotency.options.js';
+import { fingerprintOf } from './fingerprint.js';
+import { checkCallOptions, type IdempotencyOptions } from './idempotency.options.js';
 import { IdempotencyRuntime } from './idempotency.runtime.js';
 import { execute } from './outcome.js';
 
@@ -13,7 +14,7 @@ export class IdempotencyService {
 
   /**
    * Runs `callback`, or returns the recorded result of an earlier call with the same key. Concurrent calls wait for the first
-   * one. The result must be plain data, unless `serialize` and `deserialize` are set.
+   * one. The result must be plain data, unless `serialize` and `deserialize` are set. Keys are separate from those of `@Idempotent()` methods.
    *
    * If the process crashes between the effect and the record, the next call runs the callback again. Pass the key to external
    * services too, or use `onceInTransaction()` for effects in your database.
@@ -28,6 +29,9 @@ export class IdempotencyService {
   async run(key: string, options: IdempotencyOptions | (() => unknown), callback?: () => unknown): Promise<unknown> {
     const place = 'run()';
     const { given = {}, run } = optionsAndBody<IdempotencyOptions, () => unknown>(options, callback, 'run');
-    return this.runtime.run({ key: checkKey(key, place), options: given, place, execute: () => execute(run) });
+    checkKey(key, place);
+    checkCallOptions(given, place);
+    const fingerprint = fingerprintOf(given.fingerprint, place);
+    return this.runtime.run({ key, fingerprint, options: given, place, execute: () => execute(run) });
   }
 }

@@ -1,8 +1,13 @@
-import { StreamableFile, type ExecutionContext } from '@nestjs/common';
+import {
+  BadRequestException,
+  StreamableFile,
+  UnsupportedMediaTypeException,
+  type ExecutionContext,
+} from '@nestjs/common';
 import { Stream } from 'node:stream';
 import { isObservable, lastValueFrom } from 'rxjs';
-import { keyResolver, readsRequest, type MethodInfo } from '../core/keys/index.js';
-import { parseTemplate } from '../core/keys/template.js';
+import { isLockError, LockErrorCode } from '../core/errors/index.js';
+import { keyResolver, readsRequest, type MethodInfo, type NameTemplate } from '../core/keys/index.js';
 import { isObject, optionError, requireOptions, rules, show } from '../core/options/index.js';
 import { BodyProbe } from '../nest/decorators/body-probe.js';
 import { decoratedMethod, refuseBareUse } from '../nest/decorators/check-use.js';
@@ -12,41 +17,80 @@ import { locksOf } from '../nest/metadata/lock.metadata.js';
 import type { Method } from '../nest/decorators/locked-method.js';
 import { bindInterceptor, requireScope } from '../nest/interceptors/interceptor-binding.js';
 import { LockScope } from '../nest/interceptors/lock.scope.js';
-import { RuntimeRef } from '../nest/runtime-ref.js';
+import { injectedRef } from '../nest/runtime-ref.js';
+import { fingerprintOf } from './fingerprint.js';
 import { payloadOf, readHeaderKey, targetOf, type HeaderKey } from './header.key.js';
 import { isInsideAnyHandler, isInsideHandler, runRequest } from './http.request.js';
+import type { HttpResponse } from './http.response.js';
 import { checkCallOptions, type IdempotencyOptions } from './idempotency.options.js';
-import { IdempotencyRuntimeRef } from './idempotency.runtime.js';
+import {
+  IDEMPOTENCY_RUNTIME,
+  IdempotencyRuntimeRef,
+  type CallIdentity,
+  type IdempotencyRuntime,
+} from './idempotency.runtime.js';
+import { operationName, refuseUnscopedHeader, type KeyFunction } from './operation.js';
 import { execute } from './outcome.js';
 
 export interface IdempotentOptions extends Omit<IdempotencyOptions, 'fingerprint' | 'signal'> {
   /**
-   * A function of the method's arguments that returns what a repeated call must have in common with the first. For a
+   * The name of the operation, which keeps its records apart from those of other methods. It is required for a key function. Default: the
+   * template, without the names of its arguments. If a class is provided several times, distinguish its instances with a property, as in
+   * `'sync:<this.region>'`. A new name starts without records.
+   */
+  readonly name?: string;
+  /**
+   * Whether other methods, or other instances of the class, may have the same name, so that only one of them runs for a key. All of them
+   * must set it. Otherwise a repeated name is an error at start-up. @default false
+   */
+  readonly shared?: boolean;
+  /**
+   * A function of the method's arguments that returns the plain data that a repeated call must have in common with the first. For a
    * `header()` key it replaces the default, the request's body and uploads; the URL is always compared.
    */
   readonly fingerprint?: (...args: never[]) => unknown;
 }
 
-/** One use of `@Idempotent()`. */
-export interface IdempotentMethod {
-  readonly key: unknown;
-  readonly options: IdempotentOptions;
-  readonly place: string;
+/** What keeps the records of a method apart from those of others. */
+export interface Operation {
+  readonly name: NameTemplate;
+  readonly shared: boolean;
+  readonly key: string | KeyFunction;
+  readonly info: MethodInfo;
 }
 
-/** Returns the key and the fingerprint of a call, or `undefined` if it runs without a record. */
-type Identify = (
-  self: unknown,
-  args: never[],
-  request: ExecutionContext | undefined,
-) => Promise<{ readonly key: string; readonly fingerprint: unknown } | undefined>;
+/** One use of `@Idempotent()`. */
+export interface IdempotentMethod {
+  readonly place: string;
+  /** `undefined` for a `header()` key, which belongs to its route. */
+  readonly operation: Operation | undefined;
+  readonly options: IdempotencyOptions;
+  /** Whether the key is read from the request. */
+  readonly needsRequest: boolean;
+}
+
+interface MethodCall {
+  readonly self: unknown;
+  readonly args: never[];
+  readonly runtime: IdempotencyRuntime;
+  /** The HTTP request, if Nest calls the method as its handler. */
+  readonly request: ExecutionContext | undefined;
+}
+
+/** Returns the identity of a call, or `undefined` if it runs without a record. */
+type Identify = (call: MethodCall) => Promise<CallIdentity | undefined>;
+
+interface KeyStrategy {
+  readonly operation?: Operation;
+  readonly identify: Identify;
+}
+
+type Settings = ReturnType<typeof readOptions>;
+
+/** The identity of each request, by its response. An interceptor can retry a handler that has modified the request. */
+const identities = new WeakMap<object, CallIdentity>();
 
 const METADATA = Symbol.for('nestjs-distributed-lock:idempotent');
-const IMPORT_THE_MODULE =
-  'In a test, add `imports: [IdempotencyModule.forRoot({ records: memoryRecords() })]` to createTestingModule(); ' +
-  "memoryRecords is in 'nestjs-distributed-lock/memory'. In an application, import IdempotencyModule.forRoot({ records })";
-/** The property under which Nest injects the {@link IdempotencyRuntimeRef}. Nest prints its description if the provider is missing. */
-export const IDEMPOTENCY_RUNTIME = Symbol.for(`IdempotencyModule is missing. ${IMPORT_THE_MODULE}`);
 
 export const idempotentMethodOf = (method: object): IdempotentMethod | undefined =>
   Reflect.getMetadata(METADATA, method) as IdempotentMethod | undefined;
@@ -58,11 +102,13 @@ export function idempotentMethodIn(prototype: object | null, name: string): Idem
   return Reflect.getOwnMetadata(METADATA, prototype, name) as IdempotentMethod | undefined;
 }
 
-export const isHeaderKey = (key: unknown): key is HeaderKey => isObject(key) && 'header' in key;
+const isHeaderKey = (key: unknown): key is HeaderKey => isObject(key) && 'header' in key;
 
 /**
  * Runs the method once per key. Concurrent calls wait for the first one. A route handler replays the response that was sent.
  * Any other method replays its result, which must be plain data unless `serialize` and `deserialize` are set.
+ *
+ * Each method has its own records. A template names the operation, and a key function needs the option `name`.
  *
  * Place it above `@DistributedLock()` and `@Transactional()`. Calls fail with the errors of `IdempotencyService.run()`.
  *
@@ -78,13 +124,18 @@ export function Idempotent(
     const use = `@Idempotent(${typeof key === 'string' ? show(key) : '…'})`;
     const method = decoratedMethod(use, target, name, descriptor);
     const place = `${use} on ${target.constructor.name}.${String(name)}`;
-    const idempotent = { key, options, place };
-    checkUse(idempotent, method);
+    const given = readOptions(options, place);
+    checkUse(key, method, place);
     refuseStreams(target, name, method, place);
     const info = methodInfo(target, name, method, place);
-    if (typeof key === 'string') refuseUnscopedHeader(key, info);
 
-    const identify = isHeaderKey(key) ? byHeader(key, idempotent) : byArguments(keyResolver(key, info), idempotent);
+    const { operation, identify } = isHeaderKey(key) ? byHeader(key, given, place) : byArguments(key, given, info);
+    const idempotent = {
+      place,
+      operation,
+      options: given.options,
+      needsRequest: isHeaderKey(key) || readsRequest(key, info),
+    };
     const wrapped = keepIdentity(wrap(method, idempotent, identify, BodyProbe.take(target, name)), method);
     Reflect.defineMetadata(METADATA, idempotent, wrapped);
     Reflect.defineMetadata(METADATA, idempotent, target, name);
@@ -96,9 +147,9 @@ export function Idempotent(
 }
 
 function wrap(method: Method, idempotent: IdempotentMethod, identify: Identify, probe: BodyProbe | undefined): Method {
-  const { options, place } = idempotent;
+  const { options, place, needsRequest } = idempotent;
   return async function (...args) {
-    const ref = runtimeRefOf(this, place);
+    const ref = injectedRef(this, IDEMPOTENCY_RUNTIME, place) as IdempotencyRuntimeRef;
     const runtime = ref.current ?? (await ref.started(place));
     const scope = LockScope.current();
     // Nest calls a handler even if an interceptor responded while its pipes ran. That run could not be replayed.
@@ -109,30 +160,21 @@ function wrap(method: Method, idempotent: IdempotentMethod, identify: Identify, 
       !isInsideAnyHandler()
     )
       throw scope.reason;
+    if (needsRequest && scope === undefined && runtime.settings.allowDirectCalls) return method.apply(this, args);
     const request = requestFor(idempotent, scope);
-    const identity = await identify(this, args, request);
+    const response = request?.getArgByIndex<HttpResponse>(1);
+    const identity = (response && identities.get(response)) ?? (await identify({ self: this, args, runtime, request }));
     if (identity === undefined) return method.apply(this, args);
+    if (response) identities.set(response, identity);
 
     const body = async (): Promise<unknown> => {
       const result: unknown = await method.apply(this, args);
       // An Observable has its effect on subscription, which must happen under the lease.
       return isObservable(result) ? lastValueFrom(result, { defaultValue: undefined }) : result;
     };
-    const { key, fingerprint } = identity;
-    const call = { key, options: { ...options, fingerprint }, place, execute: () => execute(body, probe) };
-    return scope && request ? runRequest(runtime, call, scope, request.getArgByIndex(1)) : runtime.run(call);
+    const call = { ...identity, options, place, execute: () => execute(body, probe) };
+    return scope && response ? runRequest(runtime, call, scope, response) : runtime.run(call);
   };
-}
-
-function runtimeRefOf(self: unknown, place: string): IdempotencyRuntimeRef {
-  const ref = (self as { [IDEMPOTENCY_RUNTIME]?: unknown } | undefined)?.[IDEMPOTENCY_RUNTIME];
-  if (RuntimeRef.isReal(ref)) return ref as IdempotencyRuntimeRef;
-  throw optionError(
-    place,
-    ref === undefined
-      ? 'Nest has not created this object. Get it by injection instead of by `new`'
-      : `IdempotencyModule is missing, and useMocker() has replaced it with a mock that cannot run the method. ${IMPORT_THE_MODULE}`,
-  );
 }
 
 /** Returns the execution context if Nest calls the method as the handler of an HTTP request. */
@@ -143,34 +185,94 @@ function requestFor(idempotent: IdempotentMethod, scope: LockScope | undefined):
   return isInsideHandler(context.getArgByIndex(1)) ? undefined : context;
 }
 
-function byArguments(keysOf: ReturnType<typeof keyResolver>, { options, place }: IdempotentMethod): Identify {
-  return async (self, args) => {
-    const [key, ...others] = keysOf({ self, args, request: () => LockScope.current()?.request() });
+function byArguments(
+  source: string | KeyFunction,
+  { name: givenName, shared, fingerprint }: Settings,
+  info: MethodInfo,
+): KeyStrategy {
+  const { place } = info;
+  const keysOf = keyResolver(source, info);
+  refuseUnscopedHeader(source, info);
+  const name = operationName(source, givenName, place);
+  const identify: Identify = async (call) => {
+    const { self, args } = call;
+    const [key, ...others] = await readInput(call, place, () =>
+      keysOf({ self, args, request: () => LockScope.current()?.request() }),
+    );
     if (key === undefined || others.length > 0)
       throw optionError(place, 'the call has several keys. Combine them into one string');
-    return { key, fingerprint: await options.fingerprint?.apply(self, args) };
+    return {
+      operation: name.resolve(self),
+      key,
+      fingerprint: fingerprintOf(await fingerprint?.apply(self, args), place),
+    };
   };
+  return { operation: { name, shared, key: source, info }, identify };
 }
 
-function byHeader(headerKey: HeaderKey, { options: { fingerprint }, place }: IdempotentMethod): Identify {
-  return async (self, args, request) => {
+function byHeader(headerKey: HeaderKey, { name, shared, fingerprint }: Settings, place: string): KeyStrategy {
+  if (name !== undefined || shared)
+    throw optionError(place, 'name and shared do not apply to a header() key, which belongs to its route. Remove them');
+  const identify: Identify = async (call) => {
+    const { self, args, request } = call;
     if (request === undefined) {
       throw optionError(
         place,
-        'a header() key identifies a request to this route, but other code called the method. Move the shared logic to a service',
+        'a header() key identifies a request to this route, but other code called the method. Move the shared logic to a service. ' +
+          "In a unit test, use IdempotencyModule.forRoot(testIdempotency()), from 'nestjs-distributed-lock/testing'",
       );
     }
-    const key = await readHeaderKey(headerKey, request);
+    const key = await readInput(call, place, () => readHeaderKey(headerKey, request));
     if (key === undefined) return undefined;
-    const payload = await (fingerprint ? fingerprint.apply(self, args) : payloadOf(request, place));
-    return { key, fingerprint: [targetOf(request), payload] };
+    const digestOf = (payload: unknown): string => fingerprintOf([targetOf(request), payload], place);
+    const digest = fingerprint
+      ? digestOf(await fingerprint.apply(self, args))
+      : await readInput(call, place, async () => digestOf(await payloadOf(request, place)));
+    // No name is empty, so the key cannot be that of a named operation.
+    return { operation: '', key, fingerprint: digest };
+  };
+  return { identify };
+}
+
+/**
+ * Reads a key or a payload. If that of an HTTP request is unusable, the client receives a 4xx status, because it can send anything. The route
+ * may be at fault too, so the first such request is logged.
+ */
+async function readInput<T>({ runtime, request }: MethodCall, place: string, read: () => T | Promise<T>): Promise<T> {
+  try {
+    return await read();
+  } catch (cause) {
+    const isKeyError = isLockError(cause, LockErrorCode.Key);
+    if (request === undefined || !(isKeyError || isLockError(cause, LockErrorCode.Options))) throw cause;
+    const refusal = isKeyError
+      ? new BadRequestException('The request lacks a value that identifies it', { cause })
+      : new UnsupportedMediaTypeException('The content of the request is not supported', { cause });
+    const status = refusal.getStatus();
+    runtime.warnOnce(
+      `${status} ${place}`,
+      `A request was refused with status ${status}, which is logged only once: ${cause.message}`,
+    );
+    throw refusal;
+  }
+}
+
+function readOptions(given: IdempotentOptions, place: string) {
+  const { name, shared, fingerprint, ...options } = requireOptions(
+    given,
+    place,
+    "{ retain: '24h' }",
+  ) as IdempotentOptions;
+  rules.optional(rules.func("a function of the method's arguments"))(fingerprint, 'fingerprint', place);
+  checkCallOptions(options, place);
+  return {
+    name: rules.optional(rules.text("a string such as 'send-receipt'", /./s))(name, 'name', place),
+    shared: rules.withDefault(false, rules.bool)(shared, 'shared', place),
+    fingerprint,
+    options,
   };
 }
 
-function checkUse({ key, options, place }: IdempotentMethod, method: Method): void {
-  const { fingerprint, ...rest } = requireOptions(options, place, "{ retain: '24h' }") as IdempotentOptions;
-  rules.optional(rules.func("a function of the method's arguments"))(fingerprint, 'fingerprint', place);
-  checkCallOptions(rest, place);
+function checkUse(key: unknown, method: Method, place: string): void {
   if (idempotentMethodOf(method))
     throw optionError(place, 'the method has this decorator twice. Move one to a service method');
   if (typeof key === 'string' && !/<[^<>]+>/.test(key) && method.length > 0) {
@@ -179,20 +281,6 @@ function checkUse({ key, options, place }: IdempotentMethod, method: Method): vo
       'the key has no <…>, so all calls would get the first result. Name the argument that identifies a call, or use a key function',
     );
   }
-}
-
-/** Clients choose their headers, so a key made only of headers lets one client receive the response of another. */
-function refuseUnscopedHeader(template: string, info: MethodInfo): void {
-  const { place } = info;
-  const { placeholders } = parseTemplate(template, place);
-  const last = placeholders.at(-1);
-  if (last === undefined || !placeholders.every(({ text }) => /^ctx\.(raw\.)?headers\./.test(text))) return;
-  if (!readsRequest(template, info)) return;
-  throw optionError(
-    place,
-    'the key consists only of request headers, so one client could receive the response of another. ' +
-      `Use header(${show(last.path.at(-1))}, { scope: (request) => request.user.id }), or add a scope such as <ctx.user.id> to the template`,
-  );
 }
 
 function refuseStreams(target: object, name: string | symbol, method: Method, place: string): void {

@@ -2,10 +2,12 @@ import { createCipheriv, createDecipheriv, randomBytes } from 'node:crypto';
 import { deserialize, serialize } from 'node:v8';
 import { optionError } from '../core/options/index.js';
 import type { IdempotencyEncryption } from './idempotency.options.js';
-import { notReplayable, type StoredOutcome } from './outcome.js';
+import type { StoredOutcome } from './outcome.js';
 
 const ALGORITHM = 'aes-256-gcm';
 const PLAIN = 'plain';
+/** Without this, decryption also accepts a truncated tag, which is easier to forge. */
+const GCM_OPTIONS = { authTagLength: 16 };
 
 /** Converts outcomes to the strings that records hold, and back. Encrypts them if the module has keys. */
 export class RecordCodec {
@@ -25,10 +27,9 @@ export class RecordCodec {
     }
   }
 
-  /** Binds encrypted content to the record's `key`. @throws if the outcome cannot be cloned, or exceeds `maxSize` bytes */
-  encode(outcome: StoredOutcome, key: string, maxSize = Infinity): string {
+  /** Binds encrypted content to the record's `key`. @throws if the outcome cannot be cloned */
+  encode(outcome: StoredOutcome, key: string): string {
     const bytes = serialize(outcome);
-    if (bytes.length > maxSize) throw new Error(`it has ${bytes.length} bytes, but maxSize is ${maxSize}`);
     if (!this.encryption) return `${PLAIN}.${bytes.toString('base64')}`;
     const { current } = this.encryption;
     const iv = randomBytes(12);
@@ -37,24 +38,27 @@ export class RecordCodec {
     return [current, ...[iv, sealed, cipher.getAuthTag()].map((part) => part.toString('base64'))].join('.');
   }
 
-  /** An unreadable record, such as one whose encryption key was removed, still shows that the callback has run. */
+  /** @throws if the record is damaged, or is not encrypted with one of the module's keys */
   decode(text: string, key: string): StoredOutcome {
-    try {
-      return this.#read(text, key) as StoredOutcome;
-    } catch (error) {
-      return notReplayable(`its record cannot be read: ${(error as Error).message}`);
-    }
+    return deserialize(this.#bytesOf(text, key)) as StoredOutcome;
   }
 
-  #read(text: string, key: string): unknown {
-    if (/^plain\.[^.]*$/.test(text)) return deserialize(Buffer.from(text.slice(PLAIN.length + 1), 'base64')) as unknown;
+  #bytesOf(text: string, key: string): Buffer {
+    if (/^plain\.[^.]*$/.test(text)) {
+      // Whoever can write to the store could otherwise forge a response without a key.
+      if (this.encryption && !this.encryption.allowUnencrypted)
+        throw new Error('it is not encrypted. Set encryption.allowUnencrypted until such records have expired');
+      return Buffer.from(text.slice(PLAIN.length + 1), 'base64');
+    }
     // The key ID may itself contain dots.
     const [, id = '', ...parts] = /^(.*)\.(.*)\.(.*)\.(.*)$/s.exec(text) ?? [];
     const [iv = Buffer.alloc(0), sealed = Buffer.alloc(0), tag = Buffer.alloc(0)] = parts.map((part) =>
       Buffer.from(part, 'base64'),
     );
-    const decipher = createDecipheriv(ALGORITHM, this.#keyOf(id), iv).setAAD(Buffer.from(key)).setAuthTag(tag);
-    return deserialize(Buffer.concat([decipher.update(sealed), decipher.final()])) as unknown;
+    const decipher = createDecipheriv(ALGORITHM, this.#keyOf(id), iv, GCM_OPTIONS)
+      .setAAD(Buffer.from(key))
+      .setAuthTag(tag);
+    return Buffer.concat([decipher.update(sealed), decipher.final()]);
   }
 
   #keyOf(id: string): Buffer {

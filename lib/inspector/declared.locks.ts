@@ -1,7 +1,6 @@
 import { Inject, Injectable, type OnModuleInit } from '@nestjs/common';
 import { DiscoveryService, MetadataScanner } from '@nestjs/core';
 import type { LockEventSubject } from '../core/engine/lock.events.js';
-import type { Job } from '../core/job.js';
 import { LockService } from '../lock.service.js';
 import { locksOf } from '../nest/metadata/lock.metadata.js';
 import { decoratedClasses } from '../nest/discovery/decorated-classes.js';
@@ -11,18 +10,14 @@ import { literalsOf, Templates } from './templates.js';
 /** Each election costs a request to the store on every refresh. */
 const MAX_ELECTIONS = 100;
 
-/** Collects the key templates, jobs and elections that the application declares. */
+/** Collects the key templates and elections that the application declares. */
 @Injectable()
 export class DeclaredLocks implements OnModuleInit {
   /** The names that may be shown while keys are hidden. */
   readonly templates = new Templates();
-  /** The jobs, by lock key. */
-  readonly jobs = new Map<string, Job>();
   readonly elections = new Map<string, Election>();
   /** Whether elections started by `campaign()` were left out of {@link elections}. */
   moreElections = false;
-  /** The keys and claim templates of all jobs. */
-  readonly jobKeys = new Set<string>();
 
   constructor(
     @Inject(DiscoveryService) private readonly discovery: DiscoveryService,
@@ -33,8 +28,8 @@ export class DeclaredLocks implements OnModuleInit {
   onModuleInit(): void {
     for (const { election, methods } of decoratedClasses(this.discovery, this.scanner)) {
       if (election !== undefined) this.addElection(election);
-      for (const { job, method } of methods) {
-        if (job !== undefined) this.addJob(job);
+      for (const { jobs, method } of methods) {
+        for (const job of jobs) this.templates.add(job.template);
         for (const { options } of locksOf(method))
           [options.template ?? []].flat().forEach((each) => this.templates.add(each));
       }
@@ -64,13 +59,5 @@ export class DeclaredLocks implements OnModuleInit {
   private addElection(election: Election): void {
     this.elections.set(election.key, election);
     this.templates.add(election.key);
-  }
-
-  private addJob(job: Job): void {
-    this.jobs.set(job.key, job);
-    for (const key of [job.key, job.claimTemplate]) {
-      this.jobKeys.add(key);
-      this.templates.add(key);
-    }
   }
 }

@@ -1,6 +1,7 @@
 import { ConfigurableModuleBuilder, Logger, Module, type DynamicModule } from '@nestjs/common';
 import { DiscoveryModule } from '@nestjs/core';
 import { requireOptions } from '../core/options/index.js';
+import { LockJobsModule } from '../nest/discovery/jobs.module.js';
 import { DeclaredLocks } from './declared.locks.js';
 import { ForcedReleases } from './forced.releases.js';
 import { inspectorController } from './inspector.controller.js';
@@ -14,6 +15,7 @@ import {
   type LockInspectorOptions,
 } from './inspector.options.js';
 import { InspectorService } from './inspector.service.js';
+import { JobHistory } from './job-history.js';
 import { RecentEvents } from './recent.events.js';
 
 const logger = new Logger('LockInspector');
@@ -42,7 +44,7 @@ const definition = new ConfigurableModuleBuilder<LockInspectorOptions>({
       };
       return {
         ...module,
-        imports: [DiscoveryModule, ...imports],
+        imports: [DiscoveryModule, LockJobsModule, ...imports],
         controllers: [inspectorController(at, guards)],
         providers: [...(module.providers ?? []), settings],
       };
@@ -54,7 +56,7 @@ const definition = new ConfigurableModuleBuilder<LockInspectorOptions>({
  * Serves a page on which operators see held locks, leaders, jobs and recent contention, and can force-release a lock.
  * Import `LockInspectorModule.forRoot({ path: '/locks', guard: OperatorGuard })` in the root module.
  */
-@Module({ providers: [InspectorService, ForcedReleases, DeclaredLocks, RecentEvents] })
+@Module({ providers: [InspectorService, ForcedReleases, DeclaredLocks, JobHistory, RecentEvents] })
 export class LockInspectorModule extends definition.ConfigurableModuleClass {
   /**
    * Configures the page.

@@ -3,11 +3,11 @@ import type { StoreName } from '../core/engine/lock.telemetry.js';
 import { codeOf } from '../core/errors/error-code.js';
 import { isLockError, LockErrorCode } from '../core/errors/index.js';
 import type { LockInspection } from '../core/lock.inspection.js';
-import { claimKey, type Job } from '../core/job.js';
 import { LockService } from '../lock.service.js';
 import { DeclaredLocks } from './declared.locks.js';
 import { findLock } from './find-lock.js';
 import { INSPECTOR_SETTINGS, type InspectorSettings } from './inspector.options.js';
+import { JobHistory, type LastTick } from './job-history.js';
 import { hashOf, shownHolder, lockRow, type ShownHolder, type LockRow, type ShownName } from './lock.row.js';
 import { MINUTES, RecentEvents, type RecentTemplate } from './recent.events.js';
 import { Snapshots } from './snapshots.js';
@@ -56,10 +56,19 @@ interface SearchResult extends Pick<LocksPage, 'more' | 'unlisted'> {
   readonly found: readonly LockInspection[];
 }
 
-/** The leader of an election, or the instance that last claimed a job. `holder` is `null` if there is none. */
-export interface ShownRole {
+/** The leader of an election. `holder` is `null` if there is none. */
+export interface ShownLeader {
   readonly name: string;
   readonly holder: ShownHolder | null;
+}
+
+/** A job, as the instance that served the request knows it. Times are in milliseconds since the epoch. */
+export interface ShownJob {
+  readonly name: string;
+  /** `null` if no tick was due since the instance started. */
+  readonly lastTick: LastTick | null;
+  /** `null` if the instance does not schedule the job, or the job is named at run time. */
+  readonly nextTick: number | null;
   /** The instance that is running the job. Set only for jobs with `@WithoutOverlapping`. */
   readonly running?: ShownHolder | null;
 }
@@ -77,10 +86,12 @@ export interface InspectorState {
   readonly keys: boolean;
   readonly stores: readonly StoreName[];
   readonly locks: LocksPage | Unavailable;
-  readonly leaders: readonly ShownRole[] | Unavailable;
+  readonly leaders: readonly ShownLeader[] | Unavailable;
   /** Whether there are more elections than `leaders` lists. */
   readonly moreLeaders: boolean;
-  readonly jobs: readonly ShownRole[] | Unavailable;
+  readonly jobs: readonly ShownJob[] | Unavailable;
+  /** Whether more jobs were named at run time than `jobs` lists. */
+  readonly moreJobs: boolean;
   readonly minutes: number;
   readonly recent: readonly RecentTemplate[];
 }
@@ -93,6 +104,7 @@ export class InspectorService {
   constructor(
     @Inject(LockService) private readonly locks: LockService,
     @Inject(DeclaredLocks) private readonly declared: DeclaredLocks,
+    @Inject(JobHistory) private readonly history: JobHistory,
     @Inject(RecentEvents) private readonly events: RecentEvents,
     @Inject(INSPECTOR_SETTINGS) private readonly settings: InspectorSettings,
   ) {}
@@ -114,7 +126,8 @@ export class InspectorService {
     const { keys } = this.settings;
     const recent = this.events.recent();
     const moreLeaders = this.declared.moreElections;
-    return { instance, keys, stores, locks, leaders, moreLeaders, jobs, minutes: MINUTES, recent };
+    const moreJobs = this.history.isTruncated;
+    return { instance, keys, stores, locks, leaders, moreLeaders, jobs, moreJobs, minutes: MINUTES, recent };
   }
 
   /** Discards cached results, so that the next `state()` reads from the stores. */
@@ -177,7 +190,7 @@ export class InspectorService {
     return template === undefined ? { name: hashOf(key), shows: 'hash' } : { name: template, shows: 'template' };
   }
 
-  private leaders(): Promise<ShownRole[]> {
+  private leaders(): Promise<ShownLeader[]> {
     const leaders = [...this.declared.elections.values()].map(async ({ key, store }) => {
       const name = this.settings.keys || this.declared.templates.has(key) ? key : `hidden ${hashOf(key)}`;
       return { name, holder: await this.holder(key, store) };
@@ -185,23 +198,14 @@ export class InspectorService {
     return Promise.all(leaders);
   }
 
-  private jobs(): Promise<ShownRole[]> {
-    const jobs = [...this.declared.jobs.values()].map(async (job) => {
-      const [holder, running] = await Promise.all([
-        job.onOneInstance ? this.lastClaimant(job) : null,
-        job.withoutOverlapping ? this.holder(job.key, job.store) : undefined,
-      ]);
-      return { name: job.key, holder, ...(running !== undefined && { running }) };
-    });
+  private jobs(): Promise<ShownJob[]> {
+    const jobs = this.history.list().map(async ({ key, job, lastTick, nextTick }) => ({
+      name: this.settings.keys || job !== undefined ? key : `hidden ${hashOf(key)}`,
+      lastTick: lastTick ?? null,
+      nextTick: nextTick ?? null,
+      ...(job?.withoutOverlapping && { running: await this.holder(key, job.store) }),
+    }));
     return Promise.all(jobs);
-  }
-
-  /** Returns the instance with the newest claim that has not expired, if the store can list its keys. */
-  private async lastClaimant({ key, store, name }: Job): Promise<ShownHolder | null> {
-    if (this.locks.runtime.backend({ store }, name).store.list === undefined) return null;
-    const claims = await this.locks.list({ store, prefix: claimKey(key, ''), limit: 1_000 });
-    const newest = claims.sort((a, b) => a.key.localeCompare(b.key)).at(-1);
-    return newest === undefined ? null : shownHolder(newest);
   }
 
   private async holder(key: string, store?: string): Promise<ShownHolder | null> {

@@ -1,6 +1,7 @@
 import { Inject, Injectable, type OnModuleInit } from '@nestjs/common';
 import type { LockEventSubject } from '../core/engine/lock.events.js';
 import { LockService } from '../lock.service.js';
+import { JobRegistry } from '../nest/discovery/jobs.module.js';
 import { DeclaredLocks } from './declared.locks.js';
 import { INSPECTOR_SETTINGS, type InspectorSettings } from './inspector.options.js';
 
@@ -37,6 +38,7 @@ export class RecentEvents implements OnModuleInit {
   constructor(
     @Inject(LockService) private readonly locks: LockService,
     @Inject(DeclaredLocks) private readonly declared: DeclaredLocks,
+    @Inject(JobRegistry) private readonly jobs: JobRegistry,
     @Inject(INSPECTOR_SETTINGS) private readonly settings: InspectorSettings,
   ) {}
 
@@ -49,7 +51,7 @@ export class RecentEvents implements OnModuleInit {
     for (const name of ['contended', 'unavailable', 'lost'] as const) {
       this.locks.on(name, (event) => {
         // Contention on a job's key is expected: another instance is running the job.
-        if (name === 'contended' && this.declared.jobKeys.has(event.key)) return;
+        if (name === 'contended' && this.jobs.has(event.key)) return;
         this.countsOf(event)[name] += 1;
       });
     }

@@ -60,6 +60,45 @@ export abstract class RuntimeRef<T> {
   }
 }
 
+/** Describes where Nest injects a module's {@link RuntimeRef} into a class with decorated methods. */
+export interface RuntimeSlot {
+  /** The property. The ESM and CommonJS builds share it, and Nest prints its description if the provider is missing. */
+  readonly property: symbol;
+  readonly module: string;
+  readonly advice: string;
+}
+
+/**
+ * @param example the module's options in an application
+ * @param testExample its options in a test, which start with a function of the testing entry point
+ */
+export function runtimeSlot(module: string, example: string, testExample: string): RuntimeSlot {
+  const advice =
+    `In a test, add \`imports: [${module}.forRoot(${testExample})]\` to createTestingModule(); ` +
+    `${testExample.split('(')[0]} is in 'nestjs-distributed-lock/testing'. In an application, import ${module}.forRoot(${example})`;
+  return { property: Symbol.for(`${module} is missing. ${advice}`), module, advice };
+}
+
+/**
+ * Returns the reference that Nest has injected into an object.
+ *
+ * @throws LockOptionsError if there is none, or it is a mock
+ */
+export function injectedRef(self: unknown, { property, module, advice }: RuntimeSlot, place: string): unknown {
+  if (self === undefined || self === null)
+    throw optionError(place, 'the method was called without its object. Call it as service.method(), or bind it');
+  const ref = (self as Record<symbol, unknown>)[property];
+  if (RuntimeRef.isReal(ref)) return ref;
+  throw optionError(
+    place,
+    ref === undefined
+      ? `Nest has not created this object, so it has no access to ${module}. Make its class a provider or ` +
+          'controller and get it by injection instead of by `new`; or, in a unit test, wrap it: withTestLocks(new …), from ' +
+          "'nestjs-distributed-lock/testing'"
+      : `${module} is missing, and useMocker() has replaced it with a mock that cannot run the method. ${advice}`,
+  );
+}
+
 /** Returns a provider that fails the start-up if Nest would create a module's options, and therefore its stores, for each request. */
 export function requireSingletonOptions(module: string, options: InjectionToken): FactoryProvider {
   return {

@@ -3,10 +3,14 @@ import { LockOptionsError } from '../core/errors/index.js';
 import { Job } from '../core/job.js';
 import { LockRuntime } from '../core/lock.runtime.js';
 import { show } from '../core/options/index.js';
+import { readModuleOptions } from '../idempotency/idempotency.options.js';
+import { IDEMPOTENCY_RUNTIME, IdempotencyRuntime, IdempotencyRuntimeRef } from '../idempotency/idempotency.runtime.js';
+import { idempotentMethodIn } from '../idempotency/idempotent.decorator.js';
 import { resolveModuleOptions, type LockModuleOptions } from '../lock-module.options.js';
 import { LockService } from '../lock.service.js';
 import { locksOf } from '../nest/metadata/lock.metadata.js';
 import { LOCK_RUNTIME, LockRuntimeRef } from '../nest/decorators/locked-method.js';
+import { testIdempotency } from './test-idempotency.js';
 import { testLocks } from './test-locks.js';
 
 const CORRECTNESS_GUARANTEES = { reach: 'network', survivesFailover: true } as const;
@@ -33,12 +37,13 @@ export function fakeLockService(options: LockModuleOptions = {}): LockService {
 }
 
 /**
- * Makes the `@DistributedLock` methods of an object work when Nest has not created it.
+ * Makes the decorated methods of an object work when Nest has not created it. Its `@Idempotent` methods get records of their own, with the
+ * options of {@link testIdempotency}.
  *
  * @param instance an object created with `new`; it is modified and returned
  * @param locks the service to lock with; objects that share one exclude each other. Default: a new {@link
  * fakeLockService}
- * @throws LockOptionsError when no method of the object has `@DistributedLock` or a job decorator
+ * @throws LockOptionsError when no method of the object has `@DistributedLock`, `@Idempotent` or a job decorator
  * @example
  * ```ts
  * const orders = withTestLocks(new OrderService(repository));
@@ -46,9 +51,9 @@ export function fakeLockService(options: LockModuleOptions = {}): LockService {
  * ```
  */
 export function withTestLocks<T extends object>(instance: T, locks: LockService = fakeLockService()): T {
-  if (!hasLockedMethod(instance)) {
+  if (!hasDecoratedMethod(instance)) {
     throw new LockOptionsError(
-      `withTestLocks(): ${show(instance)} has no method with @DistributedLock. Pass an instance of a class that has one.`,
+      `withTestLocks(): ${show(instance)} has no method with @DistributedLock or @Idempotent. Pass an instance of a class that has one.`,
     );
   }
   if (!(locks instanceof LockService)) {
@@ -56,20 +61,23 @@ export function withTestLocks<T extends object>(instance: T, locks: LockService 
       `withTestLocks(): the locks are ${show(locks)}, but must be a LockService. Pass fakeLockService(), or fakeLockService(locks.options) for what testLocks() returns.`,
     );
   }
-  // Not enumerable, so that deep equality checks in tests ignore it.
-  return Object.defineProperty(instance, LOCK_RUNTIME, {
-    value: new LockRuntimeRef(locks.runtime),
-    configurable: true,
-    writable: true,
+  const records = new IdempotencyRuntime(readModuleOptions(testIdempotency()));
+  // Not enumerable, so that deep equality checks in tests ignore them.
+  const hidden = { configurable: true, writable: true };
+  return Object.defineProperties(instance, {
+    [LOCK_RUNTIME.property]: { ...hidden, value: new LockRuntimeRef(locks.runtime) },
+    [IDEMPOTENCY_RUNTIME.property]: { ...hidden, value: new IdempotencyRuntimeRef(records) },
   });
 }
 
-function hasLockedMethod(instance: unknown): boolean {
+function hasDecoratedMethod(instance: unknown): boolean {
   for (let object: unknown = instance; Object(object) === object; object = Object.getPrototypeOf(object)) {
     for (const [name, { value }] of Object.entries(Object.getOwnPropertyDescriptors(object as object))) {
       if (
         typeof value === 'function' &&
-        (locksOf(value as object).length > 0 || Job.of(object as object, name) !== undefined)
+        (locksOf(value as object).length > 0 ||
+          Job.declaredBy(object as object, name) !== undefined ||
+          idempotentMethodIn(object as object, name) !== undefined)
       )
         return true;
     }

@@ -13,6 +13,7 @@ export type {
 } from './conformance/history-checker.js';
 export { fakeLockService, withTestLocks } from './fake-lock-service.js';
 export { manualClock, type ManualClock } from './manual-clock.js';
+export { testIdempotency } from './test-idempotency.js';
 export { testLocks } from './test-locks.js';
 export type { TakenLock, TestLockOptions, TestLocks, TestLocksOptions } from './test-locks.js';
 export type { OutageOptions } from './test-store.js';

@@ -129,11 +129,33 @@ it('switches to another lock store, and links to the inspector', async () => {
   await page.getByText('Opening redis').waitFor({ state: 'detached' });
   expect(await run(page.locator('#rows tr').nth(2))).toMatchObject({ deadlocked: '0', 'balance error': '0' });
   const inspector = await browser.open(await demo.inspector());
-  await inspector.locator('#rows tr', { hasText: 'report:tick:' }).first().waitFor();
+  await inspector.locator('#jobs li', { hasText: /^report.*last tick .* on instance-\d+\s+next tick/s }).waitFor();
+  expect(await inspector.locator('#rows').innerText()).not.toContain('report');
+  expect(await barriersOf(inspector)).toEqual([]);
   // A tab opened later shows the section that its URL names.
   const other = await browser.open(`${demo.url}/#pitfalls`);
   await other.getByRole('button', { name: 'Try it: A bare DEL' }).waitFor();
 });
+
+if (process.env['WRITE_PICTURES']) {
+  it('pictures the inspector during a sale, once the demo has run for as long as a claim lasts', async () => {
+    await page.waitForTimeout(120_000);
+    const inspector = await browser.open(await demo.inspector(), { viewport: { width: 1280, height: 680 } });
+    await openScenario(page, 'Flash sale');
+    const sale = { isPictured: false };
+    const picture = async (): Promise<void> => {
+      await inspector.locator('#rows tr', { hasText: 'stock:' }).first().waitFor({ timeout: 120_000 });
+      for (const colorScheme of ['dark', 'light'] as const) {
+        await inspector.emulateMedia({ colorScheme });
+        writePicture(`docs/inspector/${colorScheme}.png`, [await inspector.screenshot()]);
+      }
+    };
+    await run(page.locator('#rows tr').nth(2));
+    const pictured = picture().finally(() => (sale.isPictured = true));
+    while (!sale.isPictured) await run(page.locator('#rows tr').nth(3));
+    await pictured;
+  }, 300_000);
+}
 
 it('is accessible on a phone, and makes no requests to other hosts', async () => {
   const phone = await browser.open(`${demo.url}/#points`, { viewport: { width: 375, height: 740 } });

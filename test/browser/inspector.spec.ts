@@ -4,7 +4,7 @@ import { FastifyAdapter } from '@nestjs/platform-fastify';
 import type { Page } from 'playwright-core';
 import { LockService } from '../../lib/index.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
-import { barriersOf, TestBrowser, writePicture } from './browser.js';
+import { barriersOf, TestBrowser } from './browser.js';
 import { InspectedApp, Shop } from './inspected.app.js';
 
 jest.setTimeout(120_000);
@@ -62,13 +62,11 @@ describe.each([
     expect(await rowOf(page, 'account:7').innerText()).toMatch(/shop-2\s.*\s2\sexclusive/s);
     expect(await rowOf(page, 'report').innerText()).toMatch(/2 of 3 permits/);
     expect(await page.locator('#leaders').innerText()).toMatch(/price-feed\s+shop-1/);
-    expect(await page.locator('#jobs').innerText()).toMatch(/settlement\s+runs now on shop-2/);
+    expect(await page.locator('#jobs').innerText()).toMatch(
+      /settlement\s+no tick since shop-1 started\s+runs now on shop-2/,
+    );
     expect(await page.locator('#recent li').first().innerText()).toMatch(/account:<from>\s+6 calls gave up/);
     expect(await barriersOf(page)).toEqual([]);
-    for (const colorScheme of ['light', 'dark'] as const) {
-      await page.emulateMedia({ colorScheme });
-      writePicture(`docs/inspector/${colorScheme}.png`, [await page.screenshot()]);
-    }
     const phone = await browser.open(inspected.url, PHONE);
     await rowOf(phone, 'account:7').waitFor();
     expect(await barriersOf(phone)).toEqual([]);

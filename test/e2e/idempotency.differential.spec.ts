@@ -246,7 +246,8 @@ const RETRIED_TIMEOUTS = {
   above: route([retriesInBody, idempotent({ inFlight: 'reject' })], slow),
   below: route([idempotent({ inFlight: 'reject' }), retriesInBody], slow),
 };
-const keyedByArgument = () => Idempotent((request: IncomingMessage) => String(request.headers['idempotency-key']));
+const keyedByArgument = () =>
+  Idempotent((request: IncomingMessage) => String(request.headers['idempotency-key']), { name: 'by-argument' });
 const PATHS = {
   byArgument: route([keyedByArgument()], paid),
   rethrown: route([idempotent(), UseFilters({ catch: fail })], paid),
@@ -490,11 +491,8 @@ describe.each(['Express', 'Fastify'])('on %s', (platform) => {
     ['XML', 0, { body: '<a/>', headers: { 'content-type': 'application/xml' } }],
     ['a streamed upload', 0, upload('one')],
     ['an upload attached to the body', 1, upload('one')],
-  ] as const)('demands a fingerprint for %s', async (_, instance, init) => {
-    const logged = jest.spyOn(silent, 'error');
-    expect([await client(PATHS.plain)(instance, init), effects]).toMatchObject([{ status: 500 }, 0]);
-    expect(String(logged.mock.calls)).toContain('Set fingerprint');
-    logged.mockRestore();
+  ] as const)('refuses %s unless the route has a fingerprint', async (_, instance, init) => {
+    expect([await client(PATHS.plain)(instance, init), effects]).toMatchObject([{ status: 415 }, 0]);
     expect(await client(PATHS.fingerprinted)(instance, init)).toMatchObject(PAID);
   });
 

@@ -100,6 +100,53 @@ describe('a stored result', () => {
     await expect(again).rejects.toMatchObject({ message: 'it is sold', status: 409, name: 'ConflictException' });
   });
 
+  it('is measured in UTF-8, whatever characters it has', async () => {
+    const idempotency = await service({ maxSize: 1_000 });
+    const result = { text: `${'x'.repeat(600)}€` };
+    await idempotency.run('k', () => result);
+    expect(await idempotency.run<unknown>('k', () => 'again')).toEqual(result);
+  });
+
+  it('does not fail the first call, however deep it is', async () => {
+    const idempotency = await service();
+    const deep = JSON.parse(`${'['.repeat(100_000)}${']'.repeat(100_000)}`) as object;
+    const refusal = new ConflictException({ deep });
+    expect((await idempotency.run('result', () => deep)) === deep).toBe(true);
+    expect(
+      (await idempotency.run('refusal', () => Promise.reject(refusal)).catch((error: unknown) => error)) === refusal,
+    ).toBe(true);
+  });
+
+  it('is refused if it is not encrypted, except during a migration', async () => {
+    const records = memoryRecords();
+    const encryption = { keys: { k1: Buffer.alloc(32, 1) }, current: 'k1' };
+    await (await service({ records })).run('k', () => 'plain');
+    await expect((await service({ records, encryption })).run('k', () => 'again')).rejects.toMatchObject({
+      code: 'IDEMPOTENCY_NOT_REPLAYABLE',
+      detail: expect.stringContaining('allowUnencrypted'),
+    });
+    const migrating = await service({ records, encryption: { ...encryption, allowUnencrypted: true } });
+    expect(await migrating.run('k', () => 'again')).toBe('plain');
+  });
+
+  it('is replayed by neighbouring deploys of a key rotation', async () => {
+    const records = memoryRecords();
+    const [k1, k2] = [Buffer.alloc(32, 1), Buffer.alloc(32, 2)];
+    const deploy = (keys: Record<string, Buffer>, current: string) =>
+      service({ records, encryption: { keys, current } });
+    const deploys = [
+      await deploy({ k1 }, 'k1'),
+      await deploy({ k1, k2 }, 'k1'),
+      await deploy({ k1, k2 }, 'k2'),
+      await deploy({ k2 }, 'k2'),
+    ];
+    for (const [index, writer] of deploys.entries()) {
+      await writer.run(`k${index}`, () => 'first');
+      for (const reader of [deploys[index - 1], deploys[index + 1]])
+        expect(await (reader ?? writer).run(`k${index}`, () => 'again')).toBe('first');
+    }
+  });
+
   it('is decrypted with a key whose ID contains dots', async () => {
     const idempotency = await service({
       encryption: { keys: { '2026.01': Buffer.alloc(32, 1) }, current: '2026.01' },
@@ -110,31 +157,22 @@ describe('a stored result', () => {
 });
 
 describe('a fingerprint', () => {
-  it.each([
-    [new Map([['a', 1]]), new Map([['a', 2]])],
-    [new Set([1]), new Set([2])],
-    [new URLSearchParams('a=1'), new URLSearchParams('a=2')],
-    [Buffer.from('a'), Buffer.from('b')],
-    [
-      {
-        *[Symbol.iterator]() {
-          yield* [1, 2];
-        },
-      },
-      {
-        *[Symbol.iterator]() {
-          yield* [2, 1];
-        },
-      },
-    ],
-    [new Uint8Array([1]).buffer, new Uint8Array([2]).buffer],
-  ])('distinguishes %p from another value', async (one, other) => {
+  it('is refused if its content is hidden, so that a call for 999 does not receive the result of one for 100', async () => {
+    class Money {
+      readonly #amount: number;
+      constructor(amount: number) {
+        this.#amount = amount;
+      }
+      pay() {
+        return `paid ${this.#amount}`;
+      }
+    }
     const idempotency = await service();
-    await idempotency.run('k', { fingerprint: one }, () => 'first');
-    expect(await idempotency.run('k', { fingerprint: one }, () => 'again')).toBe('first');
-    await expect(idempotency.run('k', { fingerprint: other }, () => 'again')).rejects.toMatchObject({
-      code: 'IDEMPOTENCY_MISMATCH',
-    });
+    for (const price of [new Money(100), new Money(999)]) {
+      await expect(idempotency.run('k', { fingerprint: { price } }, () => price.pay())).rejects.toThrow(
+        'run(): the fingerprint contains an instance of Money',
+      );
+    }
   });
 
   it('may come from an async function in a decorator, but must not be a promise elsewhere', async () => {
@@ -151,38 +189,6 @@ describe('a fingerprint', () => {
     await expect(payments.pay('1', 6)).rejects.toMatchObject({ code: 'IDEMPOTENCY_MISMATCH' });
     const promised = app.get(IdempotencyService).run('k', { fingerprint: Promise.resolve(1) }, () => 1);
     await expect(promised).rejects.toThrow(/fingerprint is a promise/);
-  });
-});
-
-describe('two methods', () => {
-  function typeWith(template: string, parameter: 'id' | 'orderId'): Type {
-    class Orders {
-      kind = 'a';
-      async run(_value: string) {}
-    }
-    const method =
-      parameter === 'id'
-        ? async function run(id: string) {
-            return id;
-          }
-        : async function run(orderId: string) {
-            return orderId;
-          };
-    const descriptor = { value: method, configurable: true, writable: true };
-    Idempotent(template)(Orders.prototype, 'run', descriptor);
-    Object.defineProperty(Orders.prototype, 'run', descriptor);
-    Injectable()(Orders);
-    return Orders;
-  }
-
-  it('count as having the same key if only their parameter names differ', async () => {
-    const providers = [typeWith('order:<id>', 'id'), typeWith('order:<orderId>', 'orderId')];
-    await expect(start({ providers })).rejects.toThrow(/have the same key/);
-  });
-
-  it('may have keys that differ by a field of the object', async () => {
-    const providers = [typeWith('<this.kind>:<id>', 'id'), typeWith('<this.kind>:<id>', 'id')];
-    await expect(start({ providers })).resolves.toBeDefined();
   });
 });
 

@@ -35,7 +35,7 @@ class Payments {
 
   @Post('validated')
   @UseInterceptors({ intercept: (_, next) => next.handle().pipe(timeout(1)) } satisfies NestInterceptor)
-  @Idempotent(() => 'validated')
+  @Idempotent(() => 'one', { name: 'validated' })
   async validated(@Query({ transform: () => gate.pass() }) _query: unknown) {
     runs += 1;
   }

@@ -163,7 +163,8 @@ describe.each([
 
   it('shows holders, leaders and jobs without revealing keys', async () => {
     await start(LockInspectorModule.forRoot(guarded));
-    await locks.runJob('nightly-export', { tick: new Date() }, () => undefined);
+    const tick = new Date();
+    for (const key of ['nightly-export', `report:${SECRET}`]) await locks.runJob(key, { tick }, () => undefined);
     await using _other = await locks.acquire(`unknown-${SECRET}`);
     await using _order = await locks.acquire(KEY);
     await expect(app.get(Shop).pay(SECRET)).rejects.toMatchObject({ key: expect.stringContaining('order') });
@@ -174,7 +175,7 @@ describe.each([
     const text = await response.text();
     expect(text).not.toContain(SECRET);
     const shown = JSON.parse(text);
-    expect([shown.instance, shown.locks.total]).toEqual(['shop-1', 5]);
+    expect([shown.instance, shown.locks.total]).toEqual(['shop-1', 4]);
     const row = shown.locks.rows.find(({ name }: { name: string }) => name === 'order:<id>');
     expect(row).toMatchObject({ shows: 'template', holder: 'shop-1', mode: 'exclusive', limit: 1, waiters: 0 });
     expect([row.age, row.remaining]).toEqual([expect.any(Number), expect.any(Number)]);
@@ -182,9 +183,11 @@ describe.each([
     expect(shown.locks.rows.filter(({ shows }: { shows: string }) => shows === 'hash')).toHaveLength(1);
     expect(shown.leaders).toEqual([{ name: 'price-feed', holder: expect.objectContaining({ holder: 'shop-1' }) }]);
     const here = expect.objectContaining({ holder: 'shop-1' });
+    const lastTick = { time: tick.getTime(), instance: 'shop-1', overlapped: false };
     expect(shown.jobs).toEqual([
-      { name: 'nightly-export', holder: here },
-      { name: 'import', holder: null, running: here },
+      { name: 'nightly-export', lastTick, nextTick: null },
+      { name: 'import', lastTick: null, nextTick: null, running: here },
+      { name: expect.stringMatching(/^hidden /), lastTick, nextTick: null },
     ]);
     const contended = shown.recent.filter(({ contended }: { contended: number }) => contended > 0);
     expect(contended).toMatchObject([{ template: 'order:<id>', acquired: 0, contended: 1, lost: 0 }]);

@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
-import { applyDecorators, Inject, Injectable, type Provider, type Type } from '@nestjs/common';
+import { applyDecorators, Inject, Injectable, type DynamicModule, type Provider, type Type } from '@nestjs/common';
 import { ModuleRef } from '@nestjs/core';
-import { Cron, Interval, ScheduleModule, SchedulerRegistry, Timeout } from '@nestjs/schedule';
+import { Cron, Interval, ScheduleExplorer, ScheduleModule, SchedulerRegistry, Timeout } from '@nestjs/schedule';
 import { Test, type TestingModule } from '@nestjs/testing';
 import { CronJob, CronTime } from 'cron';
 import { defer, Observable } from 'rxjs';
@@ -35,6 +35,7 @@ let locks: ReturnType<typeof testLocks>;
 /** The instance of each run. */
 let runs: string[];
 let warnings: string[];
+let logged: string[];
 let work: (service: LockService) => Promise<unknown>;
 
 beforeEach(() => {
@@ -42,6 +43,7 @@ beforeEach(() => {
   locks = testLocks();
   runs = [];
   warnings = [];
+  logged = [];
   work = async () => undefined;
 });
 afterEach(async () => {
@@ -50,13 +52,20 @@ afterEach(async () => {
 });
 
 /** Starts one instance of an application. The instances of a test share a store. */
-async function instance(name: string, providers: Provider[], options: LockModuleOptions = {}) {
+async function instance(
+  name: string,
+  providers: Provider[],
+  options: LockModuleOptions = {},
+  imports = [ScheduleModule.forRoot()],
+) {
   const lockModule = LockModule.forRoot({ ...locks.options, instance: name, shutdownTimeout: 5_000, ...options });
   const module = Test.createTestingModule({
-    imports: [ScheduleModule.forRoot(), lockModule, IdempotencyModule.forRoot({ records: memoryRecords() })],
+    imports: [...imports, lockModule, IdempotencyModule.forRoot({ records: memoryRecords() })],
     providers,
   });
-  const app = await module.setLogger({ ...silent, warn: (line: string) => warnings.push(line) }).compile();
+  const app = await module
+    .setLogger({ ...silent, warn: (line: string) => warnings.push(line), log: (line: string) => logged.push(line) })
+    .compile();
   apps.push(await app.init());
   return app;
 }
@@ -114,15 +123,6 @@ class Overriding extends jobWith(OnOneInstance()) {
   }
 }
 
-const Dormant = jobWith(Cron(EVERY_MINUTE, { disabled: true }), OnOneInstance());
-
-class ScheduledEarly extends Dormant {
-  constructor(@Inject(SchedulerRegistry) registry: SchedulerRegistry) {
-    super();
-    registry.addCronJob('early', CronJob.from({ cronTime: EVERY_MINUTE, onTick: () => void this.run(), start: true }));
-  }
-}
-
 class Delegating extends jobWith(OnOneInstance()) {
   @cron()
   @WithoutOverlapping()
@@ -157,7 +157,7 @@ describe('@OnOneInstance with @Cron', () => {
     expect(runs).toEqual(['a']);
   });
 
-  it('claims the tick of a calling job that has not claimed it', async () => {
+  it('claims the tick of an override that has a job decorator of its own', async () => {
     const started = eventsOf(await instance('a', [Delegating]), 'jobStarted');
     await elapse(MINUTE);
     expect(started.at(-1)).toMatchObject({ key: 'Report.run', scheduledAt: FIRST_TICK });
@@ -172,7 +172,6 @@ describe('@OnOneInstance with @Cron', () => {
       'from a factory',
       { provide: 'job', inject: [ModuleRef, LockService], useFactory: (ref: ModuleRef) => ref.create(Report) },
     ],
-    ['added to the registry before the module starts', ScheduledEarly],
     ['above @Cron', jobWith(OnOneInstance(), cron())],
     ['below an asynchronous wrapper', jobWith(cron(), DistributedLock('outer') as MethodDecorator, OnOneInstance())],
     ['with @WithoutOverlapping', jobWith(WithoutOverlapping(), Cron(EVERY_MINUTE), OnOneInstance())],
@@ -316,19 +315,95 @@ describe('@OnOneInstance with @Cron', () => {
     expect(runs).toEqual(['a']);
   });
 
-  it('leaves no record of a skipped tick in an @Idempotent above it', async () => {
+  it('does not call the decorators above it for a skipped tick', async () => {
     // Each instance has its own records.
-    await pair(jobWith(cron(), Idempotent('once'), OnOneInstance()));
+    const [, b] = await pair(jobWith(cron(), Idempotent('once'), OnOneInstance()));
     await elapse(MINUTE);
     expect(runs).toEqual(['a']);
+    await apps.shift()!.close();
     await elapse(2 * MINUTE);
-    expect(runs).toEqual(['a', 'b']);
+    expect(runs).toEqual(['a', b.get(LockService).instance]);
   });
 
-  it('keeps only recent claims', async () => {
-    const app = await instance('a', [Report]);
+  it('keeps only recent claims, and does not list them as locks', async () => {
+    const service = (await instance('a', [Report])).get(LockService);
     await elapse(10 * MINUTE);
-    expect(await app.get(LockService).list()).toHaveLength(2);
+    expect(await locks.options.store.list!({ prefix: '', limit: 100 })).toHaveLength(2);
+    await using _lock = await service.acquire(`report:tick:${START + 10 * MINUTE}`);
+    expect(await service.list({ limit: 1 })).toMatchObject([{ key: _lock.key }]);
+  });
+
+  it('starts each tick once with two ScheduleModules', async () => {
+    for (const name of ['a', 'b'])
+      await instance(name, [Report], {}, [ScheduleModule.forRoot(), ScheduleModule.forRoot()]);
+    await elapse(2 * MINUTE);
+    expect(runs).toHaveLength(2);
+  });
+
+  it('follows setTime()', async () => {
+    for (const app of await pair())
+      app.get(SchedulerRegistry).getCronJob('report').setTime(new CronTime('*/10 * * * * *'));
+    await elapse(MINUTE);
+    expect(runs).toHaveLength(6);
+  });
+
+  it('runs fireOnTick() after waitForCompletion has dropped a tick', async () => {
+    const Slow = jobWith(Cron(EVERY_MINUTE, { name: 'report', waitForCompletion: true }), OnOneInstance());
+    const [a] = await pair(Slow);
+    work = ({ instance: name }) => elapse(name === 'a' ? 70_000 : 0);
+    await advanceTo(FIRST_TICK + 80_000);
+    work = async () => undefined;
+    await a.get(SchedulerRegistry).getCronJob('report').fireOnTick();
+    expect(runs).toEqual(['a', 'b', 'a']);
+  });
+});
+
+describe.each([
+  ['@Cron', () => Cron('0 0 1 1 *')],
+  ['@Interval', () => Interval(60 * MINUTE)],
+  ['@Timeout', () => Timeout(60 * MINUTE)],
+])('a direct call of a job with %s', (_, schedule) => {
+  const TENANTS = ['a', 'b', 'c'];
+
+  @Injectable()
+  class Sync {
+    @schedule()
+    @OnOneInstance('sync')
+    async run(tenant: string): Promise<void> {
+      runs.push(tenant);
+      await elapse(10);
+    }
+  }
+
+  const CALLERS: Record<string, (sync: Sync) => Promise<unknown>> = {
+    'one after another': async (sync) => {
+      for (const tenant of TENANTS) await sync.run(tenant);
+    },
+    concurrently: (sync) => Promise.all(TENANTS.map((tenant) => sync.run(tenant))),
+  };
+
+  describe.each(Object.entries(CALLERS))('for each tenant, %s,', (_name, call) => {
+    it.each([
+      ['a plain cron job', []],
+      ['a job that has claimed its tick', [OnOneInstance()]],
+    ])('always runs, from %s', async (_caller, decorators) => {
+      const app = await instance('a', [Sync, jobWith(cron(), ...decorators)]);
+      const started = eventsOf(app, 'jobStarted');
+      work = () => call(app.get(Sync));
+      await elapse(MINUTE);
+      expect(runs.slice(1)).toEqual(TENANTS);
+      expect(started.filter(({ key }) => key === 'sync').map(({ scheduledAt }) => scheduledAt)).toEqual(
+        TENANTS.map(() => undefined),
+      );
+    });
+  });
+
+  it('runs from a CronJob of the application', async () => {
+    const app = await instance('a', [Sync]);
+    const onTick = () => void CALLERS['concurrently']!(app.get(Sync));
+    app.get(SchedulerRegistry).addCronJob('own', CronJob.from({ cronTime: EVERY_MINUTE, onTick, start: true }));
+    await elapse(MINUTE);
+    expect(runs).toEqual(TENANTS);
   });
 });
 
@@ -454,6 +529,41 @@ describe('at start-up', () => {
     expect(warnings).toEqual([expect.stringContaining('no tick to claim')]);
   });
 
+  it('a missing ScheduleModule causes a warning', async () => {
+    await instance('a', [Report], {}, []);
+    expect(warnings).toEqual([expect.stringMatching(/ScheduleModule is missing.*Report\.run/)]);
+  });
+
+  it('each job is logged with its time zone', async () => {
+    const jobs = [
+      jobWith(Cron('0 3 * * *', { timeZone: 'Asia/Tokyo' }), OnOneInstance('zoned')),
+      jobWith(Cron('0 3 * * *'), OnOneInstance('local')),
+      jobWith(Interval(MINUTE), WithoutOverlapping('periodic')),
+    ];
+    await instance('a', jobs);
+    const local = new Intl.DateTimeFormat().resolvedOptions().timeZone;
+    expect(logged.filter((line) => line.startsWith('The job'))).toEqual([
+      'The job "zoned" is scheduled at "0 3 * * *" in the time zone Asia/Tokyo.',
+      expect.stringContaining(
+        `"local" is scheduled at "0 3 * * *" in the time zone of this process, ${local}. Set timeZone`,
+      ),
+      'The job "periodic" is scheduled every 60000 ms.',
+    ]);
+  });
+
+  it('a scheduler whose calls cannot be identified is refused', async () => {
+    jest.spyOn(ScheduleExplorer.prototype, 'explore').mockImplementation(function (this: ScheduleExplorer) {
+      ScheduleExplorer.prototype.lookupSchedulers.call(this, Report.prototype as never, 'run');
+    });
+    await expect(instance('a', [Report])).rejects.toThrow('every instance would run the job');
+    await elapse(MINUTE);
+    expect(runs).toEqual([]);
+  });
+
+  it('an object that Nest has not created is refused', async () => {
+    await expect(instance('a', [{ provide: Report, useValue: new Report() }])).rejects.toThrow('Nest has not created');
+  });
+
   it('a plain lock on a scheduled method causes a warning', async () => {
     @Injectable()
     class Trap {
@@ -490,7 +600,7 @@ describe('the keys of jobs', () => {
     class One extends Base {}
     @Injectable()
     class Two extends Base {}
-    expect(await start(One, Two)).toMatch(/One\.run and Two\.run both use the lock key "Base\.run".*its own key/);
+    expect(await start(One, Two)).toMatch(/One\.run and Two\.run both use the key "Base\.run".*its own key/);
     expect(await start(One)).toHaveProperty('get');
 
     const [mail, billing] = [0, 0].map(() => {
@@ -501,7 +611,7 @@ describe('the keys of jobs', () => {
       }
       return Tasks;
     });
-    expect(await start(mail!, billing!)).toMatch(/Tasks\.run and Tasks\.run both use the lock key "Tasks\.run"/);
+    expect(await start(mail!, billing!)).toMatch(/Tasks\.run and Tasks\.run both use the key "Tasks\.run"/);
 
     @Injectable()
     class Left {
@@ -519,7 +629,50 @@ describe('the keys of jobs', () => {
       async run(): Promise<void> {}
     }
     expect(await start(Left, Right)).toHaveProperty('get');
-    expect(await start(Left, Rival)).toMatch(/both use the lock key "shared:tick:<time>"/);
+    expect(await start(Left, Rival)).toMatch(/both use the key "shared"/);
+  });
+
+  /** Returns a module that is registered for two regions, and provides one class with the decorators. */
+  function regions(decorators: MethodDecorator[], names = ['eu', 'us']): DynamicModule[] {
+    class Sync {
+      @Inject('region') readonly region!: string;
+
+      @applyDecorators(...decorators)
+      async run(): Promise<void> {
+        runs.push(this.region);
+      }
+    }
+    class SyncModule {}
+    const register = (useValue: string) => ({ module: SyncModule, providers: [Sync, { provide: 'region', useValue }] });
+    return [ScheduleModule.forRoot(), ...names.map(register)];
+  }
+
+  it.each([
+    ['@OnOneInstance with the default key', [Cron(EVERY_MINUTE), OnOneInstance()]],
+    ['@OnOneInstance with a key', [Cron(EVERY_MINUTE), OnOneInstance('sync')]],
+    ['a scheduled @WithoutOverlapping', [Cron(EVERY_MINUTE), WithoutOverlapping('sync')]],
+    ['@WithoutOverlapping with the default key', [WithoutOverlapping()]],
+  ])('a class that is provided twice is refused: %s', async (_, decorators) => {
+    await expect(instance('a', [], {}, regions(decorators))).rejects.toThrow(
+      /Sync\.run is provided twice.*<this\.region>/,
+    );
+  });
+
+  it('the instances of a class are separate jobs if their keys differ by a property', async () => {
+    const decorators = () => [Cron(EVERY_MINUTE), OnOneInstance('sync:<this.region>'), WithoutOverlapping()];
+    for (const name of ['a', 'b']) await instance(name, [], {}, regions(decorators()));
+    await elapse(MINUTE);
+    expect(runs.sort()).toEqual(['eu', 'us']);
+    await expect(
+      instance('c', [], {}, regions([Cron(EVERY_MINUTE), OnOneInstance('sync:<this.typo>')], ['eu'])),
+    ).rejects.toThrow('<this.typo> is undefined');
+  });
+
+  it('an alias is not a second instance', async () => {
+    const Unnamed = jobWith(Cron(EVERY_MINUTE), OnOneInstance());
+    await instance('a', [Unnamed, { provide: 'alias', useExisting: Unnamed }]);
+    await elapse(MINUTE);
+    expect(runs).toEqual(['a']);
   });
 
   it.each([
@@ -527,7 +680,10 @@ describe('the keys of jobs', () => {
     [() => OnOneInstance({ maxClockSkew: 'soon' } as never), /maxClockSkew is 'soon'/],
     [() => OnOneInstance as never, /without parentheses. Write @OnOneInstance\(\)/],
     [() => DistributedLock as never, /without parentheses. Write @DistributedLock\('order:<orderId>'\)/],
-    [() => WithoutOverlapping('sync:<tenant>'), /a job's key cannot be a template.*@DistributedLock\("sync:<tenant>"/],
+    [
+      () => WithoutOverlapping('sync:<tenant>'),
+      /a job's key can have only <this.…>.*@DistributedLock\("sync:<tenant>"/,
+    ],
     [() => WithoutOverlapping({ keys: 'x' } as never), /there is no option "keys".*Did you mean "key"/],
   ])('invalid options are refused when the class is defined: %s', (decorator, message) => {
     expect(() => {

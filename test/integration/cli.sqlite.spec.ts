@@ -4,6 +4,7 @@ import { text } from 'node:stream/consumers';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { modeOf, type LockStore } from '../../lib/core/contract/index.js';
 import { ownerToken } from '../../lib/core/engine/owner-token.js';
+import { claimKey, startupTick, tickAt } from '../../lib/core/job.tick.js';
 import { sqliteStore } from '../../lib/stores/sqlite/index.js';
 import { compiled } from '../support/compiled.js';
 import { SqliteBackend } from '../support/servers/sqlite-backend.js';
@@ -68,6 +69,18 @@ describe('the command line', () => {
     expect(await store.inspect('cron')).toBeUndefined();
     expect((await run(['release', 'order:2', '--yes', '--url', url])).status).toBe(0);
     expect(await store.inspect('order:2')).toBeUndefined();
+  });
+
+  it('keeps claims out of the list of locks, and shows each job once', async () => {
+    for (const [index, instance] of ['shop-1', 'shop-3', 'shop-2'].entries())
+      await take(claimKey('report:eu', tickAt(Date.UTC(2030, 0, 1) + index * 1_000)), instance);
+    await take(claimKey('warm-up', startupTick(0)), 'shop-1');
+    expect((await run(['list', '--url', url])).out).not.toContain('report');
+    expect(JSON.parse((await run(['jobs', '--json', '--url', url])).out)).toEqual([
+      { job: 'report:eu', lastTick: '2030-01-01T00:00:02.000Z', instance: 'shop-2' },
+      { job: 'warm-up', lastTick: 'start-up', instance: 'shop-1' },
+    ]);
+    expect((await run(['jobs', '--url', url])).out).toMatch(/^JOB +LAST TICK +INSTANCE\nreport:eu +2030\S+ +shop-2\n/);
   });
 
   it('does not release a key whose holder changed after the prompt', async () => {

@@ -38,8 +38,8 @@ beforeAll(async () => {
   const binaries = NODE_MAJORS.map((node) => `node-${node}@npm:${NODE_PACKAGE}@${node}`);
   await sandbox.install('.', [pinned('jest'), 'vitest@3.2.7', ...binaries]);
   for (const nest of NEST_MAJORS) {
-    const { core, testing } = NEST_VERSIONS[nest];
-    const packages = [`@nestjs/platform-express@${core}`, `@nestjs/testing@${testing}`];
+    const { core, testing, schedule } = NEST_VERSIONS[nest];
+    const packages = [`@nestjs/platform-express@${core}`, `@nestjs/testing@${testing}`, `@nestjs/schedule@${schedule}`];
     await sandbox.createProject(nest, packages, { resolvePeers: true });
   }
 });
@@ -68,6 +68,7 @@ describe.each(COVERING_PAIRS)('Nest $nest on Node $node', (pair) => {
     ['an idempotent route replays its response', ['idempotency.mjs']],
     ['handlers get lock errors and cover their interceptors, with no prototype modified', ['handlers.mjs']],
     ['locks are granted in every shutdown hook', ['shutdown.mjs']],
+    ["only the scheduler's own call claims a tick", ['jobs.mjs']],
     ['the dependency graph starts, or the error names the fix', ['injection.mjs']],
     ['the inspector serves its page', ['inspector.mjs']],
     ['node:test runs an ESM spec', ['node-test.spec.mjs']],

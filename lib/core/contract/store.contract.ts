@@ -198,8 +198,15 @@ export interface StoreInspection extends StoreHolder {
 export interface ListRequest {
   /** A prefix that the listed keys must start with. */
   readonly prefix: string;
+  /** A non-empty prefix of keys that are not listed, and do not count towards the limit. */
+  readonly exclude?: string | undefined;
   /** The maximum number of keys to return. */
   readonly limit: number;
+}
+
+/** Whether a listing includes a key, if that is held. */
+export function isListed(key: string, { prefix, exclude }: ListRequest): boolean {
+  return key.startsWith(prefix) && !(exclude !== undefined && key.startsWith(exclude));
 }
 
 export interface ListedKey extends StoreInspection {

@@ -57,8 +57,8 @@ export interface LockEvents {
     readonly lost: boolean;
   };
   /**
-   * A job started in this process. `scheduledAt` is the time of the claimed tick, if any, in milliseconds since the
-   * epoch.
+   * A job started in this process. `scheduledAt` is the time of the tick in milliseconds since the epoch, or
+   * `undefined` for a direct call.
    */
   jobStarted: LockEventSubject & { readonly scheduledAt: number | undefined };
   /** This process skipped a call of a job. */

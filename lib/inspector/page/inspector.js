@@ -1,7 +1,7 @@
 import { byId, make, write } from './dom.js';
 import { showLocks } from './locks.js';
 import { ReleaseDialog } from './release.js';
-import { showRecent, showRoles } from './side.js';
+import { showJobs, showLeaders, showRecent } from './side.js';
 
 const MIN_REFRESH_INTERVAL_MS = 2_000;
 
@@ -65,9 +65,10 @@ function show(state, { prefix }) {
     showLocks(state, prefix, (lock) => dialog.open({ ...lock, store }));
   }
   showRecent(state);
-  showRoles('leaders', state.leaders);
+  showLeaders(state.leaders);
   byId('more-leaders').hidden = !state.moreLeaders;
-  showRoles('jobs', state.jobs);
+  showJobs(state);
+  byId('more-jobs').hidden = !state.moreJobs;
 }
 
 function showStores(stores) {

@@ -1,5 +1,5 @@
 import { byId, make, showAll, write } from './dom.js';
-import { count, duration, number } from './words.js';
+import { count, duration, number, time } from './words.js';
 
 const SVG = 'http://www.w3.org/2000/svg';
 const HEIGHT = 20;
@@ -67,28 +67,43 @@ function drawBars(svg, failures) {
   });
 }
 
-/** Renders the list of leaders or jobs, each with its instance. */
-export function showRoles(id, roles) {
-  byId(`${id}-section`).hidden = Array.isArray(roles) && roles.length === 0;
-  if (!Array.isArray(roles)) {
-    byId(id).replaceChildren(make('li', { class: 'empty' }, `The store is not responding (${roles.unavailable}).`));
-    return;
-  }
-  showAll(byId(id), roles, {
-    idOf: ({ name }) => name,
-    create: () => make('li', {}, make('strong'), make('span')),
-    update: (item, role) => {
-      const [name, text] = item.children;
-      write(name, role.name);
-      write(text, roleText(role));
-    },
-  });
+/** Renders the elections, each with its leader. */
+export function showLeaders(leaders) {
+  showList('leaders', leaders, ({ holder }) => [
+    holder === null
+      ? 'nobody'
+      : `${nameOf(holder.holder)}${holder.age === null ? '' : `, for ${duration(holder.age)}`}`,
+  ]);
 }
 
-function roleText({ holder, running }) {
-  const at = (held) => held.holder ?? 'an unknown instance';
-  const parts = [];
-  if (holder) parts.push(`${at(holder)}${holder.age === null ? '' : `, for ${duration(holder.age)}`}`);
-  if (running) parts.push(`runs now${holder ? '' : ` on ${at(running)}`}`);
-  return parts.join('; ') || (running === null ? 'not running' : 'nobody');
+/** Renders the jobs, each with its last and next tick. */
+export function showJobs({ jobs, instance }) {
+  showList('jobs', jobs, ({ lastTick, nextTick, running }) => [
+    lastTick === null ? `no tick since ${instance} started` : lastTickText(lastTick),
+    nextTick === null ? '' : `next tick ${time(nextTick)}`,
+    running ? `runs now on ${nameOf(running.holder)}` : '',
+  ]);
+}
+
+function lastTickText({ time: at, instance, overlapped }) {
+  return `last tick ${time(at)}${overlapped ? ', skipped for a run' : ''} on ${nameOf(instance)}`;
+}
+
+const nameOf = (instance) => instance ?? 'an unknown instance';
+
+function showList(id, items, linesOf) {
+  byId(`${id}-section`).hidden = Array.isArray(items) && items.length === 0;
+  if (!Array.isArray(items)) {
+    byId(id).replaceChildren(make('li', { class: 'empty' }, `The store is not responding (${items.unavailable}).`));
+    return;
+  }
+  showAll(byId(id), items, {
+    idOf: ({ name }) => name,
+    create: () => make('li', {}, make('strong'), make('span', { class: 'lines' })),
+    update: (element, item) => {
+      const [name, text] = element.children;
+      write(name, item.name);
+      write(text, linesOf(item).filter(Boolean).join('\n'));
+    },
+  });
 }

@@ -16,6 +16,13 @@ export function duration(ms) {
   return next ? `${whole} ${String(Math.floor((ms % size) / next[1])).padStart(2, '0')} ${next[0]}` : whole;
 }
 
+/** Formats a time in the viewer's time zone, with its date unless that is today. */
+export function time(ms) {
+  const date = new Date(ms);
+  const isToday = date.toDateString() === new Date().toDateString();
+  return date.toLocaleString('en', { dateStyle: isToday ? undefined : 'medium', timeStyle: 'long', hourCycle: 'h23' });
+}
+
 const numbers = new Intl.NumberFormat('en');
 export const number = (value) => numbers.format(value);
 

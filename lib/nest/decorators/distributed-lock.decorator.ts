@@ -195,7 +195,7 @@ export function keepIdentity(locked: Method, method: Method): Method {
 const injected = new WeakMap<object, Set<symbol>>();
 
 /** Makes Nest inject a service into a property of the class. Repeated calls for the same property have no effect. */
-export function injectService(target: object, service: Type = LockRuntimeRef, property = LOCK_RUNTIME): void {
+export function injectService(target: object, service: Type = LockRuntimeRef, { property } = LOCK_RUNTIME): void {
   const properties = injected.get(target) ?? new Set();
   if (properties.has(property)) return;
   injected.set(target, properties.add(property));

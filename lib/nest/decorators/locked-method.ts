@@ -3,7 +3,7 @@ import type { ResolveKeys } from '../../core/keys/index.js';
 import type { LockRuntime } from '../../core/lock.runtime.js';
 import { optionError, show, type ContendedInfo, type LockOptions } from '../../core/options/index.js';
 import { LockScope } from '../interceptors/lock.scope.js';
-import { RuntimeRef } from '../runtime-ref.js';
+import { injectedRef, RuntimeRef, runtimeSlot } from '../runtime-ref.js';
 import type { BodyProbe } from './body-probe.js';
 import type { ContendedCall } from './distributed-lock.options.js';
 import { isEndless } from '../metadata/lock.metadata.js';
@@ -41,15 +41,7 @@ export class LockRuntimeRef extends RuntimeRef<LockRuntime> {
   abortOnDisconnect = false;
 }
 
-const IMPORT_THE_MODULE =
-  'In a test, add `imports: [LockModule.forRoot(testLocks().options)]` to createTestingModule(); ' +
-  "testLocks is in 'nestjs-distributed-lock/testing'. In an application, import LockModule.forRoot({ store })";
-
-/**
- * The property under which Nest injects the {@link LockRuntimeRef} into classes with locked methods. The ESM and CommonJS builds share it,
- * and Nest prints its description if the provider is missing.
- */
-export const LOCK_RUNTIME = Symbol.for(`LockModule is missing. ${IMPORT_THE_MODULE}`);
+export const LOCK_RUNTIME = runtimeSlot('LockModule', '{ store }', 'testLocks().options');
 
 const currentRequest = (): unknown => LockScope.current()?.request();
 
@@ -87,24 +79,9 @@ export function lockedCall(locked: LockedMethod, self: unknown, args: readonly n
   };
 }
 
-/**
- * Returns the reference that Nest has injected into an object.
- *
- * @throws LockOptionsError if there is none, or it is a mock
- */
+/** @throws LockOptionsError unless Nest has injected a real reference into the object */
 export function runtimeRefOf(self: unknown, place: string): LockRuntimeRef {
-  if (self === undefined || self === null)
-    throw optionError(place, 'the method was called without its object. Call it as service.method(), or bind it');
-  const ref = (self as { [LOCK_RUNTIME]?: unknown })[LOCK_RUNTIME];
-  if (RuntimeRef.isReal(ref)) return ref as LockRuntimeRef;
-  throw optionError(
-    place,
-    ref === undefined
-      ? 'Nest has not created this object, so it cannot take locks. Make its class a provider or ' +
-          'controller and get it by injection instead of by `new`; or, in a unit test, wrap it: withTestLocks(new …), from ' +
-          "'nestjs-distributed-lock/testing'"
-      : `LockModule is missing, and useMocker() has replaced it with a mock that cannot run the method. ${IMPORT_THE_MODULE}`,
-  );
+  return injectedRef(self, LOCK_RUNTIME, place) as LockRuntimeRef;
 }
 
 /** Returns the method's options, with the execution context and the arguments bound to an `onContended` function. */

@@ -2,31 +2,58 @@ import type { DiscoveryService, MetadataScanner } from '@nestjs/core';
 import { Job } from '../../core/job.js';
 import { electionOf, type Election } from '../leaders/leader-election.decorator.js';
 
+/** One registration of a class as a provider or a controller. */
+export interface Registration {
+  /** The instance. Unless it is a singleton, this is Nest's placeholder, whose constructor has not run. */
+  readonly instance: unknown;
+  /** Whether the instance exists independently of requests. */
+  readonly isStatic: boolean;
+  /** The name of the module. */
+  readonly module: string | undefined;
+}
+
 export interface DecoratedClass {
   readonly type: { readonly name: string; readonly prototype: object | null };
+  /** The registrations of the class, one for each instance. */
+  readonly registrations: readonly Registration[];
   /** The election declared with `@LeaderElection()`, if any. */
   readonly election: Election | undefined;
   readonly methods: readonly {
     readonly name: string;
     readonly method: object;
-    readonly job: Job | undefined;
+    /** The job of the method, followed by those of the methods that it overrides. */
+    readonly jobs: readonly Job[];
   }[];
 }
 
 /** Yields the classes of an application's providers and controllers, with their election and job metadata. */
 export function* decoratedClasses(discovery: DiscoveryService, scanner: MetadataScanner): Generator<DecoratedClass> {
-  const types = [...discovery.getProviders(), ...discovery.getControllers()].flatMap(({ metatype, instance }) => [
-    metatype,
+  const classes = new Map<DecoratedClass['type'], Map<unknown, Registration>>();
+  for (const wrapper of [...discovery.getProviders(), ...discovery.getControllers()]) {
+    if (wrapper.isAlias) continue;
+    const { metatype, instance, host } = wrapper as Omit<typeof wrapper, 'instance'> & { instance: unknown };
+    const registration = {
+      instance,
+      module: host?.name,
+      // Nest caches the result, and knows it only after all dependencies are resolved.
+      get isStatic() {
+        return wrapper.isDependencyTreeStatic();
+      },
+    };
     // With `useFactory` or `useValue`, the class can be found only through the instance.
-    typeof instance === 'object' ? Reflect.getPrototypeOf(Object(instance) as object)?.constructor : undefined,
-  ]);
-  for (const metatype of new Set(types)) {
-    if (typeof metatype !== 'function') continue;
-    const prototype = (metatype.prototype ?? {}) as Record<string, unknown>;
+    const typeOfInstance =
+      typeof instance === 'object' && Reflect.getPrototypeOf(Object(instance) as object)?.constructor;
+    for (const type of [metatype, typeOfInstance]) {
+      if (typeof type === 'function')
+        classes.set(type, (classes.get(type) ?? new Map<unknown, Registration>()).set(instance, registration));
+    }
+  }
+  for (const [type, registrations] of classes) {
+    const prototype = (type.prototype ?? {}) as Record<string, unknown>;
     const methods = scanner.getAllMethodNames(prototype).flatMap((name) => {
       const method = prototype[name];
-      return typeof method === 'function' ? [{ name, method, job: Job.of(prototype, name) }] : [];
+      return typeof method === 'function' ? [{ name, method, jobs: Job.allOf(prototype, name) }] : [];
     });
-    yield { type: metatype, election: electionOf(metatype), methods };
+    yield { type, registrations: [...registrations.values()], election: electionOf(type), methods };
   }
 }

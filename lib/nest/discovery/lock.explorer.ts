@@ -1,10 +1,9 @@
 import { Inject, Injectable, Logger, type OnModuleInit } from '@nestjs/common';
 import { DiscoveryService, MetadataScanner } from '@nestjs/core';
-import type { Job } from '../../core/job.js';
 import { LockRuntime } from '../../core/lock.runtime.js';
-import { locksOf } from '../metadata/lock.metadata.js';
-import { KeyClaims, scheduledLockWarning } from '../jobs/job.checks.js';
-import { isScheduled, observeCronJobs } from '../jobs/job.schedule.js';
+import type { ResolvedLockOptions } from '../../core/options/index.js';
+import { locksOf, type LockMetadata } from '../metadata/lock.metadata.js';
+import { isScheduled } from '../jobs/job.schedule.js';
 import { decoratedClasses, type DecoratedClass } from './decorated-classes.js';
 
 const logger = new Logger('LockModule');
@@ -14,9 +13,6 @@ const logger = new Logger('LockModule');
  */
 @Injectable()
 export class LockExplorer implements OnModuleInit {
-  private readonly claims = new KeyClaims();
-  private needsTicks = false;
-
   constructor(
     @Inject(DiscoveryService) private readonly discovery: DiscoveryService,
     @Inject(MetadataScanner) private readonly scanner: MetadataScanner,
@@ -36,7 +32,6 @@ export class LockExplorer implements OnModuleInit {
       throw error;
     }
     this.runtime.backend(undefined, 'LockModule').checkMinHold(this.runtime.defaults, 'LockModule');
-    if (this.needsTicks) observeCronJobs(this.discovery, this.runtime.jobs);
     this.warnOfMultipleModules();
   }
 
@@ -52,33 +47,32 @@ export class LockExplorer implements OnModuleInit {
     );
   }
 
-  private checkJob(job: Job, method: object): void {
-    this.runtime.jobs.check(job);
-    // Also without @OnOneInstance, because the method may override one that has it.
-    this.needsTicks = true;
-    if (job.onOneInstance === undefined || isScheduled(method)) return;
-    logger.warn(
-      `@OnOneInstance() on ${job.name} has no @Cron(), @Interval() or @Timeout(), so there is no tick to claim: every call runs, ` +
-        'unless it overlaps another. Move the decorator to the scheduled method, or use LockService.runJob().',
-    );
-  }
-
-  private check({ type, election, methods }: DecoratedClass): void {
-    if (election !== undefined) this.claims.claim(election.key, `@LeaderElection("${election.key}")`);
-    for (const { name, method, job } of methods) {
-      if (job !== undefined) {
-        this.claims.claimJob(type, name, job);
-        this.checkJob(job, method);
-      }
+  private check({ methods }: DecoratedClass): void {
+    for (const { method, jobs } of methods) {
+      for (const job of jobs) this.runtime.jobs.check(job);
       for (const lock of locksOf(method)) {
         const { options, place } = lock;
         const resolved = this.runtime.resolve(options, place);
         const backend = this.runtime.backendFor(resolved, place);
-        const warning = job === undefined ? scheduledLockWarning(method, lock, resolved) : undefined;
+        const warning = jobs.length === 0 ? scheduledLockWarning(method, lock, resolved) : undefined;
         // A process-local store has no other instances that could repeat the job.
         if (warning !== undefined && !['thread', 'process'].includes(backend.store.guarantees.reach))
           logger.warn(warning);
       }
     }
   }
+}
+
+/** Returns a warning if a scheduled method has a plain lock that lets it run more than once per tick. */
+function scheduledLockWarning(
+  method: object,
+  { place }: LockMetadata,
+  { wait, minHold }: ResolvedLockOptions,
+): string | undefined {
+  if (!isScheduled(method) || minHold > 0) return undefined;
+  const why =
+    wait > 0
+      ? 'each instance waits for its turn, then runs the job again'
+      : 'instances that start late run the job again';
+  return `${place} is scheduled: ${why}. For one run per tick, use @OnOneInstance() instead, or set wait: 0 and minHold.`;
 }

@@ -5,18 +5,18 @@ import { decoratedMethod, refuseBareUse } from '../decorators/check-use.js';
 import { injectService, keepIdentity, returnShape } from '../decorators/distributed-lock.decorator.js';
 import { runtimeRefOf, type Method } from '../decorators/locked-method.js';
 import { streamShapeOf } from '../decorators/locked-promise.js';
-import { currentTick } from './job.schedule.js';
+import { takeScheduledTime } from './job.schedule.js';
 
 /**
- * Starts each tick of a scheduled method on one instance: the first that claims it in the store. On the others, the call resolves to
- * `undefined`. If an instance dies after its claim, that run is lost.
+ * Starts each tick of a scheduled method on one instance: the first that claims it in the store. On the others, the method is not called. If
+ * an instance dies after its claim, that run is lost.
  *
- * - `@Cron()`: one run per scheduled time. A direct call claims no tick, and behaves as with {@link WithoutOverlapping}.
+ * - `@Cron()`: one run per scheduled time.
  * - `@Interval()`: at most one run per period, counted from the epoch.
  * - `@Timeout()`: at most one run within `maxDelay + maxClockSkew`.
  *
- * The order of the decorators does not matter. A tick holds no lock and can overlap the previous one, unless you add
- * {@link WithoutOverlapping}.
+ * Only the scheduler's own call claims a tick. Every other call runs, on whichever instance makes it. The order of the decorators does not
+ * matter. A run holds no lock and can overlap another one, unless you add {@link WithoutOverlapping}.
  *
  * @param options the options, or only the key
  * @throws LockOptionsError, LockKeyError when the class is defined or the application starts
@@ -51,12 +51,10 @@ function jobDecorator(kind: JobKind, use: string, given: unknown): MethodDecorat
     const body = probe.passingOnTo(method);
     const wrapped: Method = async function (...args) {
       probe.withhold();
+      const scheduledAt = takeScheduledTime(job);
       const ref = runtimeRefOf(this, place);
       const { jobs } = ref.current ?? (await ref.started(place));
-      // The schedule metadata is on the outermost wrapper, which may belong to another decorator.
-      const outermost = Reflect.get(Object.getPrototypeOf(this) as object, name) as Method;
-      const tick = job.onOneInstance && currentTick(outermost, jobs);
-      const result = await jobs.run(job, tick, () => body.apply(this, args));
+      const result = await jobs.run(job.settingsFor(this), scheduledAt, () => body.apply(this, args));
       if (streamShapeOf(result) !== undefined) throw streamError(place);
       return result;
     };

@@ -1,4 +1,10 @@
-import type { ListedKey, ListRequest, StoreInspection, StoreHolder } from '../../core/contract/index.js';
+import {
+  isListed,
+  type ListedKey,
+  type ListRequest,
+  type StoreInspection,
+  type StoreHolder,
+} from '../../core/contract/index.js';
 import { LockStoreError, type LockError } from '../../core/errors/index.js';
 import { unlessAborted } from '../../utils/unless-aborted.js';
 import { holdersIn } from '../shared/holder-limit.js';
@@ -152,7 +158,7 @@ class EtcdHolders {
   }
 
   /** Lists held keys in the order of their hashes. */
-  async list({ prefix, limit }: ListRequest): Promise<ListedKey[]> {
+  async list(request: ListRequest): Promise<ListedKey[]> {
     const listed: ListedKey[] = [];
     const { start, end } = this.names.all;
     for (let from = start; ;) {
@@ -165,9 +171,9 @@ class EtcdHolders {
         if (queue.start.compare(from) < 0) continue;
         from = queue.end;
         const { key } = parseEntryValue(value);
-        const seen = key?.startsWith(prefix) ? await this.inspect(queue) : undefined;
+        const seen = key !== undefined && isListed(key, request) ? await this.inspect(queue) : undefined;
         if (seen !== undefined && key !== undefined) listed.push({ ...seen, key });
-        if (listed.length === limit) return listed;
+        if (listed.length === request.limit) return listed;
       }
       if (entries.length < PAGE_SIZE) return listed;
     }

@@ -2,6 +2,7 @@ import {
   EXCLUSIVE,
   leaseDeadline,
   systemClock,
+  isListed,
   type AcquireRequest,
   type AcquireResult,
   type Clock,
@@ -125,12 +126,12 @@ export class MemoryStore implements LockStore {
     return this.#keys.get(key)?.inspect();
   }
 
-  async list({ prefix, limit }: ListRequest): Promise<ListedKey[]> {
+  async list(request: ListRequest): Promise<ListedKey[]> {
     const found: ListedKey[] = [];
     for (const [key, state] of this.#keys) {
-      const held = key.startsWith(prefix) ? state.inspect() : undefined;
+      const held = isListed(key, request) ? state.inspect() : undefined;
       if (held !== undefined) found.push({ key, ...held });
-      if (found.length === limit) break;
+      if (found.length === request.limit) break;
     }
     return found;
   }

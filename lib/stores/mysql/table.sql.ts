@@ -103,7 +103,10 @@ export function tableStatements(tables: MysqlTables): TableStatements {
 
     inspect: sql(inspection('held.id = @id')),
     // Compares bytes, because the column's collation ignores case and accents.
-    list: sql(`${inspection("HEX(held.lock_key) LIKE CONCAT(HEX(@prefix), '%')")} LIMIT @limit`),
+    list: sql(
+      `${inspection(`HEX(held.lock_key) LIKE CONCAT(HEX(@prefix), '%')
+      AND (LENGTH(@exclude) = 0 OR HEX(held.lock_key) NOT LIKE CONCAT(HEX(@exclude), '%'))`)} LIMIT @limit`,
+    ),
 
     // Rows exist only while a key is held or wanted, so a scan is cheap. It must not wait for one row while it has locked others.
     sweep: [sweep(lock, 'id'), sweep(waiter, 'ticket')],

@@ -247,7 +247,9 @@ function tableStatements(names: LockTables, channel: string): PostgresStatements
         SELECT pg_notify('${channel}', owner)::text FROM head`),
     ],
     inspect: sql(inspection('held.id = @id')),
-    list: sql(`${inspection('starts_with(held.key, @prefix)')} LIMIT @limit`),
+    list: sql(
+      `${inspection("starts_with(held.key, @prefix) AND NOT (starts_with(held.key, @exclude) AND @exclude <> '')")} LIMIT @limit`,
+    ),
     sweep: [sql(sweep(lock, 'id')), sql(sweep(waiter, 'owner'))],
     claimBatch: `${upsert(`
       SELECT requested.id, requested.key, requested.owner, requested.label, ${NOW}, ${later('requested.ttl')}

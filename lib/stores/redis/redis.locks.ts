@@ -1,4 +1,11 @@
-import type { ListedKey, ListRequest, LockMode, StoreInspection, TransferRequest } from '../../core/contract/index.js';
+import {
+  isListed,
+  type ListedKey,
+  type ListRequest,
+  type LockMode,
+  type StoreInspection,
+  type TransferRequest,
+} from '../../core/contract/index.js';
 import { isWrongType } from '../redis-client/redis.errors.js';
 import { renewScript, whole } from '../redis-client/redis.script.js';
 import type { Lease, Releaser } from '../shared/lease.hold.js';
@@ -160,11 +167,14 @@ export class RedisLocks {
   }
 
   /** Lists held keys in SCAN order. */
-  async list({ prefix, limit }: ListRequest): Promise<ListedKey[]> {
+  async list(request: ListRequest): Promise<ListedKey[]> {
+    const { prefix, limit } = request;
     const listed = new Map<string, ListedKey>();
     for await (const names of this.connection.scan(this.keys.lockStart(prefix))) {
       // SCAN may return a name more than once.
-      const keys = new Set(names.flatMap((name) => this.keys.keyOf(name) ?? []));
+      const keys = new Set(
+        names.flatMap((name) => this.keys.keyOf(name) ?? []).filter((key) => isListed(key, request)),
+      );
       for (const key of listed.keys()) keys.delete(key);
       const found = await Promise.all(
         [...keys]

@@ -154,9 +154,9 @@ export class SqliteOperations {
     return row && inspectionOf(row, now);
   }
 
-  list({ prefix, limit }: ListRequest): ListedKey[] {
+  list({ prefix, exclude = '', limit }: ListRequest): ListedKey[] {
     const now = this.#now();
-    const rows = this.#statements.list.all({ prefix, limit, now }) as HeldRow[];
+    const rows = this.#statements.list.all({ prefix, exclude, limit, now }) as HeldRow[];
     return rows.flatMap((row) => {
       const found = inspectionOf(row, now);
       return found ? { ...found, key: row.key } : [];

@@ -77,7 +77,8 @@ export function sqlOf({ lock, waiter, fence }: LockTables): Record<StatementName
     forceRelease: `DELETE FROM "${lock}" WHERE key = @key AND expires_at > @now`,
 
     inspect: `${inspection} AND held.key = @key`,
-    list: `${inspection} AND substr(held.key, 1, length(@prefix)) = @prefix LIMIT @limit`,
+    list: `${inspection} AND substr(held.key, 1, length(@prefix)) = @prefix
+      AND (@exclude = '' OR substr(held.key, 1, length(@exclude)) <> @exclude) LIMIT @limit`,
 
     sweepLocks: `
       DELETE FROM "${lock}" WHERE key IN (SELECT key FROM "${lock}" WHERE expires_at <= @now LIMIT @limit)`,

@@ -1,4 +1,11 @@
-import type { HolderInfo, ListedKey, ListRequest, StoreHolder, StoreInspection } from '../../core/contract/index.js';
+import {
+  isListed,
+  type HolderInfo,
+  type ListedKey,
+  type ListRequest,
+  type StoreHolder,
+  type StoreInspection,
+} from '../../core/contract/index.js';
 import { LockStoreError, type LockError } from '../../core/errors/index.js';
 import { blockersOf, holdersIn } from '../shared/holder-limit.js';
 import type { Opening } from '../shared/opened.js';
@@ -95,16 +102,16 @@ export class ZookeeperDialect implements QueueDialect<ZookeeperSession, Zookeepe
     return this.#clients.reading(undefined, ({ calls }) => inspect(calls, this.#keyNodes.pathOf(key)));
   }
 
-  list({ prefix, limit }: ListRequest): Promise<ListedKey[]> {
+  list(request: ListRequest): Promise<ListedKey[]> {
     return this.#clients.reading(undefined, async ({ calls }) => {
       const listed: ListedKey[] = [];
       for (const parent of await this.#keyNodes.all(calls)) {
         const [first] = await calls.queue(parent);
         const node = first && (await unlessGone(calls.data(`${parent}/${first.name}`)));
         const { key } = parseEntryValue(node?.data);
-        const seen = key?.startsWith(prefix) ? await inspect(calls, parent) : undefined;
+        const seen = key !== undefined && isListed(key, request) ? await inspect(calls, parent) : undefined;
         if (seen !== undefined && key !== undefined) listed.push({ ...seen, key });
-        if (listed.length === limit) break;
+        if (listed.length === request.limit) break;
       }
       return listed;
     });

@@ -2,8 +2,11 @@ import { Campaign } from '../../../lib/core/campaign.js';
 import { LockEngine } from '../../../lib/core/engine/lock.engine.js';
 import { LockRuntime } from '../../../lib/core/lock.runtime.js';
 import { readModuleOptions, type IdempotencyModuleOptions } from '../../../lib/idempotency/idempotency.options.js';
-import { IdempotencyRuntime, IdempotencyRuntimeRef } from '../../../lib/idempotency/idempotency.runtime.js';
-import { IDEMPOTENCY_RUNTIME } from '../../../lib/idempotency/idempotent.decorator.js';
+import {
+  IDEMPOTENCY_RUNTIME,
+  IdempotencyRuntime,
+  IdempotencyRuntimeRef,
+} from '../../../lib/idempotency/idempotency.runtime.js';
 import { LOCK_RUNTIME, LockRuntimeRef } from '../../../lib/nest/decorators/locked-method.js';
 import { Candidate, type Participant } from '../../../lib/nest/leaders/candidate.js';
 import { LockService } from '../../../lib/lock.service.js';
@@ -53,8 +56,8 @@ export class Process {
   /** Gives an object with decorated methods what Nest would inject. */
   inject<T extends object>(service: T): T {
     return Object.assign(service, {
-      [LOCK_RUNTIME]: new LockRuntimeRef(this.#runtime),
-      [IDEMPOTENCY_RUNTIME]: new IdempotencyRuntimeRef(this.#idempotency),
+      [LOCK_RUNTIME.property]: new LockRuntimeRef(this.#runtime),
+      [IDEMPOTENCY_RUNTIME.property]: new IdempotencyRuntimeRef(this.#idempotency),
     });
   }
 

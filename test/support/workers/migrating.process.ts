@@ -83,7 +83,7 @@ const OrderService = runnable(below('murlock')[0]!, murlock) as new () => object
 const WithBoth = runnable(below('murlock')[2]!, { ...murlock, DistributedLock }) as new () => object;
 for (const each of [OrderService, WithBoth]) common.Injectable()(each);
 // This application runs on another copy of Nest, so it cannot import LockModule. It receives what that module would inject.
-const ref = Reflect.get(withTestLocks(new WithBoth(), locks), LOCK_RUNTIME) as object;
+const ref = Reflect.get(withTestLocks(new WithBoth(), locks), LOCK_RUNTIME.property) as object;
 class MurLockApp {}
 common.Module({
   imports: [murlock.MurLockModule.forRoot({ redisOptions: { url }, wait: 100, maxAttempts: 1, logLevel: 'error' })],

@@ -13,7 +13,7 @@ it("a log message is shown without Nest's prefix", () => {
 });
 
 it('job locks are shown only in the cron scenario', () => {
-  for (const key of ['import', 'report:tick:1000']) {
+  for (const key of ['import', '<tick>:report:1000']) {
     expect(shown(logged(lost(key)), 'flash-sale')).toBeUndefined();
     expect(shown(logged(lost(key)), 'cluster-cron')).toBe(lost(key));
   }

@@ -10,14 +10,16 @@ describe('an @Idempotent template that reads a header', () => {
     return Payments;
   };
 
-  it.each(['pay:<ctx.headers.x-key>', '<ctx.raw.headers.x-key>', '<ctx.headers.user>:<ctx.headers.x-key>'])(
-    'is refused without a scope: %s',
-    (template) => {
-      expect(define(template)).toThrow(/Payments.pay: .*Use header\('x-key', \{ scope/);
-    },
-  );
+  it.each([
+    'pay:<ctx.headers.x-key>',
+    '<ctx.raw.headers.x-key>',
+    '<ctx.headers.user>:<ctx.headers.x-key>',
+    'pay:<ctx.body.id>:<ctx.headers.x-key>',
+  ])('is refused without a scope: %s', (template) => {
+    expect(define(template)).toThrow(/Payments.pay: .*Use header\('x-key', \{ scope/);
+  });
 
-  it.each(['<ctx.user.id>:<ctx.headers.x-key>', '<ctx.headers.x-key>:<0>'])(
+  it.each(['pay:<ctx.user.id>:<ctx.headers.x-key>', 'pay:<ctx.headers.x-key>:<0>'])(
     'is accepted with a scope: %s',
     (template) => {
       expect(define(template)).not.toThrow();

@@ -207,8 +207,8 @@ export class ServerTable implements LockTable {
     return rows[0] && readInspection(rows[0]);
   }
 
-  async list({ prefix, limit }: ListRequest): Promise<ListedKey[]> {
-    const values = { prefix: readableKey(prefix), limit };
+  async list({ prefix, exclude = '', limit }: ListRequest): Promise<ListedKey[]> {
+    const values = { prefix: readableKey(prefix), exclude: readableKey(exclude), limit };
     const { rows } = await this.#run(this.dialect.statements.list, values);
     return rows.flatMap((row) => {
       const found = readInspection(row);

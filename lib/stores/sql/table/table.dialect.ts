@@ -64,7 +64,7 @@ export interface TableStatements {
    * `@id`. Returns `owner`, `label`, `age`, `remaining`, `waiters` and, if stored, `fence`; no row if the key is free.
    */
   readonly inspect: Statement;
-  /** `@prefix @limit`. Like {@link inspect}, for all keys with the prefix, and with the column `key`. */
+  /** `@prefix @exclude @limit`. Like {@link inspect}, for the keys of a `ListRequest`, and with the column `key`. `@exclude` may be empty. */
   readonly list: Statement;
   /** `@limit`. Each deletes up to `@limit` expired rows or tickets. */
   readonly sweep: readonly Statement[];

@@ -50,7 +50,7 @@ export const clusterCron: Play = {
 const JOBS: Readonly<Record<string, string>> = { plain: 'plain', 'without-overlapping': 'import' };
 
 /** Whether a log line names one of the jobs or their claims. */
-export const isAboutJobs = (text: string): boolean => /"(import|report(:tick:\d+)?)"/.test(text);
+export const isAboutJobs = (text: string): boolean => /"(import|report|<tick>:report:\d+)"/.test(text);
 
 type Disruption = (cluster: Cluster, owner: string) => unknown;
 

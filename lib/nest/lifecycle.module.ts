@@ -4,6 +4,7 @@ import {
   type BeforeApplicationShutdown,
   type OnApplicationShutdown,
   type OnModuleDestroy,
+  type OnModuleInit,
 } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
 import { GracePeriod } from '../core/engine/grace-period.js';
@@ -43,16 +44,36 @@ export class Shutdown {
   }
 }
 
-/** The distance of the sentinel that Nest calls first. It is known once the shutdown has begun. */
+export interface StartupParticipant {
+  /** Runs before the application's first `onModuleInit()`. */
+  beforeInit?(): void;
+  /** Runs after its last one, and before any `onApplicationBootstrap()`. */
+  afterInit(): void;
+}
+
+/** Runs steps of the start-up around the application's own hooks. */
+export class Startup {
+  readonly participants: StartupParticipant[] = [];
+
+  join(participant: StartupParticipant): void {
+    this.participants.push(participant);
+  }
+}
+
+/** The distance of the sentinel that Nest calls first in each phase. It is known once that phase has begun. */
 class HookOrder {
-  first: number | undefined;
+  firstAtStartup: number | undefined;
+  firstAtShutdown: number | undefined;
 }
 
 /**
  * Nest calls a hook on one module after the other, sorted by their distance from the root, in a direction that depends on its version.
  * With one sentinel at each end, the first to be called precedes all other modules, and the second follows them.
  */
-abstract class SentinelModule implements OnModuleDestroy, BeforeApplicationShutdown, OnApplicationShutdown {
+abstract class SentinelModule
+  implements OnModuleInit, OnModuleDestroy, BeforeApplicationShutdown, OnApplicationShutdown
+{
+  @Inject(Startup) private readonly startup!: Startup;
   @Inject(Shutdown) private readonly shutdown!: Shutdown;
   @Inject(HookOrder) private readonly order!: HookOrder;
 
@@ -63,8 +84,19 @@ abstract class SentinelModule implements OnModuleDestroy, BeforeApplicationShutd
     for (const module of modules.values()) if (Object.is(module.metatype, new.target)) module.distance = distance;
   }
 
+  async onModuleInit(): Promise<void> {
+    const isFirst = (this.order.firstAtStartup ??= this.distance) === this.distance;
+    try {
+      for (const participant of this.startup.participants) participant[isFirst ? 'beforeInit' : 'afterInit']?.();
+    } catch (error) {
+      // Nest does not close an application that failed to start, and open connections would keep the process alive.
+      await this.shutdown.close();
+      throw error;
+    }
+  }
+
   onModuleDestroy(): void {
-    this.order.first ??= this.distance;
+    this.order.firstAtShutdown ??= this.distance;
     this.shutdown.begin();
   }
 
@@ -78,20 +110,20 @@ abstract class SentinelModule implements OnModuleDestroy, BeforeApplicationShutd
 
   /** Does not count calls, because Nest 10 and 11 run overlapping shutdowns side by side. */
   private get isLast(): boolean {
-    return this.order.first !== this.distance;
+    return this.order.firstAtShutdown !== this.distance;
   }
 }
 
-@Module({ providers: [Shutdown, HookOrder], exports: [Shutdown, HookOrder] })
-class LockShutdownCoreModule extends SentinelModule {
+@Module({ providers: [Startup, Shutdown, HookOrder], exports: [Startup, Shutdown, HookOrder] })
+class LockLifecycleCoreModule extends SentinelModule {
   constructor(@Inject(ModulesContainer) modules: ModulesContainer) {
     super(modules, Infinity);
   }
 }
 
-/** Provides {@link Shutdown}. */
-@Module({ imports: [LockShutdownCoreModule], exports: [LockShutdownCoreModule] })
-export class LockShutdownModule extends SentinelModule {
+/** Provides {@link Startup} and {@link Shutdown}. */
+@Module({ imports: [LockLifecycleCoreModule], exports: [LockLifecycleCoreModule] })
+export class LockLifecycleModule extends SentinelModule {
   constructor(@Inject(ModulesContainer) modules: ModulesContainer) {
     super(modules, -Infinity);
   }

@@ -1,0 +1,57 @@
+import { valueEncoder } from './key-value.js';
+import { property } from './parameters.js';
+import { parseTemplate } from './template.js';
+
+/** One instance of a class that declares a name. */
+export interface NamedInstance {
+  readonly name: NameTemplate;
+  readonly instance: unknown;
+}
+
+/** The name of a job or of an idempotent operation. `<this.…>` placeholders give each instance of a class a name of its own. */
+export class NameTemplate {
+  readonly #start: string;
+  readonly #values: readonly ((instance: unknown) => string)[];
+
+  /** @throws LockKeyError if the template is malformed */
+  constructor(
+    readonly text: string,
+    place: string,
+  ) {
+    const { start, placeholders } = parseTemplate(text, place);
+    this.#start = start;
+    this.#values = placeholders.map(({ text: placeholder, path, next }) => {
+      const encode = valueEncoder(next);
+      return (instance) => encode(path.reduce(property, instance), `<${placeholder}>`, place) + next;
+    });
+  }
+
+  /** Whether a template has a placeholder that a name cannot have, because its value differs between calls. */
+  static dependsOnCall(text: string): boolean {
+    return /<(?!this\.)[^<>]+>/.test(text);
+  }
+
+  /** Whether two instances may have the same name. A value that is not known yet, such as one of a request, may be any. */
+  static mayClash(one: NamedInstance, other: NamedInstance): boolean {
+    const [first, second] = [one, other].map(({ name, instance }) => name.tryResolve(instance));
+    return first !== undefined && second !== undefined ? first === second : one.name.#shape === other.name.#shape;
+  }
+
+  /** @throws LockKeyError if a placeholder has no valid value */
+  resolve(instance: unknown): string {
+    return this.#start + this.#values.map((value) => value(instance)).join('');
+  }
+
+  /** Like {@link resolve}, but returns `undefined` if a value is not available. A getter may throw outside a request. */
+  tryResolve(instance: unknown): string | undefined {
+    try {
+      return this.resolve(instance);
+    } catch {
+      return undefined;
+    }
+  }
+
+  get #shape(): string {
+    return this.text.replace(/<[^<>]+>/g, '<>');
+  }
+}

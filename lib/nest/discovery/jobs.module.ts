@@ -1,0 +1,146 @@
+import { Inject, Injectable, Logger, Module, type OnApplicationBootstrap } from '@nestjs/common';
+import { DiscoveryModule, DiscoveryService, MetadataScanner } from '@nestjs/core';
+import { LockOptionsError } from '../../core/errors/index.js';
+import type { Job } from '../../core/job.js';
+import { NameTemplate, type NamedInstance } from '../../core/keys/index.js';
+import { optionError } from '../../core/options/index.js';
+import { runtimeRefOf } from '../decorators/locked-method.js';
+import { interceptScheduler, isScheduled, tickOwner, type ScheduledJob } from '../jobs/job.schedule.js';
+import { LockLifecycleModule, Startup, type StartupParticipant } from '../lifecycle.module.js';
+import { decoratedClasses, type Registration } from './decorated-classes.js';
+
+const logger = new Logger('LockModule');
+
+/** A job on one instance of its class. */
+interface JobInstance extends NamedInstance, Registration {
+  /** `Class.method`, with the class that is provided. */
+  readonly label: string;
+  readonly job: Job;
+  /** Whether the method has a schedule, whose ticks belong to this job. */
+  readonly hasTicks: boolean;
+}
+
+/** Connects the jobs of an application to its scheduler, and validates them at start-up. */
+@Injectable()
+export class JobRegistry implements StartupParticipant, OnApplicationBootstrap {
+  private jobs: readonly JobInstance[] = [];
+  private readonly scheduled: ScheduledJob[] = [];
+  private scheduler: ReturnType<typeof interceptScheduler> | undefined;
+  private bootstrappedAt = 0;
+
+  constructor(
+    @Inject(DiscoveryService) private readonly discovery: DiscoveryService,
+    @Inject(MetadataScanner) private readonly scanner: MetadataScanner,
+    @Inject(Startup) startup: Startup,
+  ) {
+    startup.join(this);
+  }
+
+  beforeInit(): void {
+    this.jobs = [...decoratedClasses(this.discovery, this.scanner)].flatMap(({ type, registrations, methods }) =>
+      methods.flatMap(({ name, method, jobs }) => {
+        const owner = tickOwner(jobs);
+        const label = `${type.name}.${name}`;
+        // Other jobs are those of overridden methods, which may never be called.
+        const own = jobs.filter((job, index) => index === 0 || job === owner);
+        return own.flatMap((job) => {
+          const hasTicks = job === owner && isScheduled(method);
+          return registrations.map((registration) => ({ ...registration, name: job.key, label, job, hasTicks }));
+        });
+      }),
+    );
+    const instances = new Set(this.jobs.filter(({ hasTicks }) => hasTicks).map(({ instance }) => instance));
+    if (instances.size > 0)
+      this.scheduler = interceptScheduler(this.discovery, instances, (job) => this.scheduled.push(job));
+  }
+
+  /** @throws LockOptionsError, LockKeyError if a job cannot claim its ticks, or shares its key by accident */
+  afterInit(): void {
+    for (const each of this.jobs) this.checkTicks(each);
+    this.checkKeys();
+    if (this.scheduler === 'missing') {
+      const missed = new Set(this.jobs.filter(({ hasTicks }) => hasTicks).map(({ label }) => label));
+      logger.warn(
+        `ScheduleModule is missing, so nothing runs ${[...missed].join(', ')} on schedule. Import ScheduleModule.forRoot() in the root module.`,
+      );
+    }
+    for (const { job, instance, schedule } of this.scheduled)
+      logger.log(`The job "${job.key.resolve(instance)}" is scheduled ${schedule.description}.`);
+  }
+
+  onApplicationBootstrap(): void {
+    this.bootstrappedAt = Date.now();
+  }
+
+  /** Whether a decorated method has the key. */
+  has(key: string): boolean {
+    return this.jobs.some(({ name, instance }) => name.tryResolve(instance) === key);
+  }
+
+  /** Returns the jobs whose keys are known outside a request, each with its next tick on this instance, in ms since the epoch. */
+  list(): { readonly key: string; readonly job: Job; readonly nextTick: number | undefined }[] {
+    return this.jobs.flatMap(({ job, instance }) => {
+      const key = job.key.tryResolve(instance);
+      const nextTick = this.scheduledOf(job, instance)?.schedule.nextTick(this.bootstrappedAt);
+      return key === undefined ? [] : [{ key, job, nextTick }];
+    });
+  }
+
+  private scheduledOf(job: Job, instance: unknown): ScheduledJob | undefined {
+    return this.scheduled.find((each) => each.job === job && each.instance === instance);
+  }
+
+  private checkTicks({ job, instance, isStatic, hasTicks }: JobInstance): void {
+    if (job.onOneInstance === undefined) return;
+    if (!hasTicks) {
+      logger.warn(
+        `@OnOneInstance() on ${job.name} has no @Cron(), @Interval() or @Timeout(), so there is no tick to claim, and every call runs. ` +
+          'Move the decorator to the scheduled method, or use LockService.runJob().',
+      );
+      return;
+    }
+    // The scheduler itself warns that it ignores a request-scoped provider.
+    if (!isStatic || this.scheduler !== 'present') return;
+    const place = `@OnOneInstance() on ${job.name}`;
+    runtimeRefOf(instance, place);
+    if (this.scheduledOf(job, instance) !== undefined) return;
+    throw optionError(
+      place,
+      'the calls of this version of @nestjs/schedule cannot be identified, so every instance would run the job. ' +
+        'Use a version from 3 to 12, or LockService.runJob()',
+    );
+  }
+
+  private checkKeys(): void {
+    const elections = [...decoratedClasses(this.discovery, this.scanner)].flatMap(
+      ({ election }) => election?.key ?? [],
+    );
+    for (const [index, one] of this.jobs.entries()) {
+      const key = one.name.tryResolve(one.instance) ?? one.name.text;
+      const other = this.jobs.slice(index + 1).find((each) => NameTemplate.mayClash(one, each) && !mayShare(one, each));
+      if (other?.label === one.label && other.job === one.job) {
+        throw new LockOptionsError(
+          `${one.label} is provided twice, by ${one.module} and ${other.module}, with the job key "${key}", so one instance would be skipped. ` +
+            "Provide the class once, or add the property that distinguishes its instances to the key, as in 'sync:<this.region>'.",
+        );
+      }
+      const rival = elections.includes(key) ? `@LeaderElection("${key}")` : other?.label;
+      if (rival === undefined) continue;
+      throw new LockOptionsError(
+        `${one.label} and ${rival} both use the key "${key}", so one would be skipped. ` +
+          "Give each its own key, as in @OnOneInstance('nightly-export').",
+      );
+    }
+  }
+}
+
+/** Whether two jobs with one key exclude each other on purpose. Those that would compete for the same ticks never do. */
+function mayShare(one: JobInstance, other: JobInstance): boolean {
+  const shareTicks = one.job === other.job && one.hasTicks && other.hasTicks;
+  const shareClaims = one.job.onOneInstance !== undefined && other.job.onOneInstance !== undefined;
+  return one.job.givenKey !== undefined && other.job.givenKey !== undefined && !shareTicks && !shareClaims;
+}
+
+/** Provides one {@link JobRegistry} for an application, however many `LockModule`s it has. */
+@Module({ imports: [DiscoveryModule, LockLifecycleModule], providers: [JobRegistry], exports: [JobRegistry] })
+export class LockJobsModule {}

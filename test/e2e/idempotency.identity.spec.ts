@@ -1,0 +1,245 @@
+// Two operations, or two clients, share a record only if the application says so.
+import { afterEach, describe, expect, it } from '@jest/globals';
+import {
+  applyDecorators,
+  Body,
+  Controller,
+  Headers,
+  Inject,
+  Param,
+  Post,
+  Req,
+  type ModuleMetadata,
+  type Type,
+} from '@nestjs/common';
+import { Ctx, EventPattern, Payload } from '@nestjs/microservices';
+import { Test, type TestingModule } from '@nestjs/testing';
+import fc from 'fast-check';
+import { header, IdempotencyModule, IdempotencyService, Idempotent } from '../../lib/idempotency/index.js';
+import { DistributedLock, isLockError } from '../../lib/index.js';
+import { memoryRecords } from '../../lib/stores/memory/index.js';
+import { testIdempotency, withTestLocks } from '../../lib/testing/index.js';
+import { silent } from '../support/fakes/silent-logger.js';
+
+const apps: TestingModule[] = [];
+afterEach(() => Promise.all(apps.splice(0).map((app) => app.close())));
+
+async function start({ imports = [], ...metadata }: ModuleMetadata, options = { records: memoryRecords() }) {
+  const module = Test.createTestingModule({ imports: [IdempotencyModule.forRoot(options), ...imports], ...metadata });
+  const app = await (await module.setLogger(silent).compile()).init();
+  apps.push(app);
+  return app;
+}
+
+type Use = Parameters<typeof Idempotent>;
+
+/** Returns a provider whose method returns `result`, or its region. */
+function handlerWith(use: Use, result?: string) {
+  class Handler {
+    readonly kind = 'pay';
+    region: string | undefined;
+
+    @Idempotent(...use)
+    async handle(id: string): Promise<string | undefined> {
+      return id && (result ?? this.region);
+    }
+  }
+  return Handler;
+}
+
+describe('two methods', () => {
+  const USES: readonly Use[] = [
+    ['pay:<id>'],
+    ['pay:<0>'],
+    ['pay-<id>'],
+    ['pay-x-<id>'],
+    ['<this.kind>:<id>'],
+    ['pay:<id>', { name: 'refund' }],
+    ['<id>', { name: 'mail' }],
+    [(id: string) => id, { name: 'mail' }],
+    [(id: string) => id, { name: 'pay' }],
+    [(id: string) => `pay:${id}`, { name: '<this.kind>' }],
+  ];
+  const IDS = ['1', 'x-1', 'pay:1', 'pay-1', '["pay","1"]'];
+
+  it('never receive the result of each other or of run(), or else the application does not start', async () => {
+    const uses = fc.array(fc.constantFrom(...USES), { minLength: 2, maxLength: 3 });
+    await fc.assert(
+      fc.asyncProperty(uses, async (chosen) => {
+        const providers = chosen.map((use, index) => handlerWith(use, `method ${index}`));
+        const app = await start({ providers }).catch((error: unknown) => {
+          if (!isLockError(error) || !error.message.includes('have the same key or name')) throw error;
+        });
+        if (app === undefined) return;
+        for (const id of IDS) expect(await app.get(IdempotencyService).run(id, () => 'run()')).toBe('run()');
+        for (const [index, provider] of providers.entries())
+          for (const id of IDS) expect(await app.get(provider).handle(id)).toBe(`method ${index}`);
+      }),
+    );
+  });
+
+  it.each<[string, Use, Use]>([
+    ['only their parameter names differ', ['pay:<id>'], ['pay:<0>']],
+    ['a property has the same value', ['<this.kind>:<id>'], ['pay:<id>']],
+    ['a property has no value yet', ['pay:<this.region>:<id>'], ['pay:<this.tenant>:<id>']],
+    ['only one of them is shared', ['pay:<id>', { shared: true }], ['pay:<id>']],
+  ])('are refused if %s', async (_, one, other) => {
+    await expect(start({ providers: [handlerWith(one), handlerWith(other)] })).rejects.toThrow('the same key or name');
+  });
+
+  it('share their records if both say so', async () => {
+    const providers = ['first', 'second'].map((result) => handlerWith(['pay:<id>', { shared: true }], result));
+    const app = await start({ providers });
+    for (const provider of providers) expect(await app.get(provider).handle('1')).toBe('first');
+  });
+
+  it('stay apart in two applications with one store, and a renamed class keeps its records', async () => {
+    const options = { records: memoryRecords() };
+    const results = [];
+    for (const [index, name] of ['mail', 'ship', 'mail'].entries()) {
+      const provider = handlerWith([(id: string) => id, { name }], `${name} ${index}`);
+      Object.defineProperty(provider, 'name', { value: `Version${index}` });
+      results.push(await (await start({ providers: [provider] }, options)).get(provider).handle('1'));
+    }
+    expect(results).toEqual(['mail 0', 'ship 1', 'mail 0']);
+  });
+});
+
+describe('an operation', () => {
+  it.each<[Use, RegExp]>([
+    [[(id: string) => id], /the key function does not name the operation.*Add a name/],
+    [['<id>'], /does not name the operation.*'send-receipt:<id>'/],
+    [[(id: string) => id, { name: 'pay:<id>' }], /can have only <this.…> placeholders/],
+    [[header('Key', { scope: 'global' }), { name: 'pay' }], /do not apply to a header\(\) key/],
+  ])('needs a name that does not depend on the call: %p', (use, message) => {
+    expect(() => handlerWith(use)).toThrow(message);
+  });
+});
+
+describe('a class that is provided twice', () => {
+  function regions(use: Use) {
+    const Handler = handlerWith(use);
+    Inject('region')(Handler.prototype, 'region');
+    class SyncModule {}
+    const register = (useValue: string) => ({
+      module: SyncModule,
+      providers: [Handler, { provide: 'region', useValue }],
+    });
+    return { Handler, imports: ['eu', 'us'].map(register) };
+  }
+
+  it.each<Use>([
+    ['sync:<id>', {}],
+    [(id: string) => id, { name: 'sync' }],
+  ])('is refused: %p', async (...use) => {
+    await expect(start({ imports: regions(use).imports })).rejects.toThrow(/provided twice.*<this\.region>/);
+  });
+
+  it.each<Use>([
+    ['sync:<this.region>:<id>', {}],
+    [(id: string) => id, { name: 'sync:<this.region>' }],
+  ])('runs on each instance if a property distinguishes them: %p', async (...use) => {
+    const { Handler, imports } = regions(use);
+    const handlers = (await start({ imports })).get(Handler, { each: true, strict: false });
+    expect((await Promise.all(handlers.map((handler) => handler.handle('1')))).sort()).toEqual(['eu', 'us']);
+  });
+});
+
+describe('a key that reads a header', () => {
+  function controllerWith(use: Use): Type {
+    @Controller()
+    class Payments {
+      @Post(':account')
+      @Idempotent(...use)
+      async pay(
+        @Headers('idempotency-key') key: string,
+        @Headers() all: object,
+        @Req() request: object,
+        @Body() body: object,
+        @Param('account') account: string,
+      ) {
+        return [key, all, request, body, account];
+      }
+    }
+    return Payments;
+  }
+
+  it.each<Use>([
+    ['pay:<key>', {}],
+    ['pay:<0>', {}],
+    ['pay:<all.idempotency-key>', {}],
+    ['pay:<request.headers.idempotency-key>', {}],
+    ['pay:<body.id>:<key>', {}],
+    [(key: string) => key, { name: 'pay' }],
+  ])('is refused without a scope: %p', async (...use) => {
+    await expect(start({ controllers: [controllerWith(use)] })).rejects.toThrow(
+      "Use header('idempotency-key', { scope",
+    );
+  });
+
+  it.each<Use>([
+    ['pay:<request.user.id>:<key>', {}],
+    ['pay:<account>:<key>', {}],
+    [(_key: string, _all: object, _request: object, body: { id: string }) => body.id, { name: 'pay' }],
+  ])('is accepted with a scope, or if the header is not used: %p', async (...use) => {
+    await expect(start({ controllers: [controllerWith(use)] })).resolves.toBeDefined();
+  });
+
+  it("is not confused with a message's context, which has the same metadata", async () => {
+    @Controller()
+    class Consumer {
+      @EventPattern('paid')
+      @Idempotent('paid:<context.id>')
+      async paid(@Payload() payload: object, @Ctx() context: unknown) {
+        return [payload, context];
+      }
+    }
+    await expect(start({ controllers: [Consumer] })).resolves.toBeDefined();
+  });
+});
+
+describe('in a unit test', () => {
+  function ordersWith(...decorators: MethodDecorator[]) {
+    @Controller()
+    class Orders {
+      runs = 0;
+
+      @Post()
+      @applyDecorators(...decorators)
+      async create(_id: string) {
+        return (this.runs += 1);
+      }
+    }
+    return Orders;
+  }
+  const byHeader = () => Idempotent(header('Idempotency-Key', { scope: 'global', required: true }));
+
+  it.each([
+    ['a header', byHeader(), [1, 2]],
+    ['the request', Idempotent('order:<ctx.user.id>'), [1, 2]],
+    ['an argument', Idempotent('order:<0>'), [1, 1]],
+  ])('a handler whose key comes from %s can be called', async (_, decorator, expected) => {
+    const Orders = ordersWith(decorator);
+    const module = Test.createTestingModule({
+      imports: [IdempotencyModule.forRoot(testIdempotency())],
+      controllers: [Orders],
+    });
+    const compiled = await module.compile();
+    apps.push(compiled);
+    for (const orders of [compiled.get(Orders), withTestLocks(new Orders())])
+      expect([await orders.create('7'), await orders.create('7')]).toEqual(expected);
+  });
+
+  it('one call sets up both a lock and a record', async () => {
+    const Orders = ordersWith(DistributedLock('order:<0>') as MethodDecorator, byHeader());
+    expect(await withTestLocks(new Orders()).create('7')).toBe(1);
+  });
+
+  it('each error names a set-up that works', async () => {
+    const Orders = ordersWith(byHeader());
+    const advice = 'IdempotencyModule.forRoot(testIdempotency())';
+    await expect(new Orders().create('7')).rejects.toThrow('withTestLocks(new …)');
+    await expect(Test.createTestingModule({ controllers: [Orders] }).compile()).rejects.toThrow(advice);
+    await expect((await start({ controllers: [Orders] })).get(Orders).create('7')).rejects.toThrow(advice);
+  });
+});

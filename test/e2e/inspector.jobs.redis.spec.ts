@@ -1,0 +1,71 @@
+import { afterAll, beforeAll, expect, it } from '@jest/globals';
+import { Injectable } from '@nestjs/common';
+import { Cron, ScheduleModule } from '@nestjs/schedule';
+import { Test, type TestingModule } from '@nestjs/testing';
+import { Redis } from 'ioredis';
+import { LockModule, LockService, OnOneInstance } from '../../lib/index.js';
+import { LockInspectorModule } from '../../lib/inspector/index.js';
+import { InspectorService, type LocksPage, type ShownJob } from '../../lib/inspector/inspector.service.js';
+import { redisStore } from '../../lib/stores/redis/index.js';
+import { silent } from '../support/fakes/silent-logger.js';
+import { RedisServer } from '../support/servers/redis/redis-server.js';
+import { until } from '../support/time.js';
+
+const JOBS = Array.from({ length: 25 }, (_, index) => `job-${index}`);
+const providers = JOBS.map((key) => {
+  @Injectable()
+  class Job {
+    @Cron('* * * * * *')
+    @OnOneInstance(key)
+    async run(): Promise<void> {}
+  }
+  return Job;
+});
+
+let server: RedisServer;
+let redis: Redis;
+const apps: TestingModule[] = [];
+/** The instance that started each tick, by job and scheduled time. */
+const runners = new Map<string, string>();
+const locks = (): LockService => apps[0]!.get(LockService);
+
+beforeAll(async () => {
+  server = await RedisServer.start();
+  redis = new Redis(server.url);
+  for (const instance of ['a', 'b']) {
+    const lockModule = LockModule.forRoot({ store: redisStore({ url: server.url }), instance, shutdownTimeout: 0 });
+    const imports = [ScheduleModule.forRoot(), lockModule, LockInspectorModule.forRoot({ keys: true })];
+    const app = await Test.createTestingModule({ imports, providers }).setLogger(silent).compile();
+    app.get(LockService).on('jobStarted', ({ key, scheduledAt }) => runners.set(`${key} ${scheduledAt}`, instance));
+    apps.push(await app.init());
+  }
+  for (let order = 0; order < 20; order += 1) await locks().acquire(`order:${order}`);
+  await until(() => runners.size >= 2 * JOBS.length);
+}, 30_000);
+
+afterAll(async () => {
+  await Promise.all(apps.map((app) => app.close()));
+  redis.disconnect();
+  await server.stop();
+});
+
+it('lists every lock, however many claims there are', async () => {
+  const keys = (await locks().list({ limit: 20 })).map(({ key }) => key);
+  expect(keys).toEqual(Array.from({ length: 20 }, () => expect.stringMatching(/^order:/)));
+});
+
+it('shows each job once, with its ticks and its instance, after one scan', async () => {
+  await redis.config('RESETSTAT');
+  const before = Date.now();
+  const state = await apps[1]!.get(InspectorService).state({ store: 'default', prefix: '', order: 'age', page: 0 });
+  expect(await redis.info('commandstats')).toContain('cmdstat_scan:calls=1,');
+  expect((state.locks as LocksPage).total).toBe(20);
+
+  const jobs = state.jobs as readonly ShownJob[];
+  expect(jobs.map(({ name }) => name)).toEqual(JOBS);
+  for (const { name, lastTick, nextTick } of jobs) {
+    await until(() => runners.has(`${name} ${lastTick!.time}`));
+    expect(lastTick!.instance).toBe(runners.get(`${name} ${lastTick!.time}`));
+    expect(nextTick).toBeGreaterThanOrEqual(before);
+  }
+});

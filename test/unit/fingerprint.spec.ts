@@ -1,0 +1,140 @@
+import { describe, expect, it } from '@jest/globals';
+import fc from 'fast-check';
+import { isDeepStrictEqual } from 'node:util';
+import { runInNewContext } from 'node:vm';
+import { fingerprintOf } from '../../lib/idempotency/fingerprint.js';
+
+const fingerprint = (data: unknown): string => fingerprintOf(data, 'test');
+
+// Few distinct leaves, many of which resemble the encoding, so that two values are often equal or nearly so.
+const leaves = fc.oneof(
+  fc.constantFrom<unknown>(undefined, null, true, 0, -0, 1, 1n, NaN, Infinity),
+  fc.constantFrom('', '0', '1', '1n', 'null', ',', '","', 'Array()', '\ud800', '\ufffd', 'x'.repeat(300)),
+  fc
+    .constantFrom(0, 1)
+    .chain((n) =>
+      fc.constantFrom<unknown>(
+        new Date(n),
+        new RegExp(`${n}`),
+        Uint8Array.of(n),
+        Int8Array.of(n),
+        Uint8Array.of(n).buffer,
+      ),
+    ),
+);
+const { data } = fc.letrec((tie) => ({
+  data: fc.oneof(
+    { maxDepth: 3 },
+    leaves,
+    fc.array(tie('data'), { maxLength: 3 }),
+    fc.dictionary(fc.constantFrom('a', 'b', '0', '', '__proto__', 'toJSON'), tie('data'), {
+      maxKeys: 3,
+      noNullPrototype: true,
+    }),
+    fc.array(tie('data'), { maxLength: 2 }).map((items) => new Set(items)),
+    fc.array(fc.tuple(tie('data'), tie('data')), { maxLength: 2 }).map((entries) => new Map(entries)),
+  ),
+}));
+
+/** Copies data, with its properties and entries in reverse order, and each leaf passed through `replace`. */
+function reversed(value: unknown, replace = (leaf: unknown) => leaf): unknown {
+  const copy = (each: unknown) => reversed(each, replace);
+  if (Array.isArray(value)) return value.map(copy);
+  if (value instanceof Set) return new Set([...value].reverse().map(copy));
+  if (value instanceof Map) return new Map([...value].reverse().map(([key, each]) => [copy(key), copy(each)]));
+  if (Object.prototype.toString.call(value) !== '[object Object]') return replace(value);
+  return Object.fromEntries(
+    Object.entries(value as object)
+      .reverse()
+      .map(([name, each]) => [name, copy(each)]),
+  );
+}
+
+class Money {
+  readonly #amount = 5;
+  toJSON() {
+    return this.#amount;
+  }
+}
+const cyclic = (length: number): unknown => {
+  const ring = Array.from({ length }, (): unknown[] => [1, {}]);
+  for (const [index, each] of ring.entries()) each.push({ next: ring[(index + 1) % length] });
+  return ring[0];
+};
+const NOT_DATA: readonly unknown[] = [
+  new Money(),
+  new (class Empty {})(),
+  new (class Map {})(),
+  new (class List extends Array {})(),
+  Object.create({ inherited: 1 }),
+  Object.create(Object.assign(Object.create(null) as object, { inherited: 1 })),
+  () => 1,
+  Symbol('s'),
+  { toJSON: () => 1 },
+  { [Symbol('hidden')]: 1 },
+  Object.assign([], { extra: 1 }),
+  Object.assign(new Date(0), { extra: 1 }),
+  new Array(2),
+  new Error('e'),
+  new URLSearchParams('a=1'),
+  new WeakMap(),
+  new DataView(new ArrayBuffer(1)),
+  Object(1),
+  Promise.resolve(),
+  [1].values(),
+  ...[1, 2, 7].map(cyclic),
+];
+
+describe('a fingerprint', () => {
+  it('is equal for equal data, in any order', () => {
+    fc.assert(
+      fc.property(data, (value) => fingerprint(reversed(value)) === fingerprint(value)),
+      { numRuns: 2_000 },
+    );
+  });
+
+  it('is equal only for equal data', () => {
+    const seen = new Map<string, unknown>();
+    const isConsistent = (value: unknown): boolean => {
+      const digest = fingerprint(value);
+      if (!seen.has(digest)) seen.set(digest, value);
+      return isDeepStrictEqual(seen.get(digest), value);
+    };
+    fc.assert(fc.property(data, isConsistent), { numRuns: 20_000 });
+  });
+
+  it('is refused for anything else, wherever it occurs', () => {
+    fc.assert(
+      fc.property(data, fc.nat(NOT_DATA.length - 1), fc.nat(3), (value, kind, position) => {
+        let count = 0;
+        const planted = reversed(value, (leaf) => (count++ === position ? NOT_DATA[kind] : leaf));
+        const whole = count > position ? planted : [planted, NOT_DATA[kind]];
+        expect(() => fingerprint(whole)).toThrow(/^test: the fingerprint contains/);
+      }),
+      { numRuns: 2_000 },
+    );
+  });
+
+  it('does not depend on the realm, or on a null prototype', () => {
+    const source = '({ list: [new Date(1), new Map([[1, 2]])] })';
+    const here = Object.assign(Object.create(null) as object, { list: [new Date(1), new Map([[1, 2]])] });
+    expect(fingerprint(runInNewContext(source))).toBe(fingerprint(here));
+  });
+
+  it('accepts any depth', () => {
+    const nested = (leaf: number): unknown => JSON.parse(`${'{"a":['.repeat(50_000)}${leaf}${']}'.repeat(50_000)}`);
+    expect(fingerprint(nested(1))).not.toBe(fingerprint(nested(2)));
+  });
+
+  it('reads a number of properties that is linear in the size, also if objects are shared', () => {
+    let reads = 0;
+    let value: unknown = 0;
+    for (let depth = 0; depth < 1_000; depth += 1) {
+      const inner = value;
+      const get = () => ((reads += 1), inner);
+      value = Object.defineProperties({}, { left: { get, enumerable: true }, right: { get, enumerable: true } });
+    }
+    fingerprint(value);
+    expect(reads).toBeLessThan(10_000);
+  });
+});
