@@ -140,7 +140,7 @@ it('switches to another lock store, and links to the inspector', async () => {
 if (process.env['WRITE_PICTURES']) {
   it('pictures the inspector during a sale, once the demo has run for as long as a claim lasts', async () => {
     await page.waitForTimeout(120_000);
-    const inspector = await browser.open(await demo.inspector(), { viewport: { width: 1280, height: 680 } });
+    const inspector = await browser.open(await demo.inspector(), { viewport: { width: 1280, height: 590 } });
     await openScenario(page, 'Flash sale');
     const sale = { isPictured: false };
     const picture = async (): Promise<void> => {

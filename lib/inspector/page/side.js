@@ -86,7 +86,7 @@ export function showJobs({ jobs, instance }) {
 }
 
 function lastTickText({ time: at, instance, overlapped }) {
-  return `last tick ${time(at)}${overlapped ? ', skipped for a run' : ''} on ${nameOf(instance)}`;
+  return `last tick ${time(at)}${overlapped ? ': already running' : ''} on ${nameOf(instance)}`;
 }
 
 const nameOf = (instance) => instance ?? 'an unknown instance';
