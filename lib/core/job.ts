@@ -6,7 +6,7 @@ import { optionError, readOptions, rules, type Duration, type RulesFor } from '.
 /** Options common to both job decorators. On a method that has both, they can be set on either one. */
 export interface JobOptions {
   /**
-   * The job's key. Default: `Class.method`. Set it for a job that must not run twice: renaming or minifying the class changes the default,
+   * The job's key. Default: `Class.method`, with the class that declares the method. Set it for a job that must not run twice: renaming or minifying the class changes the default,
    * and both versions then run the job during a deploy. If a class is provided several times, distinguish its instances with a property,
    * as in `'sync:<this.region>'`.
    */

@@ -71,18 +71,23 @@ function encodePrimitive(value: unknown): string {
 
 function containerOf(object: object, refuse: (problem: string) => never): Container {
   if (Object.getOwnPropertySymbols(object).length > 0) refuse('a property whose name is a symbol');
-  const type = typeOf(object);
+  const type = Array.isArray(object) && !isDense(object) ? 'SparseArray' : typeOf(object);
   return { object, type, members: membersOf(object, type, refuse), encoded: [] };
 }
 
+/** Whether an array has neither holes, which form parsers can leave, nor named properties. Indexes are enumerated first. */
+function isDense(array: readonly unknown[]): boolean {
+  const names = Object.keys(array);
+  return names.length === array.length && (names.length === 0 || names.at(-1) === String(array.length - 1));
+}
+
 function membersOf(object: object, type: string, refuse: (problem: string) => never): readonly unknown[] {
-  if (type === 'Object') {
+  if (type === 'Object' || type === 'SparseArray') {
     const members: unknown[] = [];
     for (const name of Object.getOwnPropertyNames(object).sort()) members.push(name, Reflect.get(object, name));
     return members;
   }
-  if (Array.isArray(object))
-    return Object.keys(object).length === object.length ? object : refuse('an array with holes or named properties');
+  if (Array.isArray(object)) return object;
   const bytes = bytesOf(object);
   if (bytes !== undefined) return [digestOf(bytes)];
   if (Object.keys(object).length > 0) refuse(`a ${type} with properties`);

@@ -93,11 +93,12 @@ export async function readHeaderKey(
   return JSON.stringify([route, String(owner), value]);
 }
 
-/** Routes with the same method and path can still differ in their version or host. */
+/** Routes with the same method and path can still differ in their version, host or Fastify constraints. */
 function routeOf({ method, route, routeOptions }: HttpRequest, context: ExecutionContext): string {
   const metadata = (name: string): unknown =>
     Reflect.getMetadata(name, context.getHandler()) ?? Reflect.getMetadata(name, context.getClass());
-  return [method, routeOptions?.url ?? route?.path, metadata('__version__'), metadata('host')]
+  const constraints = Object.entries(metadata('__fastify_route_constraints__') ?? {}).map((entry) => entry.join('='));
+  return [method, routeOptions?.url ?? route?.path, metadata('__version__'), metadata('host'), constraints]
     .flat()
     .filter(Boolean)
     .map(String)

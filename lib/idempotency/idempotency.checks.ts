@@ -1,21 +1,12 @@
 import 'reflect-metadata';
 import type { DiscoveryService, MetadataScanner } from '@nestjs/core';
 import { types } from 'node:util';
-import { NameTemplate, type NamedInstance } from '../core/keys/index.js';
 import { optionError } from '../core/options/index.js';
 import { layersOf } from '../nest/decorators/distributed-lock.decorator.js';
 import { decoratedClasses } from '../nest/discovery/decorated-classes.js';
 import type { IdempotencyRuntime } from './idempotency.runtime.js';
-import { idempotentMethodIn, idempotentMethodOf, type Operation } from './idempotent.decorator.js';
+import { idempotentMethodIn, idempotentMethodOf } from './idempotent.decorator.js';
 import { refuseUnscopedHeader, routeParameters } from './operation.js';
-
-/** An idempotent method on one instance of its class. */
-interface OperationInstance extends NamedInstance {
-  /** `Class.method`, with the class that is provided. */
-  readonly label: string;
-  readonly module: string | undefined;
-  readonly operation: Operation;
-}
 
 /** Rejects unsupported uses of `@Idempotent()` that can be detected only after all decorators have been applied. */
 export function checkIdempotentMethods(
@@ -24,8 +15,6 @@ export function checkIdempotentMethods(
   runtime: IdempotencyRuntime,
 ): void {
   const hasClsTransactions = discovery.getProviders().some(({ name }) => String(name).includes('TransactionHost'));
-  const operations: OperationInstance[] = [];
-
   for (const { type, registrations, methods } of decoratedClasses(discovery, scanner)) {
     for (const { name, method } of methods) {
       const idempotent = idempotentMethodOf(method) ?? idempotentMethodIn(type.prototype, name);
@@ -60,26 +49,12 @@ export function checkIdempotentMethods(
       }
 
       if (operation === undefined) continue;
-      if (Reflect.hasMetadata('path', method))
-        refuseUnscopedHeader(operation.key, operation.info, routeParameters(type, name));
-      for (const { instance, module } of registrations)
-        operations.push({ name: operation.name, instance, label: `${type.name}.${name}`, module, operation });
+      for (const { instance, module = 'a module' } of registrations) {
+        if (Reflect.hasMetadata('path', method))
+          refuseUnscopedHeader(operation.key, operation.info, routeParameters(type, name), instance);
+        const resolved = operation.name.tryResolve(instance);
+        if (resolved !== undefined) runtime.operations.use(resolved, operation, instance as object, module);
+      }
     }
-  }
-  refuseSharedNames(operations);
-}
-
-function refuseSharedNames(operations: readonly OperationInstance[]): void {
-  for (const [index, one] of operations.entries()) {
-    const other = operations
-      .slice(index + 1)
-      .find((each) => NameTemplate.mayClash(one, each) && !(one.operation.shared && each.operation.shared));
-    if (other === undefined) continue;
-    const problem =
-      other.label === one.label && other.operation === one.operation
-        ? `the class is provided twice, by ${one.module} and ${other.module}, so one instance would return the result of the other. ` +
-          "Provide it once, or add the property that distinguishes its instances to the template or the name, as in 'sync:<this.region>'"
-        : `${one.label} and ${other.label} have the same key or name, so one would return the result of the other. Give each its own`;
-    throw optionError(other.operation.info.place, `${problem}. If only one of them is to run, set shared: true`);
   }
 }

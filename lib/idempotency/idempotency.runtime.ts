@@ -14,6 +14,7 @@ import {
   type IdempotencyOutcome,
   type IdempotencySettings,
 } from './idempotency.options.js';
+import { OperationNames } from './operation.js';
 import {
   isBuiltInException,
   isFinalRefusal,
@@ -61,6 +62,7 @@ export interface Claim {
 
 /** The internal provider behind `@Idempotent()` and `IdempotencyService`. */
 export class IdempotencyRuntime {
+  readonly operations = new OperationNames();
   private readonly logger = new Logger('IdempotencyModule');
   private readonly codec: RecordCodec;
   private readonly stores = new Map<string, StoreUse<RecordStore>>();

@@ -3,11 +3,13 @@ import {
   StreamableFile,
   UnsupportedMediaTypeException,
   type ExecutionContext,
+  type HttpException,
 } from '@nestjs/common';
 import { Stream } from 'node:stream';
 import { isObservable, lastValueFrom } from 'rxjs';
-import { isLockError, LockErrorCode } from '../core/errors/index.js';
-import { keyResolver, readsRequest, type MethodInfo, type NameTemplate } from '../core/keys/index.js';
+import { isLockError, LockErrorCode, LockKeyError } from '../core/errors/index.js';
+import { detailOf } from '../core/errors/lock.error.js';
+import { keyResolver, readsRequest, NameTemplate, type MethodInfo } from '../core/keys/index.js';
 import { isObject, optionError, requireOptions, rules, show } from '../core/options/index.js';
 import { BodyProbe } from '../nest/decorators/body-probe.js';
 import { decoratedMethod, refuseBareUse } from '../nest/decorators/check-use.js';
@@ -29,7 +31,7 @@ import {
   type CallIdentity,
   type IdempotencyRuntime,
 } from './idempotency.runtime.js';
-import { operationName, refuseUnscopedHeader, type KeyFunction } from './operation.js';
+import { operationName, refuseUnscopedHeader, type KeyFunction, type Operation } from './operation.js';
 import { execute } from './outcome.js';
 
 export interface IdempotentOptions extends Omit<IdempotencyOptions, 'fingerprint' | 'signal'> {
@@ -41,7 +43,7 @@ export interface IdempotentOptions extends Omit<IdempotencyOptions, 'fingerprint
   readonly name?: string;
   /**
    * Whether other methods, or other instances of the class, may have the same name, so that only one of them runs for a key. All of them
-   * must set it. Otherwise a repeated name is an error at start-up. @default false
+   * must set it. Otherwise a repeated name is an error. @default false
    */
   readonly shared?: boolean;
   /**
@@ -49,14 +51,6 @@ export interface IdempotentOptions extends Omit<IdempotencyOptions, 'fingerprint
    * `header()` key it replaces the default, the request's body and uploads; the URL is always compared.
    */
   readonly fingerprint?: (...args: never[]) => unknown;
-}
-
-/** What keeps the records of a method apart from those of others. */
-export interface Operation {
-  readonly name: NameTemplate;
-  readonly shared: boolean;
-  readonly key: string | KeyFunction;
-  readonly info: MethodInfo;
 }
 
 /** One use of `@Idempotent()`. */
@@ -125,9 +119,9 @@ export function Idempotent(
     const method = decoratedMethod(use, target, name, descriptor);
     const place = `${use} on ${target.constructor.name}.${String(name)}`;
     const given = readOptions(options, place);
-    checkUse(key, method, place);
-    refuseStreams(target, name, method, place);
     const info = methodInfo(target, name, method, place);
+    checkUse(key, info);
+    refuseStreams(target, name, method, place);
 
     const { operation, identify } = isHeaderKey(key) ? byHeader(key, given, place) : byArguments(key, given, info);
     const idempotent = {
@@ -193,21 +187,20 @@ function byArguments(
   const { place } = info;
   const keysOf = keyResolver(source, info);
   refuseUnscopedHeader(source, info);
-  const name = operationName(source, givenName, place);
+  const operation = { name: operationName(source, givenName, place), shared, key: source, info };
   const identify: Identify = async (call) => {
-    const { self, args } = call;
-    const [key, ...others] = await readInput(call, place, () =>
-      keysOf({ self, args, request: () => LockScope.current()?.request() }),
-    );
-    if (key === undefined || others.length > 0)
-      throw optionError(place, 'the call has several keys. Combine them into one string');
-    return {
-      operation: name.resolve(self),
-      key,
-      fingerprint: fingerprintOf(await fingerprint?.apply(self, args), place),
-    };
+    const { self, args, runtime } = call;
+    const name = operation.name.resolve(self);
+    runtime.operations.use(name, operation, self as object);
+    const key = await readInput(call, place, () => {
+      const [first, ...others] = keysOf({ self, args, request: () => LockScope.current()?.request() });
+      if (first !== undefined && others.length === 0) return first;
+      throw new LockKeyError(`${place}: the call has several keys. Combine them into one string.`);
+    });
+    const payload = await readInput(call, place, () => fingerprint?.apply(self, args));
+    return { operation: name, key, fingerprint: fingerprintOf(payload, place) };
   };
-  return { operation: { name, shared, key: source, info }, identify };
+  return { operation, identify };
 }
 
 function byHeader(headerKey: HeaderKey, { name, shared, fingerprint }: Settings, place: string): KeyStrategy {
@@ -226,7 +219,7 @@ function byHeader(headerKey: HeaderKey, { name, shared, fingerprint }: Settings,
     if (key === undefined) return undefined;
     const digestOf = (payload: unknown): string => fingerprintOf([targetOf(request), payload], place);
     const digest = fingerprint
-      ? digestOf(await fingerprint.apply(self, args))
+      ? digestOf(await readInput(call, place, () => fingerprint.apply(self, args)))
       : await readInput(call, place, async () => digestOf(await payloadOf(request, place)));
     // No name is empty, so the key cannot be that of a named operation.
     return { operation: '', key, fingerprint: digest };
@@ -242,18 +235,25 @@ async function readInput<T>({ runtime, request }: MethodCall, place: string, rea
   try {
     return await read();
   } catch (cause) {
-    const isKeyError = isLockError(cause, LockErrorCode.Key);
-    if (request === undefined || !(isKeyError || isLockError(cause, LockErrorCode.Options))) throw cause;
-    const refusal = isKeyError
-      ? new BadRequestException('The request lacks a value that identifies it', { cause })
-      : new UnsupportedMediaTypeException('The content of the request is not supported', { cause });
+    const refusal = request && refusalFor(cause);
+    if (refusal === undefined) throw cause;
     const status = refusal.getStatus();
     runtime.warnOnce(
       `${status} ${place}`,
-      `A request was refused with status ${status}, which is logged only once: ${cause.message}`,
+      `${place} refused a request with status ${status}, which is logged only once: ${detailOf(cause).replace(`${place}: `, '')}`,
     );
     throw refusal;
   }
+}
+
+function refusalFor(cause: unknown): HttpException | undefined {
+  // Thrown by a function such as `(request) => request.user.id`. Other TypeErrors, such as those of fetch(), are not the client's fault.
+  const isMissing = /^TypeError: Cannot (read|destructure) /.test(String(cause));
+  if (isMissing || isLockError(cause, LockErrorCode.Key))
+    return new BadRequestException('The request lacks a value that identifies it', { cause });
+  if (isLockError(cause, LockErrorCode.Options))
+    return new UnsupportedMediaTypeException('The content of the request is not supported', { cause });
+  return undefined;
 }
 
 function readOptions(given: IdempotentOptions, place: string) {
@@ -272,13 +272,13 @@ function readOptions(given: IdempotentOptions, place: string) {
   };
 }
 
-function checkUse(key: unknown, method: Method, place: string): void {
+function checkUse(key: unknown, { method, arity = method.length, place }: MethodInfo): void {
   if (idempotentMethodOf(method))
     throw optionError(place, 'the method has this decorator twice. Move one to a service method');
-  if (typeof key === 'string' && !/<[^<>]+>/.test(key) && method.length > 0) {
+  if (typeof key === 'string' && !NameTemplate.dependsOnCall(key) && arity > 0) {
     throw optionError(
       place,
-      'the key has no <…>, so all calls would get the first result. Name the argument that identifies a call, or use a key function',
+      'the key has no <…> that depends on the call, so all calls would get the first result. Name the argument that identifies a call, or use a key function',
     );
   }
 }

@@ -9,6 +9,51 @@ export type KeyFunction = (...args: never[]) => string;
 /** The path in the request that each parameter of a route handler receives, by position. */
 type RouteParameters = ReadonlyMap<number, readonly string[]>;
 
+/** What keeps the records of a method apart from those of others. */
+export interface Operation {
+  readonly name: NameTemplate;
+  readonly shared: boolean;
+  readonly key: string | KeyFunction;
+  readonly info: MethodInfo;
+}
+
+/** Bounds the memory of an application whose names contain a tenant. Further names are not checked. */
+const MAX_NAMES = 10_000;
+
+/**
+ * Remembers which method of which class uses each name. The start-up registers those that it can see, and each call its own, which covers
+ * lazily loaded modules, `super` calls and the values of request-scoped objects.
+ */
+export class OperationNames {
+  readonly #users = new Map<
+    string,
+    { readonly operation: Operation; readonly type: { readonly name: string }; readonly module: string | undefined }
+  >();
+
+  /**
+   * @param module set at start-up, where each instance is registered once. A call cannot tell a second instance from one per request
+   * @throws LockOptionsError if the name has another user, unless both share it
+   */
+  use(name: string, operation: Operation, instance: object, module?: string): void {
+    const type = (Reflect.getPrototypeOf(instance) ?? instance).constructor;
+    const other = this.#users.get(name);
+    const isSameMethod = other?.operation === operation && other.type === type;
+    // A call can precede the start-up check, from onModuleInit().
+    if (other === undefined || (isSameMethod && other.module === undefined)) {
+      if (this.#users.size < MAX_NAMES) this.#users.set(name, { operation, type, module });
+      return;
+    }
+    if ((isSameMethod && module === undefined) || (other.operation.shared && operation.shared)) return;
+    const users = isSameMethod ? `${other.module} and ${module}` : `${other.type.name} and ${type.name}`;
+    const problem =
+      other.operation === operation
+        ? `the method is provided twice, by ${users}, so one instance would return the result of the other. Provide it ` +
+          "once, or add the property that distinguishes the instances, as in 'sync:<this.region>', to its name, or to its template if it has no name"
+        : `it has the same key or name as ${other.operation.info.place}, so one would return the result of the other. Give each its own`;
+    throw optionError(operation.info.place, `${problem}. If only one of them is to run, set shared: true`);
+  }
+}
+
 /**
  * Returns the name of a method's operation. It is never derived from the class, whose name can change while its records are retained.
  *
@@ -41,27 +86,37 @@ const REQUEST_PATHS: Readonly<Record<string, readonly string[] | undefined>> = {
   0: [],
   3: ['body'],
   4: ['query'],
+  5: ['params'],
   6: ['headers'],
 };
 
 /**
- * Rejects a key that reads a header, and otherwise only the body or the query. Clients choose all of these, so one could receive the
+ * Rejects a key that reads a header, and otherwise only the body, the URL or constants. Clients choose all of these, so one could receive the
  * response of another.
  *
  * @param parameters the result of {@link routeParameters}, once the method is known to be a route handler
+ * @param instance the controller at start-up. A property that has a value by then does not identify a client
  */
 export function refuseUnscopedHeader(
   key: string | KeyFunction,
   info: MethodInfo,
   parameters: RouteParameters = new Map(),
+  instance?: unknown,
 ): void {
+  const isConstant = ({ root, text }: Placeholder): boolean =>
+    root === 'this' && new NameTemplate(`<${text}>`, info.place).tryResolve(instance) !== undefined;
   const paths =
     typeof key === 'string'
-      ? parseTemplate(key, info.place).placeholders.map((placeholder) => requestPathOf(placeholder, info, parameters))
+      ? parseTemplate(key, info.place)
+          .placeholders.filter((each) => !isConstant(each))
+          .map((placeholder) => requestPathOf(placeholder, info, parameters))
       : usedPositions(key).map((position) => parameters.get(position));
   const fromRequest = paths.map((path) => (path?.[0] === 'raw' ? path.slice(1) : path));
   const header = fromRequest.findLast((path) => path?.[0] === 'headers');
-  if (header === undefined || !fromRequest.every((path) => ['headers', 'body', 'query'].includes(path?.[0] ?? '')))
+  if (
+    header === undefined ||
+    !fromRequest.every((path) => ['headers', 'body', 'query', 'params'].includes(path?.[0] ?? ''))
+  )
     return;
   throw optionError(
     info.place,

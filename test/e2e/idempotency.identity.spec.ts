@@ -12,6 +12,7 @@ import {
   type ModuleMetadata,
   type Type,
 } from '@nestjs/common';
+import { ModuleRef } from '@nestjs/core';
 import { Ctx, EventPattern, Payload } from '@nestjs/microservices';
 import { Test, type TestingModule } from '@nestjs/testing';
 import fc from 'fast-check';
@@ -68,7 +69,7 @@ describe('two methods', () => {
       fc.asyncProperty(uses, async (chosen) => {
         const providers = chosen.map((use, index) => handlerWith(use, `method ${index}`));
         const app = await start({ providers }).catch((error: unknown) => {
-          if (!isLockError(error) || !error.message.includes('have the same key or name')) throw error;
+          if (!isLockError(error) || !error.message.includes('the same key or name')) throw error;
         });
         if (app === undefined) return;
         for (const id of IDS) expect(await app.get(IdempotencyService).run(id, () => 'run()')).toBe('run()');
@@ -81,10 +82,30 @@ describe('two methods', () => {
   it.each<[string, Use, Use]>([
     ['only their parameter names differ', ['pay:<id>'], ['pay:<0>']],
     ['a property has the same value', ['<this.kind>:<id>'], ['pay:<id>']],
-    ['a property has no value yet', ['pay:<this.region>:<id>'], ['pay:<this.tenant>:<id>']],
     ['only one of them is shared', ['pay:<id>', { shared: true }], ['pay:<id>']],
   ])('are refused if %s', async (_, one, other) => {
     await expect(start({ providers: [handlerWith(one), handlerWith(other)] })).rejects.toThrow('the same key or name');
+  });
+
+  it('fail at the call if the start-up cannot see that they clash', async () => {
+    const Base = handlerWith(['notify:<id>'], 'sent');
+    const [Mail, Sms] = [1, 2].map(
+      () =>
+        class extends Base {
+          override handle(id: string) {
+            return super.handle(id);
+          }
+        },
+    );
+    const [Eager, Late] = [handlerWith(['pay:<id>'], 'paid'), handlerWith(['pay:<id>'])];
+    const Regional = handlerWith(['<this.region>:<id>']);
+    const app = await start({ providers: [Mail!, Sms!, Eager, Regional] });
+    app.get(Regional).region = 'pay';
+
+    expect(await app.get(Mail!).handle('1')).toBe('sent');
+    for (const other of [app.get(Sms!), await app.get(ModuleRef).create(Late), app.get(Regional)])
+      await expect(other.handle('1')).rejects.toThrow('would return the result of the other');
+    expect(await app.get(Eager).handle('1')).toBe('paid');
   });
 
   it('share their records if both say so', async () => {
@@ -108,6 +129,7 @@ describe('two methods', () => {
 describe('an operation', () => {
   it.each<[Use, RegExp]>([
     [[(id: string) => id], /the key function does not name the operation.*Add a name/],
+    [['pay:<this.kind>'], /all calls would get the first result/],
     [['<id>'], /does not name the operation.*'send-receipt:<id>'/],
     [[(id: string) => id, { name: 'pay:<id>' }], /can have only <this.…> placeholders/],
     [[header('Key', { scope: 'global' }), { name: 'pay' }], /do not apply to a header\(\) key/],
@@ -135,6 +157,15 @@ describe('a class that is provided twice', () => {
     await expect(start({ imports: regions(use).imports })).rejects.toThrow(/provided twice.*<this\.region>/);
   });
 
+  it('is not confused with one that is called in onModuleInit()', async () => {
+    class Early extends handlerWith(['pay:<id>']) {
+      onModuleInit() {
+        return this.handle('1');
+      }
+    }
+    await expect(start({ providers: [Early] })).resolves.toBeDefined();
+  });
+
   it.each<Use>([
     ['sync:<this.region>:<id>', {}],
     [(id: string) => id, { name: 'sync:<this.region>' }],
@@ -149,6 +180,8 @@ describe('a key that reads a header', () => {
   function controllerWith(use: Use): Type {
     @Controller()
     class Payments {
+      readonly region = 'eu';
+
       @Post(':account')
       @Idempotent(...use)
       async pay(
@@ -170,6 +203,8 @@ describe('a key that reads a header', () => {
     ['pay:<all.idempotency-key>', {}],
     ['pay:<request.headers.idempotency-key>', {}],
     ['pay:<body.id>:<key>', {}],
+    ['pay:<account>:<key>', {}],
+    ['pay:<this.region>:<key>', {}],
     [(key: string) => key, { name: 'pay' }],
   ])('is refused without a scope: %p', async (...use) => {
     await expect(start({ controllers: [controllerWith(use)] })).rejects.toThrow(
@@ -179,7 +214,7 @@ describe('a key that reads a header', () => {
 
   it.each<Use>([
     ['pay:<request.user.id>:<key>', {}],
-    ['pay:<account>:<key>', {}],
+    ['pay:<this.user>:<key>', {}],
     [(_key: string, _all: object, _request: object, body: { id: string }) => body.id, { name: 'pay' }],
   ])('is accepted with a scope, or if the header is not used: %p', async (...use) => {
     await expect(start({ controllers: [controllerWith(use)] })).resolves.toBeDefined();

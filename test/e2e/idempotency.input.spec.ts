@@ -45,6 +45,21 @@ class Payments {
     return typeof body;
   }
 
+  @Post('function')
+  @Idempotent((body: { id: string }) => body.id, {
+    name: 'refund',
+    fingerprint: (body: { id: { part: string } }) => body.id.part,
+  })
+  async byFunction(@Body() body: unknown) {
+    return typeof body;
+  }
+
+  @Post('user')
+  @Idempotent(header('Idempotency-Key', { scope: (request: { user: { id: string } }) => request.user.id }))
+  async byUser() {
+    return 'paid';
+  }
+
   @Post('large')
   @byHeader()
   async large() {
@@ -102,7 +117,9 @@ describe.each(['Express', 'Fastify'])('on %s', (platform) => {
 
   it('explains the first refusal of a route in the log', async () => {
     for (const _ of [1, 2]) expect((await post('template', { type: 'application/json', body: '{}' })).status).toBe(400);
-    expect(warnings).toEqual([expect.stringMatching(/status 400.*Payments\.byTemplate: <body\.id> is undefined/)]);
+    expect(warnings).toEqual([
+      expect.stringMatching(/Payments\.byTemplate refused .* status 400.*: <body\.id> is undefined/),
+    ]);
   });
 
   it('compares a body of any depth', async () => {
@@ -150,10 +167,17 @@ describe.each(['Express', 'Fastify'])('on %s', (platform) => {
       chunked: fc.boolean(),
     });
     await fc.assert(
-      fc.asyncProperty(fc.constantFrom('header', 'scoped', 'template'), sent, async (path, input) => {
-        expect((await post(path, input)).status).toBeLessThan(500);
-      }),
-      { numRuns: 300 },
+      fc.asyncProperty(
+        fc.constantFrom('header', 'scoped', 'template', 'function', 'user'),
+        sent,
+        async (path, input) => {
+          expect((await post(path, input)).status).toBeLessThan(500);
+        },
+      ),
+      {
+        numRuns: 500,
+        examples: [['function', { body: '{"id":["a","b"]}', type: 'application/json', key: 'k', chunked: false }]],
+      },
     );
   }, 60_000);
 });

@@ -1,5 +1,5 @@
 import { Controller, Post, Query, UseInterceptors, type NestInterceptor } from '@nestjs/common';
-import { FastifyAdapter } from '@nestjs/platform-fastify';
+import { FastifyAdapter, RouteConstraints, type NestFastifyApplication } from '@nestjs/platform-fastify';
 import { Test } from '@nestjs/testing';
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { timeout } from 'rxjs';
@@ -107,4 +107,28 @@ describe.each(['Express', 'Fastify'])('on %s', (platform) => {
     expect(answers.map(({ status }) => status).sort()).toEqual([201, 201, 500]);
     expect(runs).toBe(2);
   });
+});
+
+it('keeps two Fastify routes apart that differ only in their constraints', async () => {
+  const hosts = ['eu.shop', 'us.shop'];
+  const controllers = hosts.map((host) => {
+    @Controller()
+    class Orders {
+      @Post()
+      @RouteConstraints({ host })
+      @Idempotent(header('Idempotency-Key', { scope: 'global' }))
+      async create() {
+        return host;
+      }
+    }
+    return Orders;
+  });
+  const imports = [IdempotencyModule.forRoot({ records: memoryRecords() })];
+  const module = await Test.createTestingModule({ imports, controllers }).setLogger(silent).compile();
+  const app = await module.createNestApplication<NestFastifyApplication>(new FastifyAdapter()).init();
+  const bodies = [];
+  for (const host of hosts)
+    bodies.push((await app.inject({ method: 'POST', url: '/', headers: { host, 'idempotency-key': 'k' } })).body);
+  await app.close();
+  expect(bodies).toEqual(hosts);
 });

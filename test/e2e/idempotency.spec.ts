@@ -283,7 +283,7 @@ describe('@Idempotent', () => {
       return OnPaid;
     });
     const app = await start({}, { providers: [mail!, stock!] });
-    await expect(app.init()).rejects.toThrow(/OnPaid.run and OnPaid.run have the same key/);
+    await expect(app.init()).rejects.toThrow(/on OnPaid.run: it has the same key or name as .* on OnPaid.run/);
   });
 
   it('runs an Observable before its result is stored', async () => {

@@ -543,11 +543,11 @@ describe('at start-up', () => {
     await instance('a', jobs);
     const local = new Intl.DateTimeFormat().resolvedOptions().timeZone;
     expect(logged.filter((line) => line.startsWith('The job'))).toEqual([
-      'The job "zoned" is scheduled at "0 3 * * *" in the time zone Asia/Tokyo.',
+      'The job "zoned" is declared to run at "0 3 * * *" in the time zone Asia/Tokyo.',
       expect.stringContaining(
-        `"local" is scheduled at "0 3 * * *" in the time zone of this process, ${local}. Set timeZone`,
+        `"local" is declared to run at "0 3 * * *" in the time zone of this process, ${local}. Set timeZone`,
       ),
-      'The job "periodic" is scheduled every 60000 ms.',
+      'The job "periodic" is declared to run every 60000 ms.',
     ]);
   });
 
@@ -556,6 +556,18 @@ describe('at start-up', () => {
       ScheduleExplorer.prototype.lookupSchedulers.call(this, Report.prototype as never, 'run');
     });
     await expect(instance('a', [Report])).rejects.toThrow('every instance would run the job');
+    await elapse(MINUTE);
+    expect(runs).toEqual([]);
+  });
+
+  it('a test can mock the registry, the explorer or the method', async () => {
+    await instance('a', [Report, { provide: SchedulerRegistry, useValue: {} }], {}, []);
+    const imports = [ScheduleModule.forRoot(), LockModule.forRoot(locks.options)];
+    const module = () => Test.createTestingModule({ imports, providers: [Report] }).setLogger(silent);
+    const stubbed = await module().compile();
+    jest.spyOn(stubbed.get(Report), 'run');
+    for (const app of [stubbed, await module().overrideProvider(ScheduleExplorer).useValue({}).compile()])
+      apps.push(await app.init());
     await elapse(MINUTE);
     expect(runs).toEqual([]);
   });
@@ -666,6 +678,21 @@ describe('the keys of jobs', () => {
     await expect(
       instance('c', [], {}, regions([Cron(EVERY_MINUTE), OnOneInstance('sync:<this.typo>')], ['eu'])),
     ).rejects.toThrow('<this.typo> is undefined');
+  });
+
+  it('two overrides cannot share the default lock of a method that they may call', async () => {
+    const Base = jobWith(WithoutOverlapping());
+    const [eu, us] = ['eu', 'us'].map((key) => {
+      class Regional extends Base {
+        @Cron(EVERY_MINUTE)
+        @OnOneInstance(key)
+        override run(): Promise<string> {
+          return super.run();
+        }
+      }
+      return Regional;
+    });
+    expect(await start(eu!, us!)).toMatch(/key "Report\.run", so one instance would be skipped/);
   });
 
   it('an alias is not a second instance', async () => {

@@ -72,9 +72,7 @@ const NOT_DATA: readonly unknown[] = [
   Symbol('s'),
   { toJSON: () => 1 },
   { [Symbol('hidden')]: 1 },
-  Object.assign([], { extra: 1 }),
   Object.assign(new Date(0), { extra: 1 }),
-  new Array(2),
   new Error('e'),
   new URLSearchParams('a=1'),
   new WeakMap(),
@@ -119,6 +117,11 @@ describe('a fingerprint', () => {
     const source = '({ list: [new Date(1), new Map([[1, 2]])] })';
     const here = Object.assign(Object.create(null) as object, { list: [new Date(1), new Map([[1, 2]])] });
     expect(fingerprint(runInNewContext(source))).toBe(fingerprint(here));
+  });
+
+  it('distinguishes holes and named properties in arrays, at a cost that does not depend on their length', () => {
+    const arrays = [[undefined], new Array(1), new Array(2 ** 32 - 1), Object.assign(new Array(1), { extra: 1 }), []];
+    expect(new Set(arrays.map(fingerprint)).size).toBe(arrays.length);
   });
 
   it('accepts any depth', () => {

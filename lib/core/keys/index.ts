@@ -11,4 +11,4 @@ export {
 export type { KeyValue } from './key-value.js';
 export { lockKey } from './lock-key.js';
 export { keepParameters } from './parameters.js';
-export { NameTemplate, type NamedInstance } from './name-template.js';
+export { NameTemplate } from './name-template.js';

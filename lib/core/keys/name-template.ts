@@ -2,12 +2,6 @@ import { valueEncoder } from './key-value.js';
 import { property } from './parameters.js';
 import { parseTemplate } from './template.js';
 
-/** One instance of a class that declares a name. */
-export interface NamedInstance {
-  readonly name: NameTemplate;
-  readonly instance: unknown;
-}
-
 /** The name of a job or of an idempotent operation. `<this.…>` placeholders give each instance of a class a name of its own. */
 export class NameTemplate {
   readonly #start: string;
@@ -31,12 +25,6 @@ export class NameTemplate {
     return /<(?!this\.)[^<>]+>/.test(text);
   }
 
-  /** Whether two instances may have the same name. A value that is not known yet, such as one of a request, may be any. */
-  static mayClash(one: NamedInstance, other: NamedInstance): boolean {
-    const [first, second] = [one, other].map(({ name, instance }) => name.tryResolve(instance));
-    return first !== undefined && second !== undefined ? first === second : one.name.#shape === other.name.#shape;
-  }
-
   /** @throws LockKeyError if a placeholder has no valid value */
   resolve(instance: unknown): string {
     return this.#start + this.#values.map((value) => value(instance)).join('');
@@ -49,9 +37,5 @@ export class NameTemplate {
     } catch {
       return undefined;
     }
-  }
-
-  get #shape(): string {
-    return this.text.replace(/<[^<>]+>/g, '<>');
   }
 }

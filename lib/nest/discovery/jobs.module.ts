@@ -2,7 +2,6 @@ import { Inject, Injectable, Logger, Module, type OnApplicationBootstrap } from 
 import { DiscoveryModule, DiscoveryService, MetadataScanner } from '@nestjs/core';
 import { LockOptionsError } from '../../core/errors/index.js';
 import type { Job } from '../../core/job.js';
-import { NameTemplate, type NamedInstance } from '../../core/keys/index.js';
 import { optionError } from '../../core/options/index.js';
 import { runtimeRefOf } from '../decorators/locked-method.js';
 import { interceptScheduler, isScheduled, tickOwner, type ScheduledJob } from '../jobs/job.schedule.js';
@@ -12,10 +11,14 @@ import { decoratedClasses, type Registration } from './decorated-classes.js';
 const logger = new Logger('LockModule');
 
 /** A job on one instance of its class. */
-interface JobInstance extends NamedInstance, Registration {
+interface JobInstance extends Registration {
+  /** The name of the method. */
+  readonly name: string;
   /** `Class.method`, with the class that is provided. */
   readonly label: string;
   readonly job: Job;
+  /** Whether the job would claim the ticks of the method. */
+  readonly hasClaims: boolean;
   /** Whether the method has a schedule, whose ticks belong to this job. */
   readonly hasTicks: boolean;
 }
@@ -41,12 +44,14 @@ export class JobRegistry implements StartupParticipant, OnApplicationBootstrap {
       methods.flatMap(({ name, method, jobs }) => {
         const owner = tickOwner(jobs);
         const label = `${type.name}.${name}`;
-        // Other jobs are those of overridden methods, which may never be called.
-        const own = jobs.filter((job, index) => index === 0 || job === owner);
-        return own.flatMap((job) => {
-          const hasTicks = job === owner && isScheduled(method);
-          return registrations.map((registration) => ({ ...registration, name: job.key, label, job, hasTicks }));
-        });
+        // The lock of an overridden method applies to `super` calls. Its claim does not, if another job has the ticks.
+        return jobs
+          .filter((job) => job === owner || job.withoutOverlapping !== undefined)
+          .flatMap((job) => {
+            const hasClaims = job === owner && job.onOneInstance !== undefined;
+            const hasTicks = job === owner && isScheduled(method);
+            return registrations.map((registration) => ({ ...registration, name, label, job, hasClaims, hasTicks }));
+          });
       }),
     );
     const instances = new Set(this.jobs.filter(({ hasTicks }) => hasTicks).map(({ instance }) => instance));
@@ -64,8 +69,11 @@ export class JobRegistry implements StartupParticipant, OnApplicationBootstrap {
         `ScheduleModule is missing, so nothing runs ${[...missed].join(', ')} on schedule. Import ScheduleModule.forRoot() in the root module.`,
       );
     }
-    for (const { job, instance, schedule } of this.scheduled)
-      logger.log(`The job "${job.key.resolve(instance)}" is scheduled ${schedule.description}.`);
+    const lines = this.scheduled.map(
+      ({ job, instance, schedule }) =>
+        `The job "${job.key.resolve(instance)}" is declared to run ${schedule.description}.`,
+    );
+    for (const line of new Set(lines)) logger.log(line);
   }
 
   onApplicationBootstrap(): void {
@@ -74,7 +82,7 @@ export class JobRegistry implements StartupParticipant, OnApplicationBootstrap {
 
   /** Whether a decorated method has the key. */
   has(key: string): boolean {
-    return this.jobs.some(({ name, instance }) => name.tryResolve(instance) === key);
+    return this.jobs.some(({ job, instance }) => job.key.tryResolve(instance) === key);
   }
 
   /** Returns the jobs whose keys are known outside a request, each with its next tick on this instance, in ms since the epoch. */
@@ -90,8 +98,8 @@ export class JobRegistry implements StartupParticipant, OnApplicationBootstrap {
     return this.scheduled.find((each) => each.job === job && each.instance === instance);
   }
 
-  private checkTicks({ job, instance, isStatic, hasTicks }: JobInstance): void {
-    if (job.onOneInstance === undefined) return;
+  private checkTicks({ job, instance, name, isStatic, hasClaims, hasTicks }: JobInstance): void {
+    if (!hasClaims) return;
     if (!hasTicks) {
       logger.warn(
         `@OnOneInstance() on ${job.name} has no @Cron(), @Interval() or @Timeout(), so there is no tick to claim, and every call runs. ` +
@@ -101,6 +109,8 @@ export class JobRegistry implements StartupParticipant, OnApplicationBootstrap {
     }
     // The scheduler itself warns that it ignores a request-scoped provider.
     if (!isStatic || this.scheduler !== 'present') return;
+    // A test may have replaced the method on the instance, and its schedule with it.
+    if (!isScheduled(Reflect.get(instance as object, name) as object)) return;
     const place = `@OnOneInstance() on ${job.name}`;
     runtimeRefOf(instance, place);
     if (this.scheduledOf(job, instance) !== undefined) return;
@@ -116,8 +126,12 @@ export class JobRegistry implements StartupParticipant, OnApplicationBootstrap {
       ({ election }) => election?.key ?? [],
     );
     for (const [index, one] of this.jobs.entries()) {
-      const key = one.name.tryResolve(one.instance) ?? one.name.text;
-      const other = this.jobs.slice(index + 1).find((each) => NameTemplate.mayClash(one, each) && !mayShare(one, each));
+      // A request-scoped instance has no values yet. Its key then separates calls, like that of a lock.
+      const key = one.job.key.tryResolve(one.instance);
+      if (key === undefined) continue;
+      const other = this.jobs
+        .slice(index + 1)
+        .find((each) => each.job.key.tryResolve(each.instance) === key && !mayShare(one, each));
       if (other?.label === one.label && other.job === one.job) {
         throw new LockOptionsError(
           `${one.label} is provided twice, by ${one.module} and ${other.module}, with the job key "${key}", so one instance would be skipped. ` +
@@ -137,7 +151,7 @@ export class JobRegistry implements StartupParticipant, OnApplicationBootstrap {
 /** Whether two jobs with one key exclude each other on purpose. Those that would compete for the same ticks never do. */
 function mayShare(one: JobInstance, other: JobInstance): boolean {
   const shareTicks = one.job === other.job && one.hasTicks && other.hasTicks;
-  const shareClaims = one.job.onOneInstance !== undefined && other.job.onOneInstance !== undefined;
+  const shareClaims = one.hasClaims && other.hasClaims;
   return one.job.givenKey !== undefined && other.job.givenKey !== undefined && !shareTicks && !shareClaims;
 }
 

@@ -101,9 +101,11 @@ export function interceptScheduler(
         ({ token }) => rules.methodsMissing((Object(token) as { prototype?: unknown }).prototype, methods).length === 0,
       );
   const registries = providersWith('addCronJob', 'getCronJob', 'doesExist', 'addTimeout');
-  if (registries.length === 0) return 'missing';
+  const explorers = providersWith('explore', 'lookupSchedulers');
+  // A test can provide a registry without a scheduler.
+  if (explorers.length === 0 && !registries.some(({ host }) => host?.name === 'ScheduleModule')) return 'missing';
 
-  for (const { instance, host, token } of providersWith('explore', 'lookupSchedulers')) {
+  for (const { instance, host, token } of explorers) {
     if (!(instance instanceof (token as new () => unknown))) return 'mocked';
     const explorer = instance as ScheduleExplorer;
     // Each ScheduleModule.forRoot() can have an explorer and a registry of its own.
