@@ -128,7 +128,7 @@ export class IdempotencyRuntime {
         try {
           return storeIf ? storeIf(outcome) : byDefault;
         } catch (error) {
-          this.logger.error(`${place}: storeIf failed, so the default applies: ${printable(String(error))}`);
+          this.logger.error(`${place}: storeIf failed, so the default applies: ${printable(error)}`);
           return byDefault;
         }
       },
