@@ -139,7 +139,7 @@ export function ownership(suite: ConformanceSuite): void {
         assert.deepEqual({ ...each, ...TIMES }, { ...(await b.inspect(each.key)), key: each.key, ...TIMES });
       assert.equal((await b.list?.({ prefix, limit: 2 }))?.length, 2);
       for (const other of [keys[0], keys[1]]) {
-        const rest = (await b.list?.({ prefix, exclude: other, limit: 2 })) ?? [];
+        const rest = [...((await b.list?.({ prefix, exclude: other, limit: 2 })) ?? [])];
         assert.deepEqual(rest.map((each) => each.key).sort(), keys.filter((each) => each !== other).sort());
       }
       assert.equal((await b.list?.({ prefix: `${prefix}nobody`, limit: 100 }))?.length, 0);

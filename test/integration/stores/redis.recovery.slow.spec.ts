@@ -196,7 +196,8 @@ describe.each(['switchover', 'failover'] as const)('after a %s that loses writes
     await servers[promotion]();
     expect(await renew(store, holds)).toEqual(['lost', 'lost', 'lost']);
     for (const [index, mode] of MODES.entries()) {
-      const next = await eventually(() => take(store, mode.kind, { mode }));
+      const owner = newOwner();
+      const next = await eventually(() => take(store, mode.kind, { mode, owner }));
       expect(next.fence).toBeGreaterThan(holds[index]!.fence!);
     }
   });
@@ -232,7 +233,9 @@ describe.each(['ioredis', 'node-redis'])('a connection of %s', (library) => {
     await until(() => proxy.accepted >= accepted + 2);
     proxy.halfOpen();
     proxy.heal();
-    await expectWakeUp(store, await eventually(() => take(store, library, { ttl: NEVER })));
+    // An attempt that timed out may have won, so each one has the same owner.
+    const owner = newOwner();
+    await expectWakeUp(store, await eventually(() => take(store, library, { ttl: NEVER, owner })));
   });
 });
 
