@@ -135,7 +135,7 @@ export class Job {
     return job ? [job, ...inherited] : inherited;
   }
 
-  /** Like {@link allOf}, but ignores base classes. */
+  /** Returns the job that a class declares for a method, ignoring its base classes. */
   static declaredBy(prototype: object, method: string | symbol): Job | undefined {
     return Reflect.getOwnMetadata(JOB, prototype, method) as Job | undefined;
   }

@@ -20,7 +20,7 @@ interface Container {
  * size of the data, apart from sorting those. Clients choose its depth, so this is not recursive.
  *
  * @returns `''` for `undefined`, which stands for a call without a fingerprint
- * @throws LockOptionsError for anything else, because its content may be hidden, as in `#private` fields
+ * @throws LockOptionsError for a value that is not plain data, because its content may be hidden, as in `#private` fields
  */
 export function fingerprintOf(data: unknown, place: string): string {
   if (data === undefined) return '';

@@ -172,22 +172,23 @@ export function readModuleOptions(options: IdempotencyModuleOptions): Idempotenc
 
 const SIGNAL = rules.optional(rules.check<AbortSignal>('an AbortSignal', (value) => value instanceof AbortSignal));
 
-/** Validates the options of a call and merges them with the module defaults. */
+const CALL_EXAMPLE = "{ retain: '24h' }";
+
+/** Returns the `fingerprint` option of `run()`. @throws LockOptionsError if it is a function or a promise, instead of their value */
+export function readFingerprint(given: IdempotencyOptions, place: string): unknown {
+  const { fingerprint } = requireOptions(given, place, CALL_EXAMPLE) as IdempotencyOptions;
+  if (typeof fingerprint !== 'function' && !(fingerprint instanceof Promise)) return fingerprint;
+  const what = typeof fingerprint === 'function' ? 'function' : 'promise';
+  throw optionError(place, `fingerprint is a ${what}, but must be the value to compare`);
+}
+
+/** Validates the other options of a call and merges them with the module defaults. */
 export function readCallOptions(defaults: CallSettings, given: IdempotencyOptions, place: string): CallSettings {
-  const example = "{ retain: '24h' }";
-  const { fingerprint, signal, serialize, deserialize, ...options } = requireOptions(
-    given,
-    place,
-    example,
-  ) as IdempotencyOptions;
-  if (typeof fingerprint === 'function' || fingerprint instanceof Promise) {
-    const what = typeof fingerprint === 'function' ? 'function' : 'promise';
-    throw optionError(place, `fingerprint is a ${what}, but must be the value to compare`);
-  }
+  const { fingerprint: _, signal, serialize, deserialize, ...options } = given;
   checkCodec({ serialize, deserialize }, place);
   SIGNAL(signal, 'signal', place);
   if (Object.keys(options).length === 0) return defaults;
-  const read = readOptions({ place, example }, CALL_RULES, options);
+  const read = readOptions({ place, example: CALL_EXAMPLE }, CALL_RULES, options);
   const set = Object.entries(options).flatMap(([name, value]) => ((value as unknown) === undefined ? [] : [name]));
   return { ...defaults, ...Object.fromEntries(set.map((name) => [name, read[name as keyof CallSettings]])) };
 }

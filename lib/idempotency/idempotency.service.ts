@@ -2,7 +2,7 @@ import { Inject, Injectable } from '@nestjs/common';
 import { checkKey } from '../core/keys/index.js';
 import { optionsAndBody } from '../core/options/index.js';
 import { fingerprintOf } from './fingerprint.js';
-import { checkCallOptions, type IdempotencyOptions } from './idempotency.options.js';
+import { readFingerprint, type IdempotencyOptions } from './idempotency.options.js';
 import { IdempotencyRuntime } from './idempotency.runtime.js';
 import { execute } from './outcome.js';
 
@@ -30,8 +30,7 @@ export class IdempotencyService {
     const place = 'run()';
     const { given = {}, run } = optionsAndBody<IdempotencyOptions, () => unknown>(options, callback, 'run');
     checkKey(key, place);
-    checkCallOptions(given, place);
-    const fingerprint = fingerprintOf(given.fingerprint, place);
+    const fingerprint = fingerprintOf(readFingerprint(given, place), place);
     return this.runtime.run({ key, fingerprint, options: given, place, execute: () => execute(run) });
   }
 }

@@ -79,7 +79,7 @@ interface KeyStrategy {
   readonly identify: Identify;
 }
 
-type Settings = ReturnType<typeof readOptions>;
+type Settings = ReturnType<typeof readDecoratorOptions>;
 
 /** The identity of each request, by its response. An interceptor can retry a handler that has modified the request. */
 const identities = new WeakMap<object, CallIdentity>();
@@ -118,24 +118,25 @@ export function Idempotent(
     const use = `@Idempotent(${typeof key === 'string' ? show(key) : '…'})`;
     const method = decoratedMethod(use, target, name, descriptor);
     const place = `${use} on ${target.constructor.name}.${String(name)}`;
-    const given = readOptions(options, place);
+    const given = readDecoratorOptions(options, place);
     const info = methodInfo(target, name, method, place);
     checkUse(key, info);
     refuseStreams(target, name, method, place);
 
     const { operation, identify } = isHeaderKey(key) ? byHeader(key, given, place) : byArguments(key, given, info);
+    const hasContextPlaceholder = readsRequest(key, info);
     const idempotent = {
       place,
       operation,
       options: given.options,
-      needsRequest: isHeaderKey(key) || readsRequest(key, info),
+      needsRequest: isHeaderKey(key) || hasContextPlaceholder,
     };
     const wrapped = keepIdentity(wrap(method, idempotent, identify, BodyProbe.take(target, name)), method);
     Reflect.defineMetadata(METADATA, idempotent, wrapped);
     Reflect.defineMetadata(METADATA, idempotent, target, name);
     (descriptor as PropertyDescriptor).value = wrapped;
     injectService(target, IdempotencyRuntimeRef, IDEMPOTENCY_RUNTIME);
-    if (readsRequest(key, info)) requireScope(target, name, place);
+    if (hasContextPlaceholder) requireScope(target, name, place);
     bindInterceptor(target, name, descriptor);
   };
 }
@@ -256,7 +257,7 @@ function refusalFor(cause: unknown): HttpException | undefined {
   return undefined;
 }
 
-function readOptions(given: IdempotentOptions, place: string) {
+function readDecoratorOptions(given: IdempotentOptions, place: string) {
   const { name, shared, fingerprint, ...options } = requireOptions(
     given,
     place,

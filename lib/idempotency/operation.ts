@@ -38,12 +38,13 @@ export class OperationNames {
     const type = (Reflect.getPrototypeOf(instance) ?? instance).constructor;
     const other = this.#users.get(name);
     const isSameMethod = other?.operation === operation && other.type === type;
-    // A call can precede the start-up check, from onModuleInit().
+    if (isSameMethod && module === undefined) return;
+    // The name is new, or only a call from onModuleInit() has used it before the start-up check.
     if (other === undefined || (isSameMethod && other.module === undefined)) {
       if (this.#users.size < MAX_NAMES) this.#users.set(name, { operation, type, module });
       return;
     }
-    if ((isSameMethod && module === undefined) || (other.operation.shared && operation.shared)) return;
+    if (other.operation.shared && operation.shared) return;
     const users = isSameMethod ? `${other.module} and ${module}` : `${other.type.name} and ${type.name}`;
     const problem =
       other.operation === operation
@@ -73,7 +74,7 @@ export function operationName(key: string | KeyFunction, given: string | undefin
       place,
       `the key function does not name the operation, ${advice} Add a name, as in { name: 'send-receipt' }`,
     );
-  const name = key.replace(/<(?!this\.)[^<>]+>/g, '*');
+  const name = NameTemplate.withoutCall(key);
   if (/[\p{L}\p{N}]/u.test(name)) return new NameTemplate(name, place);
   throw optionError(
     place,

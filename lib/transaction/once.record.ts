@@ -92,14 +92,18 @@ async function replayOrRun<T>(
   const result = await body();
   let stored = NOT_REPLAYABLE;
   try {
-    // Drivers and ORMs return class instances, which most callers ignore.
-    const isOmitted = codec.serialize === undefined && findNonData(result, 'result') !== undefined;
-    stored = serialize(isOmitted ? undefined : await toData(result, codec, PLACE)).toString('base64');
+    const data = codec.serialize ? await toData(result, codec, PLACE) : plainOrUndefined(result);
+    stored = serialize(data).toString('base64');
   } finally {
     // Also after an error, because the caller may catch it and commit the effect.
     await record.write(stored);
   }
   return { first: true, result };
+}
+
+/** Drivers and ORMs return class instances, which most callers ignore. */
+function plainOrUndefined(result: unknown): unknown {
+  return findNonData(result, 'result') === undefined ? result : undefined;
 }
 
 async function replay<T>(stored: string, key: string, codec: ResultCodec<T>): Promise<OnceResult<T, unknown>> {

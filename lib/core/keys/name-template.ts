@@ -2,6 +2,9 @@ import { valueEncoder } from './key-value.js';
 import { property } from './parameters.js';
 import { parseTemplate } from './template.js';
 
+/** Matches the placeholders that read an argument or the request. */
+const CALL_PLACEHOLDERS = /<(?!this\.)[^<>]+>/g;
+
 /** The name of a job or of an idempotent operation. `<this.…>` placeholders give each instance of a class a name of its own. */
 export class NameTemplate {
   readonly #start: string;
@@ -22,7 +25,12 @@ export class NameTemplate {
 
   /** Whether a template has a placeholder that a name cannot have, because its value differs between calls. */
   static dependsOnCall(text: string): boolean {
-    return /<(?!this\.)[^<>]+>/.test(text);
+    return text.search(CALL_PLACEHOLDERS) !== -1;
+  }
+
+  /** Replaces each such placeholder with `*`. */
+  static withoutCall(text: string): string {
+    return text.replace(CALL_PLACEHOLDERS, '*');
   }
 
   /** @throws LockKeyError if a placeholder has no valid value */

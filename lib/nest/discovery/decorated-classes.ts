@@ -35,7 +35,7 @@ export function* decoratedClasses(discovery: DiscoveryService, scanner: Metadata
     const registration = {
       instance,
       module: host?.name,
-      // Nest caches the result, and knows it only after all dependencies are resolved.
+      // A getter, because Nest caches the result, which is wrong until all dependencies are resolved.
       get isStatic() {
         return wrapper.isDependencyTreeStatic();
       },

@@ -6,7 +6,7 @@ import { optionError } from '../../core/options/index.js';
 import { runtimeRefOf } from '../decorators/locked-method.js';
 import { interceptScheduler, isScheduled, tickOwner, type ScheduledJob } from '../jobs/job.schedule.js';
 import { LockLifecycleModule, Startup, type StartupParticipant } from '../lifecycle.module.js';
-import { decoratedClasses, type Registration } from './decorated-classes.js';
+import { decoratedClasses, type DecoratedClass, type Registration } from './decorated-classes.js';
 
 const logger = new Logger('LockModule');
 
@@ -27,6 +27,8 @@ interface JobInstance extends Registration {
 @Injectable()
 export class JobRegistry implements StartupParticipant, OnApplicationBootstrap {
   private jobs: readonly JobInstance[] = [];
+  private elections: readonly string[] = [];
+  private keys: ReadonlySet<string | undefined> = new Set();
   private readonly scheduled: ScheduledJob[] = [];
   private scheduler: ReturnType<typeof interceptScheduler> | undefined;
   private bootstrappedAt = 0;
@@ -40,20 +42,9 @@ export class JobRegistry implements StartupParticipant, OnApplicationBootstrap {
   }
 
   beforeInit(): void {
-    this.jobs = [...decoratedClasses(this.discovery, this.scanner)].flatMap(({ type, registrations, methods }) =>
-      methods.flatMap(({ name, method, jobs }) => {
-        const owner = tickOwner(jobs);
-        const label = `${type.name}.${name}`;
-        // The lock of an overridden method applies to `super` calls. Its claim does not, if another job has the ticks.
-        return jobs
-          .filter((job) => job === owner || job.withoutOverlapping !== undefined)
-          .flatMap((job) => {
-            const hasClaims = job === owner && job.onOneInstance !== undefined;
-            const hasTicks = job === owner && isScheduled(method);
-            return registrations.map((registration) => ({ ...registration, name, label, job, hasClaims, hasTicks }));
-          });
-      }),
-    );
+    const classes = [...decoratedClasses(this.discovery, this.scanner)];
+    this.jobs = classes.flatMap(jobInstancesOf);
+    this.elections = classes.flatMap(({ election }) => election?.key ?? []);
     const instances = new Set(this.jobs.filter(({ hasTicks }) => hasTicks).map(({ instance }) => instance));
     if (instances.size > 0)
       this.scheduler = interceptScheduler(this.discovery, instances, (job) => this.scheduled.push(job));
@@ -62,7 +53,9 @@ export class JobRegistry implements StartupParticipant, OnApplicationBootstrap {
   /** @throws LockOptionsError, LockKeyError if a job cannot claim its ticks, or shares its key by accident */
   afterInit(): void {
     for (const each of this.jobs) this.checkTicks(each);
-    this.checkKeys();
+    const keys = this.jobs.map(({ job, instance }) => job.key.tryResolve(instance));
+    this.checkKeys(keys);
+    this.keys = new Set(keys);
     if (this.scheduler === 'missing') {
       const missed = new Set(this.jobs.filter(({ hasTicks }) => hasTicks).map(({ label }) => label));
       logger.warn(
@@ -82,7 +75,7 @@ export class JobRegistry implements StartupParticipant, OnApplicationBootstrap {
 
   /** Whether a decorated method has the key. */
   has(key: string): boolean {
-    return this.jobs.some(({ job, instance }) => job.key.tryResolve(instance) === key);
+    return this.keys.has(key);
   }
 
   /** Returns the jobs whose keys are known outside a request, each with its next tick on this instance, in ms since the epoch. */
@@ -121,24 +114,22 @@ export class JobRegistry implements StartupParticipant, OnApplicationBootstrap {
     );
   }
 
-  private checkKeys(): void {
-    const elections = [...decoratedClasses(this.discovery, this.scanner)].flatMap(
-      ({ election }) => election?.key ?? [],
-    );
+  /** @param keys the key of each of {@link jobs} */
+  private checkKeys(keys: readonly (string | undefined)[]): void {
     for (const [index, one] of this.jobs.entries()) {
-      // A request-scoped instance has no values yet. Its key then separates calls, like that of a lock.
-      const key = one.job.key.tryResolve(one.instance);
+      const key = keys[index];
+      // The `<this.…>` values of a request-scoped provider are unknown at start-up.
       if (key === undefined) continue;
-      const other = this.jobs
-        .slice(index + 1)
-        .find((each) => each.job.key.tryResolve(each.instance) === key && !mayShare(one, each));
+      const other = this.jobs.find(
+        (each, position) => position > index && keys[position] === key && !mayShare(one, each),
+      );
       if (other?.label === one.label && other.job === one.job) {
         throw new LockOptionsError(
           `${one.label} is provided twice, by ${one.module} and ${other.module}, with the job key "${key}", so one instance would be skipped. ` +
             "Provide the class once, or add the property that distinguishes its instances to the key, as in 'sync:<this.region>'.",
         );
       }
-      const rival = elections.includes(key) ? `@LeaderElection("${key}")` : other?.label;
+      const rival = this.elections.includes(key) ? `@LeaderElection("${key}")` : other?.label;
       if (rival === undefined) continue;
       throw new LockOptionsError(
         `${one.label} and ${rival} both use the key "${key}", so one would be skipped. ` +
@@ -146,6 +137,22 @@ export class JobRegistry implements StartupParticipant, OnApplicationBootstrap {
       );
     }
   }
+}
+
+function jobInstancesOf({ type, registrations, methods }: DecoratedClass): JobInstance[] {
+  const found: JobInstance[] = [];
+  for (const { name, method, jobs } of methods) {
+    const owner = tickOwner(jobs);
+    const label = `${type.name}.${name}`;
+    for (const job of jobs) {
+      // Any other job matters only for its lock, which a `super` call takes.
+      if (job !== owner && job.withoutOverlapping === undefined) continue;
+      const hasClaims = job === owner && job.onOneInstance !== undefined;
+      const hasTicks = job === owner && isScheduled(method);
+      for (const registration of registrations) found.push({ ...registration, name, label, job, hasClaims, hasTicks });
+    }
+  }
+  return found;
 }
 
 /** Whether two jobs with one key exclude each other on purpose. Those that would compete for the same ticks never do. */

@@ -69,7 +69,7 @@ export function isScheduled(method: object): boolean {
   return Reflect.hasMetadata(TYPE, method);
 }
 
-/** Returns the job to which the ticks of a method belong. `@OnOneInstance()` also applies to a method that overrides its own. */
+/** Returns the job to which the ticks of a method belong. A method inherits `@OnOneInstance()` from the method that it overrides. */
 export function tickOwner(jobs: readonly Job[]): Job | undefined {
   return jobs.find(({ onOneInstance }) => onOneInstance !== undefined) ?? jobs[0];
 }

@@ -171,8 +171,9 @@ class EtcdHolders {
         if (queue.start.compare(from) < 0) continue;
         from = queue.end;
         const { key } = parseEntryValue(value);
-        const seen = key !== undefined && isListed(key, request) ? await this.inspect(queue) : undefined;
-        if (seen !== undefined && key !== undefined) listed.push({ ...seen, key });
+        if (key === undefined || !isListed(key, request)) continue;
+        const seen = await this.inspect(queue);
+        if (seen !== undefined) listed.push({ ...seen, key });
         if (listed.length === request.limit) return listed;
       }
       if (entries.length < PAGE_SIZE) return listed;

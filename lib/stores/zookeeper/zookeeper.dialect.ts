@@ -109,8 +109,9 @@ export class ZookeeperDialect implements QueueDialect<ZookeeperSession, Zookeepe
         const [first] = await calls.queue(parent);
         const node = first && (await unlessGone(calls.data(`${parent}/${first.name}`)));
         const { key } = parseEntryValue(node?.data);
-        const seen = key !== undefined && isListed(key, request) ? await inspect(calls, parent) : undefined;
-        if (seen !== undefined && key !== undefined) listed.push({ ...seen, key });
+        if (key === undefined || !isListed(key, request)) continue;
+        const seen = await inspect(calls, parent);
+        if (seen !== undefined) listed.push({ ...seen, key });
         if (listed.length === request.limit) break;
       }
       return listed;
