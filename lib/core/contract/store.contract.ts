@@ -95,10 +95,14 @@ export interface AcquireRequest {
    * and the engine polls.
    */
   readonly wait: boolean;
-  /** Aborts when no caller is waiting any longer. `acquire()` should then resolve or reject promptly. */
+  /**
+   * Aborts when no caller is waiting any longer. `acquire()` should then resolve or reject promptly, and drop what it has
+   * not sent yet.
+   */
   readonly signal: AbortSignal;
   /**
-   * Reports the status during the wait. The last status decides whether a timeout counts as contention or as an outage.
+   * Reports the status during the wait, and must do so when the wait begins: a call with several keys then gives up
+   * its later keys. The last status decides whether a timeout counts as contention or as an outage.
    */
   onStatus(status: QueueStatus): void;
 }
@@ -271,7 +275,7 @@ export interface LockStore {
    *
    * The store may return a hold that was granted after `signal` aborted; the engine releases it. A rejection means that
    * the outcome is unknown. The engine then calls {@link abandon}, which must take effect after every request that this
-   * call sent.
+   * call sent. It does not if the error has `unsent: true`, by which a store reports that this call sent nothing.
    */
   acquire(request: AcquireRequest): Promise<AcquireResult>;
 

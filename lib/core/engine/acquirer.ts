@@ -8,7 +8,7 @@ import {
   type HolderInfo,
   type QueueStatus,
 } from '../contract/index.js';
-import { detailOf } from '../errors/lock.error.js';
+import { detailOf, isUnsent } from '../errors/lock.error.js';
 import type { Backend } from './backend.js';
 import { checkAcquired, inspected } from './check-answers.js';
 import type { EngineContext } from './engine.context.js';
@@ -120,7 +120,7 @@ export class Acquirer {
           continue;
         }
 
-        const lease = new Lease(this.context, this.backend, result.hold, owner);
+        const lease = new Lease(this.context, this.backend, result.hold, owner, request.mode ?? EXCLUSIVE);
         this.#owner = undefined;
         // The waiter that the request was sent for may have left, and the next one may have another ttl.
         let { ttl } = owner;
@@ -194,10 +194,15 @@ export class Acquirer {
     });
     const wasKnown = owner.needsCleanup;
     owner.needsCleanup = true;
-    const result = checkAcquired(store, request, await store.acquire(request));
-    // A refused single attempt leaves nothing in the store.
-    if (!result.acquired && !request.wait) owner.needsCleanup = wasKnown;
-    return result;
+    try {
+      const result = checkAcquired(store, request, await store.acquire(request));
+      // A refused single attempt leaves nothing in the store.
+      if (!result.acquired && !request.wait) owner.needsCleanup = wasKnown;
+      return result;
+    } catch (error) {
+      if (isUnsent(error)) owner.needsCleanup = wasKnown;
+      throw error;
+    }
   }
 
   async #open({ wait }: LockRequest): Promise<void> {

@@ -1,16 +1,29 @@
+import { Fifo, type Queued } from '../../utils/fifo.js';
 import type { Clock, Timer } from '../contract/index.js';
 import type { Backend } from './backend.js';
 
 const INITIAL_BACKOFF_MS = 50;
 const MAX_BACKOFF_MS = 2_000;
+/** An outage can leave thousands of tasks. Sent at once, they would delay live requests when the store returns. */
+const MAX_IN_FLIGHT = 32;
+/** How long a shutdown works on a backlog. */
+const CLOSE_TIMEOUT_MS = 1_000;
 
-interface Task {
+interface Task extends Queued<Task> {
   readonly backend: Backend;
   readonly key: string;
   readonly owner: string;
   readonly until: number;
   backoffMs: number;
+  /** The timer of the next attempt, or of the expiry while the task is in the backlog. */
   timer?: Timer | undefined;
+}
+
+/** The clean-up of one store. */
+interface Lane {
+  inFlight: number;
+  /** Served newest first: an old task is close to its expiry, and a new one may block the queue of a key. */
+  readonly backlog: Fifo<Task>;
 }
 
 /**
@@ -19,6 +32,7 @@ interface Task {
  */
 export class Cleaner {
   readonly #tasks = new Set<Task>();
+  readonly #lanes = new Map<Backend, Lane>();
   #closed = false;
 
   constructor(private readonly clock: Clock) {}
@@ -34,31 +48,60 @@ export class Cleaner {
     const until = backend.store.guarantees.expiry === 'session' ? Infinity : this.clock.now() + 2 * ttl;
     const task: Task = { backend, key, owner, until, backoffMs: INITIAL_BACKOFF_MS };
     this.#tasks.add(task);
-    void this.#attempt(task);
+    this.#submit(task);
   }
 
-  /** Makes a final attempt for every remaining task. */
+  /** Makes a final attempt for the remaining tasks, newest first. What a slow store leaves undone expires. */
   async close(): Promise<void> {
     this.#closed = true;
     const tasks = [...this.#tasks];
     this.#tasks.clear();
-    await Promise.all(
-      tasks.map(({ backend, key, owner, timer }) => {
-        timer?.cancel();
-        return backend.store.abandon(key, owner).catch(() => undefined);
-      }),
-    );
+    for (const { timer } of tasks) timer?.cancel();
+    const deadline = this.clock.now() + CLOSE_TIMEOUT_MS;
+    const drain = async (own: Task[]): Promise<void> => {
+      while (own.length > 0 && this.clock.now() < deadline) {
+        const next = own.splice(-MAX_IN_FLIGHT);
+        await Promise.allSettled(next.map(({ backend, key, owner }) => backend.store.abandon(key, owner)));
+      }
+    };
+    await Promise.all([...this.#lanes.keys()].map((backend) => drain(tasks.filter((task) => task.backend === backend))));
   }
 
-  async #attempt(task: Task): Promise<void> {
-    try {
-      await task.backend.store.abandon(task.key, task.owner);
-      this.#tasks.delete(task);
-    } catch {
-      if (this.clock.now() + task.backoffMs >= task.until) this.#tasks.delete(task);
-      if (!this.#tasks.has(task)) return;
-      task.timer = this.clock.after(task.backoffMs, () => void this.#attempt(task));
-      task.backoffMs = Math.min(task.backoffMs * 2, MAX_BACKOFF_MS);
+  #submit(task: Task): void {
+    const lane = this.#lanes.get(task.backend) ?? { inFlight: 0, backlog: new Fifo<Task>() };
+    this.#lanes.set(task.backend, lane);
+    if (lane.inFlight < MAX_IN_FLIGHT) {
+      void this.#work(lane, task);
+      return;
     }
+    lane.backlog.push(task);
+    if (task.until === Infinity) return;
+    task.timer = this.clock.after(task.until - this.clock.now(), () => {
+      lane.backlog.remove(task);
+      this.#tasks.delete(task);
+    });
+  }
+
+  /** Attempts a task, and then those of the backlog. */
+  async #work(lane: Lane, first: Task): Promise<void> {
+    lane.inFlight += 1;
+    for (let task: Task | undefined = first; task !== undefined && !this.#closed; task = lane.backlog.tail) {
+      lane.backlog.remove(task);
+      task.timer?.cancel();
+      try {
+        await task.backend.store.abandon(task.key, task.owner);
+        this.#tasks.delete(task);
+      } catch {
+        this.#retry(task);
+      }
+    }
+    lane.inFlight -= 1;
+  }
+
+  #retry(task: Task): void {
+    if (this.clock.now() + task.backoffMs >= task.until) this.#tasks.delete(task);
+    if (!this.#tasks.has(task)) return;
+    task.timer = this.clock.after(task.backoffMs, () => this.#submit(task));
+    task.backoffMs = Math.min(task.backoffMs * 2, MAX_BACKOFF_MS);
   }
 }

@@ -194,7 +194,10 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
     const head = (): Waiter => this.#queue.head as Waiter;
     const acquirer = new Acquirer(this.context, this.backend, this.key, {
       nextRequest: () => head().request,
-      onStatus: (status) => this.#refuseQueued(isPermanent(status)),
+      onStatus: (status) => {
+        this.#refuseQueued(isPermanent(status));
+        this.#queue.head?.onBlocked?.();
+      },
       onInspected: () => this.#refuseQueued(),
       onEnded: (lease) => {
         this.#acquirer = undefined;
@@ -242,6 +245,7 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
           this.#advance();
         }
         this.#refuseQueued();
+        for (const waiter of [...waiters]) waiter.onBlocked?.();
       },
       onInspected: () => this.#refuseQueued(),
       onEnded: (lease) => {

@@ -1,5 +1,5 @@
 import type { Due } from '../../utils/due-queue.js';
-import { leaseDeadline, type RenewOutcome, type RenewRequest, type StoreHold } from '../contract/index.js';
+import { leaseDeadline, type LockMode, type RenewOutcome, type RenewRequest, type StoreHold } from '../contract/index.js';
 import type { Backend } from './backend.js';
 import { checkReleased, isTime, renewed } from './check-answers.js';
 import type { EngineContext } from './engine.context.js';
@@ -66,6 +66,7 @@ export class Lease implements Due {
     readonly backend: Backend,
     readonly storeHold: StoreHold,
     { ttl, hasUnconfirmedRequest }: { readonly ttl: number; readonly hasUnconfirmedRequest: boolean },
+    readonly mode: LockMode,
   ) {
     this.grantedAt = context.clock.now();
     this.#ttl = this.#longestTtl = ttl;

@@ -3,6 +3,7 @@ import { keepAliveUntil } from '../../utils/keep-alive.js';
 import { KeyMap } from '../../utils/key-map.js';
 import { WaitGroup } from '../../utils/wait-group.js';
 import {
+  EXCLUSIVE,
   systemClock,
   type Clock,
   type ListedKey,
@@ -30,6 +31,7 @@ import { GracePeriod, type Activity } from './grace-period.js';
 import type { HandOffLimits } from './hand-off.js';
 import { HoldSet } from './hold-set.js';
 import type { Hold } from './hold.js';
+import { KeyBatch } from './key-batch.js';
 import { KeyQueue } from './key-queue.js';
 import { Lease } from './lease.js';
 import { LockHandle } from './lock-handle.js';
@@ -55,7 +57,7 @@ export interface EngineOptions {
 /**
  * Implements everything that is the same for all stores.
  *
- * A call takes its keys one by one. For each, a `Waiter` joins the `KeyQueue`, whose `Acquirer` obtains a `Lease` from the store. The waiter then
+ * A call takes its keys in order, and requests free keys together (`KeyBatch`). For each, a `Waiter` joins the `KeyQueue`, whose `Acquirer` obtains a `Lease` from the store. The waiter then
  * becomes a `Hold`, and the holds of the call form its `HoldSet`.
  */
 export class LockEngine implements LockTelemetrySource {
@@ -265,9 +267,17 @@ export class LockEngine implements LockTelemetrySource {
     try {
       const admitted = this.#admit(call, keys);
       if (admitted !== undefined) holds.onReleased(await admitted);
-      for (const key of keys) {
-        const hold = this.#reenter(call, key) ?? (await this.#enqueue(backend, requestFor(call, key, keys), caller));
-        holds.holds.push(hold);
+      for (let size = keys.length; holds.holds.length < keys.length; ) {
+        const from = holds.holds.length;
+        const reentered = this.#reenter(call, keys[from] as string);
+        if (reentered !== undefined) {
+          holds.holds.push(reentered);
+          continue;
+        }
+        const waiters = this.#requestTogether(call, keys, keys.slice(from, from + size), caller);
+        for (const waiter of waiters) holds.holds.push(await waiter.promise);
+        // Keeps the number of withdrawn requests linear when many keys are contended.
+        size = 2 * waiters.length + 1;
       }
       holds.start();
       return holds;
@@ -280,7 +290,7 @@ export class LockEngine implements LockTelemetrySource {
 
   /** Acquires a single key, for code that needs access to the hold and its lease. */
   async acquire(backend: Backend, request: LockRequest): Promise<Hold> {
-    const hold = await this.#enqueue(backend, request, new Caller(this.#context));
+    const hold = await this.#enqueue(backend, request, new Caller(this.#context)).promise;
     hold.start();
     return hold;
   }
@@ -359,7 +369,7 @@ export class LockEngine implements LockTelemetrySource {
     const context = this.#context;
     const { key, ttl } = request;
     const storeHold = await transfer(context, backend, { key, from, owner: ownerToken(), ttl });
-    const lease = new Lease(context, backend, storeHold, { ttl, hasUnconfirmedRequest: false });
+    const lease = new Lease(context, backend, storeHold, { ttl, hasUnconfirmedRequest: false }, EXCLUSIVE);
     if (this.#isClosed) {
       lease.abandon();
       throw new LockShutdownError(key);
@@ -393,15 +403,38 @@ export class LockEngine implements LockTelemetrySource {
     return hold;
   }
 
-  #enqueue(backend: Backend, request: LockRequest, caller: Caller): Promise<Hold> {
+  /**
+   * Requests the first of `next`, and with it the following keys for as long as they may be free.
+   *
+   * @returns the waiters, from which those behind a blocked key disappear
+   */
+  #requestTogether(call: LockCall, keys: readonly string[], next: readonly string[], caller: Caller): Waiter[] {
+    const { backend, options } = call;
+    // Two single attempts could each get one of the other's keys, and both be refused.
+    if (next.length === 1 || options.wait === 0) {
+      return [this.#enqueue(backend, requestFor(call, next[0] as string, keys), caller)];
+    }
+    const batch = new KeyBatch();
+    for (const key of next) {
+      if (batch.waiters.length > 0 && this.chain.holdsOf(backend, key).length > 0) break;
+      // A waiter behind other callers of this process is not told that it is blocked, so it must be the last.
+      const isInUse = this.#queuesOf(backend).get(key) !== undefined;
+      this.#enqueue(backend, requestFor(call, key, keys), caller, batch);
+      if (isInUse || batch.isBlocked) break;
+    }
+    return batch.waiters;
+  }
+
+  #enqueue(backend: Backend, request: LockRequest, caller: Caller, batch?: KeyBatch): Waiter {
     const { key } = request;
     this.#refuseIfClosed(key);
     const ancestors = this.chain.holdsOf(backend, key);
     const waiter = new Waiter(this.#context, { backend, caller, request, ancestors });
     const queues = this.#queuesOf(backend);
+    batch?.add(waiter);
     queues.get(key)?.checkExpiry();
     (queues.get(key) ?? this.#createQueue(backend, key)).enqueue(waiter);
-    return waiter.promise;
+    return waiter;
   }
 
   #refuseIfClosed(key: string | undefined): void {

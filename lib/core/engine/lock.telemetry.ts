@@ -58,7 +58,7 @@ export interface WaitTrace {
    */
   granted(handedOff: boolean): HoldTrace;
   /**
-   * Called when the wait fails.
+   * Called when the wait fails, or is withdrawn because its call must first wait for an earlier key.
    *
    * @param reason the error that the call fails with. Its message may contain the key.
    */

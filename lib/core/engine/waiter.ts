@@ -21,6 +21,8 @@ const NESTED_WAIT_WARNING_MS = 1_000;
 /** How often a waiter whose caller has gone checks whether the store has refused its key. */
 const CALLER_GONE_POLL_MS = 10;
 
+const WITHDRAWN = new Error('the call waits for an earlier key');
+
 /** The reason why a wait ends without the key. */
 export type Refusal =
   | {
@@ -63,6 +65,8 @@ export class Waiter implements Queued<Waiter>, Activity {
   readonly isRunningWork = false;
   readonly enqueuedAt: number;
   readonly promise: Promise<Hold>;
+  /** Called when the store reports the key as taken or itself as unreachable, and when the wait fails. */
+  onBlocked: (() => void) | undefined;
 
   readonly #backend: Backend;
   readonly #ancestors: readonly Hold[];
@@ -75,6 +79,7 @@ export class Waiter implements Queued<Waiter>, Activity {
   #stopListening: (() => void) | undefined;
   #stopWatchingCaller: (() => void) | undefined;
   #queue: WaiterQueue | undefined;
+  #hold: Hold | undefined;
 
   constructor(
     private readonly context: EngineContext,
@@ -131,10 +136,21 @@ export class Waiter implements Queued<Waiter>, Activity {
     this.#queue?.refuse(this, { kind: 'cancelled', reason: new LockShutdownError(this.request.key) });
   }
 
+  /** Gives up the wait, or the key if it has been granted, because the call must first wait for an earlier key. */
+  withdraw(): void {
+    if (this.#hold === undefined) {
+      this.#queue?.refuse(this, { kind: 'cancelled', reason: WITHDRAWN });
+    } else {
+      this.caller.acquiredKeys -= 1;
+      void this.#hold.release();
+    }
+  }
+
   grant(hold: Hold): void {
     const { handOffs, acquiredAt } = hold;
     const handedOff = handOffs > 0;
     this.#stop();
+    this.#hold = hold;
     this.caller.acquiredKeys += 1;
     hold.trace = this.#trace?.granted(handedOff);
     if (handedOff) this.caller.emit('handedOff', () => ({ ...this.#about, handOffs }));
@@ -147,6 +163,7 @@ export class Waiter implements Queued<Waiter>, Activity {
     const error = this.#report(refusal);
     this.#trace?.refused(error);
     this.#reject(error);
+    this.onBlocked?.();
   }
 
   get #deadline(): number {
@@ -212,7 +229,7 @@ export class Waiter implements Queued<Waiter>, Activity {
   #describeSilence(silentFor: number): string {
     const { acquiredKeys } = this.caller;
     if (acquiredKeys > 0) {
-      return `it granted only ${acquiredKeys} of the keys within wait (${this.request.wait} ms); each key takes a round trip`;
+      return `it granted only ${acquiredKeys} of the keys within wait (${this.request.wait} ms)`;
     }
     const problem = this.#backend.isOpen ? 'it did not respond' : 'its first connection was not established';
     return `${problem} within ${Math.round(silentFor)} ms`;

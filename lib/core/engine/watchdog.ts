@@ -6,7 +6,7 @@ import { Lease } from './lease.js';
 /** The batch size per event-loop turn, so that thousands of due leases do not block the event loop. */
 const MAX_LEASES_PER_TURN = 1_000;
 
-/** Watches all leases with one timer: reports those that have expired, and renews the others in one batch per store. */
+/** Watches all leases with one timer: reports those that have expired, and renews the others in batches. */
 export class Watchdog {
   readonly #due: DueQueue<Lease>;
 
@@ -27,12 +27,17 @@ export class Watchdog {
     // Losses come first, because their listeners may release or extend the other leases.
     for (const lease of leases) lease.check(now);
 
-    const batches = new Map<Backend, Lease[]>();
+    const due = new Map<Backend, Lease[]>();
     for (const lease of leases) {
       if (now < lease.renewAt) lease.schedule();
-      else if (batches.has(lease.backend)) batches.get(lease.backend)?.push(lease);
-      else batches.set(lease.backend, [lease]);
+      else if (due.has(lease.backend)) due.get(lease.backend)?.push(lease);
+      else due.set(lease.backend, [lease]);
     }
-    for (const [backend, batch] of batches) Lease.renewAll(backend, batch);
+    for (const [backend, all] of due) {
+      // A batch ends with its slowest renewal, and that of a shared lock or a permit can contend with other holders.
+      const exclusive = all.filter(({ mode }) => mode.limit === 1);
+      const others = all.filter(({ mode }) => mode.limit > 1);
+      for (const batch of [exclusive, others]) if (batch.length > 0) Lease.renewAll(backend, batch);
+    }
   }
 }

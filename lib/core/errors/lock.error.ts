@@ -108,3 +108,8 @@ export function isRetryable(error: unknown): boolean {
   const { retryable = true } = Object(error) as { retryable?: boolean };
   return retryable;
 }
+
+/** Whether a store has declared, with `unsent: true`, that its failed request never reached the server. */
+export function isUnsent(error: unknown): boolean {
+  return (Object(error) as { unsent?: unknown }).unsent === true;
+}

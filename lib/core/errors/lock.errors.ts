@@ -77,6 +77,8 @@ export class LockStoreError extends PlainLockError {
   readonly code = LockErrorCode.Store;
   /** Whether a retry can succeed without a change to the configuration. */
   readonly retryable: boolean;
+  /** Whether an acquisition failed before anything was sent to the server, so that it needs no clean-up. */
+  readonly unsent: boolean;
 
   constructor(
     message: string,
@@ -85,10 +87,13 @@ export class LockStoreError extends PlainLockError {
       readonly cause?: unknown;
       /** `false` if a retry cannot succeed until the configuration is changed. Default `true`. */
       readonly retryable?: boolean;
+      /** Default `false`. */
+      readonly unsent?: boolean;
     } = {},
   ) {
     super(message, options.key, options.cause);
     this.retryable = options.retryable ?? true;
+    this.unsent = options.unsent ?? false;
   }
 }
 

@@ -63,7 +63,7 @@ export class LockSpans implements LockTracer {
 
 /** How a wait ended, for a span. */
 export interface Failure {
-  /** `refused` means that the caller aborted the wait or the application is shutting down. */
+  /** `refused` means that the wait was aborted or withdrawn, or that the application is shutting down. */
   readonly outcome: 'contended' | 'unavailable' | 'refused';
   /** The error to record on the span, if the outcome counts as one. */
   readonly error?: { readonly name: string; readonly code: string; readonly message: string };
