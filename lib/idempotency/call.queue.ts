@@ -1,6 +1,7 @@
 import type { Clock, RecordState, RecordStore, RecordWatch, Timer } from '../core/contract/index.js';
 import type { Activity } from '../core/engine/grace-period.js';
 import { IdempotencyConflictError, IdempotencyMismatchError, LockShutdownError } from '../core/errors/index.js';
+import { isUnsent } from '../core/errors/lock.error.js';
 import { jitter } from '../utils/jitter.js';
 import { WakeSignal } from '../utils/wake-signal.js';
 import { recordOutage } from './record-outage.js';
@@ -83,6 +84,7 @@ export class CallQueue {
         this.#running = undefined;
         const isPushed = watch?.live ?? false;
         const found = await this.#acquire(next.call);
+        if (found === undefined) continue;
         if (found.state === 'acquired') {
           await this.#run(next);
           pollInterval = INITIAL_POLL_MS;
@@ -108,12 +110,14 @@ export class CallQueue {
     return [...this.#waiters];
   }
 
-  async #acquire({ owner, fingerprint, lockTtl }: Call): Promise<RecordState> {
+  /** Returns `undefined` if the request has failed after its caller was aborted, which says nothing about the next one. */
+  async #acquire({ owner, fingerprint, lockTtl, signal }: Call): Promise<RecordState | undefined> {
     try {
-      return await this.records.acquire(this.key, owner, fingerprint, lockTtl);
+      return await this.records.acquire(this.key, owner, fingerprint, lockTtl, signal);
     } catch (error) {
       // The store may have granted the lease even though its reply was lost.
-      this.records.release(this.key, owner).catch(() => undefined);
+      if (!isUnsent(error)) this.records.release(this.key, owner).catch(() => undefined);
+      if (signal?.aborted) return undefined;
       throw error;
     }
   }

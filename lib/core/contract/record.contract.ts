@@ -32,9 +32,11 @@ export interface RecordStore {
   open(): Promise<void>;
   /**
    * Acquires the key for `owner` for `lockTtl` ms, unless a record exists. Must be idempotent for one owner, who
-   * retries if a reply is lost.
+   * retries if a reply is lost. After a rejection, {@link release} is called unless the error has `unsent: true`.
+   *
+   * @param signal aborts when the caller has gone. A request that has not been sent yet may then be dropped.
    */
-  acquire(key: string, owner: string, fingerprint: string, lockTtl: number): Promise<RecordState>;
+  acquire(key: string, owner: string, fingerprint: string, lockTtl: number, signal?: AbortSignal): Promise<RecordState>;
   /**
    * Replaces the owner's unexpired lease with a result that is kept for `ttl` ms. Returns whether that lease existed.
    */

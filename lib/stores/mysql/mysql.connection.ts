@@ -1,10 +1,10 @@
 import { LockStoreError } from '../../core/errors/index.js';
 import { MYSQL_PLAIN } from '../sql/plain-results.js';
-import { PooledConnection } from '../sql/pooled.connection.js';
+import { PooledConnection, type Lender } from '../sql/pooled.connection.js';
 import { notUnderstood, readBigint, readNumber, readRows } from '../sql/read-value.js';
 import type { SqlResult } from '../sql/sql.connection.js';
 import type { CoreConnection, MysqlReply } from './mysql.client.js';
-import { isNotPrepared, isReadOnly } from './mysql.errors.js';
+import { isNotPrepared, isReadOnly, isSocketError } from './mysql.errors.js';
 import { IS_READ_ONLY } from './primary.js';
 
 // Server status flags. mysql2 exposes them for every reply except a result set.
@@ -17,6 +17,7 @@ const COMMITTING = /^\s*(START|CREATE|SET TRANSACTION)\b/;
 /** A connection that is checked out of a mysql2 pool. */
 export class MysqlConnection extends PooledConnection<CoreConnection, MysqlReply> {
   protected readonly isReadOnly = isReadOnly;
+  protected readonly isSocketError = isSocketError;
   protected readonly readOnlyQuery = `SELECT ${IS_READ_ONLY} AS read_only`;
   /**
    * Whether the session is known to be in autocommit mode. Server defaults or a connection listener can disable that.
@@ -26,19 +27,15 @@ export class MysqlConnection extends PooledConnection<CoreConnection, MysqlReply
   constructor(
     core: CoreConnection,
     private readonly address: string,
+    lender: Lender,
     /** The statements to prepare. Cleared permanently if the server or a proxy rejects prepared statements. */
     private readonly prepared: Set<string>,
   ) {
-    super(core, `mysql at ${address}`);
-  }
-
-  /** Whether the statement can be sent before the session is known to be in autocommit mode. */
-  isReadyFor(text: string): boolean {
-    return this.#clean || !COMMITTING.test(text);
+    super(core, `mysql at ${address}`, lender);
   }
 
   override async query(text: string, params: readonly unknown[], timeout: number): Promise<SqlResult> {
-    if (!this.isReadyFor(text)) await super.query('DO 0', [], timeout);
+    if (!this.#clean && COMMITTING.test(text)) await super.query('DO 0', [], timeout);
     return super.query(text, params, timeout);
   }
 
@@ -58,7 +55,7 @@ export class MysqlConnection extends PooledConnection<CoreConnection, MysqlReply
     });
   }
 
-  protected discard(): void {
+  protected async discard(): Promise<void> {
     this.client.destroy();
     // destroy() only half-closes the socket, which would stay open for minutes if the server is unreachable.
     this.client.stream?.destroy?.();

@@ -1,12 +1,15 @@
-import { LockStoreError, LockOptionsError } from '../../core/errors/index.js';
+import { LockOptionsError } from '../../core/errors/index.js';
 import { loadPackage, optionalPackage, type OptionalPackage } from '../../core/load-package.js';
 import { within } from '../shared/bounded.js';
 import { ClientPool } from '../sql/client.pool.js';
 import { driverClass } from '../sql/pool-template.js';
+import type { Lender } from '../sql/pooled.connection.js';
+import type { Turn } from '../sql/sql.connection.js';
 import { corePool, type CoreConnection, type CorePool, type MysqlPool } from './mysql.client.js';
 import { MysqlConnection } from './mysql.connection.js';
 import { isReadOnly } from './mysql.errors.js';
 import type { MysqlSettings } from './mysql.options.js';
+import { identifySession, terminateSessions } from './server-session.js';
 
 // More than the number of dead connections that a pool is likely to contain.
 const MAX_STALE_CONNECTIONS = 20;
@@ -17,9 +20,11 @@ export class MysqlDriver extends ClientPool<CorePool, CoreConnection, MysqlConne
   /** The statements worth preparing: those that run for every lock, and have a fixed number of parameters. */
   readonly prepared = new Set<string>();
   protected readonly isReadOnlyError = isReadOnly;
+  protected readonly identify = identifySession;
+  protected readonly terminate = terminateSessions;
 
   constructor(private readonly settings: MysqlSettings) {
-    super(settings.address);
+    super('mysql', settings);
   }
 
   /** The database in the pool's configuration, if any. Available once the pool has been created. */
@@ -28,20 +33,17 @@ export class MysqlDriver extends ClientPool<CorePool, CoreConnection, MysqlConne
     return typeof database === 'string' && database !== '' ? database : undefined;
   }
 
-  async connect(timeout: number, taken?: MysqlConnection): Promise<MysqlConnection> {
-    const pool = this.pool ?? (await this.ensurePool());
+  override connect(timeout: number, turn?: Turn): Promise<MysqlConnection> {
+    return this.settings.mode === 'table' ? super.connect(timeout, turn) : this.#connectSession(timeout);
+  }
+
+  async #connectSession(timeout: number): Promise<MysqlConnection> {
     for (let attempt = 1; ; attempt += 1) {
-      const connection = await ((attempt === 1 && taken) || this.take(pool, timeout));
-      await this.initialized(connection, timeout);
-      if (this.settings.mode === 'table') return connection;
+      const connection = await super.connect(timeout);
       // Yields to the event loop, because the close event of a connection that died in the pool may still be pending.
       await new Promise(setImmediate);
       if (!connection.isEnded || attempt === MAX_STALE_CONNECTIONS) return connection;
     }
-  }
-
-  isReady(connection: MysqlConnection, text: string): boolean {
-    return this.settings.mode === 'table' && connection.isReadyFor(text);
   }
 
   protected async create(): Promise<CorePool> {
@@ -60,20 +62,12 @@ export class MysqlDriver extends ClientPool<CorePool, CoreConnection, MysqlConne
     pool.getConnection(done);
   }
 
-  protected open(client: CoreConnection): MysqlConnection {
-    return new MysqlConnection(client, this.address, this.prepared);
+  protected open(client: CoreConnection, lender: Lender): MysqlConnection {
+    return new MysqlConnection(client, this.address, lender, this.prepared);
   }
 
   protected idleCount(pool: CorePool): number {
     return pool._freeConnections?.length ?? 0;
-  }
-
-  inUse(): undefined {
-    return undefined;
-  }
-
-  timeoutError(timeout: number): LockStoreError {
-    return new LockStoreError(`mysql at ${this.address}: no connection within ${timeout} ms`);
   }
 }
 

@@ -35,6 +35,11 @@ export function errorNumber(error: unknown): number {
   return typeof errno === 'number' && errno > 0 ? errno : 0;
 }
 
+/** Whether mysql2 has given up the connection. */
+export function isSocketError(error: unknown): boolean {
+  return (Object(error) as { fatal?: unknown }).fatal === true;
+}
+
 export function isConflict(error: unknown): boolean {
   return CONFLICTS.has(errorNumber(error));
 }

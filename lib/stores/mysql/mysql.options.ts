@@ -46,7 +46,7 @@ export interface MysqlStoreOptions extends SqlServerOptions {
    * @default 'table'
    */
   readonly mode?: MysqlMode | undefined;
-  /** Mode `table`: the interval at which the first waiter polls for the key. @default '20ms' */
+  /** Mode `table`: the interval at which the first waiter polls for the key. In a long wait, it grows to 500 ms. @default '20ms' */
   readonly pollInterval?: Duration | undefined;
   /**
    * Modes `row` and `named`: the interval at which a session that holds locks verifies that its server is reachable and
@@ -58,7 +58,8 @@ export interface MysqlStoreOptions extends SqlServerOptions {
   /**
    * Mode `table`: the size of the store's pool. Modes `row` and `named`: the maximum number of sessions for held locks
    * and waits. Each wait uses one session. A held lock uses one (`row`) or shares one (`named`). The pool has up to
-   * three more connections for short statements.
+   * three more connections for short statements. In every mode, one further connection terminates the sessions of
+   * statements that have timed out.
    *
    * @default 10; 5 in mode `table` with `pool`
    */
@@ -109,6 +110,7 @@ export interface MysqlSettings extends Omit<Values<typeof RULES>, 'pool' | 'conn
   readonly address: string;
   readonly tables: LockTables;
   readonly maxConnections: number;
+  readonly poolSize: number;
 }
 
 /** @throws LockOptionsError */
@@ -136,6 +138,7 @@ export function readMysqlOptions(given: MysqlStoreOptions, place: string = SHAPE
     address: addressOf(template?.config.connectionConfig ?? config, 3306),
     tables,
     maxConnections,
+    poolSize: limit === Infinity ? connectionLimit : limit,
   };
 }
 

@@ -24,8 +24,7 @@ function createStore(options: MysqlStoreOptions): LockStore {
   const setup = new MysqlSetup(settings, driver);
   switch (settings.mode) {
     case 'table': {
-      const connections = settings.source.config.connectionLimit || settings.maxConnections;
-      const timing = { ...settings, fastPollInterval: settings.pollInterval, connections };
+      const timing = { ...settings, fastPollInterval: settings.pollInterval };
       return serverTableStore(new LeaseDialect(setup, driver), driver, timing);
     }
     case 'row':

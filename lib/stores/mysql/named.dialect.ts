@@ -2,7 +2,7 @@ import { keyHash } from '../sql/key-hash.js';
 import { readNumber, unlessNull } from '../sql/read-value.js';
 import type { SessionQuery, SessionClaim, SessionDialect } from '../sql/session/session.dialect.js';
 import type { WrittenHold } from './holds.js';
-import { enterSession, type ServerSession } from './server-session.js';
+import { enterSession, type SavedSettings } from './server-session.js';
 import { SessionModes } from './session-modes.js';
 
 // MySQL and MariaDB have no common value for an infinite GET_LOCK() timeout.
@@ -43,7 +43,7 @@ export class NamedDialect extends SessionModes implements SessionDialect {
     return this.holds.sweep(query, `COALESCE(IS_USED_LOCK(${this.#nameOf('id')}), -1) <> connection`);
   }
 
-  protected enter(query: SessionQuery): Promise<ServerSession> {
+  protected enter(query: SessionQuery): Promise<SavedSettings> {
     return enterSession(query, { autocommit: 1, wait_timeout: this.idleTimeoutSeconds });
   }
 

@@ -4,7 +4,7 @@ import type { SessionQuery, SessionClaim, SessionDialect } from '../sql/session/
 import type { WrittenHold } from './holds.js';
 import { errorNumber } from './mysql.errors.js';
 import { NOW } from './mysql.time.js';
-import { enterSession, type ServerSession } from './server-session.js';
+import { enterSession, type SavedSettings } from './server-session.js';
 import { SessionModes } from './session-modes.js';
 
 /** The errors of MySQL and MariaDB, respectively, when NOWAIT finds the row locked. */
@@ -91,7 +91,7 @@ export class MysqlRowDialect extends SessionModes implements SessionDialect {
     return rows.length === SWEEP_LIMIT && removed > 0;
   }
 
-  protected enter(query: SessionQuery): Promise<ServerSession> {
+  protected enter(query: SessionQuery): Promise<SavedSettings> {
     const settings = {
       autocommit: 0,
       innodb_lock_wait_timeout: SHORT_WAIT_SECONDS,

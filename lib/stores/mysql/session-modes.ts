@@ -8,7 +8,7 @@ import { Holds, type WrittenHold } from './holds.js';
 import { endedByServer, isMissingTable, toLockError } from './mysql.errors.js';
 import type { MysqlSettings } from './mysql.options.js';
 import type { MysqlSetup } from './mysql.setup.js';
-import { endSession, isBusy, kill, leaveSession, type ServerSession } from './server-session.js';
+import { isBusy, kill, leaveSession, type SavedSettings } from './server-session.js';
 
 // By default, the server keeps the session of a client that vanished without disconnecting for eight hours.
 const MIN_IDLE_TIMEOUT_MS = 60_000;
@@ -20,7 +20,6 @@ export abstract class SessionModes {
   readonly fifo = false;
   readonly restore = leaveSession;
   readonly isQueued = isBusy;
-  readonly terminate = endSession;
   readonly endedByServer = endedByServer;
   readonly toLockError = toLockError;
   #holds: Holds | undefined;
@@ -31,7 +30,7 @@ export abstract class SessionModes {
   ) {}
 
   /** Configures a session for locking. */
-  protected abstract enter(query: SessionQuery): Promise<ServerSession>;
+  protected abstract enter(query: SessionQuery): Promise<SavedSettings>;
   /** Returns the holder of a key. */
   protected abstract find(query: SessionQuery, key: string): Promise<WrittenHold | undefined>;
 
@@ -64,7 +63,7 @@ export abstract class SessionModes {
   }
 
   /** Prepares a new session, and creates the tables again if the server has lost them. */
-  async prepare(query: SessionQuery): Promise<ServerSession> {
+  async prepare(query: SessionQuery): Promise<SavedSettings> {
     try {
       await this.holds.check(query);
     } catch (error) {

@@ -1,7 +1,7 @@
 import { readBoolean, readText } from '../sql/read-value.js';
 import type { RunSql, SqlResult } from '../sql/sql.connection.js';
 import type { Renewals } from '../sql/table/lock.table.js';
-import type { HashedLease, TableDialect, TableStatements } from '../sql/table/table.dialect.js';
+import type { HashedLease, HashedOwner, TableDialect, TableStatements } from '../sql/table/table.dialect.js';
 import type { MysqlDriver } from './mysql.driver.js';
 import { isConflict, isMissingTable, toLockError } from './mysql.errors.js';
 import type { MysqlSetup } from './mysql.setup.js';
@@ -38,6 +38,15 @@ export class LeaseDialect implements TableDialect {
 
   wasLive({ changes }: SqlResult): boolean {
     return changes > 0;
+  }
+
+  async abandon(run: RunSql, { id, owner }: HashedOwner): Promise<void> {
+    const { lock, waiter } = this.setup.tables;
+    const row = `${lock} WHERE ${ON_PRIMARY} AND id = ? AND owner IN (?, '')`;
+    await run(`DELETE FROM ${waiter} WHERE owner = ?`, [owner]);
+    // A DELETE would also wait for the row of another owner.
+    const { rows } = await run(`SELECT 1 AS found FROM ${row}`, [id, owner]);
+    if (rows.length > 0) await run(`DELETE FROM ${row}`, [id, owner]);
   }
 
   /**

@@ -1,7 +1,7 @@
 import { bind, statement, type Statement } from '../sql/statement.js';
 import type { TableStatements } from '../sql/table/table.dialect.js';
 import type { MysqlTables } from './mysql.tables.js';
-import { milliseconds, NOW, CLOCK } from './mysql.time.js';
+import { milliseconds, NOW, CLOCK, EPOCH } from './mysql.time.js';
 import { ON_PRIMARY } from './primary.js';
 import { TOKEN_ROWS } from './tokens.js';
 
@@ -19,8 +19,6 @@ export const placeholders = (values: readonly unknown[]): string => values.map((
 /** Builds the {@link TableStatements} in SQL that both MySQL and MariaDB accept. */
 export function tableStatements(tables: MysqlTables): TableStatements {
   const { lock, waiter, fence } = tables;
-  const dequeue = sql(`DELETE FROM ${waiter} WHERE owner = @owner`);
-  const remove = sql(`DELETE FROM ${lock} WHERE ${ON_PRIMARY} AND id = @id AND owner IN (@owner, '')`);
   const ownTicket = `(SELECT own.ticket FROM ${waiter} AS own WHERE own.owner = @owner)`;
   // An owner without a ticket ranks behind all existing tickets.
   const nobodyAhead = (blocks: string): string => `NOT EXISTS (
@@ -99,7 +97,6 @@ export function tableStatements(tables: MysqlTables): TableStatements {
     // An expired row counts as released, even though it still exists.
     release: sql(`DELETE FROM ${lock} WHERE ${ON_PRIMARY} AND id = @id AND owner = @owner AND expires_at > ${NOW}`),
     forceRelease: sql(`DELETE FROM ${lock} WHERE ${ON_PRIMARY} AND id = @id AND expires_at > ${NOW}`),
-    abandon: [dequeue, remove],
 
     inspect: sql(inspection('held.id = @id')),
     // Compares bytes, because the column's collation ignores case and accents.
@@ -128,7 +125,8 @@ function sweep(table: string, primaryKey: string): Statement {
  * The statement writes two rows for the same key. The first is an expired placeholder: it locks the key's row, and
  * raises the counter to the clock (see {@link TOKEN_ROWS}). The second is the lease. So the token is drawn while the
  * key is locked, and a claim that waits for a locked row holds nothing that other keys need. If the key is free but has
- * waiters, the placeholder stays until the next claim or sweep.
+ * waiters, the placeholder stays until the next claim or sweep. It expired in 1970, so a clock that steps back
+ * cannot turn it into a lease.
  *
  * Assignments run from left to right and see earlier assignments, except in MariaDB's SIMULTANEOUS_ASSIGNMENT mode. The
  * condition has the same value either way, because `expires_at` is assigned last.
@@ -139,7 +137,7 @@ function claim({ lock }: MysqlTables, inTurn: string, label = text('@label', 255
   const wins = `${isLease} AND IF(${expired}, VALUES(owner) <> '', owner = @owner)`;
   return sql(`
     INSERT INTO ${lock} (id, fence, lock_key, label, owner, acquired_at, expires_at) VALUES
-      (IF(${ON_PRIMARY}, @id, NULL), ${TOKEN_ROWS.floor}, ${text('@key', 1_000)}, '', '', ${NOW}, ${NOW}),
+      (IF(${ON_PRIMARY}, @id, NULL), ${TOKEN_ROWS.floor}, ${text('@key', 1_000)}, '', '', ${NOW}, ${EPOCH}),
       (@id, ${TOKEN_ROWS.next}, '', ${label}, IF(${inTurn}, @owner, ''), ${NOW}, ${later('@ttl')})
     ON DUPLICATE KEY UPDATE
       fence = GREATEST(fence, IF(

@@ -1,16 +1,21 @@
 import { createHash } from 'node:crypto';
 import type { Socket } from 'node:net';
+import { WakeSignal } from '../../utils/wake-signal.js';
 import { PG_PLAIN } from '../sql/plain-results.js';
-import { PooledConnection } from '../sql/pooled.connection.js';
+import { PooledConnection, type Lender } from '../sql/pooled.connection.js';
 import type { SqlResult } from '../sql/sql.connection.js';
 import type { PgClient, PgResult } from './postgres.client.js';
-import { isNotPrepared, isReadOnly } from './postgres.errors.js';
+import { isNotPrepared, isReadOnly, isSocketError } from './postgres.errors.js';
 import { IS_READ_ONLY } from './postgres.server.js';
+import { requestCancel } from './server-session.js';
 
 /** Whether prepared statements are used. Disabled permanently once a transaction pooler is detected. */
 export interface Preparing {
   on: boolean;
 }
+
+/** How long a cancelled statement has to end. Without a reply by then, the pooler has not passed it on, or the connection is dead. */
+const CANCEL_GRACE_MS = 500;
 
 // Statement names are derived from the SQL, so that a name means the same statement on every connection.
 const names = new Map<string, string>();
@@ -27,15 +32,18 @@ function nameOf(text: string): string {
 /** A connection that is checked out of a pg pool. */
 export class PgConnection extends PooledConnection<PgClient, PgResult> {
   protected readonly isReadOnly = isReadOnly;
+  protected readonly isSocketError = isSocketError;
   protected readonly readOnlyQuery = `SELECT ${IS_READ_ONLY}::text AS read_only`;
   #onNotice: ((message: unknown) => void) | undefined;
+  #onLateReply: (() => void) | undefined;
 
   constructor(
     client: PgClient,
     address: string,
+    lender: Lender,
     private readonly preparing: Preparing,
   ) {
-    super(client, `PostgreSQL at ${address}`);
+    super(client, `PostgreSQL at ${address}`, lender);
   }
 
   /** Calls `notify` with the payload of each NOTIFY that this connection receives. */
@@ -47,7 +55,8 @@ export class PgConnection extends PooledConnection<PgClient, PgResult> {
   protected send(text: string, values: readonly unknown[], done: (error: unknown, result?: PgResult) => void): void {
     const name = this.preparing.on && values.length > 0 ? nameOf(text) : undefined;
     const onReply = (error: unknown, result?: PgResult): void => {
-      if (result !== undefined || name === undefined || !isNotPrepared(error)) {
+      this.#onLateReply?.();
+      if (result !== undefined || name === undefined || this.isEnded || !isNotPrepared(error)) {
         done(error, result);
         return;
       }
@@ -55,7 +64,6 @@ export class PgConnection extends PooledConnection<PgClient, PgResult> {
       this.preparing.on = false;
       this.send(text, values, done);
     };
-    // Uses the callback API, because pg's promises cost more than the rest of the call.
     const promised = this.client.query({ text, values, name, types: PG_PLAIN.types }, onReply);
     (promised as Partial<PromiseLike<PgResult>> | undefined)?.then?.((result) => onReply(undefined, result), onReply);
   }
@@ -69,10 +77,19 @@ export class PgConnection extends PooledConnection<PgClient, PgResult> {
     super.release();
   }
 
-  protected discard(): void {
+  protected async discard(cancels: boolean): Promise<void> {
+    if (cancels) await this.#cancel();
     resetSocket(this.client);
     // The pool re-emits the errors of released clients, so the release waits until the socket has emitted its errors.
-    setImmediate(() => setImmediate(() => this.client.release(true)));
+    await new Promise((resolve) => setImmediate(() => setImmediate(resolve)));
+    this.client.release(true);
+  }
+
+  /** A pooler passes a cancel request on only while the client's connection is open. */
+  async #cancel(): Promise<void> {
+    const reply = new WakeSignal({ keepAlive: true });
+    this.#onLateReply = () => reply.notify();
+    if (await requestCancel(this.client)) await reply.sleep(CANCEL_GRACE_MS);
   }
 }
 

@@ -6,6 +6,11 @@ function sqlState(error: unknown): string | undefined {
   return typeof code === 'string' && /^[0-9A-Z]{5}$/.test(code) ? code : undefined;
 }
 
+/** Whether an error came from the socket or the client, and not from the server, whose errors have a severity. */
+export function isSocketError(error: unknown): boolean {
+  return (Object(error) as { severity?: unknown }).severity === undefined;
+}
+
 /** Whether the statement was rolled back by a deadlock or a serialization failure, and can be retried. */
 export function isConflict(error: unknown): boolean {
   const state = sqlState(error);

@@ -77,7 +77,8 @@ export interface PostgresStoreOptions extends SqlServerOptions {
   /**
    * Mode `table`: the size of the store's pool. Modes `row` and `advisory`: the maximum number of sessions for held
    * locks and waits; the pool has two more. Each wait uses one session. A held lock uses one (`row`) or shares one
-   * (`advisory`). A call that finds no free session fails with `LockUnavailableError`.
+   * (`advisory`). A call that finds no free session fails with `LockUnavailableError`. In every mode, one further
+   * connection terminates the sessions of statements that have timed out.
    *
    * @default 10; 5 in mode `table` with `pool`
    */
@@ -151,6 +152,7 @@ export interface PostgresSettings extends Omit<Values<typeof RULES>, 'pool' | 'c
   /** The idle time after which the server terminates a session that holds locks, in ms. */
   readonly idleTimeout: number;
   readonly maxConnections: number;
+  readonly poolSize: number;
   /** Whether the pool is large enough for LISTEN, which occupies one connection while there are waiters. */
   readonly listens: boolean;
 }
@@ -185,6 +187,7 @@ export function readPostgresOptions(given: PostgresStoreOptions, place: string =
     channel: channel ?? tables.lock,
     idleTimeout: Math.max(MIN_IDLE_TIMEOUT_MS, 6 * keepAlive),
     maxConnections,
+    poolSize: size === Infinity ? max : size,
     listens: size > 1 && max > 1,
   };
 }

@@ -1,15 +1,14 @@
-import { LockStoreError } from '../../core/errors/index.js';
 import { loadPackage, optionalPackage, type OptionalPackage } from '../../core/load-package.js';
-import { ClientPool } from '../sql/client.pool.js';
+import { ClientPool, type PoolSettings } from '../sql/client.pool.js';
 import { driverClass } from '../sql/pool-template.js';
+import type { Lender } from '../sql/pooled.connection.js';
 import type { PgClient, PgConfig, PgPool, PgSource, PgTemplate } from './postgres.client.js';
 import { PgConnection, type Preparing } from './postgres.connection.js';
 import { isReadOnly } from './postgres.errors.js';
+import { identifySession, terminateSessions } from './server-session.js';
 
 /** The store's pool. */
 interface OwnPool extends PgPool {
-  readonly options: { readonly max: number };
-  readonly totalCount: number;
   readonly idleCount: number;
   on(event: 'connect' | 'error', listener: (client: PgClient) => void): unknown;
   end(): Promise<void>;
@@ -18,34 +17,16 @@ interface OwnPool extends PgPool {
 /** Checks connections out of the store's pg pool. */
 export class PgSessions extends ClientPool<OwnPool, PgClient, PgConnection> {
   protected readonly isReadOnlyError = isReadOnly;
+  protected readonly identify = identifySession;
+  protected readonly terminate = terminateSessions;
   readonly #preparing: Preparing = { on: true };
 
-  constructor(
-    private readonly source: PgSource,
-    address: string,
-  ) {
-    super(address);
-  }
-
-  async connect(timeout: number, taken?: PgConnection): Promise<PgConnection> {
-    const pool = this.pool ?? (await this.ensurePool());
-    const end = performance.now() + timeout;
-    const left = (): number => Math.max(0, end - performance.now());
-    for (let next = taken; ; next = undefined) {
-      const connection = await (next ?? this.take(pool, timeout, left()));
-      if (!connection.isEnded) await this.initialized(connection, left());
-      if (!connection.isEnded) return connection;
-      // The connection ended right after checkout; the next one may be healthy.
-      if (left() === 0) throw this.timeoutError(timeout);
-    }
-  }
-
-  isReady(connection: PgConnection): boolean {
-    return !connection.isEnded;
+  constructor(private readonly settings: PoolSettings & { readonly source: PgSource }) {
+    super('PostgreSQL', settings);
   }
 
   protected async create(): Promise<OwnPool> {
-    const { config, template } = this.source;
+    const { config, template } = this.settings.source;
     const pool = template ? poolLike(template, config) : await ownPool(config);
     pool.on('connect', (client) => this.initialize(client, template, 'connect'));
     // Without a listener, an error on an idle connection would crash the process.
@@ -64,26 +45,12 @@ export class PgSessions extends ClientPool<OwnPool, PgClient, PgConnection> {
     pool.connect(done);
   }
 
-  protected open(client: PgClient): PgConnection {
-    return new PgConnection(client, this.address, this.#preparing);
+  protected open(client: PgClient, lender: Lender): PgConnection {
+    return new PgConnection(client, this.address, lender, this.#preparing);
   }
 
   protected idleCount({ idleCount }: OwnPool): number {
     return idleCount;
-  }
-
-  inUse({ idleCount, totalCount, options }: OwnPool): number | undefined {
-    return idleCount > 0 || totalCount < options.max ? undefined : totalCount;
-  }
-
-  timeoutError(timeout: number, inUse?: number): LockStoreError {
-    const within = `within ${Math.round(timeout)} ms`;
-    return new LockStoreError(
-      inUse === undefined
-        ? `no connection to PostgreSQL at ${this.address} ${within}`
-        : `all ${inUse} connections of the store to PostgreSQL at ${this.address} are in use, or still connecting: ` +
-            `none became free ${within}`,
-    );
   }
 }
 

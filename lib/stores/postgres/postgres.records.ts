@@ -35,7 +35,7 @@ function createRecords(options: PostgresRecordsOptions): RecordStore {
   const live = `id = @id AND owner = @owner AND expires_at > ${NOW}`;
   // Notifies only when there is a waiter, because the server serializes transactions that send notifications.
   const announced = `CASE WHEN awaited THEN pg_notify('${channel}', encode(id, 'hex'))::text END AS announced`;
-  const sessions = new PgSessions(settings.source, settings.address);
+  const sessions = new PgSessions(settings);
   const dialect = {
     name: 'postgres',
     pool: sessions,

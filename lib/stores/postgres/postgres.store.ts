@@ -30,10 +30,10 @@ export function postgresStore(options: PostgresStoreOptions): LockStore {
 }
 
 export function storeOf(settings: PostgresSettings): LockStore {
-  const sessions = new PgSessions(settings.source, settings.address);
+  const sessions = new PgSessions(settings);
   if (settings.mode === 'table') {
     const push = settings.listens ? new PgListener(sessions, settings) : undefined;
-    const timing = { ...settings, fastPollInterval: 20, connections: settings.maxConnections };
+    const timing = { ...settings, fastPollInterval: 20 };
     return serverTableStore(new PostgresTableDialect(settings), sessions, timing, push);
   }
   const Dialect = settings.mode === 'row' ? PostgresRowDialect : AdvisoryDialect;

@@ -1,23 +1,26 @@
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { StoreInspection } from '../../core/contract/index.js';
 import { keyHash } from '../sql/key-hash.js';
 import { readBigint, readNumber, readText } from '../sql/read-value.js';
 import type { SessionQuery } from '../sql/session/session.dialect.js';
-import type { SqlPool } from '../sql/sql.connection.js';
+import type { SessionId, SqlPool } from '../sql/sql.connection.js';
 import { refuseTransactionPooling } from './pooling.js';
 import { endedByServer, toLockError } from './postgres.errors.js';
 import type { PostgresSettings } from './postgres.options.js';
 import { PostgresSetup } from './postgres.setup.js';
 import { drawToken } from './postgres.tokens.js';
+import { SESSION_START, terminateSessions } from './server-session.js';
 import { readHolder, setLabel, type HolderRow } from './session-label.js';
-import { restoreSettings, setLimits, terminateSession, waitsForLock, type SessionId } from './session-settings.js';
+import { applySettings, setLimits, type SavedSettings } from './session-settings.js';
+
+const TERMINATION_POLL_MS = 10;
 
 /** The base class of PostgreSQL's `row` and `advisory` dialects. */
 export abstract class PostgresSessionDialect {
   readonly name = 'postgres';
   readonly setup: PostgresSetup;
   readonly setLabel = setLabel;
-  readonly restore = restoreSettings;
-  readonly isQueued = waitsForLock;
+  readonly restore = applySettings;
   readonly endedByServer = endedByServer;
   readonly toLockError = toLockError;
 
@@ -42,12 +45,13 @@ export abstract class PostgresSessionDialect {
     return refuseTransactionPooling(pool, this.settings);
   }
 
-  prepare(query: SessionQuery): Promise<SessionId> {
+  prepare(query: SessionQuery): Promise<SavedSettings> {
     return setLimits(query, this.settings.idleTimeout);
   }
 
-  terminate(query: SessionQuery, id: SessionId): Promise<void> {
-    return terminateSession(query, id, this.settings.commandTimeout);
+  async isQueued(query: SessionQuery, { id }: SessionId): Promise<boolean> {
+    const { rows } = await query('SELECT FROM pg_locks WHERE pid = $1 AND NOT granted LIMIT 1', [id]);
+    return rows.length > 0;
   }
 
   async inspect(query: SessionQuery, key: string): Promise<StoreInspection | undefined> {
@@ -56,17 +60,20 @@ export abstract class PostgresSessionDialect {
   }
 
   async forceRelease(query: SessionQuery, key: string): Promise<boolean> {
-    let existed = false;
-    for (const holder of await this.holders(query, key)) {
-      const pid = readNumber(holder['pid'], 'pid');
-      const { rows } = await query(
-        'SELECT extract(epoch FROM backend_start)::text AS start FROM pg_stat_activity WHERE pid = $1',
-        [pid],
-      );
-      if (rows[0] === undefined) continue;
-      await this.terminate(query, { pid, start: readText(rows[0]['start'], 'start'), before: {} });
-      existed = true;
+    const { commandTimeout } = this.settings;
+    const pids = (await this.holders(query, key)).map((holder) => readNumber(holder['pid'], 'pid'));
+    const { rows } = await query(
+      `SELECT pid::text, ${SESSION_START} AS start FROM pg_stat_activity WHERE pid = ANY($1::int[])`,
+      [pids],
+    );
+    const sessions = rows.map(({ pid, start }) => ({ id: readNumber(pid, 'pid'), epoch: readText(start, 'start') }));
+    const end = performance.now() + commandTimeout;
+    while ((await terminateSessions(query, sessions)).length > 0) {
+      if (performance.now() > end) {
+        throw new Error(`the holder's session was terminated, but is still running after ${commandTimeout} ms`);
+      }
+      await sleep(TERMINATION_POLL_MS);
     }
-    return existed;
+    return sessions.length > 0;
   }
 }

@@ -1,9 +1,15 @@
 import { readBigint, readBoolean, readText, unlessNull } from '../sql/read-value.js';
 import type { RunSql, SqlResult } from '../sql/sql.connection.js';
-import { bind, statement, type Statement } from '../sql/statement.js';
+import { bind, parameters, statement, type Statement } from '../sql/statement.js';
 import type { LockTables } from '../sql/table-names.js';
 import type { Renewals } from '../sql/table/lock.table.js';
-import type { HashedLease, TableBatches, TableDialect, TableStatements } from '../sql/table/table.dialect.js';
+import type {
+  HashedLease,
+  HashedOwner,
+  TableBatches,
+  TableDialect,
+  TableStatements,
+} from '../sql/table/table.dialect.js';
 import { isConflict, isMissingTable, isRowError, toLockError } from './postgres.errors.js';
 import type { PostgresSettings } from './postgres.options.js';
 import { PostgresSetup } from './postgres.setup.js';
@@ -55,6 +61,11 @@ export class PostgresTableDialect implements TableDialect {
     return rows[0] !== undefined && readBoolean(rows[0]['live'], 'live');
   }
 
+  async abandon(run: RunSql, owner: HashedOwner): Promise<void> {
+    const { abandon } = this.statements;
+    await run(abandon.text, parameters(abandon, owner));
+  }
+
   async renew(run: RunSql, leases: readonly HashedLease[]): Promise<Renewals> {
     const { rows } = await run(this.statements.renewal, columnsOf(leases, ['id', 'owner', 'ttl']));
     return new Map(
@@ -95,6 +106,8 @@ const unnest = (...types: string[]): string =>
 interface PostgresStatements extends TableStatements {
   /** The table names for which the statements were built. */
   readonly names: LockTables;
+  /** `@id @owner`. Removes the owner's ticket and row. */
+  readonly abandon: Statement;
   /**
    * Renews many leases: arrays of hashes, owners and lease times in ms. Returns `owner` and `renewed` for each live
    * one. It skips a row that another transaction has locked, because waiting for one key would cost all others their
@@ -228,12 +241,7 @@ function tableStatements(names: LockTables, channel: string): PostgresStatements
     claimDequeues: true,
     release: sql(removal('owner = @owner')),
     forceRelease: sql(removal(`expires_at > ${NOW}`)),
-    // A DELETE cannot see a row whose commit is in flight, whereas an INSERT waits for it.
-    settle: sql(`
-      INSERT INTO ${lock} AS held (id, key, owner, label, acquired_at, expires_at) VALUES (@id, '', @owner, '', ${NOW}, ${NOW})
-      ON CONFLICT (id) DO UPDATE SET owner = held.owner WHERE false`),
-    abandon: [
-      sql(`
+    abandon: sql(`
         WITH mine AS (
           DELETE FROM ${waiter} WHERE owner = @owner RETURNING 1
         ), gone AS (
@@ -245,7 +253,6 @@ function tableStatements(names: LockTables, channel: string): PostgresStatements
           ORDER BY queued.ticket LIMIT 1
         )
         SELECT pg_notify('${channel}', owner)::text FROM head`),
-    ],
     inspect: sql(inspection('held.id = @id')),
     list: sql(
       `${inspection("starts_with(held.key, @prefix) AND NOT (starts_with(held.key, @exclude) AND @exclude <> '')")} LIMIT @limit`,

@@ -2,115 +2,150 @@ import { isPromise } from 'node:util/types';
 import { LockStoreError } from '../../core/errors/index.js';
 import { within } from '../shared/bounded.js';
 import { clearDeadline, setDeadline, type Expirable } from '../shared/deadline.js';
+import { ConnectionSlots } from './connection-slots.js';
 import { connectListeners, type PoolEvents } from './pool-template.js';
-import type { StatementCaller } from './pooled.connection.js';
+import type { Lender, PooledClient, PooledConnection } from './pooled.connection.js';
+import { Reaper } from './reaper.js';
 import {
   NotPrimaryError,
-  type SqlConnection,
+  type Priority,
+  type RunSql,
+  type SessionId,
   type SqlPool,
-  type SqlResult,
   type StatementLimits,
+  type Turn,
 } from './sql.connection.js';
 
 /** How long an idle connection has to reply when it is verified. A false alarm costs only a new connection. */
 const VERIFY_TIMEOUT_MS = 2_000;
 
-/** A connection that is checked out of its pool. */
-interface CheckedOutConnection extends SqlConnection {
-  readonly client: object;
-  onFailure: (() => void) | undefined;
-  execute(text: string, params: readonly unknown[], timeout: number, caller: StatementCaller): void;
-  giveUp(timeout: number): void;
+/** Sessions, the listener and the start-up need few connections, and must not wait behind a backlog of calls. */
+const DEFAULT_TURN: Turn = { priority: 'release' };
+
+export interface PoolSettings extends StatementLimits {
+  /** Host, port and database, for messages. */
+  readonly address: string;
+  /** The size of the driver's pool. */
+  readonly poolSize: number;
 }
 
-/** A caller that waits for a pooled connection. */
-interface Checkout<Connection> extends Expirable {
-  /** Whether the pool has called back. */
-  called: boolean;
-  /** Whether the connection is checked out for the first time, or is not initialized yet. */
-  isNew: boolean;
-  /** Called once, with a connection or an error. */
-  take(error: unknown, connection?: Connection): void;
+/** A caller that waits for the driver's pool. */
+interface Checkout extends Expirable {
+  readonly reject: (error: unknown) => void;
 }
 
-/** Manages the store's own connection pool, which is created on first use. */
+/**
+ * Manages the store's own connection pool, which is created on first use.
+ *
+ * The server never has more than `poolSize + 1` of its sessions. Each connection takes one of `poolSize` slots. If it is closed while a
+ * statement runs, its slot stays taken until the {@link Reaper} has terminated the session, over the one further connection.
+ */
 export abstract class ClientPool<
   Pool,
-  Client extends { release(): void },
-  Connection extends CheckedOutConnection,
+  Client extends PooledClient,
+  Connection extends PooledConnection<Client>,
 > implements SqlPool {
+  readonly address: string;
   protected pool: Pool | undefined;
+  readonly #limits: StatementLimits;
+  /** The product and its address, for messages. */
+  readonly #server: string;
+  readonly #slots: ConnectionSlots;
+  readonly #reaper = new Reaper({
+    terminate: (sessions) => this.#terminate(sessions),
+    onUnreachable: (error) => this.#onUnreachable(error),
+    isAwaited: () => this.#slots.hasWaiters,
+  });
+  /** The discarded connections whose sessions may still exist. */
+  readonly #terminations = new Set<Promise<void>>();
+  /** Tracked here because a closing pool may never call back. */
+  readonly #checkouts = new Set<Checkout>();
+  /** The sessions of the clients that have been prepared; `undefined` where the server does not identify them. */
+  readonly #sessions = new WeakMap<Client, SessionId | undefined>();
+  /** The connect listeners of the application, as they run for each new client. */
+  readonly #listeners = new WeakMap<Client, Promise<unknown>>();
   #creating: Promise<Pool> | undefined;
   #closed = false;
-  /** Callers waiting for a connection. They are tracked here because a closing pool may never call them back. */
-  readonly #waiting = new Set<Checkout<Connection>>();
-  /** Clients that were checked out before. The server may close a new one at once, which shows only a tick later. */
-  readonly #used = new WeakSet<Client>();
-  /** Clients for which the application's connect listeners are still running, or have failed. */
-  readonly #initializing = new WeakMap<object, Promise<void>>();
-  readonly #onFailure = (): void => this.#verifyIdle();
 
-  constructor(readonly address: string) {}
+  constructor(product: string, settings: PoolSettings) {
+    const { address, poolSize } = settings;
+    this.address = address;
+    this.#limits = settings;
+    this.#server = `${product} at ${address}`;
+    this.#slots = new ConnectionSlots(poolSize, (timeout) => this.#exhaustedError(timeout));
+  }
 
-  /** @param taken a connection that is already checked out, to be tried first */
-  abstract connect(timeout: number, taken?: Connection): Promise<Connection>;
   protected abstract create(): Promise<Pool>;
   protected abstract end(pool: Pool): Promise<void>;
   /** Checks out a client. `done` may be called more than once. */
   protected abstract checkOut(pool: Pool, done: (error: unknown, client?: Client) => void): void;
   /** Wraps a client. Called in the same tick as the checkout. */
-  protected abstract open(client: Client): Connection;
+  protected abstract open(client: Client, lender: Lender): Connection;
   /** The number of connections that the pool would hand out at once. */
   protected abstract idleCount(pool: Pool): number;
   /** Whether an error of the driver says that the server, or the session, is read-only. */
   protected abstract isReadOnlyError(error: unknown): boolean;
-  /** Whether the statement can be sent on a connection right after checkout, without the checks of {@link connect}. */
-  abstract isReady(connection: Connection, text: string): boolean;
-  /** Returns the number of connections if all are in use, and `undefined` otherwise. */
-  abstract inUse(pool: Pool): number | undefined;
-  /** Creates the error for a checkout timeout. @param inUse the result of {@link inUse} when the checkout began */
-  abstract timeoutError(timeout: number, inUse: number | undefined): LockStoreError;
+  /** Asks the server for the identity of a new client's session. */
+  protected abstract identify(run: RunSql, client: Client): Promise<SessionId>;
+  /** Terminates sessions, and returns those that still exist. */
+  protected abstract terminate(run: RunSql, sessions: readonly SessionId[]): Promise<readonly SessionId[]>;
 
-  async close(): Promise<void> {
-    this.#closed = true;
-    for (const checkout of this.#waiting) this.giveUp(checkout, this.#closedError());
-    const pool = await this.#creating?.catch(() => undefined);
-    if (pool) await this.end(pool);
-  }
-
-  run(text: string, params: readonly unknown[], limits: StatementLimits): Promise<SqlResult> {
-    const { pool } = this;
-    if (pool === undefined) return this.runOn(undefined, text, params, limits);
-    return new Promise((resolve, reject) => {
-      const call = new StatementCall(this, this.inUse(pool), text, params, limits, resolve, reject);
-      this.#take(pool, limits.connectTimeout, call);
-    });
-  }
-
-  /** @param taken a connection that is already checked out */
-  async runOn(
-    taken: Connection | undefined,
-    text: string,
-    params: readonly unknown[],
-    { connectTimeout, commandTimeout }: StatementLimits,
-  ): Promise<SqlResult> {
-    const connection = await this.connect(connectTimeout, taken);
-    try {
-      return await connection.query(text, params, commandTimeout);
-    } finally {
-      connection.release();
+  async connect(timeout: number, turn = DEFAULT_TURN): Promise<Connection> {
+    const pool = this.pool ?? (await this.#ensurePool());
+    const { priority, isPatient } = turn;
+    let end = performance.now() + timeout;
+    const left = (): number => Math.max(0, end - performance.now());
+    for (;;) {
+      if (this.#closed) throw this.#closedError();
+      if (!this.#slots.tryTake(priority)) {
+        this.#reaper.retry();
+        await this.#slots.wait(turn, timeout);
+        if (isPatient) end = performance.now() + timeout;
+      }
+      const connection = await this.#checkOut(pool, this.#lender(priority), timeout, left());
+      if (!this.#sessions.has(connection.client)) await this.#prepare(connection, left);
+      if (!connection.isEnded) return connection;
+      // The connection ended right after checkout; the next one may be healthy.
+      if (left() === 0) throw this.#timeoutError(timeout);
     }
+  }
+
+  async terminated(): Promise<void> {
+    if (this.#terminations.size === 0) return;
+    await within(Promise.all(this.#terminations), this.#limits.commandTimeout, 'the termination of a session');
   }
 
   isReadOnly(error: unknown): boolean {
     return error instanceof NotPrimaryError || this.isReadOnlyError(error);
   }
 
-  giveUp(checkout: Checkout<Connection>, error: LockStoreError): void {
-    if (this.#waiting.delete(checkout)) checkout.take(error);
+  async close(): Promise<void> {
+    this.#closed = true;
+    this.#slots.rejectWaiters(this.#closedError());
+    this.#reaper.retry();
+    await this.terminated().catch(() => undefined);
+    this.#reaper.stop();
+    for (const checkout of this.#checkouts) this.#giveUp(checkout, this.#closedError());
+    const pool = await this.#creating?.catch(() => undefined);
+    if (pool) await this.end(pool);
   }
 
-  protected ensurePool(): Promise<Pool> {
+  /** Runs the listeners that the application's pool has for `event` on a new client of the store's pool. */
+  protected initialize(client: Client, template: PoolEvents | undefined, event: string): void {
+    const running = connectListeners(template, event).map(async (listener) => {
+      const result = listener.call(template, client);
+      // Not any thenable: the query object of mysql2 has a then() that throws.
+      if (isPromise(result)) await result;
+    });
+    if (running.length === 0) return;
+    const done = Promise.all(running);
+    // Reported to the caller that takes the client.
+    done.catch(() => undefined);
+    this.#listeners.set(client, done);
+  }
+
+  #ensurePool(): Promise<Pool> {
+    if (this.#closed) return Promise.reject(this.#closedError());
     this.#creating ??= this.create().then(
       (pool) => (this.pool = pool),
       (error: unknown) => {
@@ -121,77 +156,115 @@ export abstract class ClientPool<
     return this.#creating;
   }
 
-  /** Runs the listeners that the application's pool has for `event` on a new client of the store's pool. */
-  protected initialize(client: Client, template: PoolEvents | undefined, event: string): void {
-    const listeners = connectListeners(template, event);
-    if (listeners.length === 0) return;
-    const running = listeners.map(async (listener) => {
-      const result = listener.call(template, client);
-      // Not any thenable: the query object of mysql2 has a then() that throws.
-      if (isPromise(result)) await result;
-    });
-    const done = Promise.all(running).then(() => void this.#initializing.delete(client));
-    // Reported to the caller that takes the client.
-    done.catch(() => undefined);
-    this.#initializing.set(client, done);
+  /** Returns the lender of a connection that has a slot. */
+  #lender(priority: Priority): Lender {
+    return {
+      onFailure: () => this.#verifyIdle(),
+      onReleased: (hasReplied) => this.#slots.free(priority, hasReplied),
+      onDiscarded: (closed, session) => {
+        const termination = closed
+          .then(() => session && this.#reaper.reap(session))
+          .then(() => {
+            this.#terminations.delete(termination);
+            this.#slots.free(priority, false);
+          });
+        this.#terminations.add(termination);
+        return termination;
+      },
+    };
   }
 
-  /** Waits for the connect listeners, which may select the schema or the role. Destroys the connection if they fail. */
-  protected async initialized(connection: Connection, timeout: number): Promise<void> {
-    const running = this.#initializing.get(connection.client);
-    if (running === undefined) return;
+  /**
+   * Checks out a client. Unless that succeeds, the slot is freed when the driver has given up too.
+   *
+   * @param left the remainder of `timeout`, in ms
+   */
+  #checkOut(pool: Pool, lender: Lender, timeout: number, left = timeout): Promise<Connection> {
+    return new Promise((resolve, reject) => {
+      const onLate = (): void => this.#giveUp(checkout, this.#timeoutError(timeout));
+      const checkout: Checkout = { dueAt: Infinity, slot: 0, onLate, reject };
+      let isCalled = false;
+      this.#checkouts.add(checkout);
+      setDeadline(checkout, left);
+      const done = (error: unknown, client?: Client): void => {
+        // A wrapper may both call back and return a promise.
+        if (isCalled) return;
+        isCalled = true;
+        clearDeadline(checkout);
+        if (this.#checkouts.delete(checkout) && client !== undefined) {
+          const connection = this.open(client, lender);
+          connection.session = this.#sessions.get(client);
+          resolve(connection);
+          return;
+        }
+        client?.release();
+        lender.onReleased(false);
+        reject(error);
+      };
+      try {
+        this.checkOut(pool, done);
+      } catch (error) {
+        done(error);
+      }
+    });
+  }
+
+  #giveUp(checkout: Checkout, error: LockStoreError): void {
+    this.#checkouts.delete(checkout);
+    clearDeadline(checkout);
+    checkout.reject(error);
+  }
+
+  /**
+   * Waits for the connect listeners, which may select the schema or the role, and identifies the session. Destroys the connection if a
+   * listener fails.
+   *
+   * @param left returns the remaining time, in ms
+   */
+  async #prepare(connection: Connection, left: () => number): Promise<void> {
+    const { client } = connection;
+    const listeners = this.#listeners.get(client);
     try {
-      await within(running, timeout, 'a connect listener of the pool');
+      if (listeners && !connection.isEnded) await within(listeners, left(), 'a connect listener of the pool');
     } catch (error) {
       connection.destroy();
       throw error;
     }
-  }
-
-  /** @param left the remainder of `timeout`, in ms */
-  protected take(pool: Pool, timeout: number, left = timeout): Promise<Connection> {
-    const inUse = this.inUse(pool);
-    return new Promise((resolve, reject) => {
-      const checkout: Checkout<Connection> = {
-        dueAt: Infinity,
-        slot: 0,
-        called: false,
-        isNew: true,
-        take: (error, connection) => {
-          clearDeadline(checkout);
-          if (connection === undefined) reject(error);
-          else resolve(connection);
-        },
-        onLate: () => this.giveUp(checkout, this.timeoutError(timeout, inUse)),
-      };
-      this.#take(pool, left, checkout);
-    });
-  }
-
-  #take(pool: Pool, timeout: number, checkout: Checkout<Connection>): void {
-    if (this.#closed) {
-      checkout.take(this.#closedError());
-      return;
+    try {
+      connection.session = await this.identify(this.#runOn(connection), client);
+    } catch (error) {
+      if (connection.isEnded && error instanceof LockStoreError) throw error;
+      // Otherwise the caller tries another connection, or this is a proxy that does not know the statement.
     }
-    this.#waiting.add(checkout);
-    setDeadline(checkout, timeout);
-    this.checkOut(pool, (error, client) => {
-      // A wrapper may both call back and return a promise.
-      if (checkout.called) return;
-      checkout.called = true;
-      // The caller has timed out, or the pool has closed.
-      if (!this.#waiting.delete(checkout)) {
-        client?.release();
-      } else if (client === undefined) {
-        checkout.take(error);
-      } else {
-        checkout.isNew = !this.#used.has(client) || this.#initializing.has(client);
-        if (checkout.isNew) this.#used.add(client);
-        const connection = this.open(client);
-        connection.onFailure = this.#onFailure;
-        checkout.take(undefined, connection);
-      }
-    });
+    this.#sessions.set(client, connection.session);
+  }
+
+  #runOn(connection: Connection): RunSql {
+    return (text, params) => connection.query(text, params, this.#limits.commandTimeout);
+  }
+
+  /** Runs without a slot. The driver's pool has room, because it no longer counts the connections of these sessions. */
+  async #terminate(sessions: readonly SessionId[]): Promise<readonly SessionId[]> {
+    const { connectTimeout } = this.#limits;
+    // These statements never wait, so their session ends with its socket.
+    const lender: Lender = { onFailure: () => undefined, onReleased: () => undefined, onDiscarded: (closed) => closed };
+    const connection = await this.#checkOut(this.pool as Pool, lender, connectTimeout);
+    if (!this.#sessions.has(connection.client)) await this.#prepare(connection, () => connectTimeout);
+    try {
+      return await this.terminate(this.#runOn(connection), sessions);
+    } catch (error) {
+      if (connection.isEnded) throw error;
+      // The server has refused. Waiting for these sessions would take their slots out of use.
+      return [];
+    } finally {
+      connection.release();
+    }
+  }
+
+  #onUnreachable(error: unknown): void {
+    if (this.#closed) this.#reaper.stop();
+    // No slot can become free, so callers learn the reason now instead of timing out.
+    else if (this.#reaper.size === this.#slots.size) this.#slots.rejectWaiters(error);
   }
 
   /**
@@ -202,13 +275,15 @@ export abstract class ClientPool<
    */
   #verifyIdle(): void {
     const { pool } = this;
-    if (pool === undefined) return;
-    for (let left = this.idleCount(pool); left > 0; left -= 1) this.#verifyOne(pool).catch(() => undefined);
+    if (pool === undefined || this.#closed) return;
+    for (let left = this.idleCount(pool); left > 0 && this.#slots.tryTake('call'); left -= 1) {
+      this.#verifyOne(pool).catch(() => undefined);
+    }
   }
 
   async #verifyOne(pool: Pool): Promise<void> {
-    const connection = await this.take(pool, VERIFY_TIMEOUT_MS);
-    connection.onFailure = undefined;
+    const lender = { ...this.#lender('call'), onFailure: () => undefined };
+    const connection = await this.#checkOut(pool, lender, VERIFY_TIMEOUT_MS);
     try {
       await connection.verifyPrimary(VERIFY_TIMEOUT_MS);
     } finally {
@@ -216,53 +291,18 @@ export abstract class ClientPool<
     }
   }
 
+  #timeoutError(timeout: number): LockStoreError {
+    return new LockStoreError(`no connection to ${this.#server} within ${Math.round(timeout)} ms`);
+  }
+
+  #exhaustedError(timeout: number): LockStoreError {
+    return new LockStoreError(
+      `all ${this.#slots.size} connections of the store to ${this.#server} are in use, or still connecting: ` +
+        `none became free within ${Math.round(timeout)} ms`,
+    );
+  }
+
   #closedError(): LockStoreError {
     return new LockStoreError(`the connections to ${this.address} were closed`, { retryable: false });
-  }
-}
-
-/** Tracks a statement from checkout to reply. It is a single object because every lock runs two statements. */
-class StatementCall<Connection extends CheckedOutConnection> implements Checkout<Connection>, StatementCaller {
-  dueAt = Infinity;
-  slot = 0;
-  called = false;
-  isNew = true;
-  #connection: Connection | undefined;
-
-  constructor(
-    private readonly pool: Pick<
-      ClientPool<unknown, never, Connection>,
-      'isReady' | 'runOn' | 'giveUp' | 'timeoutError'
-    >,
-    private readonly inUse: number | undefined,
-    private readonly text: string,
-    private readonly params: readonly unknown[],
-    private readonly limits: StatementLimits,
-    private readonly resolve: (result: SqlResult | Promise<SqlResult>) => void,
-    private readonly reject: (error: unknown) => void,
-  ) {}
-
-  take(error: unknown, connection?: Connection): void {
-    const { pool, text, params, limits } = this;
-    if (connection !== undefined && !this.isNew && pool.isReady(connection, text)) {
-      this.#connection = connection;
-      connection.execute(text, params, limits.commandTimeout, this);
-      return;
-    }
-    clearDeadline(this);
-    if (connection === undefined) this.reject(error);
-    else this.resolve(pool.runOn(connection, text, params, limits));
-  }
-
-  onReply(error: unknown, result?: SqlResult): void {
-    this.#connection?.release();
-    if (result === undefined) this.reject(error);
-    else this.resolve(result);
-  }
-
-  onLate(): void {
-    const { connectTimeout, commandTimeout } = this.limits;
-    if (this.#connection !== undefined) this.#connection.giveUp(commandTimeout);
-    else this.pool.giveUp(this, this.pool.timeoutError(connectTimeout, this.inUse));
   }
 }

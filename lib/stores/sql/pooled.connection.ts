@@ -1,7 +1,7 @@
 import { LockStoreError } from '../../core/errors/index.js';
 import { clearDeadline, setDeadline, type Expirable } from '../shared/deadline.js';
 import { readBoolean } from './read-value.js';
-import { NotPrimaryError, type SqlConnection, type SqlResult } from './sql.connection.js';
+import { NotPrimaryError, type SessionId, type SqlConnection, type SqlResult } from './sql.connection.js';
 
 /** The members that pg and mysql2 clients have in common. */
 export interface PooledClient {
@@ -10,22 +10,36 @@ export interface PooledClient {
   release(): void;
 }
 
-/** The caller of a statement, which receives its reply or its timeout. */
-export interface StatementCaller extends Expirable {
-  /** Called once, with the result or the error. */
-  onReply(error: unknown, result?: SqlResult): void;
+/** The pool that a connection reports to. */
+export interface Lender {
+  /** Called when the connection broke, timed out or turned out to be read-only, which may be true of the whole pool. */
+  onFailure(): void;
+  /** @param hasReplied whether the server has replied to a statement since the checkout */
+  onReleased(hasReplied: boolean): void;
+  /**
+   * Called instead of {@link onReleased} when the connection cannot be reused.
+   *
+   * @param closed resolves when the client is closed
+   * @param session the session, if it may outlive the client and can be terminated
+   * @returns a promise that resolves when the session has ended
+   */
+  onDiscarded(closed: Promise<void>, session: SessionId | undefined): Promise<void>;
 }
 
-type Done<Reply> = (error: unknown, reply?: Reply) => void;
+interface PendingStatement extends Expirable {
+  readonly resolve: (result: SqlResult) => void;
+  readonly reject: (error: unknown) => void;
+}
 
 const RELEASED = new Error('the connection was returned to its pool');
 const ignore = (): void => undefined;
 
 /** A connection from checkout to release. It runs one statement at a time. */
-export abstract class PooledConnection<Client extends PooledClient, Reply> implements SqlConnection {
+export abstract class PooledConnection<Client extends PooledClient, Reply = unknown> implements SqlConnection {
   onEnded: ((cause: unknown) => void) | undefined;
-  /** Called when the connection broke, timed out or turned out to be read-only, which may be true of the whole pool. */
-  onFailure: (() => void) | undefined;
+  session: SessionId | undefined;
+  holdsLocks = false;
+  terminated: Promise<void> | undefined;
   /**
    * A query whose column `read_only` says whether the server is a replica or a demoted primary. It must work within a
    * transaction.
@@ -33,7 +47,8 @@ export abstract class PooledConnection<Client extends PooledClient, Reply> imple
   protected abstract readonly readOnlyQuery: string;
   /** The reason why the connection can no longer be used. */
   #endReason: Error | undefined;
-  #caller: StatementCaller | undefined;
+  #statement: PendingStatement | undefined;
+  #hasReplied = false;
   /**
    * Whether its server is read-only. It is then not reused: after a failover, a new connection reaches the new primary.
    */
@@ -49,6 +64,7 @@ export abstract class PooledConnection<Client extends PooledClient, Reply> imple
   constructor(
     readonly client: Client,
     private readonly server: string,
+    private readonly lender: Lender,
   ) {
     client.on('error', this.#onEnd);
     client.on('end', this.#onEnd);
@@ -60,7 +76,11 @@ export abstract class PooledConnection<Client extends PooledClient, Reply> imple
   }
 
   /** Sends a statement. `done` may be called more than once. */
-  protected abstract send(text: string, params: readonly unknown[], done: Done<Reply>): void;
+  protected abstract send(
+    text: string,
+    params: readonly unknown[],
+    done: (error: unknown, reply?: Reply) => void,
+  ): void;
 
   /** Parses the driver's reply. If it throws, the statement fails with that error. */
   protected abstract read(reply: Reply, text: string): SqlResult;
@@ -68,16 +88,28 @@ export abstract class PooledConnection<Client extends PooledClient, Reply> imple
   /** Whether an error says that the server, or the session, is read-only. */
   protected abstract isReadOnly(error: unknown): boolean;
 
-  /** Destroys the client. Called after this connection's listeners have been removed. */
-  protected abstract discard(): void;
+  /** Whether the error of a statement means that the socket has failed, so that the server may still be executing it. */
+  protected abstract isSocketError(error: unknown): boolean;
+
+  /**
+   * Destroys the client. Called after this connection's listeners have been removed. Never rejects.
+   *
+   * @param cancels whether a statement is in flight whose session cannot be terminated
+   */
+  protected abstract discard(cancels: boolean): Promise<void>;
 
   query(text: string, params: readonly unknown[], timeout: number): Promise<SqlResult> {
     return new Promise((resolve, reject) => {
-      const onReply: StatementCaller['onReply'] = (error, result) => {
-        if (result === undefined) reject(error);
-        else resolve(result);
-      };
-      this.execute(text, params, timeout, { dueAt: Infinity, slot: 0, onReply, onLate: () => this.giveUp(timeout) });
+      if (this.#endReason !== undefined) throw this.#endReason;
+      const onLate = (): void =>
+        this.#fail(new LockStoreError(`${this.server} did not reply within ${Math.round(timeout)} ms`));
+      const statement = (this.#statement = { dueAt: Infinity, slot: 0, onLate, resolve, reject });
+      setDeadline(statement, timeout);
+      try {
+        this.send(text, params, (error, reply) => this.#onReply(statement, text, error, reply));
+      } catch (error) {
+        this.#takeStatement()?.reject(error);
+      }
     });
   }
 
@@ -88,24 +120,6 @@ export abstract class PooledConnection<Client extends PooledClient, Reply> imple
     throw new NotPrimaryError();
   }
 
-  /** Works like {@link query}, but reports to `caller` instead of allocating a promise. */
-  execute(text: string, params: readonly unknown[], timeout: number, caller: StatementCaller): void {
-    this.#caller = caller;
-    try {
-      if (this.#endReason !== undefined) throw this.#endReason;
-      // Sent first, so that the bookkeeping overlaps with the round trip.
-      this.send(text, params, (error, reply) => this.#settle(caller, text, error, reply));
-    } catch (error) {
-      this.#settle(caller, text, error);
-    }
-    if (this.#caller === caller) setDeadline(caller, timeout);
-  }
-
-  /** Fails the connection because no reply arrived within `timeout` ms. */
-  giveUp(timeout: number): void {
-    this.#fail(new LockStoreError(`${this.server} did not reply within ${Math.round(timeout)} ms`));
-  }
-
   release(): void {
     if (this.#endReason !== undefined) return;
     if (this.#isStale) {
@@ -114,6 +128,7 @@ export abstract class PooledConnection<Client extends PooledClient, Reply> imple
     }
     this.#detach(RELEASED);
     this.client.release();
+    this.lender.onReleased(this.#hasReplied);
   }
 
   destroy(): void {
@@ -121,29 +136,42 @@ export abstract class PooledConnection<Client extends PooledClient, Reply> imple
     this.#end(new Error('the connection was destroyed'));
   }
 
-  #settle(caller: StatementCaller, text: string, error: unknown, reply?: Reply): void {
+  #onReply(statement: PendingStatement, text: string, error: unknown, reply?: Reply): void {
     // A wrapper may both call back and return a promise.
-    if (this.#caller !== caller) return;
-    this.#caller = undefined;
-    clearDeadline(caller);
-    if (error !== undefined && this.isReadOnly(error)) this.#markStale();
-    let result: SqlResult | undefined;
-    try {
-      if (reply !== undefined) result = this.read(reply, text);
-    } catch (problem) {
-      error = problem;
+    if (this.#statement !== statement) return;
+    if (reply === undefined && this.isSocketError(error)) {
+      this.#fail(error as Error);
+      return;
     }
-    caller.onReply(error, result);
+    this.#takeStatement();
+    this.#hasReplied = true;
+    if (reply === undefined) {
+      if (this.isReadOnly(error)) this.#markStale();
+      statement.reject(error);
+      return;
+    }
+    try {
+      statement.resolve(this.read(reply, text));
+    } catch (problem) {
+      statement.reject(problem);
+    }
+  }
+
+  #takeStatement(): PendingStatement | undefined {
+    const statement = this.#statement;
+    this.#statement = undefined;
+    if (statement !== undefined) clearDeadline(statement);
+    return statement;
   }
 
   #markStale(): void {
     this.#isStale = true;
-    this.onFailure?.();
+    this.lender.onFailure();
   }
 
   #fail(cause: Error): void {
     if (this.#endReason !== undefined) return;
-    this.onFailure?.();
+    this.lender.onFailure();
     this.#end(cause);
   }
 
@@ -152,9 +180,13 @@ export abstract class PooledConnection<Client extends PooledClient, Reply> imple
     this.#detach(cause);
     // Later errors are ignored. Without a listener, they would crash the process.
     this.client.on('error', ignore);
-    this.discard();
-    // The drivers discard their pending callbacks without calling them.
-    if (this.#caller !== undefined) this.#settle(this.#caller, '', cause);
+    const statement = this.#takeStatement();
+    const { session, holdsLocks } = this;
+    // Behind a proxy that shares sessions, the one that was identified may be serving the application by now.
+    const terminates = session?.epoch !== undefined && (holdsLocks || (statement !== undefined && session.isDirect));
+    const closed = this.discard(statement !== undefined && !terminates);
+    this.terminated = this.lender.onDiscarded(closed, terminates ? session : undefined);
+    statement?.reject(cause);
     this.onEnded?.(cause);
   }
 

@@ -21,11 +21,42 @@ export class NotPrimaryError extends Error {
   }
 }
 
+/**
+ * The order in which callers get a connection: renewals, whose leases would expire; releases, which free a key; calls that somebody waits
+ * for; and clean-up.
+ */
+export type Priority = 'renewal' | 'release' | 'call' | 'cleanup';
+
+/** How a caller waits for a connection. */
+export interface Turn {
+  readonly priority: Priority;
+  /** Whether the timeout counts from the server's last reply to any caller, so that a burst is no outage. */
+  readonly isPatient?: boolean;
+}
+
+/** The identity of a session on the server. */
+export interface SessionId {
+  /** The process id or connection id. */
+  readonly id: number;
+  /**
+   * Tells the session from one with the same id after a restart or a failover. `undefined` if the server does not reveal it to this role.
+   */
+  readonly epoch: string | undefined;
+  /** Whether the client got this id in its handshake. If not, a proxy may run each statement in another session. */
+  readonly isDirect: boolean;
+}
+
 /** A connection to an SQL server. */
 export interface SqlConnection {
+  /** `undefined` if the server has refused to identify the session. */
+  readonly session: SessionId | undefined;
+  /** Set if the session may hold locks. It is then terminated on the server even if the connection ends while it is idle. */
+  holdsLocks: boolean;
+  /** Set when the connection has failed or was destroyed. Resolves when its session has ended on the server. */
+  readonly terminated: Promise<void> | undefined;
   /**
    * Runs one statement. Rejects if it fails. Also rejects if there is no reply within `timeout` ms, and then destroys
-   * the connection, because its state is unknown.
+   * the connection and terminates its session.
    */
   query(text: string, params: readonly unknown[], timeout: number): Promise<SqlResult>;
   /**
@@ -49,9 +80,12 @@ export interface SqlPool {
   /** Host, port and database, for messages: never a user name or password. */
   readonly address: string;
   /** Checks out a connection. Rejects after `timeout` ms. */
-  connect(timeout: number): Promise<SqlConnection>;
-  /** Runs one statement on any free connection. */
-  run(text: string, params: readonly unknown[], limits: StatementLimits): Promise<SqlResult>;
+  connect(timeout: number, turn?: Turn): Promise<SqlConnection>;
+  /**
+   * Resolves when no statement that has failed so far can still be executed, because its session has ended. Rejects if that takes longer
+   * than the command timeout.
+   */
+  terminated(): Promise<void>;
   /**
    * Whether a read-only server has refused the statement. It had no effect, and the next connection may lead to a new
    * primary.

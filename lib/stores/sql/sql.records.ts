@@ -3,9 +3,9 @@ import { KeyListeners } from '../shared/key-listeners.js';
 import { recordState } from '../shared/record-state.js';
 import { keyHash, readableKey } from './key-hash.js';
 import { readText, unlessNull } from './read-value.js';
-import type { RunSql, TablePush, SqlPool, SqlResult } from './sql.connection.js';
-import { SqlRunner, type ErrorDialect, type RunnerSettings } from './sql.runner.js';
-import type { Statement } from './statement.js';
+import type { RunSql, TablePush, Priority, SqlPool, SqlResult } from './sql.connection.js';
+import { asUnsent, requireWanted, SqlRunner, type ErrorDialect, type RunnerSettings } from './sql.runner.js';
+import { parameters, type Statement } from './statement.js';
 import { Sweeper } from './sweeper.js';
 
 /**
@@ -66,39 +66,46 @@ export class SqlRecords implements RecordStore {
   }
 
   async open(): Promise<void> {
-    await this.dialect.checkServer?.((text, params) => this.#runner.send(text, params));
-    if (this.settings.createTable) await this.#runner.send(this.dialect.create, []);
+    const run = this.#runner.sender({ priority: 'call' });
+    await this.dialect.checkServer?.(run);
+    if (this.settings.createTable) await run(this.dialect.create, []);
     // Reports a missing table or privilege at start-up.
     await this.#sweep();
   }
 
-  async acquire(key: string, owner: string, fingerprint: string, ttl: number): Promise<RecordState> {
+  async acquire(
+    key: string,
+    owner: string,
+    fingerprint: string,
+    ttl: number,
+    signal?: AbortSignal,
+  ): Promise<RecordState> {
     this.#sweeper.maybeSweep();
-    const { read, take, hasTaken } = this.dialect;
-    const values = { key: readableKey(key), owner, fingerprint, ttl };
-    for (;;) {
-      const { rows } = await this.#run(read, key, values);
-      const row = rows[0];
-      if (row !== undefined) {
-        const holder = unlessNull(row['owner'], 'owner', readText);
-        if (holder === owner) return { state: 'acquired' };
-        const response = unlessNull(row['response'], 'response', readText) ?? 'null';
-        return recordState(holder, readText(row['fingerprint'], 'fingerprint'), response);
-      }
-      if (take && hasTaken?.(await this.#run(take, key, values))) return { state: 'acquired' };
+    const values = { id: keyHash(key), key: readableKey(key), owner, fingerprint, ttl };
+    const request = { signal, isSent: false };
+    try {
+      return await this.#runner.use({ priority: 'call' }, (run) => {
+        requireWanted(request);
+        request.isSent = true;
+        return this.#acquire((statement) => run(statement.text, parameters(statement, values)), owner);
+      });
+    } catch (error) {
+      throw request.isSent ? error : asUnsent(error);
     }
   }
 
   complete(key: string, owner: string, response: unknown, ttl: number): Promise<boolean> {
-    return this.#change(this.dialect.complete, key, { owner, response: JSON.stringify(response), ttl });
+    return this.#change('release', this.dialect.complete, key, { owner, response: JSON.stringify(response), ttl });
   }
 
-  release(key: string, owner: string): Promise<boolean> {
-    return this.#change(this.dialect.release, key, { owner });
+  async release(key: string, owner: string): Promise<boolean> {
+    // An acquisition that has timed out could otherwise write the lease after it has been removed.
+    await this.dialect.pool.terminated().catch(() => undefined);
+    return this.#change('release', this.dialect.release, key, { owner });
   }
 
   extend(key: string, owner: string, ttl: number): Promise<boolean> {
-    return this.#change(this.dialect.extend, key, { owner, ttl });
+    return this.#change('renewal', this.dialect.extend, key, { owner, ttl });
   }
 
   async close(): Promise<void> {
@@ -118,16 +125,26 @@ export class SqlRecords implements RecordStore {
     };
   }
 
+  async #acquire(run: (statement: Statement) => Promise<SqlResult>, owner: string): Promise<RecordState> {
+    const { read, take, hasTaken } = this.dialect;
+    for (;;) {
+      const [row] = (await run(read)).rows;
+      if (row !== undefined) {
+        const holder = unlessNull(row['owner'], 'owner', readText);
+        if (holder === owner) return { state: 'acquired' };
+        const response = unlessNull(row['response'], 'response', readText) ?? 'null';
+        return recordState(holder, readText(row['fingerprint'], 'fingerprint'), response);
+      }
+      if (take && hasTaken?.(await run(take))) return { state: 'acquired' };
+    }
+  }
+
   async #sweep(): Promise<boolean> {
-    const { changes } = await this.#run(this.dialect.sweep, '', { limit: SWEEP_LIMIT });
+    const { changes } = await this.#runner.run({ priority: 'cleanup' }, this.dialect.sweep, { limit: SWEEP_LIMIT });
     return changes >= SWEEP_LIMIT;
   }
 
-  async #change(statement: Statement, key: string, values: object): Promise<boolean> {
-    return (await this.#run(statement, key, values)).changes > 0;
-  }
-
-  #run(statement: Statement, key: string, values: object): Promise<SqlResult> {
-    return this.#runner.run(statement, { ...values, id: keyHash(key) });
+  async #change(priority: Priority, statement: Statement, key: string, values: object): Promise<boolean> {
+    return (await this.#runner.run({ priority }, statement, { ...values, id: keyHash(key) })).changes > 0;
   }
 }

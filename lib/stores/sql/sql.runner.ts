@@ -1,7 +1,13 @@
-import type { LockError } from '../../core/errors/index.js';
-import { attempt } from '../../utils/attempt.js';
+import { LockStoreError, type LockError } from '../../core/errors/index.js';
 import { closedError } from '../shared/store-state.js';
-import { READ_ONLY_RETRIES, type SqlPool, type SqlResult, type StatementLimits } from './sql.connection.js';
+import {
+  READ_ONLY_RETRIES,
+  type RunSql,
+  type SqlPool,
+  type SqlResult,
+  type StatementLimits,
+  type Turn,
+} from './sql.connection.js';
 import { parameters, type Statement } from './statement.js';
 
 export interface RunnerSettings extends StatementLimits {
@@ -16,10 +22,15 @@ export interface ErrorDialect {
   toLockError(error: unknown, address: string): LockError;
 }
 
+/** The caller of a statement. Its signal is read as late as possible, because the engine creates it on first use. */
+export interface Caller {
+  readonly signal?: AbortSignal | undefined;
+}
+
 // Each conflict means that another statement made progress. Under a strict isolation level, many can occur in a row.
 const MAX_ATTEMPTS = 20;
 
-/** Runs single statements on any free connection, in autocommit mode and outside the application's transactions. */
+/** Runs statements on any free connection, in autocommit mode and outside the application's transactions. */
 export class SqlRunner<D extends ErrorDialect = ErrorDialect> {
   #closed = false;
 
@@ -33,27 +44,49 @@ export class SqlRunner<D extends ErrorDialect = ErrorDialect> {
     this.#closed = true;
   }
 
-  run(statement: Statement, values: Readonly<Record<string, unknown>>): Promise<SqlResult> {
-    return this.send(statement.text, parameters(statement, values));
+  /** Runs one statement, unless `caller` has gone by the time a connection is free. */
+  run(
+    turn: Turn,
+    statement: Statement,
+    values: Readonly<Record<string, unknown>>,
+    caller?: Caller,
+  ): Promise<SqlResult> {
+    return this.use(turn, (run) => {
+      requireWanted(caller);
+      return run(statement.text, parameters(statement, values));
+    });
   }
 
-  /** @param again decides whether the statement is retried after an error */
-  send(
-    text: string,
-    params: readonly unknown[],
+  /** Returns a function that runs each statement with this turn. */
+  sender(turn: Turn): RunSql {
+    return (text, params) => this.use(turn, (run) => run(text, params));
+  }
+
+  /**
+   * Calls `work` when a connection is free, and again if the server has rolled its statement back.
+   *
+   * @param again decides whether `work` is repeated after an error
+   */
+  async use<T>(
+    turn: Turn,
+    work: (run: RunSql) => Promise<T>,
     again: (error: unknown) => boolean | Promise<boolean> = (error) => this.mayRepeat(error),
-  ): Promise<SqlResult> {
-    return this.once(text, params).catch(async (error: unknown) => {
-      for (let attempts = 1; attempts < MAX_ATTEMPTS; attempts += 1) {
-        if (!(this.pool.isReadOnly(error) ? attempts <= READ_ONLY_RETRIES : await again(error))) break;
+  ): Promise<T> {
+    const { connectTimeout, commandTimeout } = this.settings;
+    for (let attempts = 1; ; attempts += 1) {
+      try {
+        this.checkOpen();
+        const connection = await this.pool.connect(connectTimeout, turn);
         try {
-          return await this.once(text, params);
-        } catch (next) {
-          error = next;
+          return await work((text, params) => connection.query(text, params, commandTimeout));
+        } finally {
+          connection.release();
         }
+      } catch (error) {
+        const repeats = this.pool.isReadOnly(error) ? attempts <= READ_ONLY_RETRIES : await again(error);
+        if (!repeats || attempts === MAX_ATTEMPTS) throw this.dialect.toLockError(error, this.pool.address);
       }
-      throw this.dialect.toLockError(error, this.pool.address);
-    });
+    }
   }
 
   protected mayRepeat(error: unknown): boolean | Promise<boolean> {
@@ -63,11 +96,20 @@ export class SqlRunner<D extends ErrorDialect = ErrorDialect> {
   protected checkOpen(): void {
     if (this.#closed) throw closedError(this.dialect.name);
   }
+}
 
-  protected once(text: string, params: readonly unknown[]): Promise<SqlResult> {
-    return attempt(() => {
-      this.checkOpen();
-      return this.pool.run(text, params, this.settings);
-    });
-  }
+/** @throws LockStoreError if the caller has gone */
+export function requireWanted(caller: Caller | undefined): void {
+  if (caller?.signal?.aborted) throw droppedError();
+}
+
+export function droppedError(): LockStoreError {
+  return new LockStoreError('the request was dropped, because its caller has gone');
+}
+
+/** Marks the error of an acquisition that has written nothing, and so needs no clean-up. */
+export function asUnsent(error: unknown): unknown {
+  if (!(error instanceof LockStoreError)) return error;
+  // A copy, because other calls of a batch or a queue may have received the same error.
+  return new LockStoreError(error.message, { cause: error.cause, retryable: error.retryable, unsent: true });
 }

@@ -142,21 +142,16 @@ it.each([
   expect(await late).toMatchObject({ key: blocked });
 });
 
-it('serves other keys while it cleans up after many failed calls for a blocked key', async () => {
-  const store = await open({ connection: { connectionString: backend.url, max: 3 } });
-  const [blocked, free] = newKeys(2) as [string, string];
+it('cleans up after failed calls without waiting for the blocked row of their key', async () => {
+  const store = await open();
+  const [blocked] = newKeys(1) as [string];
   const rollBack = await block(INSERT_ROW, blocked);
-  // The server refuses a lease that long, so these fail without waiting for the row.
-  const failed = Array.from({ length: 6 }, () => request(blocked, { ttl: 1e30 }));
-  for (const each of failed) await expect(store.acquire(each)).rejects.toThrow(/out of range/);
+  // The server refuses a lease that long, so this fails without waiting for the row.
+  const failed = request(blocked, { ttl: 1e30 });
+  await expect(store.acquire(failed)).rejects.toThrow(/out of range/);
 
-  const abandoned = Promise.all(failed.map(({ key, owner }) => store.abandon(key, owner)));
-  await until(async () => (await backend.query('SELECT FROM pg_locks WHERE NOT granted')).length > 0);
-  for (let round = 0; round < 20; round += 1) await releaseAll(await takeAll(store, [free]));
-
-  expect(await backend.query('SELECT FROM pg_locks WHERE NOT granted')).toHaveLength(1);
+  await expect(store.abandon(failed.key, failed.owner)).resolves.toBeUndefined();
   await rollBack();
-  await abandoned;
 });
 
 it('releases the other keys of a batch while one row is locked', async () => {
@@ -230,13 +225,16 @@ it('finds the grants of a batch whose reply was lost, or abandons them', async (
   expect(await store.inspect(abandoned.key)).toBeUndefined();
 });
 
-it('abandons an owner after its acquisition that still waits for its batch', async () => {
+it('drops an acquisition whose caller goes while it waits for its batch', async () => {
   const store = await open();
-  await takeAll(store, newKeys(10));
-  const last = request(newKeys(1)[0]!, { ttl: HOUR });
+  const caller = new AbortController();
+  const last = request(newKeys(1)[0]!, { ttl: HOUR, signal: caller.signal });
 
-  await Promise.all([takeAll(store, newKeys(3)), store.acquire(last), store.abandon(last.key, last.owner)]);
+  const [others, dropped] = [takeAll(store, newKeys(3)), store.acquire(last)];
+  caller.abort();
 
+  await expect(dropped).rejects.toMatchObject({ unsent: true });
+  expect(await others).toHaveLength(3);
   expect(await store.inspect(last.key)).toBeUndefined();
 });
 

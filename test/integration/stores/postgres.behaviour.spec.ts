@@ -6,7 +6,7 @@ import { modeOf } from '../../../lib/core/contract/index.js';
 import { LockErrorCode } from '../../../lib/core/errors/index.js';
 import { postgresSchema, postgresStore, type PostgresStoreOptions } from '../../../lib/stores/postgres/index.js';
 import { advisoryKey } from '../../../lib/stores/postgres/advisory.dialect.js';
-import { setLimits, terminateSession } from '../../../lib/stores/postgres/session-settings.js';
+import { identifySession, terminateSessions } from '../../../lib/stores/postgres/server-session.js';
 import { PostgresBackend } from '../../support/servers/postgres-backend.js';
 import { PgBouncer, type PgBouncerOptions } from '../../support/servers/pgbouncer.js';
 import { PostgresServer } from '../../support/servers/postgres-server.js';
@@ -325,12 +325,12 @@ test('a terminated session has released its locks by the time that is reported',
     const holder = new pg.Client({ connectionString: url });
     holder.on('error', () => undefined);
     await holder.connect();
-    const id = await setLimits(async (text, values = []) => {
-      const { rows, rowCount } = await holder.query(text, [...values]);
-      return { rows, changes: rowCount ?? 0 };
-    }, 60_000);
+    const id = await identifySession(
+      async (text) => ({ rows: (await holder.query(text)).rows, changes: 0 }),
+      holder as never,
+    );
     await holder.query('SELECT pg_advisory_lock(4711)');
-    await terminateSession(ask, id, TIMEOUTS.commandTimeout);
+    while ((await terminateSessions(ask, [id])).length > 0);
     const { rows } = await other.query('SELECT pg_try_advisory_xact_lock(4711) AS free');
     expect(rows).toEqual([{ free: true }]);
   }

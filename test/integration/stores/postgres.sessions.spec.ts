@@ -3,7 +3,7 @@ import { afterAll, afterEach, expect, test } from '@jest/globals';
 import pg from 'pg';
 import { LockErrorCode } from '../../../lib/core/errors/index.js';
 import { postgresStore, type PostgresMode } from '../../../lib/stores/postgres/index.js';
-import { restoreSettings, setLimits } from '../../../lib/stores/postgres/session-settings.js';
+import { applySettings, setLimits } from '../../../lib/stores/postgres/session-settings.js';
 import { PostgresBackend } from '../../support/servers/postgres-backend.js';
 import { until } from '../../support/time.js';
 import { TestEngine } from '../../support/test-engine.js';
@@ -106,6 +106,6 @@ test('a session has only idle timeouts, and its settings are restored on release
     tcp_keepalives_count: '3',
     tcp_user_timeout: '60000',
   });
-  await restoreSettings(ask, id);
+  await applySettings(ask, id);
   expect(await settings()).toEqual(before);
 });

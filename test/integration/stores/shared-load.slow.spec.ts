@@ -177,7 +177,10 @@ function servesEveryCaller(backend: () => Backend, createStore: () => LockStore,
 /** Defines the tests of a lock table. `table` is the prototype that its statements go through. */
 function batchesChanges(
   createStore: () => LockStore,
-  table: { replace(swap: never): unknown; enqueue: (key: string, tickets: readonly Ticket[], life: number) => unknown },
+  table: {
+    replace(swap: never, priority: never): unknown;
+    enqueue: (key: string, tickets: readonly Ticket[], life: number, priority: never) => unknown;
+  },
 ): void {
   it('joins, renews and releases many holders in one swap each, with a token for each holder', async () => {
     const store = await opened(createStore());
@@ -205,8 +208,14 @@ function batchesChanges(
     const writer = await request(store, key, EXCLUSIVE).hold;
     const { enqueue } = table;
     // Tickets must outlive a stall of the machine.
-    const enqueues = jest.spyOn(table, 'enqueue').mockImplementation(function (this: unknown, key, tickets) {
-      return enqueue.call(this, key, tickets, TTL);
+    const enqueues = jest.spyOn(table, 'enqueue').mockImplementation(function (
+      this: unknown,
+      key,
+      tickets,
+      _,
+      priority,
+    ) {
+      return enqueue.call(this, key, tickets, TTL, priority);
     });
     const swaps = jest.spyOn(table, 'replace');
 

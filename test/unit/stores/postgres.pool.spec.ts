@@ -57,7 +57,8 @@ class Client extends EventEmitter {
 function sessionsOf(max: number): PgSessions {
   // Idle timers would keep the process alive after the last test.
   const template = new pg.Pool({ idleTimeoutMillis: 0, Client: Client as unknown as new () => pg.Client });
-  return new PgSessions({ config: { max }, template: template as unknown as PgTemplate }, 'db:5432');
+  const source = { config: { max }, template: template as unknown as PgTemplate };
+  return new PgSessions({ source, address: 'db:5432', poolSize: max, connectTimeout: 20_000, commandTimeout: 20_000 });
 }
 
 test('a connection that the server ends as soon as it is ready raises no uncaught error, and is replaced', async () => {

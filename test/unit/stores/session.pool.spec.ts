@@ -23,11 +23,13 @@ it('waits for a session that is being returned to the pool and occupies its only
     shares: true,
     prepare: async () => (made += 1),
     restore: () => new Promise<void>((resolve) => (restore = resolve)),
-    terminate: async () => undefined,
   } as unknown as SessionDialect;
   const connection = {
     query: async () => ({ rows: [], changes: 0 }),
     verifyPrimary: async () => undefined,
+    session: { id: 1, epoch: '1', isDirect: true },
+    holdsLocks: false,
+    terminated: undefined,
     onEnded: undefined,
     release: () => undefined,
     destroy: () => undefined,
@@ -35,7 +37,7 @@ it('waits for a session that is being returned to the pool and occupies its only
   const pool = {
     address: 'host',
     connect: async () => connection,
-    run: connection.query,
+    terminated: async () => undefined,
     isReadOnly: () => false,
     close: async () => undefined,
   };
@@ -52,5 +54,5 @@ it('waits for a session that is being returned to the pool and occupies its only
   await elapse(10);
   expect([settled, made]).toEqual([false, 1]);
   restore();
-  expect((await next).id).toBe(2);
+  expect((await next).savedSettings).toBe(2);
 });

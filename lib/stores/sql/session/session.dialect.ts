@@ -1,6 +1,6 @@
 import type { AcquireRequest, LockStore, StoreInspection } from '../../../core/contract/index.js';
 import type { LockError } from '../../../core/errors/index.js';
-import type { SqlPool, SqlResult } from '../sql.connection.js';
+import type { SessionId, SqlPool, SqlResult } from '../sql.connection.js';
 import type { TableSetup } from '../table-setup.js';
 
 /** Runs a statement on one specific session. `timeout` (ms) defaults to the command timeout, and may be `Infinity`. */
@@ -30,12 +30,12 @@ export interface SessionDialect {
    * open().
    */
   check(pool: SqlPool): Promise<void>;
-  /** Configures a new session (timeouts, isolation level), and returns its id for {@link terminate}. */
+  /** Configures a new session (timeouts, isolation level), and returns its original settings. */
   prepare(query: SessionQuery): Promise<unknown>;
   /** Sets `label` as the session's visible name, for locks that cannot store a label themselves. */
   setLabel?(query: SessionQuery, label: string): Promise<void>;
   /** Restores the session's original settings before it returns to the pool. */
-  restore(query: SessionQuery, id: unknown): Promise<void>;
+  restore(query: SessionQuery, settings: unknown): Promise<void>;
   /**
    * Makes one attempt without waiting. Returns the fencing token, drawn under the lock, or `undefined` if the key is
    * held.
@@ -51,15 +51,11 @@ export interface SessionDialect {
   /** Returns the holder of a key. This and the following methods run on a separate, unconfigured connection. */
   inspect(query: SessionQuery, key: string): Promise<StoreInspection | undefined>;
   /** Returns whether the session is waiting in the server's queue. */
-  isQueued(query: SessionQuery, id: unknown): Promise<boolean>;
+  isQueued(query: SessionQuery, session: SessionId): Promise<boolean>;
   /**
    * Terminates the session that holds the key, and returns whether there was one. Resolves when its locks are released.
    */
   forceRelease(query: SessionQuery, key: string): Promise<boolean>;
-  /**
-   * Terminates one of the store's sessions. Resolves when its locks are released; rejects if that cannot be confirmed.
-   */
-  terminate(query: SessionQuery, id: unknown): Promise<void>;
   /** Deletes rows left by crashed holders, and returns whether more may remain. */
   sweep?(query: SessionQuery): Promise<boolean>;
   /** Whether the error means that the server terminated the session and released its locks. */

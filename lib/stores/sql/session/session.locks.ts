@@ -55,11 +55,7 @@ export class SessionLocks {
       } catch (error) {
         // An idle session may have died unnoticed, for example in a server restart. The retry uses another session.
         if (last || !session.ended || isLockError(error)) throw error;
-        await within(
-          this.sessions.reaper.reaped(session.id),
-          this.settings.commandTimeout,
-          'the termination of a session',
-        );
+        await within(session.terminated, this.settings.commandTimeout, 'the termination of a session');
       }
     }
   }
@@ -186,7 +182,7 @@ export class SessionLocks {
       async () => {
         onSettled();
         // The session's locks are released only when the server has terminated it too.
-        if (session.ended) await this.sessions.reaper.reaped(session.id);
+        if (session.ended) await session.terminated;
         this.#unsettled.delete(settled);
       },
     );

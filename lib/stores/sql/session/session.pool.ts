@@ -1,6 +1,4 @@
-import { setTimeout as sleep } from 'node:timers/promises';
 import { LockStoreError, isLockError } from '../../../core/errors/index.js';
-import { within } from '../../shared/bounded.js';
 import { READ_ONLY_RETRIES, type SqlConnection, type SqlPool } from '../sql.connection.js';
 import type { SessionQuery, SessionDialect } from './session.dialect.js';
 import { queryOn, Session, type SessionSettings } from './session.js';
@@ -11,7 +9,6 @@ const MAX_ATTEMPTS = 3;
 
 /** Manages the sessions that hold or wait for locks, up to `maxConnections`. */
 export class SessionPool {
-  readonly reaper: Reaper;
   readonly #sessions = new Set<Session>();
   /** Sessions that are being returned to the pool, and still occupy a connection. */
   readonly #leaving = new Set<Promise<void>>();
@@ -23,11 +20,7 @@ export class SessionPool {
     readonly pool: SqlPool,
     private readonly settings: SessionSettings,
     private readonly onEnded: (session: Session) => void,
-  ) {
-    this.reaper = new Reaper((id) =>
-      this.#borrow((connection) => dialect.terminate(queryOn(connection, settings.commandTimeout), id)),
-    );
-  }
+  ) {}
 
   /** Returns a session that does not hold `name`, for a non-blocking attempt. Call {@link free} afterwards. */
   forTry(name: string): Session | Promise<Session> {
@@ -98,7 +91,6 @@ export class SessionPool {
     const idle = [...this.#sessions].filter((session) => session.isEmpty);
     for (const session of this.#sessions) if (!idle.includes(session)) session.destroy(cause);
     await Promise.all(idle.map((session) => this.#release(session)));
-    await this.reaper.close(this.settings.commandTimeout);
   }
 
   get #size(): number {
@@ -143,10 +135,14 @@ export class SessionPool {
 
   async #prepared(): Promise<Session> {
     const connection = await this.pool.connect(this.settings.connectTimeout);
-    const session = new Session(connection, this.dialect, this.settings);
+    if (connection.session === undefined) {
+      connection.destroy();
+      throw new Error('the server did not identify the session, which is needed to hold locks on it');
+    }
+    const session = new Session(connection.session, connection, this.dialect, this.settings);
     session.reserved = true;
     try {
-      session.id = await this.dialect.prepare(queryOn(connection, this.settings.commandTimeout));
+      session.savedSettings = await this.dialect.prepare(queryOn(connection, this.settings.commandTimeout));
     } catch (error) {
       session.destroy(error);
       throw error;
@@ -159,8 +155,6 @@ export class SessionPool {
 
   #ended(session: Session): void {
     this.#sessions.delete(session);
-    // The server may not have noticed the disconnect yet, and keeps the session's locks until it does.
-    this.reaper.add(session.id);
     this.onEnded(session);
     if (this.pool.isReadOnly(session.ended?.cause)) this.#onDemotion(session.ended?.cause);
   }
@@ -206,49 +200,4 @@ function sharedByTry(session: Session): Session {
   session.reserved = false;
   session.attempts += 1;
   return session;
-}
-
-const INITIAL_BACKOFF_MS = 50;
-const MAX_BACKOFF_MS = 2_000;
-// After this time, the server has detected the disconnect itself, at the latest through TCP keep-alive.
-const REAP_TIMEOUT_MS = 10 * 60_000;
-
-/** Terminates on the server the sessions that were closed locally, because the server may be slow to notice. */
-class Reaper {
-  readonly #inFlight = new Map<unknown, Promise<void>>();
-  readonly #closing = new AbortController();
-
-  constructor(private readonly terminate: (id: unknown) => Promise<void>) {}
-
-  add(id: unknown): void {
-    if (this.#inFlight.has(id)) return;
-    const reaped = this.#reap(id).finally(() => this.#inFlight.delete(id));
-    this.#inFlight.set(id, reaped);
-  }
-
-  /** Resolves when the server has terminated the session, or must have detected the disconnect itself. */
-  async reaped(id: unknown): Promise<void> {
-    await this.#inFlight.get(id);
-  }
-
-  /** Makes a last attempt for the remaining sessions. */
-  async close(timeout: number): Promise<void> {
-    this.#closing.abort();
-    await within(Promise.all(this.#inFlight.values()), timeout, 'the termination of a session').catch(() => undefined);
-  }
-
-  async #reap(id: unknown): Promise<void> {
-    const { signal } = this.#closing;
-    const start = performance.now();
-    for (let backoff = INITIAL_BACKOFF_MS; ; backoff = Math.min(2 * backoff, MAX_BACKOFF_MS)) {
-      const last = signal.aborted || performance.now() - start > REAP_TIMEOUT_MS;
-      try {
-        await this.terminate(id);
-        return;
-      } catch {
-        if (last) return;
-      }
-      await sleep(backoff, undefined, { signal, ref: false }).catch(() => undefined);
-    }
-  }
 }

@@ -1,6 +1,6 @@
 import { systemClock, type LockMode, type StoreHold, type Timer } from '../../../core/contract/index.js';
 import { KeyMap } from '../../../utils/key-map.js';
-import type { SqlConnection } from '../sql.connection.js';
+import type { SessionId, SqlConnection } from '../sql.connection.js';
 import type { RunnerSettings } from '../sql.runner.js';
 import type { SessionQuery, SessionClaim, SessionDialect } from './session.dialect.js';
 
@@ -58,8 +58,8 @@ export class Session {
   attempts = 0;
   /** The label that was last set on the server. */
   label: string | undefined;
-  /** The server's identifier for the session. */
-  id: unknown;
+  /** The settings to restore when it returns to the pool. */
+  savedSettings: unknown;
   idleSince = 0;
   /** The number of running and queued operations. */
   load = 0;
@@ -72,13 +72,20 @@ export class Session {
   #timer: Timer | undefined;
 
   constructor(
+    readonly id: SessionId,
     private readonly connection: SqlConnection,
     private readonly dialect: SessionDialect,
     private readonly settings: SessionSettings,
   ) {
+    connection.holdsLocks = true;
     connection.onEnded = (cause) => this.#end(cause);
     this.#timeout = Math.max(settings.commandTimeout, settings.keepAlive);
     this.#query = queryOn(connection, this.#timeout);
+  }
+
+  /** Once the session has ended: resolves when the server has released its locks. */
+  get terminated(): Promise<void> {
+    return this.connection.terminated ?? Promise.resolve();
   }
 
   get isEmpty(): boolean {
@@ -136,7 +143,7 @@ export class Session {
   async release(): Promise<void> {
     this.reserved = true;
     try {
-      await this.run((query) => this.dialect.restore(query, this.id));
+      await this.run((query) => this.dialect.restore(query, this.savedSettings));
     } catch (error) {
       this.destroy(error);
     }

@@ -1,4 +1,5 @@
-import type { StatementQueue } from './statement-queue.js';
+import type { RunSql } from '../sql.connection.js';
+import { droppedError } from '../sql.runner.js';
 
 const MAX_BATCH_SIZE = 128;
 /**
@@ -10,83 +11,111 @@ const SPLIT_PARTS = 12;
 /** Node's own, also under a test's fake timers, which would hold back every call after the first. */
 const atEndOfTurn = setImmediate;
 
-/** An operation on one row that can also be done for many rows in one statement. */
+/** An operation on one row, which some servers can also do for many rows in one statement. */
 export interface BatchOperation<Call, Result> {
+  /** Calls `work` when a connection is free. */
+  use<T>(work: (run: RunSql) => Promise<T>): Promise<T>;
+  /** Whether the call should still be sent. Default: always. */
+  isWanted?(call: Call): boolean;
   /** Sends a single call. It may wait for its row. */
-  one(call: Call): Promise<Result>;
-  /**
-   * Sends calls for distinct keys. Returns their results in order, with `undefined` for a call that was skipped and
-   * must be sent alone.
-   */
-  many(calls: readonly Call[]): Promise<readonly (Result | undefined)[]>;
-  /** Whether `many` was rolled back for a reason that may concern only one of its keys. */
-  isKeyError(error: unknown): boolean;
+  one(run: RunSql, call: Call): Promise<Result>;
+  readonly many?:
+    | {
+        /**
+         * Sends calls for distinct keys. Returns their results in order, with `undefined` for a call that was skipped
+         * and must be sent alone.
+         */
+        send(run: RunSql, calls: readonly Call[]): Promise<readonly (Result | undefined)[]>;
+        /** Whether the statement was rolled back for a reason that may concern only one of its keys. */
+        isKeyError(error: unknown): boolean;
+      }
+    | undefined;
 }
 
 interface Pending<Call, Result> {
   readonly call: Call;
-  readonly resolve: (result: Result | Promise<Result>) => void;
+  readonly resolve: (result: Result) => void;
   readonly reject: (error: unknown) => void;
 }
+
+/** The calls of one statement, by key. */
+type Batch<Call, Result> = Map<string, Pending<Call, Result>>;
 
 /**
  * Sends concurrent calls as one statement, which costs one round trip and one commit.
  *
- * A call is sent at once when no statement is in flight. Otherwise it joins a batch, which collects calls until the
- * event loop's turn has ended and a connection is free.
+ * A call is sent at once when no other is in flight. Otherwise it joins a batch, which collects calls until the event
+ * loop's turn has ended and a connection is free.
  */
 export class Batcher<Call extends { readonly key: string }, Result> {
-  /** The batch that still accepts calls, by key. */
-  #open: Map<string, Pending<Call, Result>> | undefined;
+  /** The batch that still accepts calls. */
+  #open: Batch<Call, Result> | undefined;
+  #inFlight = 0;
 
-  constructor(
-    private readonly queue: StatementQueue,
-    private readonly operation: BatchOperation<Call, Result>,
-  ) {}
+  constructor(private readonly operation: BatchOperation<Call, Result>) {}
 
   run(call: Call): Promise<Result> {
-    // A statement cannot change a row twice.
-    const isAlone = this.#open === undefined ? this.queue.isIdle : this.#open.has(call.key);
-    if (isAlone) return this.#sendAlone(call);
     return new Promise((resolve, reject) => {
+      const pending = { call, resolve, reject };
+      // A statement cannot change a row twice.
+      const isAlone = this.#open === undefined ? this.#inFlight === 0 : this.#open.has(call.key);
+      if (isAlone || this.operation.many === undefined) {
+        this.#sendApart([pending]);
+        return;
+      }
       const batch = (this.#open ??= this.#openBatch());
-      batch.set(call.key, { call, resolve, reject });
+      batch.set(call.key, pending);
       if (batch.size === MAX_BATCH_SIZE) this.#open = undefined;
     });
   }
 
-  #openBatch(): Map<string, Pending<Call, Result>> {
-    const batch = new Map<string, Pending<Call, Result>>();
-    const close = (): Pending<Call, Result>[] => {
-      if (this.#open === batch) this.#open = undefined;
-      return [...batch.values()];
-    };
-    atEndOfTurn(() => void this.#send(close));
+  #openBatch(): Batch<Call, Result> {
+    const batch: Batch<Call, Result> = new Map();
+    atEndOfTurn(() => void this.#send(batch));
     return batch;
   }
 
-  #sendAlone(call: Call): Promise<Result> {
-    return this.queue.run(() => this.operation.one(call));
+  #sendApart(calls: readonly Pending<Call, Result>[]): void {
+    void this.#send(new Map(calls.map((pending) => [pending.call.key, pending])));
   }
 
-  /** Settles every call of a batch. Never rejects. @param close returns the calls, which are final from then on */
-  async #send(close: () => readonly Pending<Call, Result>[]): Promise<void> {
+  /** Settles every call of a batch. Never rejects. */
+  async #send(batch: Batch<Call, Result>): Promise<void> {
+    this.#inFlight += 1;
     try {
-      const results = await this.queue.run(() => this.#execute(close().map(({ call }) => call)));
-      close().forEach(({ call, resolve }, index) => resolve(results[index] ?? this.#sendAlone(call)));
+      const results = await this.operation.use((run) => this.#execute(run, batch));
+      [...batch.values()].forEach((pending, index) => {
+        const result = results[index];
+        if (result === undefined) this.#sendApart([pending]);
+        else pending.resolve(result);
+      });
     } catch (error) {
-      const batch = close();
-      if (batch.length > 1 && this.operation.isKeyError(error)) this.#split(batch);
-      else for (const { reject } of batch) reject(error);
+      if (this.#open === batch) this.#open = undefined;
+      if (batch.size > 1 && this.operation.many?.isKeyError(error)) this.#split([...batch.values()]);
+      else for (const { reject } of batch.values()) reject(error);
+    } finally {
+      this.#inFlight -= 1;
     }
   }
 
-  async #execute(calls: readonly Call[]): Promise<readonly (Result | undefined)[]> {
-    return calls.length > 1 ? this.operation.many(calls) : [await this.operation.one(calls[0] as Call)];
+  async #execute(run: RunSql, batch: Batch<Call, Result>): Promise<readonly (Result | undefined)[]> {
+    const { operation } = this;
+    if (this.#open === batch) this.#open = undefined;
+    const calls: Call[] = [];
+    for (const [key, { call, reject }] of batch) {
+      if (operation.isWanted?.(call) ?? true) {
+        calls.push(call);
+      } else {
+        batch.delete(key);
+        reject(droppedError());
+      }
+    }
+    if (calls.length > 1 && operation.many) return operation.many.send(run, calls);
+    return calls[0] === undefined ? [] : [await operation.one(run, calls[0])];
   }
 
-  #split(batch: readonly Pending<Call, Result>[]): void {
-    const size = Math.ceil(batch.length / SPLIT_PARTS);
-    for (let from = 0; from < batch.length; from += size) void this.#send(() => batch.slice(from, from + size));
+  #split(calls: readonly Pending<Call, Result>[]): void {
+    const size = Math.ceil(calls.length / SPLIT_PARTS);
+    for (let from = 0; from < calls.length; from += size) this.#sendApart(calls.slice(from, from + size));
   }
 }

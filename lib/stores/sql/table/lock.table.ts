@@ -1,8 +1,10 @@
 import type { HolderInfo, ListedKey, ListRequest, LockStore } from '../../../core/contract/index.js';
 import type { Lease } from '../../shared/lease.hold.js';
+import type { Priority } from '../sql.connection.js';
+import type { Caller } from '../sql.runner.js';
 
-/** The values that an acquisition writes. */
-export interface Claim extends Lease {
+/** The values that an acquisition writes. It is not sent once its signal has aborted. */
+export interface Claim extends Lease, Caller {
   readonly label: string;
 }
 
@@ -67,10 +69,6 @@ export interface Swap {
   readonly next: Claim;
   /** The number of fencing tokens to draw. Must be 1 for a free key. */
   readonly tokens: number;
-  /** The owners that the swap admits. They may have to be abandoned if its outcome is unknown. */
-  readonly admitted: readonly string[];
-  /** Whether it renews a lease, and so must not wait behind other statements of the process. */
-  readonly isUrgent: boolean;
 }
 
 /** The operations on a lock table. Each commits on its own, and all times are on the table's clock. */
@@ -88,21 +86,21 @@ export interface LockTable extends Pick<
   poll(claim: Claim, ticketLife: number): Promise<ClaimResult>;
   /** Releases a key, and returns whether the owner still held it. */
   release(key: string, owner: string): Promise<boolean>;
-  /** Reads the row and the queue of a key. See {@link Swap.isUrgent}. */
-  snapshot(key: string, isUrgent: boolean): Promise<KeySnapshot>;
+  /** Reads the row and the queue of a key. */
+  snapshot(key: string, priority: Priority): Promise<KeySnapshot>;
   /**
    * Appends tickets to the queue in the given order. A ticket that exists keeps its position, and lives for
    * `ticketLife` ms again.
    */
-  enqueue(key: string, tickets: readonly Ticket[], ticketLife: number): Promise<void>;
+  enqueue(key: string, tickets: readonly Ticket[], ticketLife: number, priority: Priority): Promise<void>;
   /** Removes tickets, and wakes the next in the queue where it can. */
-  dequeue(key: string, owners: readonly string[]): Promise<void>;
+  dequeue(key: string, owners: readonly string[], priority: Priority): Promise<void>;
   /**
    * Swaps the row of a key, regardless of its queue. Wakes the first in the queue where it can.
    *
    * @returns the last of `swap.tokens` consecutive fencing tokens, or `undefined` if the row has changed
    */
-  replace(swap: Swap): Promise<bigint | undefined>;
+  replace(swap: Swap, priority: Priority): Promise<bigint | undefined>;
   /** Extends the leases that are still live. */
   renew(leases: readonly Lease[]): Promise<Renewals>;
   list(request: ListRequest): Promise<ListedKey[]>;

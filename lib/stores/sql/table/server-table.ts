@@ -1,12 +1,11 @@
-import { setTimeout as sleep } from 'node:timers/promises';
 import type { ListedKey, ListRequest, StoreGuarantees, StoreInspection } from '../../../core/contract/index.js';
 import { LockStoreError } from '../../../core/errors/index.js';
 import type { Lease } from '../../shared/lease.hold.js';
 import { keyHash, readableKey } from '../key-hash.js';
 import { readBigint, readNumber, readText, unlessNull } from '../read-value.js';
-import type { RunSql, TablePush, SqlPool, SqlResult } from '../sql.connection.js';
-import { SqlRunner, type RunnerSettings } from '../sql.runner.js';
-import type { Statement } from '../statement.js';
+import type { Priority, RunSql, TablePush, SqlPool, Turn } from '../sql.connection.js';
+import { asUnsent, requireWanted, SqlRunner, type Caller, type RunnerSettings } from '../sql.runner.js';
+import { parameters, type Statement } from '../statement.js';
 import { SERVER_GUARANTEES } from '../table-setup.js';
 import { Batcher } from './batcher.js';
 import type {
@@ -22,24 +21,30 @@ import type {
   Ticket,
 } from './lock.table.js';
 import { holderOf, inspectShared, isSharedRow } from './shared.locks.js';
-import { StatementQueue } from './statement-queue.js';
-import type { HashedClaim, HashedOwner, TableBatches, TableDialect } from './table.dialect.js';
+import type { HashedClaim, HashedOwner, TableDialect } from './table.dialect.js';
 import { TableStore } from './table.store.js';
 import { ServerWaiters, type ServerPace } from './table.waiters.js';
 
 type Values = Readonly<Record<string, unknown>>;
 type Release = Pick<Lease, 'key' | 'owner'>;
 
-interface TableSettings extends RunnerSettings {
-  /** How many statements the pool can run at once. */
-  readonly connections: number;
+/** The first claim of an acquisition. */
+interface FirstClaim {
+  readonly key: string;
+  readonly claim: Claim;
+  isSent: boolean;
 }
+
+/** A burst of calls waits for as long as the server keeps replying. The engine limits each call by its `wait`. */
+const TURNS = {
+  renewal: { priority: 'renewal', isPatient: true },
+  release: { priority: 'release', isPatient: true },
+  call: { priority: 'call', isPatient: true },
+  cleanup: { priority: 'cleanup', isPatient: true },
+} as const satisfies Record<Priority, Turn>;
 
 const SWEEP_LIMIT = 500;
 const NO_ROW = 'a table of the store lacks the row that is needed to acquire locks: run the schema migration again';
-// After this delay, a statement that timed out has either been executed or never will be, because its connection was
-// reset.
-const LATE_STATEMENT_MS = 100;
 // How long the fast claim is skipped after it has failed: about the lifetime of a queue's last tickets.
 const FAST_CLAIM_BACKOFF_MS = 2_000;
 
@@ -51,31 +56,22 @@ export class ServerTable implements LockTable {
   readonly guarantees: StoreGuarantees;
   readonly description: string;
   readonly #runner: TableRunner;
-  readonly #queue: StatementQueue;
-  readonly #claims: Batcher<Claim, Grant | false> | undefined;
-  readonly #releases: Batcher<Release, boolean> | undefined;
-  /**
-   * The claims without a reply, by owner. They may still be waiting to be sent, and `abandon()` must not overtake them.
-   */
-  readonly #pendingClaims = new Map<string, Promise<unknown>>();
-  readonly #cleanUps = new Map<string, StatementQueue>();
-  /** Bypasses the queue. */
-  readonly #send: RunSql = (text, params) => this.#runner.send(text, params);
+  readonly #claims: Batcher<FirstClaim, Grant | false>;
+  readonly #releases: Batcher<Release, boolean>;
   /** The time until which `claimUnlessQueues` is skipped, because it would probably fail. */
   #queuesUntil = -Infinity;
 
   constructor(
     private readonly dialect: TableDialect,
-    pool: SqlPool,
-    private readonly settings: TableSettings,
+    private readonly pool: SqlPool,
+    settings: RunnerSettings,
   ) {
     this.name = dialect.name;
     this.guarantees = { ...SERVER_GUARANTEES, fifo: true, expiry: 'lease', wakeUp: dialect.wakeUp };
     this.description = `mode table, ${pool.address}`;
     this.#runner = new TableRunner(dialect, pool, settings);
-    this.#queue = new StatementQueue(settings.connections, settings.connectTimeout);
-    this.#claims = dialect.batches && this.#batchClaims(dialect.batches);
-    this.#releases = dialect.batches && this.#batchReleases(dialect.batches);
+    this.#claims = this.#claimBatcher();
+    this.#releases = this.#releaseBatcher();
   }
 
   open(): Promise<void> {
@@ -87,69 +83,72 @@ export class ServerTable implements LockTable {
   }
 
   async claim(claim: Claim, ticketLife: number | undefined): Promise<ClaimResult> {
-    const { key, owner } = claim;
-    const sent = this.#claims?.run(claim) ?? this.#queue.run(() => this.#claimAsNewcomer(claim));
-    const grant = await this.#trackClaim(owner, sent);
-    if (grant) return grant;
-    return ticketLife === undefined ? refused(await this.readState(key, owner)) : NO_TICKET;
+    const first = { key: claim.key, claim, isSent: false };
+    try {
+      const grant = await this.#claims.run(first);
+      if (grant) return grant;
+    } catch (error) {
+      throw first.isSent ? error : asUnsent(error);
+    }
+    return ticketLife === undefined ? refused(await this.#readState(claim)) : NO_TICKET;
   }
 
   async poll(claim: Claim, ticketLife: number): Promise<ClaimResult> {
     const { key, owner } = claim;
-    let seen = await this.readState(key, owner);
+    let seen = await this.#readState(claim);
     const newTicket = seen.ticket === undefined;
     if (seen.ticket === undefined || seen.ticket < ticketLife / 2) {
-      await this.enqueue(key, [{ owner, limit: 1 }], ticketLife);
-      // The key may have been released before the ticket was written, in which case nobody was notified.
-      seen = await this.readState(key, owner);
+      await this.enqueue(key, [{ owner, limit: 1 }], ticketLife, 'call', claim);
+      // A release that found no live ticket has notified nobody.
+      if ((seen.ticket ?? 0) <= 0) seen = await this.#readState(claim);
     }
     const mayClaim = seen.owner === owner || (seen.owner === undefined && seen.ahead === 0);
     const refusal = { ...refused(seen), newTicket };
     if (!mayClaim) return refusal;
     const { claimInTurn, claimDequeues } = this.dialect.statements;
-    const sent = this.#queue.run(() => this.#claim(claimInTurn, claim));
-    const grant = await this.#trackClaim(owner, sent);
+    const grant = await this.#runner.use(TURNS.call, (run) => {
+      requireWanted(claim);
+      return this.#claim(run, claimInTurn, claim);
+    });
     if (!grant) return refusal;
-    if (!claimDequeues) await this.dequeue(key, [owner]);
+    // The lease is running, so this must not wait behind a backlog.
+    if (!claimDequeues) await this.dequeue(key, [owner], 'release');
     return grant;
   }
 
-  async enqueue(key: string, tickets: readonly Ticket[], life: number): Promise<void> {
-    const owners = tickets.map(({ owner }) => owner);
+  async enqueue(
+    key: string,
+    tickets: readonly Ticket[],
+    life: number,
+    priority: Priority,
+    caller?: Caller,
+  ): Promise<void> {
     const stored = tickets.map(({ owner, limit }) => ({ owner, limit: limit === Infinity ? 0 : limit }));
-    for (const { text, params } of this.dialect.statements.enqueue(keyHash(key), stored, life)) {
-      await this.#runner.markUncertain(
-        owners,
-        this.#queue.run(() => this.#send(text, params)),
-      );
-    }
+    await this.#runner.use(TURNS[priority], async (run) => {
+      requireWanted(caller);
+      for (const { text, params } of this.dialect.statements.enqueue(keyHash(key), stored, life))
+        await run(text, params);
+    });
   }
 
-  async dequeue(key: string, owners: readonly string[]): Promise<void> {
+  async dequeue(key: string, owners: readonly string[], priority: Priority): Promise<void> {
     const { text, params } = this.dialect.statements.dequeue(keyHash(key), owners);
-    await this.#runner.markUncertain(
-      owners,
-      this.#queue.run(() => this.#send(text, params)),
-    );
+    await this.#runner.use(TURNS[priority], (run) => run(text, params));
   }
 
-  async replace({
-    before,
-    next: { key, owner: next, label, ttl },
-    tokens,
-    admitted,
-    isUrgent,
-  }: Swap): Promise<bigint | undefined> {
+  async replace(
+    { before, next: { key, owner: next, label, ttl }, tokens }: Swap,
+    priority: Priority,
+  ): Promise<bigint | undefined> {
     const { claimPastQueue, replace } = this.dialect.statements;
     const values = { id: keyHash(key), key: readableKey(key), label, ttl, tokens };
     const [statement, owners] =
       before === undefined ? [claimPastQueue, { owner: next }] : [replace, { owner: before, next }];
-    const written = this.#run(statement, { ...values, ...owners }, isUrgent);
-    return this.dialect.readClaim(await this.#runner.markUncertain(admitted, written));
+    return this.dialect.readClaim(await this.#runner.run(TURNS[priority], statement, { ...values, ...owners }));
   }
 
-  async snapshot(key: string, isUrgent: boolean): Promise<KeySnapshot> {
-    const { rows } = await this.#run(this.dialect.statements.snapshot, { id: keyHash(key) }, isUrgent);
+  async snapshot(key: string, priority: Priority): Promise<KeySnapshot> {
+    const { rows } = await this.#runner.run(TURNS[priority], this.dialect.statements.snapshot, { id: keyHash(key) });
     const [row, ...tickets] = rows;
     const queue = tickets.map((ticket) => ({
       owner: readText(ticket['owner'], 'owner'),
@@ -159,57 +158,36 @@ export class ServerTable implements LockTable {
     return { ...readKeyRow(row), queue };
   }
 
-  async readState(key: string, owner: string): Promise<KeyState> {
-    const { rows } = await this.#run(this.dialect.statements.readState, { id: keyHash(key), owner });
-    const row = rows[0];
-    return {
-      ...readKeyRow(row),
-      ahead: readNumber(row?.['ahead'], 'ahead'),
-      ticket: unlessNull(row?.['ticket'], 'ticket', readNumber),
-    };
-  }
-
   release(key: string, owner: string): Promise<boolean> {
-    return this.#releases?.run({ key, owner }) ?? this.#queue.run(() => this.#release({ key, owner }));
+    return this.#releases.run({ key, owner });
   }
 
   async forceRelease(key: string): Promise<boolean> {
-    return this.dialect.wasLive(await this.#run(this.dialect.statements.forceRelease, { id: keyHash(key) }));
+    const { forceRelease } = this.dialect.statements;
+    return this.dialect.wasLive(await this.#runner.run(TURNS.release, forceRelease, { id: keyHash(key) }));
   }
 
-  /** Removes the owner's row and ticket, including those written by statements that are still in flight. */
   async abandon(key: string, owner: string): Promise<void> {
-    await this.#pendingClaims.get(owner)?.catch(() => undefined);
-    const remove = (): Promise<void> => this.#remove(key, owner);
-    await this.#runner.markUncertain([owner], this.#runner.isUncertain(owner) ? this.#cleanUp(key, remove) : remove());
-    if (!this.#runner.takeUncertain(owner)) return;
-    // This timer keeps the process alive. Otherwise a row that is written late would block the key until its lease
-    // expires.
-    await sleep(LATE_STATEMENT_MS);
-    const { settle } = this.dialect.statements;
-    const removed = this.#cleanUp(key, async () => {
-      if (settle) await this.#run(settle, { id: keyHash(key), owner });
-      await remove();
-    });
-    await this.#runner.markUncertain([owner], removed);
+    // A statement that has timed out could otherwise write the row or the ticket after it has been removed.
+    await this.pool.terminated();
+    await this.#runner.use(TURNS.cleanup, (run) => this.dialect.abandon(run, hashedOwner({ key, owner })));
   }
 
-  /** Renewals bypass the queue: behind a backlog, their leases would expire. */
   renew(leases: readonly Lease[]): Promise<Renewals> {
     return this.dialect.renew(
-      this.#send,
+      this.#runner.sender(TURNS.renewal),
       leases.map(({ key, owner, ttl }) => ({ id: keyHash(key), owner, ttl })),
     );
   }
 
   async inspect(key: string): Promise<StoreInspection | undefined> {
-    const { rows } = await this.#run(this.dialect.statements.inspect, { id: keyHash(key) });
+    const { rows } = await this.#runner.run(TURNS.call, this.dialect.statements.inspect, { id: keyHash(key) });
     return rows[0] && readInspection(rows[0]);
   }
 
   async list({ prefix, exclude = '', limit }: ListRequest): Promise<ListedKey[]> {
     const values = { prefix: readableKey(prefix), exclude: readableKey(exclude), limit };
-    const { rows } = await this.#run(this.dialect.statements.list, values);
+    const { rows } = await this.#runner.run(TURNS.call, this.dialect.statements.list, values);
     return rows.flatMap((row) => {
       const found = readInspection(row);
       return found ? { ...found, key: readText(row['key'], 'key') } : [];
@@ -219,89 +197,72 @@ export class ServerTable implements LockTable {
   async sweep(): Promise<boolean> {
     let more = false;
     for (const statement of this.dialect.statements.sweep) {
-      const { changes } = await this.#run(statement, { limit: SWEEP_LIMIT });
+      const { changes } = await this.#runner.run(TURNS.cleanup, statement, { limit: SWEEP_LIMIT });
       more ||= changes >= SWEEP_LIMIT;
     }
     return more;
   }
 
-  /**
-   * Cleans up after failed calls, one at a time per key. If its row is blocked, they would otherwise occupy every
-   * connection.
-   */
-  async #cleanUp(key: string, work: () => Promise<void>): Promise<void> {
-    const queue = this.#cleanUps.get(key) ?? new StatementQueue(1, this.settings.connectTimeout);
-    this.#cleanUps.set(key, queue);
-    try {
-      await queue.run(work);
-    } finally {
-      if (queue.isIdle && this.#cleanUps.get(key) === queue) this.#cleanUps.delete(key);
-    }
+  async #readState(claim: Claim): Promise<KeyState> {
+    const { rows } = await this.#runner.run(TURNS.call, this.dialect.statements.readState, hashedOwner(claim), claim);
+    const row = rows[0];
+    return {
+      ...readKeyRow(row),
+      ahead: readNumber(row?.['ahead'], 'ahead'),
+      ticket: unlessNull(row?.['ticket'], 'ticket', readNumber),
+    };
   }
 
-  #remove(key: string, owner: string): Promise<void> {
-    return this.#runAll(this.dialect.statements.abandon, { id: keyHash(key), owner });
-  }
-
-  async #runAll(statements: readonly Statement[], values: Values): Promise<void> {
-    for (const statement of statements) await this.#run(statement, values);
-  }
-
-  #run(statement: Statement, values: Values, isUrgent = false): Promise<SqlResult> {
-    const send = (): Promise<SqlResult> => this.#runner.run(statement, values);
-    return isUrgent ? send() : this.#queue.run(send);
-  }
-
-  async #trackClaim<T>(owner: string, claim: Promise<T>): Promise<T> {
-    const marked = this.#runner.markUncertain([owner], claim);
-    this.#pendingClaims.set(owner, marked);
-    try {
-      return await marked;
-    } finally {
-      if (this.#pendingClaims.get(owner) === marked) this.#pendingClaims.delete(owner);
-    }
-  }
-
-  // The methods below send their statements directly: they are called when the queue has a connection for them.
-
-  async #claimAsNewcomer(claim: Claim): Promise<Grant | false> {
+  async #claimAsNewcomer(run: RunSql, claim: Claim): Promise<Grant | false> {
     const { claimUnlessQueues, claim: asNewcomer } = this.dialect.statements;
     if (claimUnlessQueues && performance.now() >= this.#queuesUntil) {
-      const grant = await this.#claim(claimUnlessQueues, claim);
+      const grant = await this.#claim(run, claimUnlessQueues, claim);
       if (grant) return grant;
       // Either the key is held, or some key has waiters.
       this.#queuesUntil = performance.now() + FAST_CLAIM_BACKOFF_MS;
     }
-    return this.#claim(asNewcomer, claim);
+    return this.#claim(run, asNewcomer, claim);
   }
 
-  async #claim(statement: Statement, claim: Claim): Promise<Grant | false> {
+  async #claim(run: RunSql, statement: Statement, claim: Claim): Promise<Grant | false> {
     const start = performance.now();
-    const fence = this.dialect.readClaim(await this.#runner.run(statement, { ...hashedClaim(claim) }));
+    const fence = this.dialect.readClaim(await run(statement.text, parameters(statement, { ...hashedClaim(claim) })));
     return fence !== undefined && { granted: true, start, fence };
   }
 
-  async #release(release: Release): Promise<boolean> {
-    return this.dialect.wasLive(await this.#runner.run(this.dialect.statements.release, hashedOwner(release)));
-  }
-
-  #batchClaims(batches: TableBatches): Batcher<Claim, Grant | false> {
-    return new Batcher(this.#queue, {
-      one: (claim) => this.#claimAsNewcomer(claim),
-      many: async (claims) => {
-        const start = performance.now();
-        const fences = await batches.claim(this.#send, claims.map(hashedClaim));
-        return fences.map((fence): Grant | false => fence !== undefined && { granted: true, start, fence });
+  #claimBatcher(): Batcher<FirstClaim, Grant | false> {
+    const { batches } = this.dialect;
+    const send = (first: FirstClaim): Claim => {
+      first.isSent = true;
+      return first.claim;
+    };
+    return new Batcher({
+      use: (work) => this.#runner.use(TURNS.call, work),
+      isWanted: ({ claim }) => !claim.signal?.aborted,
+      one: (run, first) => this.#claimAsNewcomer(run, send(first)),
+      many: batches && {
+        send: async (run, firsts) => {
+          const start = performance.now();
+          const fences = await batches.claim(run, firsts.map(send).map(hashedClaim));
+          return fences.map((fence): Grant | false => fence !== undefined && { granted: true, start, fence });
+        },
+        isKeyError: (error) => batches.isKeyError(error),
       },
-      isKeyError: (error) => batches.isKeyError(error),
     });
   }
 
-  #batchReleases(batches: TableBatches): Batcher<Release, boolean> {
-    return new Batcher(this.#queue, {
-      one: (release) => this.#release(release),
-      many: (releases) => batches.release(this.#send, releases.map(hashedOwner)),
-      isKeyError: (error) => batches.isKeyError(error),
+  #releaseBatcher(): Batcher<Release, boolean> {
+    const { batches } = this.dialect;
+    return new Batcher({
+      use: (work) => this.#runner.use(TURNS.release, work),
+      one: async (run, row) => {
+        const { release } = this.dialect.statements;
+        return this.dialect.wasLive(await run(release.text, parameters(release, hashedOwner(row))));
+      },
+      many: batches && {
+        send: (run, rows) => batches.release(run, rows.map(hashedOwner)),
+        isKeyError: (error) => batches.isKeyError(error),
+      },
     });
   }
 }
@@ -349,7 +310,7 @@ function readInspection({ now, owner, label, age, remaining, waiters, fence }: V
 export function serverTableStore(
   dialect: TableDialect,
   pool: SqlPool,
-  settings: TableSettings & ServerPace,
+  settings: RunnerSettings & ServerPace,
   push?: TablePush,
 ): TableStore {
   const { pollInterval, fastPollInterval } = settings;
@@ -357,11 +318,8 @@ export function serverTableStore(
   return new TableStore(new ServerTable(dialect, pool, settings), new ServerWaiters(pool, settings, push), ticketLife);
 }
 
-/** Runs the statements of a lock table, and tracks failed statements that the server may still execute. */
+/** Runs the statements of a lock table, and creates the tables where they are missing. */
 class TableRunner extends SqlRunner<TableDialect> {
-  /** Owners with a statement of unknown outcome, each with the time until which it may still be executed. */
-  readonly #uncertain = new Map<string, number>();
-
   /** Creates the tables if `createTable` is set, and verifies that they are usable. */
   async check(): Promise<void> {
     this.checkOpen();
@@ -369,16 +327,21 @@ class TableRunner extends SqlRunner<TableDialect> {
     try {
       await setup.find(this.pool);
       if (this.settings.createTable) await this.#createTables();
-      await setup.probe((text, params) => this.once(text, params));
+      await this.use(
+        TURNS.call,
+        (run) => setup.probe(run),
+        () => false,
+      );
       this.dialect.onOpen?.();
     } catch (error) {
       throw this.dialect.toLockError(error, this.pool.address);
     }
-    await this.run(this.dialect.statements.readState, { id: keyHash(''), owner: '' });
+    await this.run(TURNS.call, this.dialect.statements.readState, { id: keyHash(''), owner: '' });
   }
 
   async #createTables(): Promise<void> {
-    for (const text of this.dialect.setup.schema) await this.send(text, [], (error) => this.dialect.isConflict(error));
+    const isConflict = (error: unknown): boolean => this.dialect.isConflict(error);
+    for (const text of this.dialect.setup.schema) await this.use(TURNS.release, (run) => run(text, []), isConflict);
   }
 
   protected override async mayRepeat(error: unknown): Promise<boolean> {
@@ -386,30 +349,5 @@ class TableRunner extends SqlRunner<TableDialect> {
     if (!this.settings.createTable || !this.dialect.isMissingTable(error)) return false;
     await this.#createTables();
     return true;
-  }
-
-  /** Remembers the owners if `work` fails, because the server may still execute it. */
-  markUncertain<T>(owners: readonly string[], work: Promise<T>): Promise<T> {
-    return work.catch((error: unknown) => {
-      this.#pruneUncertain();
-      for (const owner of owners) this.#uncertain.set(owner, performance.now() + 60_000);
-      throw error;
-    });
-  }
-
-  isUncertain(owner: string): boolean {
-    return this.#uncertain.has(owner);
-  }
-
-  takeUncertain(owner: string): boolean {
-    return this.#uncertain.delete(owner);
-  }
-
-  #pruneUncertain(): void {
-    const now = performance.now();
-    for (const [owner, until] of this.#uncertain) {
-      if (until > now) return;
-      this.#uncertain.delete(owner);
-    }
   }
 }

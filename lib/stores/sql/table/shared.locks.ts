@@ -4,6 +4,8 @@ import { LockStoreError } from '../../../core/errors/index.js';
 import type { WakeSignal } from '../../../utils/wake-signal.js';
 import { hasRoom, holdersIn } from '../../shared/holder-limit.js';
 import type { Lease } from '../../shared/lease.hold.js';
+import type { Priority } from '../sql.connection.js';
+import { asUnsent, droppedError } from '../sql.runner.js';
 import type { ClaimResult, KeySnapshot, KeyState, LockTable, Renewals, Ticket } from './lock.table.js';
 
 /** One holder of a shared lock or permit. Times are in ms, on the table's clock. */
@@ -31,6 +33,8 @@ interface Join extends Pending<ClaimResult>, Ticket {
   readonly ticketLife: number | undefined;
   /** Whether its ticket was written during this attempt. */
   newTicket: boolean;
+  /** Whether its acquisition may have written a holder or a ticket. */
+  hasWritten: boolean;
 }
 
 /** A renewal or a release. Resolves to whether the owner was still a holder. */
@@ -86,15 +90,23 @@ export class SharedLocks {
   readonly #batches = new Map<string, Change[]>();
   /** The waiters of this process, by owner. */
   readonly #waiters = new Map<string, WakeSignal>();
+  /** The holders in this process, by key. */
+  readonly #held = new Map<string, Set<string>>();
 
   constructor(private readonly table: LockTable) {}
 
-  /** Makes one attempt. With `ticketLife` (ms), a refused owner has a ticket afterwards. */
-  claim(request: AcquireRequest, ticketLife: number | undefined): Promise<ClaimResult> {
+  /**
+   * Makes one attempt. With `ticketLife` (ms), a refused owner has a ticket afterwards.
+   *
+   * @param isFirst whether it is the first attempt of its acquisition
+   */
+  claim(request: AcquireRequest, ticketLife: number | undefined, isFirst: boolean): Promise<ClaimResult> {
     const { key, owner, mode } = request;
-    return new Promise((resolve, reject) => {
-      const { limit } = mode;
-      this.#submit(key, { kind: 'join', owner, limit, request, ticketLife, newTicket: false, resolve, reject });
+    return new Promise((resolve, fail) => {
+      const reject = (error: unknown): void => fail(join.hasWritten ? error : asUnsent(error));
+      const state = { newTicket: false, hasWritten: !isFirst };
+      const join: Join = { kind: 'join', owner, limit: mode.limit, request, ticketLife, ...state, resolve, reject };
+      this.#submit(key, join);
     });
   }
 
@@ -108,7 +120,14 @@ export class SharedLocks {
 
   /** Resolves to whether the owner was still one of the holders. */
   release(key: string, owner: string): Promise<boolean> {
+    this.forget(key, owner);
     return this.#update(key, owner, undefined);
+  }
+
+  /** Notes that the owner will not renew its lease again. */
+  forget(key: string, owner: string): void {
+    const held = this.#held.get(key);
+    if (held?.delete(owner) && held.size === 0) this.#held.delete(key);
   }
 
   /** Extends the leases that are still live. Rejects only if that fails for all of them. */
@@ -163,8 +182,7 @@ export class SharedLocks {
   /** Applies a batch in one swap. Returns the changes that must be retried. */
   async #apply(key: string, batch: readonly Change[]): Promise<Change[]> {
     const start = performance.now();
-    const isUrgent = batch.some((change) => change.kind === 'update' && change.ttl !== undefined);
-    const snapshot = await this.table.snapshot(key, isUrgent);
+    const snapshot = await this.table.snapshot(key, this.#priority(key, batch));
     const { now, queue } = snapshot;
     const holders = new Map(liveHolders(snapshot).map((holder) => [holder.owner, holder]));
 
@@ -181,7 +199,7 @@ export class SharedLocks {
       updated.push(update);
     }
 
-    const joins = batch.filter((change) => change.kind === 'join');
+    const joins = batch.filter((change) => change.kind === 'join').filter(isWanted);
     const admissible = admissibleOwners(snapshot, holders, joins);
     const joining = new Set(joins.map(({ owner }) => owner));
     for (const owner of admissible) if (!joining.has(owner)) this.#waiters.get(owner)?.notify();
@@ -195,7 +213,9 @@ export class SharedLocks {
     }
 
     if (updated.length > 0 || admitted.length > 0) {
-      const lastFence = await this.#swap(key, snapshot, [...holders.values()], { admitted, isUrgent });
+      for (const join of admitted) join.hasWritten = true;
+      const tokens = Math.max(1, admitted.length);
+      const lastFence = await this.#swap(key, snapshot, [...holders.values()], tokens, this.#priority(key, batch));
       if (lastFence === undefined) {
         for (const join of joins) reportContended(join, snapshot);
         return [...updated, ...joins];
@@ -204,8 +224,9 @@ export class SharedLocks {
       const queued = new Set(queue.map(({ owner }) => owner));
       // The ticket of a waiter may have expired, and still exist.
       const served = admitted.map(({ owner }) => owner).filter((each) => queued.has(each) || this.#waiters.has(each));
-      if (served.length > 0) await this.table.dequeue(key, served);
+      if (served.length > 0) await this.table.dequeue(key, served, 'renewal');
       for (const [index, join] of admitted.entries()) {
+        this.#held.set(key, (this.#held.get(key) ?? new Set<string>()).add(join.owner));
         join.resolve({ granted: true, start, fence: lastFence - BigInt(admitted.length - 1 - index) });
       }
     }
@@ -226,7 +247,9 @@ export class SharedLocks {
       join.newTicket = true;
       reportContended(join, snapshot);
     }
-    if (due[0]?.ticketLife !== undefined) await this.table.enqueue(key, due, due[0].ticketLife);
+    for (const join of due) join.hasWritten = true;
+    const longestLife = Math.max(...due.map(({ ticketLife = 0 }) => ticketLife));
+    if (due.length > 0) await this.table.enqueue(key, due, longestLife, this.#priority(key, due));
     const holder = holderOf(snapshot);
     for (const join of joins) {
       if (again.has(join)) continue;
@@ -244,7 +267,8 @@ export class SharedLocks {
     key: string,
     { owner: before, now }: KeySnapshot,
     holders: readonly Holder[],
-    { admitted, isUrgent }: { readonly admitted: readonly Join[]; readonly isUrgent: boolean },
+    tokens: number,
+    priority: Priority,
   ): Promise<bigint | undefined> {
     if (holders.length === 0) return (await this.table.release(key, before ?? '')) ? 0n : undefined;
     const label = JSON.stringify(
@@ -258,15 +282,20 @@ export class SharedLocks {
     );
     const ttl = Math.max(...holders.map(({ until }) => until)) - now;
     const next = { key, owner: SHARED_PREFIX + randomBytes(16).toString('hex').slice(1), label, ttl };
-    const tokens = Math.max(1, admitted.length);
-    return this.table.replace({ before, next, tokens, isUrgent, admitted: admitted.map(({ owner }) => owner) });
+    return this.table.replace({ before, next, tokens }, priority);
+  }
+
+  /** A renewal waits for the batch in flight, so every batch of a key that this process holds is as urgent as a renewal. */
+  #priority(key: string, batch: readonly Change[]): Priority {
+    if (this.#held.has(key)) return 'renewal';
+    return batch.some(({ kind }) => kind === 'update') ? 'release' : 'call';
   }
 }
 
 /** Rejects a join that was cancelled while it waited for its batch. */
 function isWanted(change: Change): boolean {
   if (change.kind === 'update' || !change.request.signal.aborted) return true;
-  change.reject(change.request.signal.reason);
+  change.reject(droppedError());
   return false;
 }
 

@@ -54,13 +54,6 @@ export interface TableStatements {
   /** `@id`. Like {@link release}, for any owner of a live row. */
   readonly forceRelease: Statement;
   /**
-   * `@id @owner`. Waits for uncommitted writes to the key's row, and may leave an expired row. Absent if
-   * {@link abandon} waits for them itself.
-   */
-  readonly settle?: Statement;
-  /** `@id @owner`. Removes the owner's ticket and row, in this order. */
-  readonly abandon: readonly Statement[];
-  /**
    * `@id`. Returns `owner`, `label`, `age`, `remaining`, `waiters` and, if stored, `fence`; no row if the key is free.
    */
   readonly inspect: Statement;
@@ -122,6 +115,8 @@ export interface TableDialect {
   readClaim(result: SqlResult): bigint | undefined;
   /** Whether `release` or `forceRelease` found the row, and the row was live. */
   wasLive(result: SqlResult): boolean;
+  /** Removes the owner's ticket and row, without waiting for the row of another owner. */
+  abandon(run: RunSql, owner: HashedOwner): Promise<void>;
   /** Extends the leases that are still live and still belong to their owners. */
   renew(run: RunSql, leases: readonly HashedLease[]): Promise<Renewals>;
   /** Whether the statement was rolled back by a deadlock or a serialization failure, and can be retried. */

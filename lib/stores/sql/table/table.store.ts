@@ -16,20 +16,23 @@ import { inChunks, inGroups } from '../../../utils/in-chunks.js';
 import { WakeSignal } from '../../../utils/wake-signal.js';
 import { extend, isShared, LeaseHold, leasesOf, SharedHold, type Releaser } from '../../shared/lease.hold.js';
 import { closedError } from '../../shared/store-state.js';
-import { waitLoop, type Refusal } from '../../shared/wait-loop.js';
+import { waitLoop, type Attempt, type Refusal } from '../../shared/wait-loop.js';
 import { Sweeper } from '../sweeper.js';
 import type { ClaimResult, LockTable, Refused } from './lock.table.js';
 import { SharedLocks } from './shared.locks.js';
 import { pollDelay, type TableWaiters } from './table.waiters.js';
 
 const NEW_TICKET_POLL_MS = 20;
+/** The poll interval of a long wait, as a fraction of the time for which nothing has changed. */
+const BACKOFF_FRACTION = 1 / 20;
+const MAX_BACKOFF_MS = 500;
 const MAX_RENEWAL_BATCH = 500;
 
 /**
  * A store in which each lock is a table row with a lease, measured on the table's clock.
  *
  * Waiting processes are served in arrival order: each has a numbered ticket, and a live ticket is never overtaken. A
- * ticket expires `ticketLife` (at least a second) after its last renewal, so a crashed waiter blocks the queue no
+ * ticket expires `ticketLife` (at least a second; two after a long wait) after its last renewal, so a crashed waiter blocks the queue no
  * longer than that. A process that stalls for longer may be overtaken, but regains its position when it resumes.
  */
 export class TableStore implements LockStore {
@@ -85,14 +88,15 @@ export class TableStore implements LockStore {
       // Reported now, so that a short wait that times out before the first poll ends as contention.
       request.onStatus({ kind: 'contended', holder, queued });
       if (request.mode.limit > 1) return this.#waitShared(request, result);
-      return waitLoop(request, this.waiters, () => this.#poll(request));
+      return waitLoop(request, this.waiters, this.#poller(request));
     });
   }
 
   async abandon(key: string, owner: string): Promise<void> {
+    this.#holds.delete(owner);
+    this.#shared.forget(key, owner);
     await this.table.abandon(key, owner);
     if (this.#shares) await this.#shared.release(key, owner);
-    this.#holds.delete(owner);
   }
 
   renew(requests: readonly RenewRequest[]): Promise<RenewOutcome[]> {
@@ -114,7 +118,7 @@ export class TableStore implements LockStore {
     const { key, owner, ttl } = next;
     const start = performance.now();
     this.#holds.delete(from);
-    const fence = await this.table.replace({ before: from, next, tokens: 1, admitted: [owner], isUrgent: false });
+    const fence = await this.table.replace({ before: from, next, tokens: 1 }, 'release');
     return fence === undefined
       ? undefined
       : new LeaseHold(key, owner, fence, leaseDeadline(start, ttl), this.#releaser);
@@ -141,16 +145,31 @@ export class TableStore implements LockStore {
   #claim(request: AcquireRequest, ticketLife: number | undefined, again = false): Promise<ClaimResult> {
     if (request.mode.limit > 1) {
       this.#shares = true;
-      return this.#shared.claim(request, ticketLife);
+      return this.#shared.claim(request, ticketLife, !again);
     }
     return again && ticketLife !== undefined
       ? this.table.poll(request, ticketLife)
       : this.table.claim(request, ticketLife);
   }
 
-  async #poll(request: AcquireRequest): Promise<StoreHold | Refusal> {
-    const polled = this.#granted(request, await this.#claim(request, this.ticketLife, true));
-    return polled instanceof LeaseHold ? polled : this.#refusal(polled);
+  /**
+   * Returns the poll of one waiter. It slows down while the waiter's position and the holder stay the same, as for a leader's candidate,
+   * so that it delays a hand-over by a small part of the time that the key was held.
+   */
+  #poller(request: AcquireRequest): Attempt {
+    let last: Refused | undefined;
+    let changedAt = performance.now();
+    return async () => {
+      const backoff = Math.min((performance.now() - changedAt) * BACKOFF_FRACTION, MAX_BACKOFF_MS);
+      const ticketLife = Math.max(this.ticketLife, 4 * backoff);
+      const polled = this.#granted(request, await this.#claim(request, ticketLife, true));
+      if (polled instanceof LeaseHold) return polled;
+      const hasChanged = polled.ahead !== last?.ahead || polled.holder?.label !== last.holder?.label;
+      last = polled;
+      if (!hasChanged) return this.#refusal(polled, backoff, ticketLife);
+      changedAt = performance.now();
+      return this.#refusal(polled);
+    };
   }
 
   /**
@@ -160,15 +179,16 @@ export class TableStore implements LockStore {
     const wakeSignal = new WakeSignal();
     const stopWaiting = this.#shared.addWaiter(request.owner, wakeSignal);
     try {
-      return await waitLoop(request, this.waiters, () => this.#poll(request), this.#refusal(refused), wakeSignal);
+      return await waitLoop(request, this.waiters, this.#poller(request), this.#refusal(refused), wakeSignal);
     } finally {
       stopWaiting();
     }
   }
 
-  #refusal(polled: Refused): Refusal {
-    const { ticketLife, waiters } = this;
-    const retryIn = polled.newTicket ? NEW_TICKET_POLL_MS : pollDelay(polled, { ...waiters.pace, ticketLife });
+  #refusal(polled: Refused, backoff = 0, ticketLife = this.ticketLife): Refusal {
+    const { pace } = this.waiters;
+    const minInterval = Math.max(pace.minInterval ?? 0, backoff);
+    const retryIn = polled.newTicket ? NEW_TICKET_POLL_MS : pollDelay(polled, { ...pace, minInterval, ticketLife });
     return { holder: polled.holder, retryIn };
   }
 

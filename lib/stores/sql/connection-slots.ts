@@ -1,0 +1,89 @@
+import { Fifo, type Queued } from '../../utils/fifo.js';
+import { clearDeadline, setDeadline, type Expirable } from '../shared/deadline.js';
+import type { Priority, Turn } from './sql.connection.js';
+
+interface Waiter extends Queued<Waiter>, Expirable {
+  readonly resolve: () => void;
+  readonly reject: (error: unknown) => void;
+}
+
+/**
+ * Counts the sessions that a store may have on the server, and gives a free slot to the most urgent caller. It is the only place where
+ * statements queue.
+ */
+export class ConnectionSlots {
+  /** In the order of priority. */
+  readonly #queues: Readonly<Record<Priority, Fifo<Waiter>>> = {
+    renewal: new Fifo(),
+    release: new Fifo(),
+    call: new Fifo(),
+    cleanup: new Fifo(),
+  };
+  #free: number;
+  /** Clean-up gets half of the slots at most, so that live work rarely has to wait for it. */
+  #freeForCleanup: number;
+  #lastReplyAt = -Infinity;
+
+  /** @param timeoutError creates the error of a caller that got no slot within `timeout` ms */
+  constructor(
+    readonly size: number,
+    private readonly timeoutError: (timeout: number) => Error,
+  ) {
+    this.#free = size;
+    this.#freeForCleanup = Math.ceil(size / 2);
+  }
+
+  get hasWaiters(): boolean {
+    return Object.values(this.#queues).some(({ length }) => length > 0);
+  }
+
+  /** Takes a slot if one is free. */
+  tryTake(priority: Priority): boolean {
+    if (this.#free === 0 || (priority === 'cleanup' && this.#freeForCleanup === 0)) return false;
+    this.#free -= 1;
+    if (priority === 'cleanup') this.#freeForCleanup -= 1;
+    return true;
+  }
+
+  /** Waits for a slot, after {@link tryTake} has failed. Rejects after `timeout` ms; see {@link Turn.isPatient}. */
+  wait({ priority, isPatient }: Turn, timeout: number): Promise<void> {
+    const queue = this.#queues[priority];
+    return new Promise((resolve, reject) => {
+      const onLate = (): void => {
+        const left = isPatient ? this.#lastReplyAt + timeout - performance.now() : 0;
+        if (left > 0) setDeadline(waiter, left);
+        else leave(queue, waiter).reject(this.timeoutError(timeout));
+      };
+      const waiter: Waiter = { dueAt: Infinity, slot: 0, onLate, resolve, reject };
+      queue.push(waiter);
+      setDeadline(waiter, timeout);
+    });
+  }
+
+  /**
+   * @param priority the priority with which the slot was taken
+   * @param hasReplied whether the server has replied to a statement in the slot
+   */
+  free(priority: Priority, hasReplied: boolean): void {
+    this.#free += 1;
+    if (priority === 'cleanup') this.#freeForCleanup += 1;
+    if (hasReplied) this.#lastReplyAt = performance.now();
+    for (const next in this.#queues) {
+      const queue = this.#queues[next as Priority];
+      while (queue.head !== undefined && this.tryTake(next as Priority)) leave(queue, queue.head).resolve();
+    }
+  }
+
+  /** Rejects all callers that are waiting. */
+  rejectWaiters(error: unknown): void {
+    for (const queue of Object.values(this.#queues)) {
+      while (queue.head !== undefined) leave(queue, queue.head).reject(error);
+    }
+  }
+}
+
+function leave(queue: Fifo<Waiter>, waiter: Waiter): Waiter {
+  queue.remove(waiter);
+  clearDeadline(waiter);
+  return waiter;
+}

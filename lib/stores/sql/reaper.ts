@@ -1,0 +1,96 @@
+import { systemClock } from '../../core/contract/index.js';
+import { WakeSignal } from '../../utils/wake-signal.js';
+import type { SessionId } from './sql.connection.js';
+
+/** A terminated session usually ends within this time. */
+const INITIAL_BACKOFF_MS = 5;
+const MAX_BACKOFF_MS = 250;
+/** After this time, the server has detected the disconnect itself, at the latest through TCP keep-alive. */
+const GIVE_UP_AFTER_MS = 10 * 60_000;
+
+export interface ReaperHost {
+  /** Tells the server to terminate sessions, and returns those that still exist. Rejects if it cannot be reached. */
+  terminate(sessions: readonly SessionId[]): Promise<readonly SessionId[]>;
+  /** Called when {@link terminate} has rejected. */
+  onUnreachable(error: unknown): void;
+  /** Whether a caller waits for the outcome, so that the process must stay alive. */
+  isAwaited(): boolean;
+}
+
+/**
+ * Terminates the sessions of connections that were closed locally. A session that waits for a lock, a standby or the disk does not notice
+ * that its socket has closed: it keeps its locks, counts against `max_connections`, and executes its statement later.
+ */
+export class Reaper {
+  readonly #pending = new Map<SessionId, { readonly until: number; readonly resolve: () => void }>();
+  #isRunning = false;
+  #isStopped = false;
+  #isUnreachable = false;
+  #backoff = INITIAL_BACKOFF_MS;
+  #pause = new WakeSignal();
+
+  constructor(private readonly host: ReaperHost) {}
+
+  /** The number of sessions that may still exist. */
+  get size(): number {
+    return this.#pending.size;
+  }
+
+  /** Resolves when the server no longer has the session. Never rejects. */
+  reap(session: SessionId): Promise<void> {
+    return new Promise((resolve) => {
+      this.#pending.set(session, { until: systemClock.now() + GIVE_UP_AFTER_MS, resolve });
+      this.#backoff = INITIAL_BACKOFF_MS;
+      if (this.#isRunning) this.#pause.notify();
+      else void this.#run();
+    });
+  }
+
+  /** Tries again now if the server could not be reached, because a caller needs a slot or the reason why there is none. */
+  retry(): void {
+    if (this.#isUnreachable) this.#pause.notify();
+  }
+
+  /** Gives up the remaining sessions, and all later ones. */
+  stop(): void {
+    this.#isStopped = true;
+    this.#keepOnly(() => false);
+    this.#pause.notify();
+  }
+
+  async #run(): Promise<void> {
+    this.#isRunning = true;
+    while (this.#pending.size > 0 && !this.#isStopped) {
+      await this.#attempt();
+      if (this.#pending.size === 0) break;
+      const delay = this.#backoff;
+      this.#backoff = Math.min(2 * delay, MAX_BACKOFF_MS);
+      this.#pause = new WakeSignal({ keepAlive: this.host.isAwaited() });
+      await this.#pause.sleep(delay);
+    }
+    this.#keepOnly(() => false);
+    this.#isRunning = false;
+  }
+
+  async #attempt(): Promise<void> {
+    const sessions = [...this.#pending.keys()];
+    let remaining: readonly SessionId[] = sessions;
+    try {
+      remaining = await this.host.terminate(sessions);
+      this.#isUnreachable = false;
+    } catch (error) {
+      this.#isUnreachable = true;
+      this.host.onUnreachable(error);
+    }
+    const now = systemClock.now();
+    this.#keepOnly((session, until) => now < until && (remaining.includes(session) || !sessions.includes(session)));
+  }
+
+  #keepOnly(isKept: (session: SessionId, until: number) => boolean): void {
+    for (const [session, { until, resolve }] of this.#pending) {
+      if (isKept(session, until)) continue;
+      this.#pending.delete(session);
+      resolve();
+    }
+  }
+}

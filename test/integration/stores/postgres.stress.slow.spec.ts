@@ -1,0 +1,204 @@
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import pg from 'pg';
+import { ownerToken } from '../../../lib/core/engine/owner-token.js';
+import { postgresRecords, postgresStore } from '../../../lib/stores/postgres/index.js';
+import { keyHash } from '../../../lib/stores/sql/key-hash.js';
+import { hasServer } from '../../support/servers/binaries.mjs';
+import { PgBouncer } from '../../support/servers/pgbouncer.js';
+import { PostgresServer } from '../../support/servers/postgres-server.js';
+import { request, take } from '../../support/servers/redis/redis-requests.js';
+import { TcpProxy } from '../../support/servers/tcp-proxy.js';
+import { elapse, until } from '../../support/time.js';
+import { TIMEOUTS } from './sql.fixture.js';
+import { ends, engineOn, expectNoHarm, lockCalls, recordCalls, STRESSED } from './sql.stress.js';
+
+// Only the sessions of the role `replicated` wait for the standby, which does not exist.
+const server = await PostgresServer.start({ synchronous_standby_names: 'absent' });
+const admin = new pg.Client({ connectionString: server.url });
+const urlOf = (port: number, role = 'locker'): string => `postgres://${role}@127.0.0.1:${port}/postgres`;
+const connection = urlOf(server.port);
+const newTable = (): string => `t_${ownerToken()}`;
+
+beforeAll(async () => {
+  await admin.connect();
+  await admin.query(`
+    CREATE ROLE tenant; CREATE ROLE locker LOGIN IN ROLE tenant; CREATE ROLE replicated LOGIN IN ROLE locker;
+    GRANT CREATE ON SCHEMA public TO tenant;
+    ALTER ROLE replicated SET synchronous_commit = on`);
+});
+afterAll(async () => {
+  await admin.end();
+  await server.stop();
+});
+
+async function backends(): Promise<{ pid: number; waits: boolean }[]> {
+  const { rows } = await admin.query<{ pid: number; waits: boolean }>(`
+    SELECT pid, (wait_event_type = 'Lock' OR wait_event = 'SyncRep') IS TRUE AS waits
+    FROM pg_stat_activity WHERE usename IN ('locker', 'replicated')`);
+  return rows;
+}
+
+async function sessions(): Promise<{ all: number; waiting: number }> {
+  const all = await backends();
+  return { all: all.length, waiting: all.filter(({ waits }) => waits).length };
+}
+
+/** Runs a statement in a transaction. Returns the function that ends it. */
+async function block(text: string, values: unknown[] = []): Promise<() => Promise<void>> {
+  const client = new pg.Client({ connectionString: server.url });
+  await client.connect();
+  await client.query('BEGIN');
+  await client.query(text, values);
+  ends.push(() => client.end());
+  return async () => void (await client.query('ROLLBACK'));
+}
+
+async function startProxy(): Promise<TcpProxy> {
+  const proxy = await TcpProxy.start(server.port);
+  ends.push(() => proxy.stop());
+  return proxy;
+}
+
+describe('the sessions on the server stay within the limit', () => {
+  const limit = STRESSED.maxConnections + 1;
+
+  it('while the lock table is locked', async () => {
+    const table = newTable();
+    const call = await lockCalls(postgresStore({ ...STRESSED, connection, table }));
+    await expectNoHarm({ call, sessions, limit, unblock: await block(`LOCK TABLE ${table}`) });
+  });
+
+  it('while the table of the records is locked', async () => {
+    const table = newTable();
+    const call = await recordCalls(postgresRecords({ ...STRESSED, connectTimeout: 500, connection, table }));
+    await expectNoHarm({ call, sessions, limit, unblock: await block(`LOCK TABLE ${table}`) });
+  });
+
+  it.each([
+    ['row', (table: string) => `LOCK TABLE ${table}_row`],
+    ['advisory', (table: string) => `ALTER SEQUENCE ${table}_fence CACHE 1`],
+  ] as const)('while mode %s is blocked', async (mode, statement) => {
+    const table = newTable();
+    const call = await lockCalls(postgresStore({ ...STRESSED, keepAlive: 150, connection, table, mode }));
+    await expectNoHarm({ call, sessions, limit: limit + 2, unblock: await block(statement(table)) });
+  });
+
+  it('while one row is blocked', async () => {
+    const table = newTable();
+    const call = await lockCalls(postgresStore({ ...STRESSED, connection, table }));
+    const unblock = await block(`INSERT INTO ${table} VALUES ($1, '', '', '', now(), now())`, [keyHash('blocked')]);
+    await expectNoHarm({ call, key: () => 'blocked', sessions, limit, unblock });
+  });
+
+  it('while the synchronous standby is absent', async () => {
+    const table = newTable();
+    const creator = postgresStore({ ...TIMEOUTS, connection, table });
+    await creator.open();
+    await creator.close();
+    const call = await lockCalls(postgresStore({ ...STRESSED, connection: urlOf(server.port, 'replicated'), table }));
+    const unblock = async (): Promise<void> => {
+      await admin.query('ALTER ROLE replicated SET synchronous_commit = local');
+      await admin.query("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'replicated'");
+    };
+    await expectNoHarm({ call, sessions, limit, unblock });
+  });
+
+  it('when a connect listener sets a role that cannot terminate the sessions', async () => {
+    const table = newTable();
+    const pool = new pg.Pool({ connectionString: connection }).on('connect', (client) =>
+      client.query('SET ROLE tenant'),
+    );
+    const call = await lockCalls(postgresStore({ ...STRESSED, pool, table }));
+    await expectNoHarm({ call, sessions, limit, unblock: await block(`LOCK TABLE ${table}`) });
+  });
+
+  it('when the network breaks the connections of blocked statements', async () => {
+    const [table, proxy] = [newTable(), await startProxy()];
+    const options = { ...STRESSED, ...TIMEOUTS, connection: urlOf(proxy.port), table };
+    const call = await lockCalls(postgresStore(options));
+    const unblock = await block(`LOCK TABLE ${table}`);
+    const cuts = setInterval(() => proxy.cut({ refuse: false }), 200);
+    ends.push(() => clearInterval(cuts));
+    // The session that terminates the others can be cut too, and is briefly counted beside its successor.
+    await expectNoHarm({ call, sessions, limit: limit + 1, unblock });
+  });
+
+  (hasServer('pgbouncer') ? it : it.skip)('behind PgBouncer in transaction mode', async () => {
+    const table = newTable();
+    const bouncer = await PgBouncer.start({ target: connection, mode: 'transaction', poolSize: limit });
+    ends.push(() => bouncer.stop());
+    const call = await lockCalls(postgresStore({ ...STRESSED, connection: bouncer.url, table }));
+    await expectNoHarm({ call, sessions, limit, unblock: await block(`LOCK TABLE ${table}`) });
+  });
+});
+
+it('opens no connection in place of a session that cannot be terminated, as during a disk stall', async () => {
+  await until(async () => (await sessions()).all === 0);
+  const store = postgresStore({ connection, table: newTable(), maxConnections: 1, connectTimeout: 1_000 });
+  await engineOn(store);
+  await take(store, 'before');
+  const [{ pid }] = (await backends()) as [{ pid: number; waits: boolean }];
+  process.kill(pid, 'SIGSTOP');
+  try {
+    await expect(take(store, 'stalled')).rejects.toThrow(/did not reply/);
+    await expect(take(store, 'queued')).rejects.toMatchObject({ unsent: true });
+  } finally {
+    process.kill(pid, 'SIGCONT');
+  }
+  await take(store, 'after');
+});
+
+it('does not execute a statement that has timed out when its table is unlocked', async () => {
+  const table = newTable();
+  const store = postgresStore({ connection, table });
+  await engineOn(store);
+  // A prepared statement is in flight as a whole.
+  await take(store, 'prepared');
+  const unblock = await block(`LOCK TABLE ${table}`);
+
+  await expect(take(store, 'late')).rejects.toThrow(/did not reply/);
+  await until(async () => (await sessions()).waiting === 0);
+  await unblock();
+
+  expect(await store.inspect('late')).toBeUndefined();
+});
+
+it('serves a call before the clean-up that was requested earlier', async () => {
+  const proxy = await startProxy();
+  const store = postgresStore({ ...TIMEOUTS, connection: urlOf(proxy.port), table: newTable(), maxConnections: 2 });
+  await engineOn(store);
+  proxy.roundTrip = 20;
+  let cleaned = 0;
+
+  const cleanups = Array.from({ length: 100 }, () => store.abandon('k', ownerToken()).then(() => (cleaned += 1)));
+  await elapse(0);
+  await take(store, 'live');
+
+  expect(cleaned).toBeLessThan(50);
+  await Promise.all(cleanups);
+});
+
+it('neither sends nor cleans up the calls that gave up while the server was silent', async () => {
+  const [table, proxy] = [newTable(), await startProxy()];
+  const store = postgresStore({ ...TIMEOUTS, connection: urlOf(proxy.port), table, maxConnections: 1 });
+  const engine = await engineOn(store);
+  const abandoned: string[] = [];
+  const abandon = store.abandon.bind(store);
+  store.abandon = (key, owner) => (abandoned.push(key), abandon(key, owner));
+  await admin.query(`CREATE TABLE ${table}_log (key text);
+    GRANT INSERT ON ${table}_log TO locker;
+    CREATE FUNCTION ${table}_log() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO ${table}_log VALUES (NEW.key); RETURN NEW; END';
+    CREATE TRIGGER log BEFORE INSERT ON ${table} FOR EACH ROW EXECUTE FUNCTION ${table}_log()`);
+  await (await engine.acquire('before')).release();
+  proxy.blackHole();
+  const inFlight = store.acquire(request('in flight'));
+
+  await Promise.allSettled(Array.from({ length: 500 }, (_, index) => engine.acquire(`gone:${index}`, { wait: 50 })));
+  proxy.heal();
+  await inFlight;
+  await engine.acquire('after');
+
+  const { rows } = await admin.query(`SELECT key FROM ${table}_log`);
+  expect(rows).toEqual([{ key: 'before' }, { key: 'in flight' }, { key: 'after' }]);
+  expect(abandoned).toEqual([]);
+});

@@ -1,0 +1,93 @@
+import { afterEach, expect } from '@jest/globals';
+import type { LockStore, RecordStore } from '../../../lib/core/contract/index.js';
+import { ownerToken } from '../../../lib/core/engine/owner-token.js';
+import { TestEngine } from '../../support/test-engine.js';
+import { elapse, until } from '../../support/time.js';
+
+/** A short timeout, so that a store without a limit would open dozens of sessions within {@link LOAD_MS}. */
+export const STRESSED = { commandTimeout: 150, maxConnections: 2 } as const;
+const LOAD_MS = 2_500;
+const ARRIVAL_INTERVAL_MS = 25;
+
+/** Functions to call after the test, last first. */
+export const ends: (() => unknown)[] = [];
+afterEach(async () => {
+  for (const end of ends.splice(0).reverse()) await end();
+});
+
+/** One call of an application. */
+export type Call = (key: string) => Promise<unknown>;
+
+export async function engineOn(store: LockStore): Promise<TestEngine> {
+  const engine = new TestEngine(store);
+  ends.push(() => engine.close());
+  // The start-up may miss a short timeout on a busy machine.
+  await until(() =>
+    store.open().then(
+      () => true,
+      () => false,
+    ),
+  );
+  return engine;
+}
+
+export async function lockCalls(store: LockStore): Promise<Call> {
+  const engine = await engineOn(store);
+  return async (key) => (await engine.acquire(key, { wait: 500 })).release();
+}
+
+export async function recordCalls(records: RecordStore): Promise<Call> {
+  ends.push(() => records.close());
+  await until(() =>
+    records.open().then(
+      () => true,
+      () => false,
+    ),
+  );
+  return (key) => records.acquire(key, ownerToken(), 'fingerprint', 10_000);
+}
+
+/**
+ * Starts calls at a fixed rate while the server is blocked. Expects that the sessions on the server stay within `limit`, that none is left
+ * waiting when the callers have gone, and that calls succeed when the block ends.
+ */
+export async function expectNoHarm({
+  call,
+  key = ownerToken,
+  unblock,
+  sessions,
+  limit,
+}: {
+  readonly call: Call;
+  readonly key?: () => string;
+  readonly unblock: () => Promise<unknown>;
+  readonly sessions: () => Promise<{ readonly all: number; readonly waiting: number }>;
+  readonly limit: number;
+}): Promise<void> {
+  const calls: Promise<unknown>[] = [];
+  const arrivals = setInterval(() => calls.push(call(key()).catch(() => undefined)), ARRIVAL_INTERVAL_MS);
+  const counts: number[] = [];
+  let wasBlocked = false;
+  try {
+    for (const end = performance.now() + LOAD_MS; performance.now() < end || !wasBlocked; await elapse(20)) {
+      const { all, waiting } = await sessions();
+      counts.push(all);
+      wasBlocked ||= waiting > 0;
+    }
+  } finally {
+    clearInterval(arrivals);
+  }
+  await Promise.all(calls);
+
+  // An idle session whose connection has just closed stays visible until its process has exited.
+  const lasting = counts.slice(2).map((_, index) => Math.min(...counts.slice(index, index + 3)));
+  expect(Math.max(...lasting)).toBeLessThanOrEqual(limit);
+  await until(async () => (await sessions()).waiting === 0);
+  await unblock();
+  await until(() =>
+    call(key()).then(
+      () => true,
+      () => false,
+    ),
+  );
+}

@@ -1,0 +1,71 @@
+import { expect, it } from '@jest/globals';
+import { ConnectionSlots } from '../../../lib/stores/sql/connection-slots.js';
+import type { Priority, Turn } from '../../../lib/stores/sql/sql.connection.js';
+import { elapse } from '../../support/time.js';
+import { useVirtualTime } from '../../support/virtual-time.js';
+
+useVirtualTime();
+
+const TIMEOUT = 4_000;
+
+const newSlots = (size: number): ConnectionSlots => new ConnectionSlots(size, () => new Error('timeout'));
+
+/** Requests a slot. The returned object shows the outcome, once there is one. */
+function take(slots: ConnectionSlots, turn: Turn): { state: string } {
+  const outcome = { state: slots.tryTake(turn.priority) ? 'taken' : 'waiting' };
+  if (outcome.state === 'taken') return outcome;
+  slots.wait(turn, TIMEOUT).then(
+    () => (outcome.state = 'taken'),
+    (error: unknown) => (outcome.state = (error as Error).message),
+  );
+  return outcome;
+}
+
+it('serves renewals, releases, calls and clean-up in this order, and each kind in the order of arrival', async () => {
+  const slots = newSlots(1);
+  const served: string[] = [];
+  slots.tryTake('call');
+  const priorities: Priority[] = ['cleanup', 'call', 'release', 'call', 'renewal'];
+  const waits = priorities.map(async (priority, index) => {
+    await slots.wait({ priority }, TIMEOUT);
+    served.push(`${priority} ${index}`);
+    slots.free(priority, true);
+  });
+
+  slots.free('call', true);
+  await Promise.all(waits);
+
+  expect(served).toEqual(['renewal 4', 'release 2', 'call 1', 'call 3', 'cleanup 0']);
+});
+
+it('keeps half of the slots free of clean-up', () => {
+  const slots = newSlots(4);
+  const priorities: Priority[] = ['cleanup', 'cleanup', 'cleanup', 'call', 'call', 'call'];
+
+  expect(priorities.map((priority) => slots.tryTake(priority))).toEqual([true, true, false, true, true, false]);
+});
+
+it('lets a patient caller wait for as long as the server replies to others', async () => {
+  const slots = newSlots(1);
+  const [, , patient] = [1, 2, 3].map(() => take(slots, { priority: 'call', isPatient: true }));
+  const impatient = take(slots, { priority: 'call' });
+
+  await elapse(TIMEOUT - 100);
+  slots.free('call', true);
+  await elapse(TIMEOUT - 100);
+  expect([patient?.state, impatient.state]).toEqual(['waiting', 'timeout']);
+
+  await elapse(200);
+  expect(patient?.state).toBe('timeout');
+});
+
+it('does not take a failed statement for a sign of life', async () => {
+  const slots = newSlots(1);
+  const [, , patient] = [1, 2, 3].map(() => take(slots, { priority: 'call', isPatient: true }));
+
+  await elapse(TIMEOUT - 100);
+  slots.free('call', false);
+  await elapse(200);
+
+  expect(patient?.state).toBe('timeout');
+});
