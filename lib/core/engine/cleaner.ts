@@ -64,7 +64,9 @@ export class Cleaner {
         await Promise.allSettled(next.map(({ backend, key, owner }) => backend.store.abandon(key, owner)));
       }
     };
-    await Promise.all([...this.#lanes.keys()].map((backend) => drain(tasks.filter((task) => task.backend === backend))));
+    await Promise.all(
+      [...this.#lanes.keys()].map((backend) => drain(tasks.filter((task) => task.backend === backend))),
+    );
   }
 
   #submit(task: Task): void {

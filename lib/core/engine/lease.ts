@@ -1,5 +1,11 @@
 import type { Due } from '../../utils/due-queue.js';
-import { leaseDeadline, type LockMode, type RenewOutcome, type RenewRequest, type StoreHold } from '../contract/index.js';
+import {
+  leaseDeadline,
+  type LockMode,
+  type RenewOutcome,
+  type RenewRequest,
+  type StoreHold,
+} from '../contract/index.js';
 import type { Backend } from './backend.js';
 import { checkReleased, isTime, renewed } from './check-answers.js';
 import type { EngineContext } from './engine.context.js';

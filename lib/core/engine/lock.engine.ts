@@ -267,7 +267,7 @@ export class LockEngine implements LockTelemetrySource {
     try {
       const admitted = this.#admit(call, keys);
       if (admitted !== undefined) holds.onReleased(await admitted);
-      for (let size = keys.length; holds.holds.length < keys.length; ) {
+      for (let size = keys.length; holds.holds.length < keys.length;) {
         const from = holds.holds.length;
         const reentered = this.#reenter(call, keys[from] as string);
         if (reentered !== undefined) {

@@ -38,7 +38,7 @@ describe.each([
   it('still runs if all of its keys are free', async () => {
     const outcome = call(fleet.start({ ...fleet.remoteStore({ acquireDelay: 100 }), capacity: 2 }), ['a', 'b']);
     await fleet.clock.advance(1_000);
-    expect(outcome).toEqual({ value: true, settledAt: 200 });
+    expect(outcome).toEqual({ value: true, settledAt: 100 });
   });
 
   it('leaves when the store reports that the key is taken', async () => {

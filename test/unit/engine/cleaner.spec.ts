@@ -31,3 +31,40 @@ it('stops retrying once the lease has expired', async () => {
 it('keeps retrying on a session store, where nothing expires while the session lives', async () => {
   expect((await tries('session')).late).toBeGreaterThan(3);
 });
+
+/** A cleaner with 1,000 tasks, for a store that takes 100 ms for each. */
+function withBacklog(ttl: number) {
+  const [store, clock] = [memoryStore(), manualClock()];
+  const sent: string[] = [];
+  store.abandon = (key) => {
+    sent.push(key);
+    return new Promise((resolve) => clock.after(100, resolve));
+  };
+  const [cleaner, backend] = [new Cleaner(clock), new Backend('default', store)];
+  for (let index = 0; index < 1_000; index += 1) cleaner.abandon(backend, `old:${index}`, 'owner', ttl);
+  return { clock, cleaner, backend, sent };
+}
+
+it('works off a backlog a few tasks at a time, and lets a new task pass', async () => {
+  const { clock, cleaner, backend, sent } = withBacklog(30_000);
+  cleaner.abandon(backend, 'new', 'owner', 30_000);
+  expect(sent.length).toBeLessThan(50);
+
+  await clock.advance(100);
+  expect(sent).toContain('new');
+  await clock.advance(5_000);
+  expect(new Set(sent).size).toBe(1_001);
+});
+
+it('drops the tasks of a backlog whose leases have expired', async () => {
+  const { clock, sent } = withBacklog(100);
+  await clock.advance(5_000);
+  expect(sent.length).toBeLessThan(100);
+});
+
+it('does not let a backlog hold up the shutdown', async () => {
+  const { clock, cleaner } = withBacklog(30_000);
+  const closed = cleaner.close().then(() => clock.now());
+  await clock.advance(5_000);
+  expect(await closed).toBeLessThanOrEqual(1_100);
+});

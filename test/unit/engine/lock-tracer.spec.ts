@@ -12,7 +12,7 @@ let story: string[];
 
 beforeEach(() => {
   store = memoryStore();
-  engine = new LockEngine({ stores: new Map([['main', store]]), label: 'here', handOff: { max: 16, time: 50 } });
+  engine = new LockEngine({ stores: new Map([['main', store]]), label: 'here', handOff: { max: 16, time: 60_000 } });
   locks = new LockService(new LockRuntime(engine, { ...DEFAULT_LOCK_OPTIONS, store: 'main' }));
   story = [];
 });
@@ -58,8 +58,8 @@ describe('a tracer', () => {
     await locks.withLock(['b', 'a'], { template: ['b:<id>', 'a:<id>'] }, async () => story.push('body'));
     expect(story.slice(0, 6)).toEqual([
       '1 waits for a:<id> in main',
-      '1 has it',
       '2 waits for b:<id> in main',
+      '1 has it',
       '2 has it',
       '2 runs',
       'body',

@@ -82,8 +82,8 @@ describe('several keys', () => {
     expect(await locks.inspect('a')).toBeUndefined();
   });
 
-  it('gives up at the end of wait when the round trips for free keys take longer', async () => {
-    const remote = fleet.start(fleet.remoteStore({ acquireDelay: 20 }));
+  it('gives up at the end of wait when the store takes longer to grant free keys', async () => {
+    const remote = fleet.start(fleet.remoteStore({ acquireDelay: 600 }));
     const keys = Array.from({ length: 100 }, (_, index) => `item:${index}`);
     const call = fleet.track(remote.withLock(keys, { wait: 500 }, jest.fn()));
     await fleet.clock.advance(3_000);

@@ -1,5 +1,5 @@
 import { expect, it } from '@jest/globals';
-import type { RenewOutcome } from '../../../lib/core/contract/index.js';
+import type { LockStore, RenewOutcome } from '../../../lib/core/contract/index.js';
 import { VirtualFleet } from '../../support/fakes/virtual-fleet.js';
 
 const ttl = 3_000;
@@ -62,4 +62,17 @@ it('keeps a lock that is granted before the reply to the forced release that fre
   await fleet.clock.advance(2 * ttl);
   expect(forced.value).toBe(true);
   expect(next.value?.held).toBe(true);
+});
+
+it('keeps an exclusive lock while the renewal of a permit gets no reply', async () => {
+  const fleet = new VirtualFleet();
+  const renew: LockStore['renew'] = async (requests) => {
+    if (requests.some(({ hold }) => hold.key === 'permit')) await fleet.sleep(2 * ttl);
+    return fleet.store.renew!(requests);
+  };
+  const locks = fleet.start(fleet.wrapStore({ renew }));
+  const exclusive = await locks.acquire('exclusive', { ttl });
+  const permit = await locks.acquire('permit', { ttl, permits: 2 });
+  await fleet.clock.advance(2 * ttl);
+  expect([exclusive.held, permit.held]).toEqual([true, false]);
 });

@@ -8,6 +8,7 @@ export const SUITES = {
   stores: { servers: [...WITH_PERMITS, 'redlock'] },
   redis: { servers: ['redis'] },
   'in-flight': { servers: ['redis', 'postgres', 'mysql'], roundTrips: true },
+  'several-keys': { servers: WITH_PERMITS, roundTrips: true },
   'hot-key': { servers: ['redis'], roundTrips: true },
   permits: { servers: WITH_PERMITS, roundTrips: true },
   readers: { servers: WITH_PERMITS, roundTrips: true },

@@ -12,7 +12,7 @@ function workerOf(name) {
 /**
  * Acquires and releases free keys. The contestants take turns, round by round, so that other load on the machine affects all alike.
  *
- * @param names the contestants; the first is the baseline
+ * @param names the contestants; the first is the baseline. With ` × 10` after its name, a contestant takes 10 keys in each call
  * @param inFlight the number of concurrent callers, each with keys of its own
  * @param turnMs the length of a contestant's turn
  * @param warmUpMs the time for each contestant to connect and compile before the first round

@@ -7,7 +7,14 @@ const KEYS = 100;
 const opened = new Map();
 
 async function open({ name, context }) {
-  opened.set(name, await contestants[name](context));
+  const [contestant, keys] = name.split(' × ');
+  const { withLock, close } = await contestants[contestant](context);
+  const withLocks = (key, body) =>
+    withLock(
+      Array.from({ length: Number(keys) }, (_, index) => `${key}:${index}`),
+      body,
+    );
+  opened.set(name, { withLock: keys === undefined ? withLock : withLocks, close });
 }
 
 async function close({ name }) {

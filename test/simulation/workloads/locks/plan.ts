@@ -118,6 +118,16 @@ const MODES: Profile = {
   stepWeights: { work: 10, extend: 0, call: 1 },
 };
 
+/** Calls with overlapping sets of keys, most of which would wait for ever in a deadlock. */
+const CARTS: Profile = {
+  keys: fc.shuffledSubarray(['a', 'b', 'c', 'd', 'e'], { minLength: 1 }),
+  options: fc.record({
+    limit: fc.constantFrom(1, 1, 1, 1, 2, Infinity),
+    wait: fc.constantFrom(Infinity, Infinity, Infinity, 500, 0),
+  }),
+  stepWeights: { work: 10, extend: 0, call: 0 },
+};
+
 /** Readers or permit holders whose options are similar enough to use one lease, and a few writers. */
 const sharing = (limit: number): Profile => ({
   keys: fc.constantFrom(['a'], ['a'], ['a'], ['a'], ['a', 'b']),
@@ -178,6 +188,7 @@ export const plans = fc.oneof(
   { arbitrary: plansOf(LEASES), weight: 3 },
   { arbitrary: plansOf(NESTING), weight: 2 },
   { arbitrary: plansOf(MODES), weight: 1 },
+  { arbitrary: plansOf(CARTS), weight: 2 },
   { arbitrary: plansOf(sharing(Infinity)), weight: 2 },
   { arbitrary: plansOf(sharing(2)), weight: 2 },
 );
