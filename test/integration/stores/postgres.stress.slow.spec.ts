@@ -202,3 +202,20 @@ it('neither sends nor cleans up the calls that gave up while the server was sile
   expect(rows).toEqual([{ key: 'before' }, { key: 'in flight' }, { key: 'after' }]);
   expect(abandoned).toEqual([]);
 });
+
+it('does not send the calls that gave up while they waited for a session in mode advisory', async () => {
+  const proxy = await startProxy();
+  const options = { ...TIMEOUTS, connection: urlOf(proxy.port), table: newTable(), maxConnections: 1 };
+  const store = postgresStore({ ...options, mode: 'advisory' });
+  await engineOn(store);
+  await take(store, 'keeps the session');
+  const callers = new AbortController();
+
+  const calls = ['first', 'second', 'third'].map((key) => store.acquire(request(key, { signal: callers.signal })));
+  proxy.blackHole();
+  await elapse(0);
+  callers.abort();
+  proxy.heal();
+
+  expect((await Promise.allSettled(calls)).map(({ status }) => status)).toEqual(['fulfilled', 'rejected', 'rejected']);
+});

@@ -71,7 +71,7 @@ const stores: Record<string, Silent> = {
         make: (connectTimeout: number) => mysqlStore({ connection: `mysql://${host()}/app`, mode, connectTimeout }),
         call: NOT_MADE,
         // The library may be the first to give up.
-        open: /mysql at 127.0.0.1:\d+\/app: (no connection within 1500 ms|connect ETIMEDOUT)/,
+        open: /mysql at 127.0.0.1:\d+\/app( within 1500 ms|: connect ETIMEDOUT)/,
       },
     ]),
   ),

@@ -2,7 +2,8 @@ import { systemClock, type AcquireRequest, type Timer } from '../../../core/cont
 import { isLockError } from '../../../core/errors/index.js';
 import { KeyMap } from '../../../utils/key-map.js';
 import { within } from '../../shared/bounded.js';
-import type { SessionClaim, SessionDialect } from './session.dialect.js';
+import { requireWanted } from '../sql.runner.js';
+import type { SessionDialect } from './session.dialect.js';
 import { SessionHold, type Session, type SessionSettings } from './session.js';
 import type { SessionPool } from './session.pool.js';
 
@@ -30,7 +31,7 @@ export class SessionLocks {
   }
 
   /** Makes one attempt without waiting. Returns `undefined` if another owner holds the key. */
-  async tryLock(claim: SessionClaim): Promise<SessionHold | undefined> {
+  async tryLock(claim: AcquireRequest): Promise<SessionHold | undefined> {
     const name = this.dialect.lockName(claim.key);
     // An earlier attempt of the same owner may have timed out and still succeed. A second attempt would then wait for
     // it.
@@ -46,7 +47,7 @@ export class SessionLocks {
     return trying;
   }
 
-  async #try(claim: SessionClaim, name: string): Promise<SessionHold | undefined> {
+  async #try(claim: AcquireRequest, name: string): Promise<SessionHold | undefined> {
     for (let last = false; ; last = true) {
       const session = await this.sessions.forTry(name);
       const tried = this.#take(session, claim, name, 'tryLock');
@@ -128,11 +129,13 @@ export class SessionLocks {
 
   #take(
     session: Session,
-    claim: SessionClaim,
+    claim: AcquireRequest,
     name: string,
     how: 'tryLock' | 'lock',
   ): Promise<SessionHold | undefined> {
+    const isQueued = session.load > 0;
     const taken = session.run(async (query) => {
+      if (isQueued) requireWanted(claim);
       let fence: bigint | undefined;
       try {
         if (session.label !== claim.label) {
