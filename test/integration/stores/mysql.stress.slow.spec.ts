@@ -34,6 +34,12 @@ async function sessions(): Promise<{ all: number; waiting: number }> {
   return { all: rows.length, waiting: rows.filter(({ command }) => command !== 'Sleep').length };
 }
 
+/** Returns the number of statements that the server has received. */
+async function questions(): Promise<number> {
+  const [rows] = await admin.query<RowDataPacket[]>("SHOW GLOBAL STATUS LIKE 'Questions'");
+  return Number(rows[0]?.['Value']);
+}
+
 /** Runs a statement in a transaction. Returns the function that ends its session. */
 async function block(text: string, values: unknown[] = []): Promise<() => Promise<void>> {
   const client = await mysql.createConnection(server.url);
@@ -130,6 +136,20 @@ describe('behind a backlog of calls', () => {
     expect(served).toBeLessThan(BACKLOG / 2);
   });
 
+  it('sends nothing for the permits whose callers have gone', async () => {
+    const store = await open();
+    const callers = new AbortController();
+    const options = { mode: modeOf(5), signal: callers.signal };
+    const gone = Promise.allSettled(Array.from({ length: BACKLOG }, () => take(store, ownerToken(), options)));
+    await elapse(0);
+    const before = await questions();
+
+    callers.abort();
+    await gone;
+
+    expect((await questions()) - before).toBeLessThan(BACKLOG / 2);
+  });
+
   it('releases a key first', async () => {
     const store = await open();
     const hold = await take(store, 'k', { ttl: HOUR });
@@ -163,8 +183,6 @@ it('polls rarely in a long wait, keeps its place, and gets the key when it is re
   await engineOn(holder);
   const candidate = await engineOn(mysqlStore({ ...TIMEOUTS, connection, table }));
   const hold = await take(holder, 'leader', { ttl: HOUR });
-  const questions = async (): Promise<number> =>
-    Number((await admin.query<RowDataPacket[]>("SHOW GLOBAL STATUS LIKE 'Questions'"))[0][0]!['Value']);
 
   const elected = candidate.acquire('leader', { wait: Infinity });
   await elapse(10_000);

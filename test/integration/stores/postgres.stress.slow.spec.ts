@@ -105,8 +105,9 @@ describe('the sessions on the server stay within the limit', () => {
 
   it('when a connect listener sets a role that cannot terminate the sessions', async () => {
     const table = newTable();
-    const pool = new pg.Pool({ connectionString: connection }).on('connect', (client) =>
-      client.query('SET ROLE tenant'),
+    const pool = new pg.Pool({ connectionString: connection }).on(
+      'connect',
+      (client) => void client.query('SET ROLE tenant'),
     );
     const call = await lockCalls(postgresStore({ ...STRESSED, pool, table }));
     await expectNoHarm({ call, sessions, limit, unblock: await block(`LOCK TABLE ${table}`) });

@@ -69,7 +69,9 @@ export async function expectNoHarm({
   const counts: number[] = [];
   let wasBlocked = false;
   try {
-    for (const end = performance.now() + LOAD_MS; performance.now() < end || !wasBlocked; await elapse(20)) {
+    const end = performance.now() + LOAD_MS;
+    while (performance.now() < end || !wasBlocked) {
+      await elapse(20);
       const { all, waiting } = await sessions();
       counts.push(all);
       wasBlocked ||= waiting > 0;

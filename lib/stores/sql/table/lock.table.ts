@@ -86,8 +86,8 @@ export interface LockTable extends Pick<
   poll(claim: Claim, ticketLife: number): Promise<ClaimResult>;
   /** Releases a key, and returns whether the owner still held it. */
   release(key: string, owner: string): Promise<boolean>;
-  /** Reads the row and the queue of a key. */
-  snapshot(key: string, priority: Priority): Promise<KeySnapshot>;
+  /** Reads the row and the queue of a key. May reject instead if `isWanted` returns `false` when its turn has come. */
+  snapshot(key: string, priority: Priority, isWanted: () => boolean): Promise<KeySnapshot>;
   /**
    * Appends tickets to the queue in the given order. A ticket that exists keeps its position, and lives for
    * `ticketLife` ms again.

@@ -4,7 +4,7 @@ import type { Lease } from '../../shared/lease.hold.js';
 import { keyHash, readableKey } from '../key-hash.js';
 import { readBigint, readNumber, readText, unlessNull } from '../read-value.js';
 import type { Priority, RunSql, TablePush, SqlPool, Turn } from '../sql.connection.js';
-import { asUnsent, requireWanted, SqlRunner, type Caller, type RunnerSettings } from '../sql.runner.js';
+import { asUnsent, droppedError, requireWanted, SqlRunner, type Caller, type RunnerSettings } from '../sql.runner.js';
 import { parameters, type Statement } from '../statement.js';
 import { SERVER_GUARANTEES } from '../table-setup.js';
 import { Batcher } from './batcher.js';
@@ -147,8 +147,12 @@ export class ServerTable implements LockTable {
     return this.dialect.readClaim(await this.#runner.run(TURNS[priority], statement, { ...values, ...owners }));
   }
 
-  async snapshot(key: string, priority: Priority): Promise<KeySnapshot> {
-    const { rows } = await this.#runner.run(TURNS[priority], this.dialect.statements.snapshot, { id: keyHash(key) });
+  async snapshot(key: string, priority: Priority, isWanted: () => boolean): Promise<KeySnapshot> {
+    const { snapshot } = this.dialect.statements;
+    const { rows } = await this.#runner.use(TURNS[priority], (run) => {
+      if (!isWanted()) throw droppedError();
+      return run(snapshot.text, parameters(snapshot, { id: keyHash(key) }));
+    });
     const [row, ...tickets] = rows;
     const queue = tickets.map((ticket) => ({
       owner: readText(ticket['owner'], 'owner'),

@@ -182,7 +182,7 @@ export class SharedLocks {
   /** Applies a batch in one swap. Returns the changes that must be retried. */
   async #apply(key: string, batch: readonly Change[]): Promise<Change[]> {
     const start = performance.now();
-    const snapshot = await this.table.snapshot(key, this.#priority(key, batch));
+    const snapshot = await this.table.snapshot(key, this.#priority(key, batch), () => batch.some(isWanted));
     const { now, queue } = snapshot;
     const holders = new Map(liveHolders(snapshot).map((holder) => [holder.owner, holder]));
 
