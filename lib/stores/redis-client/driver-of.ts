@@ -1,3 +1,4 @@
+import { within } from '../shared/bounded.js';
 import { OWN_CONNECTION_OPTIONS, retryStrategy } from './client.options.js';
 import { IoredisClusterDriver } from './ioredis-cluster.driver.js';
 import { IoredisDriver } from './ioredis.driver.js';
@@ -19,14 +20,28 @@ import { ownClient, type OwnClientOptions } from './redis.own-client.js';
 export type ClientSource<C extends RedisClient | RedisGroup> =
   { readonly client: C } | Pick<OwnClientOptions, 'url' | 'options'>;
 
+/**
+ * Returns the driver for a store's requests. The user's client is used as it is, unless the store needs a dedicated
+ * connection or the client has several nodes. Then the store owns a duplicate, and must verify its database.
+ */
 export async function driverFor(
   source: ClientSource<RedisClient | RedisGroup>,
   use: 'shared' | 'apart',
   settings: Omit<OwnClientOptions, 'url' | 'options'> & RecoverySettings,
-): Promise<RecoveringDriver> {
+): Promise<RedisDriver> {
   const client = 'client' in source ? source.client : await ownClient({ ...settings, ...source });
-  const first = driverOf(client, 'client' in source ? use : 'own');
-  return new RecoveringDriver(first, () => driverOf(client, 'apart'), settings);
+  const create = (): RedisDriver => driverOf(client, 'apart');
+  if (!('client' in source)) return new RecoveringDriver(driverOf(client, 'own'), create, settings);
+  if (isIoredisCluster(client) || isNodeRedisGroup(client)) return new RecoveringDriver(create(), create, settings);
+  const supplied = driverOf(client, 'shared');
+  return use === 'shared' ? supplied : new RecoveringDriver(create(), create, settings, supplied);
+}
+
+/** Closes a connection that the store owns, after its pending replies or `timeout` ms. */
+export async function closeDriver(driver: RedisDriver, timeout: number): Promise<void> {
+  if (!driver.owned) return;
+  if (driver.ready) await within(driver.quit(), timeout, 'QUIT').catch(() => undefined);
+  driver.destroy();
 }
 
 /**

@@ -7,7 +7,7 @@ import {
   IoredisListener,
   type Address,
 } from './ioredis.driver.js';
-import { slotOf, type Corkable, type IoredisClient, type IoredisCluster } from './redis.client.js';
+import { slotOf, type IoredisClient, type IoredisCluster } from './redis.client.js';
 import type { ConnectionListener, ListeningConnection, Receive, RedisDriver, RedisNode } from './redis.driver.js';
 
 /** Drives a duplicate of the user's ioredis `Cluster`. ioredis follows slot migrations by itself. */
@@ -43,12 +43,15 @@ export class IoredisClusterDriver extends IoredisConnection<IoredisCluster> impl
   }
 
   node(key: string): Promise<RedisNode> {
-    const slot = slotOf(key);
-    const address = this.client.slots[slot]?.[0];
+    const address = this.nodeAddress(key);
     const client = this.client.nodes('master').find((node) => addressOf(node) === address);
     if (client) return Promise.resolve(new IoredisDriver(client, false));
     this.relocate();
-    return Promise.reject(new LockStoreError(`redis at ${this.address}: no node is known for slot ${slot}`));
+    return Promise.reject(new LockStoreError(`redis at ${this.address}: no node is known for slot ${slotOf(key)}`));
+  }
+
+  nodeAddress(key: string): string | undefined {
+    return this.client.slots[slotOf((this.keyPrefix ?? '') + key)]?.[0];
   }
 
   masters(): Promise<RedisNode[]> {
@@ -57,10 +60,6 @@ export class IoredisClusterDriver extends IoredisConnection<IoredisCluster> impl
 
   relocate(): void {
     this.client.refreshSlotsCache();
-  }
-
-  protected override streams(): Corkable[] {
-    return this.client.nodes('master').flatMap(({ stream }) => stream ?? []);
   }
 
   /**

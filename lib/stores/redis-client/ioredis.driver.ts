@@ -1,12 +1,13 @@
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import { SUBSCRIBER_OPTIONS, retryStrategy } from './client.options.js';
-import { listenTo, type Corkable, type IoredisClient, type Subscribable } from './redis.client.js';
+import { listenTo, type IoredisClient, type Subscribable } from './redis.client.js';
 import type {
   ConnectionListener,
   Endpoint,
   ListeningConnection,
   Receive,
+  Recovery,
   RedisDriver,
   RedisNode,
 } from './redis.driver.js';
@@ -19,13 +20,11 @@ export interface Address {
 
 // A reachable server accepts a connection well within this time.
 const PROBE_TIMEOUT_MS = 200;
-/**
- * Larger writes would leave the server idle while this process builds requests, and the process idle while the server
- * runs them.
- */
-const MAX_REQUESTS_PER_WRITE = 32;
 
-const NONE: readonly Corkable[] = [];
+const RECOVERY: Recovery = {
+  demoted: "give the client reconnectOnError: ({ message }) => message.includes('READONLY'), or give the store a url",
+  silent: 'give the client a socketTimeout, or give the store a url',
+};
 
 interface IoredisOptions {
   readonly host?: string;
@@ -44,17 +43,6 @@ interface NestedArguments {
 
 /** The common part of the drivers for an ioredis `Redis` and `Cluster`. */
 export class IoredisConnection<C extends Omit<IoredisClient, 'duplicate'>> {
-  /** Whether a request has been sent in the current tick. */
-  #hasSent = false;
-  /** The number of requests that have been corked in the current tick. */
-  #collected = 0;
-  #corked = NONE;
-  readonly #endTick = (): void => {
-    this.#hasSent = false;
-    this.#collected = 0;
-    this.#uncork();
-  };
-
   constructor(
     protected readonly client: C,
     readonly owned: boolean,
@@ -88,43 +76,13 @@ export class IoredisConnection<C extends Omit<IoredisClient, 'duplicate'>> {
     return (this.client.options as IoredisOptions).keyPrefix;
   }
 
-  evalsha(sha: string, keys: readonly string[], args: readonly string[], atOnce = false): Promise<unknown> {
-    if (!atOnce) this.#cork();
+  evalsha(sha: string, keys: readonly string[], args: readonly string[]): Promise<unknown> {
     // Hot path: ioredis flattens nested arrays anyway, so spreading them here would be a second copy.
     return (this.client as unknown as NestedArguments).evalsha(sha, keys.length, keys, args);
   }
 
   eval(source: string, keys: readonly string[], args: readonly string[]): Promise<unknown> {
     return this.client.eval(source, keys.length, ...keys, ...args);
-  }
-
-  /**
-   * Writes the first request of a tick immediately, and batches the rest. The socket write is the most expensive part
-   * of a request.
-   */
-  #cork(): void {
-    if (!this.#hasSent) {
-      this.#hasSent = true;
-      process.nextTick(this.#endTick);
-      return;
-    }
-    if (this.#collected % MAX_REQUESTS_PER_WRITE === 0) {
-      this.#uncork();
-      this.#corked = this.streams();
-      for (const stream of this.#corked) stream.cork?.();
-    }
-    this.#collected += 1;
-  }
-
-  #uncork(): void {
-    for (const stream of this.#corked) stream.uncork?.();
-    this.#corked = NONE;
-  }
-
-  /** Returns the sockets that requests may be written to. */
-  protected streams(): Corkable[] {
-    const { stream } = this.client;
-    return stream ? [stream] : [];
   }
 
   quit(): Promise<unknown> {
@@ -140,6 +98,7 @@ export class IoredisDriver extends IoredisConnection<IoredisClient> implements R
   readonly clustered = false;
   readonly ordered = true;
   readonly advice = 'its client was closed, or its retryStrategy gave up';
+  readonly recovery = this.owned ? undefined : RECOVERY;
 
   get address(): string {
     const { host, port, path, name, sentinels, tls } = this.client.options as IoredisOptions;

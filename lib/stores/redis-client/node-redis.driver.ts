@@ -5,6 +5,7 @@ import type {
   Endpoint,
   ListeningConnection,
   Receive,
+  Recovery,
   RedisDriver,
   RedisNode,
 } from './redis.driver.js';
@@ -26,6 +27,11 @@ type MessageListener = (message: string, channel: string) => void;
 export type Listening<C = NodeRedisClient> = Subscribable<C, [MessageListener]>;
 
 const NO_MAPPING = {};
+
+const RECOVERY: Recovery = {
+  demoted: 'give the store a url instead of a client, because node-redis cannot reconnect on an error',
+  silent: 'give the client pingInterval, socket.socketTimeout and socket.reconnectStrategy, or give the store a url',
+};
 
 /** Returns a view of the client that ignores the user's type mapping. */
 export function withDefaultTypes<C extends NodeRedisClient | NodeRedisGroup>(client: C): C {
@@ -60,6 +66,7 @@ export class NodeRedisDriver implements RedisDriver, RedisNode {
   readonly ordered = true;
   readonly advice =
     'call `await client.connect()` first; after `close()` or a reconnectStrategy of `false` it stays closed';
+  readonly recovery: Recovery | undefined;
 
   readonly #commands: NodeRedisClient;
   #isOpeningSocket = false;
@@ -70,6 +77,7 @@ export class NodeRedisDriver implements RedisDriver, RedisNode {
     readonly owned: boolean,
   ) {
     this.#commands = withDefaultTypes(client);
+    this.recovery = owned ? undefined : RECOVERY;
     if (!owned) return;
     const onSocketSettled = (): void => {
       this.#isOpeningSocket = false;

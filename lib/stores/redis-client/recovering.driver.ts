@@ -29,9 +29,10 @@ export interface RecoverySettings {
  * libraries reconnect only when a socket closes, which can take minutes or never happen.
  *
  * The old connection stays in use until the new one has replied, so a server that is only slow causes no replacement.
- * The user's client is never closed: the store stops using it.
+ * Only the store's own connections are replaced. A new one would lack the state of the user's, such as its database.
  */
 export class RecoveringDriver implements RedisDriver {
+  readonly owned = true;
   clustered: boolean;
   readonly ordered: boolean;
   onReplaced: (() => void) | undefined;
@@ -48,19 +49,19 @@ export class RecoveringDriver implements RedisDriver {
   #handshakeTimer: Timer | undefined;
   #isDestroyed = false;
 
-  /** @param create creates another connection to the same address */
+  /**
+   * @param create creates another connection to the same address
+   * @param supplied the user's client that the connections are made from. It has the latest credentials.
+   */
   constructor(
     private readonly first: RedisDriver,
     private readonly create: () => RedisDriver,
     private readonly settings: RecoverySettings,
+    private readonly supplied?: RedisDriver,
   ) {
     this.#current = first;
     this.clustered = first.clustered;
     this.ordered = first.ordered;
-  }
-
-  get owned(): boolean {
-    return this.#current.owned;
   }
 
   get ready(): boolean {
@@ -99,7 +100,6 @@ export class RecoveringDriver implements RedisDriver {
     if (this.#isDestroyed) return;
     const current = this.#current;
     current.start();
-    if (!current.owned) return;
     // The connect timeout of a client does not cover its handshake.
     this.#handshakeTimer ??= systemClock.after(this.settings.connectTimeout, () => {
       this.#handshakeTimer = undefined;
@@ -115,8 +115,8 @@ export class RecoveringDriver implements RedisDriver {
     };
   }
 
-  evalsha(sha: string, keys: readonly string[], args: readonly string[], atOnce?: boolean): Promise<unknown> {
-    return this.#current.evalsha(sha, keys, args, atOnce);
+  evalsha(sha: string, keys: readonly string[], args: readonly string[]): Promise<unknown> {
+    return this.#current.evalsha(sha, keys, args);
   }
 
   eval(source: string, keys: readonly string[], args: readonly string[]): Promise<unknown> {
@@ -125,6 +125,10 @@ export class RecoveringDriver implements RedisDriver {
 
   node(key: string): Promise<RedisNode> {
     return this.#current.node(key);
+  }
+
+  nodeAddress(key: string): string | undefined {
+    return this.#current.nodeAddress?.(key);
   }
 
   masters(): Promise<RedisNode[]> {
@@ -136,8 +140,7 @@ export class RecoveringDriver implements RedisDriver {
   }
 
   listener(receive: Receive): ListeningConnection {
-    // The user's client has the latest credentials.
-    return (this.first.owned ? this.#current : this.first).listener(receive);
+    return (this.supplied ?? this.#current).listener(receive);
   }
 
   reportTimeout(): void {
@@ -171,13 +174,6 @@ export class RecoveringDriver implements RedisDriver {
     return this.#current.quit();
   }
 
-  /** Closes the connections that the store has opened, after their pending replies or `timeout` ms. */
-  async close(timeout: number): Promise<void> {
-    if (this.owned && this.ready) await within(this.quit(), timeout, 'QUIT').catch(() => undefined);
-    this.destroy();
-  }
-
-  /** Immediately closes the connections that the store has opened. */
   destroy(): void {
     this.#isDestroyed = true;
     this.#retryTimer?.cancel();
@@ -248,5 +244,5 @@ async function ping(driver: RedisDriver): Promise<void> {
 }
 
 function discard(driver: RedisDriver): void {
-  if (driver.owned && !driver.ended) driver.destroy();
+  if (!driver.ended) driver.destroy();
 }

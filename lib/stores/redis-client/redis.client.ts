@@ -9,8 +9,6 @@ export const slotOf: (key: string) => number = keySlot;
 export interface IoredisClient {
   readonly status: string;
   readonly options: object;
-  /** The client's socket, used to batch writes. ioredis does not document it, and a cluster has none. */
-  readonly stream?: { cork?(): void; uncork?(): void } | null;
   connect(): Promise<unknown>;
   duplicate(override?: object): unknown;
   evalsha(sha: string, numberOfKeys: number, ...keysAndArgs: string[]): Promise<unknown>;
@@ -22,9 +20,6 @@ export interface IoredisClient {
   quit(): Promise<unknown>;
   disconnect(reconnect?: boolean): void;
 }
-
-/** A socket that can buffer writes. */
-export type Corkable = NonNullable<IoredisClient['stream']>;
 
 /** The members of an ioredis (5 or 6) or iovalkey `Cluster` that the store uses. */
 export interface IoredisCluster extends Omit<IoredisClient, 'duplicate'> {
@@ -60,6 +55,8 @@ export interface NodeRedisGroup extends Omit<NodeRedisClient, 'options' | 'sendC
   sendCommand(...args: unknown[]): Promise<unknown>;
   /** Returns the client of the node that serves `key`. Only cluster clients have it. */
   getNodeClientForKey?(key: string): Promise<NodeRedisClient>;
+  /** The shard that serves each slot. Only cluster clients have it. */
+  readonly slots?: readonly { readonly master: { readonly address: string } }[];
   readonly masters?: readonly object[];
   nodeClient?(node: object): Promise<NodeRedisClient> | NodeRedisClient;
 }

@@ -33,11 +33,16 @@ export interface ListeningConnection extends Connection {
 
 /** A single connection to one node. Commands run in the order in which they are sent. */
 export interface RedisNode {
-  /** @param atOnce writes the request immediately. By default, a driver may batch the requests of one tick. */
-  evalsha(sha: string, keys: readonly string[], args: readonly string[], atOnce?: boolean): Promise<unknown>;
+  evalsha(sha: string, keys: readonly string[], args: readonly string[]): Promise<unknown>;
   eval(source: string, keys: readonly string[], args: readonly string[]): Promise<unknown>;
   /** Sends a command that has no key. */
   command(...args: readonly string[]): Promise<unknown>;
+}
+
+/** The settings with which the user's client leaves a connection that is open but unusable, for messages. */
+export interface Recovery {
+  readonly demoted: string;
+  readonly silent: string;
 }
 
 /**
@@ -62,12 +67,16 @@ export interface RedisDriver extends Connection, Pick<RedisNode, 'evalsha' | 'ev
   readonly status: string;
   /** How to fix a connection that has ended, for messages. */
   readonly advice: string;
+  /** Absent if the store owns the connection, and replaces it by itself. */
+  readonly recovery?: Recovery | undefined;
 
   /** A client setting that can cause locks to be lost, and how to fix it. */
   readonly warning?: string | undefined;
 
   /** Returns the node that serves `key` according to the client's slot map. */
   node(key: string): Promise<RedisNode>;
+  /** Returns the address of that node. Absent if there is only one. */
+  nodeAddress?(key: string): string | undefined;
   /** Returns all master nodes. */
   masters(): Promise<RedisNode[]>;
   /** The prefix that the client adds to every key. */

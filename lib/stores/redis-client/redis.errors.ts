@@ -1,4 +1,5 @@
 import { LockStoreError } from '../../core/errors/index.js';
+import type { Recovery, RedisDriver } from './redis.driver.js';
 import type { RedisScript } from './redis.script.js';
 
 // Errors that a retry cannot fix until the configuration changes.
@@ -9,11 +10,13 @@ const PERMANENT = [
   /^ERR Unknown Redis command called from/i,
   /user executing the script can't|ACL failure in script|no permissions to (run|access)/i,
   /ERR syntax error/,
+  // After a failed SELECT, ioredis would continue in database 0.
+  /^ERR (DB index is out of range|SELECT is not allowed)/,
   /subscriber mode|monitoring mode/i,
 ];
 
 const ADVICE: readonly (readonly [RegExp, string])[] = [
-  [/^NOAUTH/, ' (the server requires a password; set it in the url or the client options)'],
+  [/^NOAUTH/, ' (the server requires a password; set it in the url or the client options, not with auth())'],
   [/\bREADONLY\b/, ' (the server is a replica; the address must lead to the primary)'],
   // The reply of Redis 6.0 to SET with GET, for users who may not read the version.
   [/ERR syntax error/, ' (the store needs Redis 6.2 or later; upgrade the server)'],
@@ -55,17 +58,25 @@ export function toLockError(
   address: string,
   {
     script,
+    recovery,
     retryable = !isPermanent(error),
-  }: { script?: RedisScript | undefined; retryable?: boolean | undefined } = {},
+  }: { script?: RedisScript | undefined; recovery?: Recovery | undefined; retryable?: boolean | undefined } = {},
 ): LockStoreError {
   if (error instanceof LockStoreError) return error;
   const text = textOf(error);
   const command = script ? commandOf(text, script) : '';
   const advice = ADVICE.find(([pattern]) => pattern.test(text))?.[1] ?? '';
-  return new LockStoreError(`redis at ${address}: ${text}${command}${advice}`, {
+  const fix = recovery && isReadOnly(error) ? `. To follow a failover, ${recovery.demoted}` : '';
+  return new LockStoreError(`redis at ${address}: ${text}${command}${advice}${fix}`, {
     cause: clean(error),
     retryable,
   });
+}
+
+/** Creates the error for a server that is connected but does not reply. */
+export function silenceError({ address, recovery }: RedisDriver, problem: string): LockStoreError {
+  const fix = recovery ? `. To recover from a connection that the network has dropped, ${recovery.silent}` : '';
+  return new LockStoreError(`redis at ${address} ${problem}${fix}`);
 }
 
 /**
@@ -102,5 +113,9 @@ function textOf(error: unknown): string {
 
 /** Whether the client library gave up on a command because of its own timeout setting. */
 export function isTimeout(error: unknown): boolean {
-  return error instanceof Error && /timed out|timeout/i.test(`${error.constructor.name} ${error.message}`);
+  return (
+    error instanceof Error &&
+    !(error instanceof LockStoreError) &&
+    /timed out|timeout/i.test(`${error.constructor.name} ${error.message}`)
+  );
 }

@@ -3,14 +3,16 @@ import { LockStoreError } from '../../core/errors/index.js';
 import { unlessAborted } from '../../utils/unless-aborted.js';
 import { bounded } from '../shared/bounded.js';
 import type { RedisDriver } from './redis.driver.js';
-import { clean, isVague, toLockError } from './redis.errors.js';
+import { clean, isTimeout, isVague, silenceError, toLockError } from './redis.errors.js';
 
-interface Waiter extends Pick<ReadinessWait, 'onRetry'> {
+interface Waiter extends Pick<ReadinessWait, 'key' | 'onRetry'> {
   resolve(): void;
   reject(error: unknown): void;
 }
 
 export interface ReadinessWait {
+  /** Selects the node of a cluster. */
+  readonly key?: string | undefined;
   /** The maximum wait, in ms. */
   readonly timeout: number;
   readonly signal?: AbortSignal | undefined;
@@ -23,39 +25,78 @@ export interface ReadinessWait {
 /** After this time without a connection, the wait is reported even if the client has emitted no error. */
 const SILENCE_REPORT_DELAY_MS = 250;
 
+/** The pause before a silent node is probed, after the client has given up on the previous request. */
+const PROBE_DELAY_MS = 100;
+
 /**
- * Waits for a connection, so that commands never enter the client's offline queue, where they cannot be cancelled. All
- * waiters share one set of listeners, which is attached only while there are waiters.
+ * Waits until a request can be sent, so that it never enters a queue of the client, where it cannot be cancelled. That
+ * requires a connection, and a node that is not silent. A node is silent from a timeout until it replies again.
+ *
+ * The client has one set of listeners, and only while there is a waiter or a silent node.
  */
 export class Readiness {
   readonly #waiters = new Set<Waiter>();
+  /** By silent node, the request whose reply is awaited. */
+  readonly #silent = new Map<string, Promise<unknown>>();
   #unlisten: (() => void) | undefined;
   #lastError: unknown;
+  #isClosed = false;
 
   constructor(private readonly driver: RedisDriver) {}
 
-  async wait({ timeout, signal, waitIfClosed = false, onRetry }: ReadinessWait): Promise<void> {
+  isReady(key?: string): boolean {
+    return this.driver.ready && !this.#isSilent(key);
+  }
+
+  /** Marks the node of `key` as silent, until `pending` has a reply or the client has reconnected. */
+  suspend(key: string | undefined, pending: Promise<unknown>): void {
+    const node = this.#nodeOf(key);
+    const watch = (request: Promise<unknown>): void => {
+      const isCurrent = (): boolean => this.#silent.get(node) === request;
+      const resume = (): void => {
+        if (isCurrent() && this.#silent.delete(node)) this.#wake();
+      };
+      const probe = (): void => {
+        if (isCurrent()) watch(this.driver.node(key ?? '').then((target) => target.command('PING')));
+      };
+      // A timeout in the client is not a reply.
+      request.then(resume, (error: unknown) =>
+        isTimeout(error) ? systemClock.after(PROBE_DELAY_MS, probe) : resume(),
+      );
+      this.#silent.set(node, request);
+    };
+    if (this.#isClosed || this.#silent.has(node)) {
+      pending.catch(() => undefined);
+      return;
+    }
+    watch(pending);
+    this.#listen();
+  }
+
+  async wait({ key, timeout, signal, waitIfClosed = false, onRetry }: ReadinessWait): Promise<void> {
     signal?.throwIfAborted();
-    if (this.driver.ready) return;
+    if (this.isReady(key)) return;
     this.driver.start();
     if (this.driver.ended && !waitIfClosed) throw this.#closed();
 
     let waiter: Waiter | undefined;
     const ready = new Promise<void>((resolve, reject) => {
-      waiter = { resolve, reject, onRetry };
-      this.#add(waiter);
+      waiter = { key, resolve, reject, onRetry };
+      this.#waiters.add(waiter);
+      this.#listen();
     });
-    const early = systemClock.after(Math.min(SILENCE_REPORT_DELAY_MS, timeout / 2), () =>
-      onRetry?.(this.#unreachableError()),
-    );
+    const early =
+      onRetry &&
+      systemClock.after(Math.min(SILENCE_REPORT_DELAY_MS, timeout / 2), () => onRetry(this.#unreachableError()));
     try {
       await bounded(() => (signal ? unlessAborted(ready, signal) : ready), {
         timeout,
-        late: () => this.#unreachableError(),
+        late: () => this.refusal(),
       });
     } finally {
-      early.cancel();
-      if (waiter) this.#remove(waiter);
+      early?.cancel();
+      if (waiter) this.#waiters.delete(waiter);
+      this.#unlistenIfIdle();
     }
   }
 
@@ -68,15 +109,41 @@ export class Readiness {
     return this.unavailability;
   }
 
-  /** Rejects all waits. */
-  close(error: unknown): void {
-    for (const waiter of [...this.#waiters]) waiter.reject(error);
+  /** Returns the error for a request that is not sent, and reports a silence that continues to the driver. */
+  refusal(): LockStoreError {
+    if (!this.driver.ready) return this.#unreachableError();
+    this.driver.reportTimeout?.();
+    return silenceError(this.driver, 'has not replied since a request timed out');
   }
 
-  #add(waiter: Waiter): void {
-    this.#waiters.add(waiter);
+  /** Rejects all waits. */
+  close(error: unknown): void {
+    this.#isClosed = true;
+    this.#silent.clear();
+    this.#each((each) => each.reject(error));
+    this.#unlistenIfIdle();
+  }
+
+  #isSilent(key: string | undefined): boolean {
+    return this.#silent.size > 0 && this.#silent.has(this.#nodeOf(key));
+  }
+
+  #nodeOf(key: string | undefined): string {
+    return (key === undefined ? undefined : this.driver.nodeAddress?.(key)) ?? '';
+  }
+
+  #wake(): void {
+    for (const waiter of this.#waiters) if (!this.#isSilent(waiter.key)) waiter.resolve();
+    this.#unlistenIfIdle();
+  }
+
+  #listen(): void {
     this.#unlisten ??= this.driver.listen({
-      ready: () => this.#each((each) => each.resolve()),
+      ready: () => {
+        // A client may drop the requests of its previous connection without settling them.
+        this.#silent.clear();
+        this.#wake();
+      },
       ended: () => this.#each((each) => each.reject(this.#closed())),
       failed: (error) => {
         // Keep the earlier, more specific error.
@@ -88,9 +155,8 @@ export class Readiness {
     });
   }
 
-  #remove(waiter: Waiter): void {
-    this.#waiters.delete(waiter);
-    if (this.#waiters.size > 0) return;
+  #unlistenIfIdle(): void {
+    if (this.#waiters.size > 0 || this.#silent.size > 0) return;
     this.#unlisten?.();
     this.#unlisten = undefined;
     this.#lastError = undefined;

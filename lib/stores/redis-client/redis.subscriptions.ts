@@ -24,8 +24,8 @@ export class Subscriptions {
   onRestored: (() => void) | undefined;
   readonly #listeners = new Map<string, (message: string) => void>();
   readonly #sent = new Set<string>();
-  /** Callers waiting for the connection. */
-  readonly #waiting: ((failure?: { readonly cause: unknown }) => void)[] = [];
+  /** By channel, the caller that waits for the connection. */
+  readonly #waiting = new Map<string, (failure?: { readonly cause: unknown }) => void>();
   #warn: ((cause?: unknown) => void) | undefined;
   #connection: ListeningConnection;
   #reopenTimer: Timer | undefined;
@@ -39,7 +39,7 @@ export class Subscriptions {
 
   constructor(
     private readonly driver: RedisDriver,
-    /** The time within which the echo message must arrive, in ms. */
+    /** The time within which a confirmation or the echo message must arrive, in ms. */
     private readonly timeout: number,
     /** The poll interval of waiters, in ms. */
     private readonly pollInterval: number,
@@ -74,23 +74,33 @@ export class Subscriptions {
     });
   }
 
-  /** Subscribes to a channel without a timeout. */
+  /** Subscribes to a channel. If it is unsubscribed before there is a connection, the promise never settles. */
   async subscribe(channel: string, listener: (message: string) => void): Promise<void> {
     this.#listeners.set(channel, listener);
     if (!this.#connection.ready) {
       return new Promise((resolve, reject) => {
-        this.#waiting.push((failure) => (failure ? reject(failure.cause) : resolve()));
+        this.#waiting.set(channel, (failure) => (failure ? reject(failure.cause) : resolve()));
         this.#connection.start();
       });
     }
-    await this.#send(channel).catch((error: unknown) => {
-      if (this.#connection.ready) this.#reopenLater(error);
-      throw error;
+    const connection = this.#connection;
+    await bounded(() => this.#send(channel), {
+      timeout: this.timeout,
+      late: () => {
+        // Further subscriptions would accumulate in the client of a silent connection.
+        if (connection === this.#connection) this.#reopen();
+        return new Error(`a subscription was not confirmed within ${this.timeout} ms`);
+      },
+      failure: (error) => {
+        if (connection === this.#connection && connection.ready) this.#reopenLater(error);
+        return error;
+      },
     });
   }
 
   async unsubscribe(channel: string): Promise<void> {
     this.#listeners.delete(channel);
+    this.#waiting.delete(channel);
     if (this.#connection.ready && this.#sent.delete(channel)) await this.#connection.unsubscribe(channel);
   }
 
@@ -190,7 +200,8 @@ export class Subscriptions {
   }
 
   #settle(failure?: { readonly cause: unknown }): void {
-    for (const settle of this.#waiting.splice(0)) settle(failure);
+    for (const settle of this.#waiting.values()) settle(failure);
+    this.#waiting.clear();
   }
 
   #reopenLater(cause: unknown): void {

@@ -1,12 +1,18 @@
 import { connect } from 'node:net';
 import { LockStoreError } from '../../core/errors/index.js';
+import { bounded } from '../shared/bounded.js';
+import { isIoredis, isIoredisCluster, isNodeRedisCluster, type RedisClient, type RedisGroup } from './redis.client.js';
+import type { RedisConnection } from './redis.connection.js';
 import type { Endpoint, RedisDriver } from './redis.driver.js';
-import { isPermanent } from './redis.errors.js';
+import { isPermanent, toLockError } from './redis.errors.js';
 import { flagOf } from './redis.replies.js';
 import { script } from './redis.script.js';
 
 /** Does nothing. The server still checks that it serves the slots of the keys. */
 export const slotsScript = script('slots', flagOf, 'return 1');
+
+/** Returns whether a probe key exists. It uses PEXPIRE, which the ACL of every store permits. */
+const existsScript = script('exists', flagOf, `return redis.call('PEXPIRE', KEYS[1], 5000)`);
 
 /** If other nodes have half of the slots, this many keys miss them with a probability of 2^-64. */
 const SAMPLED_KEYS = 64;
@@ -42,6 +48,41 @@ export async function detectHashSlots(
     );
   }
   driver.clustered = true;
+}
+
+/**
+ * Verifies that the user's client sees a probe key that the store has written on a duplicate of it. A duplicate has the
+ * client's options, but not the effect of its `select()`.
+ *
+ * @throws LockStoreError if they reach different databases
+ */
+export async function requireSameDatabase(
+  client: RedisClient | RedisGroup,
+  connection: RedisConnection,
+  name: string,
+  timeout: number,
+): Promise<void> {
+  // A cluster client has no selected database, and neither has a node-redis client without a connection.
+  if (isIoredisCluster(client) || isNodeRedisCluster(client) || !(isIoredis(client) || client.isOpen)) return;
+  const { address } = connection;
+  const { source } = existsScript;
+  const isVisible = await bounded(
+    () => (isIoredis(client) ? client.eval(source, 1, name) : client.eval(source, { keys: [name] })),
+    {
+      timeout,
+      read: flagOf,
+      late: () => new LockStoreError(`redis at ${address} did not reply to the client within ${timeout} ms`),
+      failure: (error) => toLockError(error, address),
+    },
+  );
+  if (isVisible) return;
+  const { reply: stillExists } = await connection.run(existsScript, [name], []);
+  if (!stillExists) throw new LockStoreError(`redis at ${address}: the probe key expired during the start-up check`);
+  throw new LockStoreError(
+    `redis at ${address}: the connection that the store has opened with duplicate() reaches another database than the client. ` +
+      'Set the database in the client options (db in ioredis, database in node-redis) instead of calling select().',
+    { retryable: false },
+  );
 }
 
 /**

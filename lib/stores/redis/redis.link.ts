@@ -1,10 +1,12 @@
 import { unlessAborted } from '../../utils/unless-aborted.js';
-import { driverFor } from '../redis-client/driver-of.js';
-import type { RecoveringDriver } from '../redis-client/recovering.driver.js';
+import { closeDriver, driverFor } from '../redis-client/driver-of.js';
+import type { BatchScript } from '../redis-client/redis.batches.js';
+import { RedisConnection } from '../redis-client/redis.connection.js';
+import type { RedisDriver } from '../redis-client/redis.driver.js';
 import { Subscriptions } from '../redis-client/redis.subscriptions.js';
-import { detectHashSlots, refusingProxies, slotsScript } from '../redis-client/server-checks.js';
+import { detectHashSlots, refusingProxies, requireSameDatabase, slotsScript } from '../redis-client/server-checks.js';
 import type { Opening } from '../shared/opened.js';
-import { RedisConnection } from './redis.connection.js';
+import { closedError } from '../shared/store-state.js';
 import type { RedisSettings } from './redis.options.js';
 
 /** The two connections of an open store: one for requests and one for pub/sub. */
@@ -13,7 +15,7 @@ export class RedisLink {
   readonly subscriber: Subscriptions;
 
   private constructor(
-    readonly driver: RecoveringDriver,
+    readonly driver: RedisDriver,
     readonly connection: RedisConnection,
     private readonly settings: RedisSettings,
   ) {
@@ -23,12 +25,13 @@ export class RedisLink {
   /** Connects, and returns the result of `setUp`. Closes the connections if either step fails or is aborted. */
   static async open<T>(
     settings: RedisSettings,
+    batch: BatchScript,
     { signal, onRetry }: Opening,
     setUp: (link: RedisLink) => T | Promise<T>,
   ): Promise<T> {
     const { source, connectTimeout, waitReplicas } = settings;
     const driver = await driverFor(source, waitReplicas ? 'apart' : 'shared', settings);
-    const connection = new RedisConnection(driver, settings);
+    const connection = new RedisConnection(driver, settings.commandTimeout, batch);
     let link: RedisLink | undefined;
     const connected = async (checkForProxy: () => void): Promise<T> => {
       const report = (cause: unknown): void => {
@@ -43,8 +46,8 @@ export class RedisLink {
       return await unlessAborted(refusingProxies(driver, connected), signal);
     } catch (error) {
       link?.subscriber.destroy();
-      connection.close();
-      driver.destroy();
+      connection.close(closedError('redis'));
+      if (driver.owned) driver.destroy();
       throw error;
     }
   }
@@ -58,9 +61,16 @@ export class RedisLink {
     );
   }
 
+  /** @param name a probe key that the store has just written */
+  async requireSameDatabase(name: string): Promise<void> {
+    const { source, connectTimeout } = this.settings;
+    if (this.driver.owned && 'client' in source)
+      await requireSameDatabase(source.client, this.connection, name, connectTimeout);
+  }
+
   async close(): Promise<void> {
     this.subscriber.destroy();
-    this.connection.close();
-    await this.driver.close(this.settings.commandTimeout);
+    this.connection.close(closedError('redis'));
+    await closeDriver(this.driver, this.settings.commandTimeout);
   }
 }

@@ -6,13 +6,20 @@ import {
   type StoreInspection,
   type TransferRequest,
 } from '../../core/contract/index.js';
+import type { CallOptions, RedisConnection, TimedReply } from '../redis-client/redis.connection.js';
 import { isWrongType } from '../redis-client/redis.errors.js';
-import { renewScript, whole } from '../redis-client/redis.script.js';
+import { renewScript, whole, type RedisScript } from '../redis-client/redis.script.js';
 import type { Lease, Releaser } from '../shared/lease.hold.js';
-import { RAW_REPLY, type ReplyHandler } from './redis.call.js';
-import type { TimedReply, RedisConnection } from './redis.connection.js';
 import type { RedisKeys } from './redis.keys.js';
-import { acquireScript, inspectScript, releaseScript, transferScript, type AcquireReply } from './redis.scripts.js';
+import type { ReplicaConfirmations } from './redis.replicas.js';
+import {
+  acquireScript,
+  inspectScript,
+  isGranted,
+  releaseScript,
+  transferScript,
+  type AcquireReply,
+} from './redis.scripts.js';
 import { inspectSharedScript, joinScript, leaveScript, renewSharedScript } from './redis.shared.scripts.js';
 
 export interface AcquireCall extends Lease {
@@ -25,38 +32,16 @@ export interface AcquireCall extends Lease {
 
 const NOBODY = '0'.repeat(32);
 
-/** Treats the reply `several` as `false`: an exclusive owner does not hold a key that is shared. */
-const WAS_OWNER: ReplyHandler<boolean | 'several', boolean> = { onReply: (reply) => reply === true };
-
 /** A key that was overwritten with another type is not a lock, and must not hide the others. */
 function skipWrongType(error: unknown): undefined {
   if (isWrongType(error)) return undefined;
   throw error;
 }
 
-/** The script arguments for one owner and key, built once and reused for every attempt and for the release. */
-export class LockNames implements Releaser {
-  constructor(
-    private readonly locks: RedisLocks,
-    readonly lock: string,
-    readonly queue: string,
-    /**
-     * The owner and the queue settings, packed into one argument because each argument costs the client time and
-     * memory.
-     */
-    readonly caller: string,
-  ) {}
-
-  release(key: string, owner: string): Promise<boolean> {
-    return this.locks.release(key, owner, this);
-  }
-}
-
 /** Typed wrappers around the lock scripts. */
-export class RedisLocks {
+export class RedisLocks implements Releaser {
   /** Whether this process has ever requested a shared lock or a permit. If not, clean-up can skip the shared scripts. */
   #shares = false;
-  readonly #afterOwner: string;
   /** Releases shared locks and permits. */
   readonly shared: Releaser = {
     release: (key, owner) => {
@@ -70,41 +55,27 @@ export class RedisLocks {
     private readonly keys: RedisKeys,
     /** @see queueArgument */
     private readonly queue: string,
-  ) {
-    this.#afterOwner = `:${queue}`;
-  }
+    private readonly replicas?: ReplicaConfirmations,
+  ) {}
 
-  namesOf(key: string, owner: string): LockNames {
-    return new LockNames(this, this.keys.lock(key), this.keys.queue(key), owner + this.#afterOwner);
-  }
-
-  acquire<R>(
-    call: AcquireCall,
-    handler: ReplyHandler<AcquireReply, R>,
-    names = this.namesOf(call.key, call.owner),
-  ): Promise<R> {
+  acquire(call: AcquireCall, options?: CallOptions): Promise<TimedReply<AcquireReply>> {
     const { key, owner, label, ttl, wait, mode } = call;
     const limit = mode?.limit ?? 1;
     const { keys, queue } = this;
+    const names = [keys.lock(key), keys.queue(key), keys.fence(key)];
     if (limit > 1) {
       this.#shares = true;
-      return this.connection.call(
-        joinScript,
-        [names.lock, names.queue, keys.fence(key), keys.holders(key)],
-        [owner, whole(ttl), label, queue, wait ? '1' : '', limit === Infinity ? '0' : String(limit)],
-        handler,
-      );
+      const args = [owner, whole(ttl), label, queue, wait ? '1' : '', limit === Infinity ? '0' : String(limit)];
+      return this.#write(joinScript, [...names, keys.holders(key)], args, isGranted, options);
     }
-    const { caller } = names;
-    // Two literals instead of push(), which would over-allocate the array.
-    const args = wait ? [caller, whole(ttl), label] : [caller, whole(ttl), label, 'once'];
-    return this.connection.call(acquireScript, [names.lock, names.queue, keys.fence(key)], args, handler);
+    const args = [this.#caller(owner), whole(ttl), label];
+    return this.#write(acquireScript, names, wait ? args : [...args, 'once'], isGranted, options);
   }
 
   /** Leaves the queue, and releases the key if the owner holds it. */
-  release(key: string, owner: string, names = this.namesOf(key, owner)): Promise<boolean> {
+  release(key: string, owner: string): Promise<boolean> {
     if (this.connection.hasLateCalls) this.#releaseAgain(key, owner, false);
-    return this.#release(names);
+    return this.#release(key, owner);
   }
 
   /** Like {@link release}, for an owner that may still have requests in flight. */
@@ -115,15 +86,15 @@ export class RedisLocks {
   }
 
   /** Releases a shared lock or a permit, and leaves the queue. */
-  leave(key: string, owner: string, onlyQueue = false): Promise<boolean> {
+  async leave(key: string, owner: string, onlyQueue = false): Promise<boolean> {
     const keys = [...this.#lockAndQueue(key), this.keys.holders(key)];
     const args = [owner, this.queue, onlyQueue ? '1' : ''];
-    return this.connection.call<boolean, boolean>(leaveScript, keys, args, RAW_REPLY);
+    return (await this.connection.run(leaveScript, keys, args)).reply;
   }
 
   /** Releases a reservation, unless its owner has claimed the lock in the meantime. */
   async decline(key: string, owner: string): Promise<void> {
-    await this.#release(this.namesOf(key, owner), `${owner}:0:`);
+    await this.#release(key, owner, `${owner}:0:`);
     if (this.#shares) await this.leave(key, owner, true);
   }
 
@@ -134,30 +105,28 @@ export class RedisLocks {
 
   /** Renews leases of one group. The reply says for each whether it was extended. */
   renew(calls: readonly Lease[]): Promise<TimedReply<boolean[]>> {
-    return this.connection.run(
+    return this.#write(
       renewScript,
       calls.map(({ key }) => this.keys.lock(key)),
       calls.flatMap(({ owner, ttl }) => [owner, whole(ttl)]),
-      { confirms: () => true },
+      () => true,
     );
   }
 
   /** Like {@link renew}, for shared locks and permits. */
   renewShared(calls: readonly Lease[]): Promise<TimedReply<boolean[]>> {
-    return this.connection.run(
+    return this.#write(
       renewSharedScript,
       calls.flatMap(({ key }) => [this.keys.lock(key), this.keys.holders(key)]),
       calls.flatMap(({ owner, ttl }) => [owner, whole(ttl)]),
-      { confirms: () => true },
+      () => true,
     );
   }
 
   /** Returns the new owner's fencing token, or `undefined` if `from` does not hold the key. */
   transfer({ key, from, owner, ttl, label }: TransferRequest): Promise<TimedReply<bigint | undefined>> {
     const keys = [this.keys.lock(key), this.keys.fence(key)];
-    return this.connection.run(transferScript, keys, [from, owner, whole(ttl), label], {
-      confirms: (fence) => fence !== undefined,
-    });
+    return this.#write(transferScript, keys, [from, owner, whole(ttl), label], (fence) => fence !== undefined);
   }
 
   async inspect(key: string): Promise<StoreInspection | undefined> {
@@ -188,8 +157,7 @@ export class RedisLocks {
   }
 
   async forceRelease(key: string): Promise<boolean> {
-    const { lock, queue, caller } = this.namesOf(key, NOBODY);
-    const { reply } = await this.connection.run(releaseScript, [lock, queue], [caller, '']);
+    const { reply } = await this.connection.run(releaseScript, this.#lockAndQueue(key), [this.#caller(NOBODY), '']);
     return reply === 'several' ? this.leave(key, '') : reply;
   }
 
@@ -198,14 +166,34 @@ export class RedisLocks {
    * lease expires.
    */
   #releaseAgain(key: string, owner: string, isShared: boolean): void {
-    const release = () => (isShared ? this.leave(key, owner) : this.#release(this.namesOf(key, owner)));
+    const release = () => (isShared ? this.leave(key, owner) : this.#release(key, owner));
     this.connection.afterLateCalls(this.keys.lock(key), () => void release().catch(() => undefined));
   }
 
   /** @param expected the required prefix of the lock's value. Default: `owner:` */
-  #release({ lock, queue, caller }: LockNames, expected?: string): Promise<boolean> {
+  async #release(key: string, owner: string, expected?: string): Promise<boolean> {
+    const caller = this.#caller(owner);
     const args = expected === undefined ? [caller] : [caller, expected];
-    return this.connection.call(releaseScript, [lock, queue], args, WAS_OWNER);
+    // An exclusive owner does not hold a key that is shared.
+    return (await this.connection.run(releaseScript, this.#lockAndQueue(key), args)).reply === true;
+  }
+
+  /** Runs a script whose writes replicas must confirm if `waitReplicas` is set. */
+  #write<T>(
+    script: RedisScript<T>,
+    keys: readonly string[],
+    args: readonly string[],
+    hasWritten: (reply: T) => boolean,
+    options?: CallOptions,
+  ): Promise<TimedReply<T>> {
+    return (
+      this.replicas?.run(script, keys, args, hasWritten, options) ?? this.connection.run(script, keys, args, options)
+    );
+  }
+
+  /** Packs the owner and the queue settings into one argument, because each argument costs the client time and memory. */
+  #caller(owner: string): string {
+    return `${owner}:${this.queue}`;
   }
 
   #lockAndQueue(key: string): string[] {

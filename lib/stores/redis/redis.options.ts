@@ -27,9 +27,9 @@ export interface RedisStoreOptions {
    * An existing client: ioredis 5 or 6, iovalkey, or node-redis (`redis`) 5 or later. An ioredis `Cluster` and the
    * `createSentinel()` and `createCluster()` clients of node-redis 6 are also accepted.
    *
-   * The store never closes the client or changes its options. It opens a `duplicate()` for pub/sub; a multi-node client
-   * is duplicated once and used for everything. If the server is demoted or the connection goes silent, the store
-   * continues on another duplicate.
+   * The store sends its requests on this client, and never closes or replaces it, or changes its options. It opens a
+   * `duplicate()` for pub/sub. With `waitReplicas`, a Cluster or a node-redis Sentinel client, requests use a duplicate
+   * too, and the store does not open if that reaches another database.
    */
   readonly client?: RedisClient | RedisGroup | undefined;
   /**

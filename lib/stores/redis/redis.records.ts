@@ -1,11 +1,11 @@
 import { randomBytes } from 'node:crypto';
 import { duplicable, type RecordState, type RecordStore, type RecordWatch } from '../../core/contract/index.js';
+import { batchOf } from '../redis-client/redis.batches.js';
 import { flagOf, integerOf, listOf, textOf } from '../redis-client/redis.replies.js';
 import { script, whole, type RedisScript } from '../redis-client/redis.script.js';
 import type { Subscriptions } from '../redis-client/redis.subscriptions.js';
 import { KeyListeners } from '../shared/key-listeners.js';
 import { Opened } from '../shared/opened.js';
-import { RAW_REPLY } from './redis.call.js';
 import { RedisLink } from './redis.link.js';
 import { readRedisOptions, type RedisSettings, type RedisStoreOptions } from './redis.options.js';
 import { warningsOf } from './redis.server-info.js';
@@ -89,6 +89,7 @@ const complete = change(
   `redis.call('PEXPIRE', KEYS[1], ARGV[2])`,
   announce,
 );
+const recordBatch = batchOf([acquire, extend, release, complete]);
 
 const PROBE_TTL_MS = 5_000;
 
@@ -103,7 +104,7 @@ class RedisRecords implements RecordStore {
     this.#opened = new Opened({
       name: this.name,
       make: (opening) =>
-        RedisLink.open(settings, opening, async (link) => {
+        RedisLink.open(settings, recordBatch, opening, async (link) => {
           await link.detectHashSlots((key) => `${this.#channel}:${key}`);
           await this.#probe(link);
           const about = { isFailoverAcknowledged: true, what: 'records' } as const;
@@ -144,17 +145,17 @@ class RedisRecords implements RecordStore {
   }
 
   /** Writes a record and removes it, so that a replica or a missing permission is found at start-up. */
-  async #probe({ connection }: RedisLink): Promise<void> {
+  async #probe(link: RedisLink): Promise<void> {
     const owner = randomBytes(16).toString('hex');
-    const keys = [`${this.#channel}:probe:${owner}`];
-    await connection.run(acquire, keys, [owner, '', whole(PROBE_TTL_MS)]);
-    await connection.run(release, keys, [owner]);
+    const name = `${this.#channel}:probe:${owner}`;
+    await link.connection.run(acquire, [name], [owner, '', whole(PROBE_TTL_MS)]);
+    await link.requireSameDatabase(name);
+    await link.connection.run(release, [name], [owner]);
   }
 
-  #run<T>(what: RedisScript<T>, key: string, args: string[]): Promise<T> {
-    return this.#opened.use(({ link }) =>
-      link.connection.call<T, T>(what, [`${this.#channel}:${key}`], args, RAW_REPLY),
-    );
+  async #run<T>(what: RedisScript<T>, key: string, args: string[]): Promise<T> {
+    const { connection } = this.#opened.get().link;
+    return (await connection.run(what, [`${this.#channel}:${key}`], args)).reply;
   }
 }
 

@@ -1,6 +1,8 @@
 import { LockStoreError } from '../../core/errors/index.js';
+import type { CallOptions, RedisConnection, TimedReply } from '../redis-client/redis.connection.js';
 import type { RedisNode } from '../redis-client/redis.driver.js';
 import { integerOf, textOf } from '../redis-client/redis.replies.js';
+import type { RedisScript } from '../redis-client/redis.script.js';
 
 /** The number of replicas that must confirm a lock, and the time that they have. */
 export interface WaitReplicas {
@@ -10,7 +12,7 @@ export interface WaitReplicas {
 }
 
 /** Identifies a connection by its client ID and the addresses of both ends. */
-export async function identityOf(node: RedisNode): Promise<string> {
+async function identityOf(node: RedisNode): Promise<string> {
   const text = textOf(await node.command('CLIENT', 'INFO'));
   return /^id=\d+ addr=\S+ laddr=\S+/.exec(text)?.[0] ?? text;
 }
@@ -31,15 +33,37 @@ export class ReplicaConfirmations {
 
   constructor(
     private readonly settings: WaitReplicas,
-    private readonly server: { readonly address: string },
+    private readonly server: RedisConnection,
   ) {}
+
+  /** Runs a script, and waits for the replicas if `hasWritten` says so. */
+  async run<T>(
+    script: RedisScript<T>,
+    keys: readonly string[],
+    args: readonly string[],
+    hasWritten: (reply: T) => boolean,
+    options?: CallOptions,
+  ): Promise<TimedReply<T>> {
+    const { server } = this;
+    const [key = ''] = keys;
+    await server.ready(key, options);
+    // The script and WAIT go directly to one node, bypassing cluster routing.
+    const node = await server.request(() => server.driver.node(key), key);
+    const before = server.request(() => identityOf(node), key);
+    before.catch(() => undefined);
+    const result = await server.run(script, keys, args, { ...options, node });
+    // Twice the timeout, because this WAIT may be queued behind one that is in flight.
+    const timeout = 2 * this.settings.timeout + server.timeout;
+    if (hasWritten(result.reply)) await server.request(() => this.#confirm(node, before), key, timeout);
+    return result;
+  }
 
   /**
    * Rejects unless `count` replicas have confirmed the connection's writes.
    *
    * @param before the connection's identity when the script was sent
    */
-  async confirm(node: RedisNode, before: Promise<string>): Promise<void> {
+  async #confirm(node: RedisNode, before: Promise<string>): Promise<void> {
     const { count, timeout } = this.settings;
     const acknowledged = await this.#enqueue(node, await before);
     if (acknowledged >= count) return;

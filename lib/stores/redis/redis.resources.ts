@@ -10,7 +10,8 @@ import { RedisLink } from './redis.link.js';
 import { RedisLocks } from './redis.locks.js';
 import type { RedisSettings } from './redis.options.js';
 import { queueArgument } from './redis.queue.js';
-import { isGranted } from './redis.scripts.js';
+import { ReplicaConfirmations } from './redis.replicas.js';
+import { lockBatch } from './redis.scripts.js';
 import { RedisWakeUps } from './redis.wake-ups.js';
 import { requireVersion, warningsOf } from './redis.server-info.js';
 
@@ -44,7 +45,8 @@ export class RedisResources implements ClientResources {
     const { channelId } = this.wakeUps;
     const queueTtl = QUEUE_TTL_IN_POLLS * settings.pollInterval;
     const queue = { channelId, queueTtl, claimTtl: settings.claimTtl, counted: !driver.clustered, wake: keys.wake };
-    this.locks = new RedisLocks(connection, keys, queueArgument(queue));
+    const replicas = settings.waitReplicas && new ReplicaConfirmations(settings.waitReplicas, connection);
+    this.locks = new RedisLocks(connection, keys, queueArgument(queue), replicas);
   }
 
   get address(): string {
@@ -58,7 +60,7 @@ export class RedisResources implements ClientResources {
   /** Connects, subscribes and probes the server. Closes the connections if any step fails. */
   static open(settings: RedisSettings, opening: Opening, warn: (warning: string) => void): Promise<RedisResources> {
     const deadline = systemClock.now() + settings.connectTimeout;
-    return RedisLink.open(settings, opening, async (link) => {
+    return RedisLink.open(settings, lockBatch, opening, async (link) => {
       const names = new RedisKeys(settings.prefix, { clustered: false });
       await link.detectHashSlots((key) => names.lock(key));
       await requireVersion(link.connection, names.lock('probe'));
@@ -73,8 +75,7 @@ export class RedisResources implements ClientResources {
     const { keys, settings } = this;
     const { connection, driver } = this.link;
     await this.wakeUps.subscribe(keys.wake, remaining);
-    await probe(this.locks, this.wakeUps, `${hostname()}:${process.pid}`);
-    await connection.prepare();
+    await probe(this.locks, this.wakeUps, (key) => this.link.requireSameDatabase(keys.lock(key)));
     // With `waitReplicas` the warning does not apply, because no replica confirms the locks of a demoted master.
     const warning = settings.waitReplicas ? undefined : driver.warning;
     const found = await warningsOf(connection, keys.lock('probe'), settings);
@@ -91,20 +92,25 @@ export class RedisResources implements ClientResources {
  * Runs a full lock cycle on a random key, so that a missing permission or a read-only replica is detected at start-up.
  * One owner acquires the lock; a second one queues and receives it.
  */
-async function probe(locks: RedisLocks, wakeUps: RedisWakeUps, label: string): Promise<void> {
+async function probe(
+  locks: RedisLocks,
+  wakeUps: RedisWakeUps,
+  whileHeld: (key: string) => Promise<void>,
+): Promise<void> {
+  const label = `${hostname()}:${process.pid}`;
   const key = `probe:${randomBytes(16).toString('hex')}`;
   const holder = randomBytes(16).toString('hex');
   const waiter = randomBytes(16).toString('hex');
-  const handler = { onReply: () => undefined, confirms: isGranted };
-  await locks.acquire({ key, owner: holder, label, ttl: PROBE_TTL_MS, wait: false }, handler);
+  await locks.acquire({ key, owner: holder, label, ttl: PROBE_TTL_MS, wait: false });
+  await whileHeld(key);
   await locks.renew([{ key, owner: holder, ttl: PROBE_TTL_MS }]);
   const wakeSignal = new WakeSignal();
   const waiting = { owner: waiter, onStatus: () => undefined };
   wakeUps.add(waiting, wakeSignal);
-  await locks.acquire({ key, owner: waiter, label, ttl: PROBE_TTL_MS, wait: true }, handler);
+  await locks.acquire({ key, owner: waiter, label, ttl: PROBE_TTL_MS, wait: true });
   await locks.inspect(key);
   await locks.release(key, holder);
   await wakeSignal.sleep(PROBE_WAKE_UP_TIMEOUT_MS);
-  wakeUps.delete(waiting, wakeSignal, false);
+  wakeUps.forget(waiter);
   await locks.release(key, waiter);
 }

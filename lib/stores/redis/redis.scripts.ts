@@ -1,4 +1,5 @@
 import type { HolderInfo, StoreInspection } from '../../core/contract/index.js';
+import { batchOf } from '../redis-client/redis.batches.js';
 import { flagOf, integerOf, listOf, textOf } from '../redis-client/redis.replies.js';
 import { script } from '../redis-client/redis.script.js';
 import { grantNext } from './redis.queue.js';
@@ -62,7 +63,7 @@ export const isGranted = (reply: AcquireReply): reply is bigint => typeof reply 
  * Returns: the fencing token if granted (a number, which is the cheapest reply to parse); otherwise {0, the holder's
  * remaining ms, the holder's label}.
  */
-export const acquireBody = `
+const acquireBody = `
 local me = string.sub(ARGV[1], 1, 32)
 -- A caller that does not wait reads first, so that a refusal writes nothing.
 local taken = ARGV[4] and redis.call('GET', KEYS[1])
@@ -136,6 +137,26 @@ end
 return mine and 1 or 0
 `,
 );
+
+/** Runs acquisitions and releases. Only the first fencing token is read from the server's clock; later ones increment it. */
+export const lockBatch = batchOf([acquireScript, releaseScript], {
+  before: `${nextFence}
+local draw_fence, counter, first, last = next_fence
+next_fence = function(key)
+  if last then
+    last = last + 1
+  else
+    counter, first = key, select(2, draw_fence(key))
+    last = first
+  end
+  return string.format('%.0f', last), last
+end`,
+  sourceOf: (member) => (member === acquireScript ? acquireBody : member.source),
+  after: `
+if last ~= first then
+  redis.call('SET', counter, string.format('%.0f', last))
+end`,
+});
 
 /**
  * Gives the lock to a new owner, if the expected owner has it.

@@ -1,5 +1,5 @@
 import { LockStoreError } from '../../core/errors/index.js';
-import type { RedisConnection } from './redis.connection.js';
+import type { RedisConnection } from '../redis-client/redis.connection.js';
 
 /**
  * Checks the server's version, if its user may read it.
@@ -8,7 +8,7 @@ import type { RedisConnection } from './redis.connection.js';
  * @throws LockStoreError if it is older than 6.2, which added SET with GET and CLIENT INFO
  */
 export async function requireVersion(connection: RedisConnection, key: string): Promise<void> {
-  const info = await connection.command(key, 'INFO', 'server').catch(() => '');
+  const info = await connection.onNode(key, (node) => node.command('INFO', 'server')).catch(() => '');
   const [, version, major, minor] = /^redis_version:((\d+)\.(\d+)\S*)/m.exec(String(info)) ?? [];
   if (version === undefined || Number(major) > 6 || (Number(major) === 6 && Number(minor) >= 2)) return;
   throw new LockStoreError(
@@ -33,7 +33,9 @@ export async function warningsOf(
 ): Promise<string[]> {
   let info: string;
   try {
-    const sections = ['memory', 'replication'].map((section) => connection.command(key, 'INFO', section));
+    const sections = ['memory', 'replication'].map((section) =>
+      connection.onNode(key, (node) => node.command('INFO', section)),
+    );
     info = (await Promise.all(sections)).map(String).join('\n');
   } catch {
     // INFO is optional, so an ACL without +info is not an error.

@@ -14,10 +14,11 @@ import {
 import { inGroups } from '../../utils/in-chunks.js';
 import { ClientStore } from '../redis-client/client.store.js';
 import { isIoredisCluster, isNodeRedisCluster } from '../redis-client/redis.client.js';
-import { isShared, LeaseHold, renewLeases } from '../shared/lease.hold.js';
-import { RedisAcquisition } from './redis.acquisition.js';
+import { isShared, LeaseHold, renewLeases, SharedHold } from '../shared/lease.hold.js';
+import { toAcquireResult, untilNextPoll, waitLoop, type Refusal } from '../shared/wait-loop.js';
 import type { RedisSettings } from './redis.options.js';
 import { RedisResources } from './redis.resources.js';
+import { isGranted } from './redis.scripts.js';
 
 const ONE_NODE: StoreGuarantees = Object.freeze({
   ownership: true,
@@ -52,13 +53,22 @@ export class RedisStore extends ClientStore<RedisResources> implements LockStore
     return clustered ? CLUSTER : ONE_NODE;
   }
 
-  acquire(request: AcquireRequest): Promise<AcquireResult> {
-    // Hot path: opened.use() would allocate two closures per lock.
-    try {
-      return new RedisAcquisition(this.opened.get(), request, this.settings.pollInterval).run();
-    } catch (error) {
-      return Promise.reject(error);
-    }
+  async acquire(request: AcquireRequest): Promise<AcquireResult> {
+    const { locks, wakeUps, subscriber } = this.opened.get();
+    const { key, owner, ttl, mode, wait } = request;
+    const attempt = async (): Promise<StoreHold | Refusal> => {
+      const { reply, start } = await locks.acquire(request, { caller: request });
+      if (isGranted(reply)) {
+        const validUntil = leaseDeadline(start, ttl);
+        if (mode.limit > 1) return new SharedHold(key, owner, reply, validUntil, locks.shared);
+        return new LeaseHold(key, owner, reply, validUntil, locks);
+      }
+      if (wait) void subscriber.verify();
+      return { holder: reply, retryIn: untilNextPoll(this.settings.pollInterval, reply.remaining) };
+    };
+    // The waiter is registered before its first attempt, because a wake-up arrives on another connection and may
+    // overtake the refusal.
+    return wait ? await waitLoop(request, wakeUps, attempt) : toAcquireResult(await attempt());
   }
 
   abandon(key: string, owner: string): Promise<void> {

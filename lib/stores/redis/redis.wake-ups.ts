@@ -1,5 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import type { AcquireRequest } from '../../core/contract/index.js';
+import { onAbort } from '../../utils/cancellation.js';
 import { KeyMap } from '../../utils/key-map.js';
 import type { WakeSignal } from '../../utils/wake-signal.js';
 import type { Subscriptions } from '../redis-client/redis.subscriptions.js';
@@ -20,7 +21,7 @@ export class RedisWakeUps implements Waiters {
   /** The ID of this process's channel. Its queue entries contain it. */
   readonly channelId = randomBytes(16).toString('hex');
   /**
-   * The waits by owner. After a failed attempt, an owner stays here until it retries or is abandoned, so that its
+   * The waits by owner. After a failed attempt, an owner stays here until it retries or gives up, so that its
    * reservation is not declined in the meantime.
    */
   readonly #waits = new KeyMap<Wait>();
@@ -55,8 +56,10 @@ export class RedisWakeUps implements Waiters {
     this.#waits.set(waiter.owner, { wakeSignal, waiter });
   }
 
-  delete({ owner }: Waiter, _: WakeSignal, failed: boolean): void {
-    if (!failed) this.forget(owner);
+  delete(request: AcquireRequest, _: WakeSignal, failed: boolean): void {
+    const { owner } = request;
+    if (failed && !request.signal.aborted) onAbort(request.signal, () => this.forget(owner));
+    else this.forget(owner);
   }
 
   /** Stops tracking an owner that will make no further attempts. */

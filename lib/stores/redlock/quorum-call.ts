@@ -1,5 +1,4 @@
-import { NodeFailure } from './node.link.js';
-import type { RedlockNode } from './redlock.node.js';
+import { NodeFailure, type RedlockNode } from './redlock.node.js';
 
 /** The replies and failures received so far for one request to all nodes. */
 export class QuorumCall<T> {

@@ -1,6 +1,7 @@
 import {
   leaseDeadline,
   systemClock,
+  type AcquireRequest,
   type HolderInfo,
   type RenewOutcome,
   type StoreInspection,
@@ -8,9 +9,8 @@ import {
 } from '../../core/contract/index.js';
 import { LockStoreError } from '../../core/errors/index.js';
 import type { Lease } from '../shared/lease.hold.js';
-import { NodeFailure } from './node.link.js';
 import { broadcast, type NodeCall, type QuorumCall } from './quorum-call.js';
-import type { RedlockNode, VoteCall } from './redlock.node.js';
+import { NodeFailure, type RedlockNode } from './redlock.node.js';
 import type { VoteReply, WithdrawReply } from './redlock.scripts.js';
 import { contention, holderSeen, noQuorum } from './redlock.verdict.js';
 
@@ -58,7 +58,7 @@ export class RedlockLocks {
    *
    * @throws LockStoreError if too few nodes reply, or the lease has expired when they do
    */
-  async acquire(call: VoteCall): Promise<Outcome> {
+  async acquire(call: AcquireRequest): Promise<Outcome> {
     const { ttl, key, owner } = call;
     const quorums: QuorumCall<VoteReply>[] = [];
     for (;;) {
@@ -169,10 +169,10 @@ export class RedlockLocks {
     return quorum.count(had) > 0 && quorum.majorityMatches(had) !== false;
   }
 
-  #elect(call: VoteCall, round: number): Promise<QuorumCall<VoteReply>> {
+  #elect(call: AcquireRequest, round: number): Promise<QuorumCall<VoteReply>> {
     const timeout = Math.min(this.nodeTimeoutMs, call.ttl);
     return broadcast(this.nodes, {
-      request: (node, _, wanted) => node.vote(call, round, timeout, wanted),
+      request: (node, _, wanted) => node.vote(call, round, timeout, () => wanted() && !call.signal.aborted),
       decided: (quorum) => {
         const votes = quorum.count(({ granted }) => granted);
         return votes >= quorum.majority || (votes + quorum.pending < quorum.majority && quorum.hasQuorum);

@@ -2,18 +2,21 @@ import { randomBytes } from 'node:crypto';
 import { systemClock, type TransferRequest } from '../../core/contract/index.js';
 import { LockOptionsError, LockStoreError } from '../../core/errors/index.js';
 import { inChunks } from '../../utils/in-chunks.js';
-import type { RecoveringDriver } from '../redis-client/recovering.driver.js';
+import { closeDriver } from '../redis-client/driver-of.js';
+import { RedisConnection, type CallOptions } from '../redis-client/redis.connection.js';
+import type { RedisDriver } from '../redis-client/redis.driver.js';
+import { toLockError } from '../redis-client/redis.errors.js';
 import { renewScript, whole, type RedisScript } from '../redis-client/redis.script.js';
 import { Subscriptions } from '../redis-client/redis.subscriptions.js';
 import { detectHashSlots, refusingProxies, slotsScript } from '../redis-client/server-checks.js';
 import type { Lease } from '../shared/lease.hold.js';
-import { NodeFailure, NodeLink, type NodeRequest } from './node.link.js';
 import { PendingWithdrawals } from './pending-withdrawals.js';
 import { PLACE } from './redlock.options.js';
 import {
   identityScript,
   inspectScript,
   transferScript,
+  voteBatch,
   voteScript,
   withdrawScript,
   type RedlockNames,
@@ -21,6 +24,24 @@ import {
   type VoteReply,
   type WithdrawReply,
 } from './redlock.scripts.js';
+
+/** The reason why a request to one node has no usable reply. */
+export class NodeFailure extends Error {
+  constructor(
+    /** The failure, converted to a lock error. */
+    override readonly cause: Error,
+    /** Whether the request was sent, so that the node may have executed it. */
+    readonly sent: boolean,
+  ) {
+    super(cause.message);
+    this.name = 'NodeFailure';
+  }
+
+  /** Whether a retry cannot succeed until the configuration changes. */
+  get permanent(): boolean {
+    return (this.cause as { retryable?: boolean }).retryable === false;
+  }
+}
 
 export interface VoteCall extends Lease {
   readonly label: string;
@@ -41,19 +62,19 @@ const PROBE_TTL_MS = '5000';
 
 /** One independent Redis server: its lock operations, its start-up check, and the withdrawals that it has yet to confirm. */
 export class RedlockNode {
-  readonly link: NodeLink;
   readonly subscriber: Subscriptions;
+  readonly #connection: RedisConnection;
   readonly #pending = new PendingWithdrawals(({ key, owner, round }) => this.#withdraw(key, owner, round));
   /** The reason why the node may not vote; `undefined` once it has passed its start-up check. */
   #problem: Error | undefined;
   #checkedAt = -Infinity;
 
   constructor(
-    private readonly driver: RecoveringDriver,
+    private readonly driver: RedisDriver,
     private readonly settings: NodeSettings,
   ) {
-    this.link = new NodeLink(driver, () => void this.#pending.flush());
-    this.#problem = this.link.error('has not been reached yet');
+    this.#connection = new RedisConnection(driver, settings.nodeTimeout, voteBatch);
+    this.#problem = this.#error('has not been reached yet');
     this.subscriber = new Subscriptions(
       driver,
       Math.max(settings.nodeTimeout, MIN_ECHO_TIMEOUT_MS),
@@ -67,7 +88,12 @@ export class RedlockNode {
 
   /** Whether the node has passed its start-up check and is responsive. */
   get up(): boolean {
-    return !this.#problem && this.link.up;
+    return !this.#problem && this.#connection.readiness.isReady();
+  }
+
+  /** The reason why the node has not finished its start-up. */
+  get delay(): LockStoreError {
+    return this.#connection.readiness.unavailability ?? this.#error('was not ready in time');
   }
 
   /** Connects, and runs the start-up check that the node must pass before it votes. */
@@ -78,7 +104,7 @@ export class RedlockNode {
         checkForProxy();
         onRetry(cause);
       };
-      await this.link.connect({ timeout, waitIfClosed: true, onRetry: report });
+      await this.#connection.readiness.wait({ timeout, waitIfClosed: true, onRetry: report });
       await this.#check(Math.max(1, deadline - systemClock.now()));
     });
   }
@@ -129,13 +155,13 @@ export class RedlockNode {
 
   close(reason: LockStoreError): void {
     this.#pending.close();
-    this.link.close(reason);
+    this.#connection.close(reason);
     this.subscriber.destroy();
   }
 
   /** Closes the connection if the store created it. */
   disconnect(timeout: number): Promise<void> {
-    return this.driver.close(timeout);
+    return closeDriver(this.driver, timeout);
   }
 
   async #check(timeout: number): Promise<void> {
@@ -198,10 +224,31 @@ export class RedlockNode {
     script: RedisScript<T>,
     keys: readonly string[],
     args: readonly string[],
-    { probing = false, ...options }: Partial<Pick<NodeRequest, 'timeout' | 'wanted'>> & { probing?: boolean } = {},
+    { probing = false, ...options }: CallOptions & { readonly probing?: boolean } = {},
   ): Promise<T> {
     if (!probing) this.#requireChecked();
-    const { names, nodeTimeout: timeout } = this.settings;
-    return this.link.run({ timeout, ...options, script, keys: keys.map((key) => names.lock(key)), args });
+    if (!this.#connection.readiness.isReady()) await this.#connect(options);
+    const names = keys.map((key) => this.settings.names.lock(key));
+    try {
+      return (await this.#connection.run(script, names, args, options)).reply;
+    } catch (error) {
+      throw new NodeFailure(error as Error, true);
+    }
+  }
+
+  /** Waits for the connection, but not for a silent node, which would delay every split vote. */
+  async #connect(options: CallOptions): Promise<void> {
+    const { readiness } = this.#connection;
+    try {
+      if (this.driver.ready) throw readiness.refusal();
+      await this.#connection.ready(undefined, options);
+      if (options.wanted?.() === false) throw this.#error('connected after the request had been decided');
+    } catch (error) {
+      throw new NodeFailure(toLockError(error, this.address), false);
+    }
+  }
+
+  #error(problem: string): LockStoreError {
+    return new LockStoreError(`redis at ${this.address} ${problem}`);
   }
 }

@@ -19,7 +19,7 @@ import { clientsOfInstance, type RedlockInstance } from './redlock.instance.js';
 export interface RedlockStoreOptions {
   /**
    * Your own clients, one for each independent Redis server: ioredis 5 or 6, iovalkey, or node-redis (`redis`) 5 or later. The store
-   * never closes them or changes their options. It opens one more connection to each node with `duplicate()`.
+   * never closes or replaces them, or changes their options. It opens one more connection to each node with `duplicate()`.
    */
   readonly clients?: readonly RedisClient[] | undefined;
   /** One `redis://` or `rediss://` URL for each node. The store creates its own clients, and closes them at shutdown. */

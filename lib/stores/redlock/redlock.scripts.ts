@@ -1,3 +1,4 @@
+import { batchOf } from '../redis-client/redis.batches.js';
 import { flagOf, integerOf, listOf, textOf } from '../redis-client/redis.replies.js';
 import { script } from '../redis-client/redis.script.js';
 
@@ -162,7 +163,9 @@ return 1 + redis.call('PUBLISH', ARGV[3], owner)
 `,
 );
 
-/** Returns the server's `run_id`, or `undefined` behind a proxy that has none. It touches no key, so it also serves to probe a silent node. */
+export const voteBatch = batchOf([voteScript, withdrawScript, inspectScript]);
+
+/** Returns the server's `run_id`, or `undefined` behind a proxy that has none. */
 export const identityScript = script(
   'identity',
   (reply) => /^run_id:(\w+)/m.exec(textOf(reply))?.[1],

@@ -65,8 +65,8 @@ export class RedlockStore extends ClientStore<RedlockResources> implements LockS
       const delay = NEW_WAITER_DELAY_MS + 1 - attempts;
       if (attempts > 0 && delay > 0) await pause(delay);
       attempts += 1;
-      const { key, owner, label, ttl } = request;
-      const outcome = await resources.locks.acquire({ key, owner, label, ttl });
+      const { key, owner } = request;
+      const outcome = await resources.locks.acquire(request);
       if (outcome.won) return this.#holdOf(resources, key, owner, outcome);
       const { holder, split } = outcome;
       if (request.wait) resources.verifyWakeUps();
@@ -208,10 +208,10 @@ class RedlockResources implements ClientResources {
     const spare = quorum.replies.length - quorum.majority;
     if (this.nodes.length === 1) this.warnings = [SINGLE_NODE_WARNING];
     else
-      this.warnings = this.nodes.flatMap(({ link }, index) => {
+      this.warnings = this.nodes.flatMap((node, index) => {
         const vote = quorum.votes[index];
         if (vote && 'reply' in vote) return [];
-        const { message } = vote?.cause ?? link.unavailability ?? link.error('was not ready in time');
+        const { message } = vote?.cause ?? node.delay;
         return (
           `a node cannot vote: ${message}. ${quorum.replies.length} of ${this.nodes.length} nodes are available, of which ` +
           `${spare === 0 ? 'none' : spare} may fail. Later lock requests check the node again.`

@@ -2,7 +2,7 @@ import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import type { LockMode, LockStore, RecordStore, StoreHold } from '../../../lib/core/contract/index.js';
 import { redisRecords, redisStore } from '../../../lib/stores/redis/index.js';
 import { redlockStore } from '../../../lib/stores/redlock/index.js';
-import { clientFamilies, clientFamily, type TestClient } from '../../support/servers/redis/redis-clients.js';
+import { clientFamily, type TestClient } from '../../support/servers/redis/redis-clients.js';
 import { clusterClients } from '../../support/servers/redis/redis-cluster-clients.js';
 import { RedisClusterNode } from '../../support/servers/redis/redis-cluster-node.js';
 import { NEVER, newOwner, request, take } from '../../support/servers/redis/redis-requests.js';
@@ -78,13 +78,13 @@ async function withoutIoredis<T>(open: () => Promise<T>): Promise<T> {
 
 let count = 0;
 
-/** A process that holds a lock of each mode, a vote and a record. It never polls, so only a message can wake it. */
-async function startProcess(family?: string, commandTimeout = TIMEOUT) {
+/** A process that holds a lock of each mode, a vote and a record. With a url it never polls, so only a message can wake it. */
+async function startProcess(family?: string, commandTimeout = TIMEOUT, options?: object) {
   const prefix = `recovery${(count += 1)}`;
-  const user = family === undefined ? undefined : await connect(family);
+  const user = family === undefined ? undefined : await connect(family, servers.url, options);
   const source = { ...(user ? { client: user.client } : { url: servers.url }), prefix, commandTimeout };
   const nodes = user ? { clients: [user.client] } : { urls: [servers.url] };
-  const store = await opened(redisStore({ ...source, pollInterval: NEVER, claimTtl: NEVER }));
+  const store = await opened(redisStore({ ...source, pollInterval: user ? 1_000 : NEVER, claimTtl: NEVER }));
   const redlock = await opened(redlockStore({ ...nodes, prefix, nodeTimeout: TIMEOUT }));
   const records = await opened(redisRecords(source));
   const holds = await Promise.all(MODES.map((mode) => take(store, mode.kind, { mode, ttl: NEVER })));
@@ -96,13 +96,20 @@ async function startProcess(family?: string, commandTimeout = TIMEOUT) {
 
 type Process = Awaited<ReturnType<typeof startProcess>>;
 
-const CLIENTS: Record<string, (commandTimeout?: number) => Promise<Process>> = {
+type Starts = Record<string, (commandTimeout?: number) => Promise<Process>>;
+
+const URLS: Starts = {
   'a url and ioredis': (timeout) => startProcess(undefined, timeout),
   'a url and node-redis': (timeout) => withoutIoredis(() => startProcess(undefined, timeout)),
-  ...Object.fromEntries(
-    clientFamilies.map(({ name }) => [`a client of ${name}`, (timeout?: number) => startProcess(name, timeout)]),
-  ),
 };
+
+/** The settings with which a user's client recovers, as the documentation gives them. */
+const IOREDIS = { reconnectOnError: ({ message }: Error) => message.includes('READONLY'), socketTimeout: TIMEOUT };
+const NODE_REDIS = { pingInterval: 1_000, socket: { socketTimeout: TIMEOUT, reconnectStrategy: 500 } };
+
+const clientsWith = (options: object, ...families: string[]): Starts =>
+  Object.fromEntries(families.map((name) => [`a client of ${name}`, () => startProcess(name, TIMEOUT, options)]));
+const IOREDIS_CLIENTS = clientsWith(IOREDIS, 'ioredis6', 'ioredis5', 'iovalkey');
 
 async function expectWakeUp(store: LockStore, hold: StoreHold): Promise<StoreHold> {
   const asked = request(hold.key, { wait: true });
@@ -117,14 +124,18 @@ async function expectWakeUp(store: LockStore, hold: StoreHold): Promise<StoreHol
   return next!;
 }
 
-describe.each<[string, () => unknown]>([
-  ['a switchover', () => servers.switchover()],
-  ['the network has silently dropped all connections', () => servers.proxy.halfOpen()],
-])('after %s', (_, fault) => {
+describe.each<[string, () => unknown, Starts]>([
+  ['a switchover', () => servers.switchover(), { ...URLS, ...IOREDIS_CLIENTS }],
+  [
+    'the network has silently dropped all connections',
+    () => servers.proxy.halfOpen(),
+    { ...URLS, ...IOREDIS_CLIENTS, ...clientsWith(NODE_REDIS, 'redis6', 'redis5') },
+  ],
+])('after %s', (_, fault, starts) => {
   const processes = new Map<string, Process>();
 
   beforeAll(async () => {
-    for (const [name, start] of Object.entries(CLIENTS)) processes.set(name, await start());
+    for (const [name, start] of Object.entries(starts)) processes.set(name, await start());
     await fault();
     // All processes wait for their first timeout together.
     await Promise.allSettled(
@@ -137,7 +148,7 @@ describe.each<[string, () => unknown]>([
   });
   afterAll(cleanUp);
 
-  describe.each(Object.keys(CLIENTS))('with %s', (name) => {
+  describe.each(Object.keys(starts))('with %s', (name) => {
     it('locks of all modes are kept, and a waiter is woken', async () => {
       const { store, holds } = processes.get(name)!;
       expect(await renew(store, holds)).toEqual(['renewed', 'renewed', 'renewed']);
@@ -168,7 +179,7 @@ describe('the first call after a switchover', () => {
 
   it('is repeated on the new primary, so that a call that does not wait succeeds', async () => {
     const processes: Process[] = [];
-    for (const start of Object.values(CLIENTS)) processes.push(await start(30_000));
+    for (const start of Object.values(URLS)) processes.push(await start(30_000));
     await servers.switchover();
     for (const { store, records } of processes) {
       expect(await store.acquire(request('next'))).toMatchObject({ acquired: true });
@@ -184,6 +195,37 @@ describe('the first call after a switchover', () => {
     controller.abort();
     await expect(result).rejects.toBeDefined();
     expect(await store.inspect('next')).toBeUndefined();
+  });
+});
+
+describe('a client without settings for recovery', () => {
+  afterAll(cleanUp);
+
+  it.each([
+    ['ioredis6', /READONLY.*give the client reconnectOnError/, /give the client a socketTimeout/],
+    ['redis6', /READONLY.*give the store a url/, /give the client pingInterval, socket\.socketTimeout/],
+  ])('of %s causes errors that name them', async (family, demoted, silent) => {
+    const { store } = await startProcess(family);
+    await servers.switchover();
+    await expect(take(store, 'next')).rejects.toThrow(demoted);
+    servers.proxy.halfOpen();
+    await expect(take(store, 'next')).rejects.toThrow(silent);
+  });
+});
+
+describe('reconnectOnError', () => {
+  afterAll(cleanUp);
+
+  it('sees the READONLY error of a batch', async () => {
+    const reconnectOnError = jest.fn((_: Error) => false);
+    const { store } = await startProcess('ioredis6', TIMEOUT, { reconnectOnError });
+    await servers.switchover();
+    reconnectOnError.mockClear();
+    // The first call is sent alone, and does not write.
+    await Promise.allSettled([store.inspect('a'), take(store, 'b'), take(store, 'c')]);
+    expect(reconnectOnError).toHaveBeenCalledWith(
+      expect.objectContaining({ message: expect.stringContaining('READONLY') }),
+    );
   });
 });
 

@@ -1,11 +1,13 @@
 import { describe, expect, it } from '@jest/globals';
-import { RedisConnection } from '../../../lib/stores/redis/redis.connection.js';
+import type { StoreHold } from '../../../lib/core/contract/index.js';
+import { RedisConnection } from '../../../lib/stores/redis-client/redis.connection.js';
 import { RedisKeys } from '../../../lib/stores/redis/redis.keys.js';
 import { RedisLocks } from '../../../lib/stores/redis/redis.locks.js';
-import { RedisAcquisition } from '../../../lib/stores/redis/redis.acquisition.js';
-import type { RedisResources } from '../../../lib/stores/redis/redis.resources.js';
+import { ReplicaConfirmations } from '../../../lib/stores/redis/redis.replicas.js';
+import { lockBatch } from '../../../lib/stores/redis/redis.scripts.js';
 import { RedisWakeUps } from '../../../lib/stores/redis/redis.wake-ups.js';
 import type { Subscriptions } from '../../../lib/stores/redis-client/redis.subscriptions.js';
+import { waitLoop } from '../../../lib/stores/shared/wait-loop.js';
 import type { ConnectionListener, RedisDriver, RedisNode } from '../../../lib/stores/redis-client/redis.driver.js';
 import { script } from '../../../lib/stores/redis-client/redis.script.js';
 import { newOwner, request } from '../../support/servers/redis/redis-requests.js';
@@ -74,7 +76,7 @@ const noScript = () => Promise.reject(new Error('NOSCRIPT No matching script'));
 describe('a request', () => {
   it('is sent by digest, and by source if the server has not cached the script', async () => {
     const driver = new FakeDriver();
-    const connection = new RedisConnection(driver, { commandTimeout: 100 });
+    const connection = new RedisConnection(driver, 100, lockBatch);
     expect(await connection.run(echoScript, [], [])).toMatchObject({ reply: 'done' });
     driver.answer = (call) => (call === 'evalsha' ? noScript() : Promise.resolve('by source'));
     expect(await connection.run(echoScript, [], [])).toMatchObject({ reply: 'by source' });
@@ -84,19 +86,11 @@ describe('a request', () => {
   it('is not retried after its timeout, when it could overtake newer requests', async () => {
     const driver = new FakeDriver();
     driver.answer = () => later(200, noScript);
-    await expect(new RedisConnection(driver, { commandTimeout: 30 }).run(echoScript, [], [])).rejects.toMatchObject({
+    await expect(new RedisConnection(driver, 30, lockBatch).run(echoScript, [], [])).rejects.toMatchObject({
       retryable: true,
     });
     await elapse(220);
     expect(driver.sent).toEqual(['evalsha']);
-  });
-
-  it('has one timeout for both attempts', async () => {
-    const driver = new FakeDriver();
-    driver.answer = (call) => later(400, () => (call === 'evalsha' ? noScript() : 'late'));
-    await expect(new RedisConnection(driver, { commandTimeout: 600 }).run(echoScript, [], [])).rejects.toThrow(
-      /did not reply within 600 ms/,
-    );
   });
 
   it('rejects if the client throws synchronously', async () => {
@@ -104,7 +98,7 @@ describe('a request', () => {
     driver.answer = () => {
       throw new Error('the client is closed');
     };
-    await expect(new RedisConnection(driver, { commandTimeout: 60 }).run(echoScript, [], [])).rejects.toMatchObject({
+    await expect(new RedisConnection(driver, 60, lockBatch).run(echoScript, [], [])).rejects.toMatchObject({
       code: 'LOCK_STORE',
       message: 'redis at host:1: the client is closed',
     });
@@ -115,7 +109,7 @@ describe('a connection that is down', () => {
   it('receives no commands, and has one set of listeners for all waiting callers', async () => {
     const driver = new FakeDriver();
     driver.status = 'reconnecting';
-    const connection = new RedisConnection(driver, { commandTimeout: 50 });
+    const connection = new RedisConnection(driver, 50, lockBatch);
     const results = await Promise.allSettled([1, 2, 3].map(() => connection.run(echoScript, [], [])));
     expect(results.map(({ status }) => status)).toEqual(['rejected', 'rejected', 'rejected']);
     expect(driver.sent).not.toContain('evalsha');
@@ -130,7 +124,7 @@ describe('a connection that is down', () => {
   it('reports the reason if it is known', async () => {
     const driver = new FakeDriver();
     driver.status = 'reconnecting';
-    const waiting = new RedisConnection(driver, { commandTimeout: 30 }).run(echoScript, [], []);
+    const waiting = new RedisConnection(driver, 30, lockBatch).run(echoScript, [], []);
     driver.listeners.forEach((listener) => listener.failed(new Error('connect ECONNREFUSED')));
     await expect(waiting).rejects.toMatchObject({
       message: 'redis at host:1 is not reachable (status reconnecting): connect ECONNREFUSED',
@@ -142,7 +136,7 @@ describe('a connection that is down', () => {
   it('fails immediately if it is permanently refused or closed', async () => {
     const driver = new FakeDriver();
     driver.status = 'reconnecting';
-    const connection = new RedisConnection(driver, { commandTimeout: 10_000 });
+    const connection = new RedisConnection(driver, 10_000, lockBatch);
     const refused = connection.run(echoScript, [], []);
     driver.listeners.forEach((listener) => listener.failed(new Error('WRONGPASS invalid')));
     await expect(refused).rejects.toMatchObject({ retryable: false });
@@ -154,28 +148,70 @@ describe('a connection that is down', () => {
   });
 });
 
+describe('a silent node', () => {
+  async function setUp(driver = new FakeDriver()) {
+    const connection = new RedisConnection(driver, 100, lockBatch);
+    let reply!: () => void;
+    driver.answer = () => new Promise<void>((resolve) => (reply = resolve));
+    await expect(connection.run(echoScript, ['a'], [])).rejects.toThrow(/did not reply/);
+    driver.answer = async () => 'done';
+    return { driver, connection, reply, scripts: () => driver.sent.filter((name) => name === 'evalsha').length };
+  }
+
+  it('receives only the requests whose callers are still waiting when it replies', async () => {
+    const { driver, connection, reply, scripts } = await setUp();
+    await expect(connection.run(echoScript, ['a'], [])).rejects.toThrow(/has not replied since a request timed out/);
+    const caller = new AbortController();
+    const aborted = connection.run(echoScript, ['a'], [], { caller });
+    const waiting = connection.run(echoScript, ['a'], []);
+    caller.abort();
+    await expect(aborted).rejects.toBeDefined();
+    reply();
+    await waiting;
+    expect(scripts()).toBe(2);
+    expect(driver.listeners.size).toBe(0);
+  });
+
+  it('does not affect the other nodes of a cluster', async () => {
+    const { connection } = await setUp(Object.assign(new FakeDriver(), { nodeAddress: (key: string) => key }));
+    expect(await connection.run(echoScript, ['b'], [])).toMatchObject({ reply: 'done' });
+    await expect(connection.run(echoScript, ['a'], [])).rejects.toThrow(/has not replied/);
+  });
+
+  it('is probed if the client times out its requests itself', async () => {
+    const driver = new FakeDriver();
+    const connection = new RedisConnection(driver, 1_000, lockBatch);
+    driver.answer = () => later(50, () => Promise.reject(new Error('Command timed out')));
+    await expect(connection.run(echoScript, [], [])).rejects.toThrow(/Command timed out/);
+    await expect(connection.run(echoScript, [], [])).rejects.toThrow(/has not replied/);
+    driver.answer = async () => 'done';
+    expect(await connection.run(echoScript, [], [])).toMatchObject({ reply: 'done' });
+  });
+});
+
 describe('replica confirmation', () => {
   const waitReplicas = { count: 2, timeout: 50 };
   const confirms = (): boolean => true;
-  const connectionOf = (driver: FakeDriver) => new RedisConnection(driver, { commandTimeout: 100, waitReplicas });
+  const connectionOf = (driver: FakeDriver, timeout = 100) =>
+    new ReplicaConfirmations(waitReplicas, new RedisConnection(driver, timeout, lockBatch));
 
   it('sends WAIT on the connection that ran the script', async () => {
     const driver = new FakeDriver();
     driver.answer = async (call) => (call === 'WAIT' ? 2 : 'id=7 addr=a:1 laddr=b:2 age=1');
-    expect(await connectionOf(driver).run(echoScript, ['key'], [], { confirms })).toHaveProperty('reply');
+    expect(await connectionOf(driver).run(echoScript, ['key'], [], confirms)).toHaveProperty('reply');
     expect(driver.sent).toEqual(['CLIENT', 'evalsha', 'WAIT', 'CLIENT']);
   });
 
   it('is skipped if the script changed nothing', async () => {
     const driver = new FakeDriver();
-    await connectionOf(driver).run(echoScript, ['key'], [], { confirms: () => false });
+    await connectionOf(driver).run(echoScript, ['key'], [], () => false);
     expect(driver.sent).toEqual(['CLIENT', 'evalsha']);
   });
 
   it('fails if too few replicas confirm', async () => {
     const driver = new FakeDriver();
     driver.answer = async (call) => (call === 'WAIT' ? 1 : 'id=7 addr=a:1 laddr=b:2');
-    await expect(connectionOf(driver).run(echoScript, ['key'], [], { confirms })).rejects.toMatchObject({
+    await expect(connectionOf(driver).run(echoScript, ['key'], [], confirms)).rejects.toMatchObject({
       message: 'redis at host:1: 1 of 2 replicas confirmed the lock within 50 ms (waitReplicas)',
       retryable: true,
     });
@@ -189,8 +225,8 @@ describe('replica confirmation', () => {
       await new Promise<void>((resolve) => confirm.push(resolve));
       return 2;
     };
-    const connection = new RedisConnection(driver, { commandTimeout: 60_000, waitReplicas });
-    const run = () => connection.run(echoScript, ['key'], [], { confirms });
+    const connection = connectionOf(driver, 60_000);
+    const run = () => connection.run(echoScript, ['key'], [], confirms);
     const settle = () => elapse(1);
     const first = run();
     await settle();
@@ -214,7 +250,7 @@ describe('replica confirmation', () => {
     const driver = new FakeDriver();
     let connection = 7;
     driver.answer = async (call) => (call === 'WAIT' ? 2 : `id=${connection++} addr=a:1 laddr=b:2`);
-    await expect(connectionOf(driver).run(echoScript, ['key'], [], { confirms })).rejects.toThrow(
+    await expect(connectionOf(driver).run(echoScript, ['key'], [], confirms)).rejects.toThrow(
       /the connection was lost before replicas confirmed/,
     );
   });
@@ -226,7 +262,7 @@ describe('a client that resends failed commands', () => {
     driver.ordered = false;
     let answer: (() => void) | undefined;
     driver.answer = () => new Promise<void>((resolve) => (answer = resolve));
-    const connection = new RedisConnection(driver, { commandTimeout: 500 });
+    const connection = new RedisConnection(driver, 500, lockBatch);
     await connection.settled('key');
     await expect(connection.run(echoScript, ['key'], [])).rejects.toThrow(/did not reply/);
     await expect(connection.settled('another')).resolves.toBeUndefined();
@@ -243,7 +279,7 @@ describe('a client that resends failed commands', () => {
     const driver = new FakeDriver();
     driver.ordered = false;
     driver.answer = () => new Promise(() => undefined);
-    const connection = new RedisConnection(driver, { commandTimeout: 20 });
+    const connection = new RedisConnection(driver, 20, lockBatch);
     await expect(connection.run(echoScript, ['key'], [])).rejects.toThrow(/did not reply/);
     await expect(connection.settled('key')).rejects.toThrow(/an earlier request may still be executed/);
   });
@@ -252,13 +288,14 @@ describe('a client that resends failed commands', () => {
 it('a key is released again if a timed-out attempt may have reacquired it', async () => {
   const driver = new FakeDriver();
   driver.ordered = false;
-  const connection = new RedisConnection(driver, { commandTimeout: 20 });
+  const connection = new RedisConnection(driver, 20, lockBatch);
   const locks = new RedisLocks(connection, new RedisKeys('lock', driver), '');
   const call = { key: 'k', owner: newOwner(), label: '', ttl: 10_000, wait: true };
   let resend!: () => void;
   driver.answer = () => new Promise((resolve) => (resend = () => resolve([1, '1'])));
-  await expect(locks.acquire(call, { onReply: (reply) => reply })).rejects.toThrow('did not reply');
+  await expect(locks.acquire(call)).rejects.toThrow('did not reply');
   driver.answer = () => Promise.resolve(1);
+  driver.listeners.forEach((listener) => listener.ready());
   await expect(locks.release('k', call.owner)).resolves.toBe(true);
   const sent = driver.sent.length;
   resend();
@@ -274,9 +311,10 @@ it.each<[string, FakeDriver['answer']]>([
   ['no answer', () => new Promise(() => undefined)],
 ])('a lone call is sent immediately and the next is batched, even after %s', async (_, answer) => {
   const driver = new FakeDriver();
-  const locks = new RedisLocks(new RedisConnection(driver, { commandTimeout: 20 }), new RedisKeys('lock', driver), '');
+  const locks = new RedisLocks(new RedisConnection(driver, 20, lockBatch), new RedisKeys('lock', driver), '');
   driver.answer = answer;
   await locks.release('a', newOwner()).catch(() => undefined);
+  driver.listeners.forEach((listener) => listener.ready());
   driver.sent.length = 0;
   const released = Promise.allSettled([locks.release('b', newOwner()), locks.release('c', newOwner())]);
   expect(driver.sent).toEqual(['evalsha']);
@@ -284,16 +322,9 @@ it.each<[string, FakeDriver['answer']]>([
 });
 
 it('a wake-up that is read before the first refusal is not lost', async () => {
-  const driver = new FakeDriver();
-  const locks = new RedisLocks(
-    new RedisConnection(driver, { commandTimeout: 5_000 }),
-    new RedisKeys('lock', driver),
-    '',
-  );
   let receive!: (message: string) => void;
   const subscriber = {
     confirmed: (_: string, listener: typeof receive) => (receive = listener),
-    verify: () => undefined,
   } as unknown as Subscriptions;
   const wakeUps = new RedisWakeUps(
     subscriber,
@@ -301,12 +332,14 @@ it('a wake-up that is read before the first refusal is not lost', async () => {
     () => undefined,
   );
   await wakeUps.subscribe('lock:wake:', 100);
-  const replies = [[0, 3_600_000, 'other'], 1798160000000001];
-  driver.answer = () => Promise.resolve(replies.shift());
-  const waiting = request('k', { wait: true, signal: new AbortController().signal });
+  const hold = { release: async () => true } as StoreHold;
+  const outcomes = [{ holder: undefined, retryIn: 3_600_000 }, hold];
+  const waiting = request('k', { wait: true });
+  const result = waitLoop(waiting, wakeUps, async () => {
+    if (outcomes.length === 2) receive(`${waiting.owner}:{lock:k}`);
+    return outcomes.shift()!;
+  });
   const start = performance.now();
-  const result = new RedisAcquisition({ locks, wakeUps, subscriber } as RedisResources, waiting, 3_600_000).run();
-  receive(`${waiting.owner}:{lock:k}`);
   expect(await result).toMatchObject({ acquired: true });
   expect(performance.now() - start).toBeLessThan(10);
 });
@@ -315,11 +348,7 @@ it(
   'the timeout of a call counts from when it is sent, even after the process was blocked',
   inRealTime(async () => {
     const driver = new FakeDriver();
-    const locks = new RedisLocks(
-      new RedisConnection(driver, { commandTimeout: 300 }),
-      new RedisKeys('lock', driver),
-      '',
-    );
+    const locks = new RedisLocks(new RedisConnection(driver, 300, lockBatch), new RedisKeys('lock', driver), '');
     driver.answer = () => Promise.resolve(1);
     const released = [locks.release('a', newOwner()), locks.release('b', newOwner())];
     driver.answer = () => later(30, () => [1]);

@@ -46,7 +46,7 @@ describe('a client error', () => {
       'redis at host:1: Failed to refresh slots cache: ERR This instance has cluster support disabled',
     );
     expect(toLockError(new Error('NOAUTH Authentication required.'), 'host:1').message).toBe(
-      'redis at host:1: NOAUTH Authentication required. (the server requires a password; set it in the url or the client options)',
+      'redis at host:1: NOAUTH Authentication required. (the server requires a password; set it in the url or the client options, not with auth())',
     );
   });
 

@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { QuorumCall } from '../../../lib/stores/redlock/quorum-call.js';
 import { PendingWithdrawals } from '../../../lib/stores/redlock/pending-withdrawals.js';
-import { NodeFailure } from '../../../lib/stores/redlock/node.link.js';
+import { NodeFailure } from '../../../lib/stores/redlock/redlock.node.js';
 import {
   identityScript,
   inspectScript,

@@ -79,13 +79,14 @@ async function nodeRedis(
 ): Promise<TestClient> {
   const { url, db, keyPrefix, username, password, ca, options } = settings;
   const { hostname, port } = new URL(url);
+  const { socket, ...others } = (options ?? {}) as { readonly socket?: object };
   const client = (createClient as typeof createClient6)({
-    socket: { host: hostname, port: Number(port), ...(ca === undefined ? {} : { tls: true, ca }) } as object,
+    socket: { host: hostname, port: Number(port), ...(ca === undefined ? {} : { tls: true, ca }), ...socket } as object,
     ...(db === undefined ? {} : { database: db }),
     ...(keyPrefix === undefined ? {} : { keyPrefix }),
     ...(username === undefined ? {} : { username }),
     ...(password === undefined ? {} : { password }),
-    ...options,
+    ...others,
   });
   const settled = new Promise((resolve) => client.once('ready', resolve).on('error', resolve));
   client.connect().catch(() => undefined);
