@@ -3,7 +3,7 @@ import { systemClock, type Timer } from '../../core/contract/index.js';
 import { bounded } from '../shared/bounded.js';
 import { retryStrategy } from './client.options.js';
 import { NodeRedisDriver, withDefaultTypes, prefixOf, type Listening } from './node-redis.driver.js';
-import { isNodeRedisCluster, listenTo, type NodeRedisGroup } from './redis.client.js';
+import { isNodeRedisCluster, listenTo, slotOf, type NodeRedisGroup } from './redis.client.js';
 import type { ConnectionListener, ListeningConnection, Receive, RedisDriver, RedisNode } from './redis.driver.js';
 
 const CONNECT_TIMEOUT_MS = 10_000;
@@ -26,7 +26,10 @@ export class NodeRedisGroupDriver implements RedisDriver, RedisNode {
   #destroyed = false;
   #retryTimer: Timer | undefined;
 
-  constructor(private readonly template: NodeRedisGroup) {
+  constructor(
+    private readonly template: NodeRedisGroup,
+    private readonly isSubscriber = false,
+  ) {
     this.clustered = isNodeRedisCluster(template);
     this.#events.setMaxListeners(0);
     this.#client = this.#make();
@@ -74,6 +77,10 @@ export class NodeRedisGroupDriver implements RedisDriver, RedisNode {
     return new NodeRedisDriver(await this.#client.getNodeClientForKey(key), false);
   }
 
+  nodeAddress(key: string): string | undefined {
+    return this.#client.slots?.[slotOf((this.keyPrefix ?? '') + key)]?.master.address;
+  }
+
   async masters(): Promise<RedisNode[]> {
     const { masters } = this.#client;
     if (!masters) return [this];
@@ -92,42 +99,22 @@ export class NodeRedisGroupDriver implements RedisDriver, RedisNode {
   }
 
   /**
-   * Behind Sentinel, each subscriber has a client of its own. The pub/sub connection of a client cannot be replaced, and would stay deaf
-   * if it missed a failover.
+   * Gives each subscriber a client of its own. The pub/sub connection of a client cannot be replaced, and would stay deaf
+   * if it missed a failover or the network dropped it.
    */
   listener(receive: Receive): ListeningConnection {
-    if (this.clustered) return this.#listener(receive);
-    const own = new NodeRedisGroupDriver(this.template);
-    return Object.assign(own.#listener(receive), { destroy: () => own.destroy() });
-  }
-
-  // node-redis keeps a separate pub/sub connection, and resubscribes after a reconnect.
-  #listener(receive: Receive): ListeningConnection {
-    const driver = this as RedisDriver;
+    const own = new NodeRedisGroupDriver(this.template, true);
     const listener = (message: string, channel: string): void => receive(channel, message);
-    const channels = new Set<string>();
-    let unlisten = (): void => undefined;
     return {
       get ready() {
-        return driver.ready;
+        return own.ready;
       },
       ended: false,
-      start: () => this.start(),
-      listen: (events) => (unlisten = this.listen(events)),
-      subscribe: (channel) => {
-        channels.add(channel);
-        return this.#client.subscribe(channel, listener);
-      },
-      unsubscribe: (channel) => {
-        channels.delete(channel);
-        return this.#client.unsubscribe(channel);
-      },
-      // The connection belongs to the client and stays open. Unsubscribing makes a later subscription reach the server
-      // again.
-      destroy: () => {
-        unlisten();
-        for (const channel of channels) this.#client.unsubscribe(channel).catch(() => undefined);
-      },
+      start: () => own.start(),
+      listen: (events) => own.listen(events),
+      subscribe: (channel) => own.#client.subscribe(channel, listener),
+      unsubscribe: (channel) => own.#client.unsubscribe(channel),
+      destroy: () => own.destroy(),
     };
   }
 
@@ -144,7 +131,10 @@ export class NodeRedisGroupDriver implements RedisDriver, RedisNode {
   }
 
   #make(): Listening<NodeRedisGroup> {
-    const client = this.template.duplicate(this.clustered ? {} : SENTINEL) as Listening<NodeRedisGroup>;
+    const cluster = this.isSubscriber ? { minimizeConnections: true } : {};
+    const client = this.template.duplicate(this.clustered ? cluster : SENTINEL) as Listening<NodeRedisGroup>;
+    // The only connection of a cluster's subscriber has failed. The next subscriber picks another node.
+    if (this.isSubscriber) client.on('node-error', () => this.#events.emit('end'));
     client.on('ready', () => this.#emit(client, 'ready'));
     client.on('error', (error) => this.#emit(client, 'error', error));
     return client;
