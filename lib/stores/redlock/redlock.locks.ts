@@ -8,19 +8,19 @@ import {
   type TransferRequest,
 } from '../../core/contract/index.js';
 import { LockStoreError } from '../../core/errors/index.js';
-import type { Lease } from '../shared/lease.hold.js';
 import { broadcast, type NodeCall, type QuorumCall } from './quorum-call.js';
 import { NodeFailure, type RedlockNode } from './redlock.node.js';
 import type { VoteReply, WithdrawReply } from './redlock.scripts.js';
 import { contention, holderSeen, noQuorum } from './redlock.verdict.js';
+import { Retakes, type Renewal } from './retakes.js';
 
 /** A lock granted by a majority of the nodes. */
 export interface QuorumGrant {
   readonly won: true;
   readonly round: number;
   readonly validUntil: number;
-  /** The rounds of voting, including late replies. Absent after a transfer, when any node may have a vote. */
-  readonly quorums?: readonly QuorumCall<VoteReply>[];
+  /** The rounds of voting, including late replies. Absent after a transfer or a renewal, when any node may have a vote. */
+  quorums?: readonly QuorumCall<VoteReply>[] | undefined;
 }
 
 export type Outcome = QuorumGrant | { readonly won: false; readonly holder: HolderInfo; readonly split: boolean };
@@ -45,11 +45,14 @@ export class RedlockLocks {
    * must not delete a later vote of the same owner.
    */
   #round = 0;
+  readonly #retakes: Retakes;
 
   constructor(
     private readonly nodes: readonly RedlockNode[],
     private readonly nodeTimeoutMs: number,
-  ) {}
+  ) {
+    this.#retakes = new Retakes(nodes, nodeTimeoutMs);
+  }
 
   /**
    * Acquires the votes of a majority, or withdraws the votes that it received.
@@ -115,8 +118,13 @@ export class RedlockLocks {
   async transfer(request: TransferRequest): Promise<QuorumGrant | undefined> {
     const round = this.#round;
     const validUntil = leaseDeadline(systemClock.now(), request.ttl);
+    const unconfirmed = this.#retakes.end(request.from);
     const quorum = await broadcast(this.nodes, {
-      request: (node) => node.transfer(request, round),
+      request: async (node) => {
+        if (!unconfirmed?.has(node)) return node.transfer(request, round);
+        await node.withdraw(request.key, request.from, round);
+        return false;
+      },
       decided: (votes) => votes.majorityMatches(Boolean) !== undefined,
       awaitAll: true,
     });
@@ -125,8 +133,12 @@ export class RedlockLocks {
     return won ? { won, round, validUntil } : undefined;
   }
 
-  /** Renews leases. Returns their outcomes in order, and the start time of the request, from which the new leases count. */
-  async renew(calls: readonly Lease[]): Promise<{ start: number; outcomes: RenewOutcome[] }> {
+  /**
+   * Renews leases, and retakes their missing votes in the background.
+   *
+   * @returns their outcomes in order, and the start time of the request, from which the new leases count
+   */
+  async renew(calls: readonly Renewal[]): Promise<{ start: number; outcomes: RenewOutcome[] }> {
     const start = systemClock.now();
     const outcomes = (quorum: QuorumCall<boolean[]>): RenewOutcome[] =>
       calls.map((_, index) => {
@@ -134,11 +146,23 @@ export class RedlockLocks {
         if (renewed === undefined) return 'unknown';
         return renewed ? 'renewed' : 'lost';
       });
-    const quorum = await broadcast(this.nodes, {
-      request: (node) => node.renew(calls),
-      decided: (votes) => votes.hasQuorum && !outcomes(votes).includes('unknown'),
+    const replies = this.nodes.map(async (node) => {
+      const extended = await node.renew(calls);
+      return calls.map(({ owner }, index) => extended[index] === true && this.#retakes.counts(owner, node));
     });
-    return { start, outcomes: outcomes(quorum) };
+    const decision = broadcast(this.nodes, {
+      request: (_, index) => replies[index] as Promise<boolean[]>,
+      decided: (votes) => votes.hasQuorum && !outcomes(votes).includes('unknown'),
+    }).then(outcomes);
+    // A restarted node replies after the decision, because it has to load the script.
+    const all = Promise.all([decision, ...replies.map((reply) => reply.catch(() => undefined))]);
+    calls.forEach((call, index) => {
+      const missing = all.then(([decided, ...extended]) =>
+        decided[index] === 'renewed' ? this.nodes.filter((_, node) => extended[node]?.[index] === false) : [],
+      );
+      void this.#retakes.after(call, missing);
+    });
+    return { start, outcomes: await decision };
   }
 
   /** @throws LockStoreError if too few nodes reply */
@@ -192,6 +216,7 @@ export class RedlockLocks {
     decided: NodeCall<WithdrawReply>['decided'],
     quorums?: readonly QuorumCall<VoteReply>[],
   ): Promise<QuorumCall<WithdrawReply>> {
+    this.#retakes.end(owner);
     const quorum = await broadcast(this.nodes, {
       request: (node, index) =>
         quorums && !mayHaveVoted(quorums, index) ? Promise.resolve(NO_VOTE) : node.withdraw(key, owner, round),

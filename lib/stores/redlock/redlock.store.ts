@@ -16,12 +16,12 @@ import { unlessAborted } from '../../utils/unless-aborted.js';
 import { ClientStore, type ClientResources } from '../redis-client/client.store.js';
 import { driverFor } from '../redis-client/driver-of.js';
 import { within } from '../shared/bounded.js';
-import { LeaseHold, leasesOf } from '../shared/lease.hold.js';
+import { LeaseHold, type Releaser } from '../shared/lease.hold.js';
 import type { Opening } from '../shared/opened.js';
 import { toAcquireResult, untilNextPoll, waitLoop, type Refusal } from '../shared/wait-loop.js';
 import { broadcast } from './quorum-call.js';
 import { pause, RedlockLocks, type QuorumGrant } from './redlock.locks.js';
-import { RedlockNode } from './redlock.node.js';
+import { RedlockNode, type VoteCall } from './redlock.node.js';
 import { PLACE, type RedlockSettings } from './redlock.options.js';
 import { RedlockNames } from './redlock.scripts.js';
 import { noQuorum } from './redlock.verdict.js';
@@ -46,6 +46,19 @@ const INITIAL_BACKOFF_MS = 5;
 /** The minimum time for which a process yields after a release, so that other waiters can be notified and request their votes. */
 const MIN_YIELD_MS = 5;
 
+class RedlockHold extends LeaseHold {
+  readonly label: string;
+
+  constructor(
+    { key, owner, label }: Omit<VoteCall, 'ttl'>,
+    readonly grant: QuorumGrant,
+    releaser: Releaser,
+  ) {
+    super(key, owner, undefined, grant.validUntil, releaser);
+    this.label = label;
+  }
+}
+
 /** @see redlockStore */
 export class RedlockStore extends ClientStore<RedlockResources> implements LockStore {
   readonly guarantees = GUARANTEES;
@@ -65,9 +78,8 @@ export class RedlockStore extends ClientStore<RedlockResources> implements LockS
       const delay = NEW_WAITER_DELAY_MS + 1 - attempts;
       if (attempts > 0 && delay > 0) await pause(delay);
       attempts += 1;
-      const { key, owner } = request;
       const outcome = await resources.locks.acquire(request);
-      if (outcome.won) return this.#holdOf(resources, key, owner, outcome);
+      if (outcome.won) return this.#holdOf(resources, request, outcome);
       const { holder, split } = outcome;
       if (request.wait) resources.verifyWakeUps();
       splits = split ? splits + 1 : 0;
@@ -89,7 +101,12 @@ export class RedlockStore extends ClientStore<RedlockResources> implements LockS
   renew(requests: readonly RenewRequest[]): Promise<RenewOutcome[]> {
     return this.opened.use(({ locks }) =>
       inChunks(requests, RENEWALS_PER_SCRIPT, async (chunk) => {
-        const { start, outcomes } = await locks.renew(leasesOf(chunk));
+        const renewals = chunk.map(({ hold, ttl }) => {
+          const { key, owner, label, grant } = hold as RedlockHold;
+          grant.quorums = undefined;
+          return { key, owner, label, ttl, round: grant.round };
+        });
+        const { start, outcomes } = await locks.renew(renewals);
         chunk.forEach(({ hold, ttl }, index) => {
           if (!(hold instanceof LeaseHold) || outcomes[index] === 'lost') return;
           const deadline = leaseDeadline(start, ttl);
@@ -104,12 +121,11 @@ export class RedlockStore extends ClientStore<RedlockResources> implements LockS
   async transfer(request: TransferRequest): Promise<StoreHold | undefined> {
     const resources = this.opened.get();
     const grant = await resources.locks.transfer(request);
-    return grant && this.#holdOf(resources, request.key, request.owner, grant);
+    return grant && this.#holdOf(resources, request, grant);
   }
 
-  #holdOf(resources: RedlockResources, key: string, owner: string, grant: QuorumGrant): StoreHold {
-    const release = (): Promise<boolean> => this.#release(resources, key, owner, grant);
-    return new LeaseHold(key, owner, undefined, grant.validUntil, { release });
+  #holdOf(resources: RedlockResources, call: VoteCall, grant: QuorumGrant): StoreHold {
+    return new RedlockHold(call, grant, { release: (key, owner) => this.#release(resources, key, owner, grant) });
   }
 
   /**
