@@ -63,9 +63,6 @@ end`,
   return { ...batch, members };
 }
 
-/** Sends a script with a timeout: by its digest if the server has cached it, otherwise by its source. */
-type Send = (script: RedisScript, keys: string[], args: string[], isCached: boolean) => Promise<unknown>;
-
 interface Call {
   readonly resolve: (reply: unknown) => void;
   readonly reject: (error: unknown) => void;
@@ -80,7 +77,6 @@ export class ScriptBatches {
   #keys: string[] = [];
   #args: string[] = [];
   #isCollecting = false;
-  #isCached = false;
   readonly #endTurn = (): void => {
     this.#isCollecting = false;
     this.flush();
@@ -88,7 +84,7 @@ export class ScriptBatches {
 
   constructor(
     private readonly script: BatchScript,
-    private readonly send: Send,
+    private readonly send: (keys: string[], args: string[]) => Promise<unknown>,
   ) {}
 
   /** Adds a call to the next batch. Returns `undefined` if its script cannot be batched. */
@@ -108,13 +104,11 @@ export class ScriptBatches {
   flush(): void {
     const calls = this.#calls;
     if (calls.length === 0) return;
-    const replies = this.send(this.script, this.#keys, this.#args, this.#isCached);
+    const replies = this.send(this.#keys, this.#args);
     [this.#calls, this.#keys, this.#args] = [[], [], []];
-    this.#isCached = true;
     replies.then(
       (each) => settle(calls, each),
       (error: unknown) => {
-        this.#isCached = false;
         for (const { reject } of calls) reject(error);
       },
     );

@@ -36,6 +36,8 @@ export class RedisConnection {
   /** The timed-out requests of an unordered client by key, until the client settles them. */
   readonly #lateCalls = new Map<string, Promise<unknown>>();
   readonly #batches: ScriptBatches;
+  /** The scripts that the server lacks. Their next request carries the source. */
+  readonly #uncached = new Set<RedisScript>();
   #inFlight = 0;
   #closed: Error | undefined;
 
@@ -46,9 +48,10 @@ export class RedisConnection {
     batch: BatchScript,
   ) {
     this.readiness = new Readiness(driver);
-    this.#batches = new ScriptBatches(batch, (script, keys, args, isCached) =>
+    this.#uncached.add(batch);
+    this.#batches = new ScriptBatches(batch, (keys, args) =>
       // The connection may have closed while the calls were collected.
-      driver.ready ? this.#send(script, keys, args, isCached) : Promise.reject(new Error('the connection was lost')),
+      driver.ready ? this.#send(batch, keys, args) : Promise.reject(new Error('the connection was lost')),
     );
   }
 
@@ -69,7 +72,7 @@ export class RedisConnection {
     let reply: unknown;
     this.#inFlight += 1;
     try {
-      reply = await (this.#batch(script, keys, args, options) ?? this.#sendAlone(script, keys, args, true, options));
+      reply = await (this.#batch(script, keys, args, options) ?? this.#sendAlone(script, keys, args, options));
     } catch (error) {
       reply = await this.#repeat(error, start, script, keys, args, options);
     } finally {
@@ -94,7 +97,7 @@ export class RedisConnection {
   request<T>(send: () => Promise<T>, key?: string, timeout = this.timeout): Promise<T> {
     return bounded(send, {
       timeout,
-      late: (pending) => this.#late(pending, key, timeout),
+      late: () => this.#late(key, timeout),
       failure: (error) => this.#failure(error),
     });
   }
@@ -159,32 +162,33 @@ export class RedisConnection {
     script: RedisScript,
     keys: readonly string[],
     args: readonly string[],
-    isCached: boolean,
     options: CallOptions,
   ): Promise<unknown> {
     // Earlier calls go first.
     this.#batches.flush();
-    return this.#send(script, keys, args, isCached, options);
+    return this.#send(script, keys, args, options);
   }
 
   #send(
-    { sha, source }: RedisScript,
+    script: RedisScript,
     keys: readonly string[],
     args: readonly string[],
-    isCached: boolean,
     { node, timeout = this.timeout }: CallOptions = {},
   ): Promise<unknown> {
     const target = node ?? this.driver;
     const late = (pending: Promise<unknown>): LockStoreError => {
       if (!this.driver.ordered) for (const key of keys) this.#remember(key, pending);
-      return this.#late(pending, keys[0], timeout);
+      return this.#late(keys[0], timeout);
     };
-    return bounded(() => (isCached ? target.evalsha(sha, keys, args) : target.eval(source, keys, args)), {
-      timeout,
-      late,
+    const failure = (error: unknown): unknown => {
+      if (isNoScript(error)) this.#uncached.add(script);
       // The client's own timeout can be the shorter one.
-      failure: (error) => (isTimeout(error) ? this.#late(Promise.reject(error), keys[0], timeout, error) : error),
-    });
+      if (isTimeout(error)) this.readiness.suspend(keys[0]);
+      return error;
+    };
+    const send = (): Promise<unknown> =>
+      this.#uncached.delete(script) ? target.eval(script.source, keys, args) : target.evalsha(script.sha, keys, args);
+    return bounded(send, { timeout, late, failure });
   }
 
   /**
@@ -200,10 +204,11 @@ export class RedisConnection {
     options: CallOptions,
   ): Promise<unknown> {
     const { caller, wanted, node, timeout = this.timeout } = options;
-    const repeat = (cause: unknown): Promise<unknown> =>
-      caller?.signal.aborted || wanted?.() === false || !this.readiness.isReady(keys[0])
-        ? Promise.reject(cause)
-        : this.#sendAlone(script, keys, args, false, options);
+    const repeat = async (cause: unknown): Promise<unknown> => {
+      if (caller?.signal.aborted || wanted?.() === false || !this.readiness.isReady(keys[0])) throw cause;
+      this.#uncached.add(script);
+      return this.#sendAlone(script, keys, args, options);
+    };
     const repeatOnPrimary = async (cause: unknown): Promise<unknown> => {
       this.driver.reportError?.(cause, start);
       const replacement = isReadOnly(cause) && !node ? this.driver.replacement?.() : undefined;
@@ -219,11 +224,10 @@ export class RedisConnection {
   }
 
   /** Stops sending to the node of a request that has timed out, and returns the request's error. */
-  #late(pending: Promise<unknown>, key: string | undefined, timeout: number, cause?: unknown): LockStoreError {
+  #late(key: string | undefined, timeout: number): LockStoreError {
     const { driver } = this;
-    this.readiness.suspend(key, pending);
+    this.readiness.suspend(key);
     driver.reportTimeout?.();
-    if (cause !== undefined) return this.#failure(cause);
     return silenceError(driver, `did not reply within ${Math.round(timeout)} ms`);
   }
 

@@ -25,7 +25,7 @@ export interface ReadinessWait {
 /** After this time without a connection, the wait is reported even if the client has emitted no error. */
 const SILENCE_REPORT_DELAY_MS = 250;
 
-/** The pause before a silent node is probed, after the client has given up on the previous request. */
+/** The pause before a silent node is probed again, after the client has given up on the previous PING. */
 const PROBE_DELAY_MS = 100;
 
 /**
@@ -36,7 +36,7 @@ const PROBE_DELAY_MS = 100;
  */
 export class Readiness {
   readonly #waiters = new Set<Waiter>();
-  /** By silent node, the request whose reply is awaited. */
+  /** By silent node, the PING whose reply is awaited. */
   readonly #silent = new Map<string, Promise<unknown>>();
   #unlisten: (() => void) | undefined;
   #lastError: unknown;
@@ -48,28 +48,27 @@ export class Readiness {
     return this.driver.ready && !this.#isSilent(key);
   }
 
-  /** Marks the node of `key` as silent, until `pending` has a reply or the client has reconnected. */
-  suspend(key: string | undefined, pending: Promise<unknown>): void {
+  /**
+   * Marks the node of `key` as silent, until it replies to a PING or the client has reconnected. The reply to the
+   * timed-out request cannot be awaited instead: a client may drop a request at a reconnect without settling it.
+   */
+  suspend(key: string | undefined): void {
     const node = this.#nodeOf(key);
-    const watch = (request: Promise<unknown>): void => {
-      const isCurrent = (): boolean => this.#silent.get(node) === request;
+    if (this.#isClosed || !this.driver.ready || this.#silent.has(node)) return;
+    const probe = (): void => {
+      const ping = this.driver.node(key ?? '').then((target) => target.command('PING'));
+      this.#silent.set(node, ping);
+      const isCurrent = (): boolean => this.#silent.get(node) === ping;
       const resume = (): void => {
         if (isCurrent() && this.#silent.delete(node)) this.#wake();
       };
-      const probe = (): void => {
-        if (isCurrent()) watch(this.driver.node(key ?? '').then((target) => target.command('PING')));
-      };
-      // A timeout in the client is not a reply.
-      request.then(resume, (error: unknown) =>
-        isTimeout(error) ? systemClock.after(PROBE_DELAY_MS, probe) : resume(),
-      );
-      this.#silent.set(node, request);
+      ping.then(resume, (error: unknown) => {
+        // A timeout in the client is not a reply.
+        if (isTimeout(error)) systemClock.after(PROBE_DELAY_MS, () => isCurrent() && probe());
+        else resume();
+      });
     };
-    if (this.#isClosed || this.#silent.has(node)) {
-      pending.catch(() => undefined);
-      return;
-    }
-    watch(pending);
+    probe();
     this.#listen();
   }
 
@@ -133,14 +132,13 @@ export class Readiness {
   }
 
   #wake(): void {
-    for (const waiter of this.#waiters) if (!this.#isSilent(waiter.key)) waiter.resolve();
+    for (const waiter of this.#waiters) if (this.isReady(waiter.key)) waiter.resolve();
     this.#unlistenIfIdle();
   }
 
   #listen(): void {
     this.#unlisten ??= this.driver.listen({
       ready: () => {
-        // A client may drop the requests of its previous connection without settling them.
         this.#silent.clear();
         this.#wake();
       },

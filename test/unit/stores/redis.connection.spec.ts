@@ -83,6 +83,16 @@ describe('a request', () => {
     expect(driver.sent).toEqual(['evalsha', 'evalsha', 'eval']);
   });
 
+  it('that is no longer wanted leaves the loading of its script to the next one', async () => {
+    const driver = new FakeDriver();
+    const connection = new RedisConnection(driver, 100, lockBatch);
+    driver.answer = (call) => (call === 'evalsha' ? noScript() : Promise.resolve('by source'));
+    const unwanted = () => connection.run(echoScript, [], [], { wanted: () => false });
+    await expect(unwanted()).rejects.toThrow('NOSCRIPT');
+    expect(await unwanted()).toMatchObject({ reply: 'by source' });
+    expect(driver.sent).toEqual(['evalsha', 'eval']);
+  });
+
   it('is not retried after its timeout, when it could overtake newer requests', async () => {
     const driver = new FakeDriver();
     driver.answer = () => later(200, noScript);
@@ -90,7 +100,7 @@ describe('a request', () => {
       retryable: true,
     });
     await elapse(220);
-    expect(driver.sent).toEqual(['evalsha']);
+    expect(driver.sent).toEqual(['evalsha', 'PING']);
   });
 
   it('rejects if the client throws synchronously', async () => {
@@ -170,6 +180,16 @@ describe('a silent node', () => {
     await waiting;
     expect(scripts()).toBe(2);
     expect(driver.listeners.size).toBe(0);
+  });
+
+  it('is used again if the client has dropped the request without settling it', async () => {
+    const driver = new FakeDriver();
+    const connection = new RedisConnection(driver, 100, lockBatch);
+    driver.answer = () => new Promise(() => undefined);
+    const dropped = connection.run(echoScript, [], []);
+    driver.answer = async () => 'done';
+    await expect(dropped).rejects.toThrow(/did not reply/);
+    expect(await connection.run(echoScript, [], [])).toMatchObject({ reply: 'done' });
   });
 
   it('does not affect the other nodes of a cluster', async () => {
@@ -261,7 +281,7 @@ describe('a client that resends failed commands', () => {
     const driver = new FakeDriver();
     driver.ordered = false;
     let answer: (() => void) | undefined;
-    driver.answer = () => new Promise<void>((resolve) => (answer = resolve));
+    driver.answer = () => new Promise<void>((resolve) => (answer ??= resolve));
     const connection = new RedisConnection(driver, 500, lockBatch);
     await connection.settled('key');
     await expect(connection.run(echoScript, ['key'], [])).rejects.toThrow(/did not reply/);
@@ -292,10 +312,10 @@ it('a key is released again if a timed-out attempt may have reacquired it', asyn
   const locks = new RedisLocks(connection, new RedisKeys('lock', driver), '');
   const call = { key: 'k', owner: newOwner(), label: '', ttl: 10_000, wait: true };
   let resend!: () => void;
-  driver.answer = () => new Promise((resolve) => (resend = () => resolve([1, '1'])));
+  driver.answer = (name) =>
+    new Promise((resolve) => (name === 'PING' ? resolve('PONG') : (resend = () => resolve([1, '1']))));
   await expect(locks.acquire(call)).rejects.toThrow('did not reply');
   driver.answer = () => Promise.resolve(1);
-  driver.listeners.forEach((listener) => listener.ready());
   await expect(locks.release('k', call.owner)).resolves.toBe(true);
   const sent = driver.sent.length;
   resend();
