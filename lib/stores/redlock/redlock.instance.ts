@@ -27,7 +27,7 @@ const isClient = rules.must<RedisClient>(ACCEPTED_CLIENTS, clientProblem);
  * store can only exclude them on the same nodes.
  */
 export const clientsOfInstance: Rule<readonly RedisClient[]> = (value, name, place) => {
-  const { servers, clients, settings, scripts }: InstanceProperties = isObject(value) ? value : {};
+  const { servers, clients, scripts }: InstanceProperties = isObject(value) ? value : {};
   const nodes: unknown = clients instanceof Set ? [...clients] : servers;
   if (!Array.isArray(nodes) || nodes.length === 0) {
     const actual = typeof value === 'string' ? 'a string' : show(value);
@@ -46,19 +46,12 @@ export const clientsOfInstance: Rule<readonly RedisClient[]> = (value, name, pla
     );
   }
 
-  return nodes.map((node, index) => {
-    const path = `${name}.${nodes === servers ? 'servers' : 'clients'}[${index}]`;
-    const client = isClient(node, path, place);
-    // The scripts of @sesamecare-oss/redlock select `settings.db`, which defaults to 0, regardless of the client's database.
-    const db = settings?.db;
-    const { db: clientDb = 0 } = (client.options ?? {}) as { readonly db?: number | string };
-    if (typeof db === 'number' && db !== Number(clientDb)) {
-      throw optionError(
-        place,
-        `${name} locks in database ${db} (its db setting), but ${path} uses database ${clientDb}, so the store would not see its locks. ` +
-          `Pass { clients, prefix: '' } instead, with clients for database ${db}`,
-      );
-    }
-    return client;
-  });
+  const path = `${name}.${nodes === servers ? 'servers' : 'clients'}`;
+  return nodes.map((node, index) => isClient(node, `${path}[${index}]`, place));
 };
+
+/** Returns the database that the scripts of `@sesamecare-oss/redlock` select, regardless of the client's. It defaults to 0. */
+export function databaseOfInstance(instance: unknown): number | undefined {
+  const { settings }: InstanceProperties = isObject(instance) ? instance : {};
+  return typeof settings?.db === 'number' ? settings.db : undefined;
+}

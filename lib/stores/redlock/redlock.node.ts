@@ -13,6 +13,7 @@ import type { Lease } from '../shared/lease.hold.js';
 import { PendingWithdrawals } from './pending-withdrawals.js';
 import { PLACE } from './redlock.options.js';
 import {
+  databaseScript,
   identityScript,
   inspectScript,
   transferScript,
@@ -49,6 +50,8 @@ export interface VoteCall extends Lease {
 
 export interface NodeSettings {
   readonly names: RedlockNames;
+  /** The database that the client must be in, if any. */
+  readonly database: number | undefined;
   /** The timeout of one request, in ms. */
   readonly nodeTimeout: number;
   readonly pollInterval: number;
@@ -180,7 +183,7 @@ export class RedlockNode {
    * detected at start-up.
    */
   async #selfTest(timeout: number): Promise<void> {
-    const { names, seen } = this.settings;
+    const { names, database, seen } = this.settings;
     const probing = { timeout, probing: true };
     // A proxy may not report a run ID.
     const runId = await this.#run(identityScript, [], [], probing);
@@ -201,6 +204,12 @@ export class RedlockNode {
     const channel = names.channel(key);
     await this.subscriber.confirmed(channel, () => undefined, timeout);
     await this.#run(voteScript, [key], [owner, '0', owner, PROBE_TTL_MS], probing);
+    if (database !== undefined && !(await this.#run(databaseScript, [key], [String(database)], probing))) {
+      throw new LockOptionsError(
+        `${PLACE}: redlock locks in database ${database} (its db setting), but its client for ${this.address} uses another, so the ` +
+          `store would not see its locks. Pass { clients, prefix: '' } instead, with clients for database ${database}.`,
+      );
+    }
     await this.#run(renewScript, [key], [owner, PROBE_TTL_MS], probing);
     await this.#run(inspectScript, [key], [], probing);
     await this.#run(withdrawScript, [key], [owner, '0', channel], probing);

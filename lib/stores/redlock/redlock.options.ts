@@ -13,7 +13,7 @@ import {
 import type { ClientSource } from '../redis-client/driver-of.js';
 import { ACCEPTED_CLIENTS, clientProblem, type RedisClient } from '../redis-client/redis.client.js';
 import { REDIS_URL } from '../redis-client/redis.url.js';
-import { clientsOfInstance, type RedlockInstance } from './redlock.instance.js';
+import { clientsOfInstance, databaseOfInstance, type RedlockInstance } from './redlock.instance.js';
 
 /** The options of `redlockStore()`. Exactly one of `clients`, `urls` and `redlock` is required. */
 export interface RedlockStoreOptions {
@@ -29,7 +29,7 @@ export interface RedlockStoreOptions {
    * locks through the instance and code that locks through the store exclude each other.
    *
    * The store does not call the instance, and ignores its retry, drift and extension settings. It rejects an instance with a Cluster
-   * client, a custom acquire script, or a `db` setting that differs from the database of its clients.
+   * client or a custom acquire script, and does not open if its `db` setting differs from the database of its clients.
    */
   readonly redlock?: RedlockInstance | undefined;
   /** Additional options for the clients created from `urls`, such as `tls`, in the format of the client library. */
@@ -79,6 +79,8 @@ export interface RedlockSettings extends Omit<
   'clients' | 'urls' | 'redlock' | 'options' | 'prefix'
 > {
   readonly prefix: string;
+  /** The database in which the `redlock` instance locks, if it selects one itself. */
+  readonly database: number | undefined;
   /** The client or URL of each node. */
   readonly sources: readonly ClientSource<RedisClient>[];
 }
@@ -99,6 +101,7 @@ export function readRedlockOptions(given: RedlockStoreOptions): RedlockSettings 
   return {
     ...settings,
     prefix: prefix ?? (hasInstance ? '' : 'lock'),
+    database: databaseOfInstance(raw['redlock']),
     sources: clients?.map((client) => ({ client })) ?? urls.map((url) => ({ url, options })),
   };
 }

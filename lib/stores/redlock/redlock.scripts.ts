@@ -163,6 +163,21 @@ return 1 + redis.call('PUBLISH', ARGV[3], owner)
 `,
 );
 
+/**
+ * Looks for a vote as the scripts of `@sesamecare-oss/redlock` would. SELECT in a script does not affect the connection.
+ *
+ * KEYS: 1 lock · ARGV: 1 database
+ * Returns: 1 if the key exists there, otherwise 0.
+ */
+export const databaseScript = script(
+  'database',
+  flagOf,
+  `
+redis.pcall('SELECT', ARGV[1])
+return redis.call('GET', KEYS[1]) and 1 or 0
+`,
+);
+
 export const voteBatch = batchOf([voteScript, withdrawScript, inspectScript]);
 
 /** Returns the server's `run_id`, or `undefined` behind a proxy that has none. */

@@ -178,11 +178,11 @@ class RedlockResources implements ClientResources {
     { signal, onRetry }: Opening,
     warn: (warning: string) => void,
   ): Promise<RedlockResources> {
-    const { sources, prefix, nodeTimeout, pollInterval, connectTimeout } = settings;
+    const { sources, prefix, database, nodeTimeout, pollInterval, connectTimeout } = settings;
     const names = new RedlockNames(prefix);
     const clientSettings = { place: PLACE, connectTimeout };
     const drivers = await Promise.all(sources.map((source) => driverFor(source, 'shared', clientSettings)));
-    const nodeSettings = { names, nodeTimeout, pollInterval, seen: new Map<string, RedlockNode>() };
+    const nodeSettings = { names, database, nodeTimeout, pollInterval, seen: new Map<string, RedlockNode>() };
     const nodes = drivers.map((driver) => new RedlockNode(driver, nodeSettings));
     const resources = new RedlockResources(nodes, settings, names);
     try {
