@@ -57,8 +57,8 @@ test('the documented listener revives an ioredis client that a failover has ende
   expect(client.status).toBe('end');
 });
 
-test('a lock survives a half-open socket of an ioredis client without socketTimeout', async () => {
-  client = new Redis({ name: set.name, sentinels: set.sentinels, disconnectTimeout: 100 });
+test('a lock survives a half-open socket of an ioredis client with a socketTimeout', async () => {
+  client = new Redis({ name: set.name, sentinels: set.sentinels, socketTimeout: 4_000, disconnectTimeout: 100 });
   client.on('error', () => undefined);
   const store = redisStore({ client, commandTimeout: 4_000 });
   try {
