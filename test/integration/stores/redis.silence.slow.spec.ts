@@ -3,6 +3,8 @@ import { afterEach, describe, expect, it } from '@jest/globals';
 import { redisRecords, redisStore } from '../../../lib/stores/redis/index.js';
 import { redlockStore } from '../../../lib/stores/redlock/index.js';
 import { clientFamily } from '../../support/servers/redis/redis-clients.js';
+import { RedisClusterFixture } from '../../support/servers/redis/redis-cluster-fixture.js';
+import { RedisCluster } from '../../support/servers/redis/redis-cluster.js';
 import { NEVER, newOwner, request, take } from '../../support/servers/redis/redis-requests.js';
 import type { RedlockTestNode } from '../../support/servers/redis/redlock-backend.js';
 import { nodeFaults, outcomeOf, RedlockFixture } from '../../support/servers/redis/redlock-fixture.js';
@@ -90,6 +92,24 @@ describe.each(['stopped', 'black-holed'])('while calls keep arriving and the ser
     expect(connections[0]).toBeLessThanOrEqual(8);
     expect(connections.slice(1)).toEqual([3, 3]);
   });
+});
+
+it.each(['ioredis6', 'redis6'] as const)('a silent master does not suspend the other masters of %s', async (family) => {
+  const cluster = await RedisCluster.start();
+  const processes = new RedisClusterFixture(cluster, family);
+  fixture.onEnd(() => processes.end().then(() => cluster.stop()));
+  const store = await processes.open({ commandTimeout: TIMEOUT });
+  const masterOf = (key: string) => cluster.masterOf(processes.lockName(key));
+  const silent = await masterOf('silent');
+  let other = 0;
+  while ((await masterOf(`other-${other}`)) === silent) other += 1;
+
+  silent.proxy.blackHole();
+  await expect(store.inspect('silent')).rejects.toThrow(/did not reply/);
+  await expect(store.inspect('silent')).rejects.toThrow(/has not replied since a request timed out/);
+  await take(store, `other-${other}`);
+  silent.proxy.heal();
+  await until(async () => (await outcomeOf(store.inspect('silent'))).error === undefined);
 });
 
 it('a silent node of Redlock receives no subscriptions after the first has timed out', async () => {
