@@ -42,13 +42,14 @@ export class Cleaner {
    *
    * @param ttl the lease time in ms. Retries stop after twice that time, except on session stores, where nothing
    *   expires while the process lives.
+   * @param wasGranted whether the store has granted the lease. It may then keep state for it, and gets one call even after the expiry.
    */
-  abandon(backend: Backend, key: string, owner: string, ttl: number): void {
+  abandon(backend: Backend, key: string, owner: string, ttl: number, wasGranted = false): void {
     if (this.#closed) return;
     const until = backend.store.guarantees.expiry === 'session' ? Infinity : this.clock.now() + 2 * ttl;
     const task: Task = { backend, key, owner, until, backoffMs: INITIAL_BACKOFF_MS };
     this.#tasks.add(task);
-    this.#submit(task);
+    this.#submit(task, !wasGranted);
   }
 
   /** Makes a final attempt for the remaining tasks, newest first. What a slow store leaves undone expires. */
@@ -69,7 +70,7 @@ export class Cleaner {
     );
   }
 
-  #submit(task: Task): void {
+  #submit(task: Task, mayExpire = true): void {
     const lane = this.#lanes.get(task.backend) ?? { inFlight: 0, backlog: new Fifo<Task>() };
     this.#lanes.set(task.backend, lane);
     if (lane.inFlight < MAX_IN_FLIGHT) {
@@ -77,7 +78,7 @@ export class Cleaner {
       return;
     }
     lane.backlog.push(task);
-    if (task.until === Infinity) return;
+    if (!mayExpire || task.until === Infinity) return;
     task.timer = this.clock.after(task.until - this.clock.now(), () => {
       lane.backlog.remove(task);
       this.#tasks.delete(task);

@@ -205,7 +205,7 @@ export class Lease implements Due {
   /** Removes the lease from the store in the background. */
   abandon(): void {
     this.forget();
-    this.context.cleaner.abandon(this.backend, this.storeHold.key, this.storeHold.owner, this.#longestTtl);
+    this.context.cleaner.abandon(this.backend, this.storeHold.key, this.storeHold.owner, this.#longestTtl, true);
   }
 
   /** Stops watching the lease, and leaves the store as it is. */

@@ -16,7 +16,9 @@ export interface TimedReply<T = unknown> {
 
 export interface CallOptions {
   /** The caller. Its signal is read only if the call has to wait, because creating a signal is expensive. */
-  readonly caller?: { readonly signal: AbortSignal } | undefined;
+  readonly caller?: { readonly signal?: AbortSignal | undefined } | undefined;
+  /** Called when the request has stopped waiting for the connection, and may reach the server. */
+  readonly onSend?: (() => void) | undefined;
   /** Returns whether a request that the server has not executed should be sent again. Default: always. */
   readonly wanted?: (() => boolean) | undefined;
   /** Replaces the connection's timeout, in ms. */
@@ -68,6 +70,7 @@ export class RedisConnection {
   ): Promise<TimedReply<T>> {
     const [key] = keys;
     if (this.#closed || !this.readiness.isReady(key)) await this.ready(key, options);
+    options.onSend?.();
     const start = systemClock.now();
     let reply: unknown;
     this.#inFlight += 1;
@@ -205,7 +208,7 @@ export class RedisConnection {
   ): Promise<unknown> {
     const { caller, wanted, node, timeout = this.timeout } = options;
     const repeat = async (cause: unknown): Promise<unknown> => {
-      if (caller?.signal.aborted || wanted?.() === false || !this.readiness.isReady(keys[0])) throw cause;
+      if (caller?.signal?.aborted || wanted?.() === false || !this.readiness.isReady(keys[0])) throw cause;
       this.#uncached.add(script);
       return this.#sendAlone(script, keys, args, options);
     };

@@ -1,11 +1,13 @@
 import { randomBytes } from 'node:crypto';
 import { duplicable, type RecordState, type RecordStore, type RecordWatch } from '../../core/contract/index.js';
 import { batchOf } from '../redis-client/redis.batches.js';
+import type { CallOptions } from '../redis-client/redis.connection.js';
 import { flagOf, integerOf, listOf, textOf } from '../redis-client/redis.replies.js';
 import { script, whole, type RedisScript } from '../redis-client/redis.script.js';
 import type { Subscriptions } from '../redis-client/redis.subscriptions.js';
 import { KeyListeners } from '../shared/key-listeners.js';
 import { Opened } from '../shared/opened.js';
+import { asUnsent } from '../shared/store-state.js';
 import { RedisLink } from './redis.link.js';
 import { readRedisOptions, type RedisSettings, type RedisStoreOptions } from './redis.options.js';
 import { warningsOf } from './redis.server-info.js';
@@ -120,8 +122,19 @@ class RedisRecords implements RecordStore {
     return this.#opened.open();
   }
 
-  acquire(key: string, owner: string, fingerprint: string, lockTtl: number): Promise<RecordState> {
-    return this.#run(acquire, key, [owner, fingerprint, whole(lockTtl)]);
+  async acquire(
+    key: string,
+    owner: string,
+    fingerprint: string,
+    lockTtl: number,
+    signal?: AbortSignal,
+  ): Promise<RecordState> {
+    const call = { caller: { signal }, isSent: false, onSend: () => void (call.isSent = true) };
+    try {
+      return await this.#run(acquire, key, [owner, fingerprint, whole(lockTtl)], call);
+    } catch (error) {
+      throw call.isSent ? error : asUnsent(error);
+    }
   }
 
   complete(key: string, owner: string, response: unknown, ttl: number): Promise<boolean> {
@@ -153,9 +166,9 @@ class RedisRecords implements RecordStore {
     await link.connection.run(release, [name], [owner]);
   }
 
-  async #run<T>(what: RedisScript<T>, key: string, args: string[]): Promise<T> {
+  async #run<T>(what: RedisScript<T>, key: string, args: string[], options?: CallOptions): Promise<T> {
     const { connection } = this.#opened.get().link;
-    return (await connection.run(what, [`${this.#channel}:${key}`], args)).reply;
+    return (await connection.run(what, [`${this.#channel}:${key}`], args, options)).reply;
   }
 }
 

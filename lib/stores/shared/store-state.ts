@@ -1,4 +1,5 @@
-import { LockStoreError } from '../../core/errors/index.js';
+import { isLockError, LockStoreError } from '../../core/errors/index.js';
+import { detailOf, isRetryable } from '../../core/errors/lock.error.js';
 
 /** Creates the error for calls that are made, or still waiting, after a store has been closed. */
 export function closedError(name: string): LockStoreError {
@@ -7,4 +8,12 @@ export function closedError(name: string): LockStoreError {
 
 export function notOpenError(name: string): LockStoreError {
   return new LockStoreError(`the ${name} store is not open`);
+}
+
+/** Marks the error of an acquisition that has written nothing, and so needs no clean-up. */
+export function asUnsent(error: unknown): unknown {
+  if (isLockError(error) && !(error instanceof LockStoreError)) return error;
+  // A copy, because other calls of a batch or a queue may have received the same error.
+  const cause = error instanceof LockStoreError ? error.cause : error;
+  return new LockStoreError(detailOf(error), { cause, retryable: isRetryable(error), unsent: true });
 }

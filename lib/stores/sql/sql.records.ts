@@ -1,10 +1,11 @@
 import type { RecordState, RecordStore, RecordWatch } from '../../core/contract/index.js';
 import { KeyListeners } from '../shared/key-listeners.js';
 import { recordState } from '../shared/record-state.js';
+import { asUnsent } from '../shared/store-state.js';
 import { keyHash, readableKey } from './key-hash.js';
 import { readText, unlessNull } from './read-value.js';
 import type { RunSql, TablePush, Priority, SqlPool, SqlResult } from './sql.connection.js';
-import { asUnsent, requireWanted, SqlRunner, type ErrorDialect, type RunnerSettings } from './sql.runner.js';
+import { requireWanted, SqlRunner, type ErrorDialect, type RunnerSettings } from './sql.runner.js';
 import { parameters, type Statement } from './statement.js';
 import { Sweeper } from './sweeper.js';
 

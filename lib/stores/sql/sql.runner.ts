@@ -106,10 +106,3 @@ export function requireWanted(caller: Caller | undefined): void {
 export function droppedError(): LockStoreError {
   return new LockStoreError('the request was dropped, because its caller has gone');
 }
-
-/** Marks the error of an acquisition that has written nothing, and so needs no clean-up. */
-export function asUnsent(error: unknown): unknown {
-  if (!(error instanceof LockStoreError)) return error;
-  // A copy, because other calls of a batch or a queue may have received the same error.
-  return new LockStoreError(error.message, { cause: error.cause, retryable: error.retryable, unsent: true });
-}

@@ -140,3 +140,20 @@ it('a silent node of Redlock receives no subscriptions after the first has timed
   });
   expect(commands.filter((command) => /^subscribe .*gone-/i.test(command)).length).toBe(0);
 });
+
+it('an acquisition that timed out while it waited for a silent server needs no clean-up', async () => {
+  const [node] = (await fixture.backend(3)).nodes as [RedlockTestNode];
+  const source = { url: node.url, commandTimeout: TIMEOUT };
+  const [store, records] = [redisStore(source), redisRecords(source)];
+  fixture.onEnd(() => Promise.all([store.close(), records.close()]));
+  await Promise.all([store.open(), records.open()]);
+  const acquireBoth = () =>
+    Promise.allSettled([store.acquire(request('k')), records.acquire('k', newOwner(), 'fingerprint', NEVER)]);
+
+  await node.server.pause();
+  const [sent, queued] = [await acquireBoth(), await acquireBoth()];
+  node.server.resume();
+
+  expect(sent).toMatchObject([{ reason: { unsent: false } }, { reason: { unsent: false } }]);
+  expect(queued).toMatchObject([{ reason: { unsent: true } }, { reason: { unsent: true } }]);
+});

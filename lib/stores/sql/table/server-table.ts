@@ -1,10 +1,11 @@
 import type { ListedKey, ListRequest, StoreGuarantees, StoreInspection } from '../../../core/contract/index.js';
 import { LockStoreError } from '../../../core/errors/index.js';
 import type { Lease } from '../../shared/lease.hold.js';
+import { asUnsent } from '../../shared/store-state.js';
 import { keyHash, readableKey } from '../key-hash.js';
 import { readBigint, readNumber, readText, unlessNull } from '../read-value.js';
 import type { Priority, RunSql, TablePush, SqlPool, Turn } from '../sql.connection.js';
-import { asUnsent, droppedError, requireWanted, SqlRunner, type Caller, type RunnerSettings } from '../sql.runner.js';
+import { droppedError, requireWanted, SqlRunner, type Caller, type RunnerSettings } from '../sql.runner.js';
 import { parameters, type Statement } from '../statement.js';
 import { SERVER_GUARANTEES } from '../table-setup.js';
 import { Batcher } from './batcher.js';
