@@ -3,7 +3,7 @@ import { expect, test } from '@jest/globals';
 import { join } from 'node:path';
 import { hasServer } from '../support/servers/available.js';
 import { say } from '../support/workers/say.js';
-import { RESULTS_FOLDER, tableRow } from './suite/results.js';
+import { RESULTS_FOLDER, TABLE } from './suite/results.js';
 import { runTarget } from './suite/run.js';
 import { TARGETS } from './suite/targets.js';
 
@@ -36,7 +36,7 @@ test.each(TARGETS.filter(({ server }) => hasServer(server)))(
   async (target) => {
     const folder = join(RESULTS_FOLDER, 'profile', target.name);
     const result = await runTarget(target, { seed: SEED, seconds: 0, nemeses: PROFILE[target.name], folder });
-    say(tableRow(result));
+    say(TABLE.row(result));
     expect(result.violations).toEqual([]);
   },
   300_000,

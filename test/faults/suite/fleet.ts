@@ -33,6 +33,11 @@ export class Fleet {
     }
   }
 
+  throwIfCrashed(): void {
+    const crashed = this.workers.find(({ process }) => process.failure);
+    if (crashed) throw new Error(`crash: ${crashed.name}: ${crashed.process.failure?.message}`);
+  }
+
   async kill(worker: Worker): Promise<void> {
     for (const [slot, occupant] of this.#slots) if (occupant === worker) this.#slots.delete(slot);
     this.history.record({ type: 'killed', worker: worker.name, at: this.history.now() });

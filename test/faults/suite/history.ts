@@ -47,6 +47,17 @@ export type HistoryEntry =
       readonly at: number;
     }
   | { readonly type: 'started' | 'killed'; readonly worker: string; readonly at: number }
+  | { readonly type: 'arrived'; readonly id: string; readonly worker: string; readonly kind: string; readonly at: number }
+  | { readonly type: 'succeeded'; readonly id: string; readonly at: number }
+  | {
+      readonly type: 'gauge';
+      readonly gauge: string;
+      /** `null` if the server did not report. */
+      readonly count: number | null;
+      /** For all workers together. */
+      readonly limit: number;
+      readonly at: number;
+    }
   | ({ readonly type: 'fault' } & Fault);
 
 export interface Hold extends Interval, Pick<Acquired, 'id' | 'worker' | 'caller' | 'requestedAt'> {

@@ -1,3 +1,5 @@
+import type { LoadVerdict } from './load-verdict.js';
+
 /** Ignored by Git. Has one folder for each target, with its latest run. */
 export const RESULTS_FOLDER = 'test/faults/results';
 
@@ -19,7 +21,15 @@ export interface Result {
   readonly violations: readonly string[];
 }
 
-const COLUMNS: Record<string, (result: Result) => string | number | null> = {
+export interface LoadResult extends LoadVerdict, Pick<Result, 'target' | 'seed' | 'seconds'> {
+  readonly rate: number;
+}
+
+type Columns<R> = Record<string, (result: R) => string | number | null>;
+
+const verdict = ({ violations }: Pick<Result, 'violations'>) => (violations.length === 0 ? 'passed' : 'FAILED');
+
+const COLUMNS: Columns<Result> = {
   Store: ({ target }) => target,
   Holds: ({ holds }) => holds,
   Faults: ({ faults }) => faults,
@@ -31,12 +41,31 @@ const COLUMNS: Record<string, (result: Result) => string | number | null> = {
     const times = recoveries.map(({ ms }) => ms / 1_000).sort((a, b) => a - b);
     return times.length === 0 ? null : `${times[times.length >> 1]!.toFixed(1)} s / ${times.at(-1)!.toFixed(1)} s`;
   },
-  Verdict: ({ violations }) => (violations.length === 0 ? 'passed' : 'FAILED'),
+  Verdict: verdict,
+};
+
+const LOAD_COLUMNS: Columns<LoadResult> = {
+  Store: ({ target }) => target,
+  'Calls a second in each process': ({ rate }) => rate,
+  'Peak on the server / limit': ({ peaks }) => peaks.map(({ gauge, count, limit }) => `${count} / ${limit} ${gauge}`).join(', '),
+  'Time to recover': ({ recoveries }) =>
+    recoveries.map(({ fault, ms }) => `${fault} ${ms === null ? 'never' : `${(ms / 1_000).toFixed(1)} s`}`).join(', '),
+  Verdict: verdict,
 };
 
 const row = (cells: readonly (string | number)[]): string => `| ${cells.join(' | ')} |`;
 
-/** The first two lines of the Markdown table of results. */
-export const TABLE_HEADER = [Object.keys(COLUMNS), Object.keys(COLUMNS).map(() => '---')].map(row).join('\n');
+/** Formats results as a Markdown table. */
+export interface Table<R> {
+  /** The first two lines. */
+  readonly header: string;
+  readonly row: (result: R) => string;
+}
 
-export const tableRow = (result: Result): string => row(Object.values(COLUMNS).map((cell) => cell(result) ?? 'n/a'));
+const tableOf = <R>(columns: Columns<R>): Table<R> => ({
+  header: [Object.keys(columns), Object.keys(columns).map(() => '---')].map(row).join('\n'),
+  row: (result) => row(Object.values(columns).map((cell) => cell(result) ?? 'n/a')),
+});
+
+export const TABLE = tableOf(COLUMNS);
+export const LOAD_TABLE = tableOf(LOAD_COLUMNS);

@@ -15,7 +15,7 @@ import { drawTimeline } from './timeline.js';
 import { judge } from './verdict.js';
 import { TTL_MS, WORKLOADS } from './workloads.js';
 
-const RECOVERY_TIMEOUT_MS = 60_000;
+export const RECOVERY_TIMEOUT_MS = 60_000;
 /** The fraction of server and network faults that coincide with a fault of a client. */
 const COMBINED_FRACTION = 0.3;
 
@@ -85,8 +85,9 @@ export async function runTarget(target: Target, options: RunOptions): Promise<Re
   }
 }
 
-function select(all: readonly Nemesis[], names: readonly string[] | undefined, target: Target): readonly Nemesis[] {
-  const find = (name: string): Nemesis => {
+/** Returns the nemeses with these names, or all. */
+export function select<T extends Pick<Nemesis, 'name'>>(all: readonly T[], names: readonly string[] | undefined, target: Target): readonly T[] {
+  const find = (name: string): T => {
     const found = all.find((nemesis) => nemesis.name === name);
     if (found) return found;
     throw new Error(`${target.name} has no nemesis "${name}". Use one of: ${all.map((each) => each.name).join(', ')}.`);
@@ -166,8 +167,7 @@ class Schedule {
   /** Waits for the first matching acquisition after `since`. */
   async #acquisition(problem: string, since: number, matches: (entry: Acquired) => boolean): Promise<Acquired> {
     for (;;) {
-      const crashed = this.fleet.workers.find(({ process }) => process.failure);
-      if (crashed) throw new Error(`crash: ${crashed.name}: ${crashed.process.failure?.message}`);
+      this.fleet.throwIfCrashed();
       const found = this.#acquisitions().find((entry) => entry.at > since && matches(entry));
       if (found) return found;
       if (this.history.now() > since + RECOVERY_TIMEOUT_MS) {

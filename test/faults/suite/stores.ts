@@ -1,10 +1,11 @@
 import { register } from 'node:module';
 import type { Redis } from 'ioredis';
+import type { RecordStore } from '../../../lib/idempotency/index.js';
 import type { LockStore } from '../../../lib/index.js';
 import { etcdStore } from '../../../lib/stores/etcd/index.js';
-import { mysqlStore, type MysqlMode } from '../../../lib/stores/mysql/index.js';
-import { postgresStore, type PostgresMode } from '../../../lib/stores/postgres/index.js';
-import { redisStore } from '../../../lib/stores/redis/index.js';
+import { mysqlRecords, mysqlStore, type MysqlMode } from '../../../lib/stores/mysql/index.js';
+import { postgresRecords, postgresStore, type PostgresMode } from '../../../lib/stores/postgres/index.js';
+import { redisRecords, redisStore } from '../../../lib/stores/redis/index.js';
 import { redlockStore } from '../../../lib/stores/redlock/index.js';
 import { sqliteStore } from '../../../lib/stores/sqlite/index.js';
 import { zookeeperStore } from '../../../lib/stores/zookeeper/index.js';
@@ -48,6 +49,14 @@ export async function createStore(config: StoreConfig): Promise<LockStore> {
     case 'sqlite':
       return sqliteStore({ filename: config.filename });
   }
+}
+
+/** Creates the store for idempotency records on the same server. Of the modes of a SQL store, only `table` gets one. */
+export function createRecords(config: StoreConfig): RecordStore | undefined {
+  if (config.kind === 'redis') return redisRecords({ url: config.url });
+  if (config.kind === 'postgres' && config.mode === 'table') return postgresRecords({ connection: config.url });
+  if (config.kind === 'mysql' && config.mode === 'table') return mysqlRecords({ connection: config.url });
+  return undefined;
 }
 
 type Topology = Extract<StoreConfig, { kind: 'sentinel' | 'cluster' }>;

@@ -14,11 +14,14 @@ import type { ReplicatedServer } from '../../support/servers/replicated-server.j
 import { startAll } from '../../support/servers/server-process.js';
 import { SqliteBackend } from '../../support/servers/sqlite-backend.js';
 import { TcpProxy } from '../../support/servers/tcp-proxy.js';
+import type { TestServer } from '../../support/servers/test-server.js';
 import { ZookeeperCluster } from '../../support/servers/zookeeper-cluster.js';
 import { until } from '../../support/time.js';
 import type { SeededRandom } from '../../support/workers/seeded-random.js';
+import { etcdGauges, mysqlSessions, postgresSessions, redisConnections, zookeeperGauges, type Gauge } from './gauges.js';
 import type { Effect } from './history.js';
 import { networkNemeses, outage, pauseServer, replicationNemeses, restartServer, type Nemesis } from './nemeses.js';
+import { mysqlBlocks, partition, postgresBlocks, stall, type Outage } from './outages.js';
 import type { RedisLibrary, StoreConfig } from './stores.js';
 
 /** The running servers of a store. */
@@ -27,7 +30,19 @@ export interface Deployment {
   readonly stores: readonly StoreConfig[];
   /** The faults of the servers and the network. */
   readonly nemeses: readonly Nemesis[];
+  /** Only for a networked store. */
+  readonly load?: Load;
   stop(): unknown;
+}
+
+/** What the load profile needs of a deployment. */
+interface Load {
+  /** The proxies between the workers and the servers. */
+  readonly proxies: readonly TcpProxy[];
+  readonly outages: readonly Outage[];
+  readonly gauges: readonly Gauge[];
+  /** The calls a second that one process sustains with room to spare, if its connections limit that. */
+  readonly maxRate?: number;
 }
 
 export interface Target {
@@ -38,6 +53,8 @@ export interface Target {
 }
 
 const WORKERS = 3;
+/** In the SQL modes whose locks belong to a session, a lock occupies a connection for several round trips. */
+const SESSION_MODE_RATE = 20;
 /** The clients of the workers on Sentinel and Cluster. */
 const LIBRARIES: readonly RedisLibrary[] = ['ioredis', 'node-redis', 'ioredis'];
 
@@ -58,11 +75,13 @@ export const TARGETS: readonly Target[] = [
   { name: 'sqlite', server: 'sqlite', deploy: sqlite },
 ];
 
+export const NETWORKED_TARGETS = TARGETS.filter(({ server }) => server !== 'sqlite');
+
 /** Gives each worker its own proxies to the servers, so that a network fault can hit one worker or all of them. */
 async function behindProxies(
   ports: readonly number[],
   store: (addresses: string[]) => StoreConfig,
-  servers: Omit<Deployment, 'stores'>,
+  servers: Pick<Deployment, 'nemeses' | 'stop'> & { readonly load: Omit<Load, 'proxies'> },
 ): Promise<Deployment> {
   const links = await Promise.all(
     Array.from({ length: WORKERS }, () => Promise.all(ports.map((port) => TcpProxy.start(port)))),
@@ -70,6 +89,7 @@ async function behindProxies(
   return {
     stores: links.map((proxies) => store(proxies.map(({ port }) => `127.0.0.1:${port}`))),
     nemeses: [...servers.nemeses, ...networkNemeses((random) => random.pick([...links, links.flat(), links.flat()]))],
+    load: { ...servers.load, proxies: links.flat(), outages: [...servers.load.outages, partition(links.flat())] },
     async stop() {
       await Promise.all(links.flat().map((proxy) => proxy.stop()));
       await servers.stop();
@@ -77,24 +97,44 @@ async function behindProxies(
   };
 }
 
-function replicated(servers: ReplicatedServer, restart: Effect, store: (url: string) => StoreConfig) {
+function replicated(servers: ReplicatedServer, restart: Effect, store: (url: string) => StoreConfig, load: Omit<Load, 'proxies'>) {
   const { port } = servers.proxy;
   return behindProxies([port], ([address]) => store(servers.url.replace(`127.0.0.1:${port}`, address!)), {
     nemeses: replicationNemeses(servers, restart),
+    load: { ...load, outages: [...load.outages, stall([servers.primary])] },
     stop: () => servers.stop(),
   });
 }
 
+const clientList = ({ port }: TestServer) => () => ask(port, 'CLIENT', 'LIST');
+
 async function redis(library: RedisLibrary): Promise<Deployment> {
-  return replicated(await ReplicatedRedis.start(), 'data loss', (url) => ({ kind: 'redis', url, library }));
+  const servers = await ReplicatedRedis.start();
+  return replicated(servers, 'data loss', (url) => ({ kind: 'redis', url, library }), {
+    outages: [],
+    // The locks and the records each have a connection for requests and one for notifications.
+    gauges: [redisConnections([clientList(servers.primary)], 2 + 2)],
+  });
 }
 
 async function postgres(mode: PostgresMode): Promise<Deployment> {
-  return replicated(await ReplicatedPostgres.start(), 'disconnect', (url) => ({ kind: 'postgres', url, mode }));
+  const servers = await ReplicatedPostgres.start();
+  return replicated(servers, 'disconnect', (url) => ({ kind: 'postgres', url, mode }), {
+    outages: postgresBlocks(servers.primary, mode),
+    // In mode `table`, the locks and the records each have a pool and a listener.
+    gauges: [postgresSessions(servers.primary, mode === 'table' ? 11 + 11 : 12)],
+    ...(mode !== 'table' && { maxRate: SESSION_MODE_RATE }),
+  });
 }
 
 async function mysql(mode: MysqlMode): Promise<Deployment> {
-  return replicated(await ReplicatedMysql.start(), 'disconnect', (url) => ({ kind: 'mysql', url, mode }));
+  const servers = await ReplicatedMysql.start();
+  return replicated(servers, 'disconnect', (url) => ({ kind: 'mysql', url, mode }), {
+    outages: mysqlBlocks(servers.primary, mode),
+    // In mode `table`, the locks and the records each have a pool.
+    gauges: [mysqlSessions(servers.primary, mode === 'table' ? 10 + 10 : 13)],
+    ...(mode !== 'table' && { maxRate: SESSION_MODE_RATE }),
+  });
 }
 
 /**
@@ -110,6 +150,9 @@ function nodeNetworkNemeses(
     nemesis.name === 'half-open' ? { ...nemesis, run: (context) => nemesis.run(context).then(reconnect) } : nemesis,
   );
 }
+
+/** On each node: the application's client, the store's duplicate of it, and a connection for notifications. */
+const TOPOLOGY_CONNECTIONS = 3;
 
 const DROP_REPLICATION_LINK = ['CLIENT', 'KILL', 'TYPE', 'master'] as const;
 
@@ -152,6 +195,11 @@ async function sentinel(): Promise<Deployment> {
         },
       },
     ],
+    load: {
+      proxies: set.nodes.map(({ proxy }) => proxy),
+      outages: [stall(set.nodes.map(({ server }) => server))],
+      gauges: [redisConnections(set.nodes.map(({ server }) => clientList(server)), TOPOLOGY_CONNECTIONS)],
+    },
     stop: () => set.stop(),
   };
 }
@@ -198,6 +246,11 @@ async function cluster(): Promise<Deployment> {
         },
       },
     ],
+    load: {
+      proxies: servers.members.map(({ proxy }) => proxy),
+      outages: [stall(servers.members.map(({ server }) => server))],
+      gauges: [redisConnections(servers.members.map((member) => () => member.send('CLIENT', 'LIST')), TOPOLOGY_CONNECTIONS)],
+    },
     stop: () => servers.stop(),
   };
 }
@@ -213,6 +266,7 @@ async function redlock(): Promise<Deployment> {
         pauseServer((random) => random.pick(nodes)),
         restartServer((random) => random.pick(nodes), 'disconnect'),
       ],
+      load: { outages: [stall(nodes)], gauges: [redisConnections(nodes.map(clientList), 2)] },
       stop: () => Promise.all(nodes.map((node) => node.stop())),
     },
   );
@@ -221,12 +275,13 @@ async function redlock(): Promise<Deployment> {
 async function etcd(): Promise<Deployment> {
   const servers = await EtcdCluster.start();
   const leader = () => servers.leader();
+  const pauseEffect = staleLeaderRevokesLeases() ? 'server defect' : undefined;
   return behindProxies(
     servers.members.map(({ port }) => port),
     (addresses) => ({ kind: 'etcd', urls: addresses.map((address) => `http://${address}`) }),
     {
       nemeses: [
-        pauseServer(leader, staleLeaderRevokesLeases() ? 'server defect' : undefined),
+        pauseServer(leader, pauseEffect),
         restartServer((random) => random.pick(servers.members), 'disconnect'),
         restartServer(leader, 'disconnect', 'failover'),
         {
@@ -240,6 +295,7 @@ async function etcd(): Promise<Deployment> {
           },
         },
       ],
+      load: { outages: [stall(servers.members, pauseEffect)], gauges: etcdGauges(servers.members) },
       stop: () => servers.stop(),
     },
   );
@@ -267,6 +323,7 @@ async function zookeeper(): Promise<Deployment> {
         restartServer((random) => random.pick(servers.members), 'disconnect'),
         restartServer(leader, 'disconnect', 'failover'),
       ],
+      load: { outages: [stall(servers.members)], gauges: zookeeperGauges(servers.members) },
       stop: () => servers.stop(),
     },
   );

@@ -82,7 +82,7 @@ export class Client {
     const duration = random.next() < longHolds ? 1.5 * TTL_MS : random.between(...hold);
     const requestedAt = history.now();
     const body = (limit: number | null) => (lock: Lock) => {
-      const work = () => this.#hold(lock, duration, { caller, limit, requestedAt });
+      const work = () => this.hold(lock, duration, { caller, limit, requestedAt });
       return kind === 'counter' ? counters!.increment(lock, work) : work();
     };
     if (kind === 'leader') return locks.campaign(kind, body(1));
@@ -93,7 +93,7 @@ export class Client {
   }
 
   /** Keeps the lock for `duration` ms, or until it reports its loss. */
-  async #hold(lock: Lock, duration: number, call: { caller: number; limit: number | null; requestedAt: number }) {
+  async hold(lock: Lock, duration: number, call: { caller: number; limit: number | null; requestedAt: number }) {
     const { worker, history } = this.options;
     const { key } = lock;
     const id = `${worker}#${(this.#holds += 1)}`;

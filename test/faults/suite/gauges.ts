@@ -1,0 +1,70 @@
+import { Etcd3 } from 'etcd3';
+import mysql, { type RowDataPacket } from 'mysql2/promise';
+import type { EtcdServer } from '../../support/servers/etcd-server.js';
+import type { PostgresServer } from '../../support/servers/postgres-server.js';
+import type { TestServer } from '../../support/servers/test-server.js';
+import type { ZookeeperServer } from '../../support/servers/zookeeper-server.js';
+import { BLOCKER } from './outages.js';
+
+/** Something that the workers occupy on a server, as that server counts it. */
+export interface Gauge {
+  readonly name: string;
+  /** What the store's documentation allows each process. */
+  readonly limit: number;
+  readonly read: () => Promise<number>;
+}
+
+const highest = async (counts: readonly Promise<number>[]): Promise<number> => Math.max(...(await Promise.all(counts)));
+
+/** @param nodes each sends `CLIENT LIST` to one node. The limit applies to every node. */
+export function redisConnections(nodes: readonly (() => Promise<unknown>)[], limit: number): Gauge {
+  const others = / flags=[MS]| name=sentinel-| cmd=client\|list/;
+  const count = (list: unknown) =>
+    String(list)
+      .split('\n')
+      .filter((client) => client !== '' && !others.test(client)).length;
+  return { name: 'connections', limit, read: () => highest(nodes.map((list) => list().then(count))) };
+}
+
+export function postgresSessions(server: PostgresServer, limit: number): Gauge {
+  const sql = `SELECT FROM pg_stat_activity
+    WHERE backend_type = 'client backend' AND pid <> pg_backend_pid() AND application_name <> '${BLOCKER}'`;
+  return { name: 'sessions', limit, read: async () => (await server.query(sql)).length };
+}
+
+export function mysqlSessions(server: TestServer, limit: number): Gauge {
+  const read = async () => {
+    const root = await mysql.createConnection(server.url);
+    try {
+      const sql = `SELECT ID FROM information_schema.PROCESSLIST WHERE USER = 'app'`;
+      return (await root.query<RowDataPacket[]>(sql))[0].length;
+    } finally {
+      await root.end();
+    }
+  };
+  return { name: 'sessions', limit, read };
+}
+
+export function etcdGauges(members: readonly EtcdServer[]): Gauge[] {
+  const leases = async () => {
+    const client = new Etcd3({ hosts: members[0]!.url });
+    try {
+      return (await client.leaseClient.leaseLeases({ deadline: Date.now() + 2_000 })).leases.length;
+    } finally {
+      client.close();
+    }
+  };
+  return [
+    { name: 'connections', limit: 1, read: () => highest(members.map((member) => member.connections())) },
+    { name: 'leases', limit: 2, read: leases },
+  ];
+}
+
+export function zookeeperGauges(members: readonly ZookeeperServer[]): Gauge[] {
+  const connections = async () => (await Promise.all(members.map((member) => member.ask('cons')))).join().split('sid=').length - 1;
+  const sessions = async () => Number(/^zk_global_sessions\s+(\d+)/m.exec(await members[0]!.ask('mntr'))?.[1]);
+  return [
+    { name: 'connections', limit: 1, read: connections },
+    { name: 'sessions', limit: 2, read: sessions },
+  ];
+}
