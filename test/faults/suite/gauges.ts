@@ -61,7 +61,8 @@ export function etcdGauges(members: readonly EtcdServer[]): Gauge[] {
 }
 
 export function zookeeperGauges(members: readonly ZookeeperServer[]): Gauge[] {
-  const connections = async () => (await Promise.all(members.map((member) => member.ask('cons')))).join().split('sid=').length - 1;
+  const connections = async () =>
+    (await Promise.all(members.map((member) => member.ask('cons')))).join().split('sid=').length - 1;
   const sessions = async () => Number(/^zk_global_sessions\s+(\d+)/m.exec(await members[0]!.ask('mntr'))?.[1]);
   return [
     { name: 'connections', limit: 1, read: connections },

@@ -47,7 +47,13 @@ export type HistoryEntry =
       readonly at: number;
     }
   | { readonly type: 'started' | 'killed'; readonly worker: string; readonly at: number }
-  | { readonly type: 'arrived'; readonly id: string; readonly worker: string; readonly kind: string; readonly at: number }
+  | {
+      readonly type: 'arrived';
+      readonly id: string;
+      readonly worker: string;
+      readonly kind: string;
+      readonly at: number;
+    }
   | { readonly type: 'succeeded'; readonly id: string; readonly at: number }
   | {
       readonly type: 'gauge';

@@ -40,7 +40,9 @@ export function judgeLoad({ history, guarantees }: Observations, maxRecoveryMs: 
   // A lease outlasts the faults of this profile. A session or a connection need not.
   if (guarantees.expiry === 'lease') {
     const lost = holdsOf(history).filter(({ key, outcome }) => key.startsWith(LONG_HELD_PREFIX) && outcome === 'lost');
-    violations.push(...lost.map(({ key, to }) => `lost lease: ${key} was not renewed, and ended at ${to.toFixed()} ms`));
+    violations.push(
+      ...lost.map(({ key, to }) => `lost lease: ${key} was not renewed, and ended at ${to.toFixed()} ms`),
+    );
   }
   return { peaks, recoveries, violations };
 }

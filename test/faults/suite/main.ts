@@ -66,8 +66,12 @@ function savedResults<R>(targets: readonly Target[], folder: string): R[] {
 async function main(): Promise<void> {
   const { load, rate, ...options } = parseOptions();
   if (!load) return runAll({ folder: RESULTS_FOLDER, table: TABLE, flags: '', run: runTarget }, options);
-  const run = (target: Target, given: RunOptions) => runLoad(target, { ...given, rate, maxRecoveryMs: MAX_RECOVERY_MS });
-  return runAll({ folder: join(RESULTS_FOLDER, 'load'), table: LOAD_TABLE, flags: ` --load --rate ${rate}`, run }, options);
+  const run = (target: Target, given: RunOptions) =>
+    runLoad(target, { ...given, rate, maxRecoveryMs: MAX_RECOVERY_MS });
+  return runAll(
+    { folder: join(RESULTS_FOLDER, 'load'), table: LOAD_TABLE, flags: ` --load --rate ${rate}`, run },
+    options,
+  );
 }
 
 async function runAll<R extends Pick<Result, 'target' | 'violations'>>(
@@ -85,9 +89,7 @@ async function runAll<R extends Pick<Result, 'target' | 'violations'>>(
   if (isExplicit && missing.length > 0) throw new Error(`There is no server for ${names}. Run: npm run setup:servers`);
 
   const { seed, seconds, nemeses = [] } = options;
-  console.log(
-    `Seed ${seed}, ${seconds} s. Histories and timelines: ${folder}\n\n${table.header}`,
-  );
+  console.log(`Seed ${seed}, ${seconds} s. Histories and timelines: ${folder}\n\n${table.header}`);
   const results: R[] = [];
   for (const target of targets.filter((each) => !missing.includes(each))) {
     const result = await run(target, { ...options, folder: join(folder, target.name) });

@@ -47,7 +47,8 @@ const COLUMNS: Columns<Result> = {
 const LOAD_COLUMNS: Columns<LoadResult> = {
   Store: ({ target }) => target,
   'Calls a second in each process': ({ rate }) => rate,
-  'Peak on the server / limit': ({ peaks }) => peaks.map(({ gauge, count, limit }) => `${count} / ${limit} ${gauge}`).join(', '),
+  'Peak on the server / limit': ({ peaks }) =>
+    peaks.map(({ gauge, count, limit }) => `${count} / ${limit} ${gauge}`).join(', '),
   'Time to recover': ({ recoveries }) =>
     recoveries.map(({ fault, ms }) => `${fault} ${ms === null ? 'never' : `${(ms / 1_000).toFixed(1)} s`}`).join(', '),
   Verdict: verdict,

@@ -86,7 +86,11 @@ export async function runTarget(target: Target, options: RunOptions): Promise<Re
 }
 
 /** Returns the nemeses with these names, or all. */
-export function select<T extends Pick<Nemesis, 'name'>>(all: readonly T[], names: readonly string[] | undefined, target: Target): readonly T[] {
+export function select<T extends Pick<Nemesis, 'name'>>(
+  all: readonly T[],
+  names: readonly string[] | undefined,
+  target: Target,
+): readonly T[] {
   const find = (name: string): T => {
     const found = all.find((nemesis) => nemesis.name === name);
     if (found) return found;

@@ -23,8 +23,12 @@ export type StoreConfig =
   | { readonly kind: 'mysql'; readonly url: string; readonly mode: MysqlMode }
   | { readonly kind: 'sqlite'; readonly filename: string };
 
-/** Creates a store with its default options, except that sessions time out about as soon as the suite's leases. */
-export async function createStore(config: StoreConfig): Promise<LockStore> {
+/**
+ * Creates a store with its default options.
+ * @param shortSessions makes sessions time out about as soon as a lease of one second
+ */
+export async function createStore(config: StoreConfig, shortSessions = true): Promise<LockStore> {
+  const keepAlive = shortSessions ? '1s' : undefined;
   switch (config.kind) {
     case 'redis':
       if (config.library === 'node-redis') hideIoredis();
@@ -35,17 +39,21 @@ export async function createStore(config: StoreConfig): Promise<LockStore> {
     case 'redlock':
       return redlockStore({ urls: config.urls });
     case 'postgres':
-      return postgresStore({ connection: config.url, mode: config.mode, keepAlive: '1s' });
+      return postgresStore({ connection: config.url, mode: config.mode, keepAlive });
     case 'mysql':
       return mysqlStore({
         connection: config.url,
         mode: config.mode,
-        ...(config.mode !== 'table' && { keepAlive: '1s' }),
+        ...(config.mode !== 'table' && { keepAlive }),
       });
     case 'etcd':
       return etcdStore({ hosts: config.urls });
     case 'zookeeper':
-      return zookeeperStore({ connectionString: config.urls.join(','), sessionTimeout: '2s', tickTime: '500ms' });
+      return zookeeperStore({
+        connectionString: config.urls.join(','),
+        sessionTimeout: shortSessions ? '2s' : undefined,
+        tickTime: '500ms',
+      });
     case 'sqlite':
       return sqliteStore({ filename: config.filename });
   }

@@ -33,7 +33,7 @@ export interface Capabilities {
 export type Commands = typeof commands;
 
 const config = JSON.parse(process.argv[2]!) as WorkerConfig;
-const store = await createStore(config.store);
+const store = await createStore(config.store, config.rate === undefined);
 // A process may start before the store has recovered from a fault.
 const module = LockModule.forRoot({ store, lazyConnect: true, ...config.locks });
 const app = await NestFactory.createApplicationContext(module, { logger: false, abortOnError: false });

@@ -18,7 +18,14 @@ import type { TestServer } from '../../support/servers/test-server.js';
 import { ZookeeperCluster } from '../../support/servers/zookeeper-cluster.js';
 import { until } from '../../support/time.js';
 import type { SeededRandom } from '../../support/workers/seeded-random.js';
-import { etcdGauges, mysqlSessions, postgresSessions, redisConnections, zookeeperGauges, type Gauge } from './gauges.js';
+import {
+  etcdGauges,
+  mysqlSessions,
+  postgresSessions,
+  redisConnections,
+  zookeeperGauges,
+  type Gauge,
+} from './gauges.js';
 import type { Effect } from './history.js';
 import { networkNemeses, outage, pauseServer, replicationNemeses, restartServer, type Nemesis } from './nemeses.js';
 import { mysqlBlocks, partition, postgresBlocks, stall, type Outage } from './outages.js';
@@ -97,7 +104,12 @@ async function behindProxies(
   };
 }
 
-function replicated(servers: ReplicatedServer, restart: Effect, store: (url: string) => StoreConfig, load: Omit<Load, 'proxies'>) {
+function replicated(
+  servers: ReplicatedServer,
+  restart: Effect,
+  store: (url: string) => StoreConfig,
+  load: Omit<Load, 'proxies'>,
+) {
   const { port } = servers.proxy;
   return behindProxies([port], ([address]) => store(servers.url.replace(`127.0.0.1:${port}`, address!)), {
     nemeses: replicationNemeses(servers, restart),
@@ -106,7 +118,10 @@ function replicated(servers: ReplicatedServer, restart: Effect, store: (url: str
   });
 }
 
-const clientList = ({ port }: TestServer) => () => ask(port, 'CLIENT', 'LIST');
+const clientList =
+  ({ port }: TestServer) =>
+  () =>
+    ask(port, 'CLIENT', 'LIST');
 
 async function redis(library: RedisLibrary): Promise<Deployment> {
   const servers = await ReplicatedRedis.start();
@@ -198,7 +213,12 @@ async function sentinel(): Promise<Deployment> {
     load: {
       proxies: set.nodes.map(({ proxy }) => proxy),
       outages: [stall(set.nodes.map(({ server }) => server))],
-      gauges: [redisConnections(set.nodes.map(({ server }) => clientList(server)), TOPOLOGY_CONNECTIONS)],
+      gauges: [
+        redisConnections(
+          set.nodes.map(({ server }) => clientList(server)),
+          TOPOLOGY_CONNECTIONS,
+        ),
+      ],
     },
     stop: () => set.stop(),
   };
@@ -249,7 +269,12 @@ async function cluster(): Promise<Deployment> {
     load: {
       proxies: servers.members.map(({ proxy }) => proxy),
       outages: [stall(servers.members.map(({ server }) => server))],
-      gauges: [redisConnections(servers.members.map((member) => () => member.send('CLIENT', 'LIST')), TOPOLOGY_CONNECTIONS)],
+      gauges: [
+        redisConnections(
+          servers.members.map((member) => () => member.send('CLIENT', 'LIST')),
+          TOPOLOGY_CONNECTIONS,
+        ),
+      ],
     },
     stop: () => servers.stop(),
   };
