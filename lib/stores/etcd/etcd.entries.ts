@@ -151,21 +151,27 @@ export class EtcdEntries {
     }
   }
 
-  /** Removes an entry and starts a new session epoch, so that etcd refuses an enter request that is still in flight. */
-  async #removeWithPending({ session, name, entry }: EtcdRecord): Promise<Omit<TimedReply<boolean>, 'start'>> {
-    // Both branches delete, in case a delayed request has recreated the entry after an external deletion.
-    const removal = [remove(name), put(session.mark, '', session.lease)];
-    const compare = [created(name, entry ? String(entry.fence) : '0')];
-    try {
-      const { reply, repeated } = await this.requests.txn({ compare, success: removal, failure: removal });
-      session.raiseEpoch(reply.header.revision);
-      return { reply: reply.succeeded === (entry !== undefined), repeated };
-    } catch (error) {
-      if (!isLeaseGone(error)) throw error;
+  /**
+   * Removes an entry and ends the epoch of its enter requests, so that etcd refuses one that is still in flight. An
+   * epoch that has already ended is left alone: each change also makes all live requests start over.
+   */
+  async #removeWithPending({ session, name, entry, epoch }: EtcdRecord): Promise<Omit<TimedReply<boolean>, 'start'>> {
+    const { mark, lease } = session;
+    // Deletes whatever has the name, in case a delayed request has recreated the entry after an external deletion.
+    const removal = [get(name), get(mark), remove(name)];
+    const { reply, repeated } = await this.requests.txn({
+      compare: [modified(mark, epoch)],
+      success: [...removal, put(mark, '', lease)],
+      failure: removal,
+    });
+    const [removed, marker] = [found(reply, 0), found(reply, 1)];
+    if (marker === undefined) {
       // The session's entries were deleted with its lease.
       session.endByEtcd();
       return { reply: false, repeated: false };
     }
+    session.raiseEpoch(reply.succeeded ? reply.header.revision : marker.mod_revision);
+    return { reply: entry ? removed?.create_revision === String(entry.fence) : removed !== undefined, repeated };
   }
 
   /**
@@ -176,7 +182,8 @@ export class EtcdEntries {
     const { session, name } = record;
     const range = this.names.queue(claim.key);
     const entry = put(name, entryValue(claim), session.lease);
-    const current = modified(session.mark, session.epoch);
+    record.epoch = session.epoch;
+    const current = modified(session.mark, record.epoch);
     const others = [get(name), get(session.mark), first(range)];
     const request = alone
       ? { compare: [current, empty(range)], success: [entry], failure: claim.wait ? [] : others }

@@ -24,6 +24,8 @@ export class EtcdRecord extends OwnerRecord {
   entry: Entry | undefined;
   /** Whether an enter request may still be applied, because one of its attempts got no reply. */
   maybeApplied = false;
+  /** The session's epoch when the latest enter request was sent. */
+  epoch = '0';
   /** The number of enter requests in flight. */
   openEntries = 0;
   /** The leases of the entries that were ahead of this one at the last poll. */

@@ -403,6 +403,21 @@ describe('when replies are lost', () => {
     expect(await entries()).toEqual([]);
   });
 
+  it('changes the epoch once for all unconfirmed requests, because each change refuses the live ones too', async () => {
+    const client = new CountedEtcd(ownClient());
+    const store = await open({ client, ...SHORT_TIMEOUT });
+    await take(store, 'another key', { ttl: 60_000 });
+    const marker = async () => (await admin.getAll().prefix(`${prefix}/sessions/`).exec()).kvs[0]!;
+    const before = await marker();
+    const late = client.holdBack(Infinity);
+    const unconfirmed = Array.from({ length: 10 }, (_, index) => request(`key:${index}`, { ttl: 60_000 }));
+    await Promise.all(unconfirmed.map((each) => failureOf(store.acquire(each))));
+    client.pass();
+    await Promise.all(unconfirmed.map((each) => store.abandon(each.key, each.owner)));
+    expect(Number((await marker()).version)).toBe(Number(before.version) + 1);
+    expect((await late()).succeeded).toBe(false);
+  });
+
   it('keeps retrying the removal of an abandoned entry', async () => {
     const client = new CountedEtcd(ownClient());
     const [store, other] = [await open({ client, ...SHORT_TIMEOUT }), await open()];
