@@ -47,6 +47,7 @@ export class EtcdEntries {
     // entry, and a caller that does not wait finds the holder in the same reply.
     let alone = true;
     for (let attempts = MAX_ATTEMPTS; attempts > 0; attempts -= 1) {
+      claim.signal.throwIfAborted();
       const reply = await this.#tryToEnter(claim, record, alone);
       if (reply.succeeded) return this.#entered(claim, record, reply.header.revision, found(reply, 1));
       const entered = alone && claim.wait ? undefined : await this.#refused(claim, record, reply);

@@ -61,6 +61,7 @@ export class ZookeeperDialect implements QueueDialect<ZookeeperSession, Zookeepe
   async enter(session: ZookeeperSession, claim: QueueClaim): Promise<Entered> {
     const connection = await this.#clients.ready(session);
     for (let attempts = 0; attempts < MAX_ATTEMPTS; attempts += 1) {
+      claim.signal.throwIfAborted();
       const entry = await this.#entries.find(session, claim);
       if (entry) {
         const position = await this.poll(session, claim, entry);

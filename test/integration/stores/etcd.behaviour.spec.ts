@@ -18,7 +18,7 @@ import { CountedEtcd } from '../../support/fakes/counted-etcd.js';
 import { EtcdBackend } from '../../support/servers/etcd-backend.js';
 import { EtcdServer } from '../../support/servers/etcd-server.js';
 import { newOwner, request, take } from '../../support/servers/redis/redis-requests.js';
-import { until } from '../../support/time.js';
+import { nextTurn, until } from '../../support/time.js';
 import { TcpProxy } from '../../support/servers/tcp-proxy.js';
 import { TestEngine } from '../../support/test-engine.js';
 
@@ -497,6 +497,30 @@ describe('when replies are lost', () => {
     used.blackHole();
     await hold.release();
     expect(await (await granted(waiting)).release()).toBe(true);
+  });
+});
+
+describe('when callers give up', () => {
+  it('sends no request that was still waiting for its session', async () => {
+    const store = await open();
+    const controller = new AbortController();
+    const acquiring = store.acquire(request(key, { signal: controller.signal }));
+    controller.abort();
+    await failureOf(acquiring);
+    expect(await entries()).toEqual([]);
+  });
+
+  it('has sent only 64 requests of a backlog to a silent server', async () => {
+    const store = await open();
+    await (await take(store, 'warm up')).release();
+    const controllers = Array.from({ length: 200 }, () => new AbortController());
+    backend.proxy.blackHole();
+    const backlog = Promise.allSettled(controllers.map(({ signal }, index) => take(store, `key:${index}`, { signal })));
+    await nextTurn();
+    for (const controller of controllers) controller.abort();
+    backend.proxy.heal();
+    await backlog;
+    expect((await entries()).length).toBe(64);
   });
 });
 

@@ -14,7 +14,7 @@ import type { ClientCalls } from '../../../lib/stores/zookeeper/zookeeper.client
 import { keyNode } from '../../../lib/stores/zookeeper/zookeeper.names.js';
 import { kill, ownClient, patch } from '../../../lib/stores/zookeeper/zookeeper.own-client.js';
 import { newOwner, request, take } from '../../support/servers/redis/redis-requests.js';
-import { until } from '../../support/time.js';
+import { nextTurn, until } from '../../support/time.js';
 import { TcpProxy } from '../../support/servers/tcp-proxy.js';
 import { TestEngine } from '../../support/test-engine.js';
 import { connectedClient, ZookeeperBackend } from '../../support/servers/zookeeper-backend.js';
@@ -383,6 +383,31 @@ describe('the queue', () => {
       ),
     );
     expect(JSON.parse(data)).toEqual({ label: 'hôst:1', key: key.slice(0, 1_000) });
+  });
+});
+
+describe('when callers give up', () => {
+  test('a request that was still waiting for the connection is not sent', async () => {
+    const [root, key] = [newRoot(), newKey()];
+    const store = await open({ root });
+    const controller = new AbortController();
+    const acquiring = store.acquire(request(key, { signal: controller.signal }));
+    controller.abort();
+    await expect(acquiring).rejects.toBeDefined();
+    expect(await entries(root, key)).toEqual([]);
+  });
+
+  test('a silent server has been sent only 64 requests of a backlog', async () => {
+    const root = newRoot();
+    const store = await open({ connectionString: backend.url, root });
+    const controllers = Array.from({ length: 200 }, () => new AbortController());
+    backend.proxy.blackHole();
+    const backlog = Promise.allSettled(controllers.map(({ signal }) => take(store, newKey(), { signal })));
+    await nextTurn();
+    for (const controller of controllers) controller.abort();
+    backend.proxy.heal();
+    await backlog;
+    expect((await children(root)).length).toBe(64);
   });
 });
 

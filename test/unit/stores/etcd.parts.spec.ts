@@ -16,6 +16,8 @@ import { FakeEtcd } from '../../support/fakes/fake-etcd.js';
 import { elapse, until } from '../../support/time.js';
 import { afterBlocking, inRealTime, useVirtualTime } from '../../support/virtual-time.js';
 
+const { signal } = new AbortController();
+
 useVirtualTime();
 
 const names = new EtcdNames('lock');
@@ -149,7 +151,7 @@ describe('sessions', () => {
 });
 
 describe('the entries of an owner', () => {
-  const claim = { key: 'key', owner: '0'.repeat(32), label: 'me', wait: true, mode: EXCLUSIVE };
+  const claim = { key: 'key', owner: '0'.repeat(32), label: 'me', wait: true, mode: EXCLUSIVE, signal };
 
   it('reuse earlier names, but not one that is still in use', async () => {
     const etcd = new FakeEtcd();
@@ -286,7 +288,7 @@ describe('the check of a session', () => {
   it('leaves the entry that an owner now has in another session', async () => {
     const etcd = new FakeEtcd();
     const { sessions, entries, check } = partsOf(etcd);
-    const claim = { key: 'key', owner, label: 'me', wait: true, mode: EXCLUSIVE };
+    const claim = { key: 'key', owner, label: 'me', wait: true, mode: EXCLUSIVE, signal };
     const old = await sessions.get(10_000);
     for (const each of ['1'.repeat(32), owner]) {
       await entries.enter(old, { ...claim, owner: each });

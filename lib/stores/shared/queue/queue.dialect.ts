@@ -11,9 +11,9 @@ import type { LiveSession } from './live.session.js';
 
 /**
  * A request to join a queue. With `wait: false`, an entry remains only if it holds the key. `owner` identifies the
- * entry after a lost reply.
+ * entry after a lost reply. Once `signal` has aborted, no further attempt is sent.
  */
-export type QueueClaim = Pick<AcquireRequest, 'key' | 'owner' | 'label' | 'wait' | 'mode'>;
+export type QueueClaim = Pick<AcquireRequest, 'key' | 'owner' | 'label' | 'wait' | 'mode' | 'signal'>;
 
 /** An entry in a key's queue. */
 export interface Entry {

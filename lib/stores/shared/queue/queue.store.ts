@@ -14,10 +14,11 @@ import { jitter } from '../../../utils/jitter.js';
 import { WakeSignal } from '../../../utils/wake-signal.js';
 import { Opened } from '../opened.js';
 import { closedError } from '../store-state.js';
+import { EntryThrottle } from './entry-throttle.js';
 import { EntryWatches } from './entry.watches.js';
 import type { ForEachKey, GuardedLock, GuardingLockStore } from './guarded.lock.js';
 import { EntryHold, type LiveSession } from './live.session.js';
-import type { Entry, QueuePosition, QueueDialect } from './queue.dialect.js';
+import type { Entered, Entry, QueuePosition, QueueDialect } from './queue.dialect.js';
 
 const GUARANTEES: StoreGuarantees = Object.freeze({
   ownership: true,
@@ -29,6 +30,9 @@ const GUARANTEES: StoreGuarantees = Object.freeze({
   expiry: 'session',
   wakeUp: 'push',
 });
+
+/** With a round trip of 20 ms, this allows 3,200 acquisitions a second. */
+const MAX_ENTERING = 64;
 
 /**
  * Implements locks as queues of entries. The first entry holds the key. Each waiter watches only the entries that block
@@ -46,6 +50,7 @@ export class QueueStore<S extends LiveSession, C = unknown> implements GuardingL
   readonly #sessions = new Set<S>();
   readonly #watches = new WeakMap<S, EntryWatches>();
   readonly #wakeSignals = new Set<WakeSignal>();
+  readonly #throttle = new EntryThrottle(MAX_ENTERING);
   readonly #opened: Opened<QueueDialect<S, C>>;
   #keepHolds = false;
 
@@ -110,22 +115,13 @@ export class QueueStore<S extends LiveSession, C = unknown> implements GuardingL
   }
 
   async #acquire(request: AcquireRequest): Promise<AcquireResult> {
-    const { key, owner, wait } = request;
+    const { key, owner, wait, signal } = request;
     for (const { holds } of this.#sessions) {
       const hold = holds.get(owner);
       if (hold && performance.now() < hold.validUntil) return { acquired: true, hold };
     }
     for (;;) {
-      const session = await this.#opened.get().session(request.ttl);
-      if (!this.#sessions.has(session)) {
-        this.#sessions.add(session);
-        this.guardedSessions.add(session);
-        session.onEnd(() => {
-          this.#sessions.delete(session);
-          this.guardedSessions.delete(session);
-        });
-      }
-      const entered = await this.#opened.get().enter(session, request);
+      const [session, entered] = await this.#throttle.run(signal, () => this.#enter(request));
       const { entry } = entered;
       if (entry === undefined) return { acquired: false, holder: entered.holder };
       let { position } = entered;
@@ -141,8 +137,21 @@ export class QueueStore<S extends LiveSession, C = unknown> implements GuardingL
         const hold: EntryHold = new EntryHold(key, owner, entry, session, () => this.#release(hold));
         return { acquired: true, hold };
       }
-      request.signal.throwIfAborted();
+      signal.throwIfAborted();
     }
+  }
+
+  async #enter(request: AcquireRequest): Promise<[S, Entered]> {
+    const session = await this.#opened.get().session(request.ttl);
+    if (!this.#sessions.has(session)) {
+      this.#sessions.add(session);
+      this.guardedSessions.add(session);
+      session.onEnd(() => {
+        this.#sessions.delete(session);
+        this.guardedSessions.delete(session);
+      });
+    }
+    return [session, await this.#opened.get().enter(session, request)];
   }
 
   async #wait(
