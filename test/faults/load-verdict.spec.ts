@@ -56,7 +56,7 @@ describe('the time to recover', () => {
     ['must not exceed it', failingUntil(HEALED_AT + 5_100), 5_100, ['slow recovery']],
     ['does not end while some calls fail', calls((at) => (at % 1_500 === 0 ? undefined : 20)), null, ['no recovery']],
     ['does not end while calls outlast their wait', calls(() => WAIT_MS + 1), null, ['no recovery']],
-    ['does not end without calls', [], null, ['no recovery']],
+    ['does not end without calls', [], null, ['no effect', 'no recovery']],
   ])('%s', (_, entries, ms, symptoms) => {
     expect(verdictOf([samples(), fault(), entries])).toMatchObject({ recoveries: [{ ms }], symptoms });
   });
@@ -65,6 +65,10 @@ describe('the time to recover', () => {
     const { recoveries } = verdictOf([fault(), fault(11_000, 12_000), failingUntil(11_900)]);
     expect(recoveries.map(({ ms }) => ms)).toEqual([null, 0]);
   });
+});
+
+test('a fault that no call notices fails the run', () => {
+  expect(verdictOf([samples(), fault(), calls()]).symptoms).toEqual(['no effect']);
 });
 
 test('the loss of a long-held lock fails the run if it is a lease', () => {

@@ -5,7 +5,7 @@ import type { Observations } from './verdict.js';
 /** The `wait` of the calls. One that takes longer counts as failed. */
 export const WAIT_MS = 2_000;
 /** A store has recovered when all calls that arrive for this long succeed. */
-export const STEADY_MS = 2_000;
+const STEADY_MS = 2_000;
 /** A server needs a moment to notice that a connection was closed, so a count matters only if it lasts this long. */
 const SUSTAINED_MS = 1_000;
 
@@ -31,6 +31,9 @@ export function judgeLoad({ history, guarantees }: Observations, maxRecoveryMs: 
   }
 
   const recoveries = faults.map((fault, index) => {
+    if (callsOf(history, fault.from, fault.to).every(({ succeeded }) => succeeded)) {
+      violations.push(`no effect: no call failed during ${fault.name}, so it has tested nothing`);
+    }
     const ms = timeToRecover(history, fault.to, faults[index + 1]?.from);
     if (ms === undefined) violations.push(`no recovery: calls kept failing after ${fault.name}`);
     else if (ms > maxRecoveryMs) violations.push(`slow recovery: calls failed for ${ms} ms after ${fault.name}`);
@@ -49,14 +52,22 @@ export function judgeLoad({ history, guarantees }: Observations, maxRecoveryMs: 
 
 /** Returns the ms from `since` to the first steady period before `until`, or `undefined` if there has been none yet. */
 export function timeToRecover(history: readonly HistoryEntry[], since: number, until = Infinity): number | undefined {
-  const successes = new Map(history.filter((entry) => entry.type === 'succeeded').map(({ id, at }) => [id, at]));
-  const calls = history.filter((entry) => entry.type === 'arrived').filter(({ at }) => at >= since && at < until);
   let steadyFrom = since;
-  for (const { id, at } of calls.sort((a, b) => a.at - b.at)) {
-    if ((successes.get(id) ?? Infinity) > at + WAIT_MS) steadyFrom = at;
+  for (const { at, succeeded } of callsOf(history, since, until)) {
+    if (!succeeded) steadyFrom = at;
     else if (at >= steadyFrom + STEADY_MS) return Math.round(steadyFrom - since);
   }
   return undefined;
+}
+
+/** Returns the calls that arrived in a period, in order. */
+function callsOf(history: readonly HistoryEntry[], from: number, to: number) {
+  const successes = new Map(history.filter((entry) => entry.type === 'succeeded').map(({ id, at }) => [id, at]));
+  return history
+    .filter((entry) => entry.type === 'arrived')
+    .filter(({ at }) => at >= from && at < to)
+    .map(({ id, at }) => ({ at, succeeded: (successes.get(id) ?? Infinity) <= at + WAIT_MS }))
+    .sort((a, b) => a.at - b.at);
 }
 
 function peaksOf(history: readonly HistoryEntry[]): LoadVerdict['peaks'] {

@@ -1,4 +1,4 @@
-import mysql, { type RowDataPacket } from 'mysql2/promise';
+import mysql, { type Connection, type RowDataPacket } from 'mysql2/promise';
 import pg from 'pg';
 import type { TcpProxy } from '../../support/servers/tcp-proxy.js';
 import type { TestServer } from '../../support/servers/test-server.js';
@@ -57,16 +57,39 @@ const MYSQL_BLOCK_ROW = `INSERT INTO distributed_lock (id, lock_key, owner, labe
 /** The nemeses' own sessions carry this name, so that they are not counted. */
 export const BLOCKER = 'blocker';
 
+/**
+ * Keeps a statement's locks until the fault is healed. It does not wait for them: in mode `row`, a held lock keeps the
+ * statement waiting, and all later statements queue behind it, as they do behind a migration.
+ *
+ * @param kill ends the statement's session
+ */
+function holdOpen(statement: Promise<unknown>, kill: () => Promise<unknown>): () => Promise<void> {
+  let failure: Error | undefined;
+  statement.catch((error: Error) => (failure = error));
+  return async () => {
+    if (failure) throw failure;
+    await kill();
+  };
+}
+
 /** @param mode only `table` has a row to block. In mode `row`, a blocked row is an ordinary holder. */
 export function postgresBlocks(server: TestServer, mode: string): Outage[] {
+  const connect = async () => {
+    const client = new pg.Client({ connectionString: server.url, application_name: BLOCKER });
+    await client.on('error', () => undefined).connect();
+    return client;
+  };
   const block = (name: string, statement: string): Outage => ({
     name,
     async begin() {
-      const client = new pg.Client({ connectionString: server.url, application_name: BLOCKER });
-      await client.connect();
+      // Both connect first, because the workers may use up all connections.
+      const [blocker, killer] = await Promise.all([connect(), connect()]);
       // The workers' statements lock the tables in other orders. In a deadlock, they detect it first and are aborted.
-      await client.query(`SET deadlock_timeout = '1h'; BEGIN; ${statement}`);
-      return () => client.end();
+      return holdOpen(blocker.query(`SET deadlock_timeout = '1h'; BEGIN; ${statement}`), async () => {
+        await killer.query(`SELECT pg_terminate_backend(pid) FROM pg_stat_activity
+          WHERE application_name = '${BLOCKER}' AND pid <> pg_backend_pid()`);
+        await killer.end();
+      });
     },
   });
   return [
@@ -77,17 +100,30 @@ export function postgresBlocks(server: TestServer, mode: string): Outage[] {
 
 /** @see postgresBlocks */
 export function mysqlBlocks(server: TestServer, mode: string): Outage[] {
-  const block = (name: string, statements: (tables: string[]) => string[]): Outage => ({
+  const connect = async () => (await mysql.createConnection(server.url)).on('error', () => undefined);
+  const block = (name: string, statement: (blocker: Connection) => Promise<unknown>): Outage => ({
     name,
     async begin() {
-      const root = await mysql.createConnection(server.url);
-      const [tables] = await root.query<RowDataPacket[]>('SHOW TABLES');
-      for (const sql of statements(tables.map((row) => String(Object.values(row)[0])))) await root.query(sql);
-      return () => root.end();
+      const [blocker, killer] = await Promise.all([connect(), connect()]);
+      return holdOpen(statement(blocker), async () => {
+        await killer.query(`KILL ${blocker.threadId}`);
+        await killer.end();
+      });
     },
   });
-  return [
-    block('block-table', (tables) => [`LOCK TABLES ${tables.map((table) => `${table} WRITE`).join(', ')}`]),
-    ...(mode === 'table' ? [block('block-row', () => ['BEGIN', MYSQL_BLOCK_ROW])] : []),
-  ];
+  return [block('block-table', lockMysqlTables), ...(mode === 'table' ? [block('block-row', lockMysqlRow)] : [])];
+}
+
+async function lockMysqlTables(blocker: Connection): Promise<void> {
+  const [tables] = await blocker.query<RowDataPacket[]>('SHOW TABLES');
+  await blocker.query(`LOCK TABLES ${tables.map((row) => `${String(Object.values(row)[0])} WRITE`).join(', ')}`);
+}
+
+async function lockMysqlRow(blocker: Connection): Promise<void> {
+  await blocker.query('BEGIN');
+  await blocker.query(MYSQL_BLOCK_ROW).catch((error: { readonly code?: string } & Error) => {
+    // Two inserts that wait for a row which is then deleted can deadlock, and InnoDB aborts either.
+    if (error.code !== 'ER_LOCK_DEADLOCK') throw error;
+    return lockMysqlRow(blocker);
+  });
 }

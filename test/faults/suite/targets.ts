@@ -61,7 +61,7 @@ export interface Target {
 
 const WORKERS = 3;
 /** In the SQL modes whose locks belong to a session, a lock occupies a connection for several round trips. */
-const SESSION_MODE_RATE = 20;
+const SESSION_MODE_RATE = 10;
 /** The clients of the workers on Sentinel and Cluster. */
 const LIBRARIES: readonly RedisLibrary[] = ['ioredis', 'node-redis', 'ioredis'];
 
