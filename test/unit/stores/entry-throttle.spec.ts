@@ -18,10 +18,10 @@ function start(count: number) {
   return { throttle, sent, requests };
 }
 
-test('sends queued requests in order, except those whose caller has gone', async () => {
+test('sends the newest queued request whose caller still waits', async () => {
   const { sent, requests } = start(5);
-  requests[2]!.controller.abort('gone');
-  expect(await requests[2]!.outcome).toBe('gone');
+  requests[4]!.controller.abort('gone');
+  expect(await requests[4]!.outcome).toBe('gone');
   expect(sent).toEqual([0, 1]);
   requests[0]!.settle();
   await nextTurn();

@@ -16,14 +16,14 @@ export class EntryThrottle {
 
   constructor(private readonly limit: number) {}
 
-  /** Runs `request` when there is room. Rejects without running it if `signal` aborts, or if a request ahead fails. */
+  /** Runs `request` when there is room. Rejects without running it if `signal` aborts, or if a request in flight fails. */
   async run<T>(signal: AbortSignal, request: () => Promise<T>): Promise<T> {
     if (this.#inFlight < this.limit) this.#inFlight += 1;
     else await this.#turn(signal);
     try {
       return await request();
     } catch (error) {
-      // Otherwise, a call without a `wait` would sit through the timeouts of all requests ahead of it.
+      // Otherwise, a call without a `wait` would sit through the timeouts of the whole queue.
       if (error !== signal.reason) while (this.#queue.length > 0) this.#next()?.reject(error);
       throw error;
     } finally {
@@ -43,9 +43,10 @@ export class EntryThrottle {
     }).finally(() => stopListening());
   }
 
+  /** Takes the newest request. Under overload, the oldest is about to time out, so that in arrival order all would fail. */
   #next(): Turn | undefined {
-    const { head } = this.#queue;
-    if (head) this.#queue.remove(head);
-    return head;
+    const { tail } = this.#queue;
+    if (tail) this.#queue.remove(tail);
+    return tail;
   }
 }
