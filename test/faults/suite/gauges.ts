@@ -2,6 +2,7 @@ import { Etcd3 } from 'etcd3';
 import mysql, { type RowDataPacket } from 'mysql2/promise';
 import type { EtcdServer } from '../../support/servers/etcd-server.js';
 import type { PostgresServer } from '../../support/servers/postgres-server.js';
+import type { TcpProxy } from '../../support/servers/tcp-proxy.js';
 import type { TestServer } from '../../support/servers/test-server.js';
 import type { ZookeeperServer } from '../../support/servers/zookeeper-server.js';
 import { BLOCKER } from './outages.js';
@@ -11,10 +12,10 @@ export interface Gauge {
   readonly name: string;
   /** What the store's documentation allows each process. */
   readonly limit: number;
+  /** Whether the limit applies only while the server can be reached. */
+  readonly exceptDuringFaults?: boolean;
   readonly read: () => Promise<number>;
 }
-
-const highest = async (counts: readonly Promise<number>[]): Promise<number> => Math.max(...(await Promise.all(counts)));
 
 /** @param nodes each sends `CLIENT LIST` to one node. The limit applies to every node. */
 export function redisConnections(nodes: readonly (() => Promise<unknown>)[], limit: number): Gauge {
@@ -23,7 +24,11 @@ export function redisConnections(nodes: readonly (() => Promise<unknown>)[], lim
     String(list)
       .split('\n')
       .filter((client) => client !== '' && !others.test(client)).length;
-  return { name: 'connections', limit, read: () => highest(nodes.map((list) => list().then(count))) };
+  return {
+    name: 'connections',
+    limit,
+    read: async () => Math.max(...(await Promise.all(nodes.map((list) => list().then(count))))),
+  };
 }
 
 export function postgresSessions(server: PostgresServer, limit: number): Gauge {
@@ -45,7 +50,9 @@ export function mysqlSessions(server: TestServer, limit: number): Gauge {
   return { name: 'sessions', limit, read };
 }
 
-export function etcdGauges(members: readonly EtcdServer[]): Gauge[] {
+/** etcd has no metric for connections, so its sockets are counted at their other end, in the proxies. */
+export function etcdGauges(members: readonly EtcdServer[], proxies: readonly (readonly TcpProxy[])[]): Gauge[] {
+  const sockets = (member: number) => proxies.reduce((sum, ofWorker) => sum + ofWorker[member]!.connections, 0);
   const leases = async () => {
     const client = new Etcd3({ hosts: members[0]!.url });
     try {
@@ -55,7 +62,13 @@ export function etcdGauges(members: readonly EtcdServer[]): Gauge[] {
     }
   };
   return [
-    { name: 'connections', limit: 1, read: () => highest(members.map((member) => member.connections())) },
+    {
+      name: 'connections',
+      limit: 1,
+      // gRPC cannot abort a handshake, so each attempt on a silent member stays open until that member replies.
+      exceptDuringFaults: true,
+      read: async () => Math.max(...members.map((_, index) => sockets(index))),
+    },
     { name: 'leases', limit: 2, read: leases },
   ];
 }

@@ -50,14 +50,10 @@ export async function runLoad(target: Target, options: LoadOptions): Promise<Loa
 
     await fleet.fill();
     const { guarantees } = fleet.workers[0]!;
-    const over = new AbortController();
-    const sampling = load.gauges.map((gauge) => sample(gauge, stores.length, file, over.signal));
-    const aborted = await causeOutages(outages, seconds, fleet, file).then(
+    const aborted = await new LoadSchedule(fleet, file).run(outages, seconds, load.gauges).then(
       () => [],
       (error: unknown) => [detailOf(error)],
     );
-    over.abort();
-    await Promise.all(sampling);
     await fleet.stop();
 
     const history = file.read();
@@ -73,36 +69,57 @@ export async function runLoad(target: Target, options: LoadOptions): Promise<Loa
   }
 }
 
-/** Rejects when a worker crashes or the calls do not become steady. */
-async function causeOutages(outages: readonly Outage[], seconds: number, fleet: Fleet, history: HistoryFile) {
-  const untilSteady = async (event: string, since: number) => {
-    while (timeToRecover(history.read(), since) === undefined) {
+/** Causes one fault at a time, waits until the calls are steady after each, and samples the gauges meanwhile. */
+class LoadSchedule {
+  #phase: 'healthy' | 'fault' | 'over' = 'healthy';
+
+  constructor(
+    private readonly fleet: Fleet,
+    private readonly history: HistoryFile,
+  ) {}
+
+  /** Rejects when a worker crashes or the calls do not become steady. */
+  async run(outages: readonly Outage[], seconds: number, gauges: readonly Gauge[]): Promise<void> {
+    const { history } = this;
+    const sampling = gauges.map((gauge) => this.#sample(gauge));
+    try {
+      await this.#untilSteady('the start', history.now());
+      for (const { name, effect, begin } of outages) {
+        const from = history.now();
+        this.#phase = 'fault';
+        const heal = await begin();
+        await sleep(seconds * 1_000);
+        await heal();
+        this.#phase = 'healthy';
+        const to = history.now();
+        history.record({ type: 'fault', name, effect, from, to });
+        await this.#untilSteady(name, to);
+      }
+    } finally {
+      this.#phase = 'over';
+      await Promise.all(sampling);
+    }
+  }
+
+  async #untilSteady(event: string, since: number): Promise<void> {
+    const { fleet, history } = this;
+    do {
+      await sleep(SAMPLE_INTERVAL_MS);
       fleet.throwIfCrashed();
       if (history.now() > since + RECOVERY_TIMEOUT_MS) {
         throw new Error(`calls were not steady within ${RECOVERY_TIMEOUT_MS / 1_000} s of ${event}`);
       }
-      await sleep(250);
-    }
-    fleet.throwIfCrashed();
-  };
-  await untilSteady('the start', history.now());
-  for (const { name, effect, begin } of outages) {
-    const from = history.now();
-    const heal = await begin();
-    await sleep(seconds * 1_000);
-    await heal();
-    const to = history.now();
-    history.record({ type: 'fault', name, effect, from, to });
-    await untilSteady(name, to);
+    } while (timeToRecover(history.read(), since) === undefined);
   }
-}
 
-async function sample({ name, limit, read }: Gauge, workers: number, history: HistoryFile, signal: AbortSignal) {
-  while (!signal.aborted) {
-    // A stalled server cannot report. The verdict fails a gauge that never has a value.
-    const count = await read().catch(() => NaN);
-    const at = history.now();
-    history.record({ type: 'gauge', gauge: name, limit: limit * workers, count: count >= 0 ? count : null, at });
-    await sleep(SAMPLE_INTERVAL_MS);
+  async #sample({ name: gauge, limit, exceptDuringFaults, read }: Gauge): Promise<void> {
+    const { fleet, history } = this;
+    while (this.#phase !== 'over') {
+      // A stalled server cannot report. The verdict fails a gauge that never has a value.
+      const value = exceptDuringFaults && this.#phase === 'fault' ? NaN : await read().catch(() => NaN);
+      const count = Number.isNaN(value) ? null : value;
+      history.record({ type: 'gauge', gauge, count, limit: limit * fleet.workers.length, at: history.now() });
+      await sleep(SAMPLE_INTERVAL_MS);
+    }
   }
 }

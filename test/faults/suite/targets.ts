@@ -88,15 +88,16 @@ export const NETWORKED_TARGETS = TARGETS.filter(({ server }) => server !== 'sqli
 async function behindProxies(
   ports: readonly number[],
   store: (addresses: string[]) => StoreConfig,
-  servers: Pick<Deployment, 'nemeses' | 'stop'> & { readonly load: Omit<Load, 'proxies'> },
+  servers: Pick<Deployment, 'nemeses' | 'stop'> & { readonly load: (links: TcpProxy[][]) => Omit<Load, 'proxies'> },
 ): Promise<Deployment> {
   const links = await Promise.all(
     Array.from({ length: WORKERS }, () => Promise.all(ports.map((port) => TcpProxy.start(port)))),
   );
+  const load = servers.load(links);
   return {
     stores: links.map((proxies) => store(proxies.map(({ port }) => `127.0.0.1:${port}`))),
     nemeses: [...servers.nemeses, ...networkNemeses((random) => random.pick([...links, links.flat(), links.flat()]))],
-    load: { ...servers.load, proxies: links.flat(), outages: [...servers.load.outages, partition(links.flat())] },
+    load: { ...load, proxies: links.flat(), outages: [...load.outages, partition(links.flat())] },
     async stop() {
       await Promise.all(links.flat().map((proxy) => proxy.stop()));
       await servers.stop();
@@ -113,7 +114,7 @@ function replicated(
   const { port } = servers.proxy;
   return behindProxies([port], ([address]) => store(servers.url.replace(`127.0.0.1:${port}`, address!)), {
     nemeses: replicationNemeses(servers, restart),
-    load: { ...load, outages: [...load.outages, stall([servers.primary])] },
+    load: () => ({ ...load, outages: [...load.outages, stall([servers.primary])] }),
     stop: () => servers.stop(),
   });
 }
@@ -291,7 +292,7 @@ async function redlock(): Promise<Deployment> {
         pauseServer((random) => random.pick(nodes)),
         restartServer((random) => random.pick(nodes), 'disconnect'),
       ],
-      load: { outages: [stall(nodes)], gauges: [redisConnections(nodes.map(clientList), 2)] },
+      load: () => ({ outages: [stall(nodes)], gauges: [redisConnections(nodes.map(clientList), 2)] }),
       stop: () => Promise.all(nodes.map((node) => node.stop())),
     },
   );
@@ -320,7 +321,7 @@ async function etcd(): Promise<Deployment> {
           },
         },
       ],
-      load: { outages: [stall(servers.members, pauseEffect)], gauges: etcdGauges(servers.members) },
+      load: (links) => ({ outages: [stall(servers.members, pauseEffect)], gauges: etcdGauges(servers.members, links) }),
       stop: () => servers.stop(),
     },
   );
@@ -348,7 +349,7 @@ async function zookeeper(): Promise<Deployment> {
         restartServer((random) => random.pick(servers.members), 'disconnect'),
         restartServer(leader, 'disconnect', 'failover'),
       ],
-      load: { outages: [stall(servers.members)], gauges: zookeeperGauges(servers.members) },
+      load: () => ({ outages: [stall(servers.members)], gauges: zookeeperGauges(servers.members) }),
       stop: () => servers.stop(),
     },
   );

@@ -1,5 +1,4 @@
 import { existsSync, mkdtempSync, readFileSync } from 'node:fs';
-import { readFile } from 'node:fs/promises';
 import http from 'node:http';
 import https from 'node:https';
 import { tmpdir } from 'node:os';
@@ -67,14 +66,6 @@ export class EtcdServer extends TestServer {
     ];
     this.process = new ServerProcess('etcd', all);
     await this.process.until(() => this.isHealthy());
-  }
-
-  /** Counts the open sockets of its clients. etcd has no metric for them, so this needs Linux. */
-  async connections(): Promise<number> {
-    const port = this.port.toString(16).toUpperCase().padStart(4, '0');
-    // The states are ESTABLISHED and CLOSE_WAIT. A socket that etcd has not accepted yet has the inode 0.
-    const open = new RegExp(`^ *\\d+: \\w+:${port} \\S+ 0[18](?: +\\S+){5} +[1-9]`, 'gm');
-    return (await readFile('/proc/net/tcp', 'latin1')).match(open)?.length ?? 0;
   }
 
   /** Whether it has a leader and answers. */
