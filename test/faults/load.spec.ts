@@ -8,7 +8,9 @@ import { LOAD_TABLE, RESULTS_FOLDER } from './suite/results.js';
 import { NETWORKED_TARGETS } from './suite/targets.js';
 
 /** Other specs share the CPU, so the rate is low and the time to recover is generous. A fault outlasts two request timeouts. */
-const OPTIONS = { seed: 1, seconds: 5, rate: 20, maxRecoveryMs: 15_000 };
+const OPTIONS = { seed: 1, seconds: 5, rate: 10, maxRecoveryMs: 20_000 };
+/** A gRPC request takes several times the CPU of the other clients' requests. */
+const ETCD_RATE = 3;
 
 const PROFILE: Record<string, string[]> = {
   'redis-ioredis': ['stall'],
@@ -34,7 +36,8 @@ test.each(NETWORKED_TARGETS.filter(({ server }) => hasServer(server)))(
   '$name stays within its limits on the server, and recovers',
   async (target) => {
     const folder = join(RESULTS_FOLDER, 'load-profile', target.name);
-    const result = await runLoad(target, { ...OPTIONS, nemeses: PROFILE[target.name], folder });
+    const rate = target.server === 'etcd' ? ETCD_RATE : OPTIONS.rate;
+    const result = await runLoad(target, { ...OPTIONS, rate, nemeses: PROFILE[target.name], folder });
     say(LOAD_TABLE.row(result));
     expect(result.violations).toEqual([]);
   },

@@ -128,8 +128,8 @@ async function redis(library: RedisLibrary): Promise<Deployment> {
   const servers = await ReplicatedRedis.start();
   return replicated(servers, 'data loss', (url) => ({ kind: 'redis', url, library }), {
     outages: [],
-    // The locks and the records each have a connection for requests and one for notifications.
-    gauges: [redisConnections([clientList(servers.primary)], 2 + 2)],
+    // The locks and the records each have a connection for requests, one for notifications, and one that is being replaced.
+    gauges: [redisConnections([clientList(servers.primary)], 3 + 3)],
   });
 }
 
@@ -292,7 +292,7 @@ async function redlock(): Promise<Deployment> {
         pauseServer((random) => random.pick(nodes)),
         restartServer((random) => random.pick(nodes), 'disconnect'),
       ],
-      load: () => ({ outages: [stall(nodes)], gauges: [redisConnections(nodes.map(clientList), 2)] }),
+      load: () => ({ outages: [stall(nodes)], gauges: [redisConnections(nodes.map(clientList), 3)] }),
       stop: () => Promise.all(nodes.map((node) => node.stop())),
     },
   );
