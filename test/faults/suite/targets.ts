@@ -137,8 +137,8 @@ async function postgres(mode: PostgresMode): Promise<Deployment> {
   const servers = await ReplicatedPostgres.start();
   return replicated(servers, 'disconnect', (url) => ({ kind: 'postgres', url, mode }), {
     outages: postgresBlocks(servers.primary, mode),
-    // In mode `table`, the locks and the records each have a pool and a listener.
-    gauges: [postgresSessions(servers.primary, mode === 'table' ? 11 + 11 : 12)],
+    // In mode `table`, the locks and the records each have a pool.
+    gauges: [postgresSessions(servers.primary, mode === 'table' ? 11 + 11 : 13)],
     ...(mode !== 'table' && { maxRate: SESSION_MODE_RATE }),
   });
 }
@@ -148,7 +148,7 @@ async function mysql(mode: MysqlMode): Promise<Deployment> {
   return replicated(servers, 'disconnect', (url) => ({ kind: 'mysql', url, mode }), {
     outages: mysqlBlocks(servers.primary, mode),
     // In mode `table`, the locks and the records each have a pool.
-    gauges: [mysqlSessions(servers.primary, mode === 'table' ? 10 + 10 : 13)],
+    gauges: [mysqlSessions(servers.primary, mode === 'table' ? 11 + 11 : 14)],
     ...(mode !== 'table' && { maxRate: SESSION_MODE_RATE }),
   });
 }
