@@ -53,7 +53,7 @@ function rangeOf(folder: string): KeyRange {
  * Serializes an entry's value: the readable lock key (the name has only its hash), the owner, the label and the holder
  * limit. The limit is omitted if it is 1, and 0 means unlimited.
  */
-export function entryValue({ key, owner, label, mode }: Omit<QueueClaim, 'wait'>): string {
+export function entryValue({ key, owner, label, mode }: Omit<QueueClaim, 'wait' | 'signal'>): string {
   const limit = mode.limit === 1 ? undefined : Number.isFinite(mode.limit) ? mode.limit : 0;
   return JSON.stringify({ key: key.slice(0, MAX_STORED_KEY_LENGTH), owner, label, limit });
 }

@@ -63,7 +63,9 @@ export class Arrivals {
   async #holdForever(): Promise<never> {
     const key = LONG_HELD_PREFIX + this.options.worker;
     for (;;) {
-      await this.#hold(key, Infinity, (lock) => (this.#longHeld = lock)).catch((error) => this.#refused(key, error));
+      await this.#hold(key, Infinity, (lock) => (this.#longHeld = lock)).catch((error: unknown) =>
+        this.#refused(key, error),
+      );
       await elapse(100);
     }
   }

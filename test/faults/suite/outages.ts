@@ -65,7 +65,7 @@ export const BLOCKER = 'blocker';
  */
 function holdOpen(statement: Promise<unknown>, kill: () => Promise<unknown>): () => Promise<void> {
   let failure: Error | undefined;
-  statement.catch((error: Error) => (failure = error));
+  statement.catch((error: unknown) => (failure = error as Error));
   return async () => {
     if (failure) throw failure;
     await kill();
@@ -121,9 +121,9 @@ async function lockMysqlTables(blocker: Connection): Promise<void> {
 
 async function lockMysqlRow(blocker: Connection): Promise<void> {
   await blocker.query('BEGIN');
-  await blocker.query(MYSQL_BLOCK_ROW).catch((error: { readonly code?: string } & Error) => {
+  await blocker.query(MYSQL_BLOCK_ROW).catch((error: unknown) => {
     // Two inserts that wait for a row which is then deleted can deadlock, and InnoDB aborts either.
-    if (error.code !== 'ER_LOCK_DEADLOCK') throw error;
+    if ((error as { code?: string }).code !== 'ER_LOCK_DEADLOCK') throw error;
     return lockMysqlRow(blocker);
   });
 }

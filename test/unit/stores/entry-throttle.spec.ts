@@ -10,7 +10,7 @@ function start(count: number) {
     const controller = new AbortController();
     let settle!: (error?: unknown) => void;
     const reply = new Promise<string>(
-      (resolve, reject) => (settle = (error) => (error ? reject(error) : resolve('done'))),
+      (resolve, reject) => (settle = (error) => (error ? reject(error as Error) : resolve('done'))),
     );
     const outcome = throttle.run(controller.signal, () => (sent.push(index), reply)).catch((error: unknown) => error);
     return { controller, settle, outcome };
