@@ -1,8 +1,13 @@
-import { Fifo, type Queued } from '../../utils/fifo.js';
+import { Backlog } from '../../utils/backlog.js';
+import type { Queued } from '../../utils/fifo.js';
 import { clearDeadline, setDeadline, type Expirable } from '../shared/deadline.js';
 import type { Priority, Turn } from './sql.connection.js';
 
+/** Calls are served in the order of arrival until one has waited this long. */
+const OVERLOAD_MS = 100;
+
 interface Waiter extends Queued<Waiter>, Expirable {
+  readonly since: number;
   readonly resolve: () => void;
   readonly reject: (error: unknown) => void;
 }
@@ -13,11 +18,11 @@ interface Waiter extends Queued<Waiter>, Expirable {
  */
 export class ConnectionSlots {
   /** In the order of priority. */
-  readonly #queues: Readonly<Record<Priority, Fifo<Waiter>>> = {
-    renewal: new Fifo(),
-    release: new Fifo(),
-    call: new Fifo(),
-    cleanup: new Fifo(),
+  readonly #queues: Readonly<Record<Priority, Backlog<Waiter>>> = {
+    renewal: new Backlog(),
+    release: new Backlog(),
+    call: new Backlog(),
+    cleanup: new Backlog(),
   };
   #free: number;
   /** Clean-up gets half of the slots at most, so that live work rarely has to wait for it. */
@@ -54,7 +59,7 @@ export class ConnectionSlots {
         if (left > 0) setDeadline(waiter, left);
         else leave(queue, waiter).reject(this.timeoutError(timeout));
       };
-      const waiter: Waiter = { dueAt: Infinity, slot: 0, onLate, resolve, reject };
+      const waiter: Waiter = { dueAt: Infinity, slot: 0, since: performance.now(), onLate, resolve, reject };
       queue.push(waiter);
       setDeadline(waiter, timeout);
     });
@@ -70,7 +75,11 @@ export class ConnectionSlots {
     if (hasReplied) this.#lastReplyAt = performance.now();
     for (const next in this.#queues) {
       const queue = this.#queues[next as Priority];
-      while (queue.head !== undefined && this.tryTake(next as Priority)) leave(queue, queue.head).resolve();
+      while (queue.head !== undefined && this.tryTake(next as Priority)) {
+        // A request whose caller has gone frees its slot without a reply, so the oldest are discarded in one go.
+        const isOverloaded = next === 'call' && hasReplied && this.#lastReplyAt - queue.head.since > OVERLOAD_MS;
+        leave(queue, isOverloaded ? (queue.next() as Waiter) : queue.head).resolve();
+      }
     }
   }
 
@@ -82,7 +91,7 @@ export class ConnectionSlots {
   }
 }
 
-function leave(queue: Fifo<Waiter>, waiter: Waiter): Waiter {
+function leave(queue: Backlog<Waiter>, waiter: Waiter): Waiter {
   queue.remove(waiter);
   clearDeadline(waiter);
   return waiter;

@@ -12,7 +12,7 @@ const HOT_KEYS = 3;
 const HOT_HOLD_MS = 5;
 /** Calls a second in each process. It is fixed, because one key serves only a few holders for each round trip. */
 const HOT_RATE = 3;
-const RENEWAL_CHECK_RATE = 4;
+const LONG_HELD_CHECK_RATE = 4;
 
 export interface ArrivalsOptions extends ClientOptions {
   /** Only for a store that has idempotency records. */
@@ -42,7 +42,7 @@ export class Arrivals {
       this.#stream('multi-key', rate / 20, (id) => locks.withLock([`${id}:a`, `${id}:b`, `${id}:c`], nothing)),
       this.#stream('hot', HOT_RATE, () => this.#hold(`hot:${Math.floor(random.next() * HOT_KEYS)}`, HOT_HOLD_MS)),
       records && this.#stream('record', rate / 5, (id) => records.run(id, nothing)),
-      this.#stream('renewal', RENEWAL_CHECK_RATE, async () => this.#isRenewed()),
+      this.#stream('long-held', LONG_HELD_CHECK_RATE, async () => this.#longHeld?.held ?? false),
     ]);
   }
 
@@ -68,13 +68,6 @@ export class Arrivals {
       );
       await elapse(100);
     }
-  }
-
-  /** A lease is renewed after a third of its `ttl`, so with half of it gone, the renewal is stuck. */
-  #isRenewed(): boolean {
-    const lock = this.#longHeld;
-    if (lock === undefined) return false;
-    return lock.remaining() > (lock.guarantees.expiry === 'lease' ? this.options.locks.options().ttl / 2 : 0);
   }
 
   #hold(key: string, duration: number, onAcquired?: (lock: Lock) => unknown): Promise<void> {

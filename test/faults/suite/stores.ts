@@ -74,7 +74,7 @@ async function ioredis(config: Topology) {
   const client =
     config.kind === 'cluster'
       ? new Cluster(config.nodes)
-      : new Redis({ name: config.name, sentinels: config.sentinels, failoverDetector: true });
+      : new Redis({ name: config.name, sentinels: config.sentinels, failoverDetector: true, socketTimeout: 2_000 });
   client.on('error', () => undefined);
   if (client instanceof Redis) reconnectAfterInterruptedLookup(client);
   return client;

@@ -38,6 +38,23 @@ it('serves renewals, releases, calls and clean-up in this order, and each kind i
   expect(served).toEqual(['renewal 4', 'release 2', 'call 1', 'call 3', 'cleanup 0']);
 });
 
+it('serves the newest calls under overload, and starves none', async () => {
+  const slots = newSlots(1);
+  const [, oldest] = [1, 2].map(() => take(slots, { priority: 'call' }));
+  await elapse(1_000);
+  const newest: string[] = [];
+
+  for (let turn = 0; turn < 10; turn += 1) {
+    const arrival = take(slots, { priority: 'call' });
+    slots.free('call', true);
+    await elapse(1);
+    newest.push(arrival.state);
+  }
+
+  expect(newest).toEqual([...Array<string>(9).fill('taken'), 'waiting']);
+  expect(oldest?.state).toBe('taken');
+});
+
 it('keeps half of the slots free of clean-up', () => {
   const slots = newSlots(4);
   const priorities: Priority[] = ['cleanup', 'cleanup', 'cleanup', 'call', 'call', 'call'];
@@ -47,8 +64,8 @@ it('keeps half of the slots free of clean-up', () => {
 
 it('lets a patient caller wait for as long as the server replies to others', async () => {
   const slots = newSlots(1);
-  const [, , patient] = [1, 2, 3].map(() => take(slots, { priority: 'call', isPatient: true }));
-  const impatient = take(slots, { priority: 'call' });
+  const [, , patient] = [1, 2, 3].map(() => take(slots, { priority: 'release', isPatient: true }));
+  const impatient = take(slots, { priority: 'release' });
 
   await elapse(TIMEOUT - 100);
   slots.free('call', true);

@@ -1,5 +1,6 @@
+import { Backlog } from '../../../utils/backlog.js';
 import { onAbort } from '../../../utils/cancellation.js';
-import { Fifo, type Queued } from '../../../utils/fifo.js';
+import type { Queued } from '../../../utils/fifo.js';
 
 interface Turn extends Queued<Turn> {
   readonly resolve: () => void;
@@ -11,7 +12,7 @@ interface Turn extends Queued<Turn> {
  * delays keep-alives and later calls, and needs a clean-up. One that is queued here is dropped when its caller leaves.
  */
 export class EntryThrottle {
-  readonly #queue = new Fifo<Turn>();
+  readonly #queue = new Backlog<Turn>();
   #inFlight = 0;
 
   constructor(private readonly limit: number) {}
@@ -43,10 +44,9 @@ export class EntryThrottle {
     }).finally(() => stopListening());
   }
 
-  /** Takes the newest request. Under overload, the oldest is about to time out, so that in arrival order all would fail. */
   #next(): Turn | undefined {
-    const { tail } = this.#queue;
-    if (tail) this.#queue.remove(tail);
-    return tail;
+    const next = this.#queue.next();
+    if (next) this.#queue.remove(next);
+    return next;
   }
 }
