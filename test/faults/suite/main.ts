@@ -30,7 +30,7 @@ function parseOptions() {
       seed: { type: 'string', default: String(randomInt(1, 1_000_000)) },
       seconds: { type: 'string' },
       load: { type: 'boolean', default: false },
-      rate: { type: 'string', default: '100' },
+      rate: { type: 'string', default: '50' },
       nemesis: { type: 'string', multiple: true },
       report: { type: 'boolean', default: false },
     },
