@@ -194,13 +194,12 @@ function transferTime({ world }: Records): number {
 /** Returns the time limit of a call with `wait: 0`: one request per key, after those that local callers ahead of it have left in flight. */
 function singleAttemptTime({ calls, world }: Records, call: Call): number {
   const { timeout } = world.environment;
-  const gaveUp = calls.filter(
-    (other) =>
-      areLocalRivals(other, call) &&
-      other.holder === undefined &&
-      call.calledAt - timeout <= other.waitEndedAt &&
-      other.waitEndedAt < call.waitEndedAt,
-  );
+  const gaveUp = calls.filter((other) => {
+    if (!areLocalRivals(other, call) || other.waitEndedAt < call.calledAt - timeout) return false;
+    // A call with several keys withdraws a request when an earlier key is blocked, and goes on waiting.
+    if (other.keys.length > 1) return other.calledAt < call.waitEndedAt;
+    return other.holder === undefined && other.waitEndedAt < call.waitEndedAt;
+  });
   return (call.keys.length + gaveUp.length) * timeout;
 }
 
