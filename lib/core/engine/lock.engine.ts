@@ -410,17 +410,18 @@ export class LockEngine implements LockTelemetrySource {
    */
   #requestTogether(call: LockCall, keys: readonly string[], next: readonly string[], caller: Caller): Waiter[] {
     const { backend, options } = call;
+    const first = next[0] as string;
+    // A waiter behind other callers of this process is not told that it is blocked.
+    const isInUse = (key: string): boolean =>
+      this.#queuesOf(backend).get(key) !== undefined || this.chain.holdsOf(backend, key).length > 0;
     // Two single attempts could each get one of the other's keys, and both be refused.
-    if (next.length === 1 || options.wait === 0) {
-      return [this.#enqueue(backend, requestFor(call, next[0] as string, keys), caller)];
+    if (next.length === 1 || options.wait === 0 || isInUse(first)) {
+      return [this.#enqueue(backend, requestFor(call, first, keys), caller)];
     }
     const batch = new KeyBatch();
     for (const key of next) {
-      if (batch.waiters.length > 0 && this.chain.holdsOf(backend, key).length > 0) break;
-      // A waiter behind other callers of this process is not told that it is blocked, so it must be the last.
-      const isInUse = this.#queuesOf(backend).get(key) !== undefined;
+      if (batch.isBlocked || isInUse(key)) break;
       this.#enqueue(backend, requestFor(call, key, keys), caller, batch);
-      if (isInUse || batch.isBlocked) break;
     }
     return batch.waiters;
   }
