@@ -6,8 +6,8 @@ const INITIAL_BACKOFF_MS = 50;
 const MAX_BACKOFF_MS = 2_000;
 /** An outage can leave thousands of tasks. Sent at once, they would delay live requests when the store returns. */
 const MAX_IN_FLIGHT = 32;
-/** How long a shutdown works on a backlog. */
-const CLOSE_TIMEOUT_MS = 1_000;
+/** How long a shutdown waits for the clean-up. */
+const CLOSE_TIMEOUT_MS = 2_000;
 
 interface Task extends Queued<Task> {
   readonly backend: Backend;
@@ -58,16 +58,20 @@ export class Cleaner {
     const tasks = [...this.#tasks];
     this.#tasks.clear();
     for (const { timer } of tasks) timer?.cancel();
-    const deadline = this.clock.now() + CLOSE_TIMEOUT_MS;
-    const drain = async (own: Task[]): Promise<void> => {
-      while (own.length > 0 && this.clock.now() < deadline) {
-        const next = own.splice(-MAX_IN_FLIGHT);
+    let timer: Timer | undefined;
+    const timeout = new Promise<void>((resolve) => {
+      timer = this.clock.after(CLOSE_TIMEOUT_MS, resolve);
+    });
+    const backlogs = [...this.#lanes.keys()].map((backend) => tasks.filter((task) => task.backend === backend));
+    const drain = async (backlog: Task[]): Promise<void> => {
+      while (backlog.length > 0) {
+        const next = backlog.splice(-MAX_IN_FLIGHT);
         await Promise.allSettled(next.map(({ backend, key, owner }) => backend.store.abandon(key, owner)));
       }
     };
-    await Promise.all(
-      [...this.#lanes.keys()].map((backend) => drain(tasks.filter((task) => task.backend === backend))),
-    );
+    await Promise.race([Promise.all(backlogs.map(drain)), timeout]);
+    timer?.cancel();
+    for (const backlog of backlogs) backlog.length = 0;
   }
 
   #submit(task: Task, mayExpire = true): void {

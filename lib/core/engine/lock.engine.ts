@@ -414,8 +414,10 @@ export class LockEngine implements LockTelemetrySource {
     // A waiter behind other callers of this process is not told that it is blocked.
     const isInUse = (key: string): boolean =>
       this.#queuesOf(backend).get(key) !== undefined || this.chain.holdsOf(backend, key).length > 0;
+    // Concurrent requests would queue on a shared connection, or spread over those that waits need.
+    const sharesConnections = backend.store.waitCapacity !== undefined && backend.store.capacity === undefined;
     // Two single attempts could each get one of the other's keys, and both be refused.
-    if (next.length === 1 || options.wait === 0 || isInUse(first)) {
+    if (next.length === 1 || options.wait === 0 || sharesConnections || isInUse(first)) {
       return [this.#enqueue(backend, requestFor(call, first, keys), caller)];
     }
     const batch = new KeyBatch();

@@ -33,11 +33,17 @@ export class Watchdog {
       else if (due.has(lease.backend)) due.get(lease.backend)?.push(lease);
       else due.set(lease.backend, [lease]);
     }
-    for (const [backend, all] of due) {
-      // A batch ends with its slowest renewal, and that of a shared lock or a permit can contend with other holders.
-      const exclusive = all.filter(({ mode }) => mode.limit === 1);
-      const others = all.filter(({ mode }) => mode.limit > 1);
-      for (const batch of [exclusive, others]) if (batch.length > 0) Lease.renewAll(backend, batch);
-    }
+    for (const [backend, all] of due) for (const batch of batchesOf(all)) Lease.renewAll(backend, batch);
   }
+}
+
+/** A batch ends with its slowest renewal. That of a shared lock or a permit can contend with other holders, so each such key has its own. */
+function batchesOf(leases: readonly Lease[]): Iterable<Lease[]> {
+  const batches = new Map<string | undefined, Lease[]>();
+  for (const lease of leases) {
+    const key = lease.mode.limit === 1 ? undefined : lease.storeHold.key;
+    if (batches.has(key)) batches.get(key)?.push(lease);
+    else batches.set(key, [lease]);
+  }
+  return batches.values();
 }

@@ -49,34 +49,18 @@ export class LeaseDialect implements TableDialect {
     if (rows.length > 0) await run(`DELETE FROM ${row}`, [id, owner]);
   }
 
-  /**
-   * Renews in one batch per ttl. Rows that are locked follow one by one, so that none of them can keep the others
-   * waiting.
-   */
+  /** Renews in one batch per ttl. */
   async renew(run: RunSql, leases: readonly HashedLease[]): Promise<Renewals> {
     const renewals = new Map<string, 'renewed' | 'unknown'>();
-    const skipped: HashedLease[] = [];
     for (const [ttl, group] of byTtl(leases)) {
-      const batch = group.length > 1 ? await this.#renewUnlocked(run, group, ttl) : { renewed: [], skipped: group };
-      for (const { owner } of batch.renewed) renewals.set(owner, 'renewed');
-      skipped.push(...batch.skipped);
+      const { renewed, skipped } = await this.#renewUnlocked(run, group, ttl);
+      for (const { owner } of renewed) renewals.set(owner, 'renewed');
+      for (const { owner } of skipped) renewals.set(owner, 'unknown');
     }
-    const errors: unknown[] = [];
-    await Promise.all(
-      skipped.map(async (lease) => {
-        try {
-          if (await this.#renewOne(run, lease)) renewals.set(lease.owner, 'renewed');
-        } catch (error) {
-          errors.push(error);
-          renewals.set(lease.owner, 'unknown');
-        }
-      }),
-    );
-    if (errors.length > 0 && errors.length === leases.length) throw errors[0];
     return renewals;
   }
 
-  async #renewOne(run: RunSql, { id, owner, ttl }: HashedLease): Promise<boolean> {
+  async renewWaiting(run: RunSql, { id, owner, ttl }: HashedLease): Promise<boolean> {
     const { changes } = await run(
       `UPDATE ${this.setup.tables.lock} SET expires_at = ${NOW} + INTERVAL ? * 1000 MICROSECOND ` +
         `WHERE ${ON_PRIMARY} AND id = ? AND owner = ? AND expires_at > ${NOW}`,

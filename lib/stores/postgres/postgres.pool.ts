@@ -101,7 +101,7 @@ function poolLike(template: PgTemplate, { max, connectionTimeoutMillis }: PgConf
     max,
     min: 0,
     Client,
-    connectionTimeoutMillis: options['connectionTimeoutMillis'] || connectionTimeoutMillis,
+    connectionTimeoutMillis,
   };
   return createPool({ Pool: driverClass(template, 'connect') as Pg['Pool'], Client }, config, options);
 }

@@ -1,5 +1,6 @@
 import { isPromise } from 'node:util/types';
 import { LockStoreError } from '../../core/errors/index.js';
+import { WaitGroup } from '../../utils/wait-group.js';
 import { within } from '../shared/bounded.js';
 import { clearDeadline, setDeadline, type Expirable } from '../shared/deadline.js';
 import { ConnectionSlots } from './connection-slots.js';
@@ -58,6 +59,8 @@ export abstract class ClientPool<
   });
   /** The discarded connections whose sessions may still exist. */
   readonly #terminations = new Set<Promise<void>>();
+  /** The connections that are checked out, or whose sessions are being terminated. */
+  readonly #inUse = new WaitGroup();
   /** Tracked here because a closing pool may never call back. */
   readonly #checkouts = new Set<Checkout>();
   /** The sessions of the clients that have been prepared; `undefined` where the server does not identify them. */
@@ -96,7 +99,7 @@ export abstract class ClientPool<
     let end = performance.now() + timeout;
     const left = (): number => Math.max(0, end - performance.now());
     for (;;) {
-      if (this.#closed) throw this.#closedError();
+      if (this.#isClosed()) throw this.#closedError();
       if (!this.#slots.tryTake(priority)) {
         this.#reaper.retry();
         await this.#slots.wait(turn, timeout);
@@ -104,6 +107,7 @@ export abstract class ClientPool<
       }
       const connection = await this.#checkOut(pool, this.#lender(priority), timeout, left());
       if (!this.#sessions.has(connection.client)) await this.#prepare(connection, left);
+      if (this.#isClosed()) connection.release();
       if (!connection.isEnded) return connection;
       // The connection ended right after checkout; the next one may be healthy.
       if (left() === 0) throw this.#timeoutError(timeout);
@@ -123,7 +127,8 @@ export abstract class ClientPool<
     this.#closed = true;
     this.#slots.rejectWaiters(this.#closedError());
     this.#reaper.retry();
-    await this.terminated().catch(() => undefined);
+    // A statement in flight may yet time out, and its session would outlive the process.
+    await within(this.#inUse.idle(), 2 * this.#limits.commandTimeout, 'closing').catch(() => undefined);
     this.#reaper.stop();
     for (const checkout of this.#checkouts) this.#giveUp(checkout, this.#closedError());
     const pool = await this.#creating?.catch(() => undefined);
@@ -142,6 +147,10 @@ export abstract class ClientPool<
     // Reported to the caller that takes the client.
     done.catch(() => undefined);
     this.#listeners.set(client, done);
+  }
+
+  #isClosed(): boolean {
+    return this.#closed;
   }
 
   #ensurePool(): Promise<Pool> {
@@ -192,7 +201,7 @@ export abstract class ClientPool<
         isCalled = true;
         clearDeadline(checkout);
         if (this.#checkouts.delete(checkout) && client !== undefined) {
-          const connection = this.open(client, lender);
+          const connection = this.open(client, this.#counted(lender));
           connection.session = this.#sessions.get(client);
           resolve(connection);
           return;
@@ -207,6 +216,19 @@ export abstract class ClientPool<
         done(error);
       }
     });
+  }
+
+  /** Counts a connection as in use until it is released, or its session has ended. */
+  #counted(lender: Lender): Lender {
+    this.#inUse.add();
+    return {
+      onFailure: () => lender.onFailure(),
+      onReleased: (hasReplied) => {
+        lender.onReleased(hasReplied);
+        this.#inUse.done();
+      },
+      onDiscarded: (closed, session) => lender.onDiscarded(closed, session).then(() => this.#inUse.done()),
+    };
   }
 
   #giveUp(checkout: Checkout, error: LockStoreError): void {

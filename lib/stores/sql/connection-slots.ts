@@ -21,12 +21,13 @@ export class ConnectionSlots {
   readonly #queues: Readonly<Record<Priority, Backlog<Waiter>>> = {
     renewal: new Backlog(),
     release: new Backlog(),
+    blocked: new Backlog(),
     call: new Backlog(),
     cleanup: new Backlog(),
   };
   #free: number;
-  /** Clean-up gets half of the slots at most, so that live work rarely has to wait for it. */
-  #freeForCleanup: number;
+  /** How many more slots each priority may take. Some get only a share, so that other work rarely has to wait for them. */
+  readonly #allowance: Record<Priority, number>;
   #lastReplyAt = -Infinity;
 
   /** @param timeoutError creates the error of a caller that got no slot within `timeout` ms */
@@ -35,7 +36,8 @@ export class ConnectionSlots {
     private readonly timeoutError: (timeout: number) => Error,
   ) {
     this.#free = size;
-    this.#freeForCleanup = Math.ceil(size / 2);
+    const [blocked, cleanup] = [Math.ceil(size / 5), Math.ceil(size / 2)];
+    this.#allowance = { renewal: size, release: size, blocked, call: size, cleanup };
   }
 
   get hasWaiters(): boolean {
@@ -44,9 +46,9 @@ export class ConnectionSlots {
 
   /** Takes a slot if one is free. */
   tryTake(priority: Priority): boolean {
-    if (this.#free === 0 || (priority === 'cleanup' && this.#freeForCleanup === 0)) return false;
+    if (this.#free === 0 || this.#allowance[priority] === 0) return false;
     this.#free -= 1;
-    if (priority === 'cleanup') this.#freeForCleanup -= 1;
+    this.#allowance[priority] -= 1;
     return true;
   }
 
@@ -71,7 +73,7 @@ export class ConnectionSlots {
    */
   free(priority: Priority, hasReplied: boolean): void {
     this.#free += 1;
-    if (priority === 'cleanup') this.#freeForCleanup += 1;
+    this.#allowance[priority] += 1;
     if (hasReplied) this.#lastReplyAt = performance.now();
     for (const next in this.#queues) {
       const queue = this.#queues[next as Priority];

@@ -22,10 +22,10 @@ export class NotPrimaryError extends Error {
 }
 
 /**
- * The order in which callers get a connection: renewals, whose leases would expire; releases, which free a key; calls that somebody waits
- * for; and clean-up.
+ * The order in which callers get a connection: renewals, whose leases would expire; releases, which free a key; statements that will
+ * probably wait for a locked row, and get few connections; calls that somebody waits for; and clean-up.
  */
-export type Priority = 'renewal' | 'release' | 'call' | 'cleanup';
+export type Priority = 'renewal' | 'release' | 'blocked' | 'call' | 'cleanup';
 
 /** How a caller waits for a connection. */
 export interface Turn {

@@ -10,7 +10,16 @@ import { request, take } from '../../support/servers/redis/redis-requests.js';
 import { TcpProxy } from '../../support/servers/tcp-proxy.js';
 import { elapse } from '../../support/time.js';
 import { HOUR, TIMEOUTS } from './sql.fixture.js';
-import { ends, engineOn, expectNoHarm, lockCalls, recordCalls, STRESSED } from './sql.stress.js';
+import {
+  ends,
+  engineOn,
+  expectBlockedRowsApart,
+  expectCleanShutdown,
+  expectNoHarm,
+  lockCalls,
+  recordCalls,
+  STRESSED,
+} from './sql.stress.js';
 
 const server = await MysqlServer.start();
 const admin = await mysql.createConnection(server.url);
@@ -41,8 +50,13 @@ async function questions(): Promise<number> {
 }
 
 /** Runs a statement in a transaction. Returns the function that ends its session. */
-async function block(text: string, values: unknown[] = []): Promise<() => Promise<void>> {
+async function block(
+  text: string,
+  values: unknown[] = [],
+  isolation = 'REPEATABLE READ',
+): Promise<() => Promise<void>> {
   const client = await mysql.createConnection(server.url);
+  await client.query(`SET TRANSACTION ISOLATION LEVEL ${isolation}`);
   await client.query('BEGIN');
   await client.query(text, values);
   ends.push(() => client.destroy());
@@ -194,4 +208,17 @@ it('polls rarely in a long wait, keeps its place, and gets the key when it is re
   expect(await holder.inspect('leader')).toMatchObject({ waiters: 1 });
   await hold.release();
   await elected;
+});
+
+const waiting = async (): Promise<number> => (await sessions()).waiting;
+
+it('keeps connections for other keys while many rows are locked', async () => {
+  const table = newTable();
+  const store = mysqlStore({ connection, table, maxConnections: 5 });
+  await expectBlockedRowsApart(store, () => block(`SELECT * FROM ${table} FOR UPDATE`, [], 'READ COMMITTED'), waiting);
+});
+
+it('leaves no session behind at a shutdown while the table is locked', async () => {
+  const table = newTable();
+  await expectCleanShutdown(mysqlStore({ connection, table }), () => block(`LOCK TABLES ${table} WRITE`), waiting);
 });

@@ -10,7 +10,16 @@ import { request, take } from '../../support/servers/redis/redis-requests.js';
 import { TcpProxy } from '../../support/servers/tcp-proxy.js';
 import { elapse, until } from '../../support/time.js';
 import { TIMEOUTS } from './sql.fixture.js';
-import { ends, engineOn, expectNoHarm, lockCalls, recordCalls, STRESSED } from './sql.stress.js';
+import {
+  ends,
+  engineOn,
+  expectBlockedRowsApart,
+  expectCleanShutdown,
+  expectNoHarm,
+  lockCalls,
+  recordCalls,
+  STRESSED,
+} from './sql.stress.js';
 
 // Only the sessions of the role `replicated` wait for the standby, which does not exist.
 const server = await PostgresServer.start({ synchronous_standby_names: 'absent' });
@@ -219,4 +228,17 @@ it('does not send the calls that gave up while they waited for a session in mode
   proxy.heal();
 
   expect((await Promise.allSettled(calls)).map(({ status }) => status)).toEqual(['fulfilled', 'rejected', 'rejected']);
+});
+
+const waiting = async (): Promise<number> => (await sessions()).waiting;
+
+it('keeps connections for other keys while many rows are locked', async () => {
+  const table = newTable();
+  const store = postgresStore({ connection, table, maxConnections: 5 });
+  await expectBlockedRowsApart(store, () => block(`SELECT * FROM ${table} FOR UPDATE`), waiting);
+});
+
+it('leaves no session behind at a shutdown while the table is locked', async () => {
+  const table = newTable();
+  await expectCleanShutdown(postgresStore({ connection, table }), () => block(`LOCK TABLE ${table}`), waiting);
 });

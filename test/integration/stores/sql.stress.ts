@@ -1,8 +1,10 @@
 import { afterEach, expect } from '@jest/globals';
-import type { LockStore, RecordStore } from '../../../lib/core/contract/index.js';
+import { modeOf, type LockStore, type RecordStore } from '../../../lib/core/contract/index.js';
 import { ownerToken } from '../../../lib/core/engine/owner-token.js';
+import { take } from '../../support/servers/redis/redis-requests.js';
 import { TestEngine } from '../../support/test-engine.js';
 import { elapse, until } from '../../support/time.js';
+import { HOUR } from './sql.fixture.js';
 
 /** A short timeout, so that a store without a limit would open dozens of sessions within {@link LOAD_MS}. */
 export const STRESSED = { commandTimeout: 150, maxConnections: 2 } as const;
@@ -92,4 +94,46 @@ export async function expectNoHarm({
       () => false,
     ),
   );
+}
+
+/**
+ * Locks the rows of more held keys than the store has connections, and keeps renewing and requesting them. Expects that they leave
+ * connections to other keys.
+ */
+export async function expectBlockedRowsApart(
+  store: LockStore,
+  lockRows: () => Promise<unknown>,
+  waiting: () => Promise<number>,
+): Promise<void> {
+  await engineOn(store);
+  const options = { ttl: HOUR, mode: modeOf(5) };
+  const permits = await Promise.all(Array.from({ length: 8 }, () => take(store, ownerToken(), options)));
+  await lockRows();
+  const renewAll = () => Promise.allSettled(permits.map((hold) => store.renew!([{ hold, ttl: HOUR }])));
+  await renewAll();
+  await until(async () => (await waiting()) === 0);
+
+  const again = renewAll();
+  await until(async () => (await waiting()) > 0);
+  await take(store, 'unrelated');
+
+  expect(await waiting()).toBeLessThanOrEqual(1);
+  await store.close();
+  await again;
+}
+
+/** Expects that a shutdown with a backlog of clean-up for a locked table ends, and leaves no session behind. */
+export async function expectCleanShutdown(
+  store: LockStore,
+  lockTable: () => Promise<unknown>,
+  waiting: () => Promise<number>,
+): Promise<void> {
+  const engine = await engineOn(store);
+  const holds = await Promise.all(Array.from({ length: 12 }, () => engine.acquire(ownerToken(), { ttl: HOUR })));
+  await lockTable();
+  await Promise.all(holds.map((hold) => hold.release()));
+
+  await engine.close();
+
+  await until(async () => (await waiting()) === 0);
 }

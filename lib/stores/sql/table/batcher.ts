@@ -1,5 +1,6 @@
 import type { RunSql } from '../sql.connection.js';
 import { droppedError } from '../sql.runner.js';
+import type { BlockedKeys } from './blocked-keys.js';
 
 const MAX_BATCH_SIZE = 128;
 /**
@@ -13,8 +14,8 @@ const atEndOfTurn = setImmediate;
 
 /** An operation on one row, which some servers can also do for many rows in one statement. */
 export interface BatchOperation<Call, Result> {
-  /** Calls `work` when a connection is free. */
-  use<T>(work: (run: RunSql) => Promise<T>): Promise<T>;
+  /** Calls `work` when a connection is free. @param isBlocked whether it is for a blocked key */
+  use<T>(work: (run: RunSql) => Promise<T>, isBlocked: boolean): Promise<T>;
   /** Whether the call should still be sent. Default: always. */
   isWanted?(call: Call): boolean;
   /** Sends a single call. It may wait for its row. */
@@ -52,15 +53,19 @@ export class Batcher<Call extends { readonly key: string }, Result> {
   #open: Batch<Call, Result> | undefined;
   #inFlight = 0;
 
-  constructor(private readonly operation: BatchOperation<Call, Result>) {}
+  constructor(
+    private readonly blocked: BlockedKeys,
+    private readonly operation: BatchOperation<Call, Result>,
+  ) {}
 
   run(call: Call): Promise<Result> {
     return new Promise((resolve, reject) => {
       const pending = { call, resolve, reject };
       // A statement cannot change a row twice.
       const isAlone = this.#open === undefined ? this.#inFlight === 0 : this.#open.has(call.key);
-      if (isAlone || this.operation.many === undefined) {
-        this.#sendApart([pending]);
+      const isBlocked = this.blocked.has(call.key);
+      if (isAlone || isBlocked || this.operation.many === undefined) {
+        this.#sendApart([pending], isBlocked);
         return;
       }
       const batch = (this.#open ??= this.#openBatch());
@@ -75,15 +80,15 @@ export class Batcher<Call extends { readonly key: string }, Result> {
     return batch;
   }
 
-  #sendApart(calls: readonly Pending<Call, Result>[]): void {
-    void this.#send(new Map(calls.map((pending) => [pending.call.key, pending])));
+  #sendApart(calls: readonly Pending<Call, Result>[], isBlocked = false): void {
+    void this.#send(new Map(calls.map((pending) => [pending.call.key, pending])), isBlocked);
   }
 
   /** Settles every call of a batch. Never rejects. */
-  async #send(batch: Batch<Call, Result>): Promise<void> {
+  async #send(batch: Batch<Call, Result>, isBlocked = false): Promise<void> {
     this.#inFlight += 1;
     try {
-      const results = await this.operation.use((run) => this.#execute(run, batch));
+      const results = await this.operation.use((run) => this.#execute(run, batch), isBlocked);
       [...batch.values()].forEach((pending, index) => {
         const result = results[index];
         if (result === undefined) this.#sendApart([pending]);
@@ -111,7 +116,8 @@ export class Batcher<Call extends { readonly key: string }, Result> {
       }
     }
     if (calls.length > 1 && operation.many) return operation.many.send(run, calls);
-    return calls[0] === undefined ? [] : [await operation.one(run, calls[0])];
+    const [call] = calls;
+    return call === undefined ? [] : [await this.blocked.track(call.key, operation.one(run, call))];
   }
 
   #split(calls: readonly Pending<Call, Result>[]): void {

@@ -9,6 +9,7 @@ import { droppedError, requireWanted, SqlRunner, type Caller, type RunnerSetting
 import { parameters, type Statement } from '../statement.js';
 import { SERVER_GUARANTEES } from '../table-setup.js';
 import { Batcher } from './batcher.js';
+import { BlockedKeys } from './blocked-keys.js';
 import type {
   Claim,
   ClaimResult,
@@ -40,6 +41,7 @@ interface FirstClaim {
 const TURNS = {
   renewal: { priority: 'renewal', isPatient: true },
   release: { priority: 'release', isPatient: true },
+  blocked: { priority: 'blocked', isPatient: true },
   call: { priority: 'call', isPatient: true },
   cleanup: { priority: 'cleanup', isPatient: true },
 } as const satisfies Record<Priority, Turn>;
@@ -57,6 +59,7 @@ export class ServerTable implements LockTable {
   readonly guarantees: StoreGuarantees;
   readonly description: string;
   readonly #runner: TableRunner;
+  readonly #blocked = new BlockedKeys();
   readonly #claims: Batcher<FirstClaim, Grant | false>;
   readonly #releases: Batcher<Release, boolean>;
   /** The time until which `claimUnlessQueues` is skipped, because it would probably fail. */
@@ -107,10 +110,7 @@ export class ServerTable implements LockTable {
     const refusal = { ...refused(seen), newTicket };
     if (!mayClaim) return refusal;
     const { claimInTurn, claimDequeues } = this.dialect.statements;
-    const grant = await this.#runner.use(TURNS.call, (run) => {
-      requireWanted(claim);
-      return this.#claim(run, claimInTurn, claim);
-    });
+    const grant = await this.#writeRow(key, 'call', (run) => this.#claim(run, claimInTurn, claim), claim);
     if (!grant) return refusal;
     // The lease is running, so this must not wait behind a backlog.
     if (!claimDequeues) await this.dequeue(key, [owner], 'release');
@@ -145,7 +145,8 @@ export class ServerTable implements LockTable {
     const values = { id: keyHash(key), key: readableKey(key), label, ttl, tokens };
     const [statement, owners] =
       before === undefined ? [claimPastQueue, { owner: next }] : [replace, { owner: before, next }];
-    return this.dialect.readClaim(await this.#runner.run(TURNS[priority], statement, { ...values, ...owners }));
+    const params = parameters(statement, { ...values, ...owners });
+    return this.dialect.readClaim(await this.#writeRow(key, priority, (run) => run(statement.text, params)));
   }
 
   async snapshot(key: string, priority: Priority, isWanted: () => boolean): Promise<KeySnapshot> {
@@ -175,14 +176,28 @@ export class ServerTable implements LockTable {
   async abandon(key: string, owner: string): Promise<void> {
     // A statement that has timed out could otherwise write the row or the ticket after it has been removed.
     await this.pool.terminated();
-    await this.#runner.use(TURNS.cleanup, (run) => this.dialect.abandon(run, hashedOwner({ key, owner })));
+    const turn = this.#blocked.has(key) ? TURNS.blocked : TURNS.cleanup;
+    await this.#runner.use(turn, (run) => this.dialect.abandon(run, hashedOwner({ key, owner })));
   }
 
-  renew(leases: readonly Lease[]): Promise<Renewals> {
-    return this.dialect.renew(
-      this.#runner.sender(TURNS.renewal),
-      leases.map(({ key, owner, ttl }) => ({ id: keyHash(key), owner, ttl })),
-    );
+  async renew(leases: readonly Lease[]): Promise<Renewals> {
+    const hashed = leases.map(({ key, owner, ttl }) => ({ key, id: keyHash(key), owner, ttl }));
+    const renewals = new Map(await this.dialect.renew(this.#runner.sender(TURNS.renewal), hashed));
+    const renewWaiting = this.dialect.renewWaiting?.bind(this.dialect);
+    if (renewWaiting === undefined) return renewals;
+    // One at a time and until the first failure, so that locked rows cost the batch one connection and one timeout.
+    for (const lease of hashed) {
+      if (renewals.get(lease.owner) !== 'unknown' || this.#blocked.has(lease.key)) continue;
+      try {
+        if (await this.#writeRow(lease.key, 'renewal', (run) => renewWaiting(run, lease)))
+          renewals.set(lease.owner, 'renewed');
+        else renewals.delete(lease.owner);
+      } catch (error) {
+        if (leases.length === 1) throw error;
+        break;
+      }
+    }
+    return renewals;
   }
 
   async inspect(key: string): Promise<StoreInspection | undefined> {
@@ -206,6 +221,14 @@ export class ServerTable implements LockTable {
       more ||= changes >= SWEEP_LIMIT;
     }
     return more;
+  }
+
+  /** Runs a statement that may wait for the row of a key. */
+  #writeRow<T>(key: string, priority: Priority, write: (run: RunSql) => Promise<T>, caller?: Caller): Promise<T> {
+    return this.#runner.use(this.#blocked.has(key) ? TURNS.blocked : TURNS[priority], (run) => {
+      requireWanted(caller);
+      return this.#blocked.track(key, write(run));
+    });
   }
 
   async #readState(claim: Claim): Promise<KeyState> {
@@ -241,8 +264,8 @@ export class ServerTable implements LockTable {
       first.isSent = true;
       return first.claim;
     };
-    return new Batcher({
-      use: (work) => this.#runner.use(TURNS.call, work),
+    return new Batcher(this.#blocked, {
+      use: (work, isBlocked) => this.#runner.use(isBlocked ? TURNS.blocked : TURNS.call, work),
       isWanted: ({ claim }) => !claim.signal?.aborted,
       one: (run, first) => this.#claimAsNewcomer(run, send(first)),
       many: batches && {
@@ -258,8 +281,8 @@ export class ServerTable implements LockTable {
 
   #releaseBatcher(): Batcher<Release, boolean> {
     const { batches } = this.dialect;
-    return new Batcher({
-      use: (work) => this.#runner.use(TURNS.release, work),
+    return new Batcher(this.#blocked, {
+      use: (work, isBlocked) => this.#runner.use(isBlocked ? TURNS.blocked : TURNS.release, work),
       one: async (run, row) => {
         const { release } = this.dialect.statements;
         return this.dialect.wasLive(await run(release.text, parameters(release, hashedOwner(row))));

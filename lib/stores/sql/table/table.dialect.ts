@@ -117,8 +117,10 @@ export interface TableDialect {
   wasLive(result: SqlResult): boolean;
   /** Removes the owner's ticket and row, without waiting for the row of another owner. */
   abandon(run: RunSql, owner: HashedOwner): Promise<void>;
-  /** Extends the leases that are still live and still belong to their owners. */
+  /** Extends the leases that are still live and still belong to their owners. Skips locked rows, as `unknown`. */
   renew(run: RunSql, leases: readonly HashedLease[]): Promise<Renewals>;
+  /** Waits for the row of a lease, and returns whether it was extended. Needed where a refused claim also locks the row. */
+  renewWaiting?(run: RunSql, lease: HashedLease): Promise<boolean>;
   /** Whether the statement was rolled back by a deadlock or a serialization failure, and can be retried. */
   isConflict(error: unknown): boolean;
   /** Whether a table does not exist. With `createTable`, the store then creates its tables again. */
