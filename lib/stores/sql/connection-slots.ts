@@ -1,13 +1,15 @@
 import { Backlog } from '../../utils/backlog.js';
+import { onAbort } from '../../utils/cancellation.js';
 import type { Queued } from '../../utils/fifo.js';
 import { clearDeadline, setDeadline, type Expirable } from '../shared/deadline.js';
-import type { Priority, Turn } from './sql.connection.js';
+import { droppedError, type Priority, type Turn } from './sql.connection.js';
 
 /** Calls are served in the order of arrival until one has waited this long. */
 const OVERLOAD_MS = 100;
 
 interface Waiter extends Queued<Waiter>, Expirable {
   readonly since: number;
+  stopListening?: (() => void) | undefined;
   readonly resolve: () => void;
   readonly reject: (error: unknown) => void;
 }
@@ -53,8 +55,10 @@ export class ConnectionSlots {
   }
 
   /** Waits for a slot, after {@link tryTake} has failed. Rejects after `timeout` ms; see {@link Turn.isPatient}. */
-  wait({ priority, isPatient }: Turn, timeout: number): Promise<void> {
+  wait({ priority, isPatient, caller }: Turn, timeout: number): Promise<void> {
     const queue = this.#queues[priority];
+    const signal = caller?.signal;
+    if (signal?.aborted) return Promise.reject(droppedError());
     return new Promise((resolve, reject) => {
       const onLate = (): void => {
         const left = isPatient ? this.#lastReplyAt + timeout - performance.now() : 0;
@@ -64,6 +68,7 @@ export class ConnectionSlots {
       const waiter: Waiter = { dueAt: Infinity, slot: 0, since: performance.now(), onLate, resolve, reject };
       queue.push(waiter);
       setDeadline(waiter, timeout);
+      waiter.stopListening = signal && onAbort(signal, () => leave(queue, waiter).reject(droppedError()));
     });
   }
 
@@ -78,7 +83,7 @@ export class ConnectionSlots {
     for (const next in this.#queues) {
       const queue = this.#queues[next as Priority];
       while (queue.head !== undefined && this.tryTake(next as Priority)) {
-        // A request whose caller has gone frees its slot without a reply, so the oldest are discarded in one go.
+        // A batch whose callers have gone frees its slot without a reply, so the oldest are discarded in one go.
         const isOverloaded = next === 'call' && hasReplied && this.#lastReplyAt - queue.head.since > OVERLOAD_MS;
         leave(queue, isOverloaded ? (queue.next() as Waiter) : queue.head).resolve();
       }
@@ -96,5 +101,6 @@ export class ConnectionSlots {
 function leave(queue: Backlog<Waiter>, waiter: Waiter): Waiter {
   queue.remove(waiter);
   clearDeadline(waiter);
+  waiter.stopListening?.();
   return waiter;
 }

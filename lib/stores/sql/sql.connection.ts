@@ -1,3 +1,5 @@
+import { LockStoreError } from '../../core/errors/index.js';
+
 /** The result of a statement. */
 export interface SqlResult {
   readonly rows: readonly Readonly<Record<string, unknown>>[];
@@ -32,6 +34,18 @@ export interface Turn {
   readonly priority: Priority;
   /** Whether the timeout counts from the server's last reply to any caller, so that a burst is no outage. */
   readonly isPatient?: boolean;
+  /** The wait ends when this caller has gone. */
+  readonly caller?: Caller | undefined;
+}
+
+/** The caller of a statement. Its signal is read as late as possible, because the engine creates it on first use. */
+export interface Caller {
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** Creates the error of a request that is not sent, because its caller has gone. */
+export function droppedError(): LockStoreError {
+  return new LockStoreError('the request was dropped, because its caller has gone');
 }
 
 /** The identity of a session on the server. */

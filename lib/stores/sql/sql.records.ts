@@ -5,7 +5,7 @@ import { asUnsent } from '../shared/store-state.js';
 import { keyHash, readableKey } from './key-hash.js';
 import { readText, unlessNull } from './read-value.js';
 import type { RunSql, TablePush, Priority, SqlPool, SqlResult } from './sql.connection.js';
-import { requireWanted, SqlRunner, type ErrorDialect, type RunnerSettings } from './sql.runner.js';
+import { SqlRunner, type ErrorDialect, type RunnerSettings } from './sql.runner.js';
 import { parameters, type Statement } from './statement.js';
 import { Sweeper } from './sweeper.js';
 
@@ -85,8 +85,7 @@ export class SqlRecords implements RecordStore {
     const values = { id: keyHash(key), key: readableKey(key), owner, fingerprint, ttl };
     const request = { signal, isSent: false };
     try {
-      return await this.#runner.use({ priority: 'call' }, (run) => {
-        requireWanted(request);
+      return await this.#runner.use({ priority: 'call', caller: request }, (run) => {
         request.isSent = true;
         return this.#acquire((statement) => run(statement.text, parameters(statement, values)), owner);
       });

@@ -1,7 +1,9 @@
-import { LockStoreError, type LockError } from '../../core/errors/index.js';
+import type { LockError } from '../../core/errors/index.js';
 import { closedError } from '../shared/store-state.js';
 import {
+  droppedError,
   READ_ONLY_RETRIES,
+  type Caller,
   type RunSql,
   type SqlPool,
   type SqlResult,
@@ -22,11 +24,6 @@ export interface ErrorDialect {
   toLockError(error: unknown, address: string): LockError;
 }
 
-/** The caller of a statement. Its signal is read as late as possible, because the engine creates it on first use. */
-export interface Caller {
-  readonly signal?: AbortSignal | undefined;
-}
-
 // Each conflict means that another statement made progress. Under a strict isolation level, many can occur in a row.
 const MAX_ATTEMPTS = 20;
 
@@ -44,17 +41,8 @@ export class SqlRunner<D extends ErrorDialect = ErrorDialect> {
     this.#closed = true;
   }
 
-  /** Runs one statement, unless `caller` has gone by the time a connection is free. */
-  run(
-    turn: Turn,
-    statement: Statement,
-    values: Readonly<Record<string, unknown>>,
-    caller?: Caller,
-  ): Promise<SqlResult> {
-    return this.use(turn, (run) => {
-      requireWanted(caller);
-      return run(statement.text, parameters(statement, values));
-    });
+  run(turn: Turn, statement: Statement, values: Readonly<Record<string, unknown>>): Promise<SqlResult> {
+    return this.use(turn, (run) => run(statement.text, parameters(statement, values)));
   }
 
   /** Returns a function that runs each statement with this turn. */
@@ -63,7 +51,7 @@ export class SqlRunner<D extends ErrorDialect = ErrorDialect> {
   }
 
   /**
-   * Calls `work` when a connection is free, and again if the server has rolled its statement back.
+   * Calls `work` when a connection is free, unless the turn's caller has gone, and again if the server has rolled its statement back.
    *
    * @param again decides whether `work` is repeated after an error
    */
@@ -78,6 +66,7 @@ export class SqlRunner<D extends ErrorDialect = ErrorDialect> {
         this.checkOpen();
         const connection = await this.pool.connect(connectTimeout, turn);
         try {
+          requireWanted(turn.caller);
           return await work((text, params) => connection.query(text, params, commandTimeout));
         } finally {
           connection.release();
@@ -101,8 +90,4 @@ export class SqlRunner<D extends ErrorDialect = ErrorDialect> {
 /** @throws LockStoreError if the caller has gone */
 export function requireWanted(caller: Caller | undefined): void {
   if (caller?.signal?.aborted) throw droppedError();
-}
-
-export function droppedError(): LockStoreError {
-  return new LockStoreError('the request was dropped, because its caller has gone');
 }

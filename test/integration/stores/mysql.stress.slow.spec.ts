@@ -220,5 +220,9 @@ it('keeps connections for other keys while many rows are locked', async () => {
 
 it('leaves no session behind at a shutdown while the table is locked', async () => {
   const table = newTable();
-  await expectCleanShutdown(mysqlStore({ connection, table }), () => block(`LOCK TABLES ${table} WRITE`), waiting);
+  await expectCleanShutdown(
+    mysqlStore({ connection, table, maxConnections: 5 }),
+    () => block(`LOCK TABLES ${table} WRITE`),
+    waiting,
+  );
 });

@@ -1,6 +1,7 @@
 import { afterEach, expect } from '@jest/globals';
 import { modeOf, type LockStore, type RecordStore } from '../../../lib/core/contract/index.js';
 import { ownerToken } from '../../../lib/core/engine/owner-token.js';
+import { within } from '../../../lib/stores/shared/bounded.js';
 import { take } from '../../support/servers/redis/redis-requests.js';
 import { TestEngine } from '../../support/test-engine.js';
 import { elapse, until } from '../../support/time.js';
@@ -129,11 +130,11 @@ export async function expectCleanShutdown(
   waiting: () => Promise<number>,
 ): Promise<void> {
   const engine = await engineOn(store);
-  const holds = await Promise.all(Array.from({ length: 12 }, () => engine.acquire(ownerToken(), { ttl: HOUR })));
   await lockTable();
-  await Promise.all(holds.map((hold) => hold.release()));
+  await Promise.allSettled(Array.from({ length: 40 }, () => engine.acquire(ownerToken(), { wait: 5_000 })));
 
-  await engine.close();
+  // The final clean-up alone would take a timeout for each call.
+  await within(engine.close(), 15_000, 'the shutdown');
 
   await until(async () => (await waiting()) === 0);
 }

@@ -55,6 +55,20 @@ it('serves the newest calls under overload, and starves none', async () => {
   expect(oldest?.state).toBe('taken');
 });
 
+it('ends the wait of a caller that has gone', async () => {
+  const slots = newSlots(1);
+  const caller = new AbortController();
+  const [, gone, next] = [{}, caller, {}].map((each) => take(slots, { priority: 'call', caller: each }));
+
+  caller.abort();
+  await elapse(1);
+  expect(gone?.state).toMatch(/dropped/);
+
+  slots.free('call', true);
+  await elapse(1);
+  expect(next?.state).toBe('taken');
+});
+
 it('keeps half of the slots free of clean-up', () => {
   const slots = newSlots(4);
   const priorities: Priority[] = ['cleanup', 'cleanup', 'cleanup', 'call', 'call', 'call'];

@@ -1,5 +1,4 @@
-import type { RunSql } from '../sql.connection.js';
-import { droppedError } from '../sql.runner.js';
+import { droppedError, type Caller, type RunSql } from '../sql.connection.js';
 import type { BlockedKeys } from './blocked-keys.js';
 
 const MAX_BATCH_SIZE = 128;
@@ -14,10 +13,10 @@ const atEndOfTurn = setImmediate;
 
 /** An operation on one row, which some servers can also do for many rows in one statement. */
 export interface BatchOperation<Call, Result> {
-  /** Calls `work` when a connection is free. @param isBlocked whether it is for a blocked key */
-  use<T>(work: (run: RunSql) => Promise<T>, isBlocked: boolean): Promise<T>;
-  /** Whether the call should still be sent. Default: always. */
-  isWanted?(call: Call): boolean;
+  /** Calls `work` when a connection is free. @param alone the call, if the statement is for only one */
+  use<T>(work: (run: RunSql) => Promise<T>, alone: Call | undefined): Promise<T>;
+  /** Returns the caller without whom the call is not sent. Default: it is always sent. */
+  callerOf?(call: Call): Caller;
   /** Sends a single call. It may wait for its row. */
   one(run: RunSql, call: Call): Promise<Result>;
   readonly many?:
@@ -63,9 +62,8 @@ export class Batcher<Call extends { readonly key: string }, Result> {
       const pending = { call, resolve, reject };
       // A statement cannot change a row twice.
       const isAlone = this.#open === undefined ? this.#inFlight === 0 : this.#open.has(call.key);
-      const isBlocked = this.blocked.has(call.key);
-      if (isAlone || isBlocked || this.operation.many === undefined) {
-        this.#sendApart([pending], isBlocked);
+      if (isAlone || this.blocked.has(call.key) || this.operation.many === undefined) {
+        this.#sendApart([pending]);
         return;
       }
       const batch = (this.#open ??= this.#openBatch());
@@ -80,15 +78,16 @@ export class Batcher<Call extends { readonly key: string }, Result> {
     return batch;
   }
 
-  #sendApart(calls: readonly Pending<Call, Result>[], isBlocked = false): void {
-    void this.#send(new Map(calls.map((pending) => [pending.call.key, pending])), isBlocked);
+  #sendApart(calls: readonly Pending<Call, Result>[]): void {
+    const alone = calls.length === 1 ? calls[0]?.call : undefined;
+    void this.#send(new Map(calls.map((pending) => [pending.call.key, pending])), alone);
   }
 
   /** Settles every call of a batch. Never rejects. */
-  async #send(batch: Batch<Call, Result>, isBlocked = false): Promise<void> {
+  async #send(batch: Batch<Call, Result>, alone?: Call): Promise<void> {
     this.#inFlight += 1;
     try {
-      const results = await this.operation.use((run) => this.#execute(run, batch), isBlocked);
+      const results = await this.operation.use((run) => this.#execute(run, batch), alone);
       [...batch.values()].forEach((pending, index) => {
         const result = results[index];
         if (result === undefined) this.#sendApart([pending]);
@@ -108,7 +107,7 @@ export class Batcher<Call extends { readonly key: string }, Result> {
     if (this.#open === batch) this.#open = undefined;
     const calls: Call[] = [];
     for (const [key, { call, reject }] of batch) {
-      if (operation.isWanted?.(call) ?? true) {
+      if (!operation.callerOf?.(call).signal?.aborted) {
         calls.push(call);
       } else {
         batch.delete(key);

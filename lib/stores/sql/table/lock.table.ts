@@ -1,7 +1,6 @@
 import type { HolderInfo, ListedKey, ListRequest, LockStore } from '../../../core/contract/index.js';
 import type { Lease } from '../../shared/lease.hold.js';
-import type { Priority } from '../sql.connection.js';
-import type { Caller } from '../sql.runner.js';
+import type { Caller, Priority } from '../sql.connection.js';
 
 /** The values that an acquisition writes. It is not sent once its signal has aborted. */
 export interface Claim extends Lease, Caller {

@@ -4,8 +4,16 @@ import type { Lease } from '../../shared/lease.hold.js';
 import { asUnsent } from '../../shared/store-state.js';
 import { keyHash, readableKey } from '../key-hash.js';
 import { readBigint, readNumber, readText, unlessNull } from '../read-value.js';
-import type { Priority, RunSql, TablePush, SqlPool, Turn } from '../sql.connection.js';
-import { droppedError, requireWanted, SqlRunner, type Caller, type RunnerSettings } from '../sql.runner.js';
+import {
+  droppedError,
+  type Caller,
+  type Priority,
+  type RunSql,
+  type SqlPool,
+  type TablePush,
+  type Turn,
+} from '../sql.connection.js';
+import { SqlRunner, type RunnerSettings } from '../sql.runner.js';
 import { parameters, type Statement } from '../statement.js';
 import { SERVER_GUARANTEES } from '../table-setup.js';
 import { Batcher } from './batcher.js';
@@ -125,8 +133,7 @@ export class ServerTable implements LockTable {
     caller?: Caller,
   ): Promise<void> {
     const stored = tickets.map(({ owner, limit }) => ({ owner, limit: limit === Infinity ? 0 : limit }));
-    await this.#runner.use(TURNS[priority], async (run) => {
-      requireWanted(caller);
+    await this.#runner.use({ ...TURNS[priority], caller }, async (run) => {
       for (const { text, params } of this.dialect.statements.enqueue(keyHash(key), stored, life))
         await run(text, params);
     });
@@ -176,8 +183,9 @@ export class ServerTable implements LockTable {
   async abandon(key: string, owner: string): Promise<void> {
     // A statement that has timed out could otherwise write the row or the ticket after it has been removed.
     await this.pool.terminated();
-    const turn = this.#blocked.has(key) ? TURNS.blocked : TURNS.cleanup;
-    await this.#runner.use(turn, (run) => this.dialect.abandon(run, hashedOwner({ key, owner })));
+    await this.#runner.use(this.#turnFor(key, 'cleanup'), (run) =>
+      this.dialect.abandon(run, hashedOwner({ key, owner })),
+    );
   }
 
   async renew(leases: readonly Lease[]): Promise<Renewals> {
@@ -225,14 +233,19 @@ export class ServerTable implements LockTable {
 
   /** Runs a statement that may wait for the row of a key. */
   #writeRow<T>(key: string, priority: Priority, write: (run: RunSql) => Promise<T>, caller?: Caller): Promise<T> {
-    return this.#runner.use(this.#blocked.has(key) ? TURNS.blocked : TURNS[priority], (run) => {
-      requireWanted(caller);
-      return this.#blocked.track(key, write(run));
-    });
+    return this.#runner.use(this.#turnFor(key, priority, caller), (run) => this.#blocked.track(key, write(run)));
+  }
+
+  #turnFor(key: string, priority: Priority, caller?: Caller): Turn {
+    return { ...TURNS[this.#blocked.has(key) ? 'blocked' : priority], caller };
   }
 
   async #readState(claim: Claim): Promise<KeyState> {
-    const { rows } = await this.#runner.run(TURNS.call, this.dialect.statements.readState, hashedOwner(claim), claim);
+    const { rows } = await this.#runner.run(
+      { ...TURNS.call, caller: claim },
+      this.dialect.statements.readState,
+      hashedOwner(claim),
+    );
     const row = rows[0];
     return {
       ...readKeyRow(row),
@@ -265,8 +278,8 @@ export class ServerTable implements LockTable {
       return first.claim;
     };
     return new Batcher(this.#blocked, {
-      use: (work, isBlocked) => this.#runner.use(isBlocked ? TURNS.blocked : TURNS.call, work),
-      isWanted: ({ claim }) => !claim.signal?.aborted,
+      use: (work, alone) => this.#runner.use(alone ? this.#turnFor(alone.key, 'call', alone.claim) : TURNS.call, work),
+      callerOf: ({ claim }) => claim,
       one: (run, first) => this.#claimAsNewcomer(run, send(first)),
       many: batches && {
         send: async (run, firsts) => {
@@ -282,7 +295,7 @@ export class ServerTable implements LockTable {
   #releaseBatcher(): Batcher<Release, boolean> {
     const { batches } = this.dialect;
     return new Batcher(this.#blocked, {
-      use: (work, isBlocked) => this.#runner.use(isBlocked ? TURNS.blocked : TURNS.release, work),
+      use: (work, alone) => this.#runner.use(alone ? this.#turnFor(alone.key, 'release') : TURNS.release, work),
       one: async (run, row) => {
         const { release } = this.dialect.statements;
         return this.dialect.wasLive(await run(release.text, parameters(release, hashedOwner(row))));

@@ -5,8 +5,7 @@ import type { WakeSignal } from '../../../utils/wake-signal.js';
 import { hasRoom, holdersIn } from '../../shared/holder-limit.js';
 import type { Lease } from '../../shared/lease.hold.js';
 import { asUnsent } from '../../shared/store-state.js';
-import type { Priority } from '../sql.connection.js';
-import { droppedError } from '../sql.runner.js';
+import { droppedError, type Priority } from '../sql.connection.js';
 import type { ClaimResult, KeySnapshot, KeyState, LockTable, Renewals, Ticket } from './lock.table.js';
 
 /** One holder of a shared lock or permit. Times are in ms, on the table's clock. */
