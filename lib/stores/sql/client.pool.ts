@@ -38,7 +38,7 @@ interface Checkout extends Expirable {
 /**
  * Manages the store's own connection pool, which is created on first use.
  *
- * The server never has more than `poolSize + 1` of its sessions. Each connection takes one of `poolSize` slots. If it is closed while a
+ * However its statements fail, the server has at most `poolSize + 1` of its sessions. Each connection takes one of `poolSize` slots. If it is closed while a
  * statement runs, its slot stays taken until the {@link Reaper} has terminated the session, over the one further connection.
  */
 export abstract class ClientPool<

@@ -107,11 +107,11 @@ export class Batcher<Call extends { readonly key: string }, Result> {
     if (this.#open === batch) this.#open = undefined;
     const calls: Call[] = [];
     for (const [key, { call, reject }] of batch) {
-      if (!operation.callerOf?.(call).signal?.aborted) {
-        calls.push(call);
-      } else {
+      if (operation.callerOf?.(call).signal?.aborted) {
         batch.delete(key);
         reject(droppedError());
+      } else {
+        calls.push(call);
       }
     }
     if (calls.length > 1 && operation.many) return operation.many.send(run, calls);
