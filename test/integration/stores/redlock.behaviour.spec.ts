@@ -231,11 +231,10 @@ describe('a delayed withdrawal', () => {
     expect((await outcomeOf(take(store, 'k', { owner }))).error).toMatchObject({ code: 'LOCK_STORE' });
     await each(backend.nodes, ({ server }) => server.resume());
     await until(async () => Boolean((await outcomeOf(take(store, 'k', { owner }))).value));
-    // A majority is enough: one node may not have received the request yet.
+    // A majority is enough: one node may still count as silent, and have the old vote or none.
     const votes = await Promise.all(peeks.map((peek) => peek.get('lock:k')));
-    const given = votes.filter((vote) => vote !== null);
-    expect(given.length).toBeGreaterThan(1);
-    for (const vote of given) expect(vote).toMatch(new RegExp(`^${owner}:[1-9]\\d*:host:1$`));
+    const ofNewRound = new RegExp(`^${owner}:[1-9]\\d*:host:1$`);
+    expect(votes.filter((vote) => ofNewRound.test(vote ?? '')).length).toBeGreaterThan(1);
     const hold = await take(store, 'k', { owner });
     expect(await store.renew!([{ hold, ttl: 10_000 }])).toEqual(['renewed']);
     expect(await hold.release()).toBe(true);
