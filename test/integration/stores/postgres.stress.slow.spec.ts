@@ -247,3 +247,26 @@ it('leaves no session behind at a shutdown while the table is locked', async () 
     waiting,
   );
 });
+
+it('frees a key that two owners requested on one blocked session', async () => {
+  const table = newTable();
+  const options = { connection, table, mode: 'advisory', keepAlive: 60_000, maxConnections: 2 } as const;
+  const [store, other] = [postgresStore(options), postgresStore({ ...options, ...TIMEOUTS })];
+  await engineOn(store);
+  await engineOn(other);
+  await take(store, 'keeps the session');
+  const unblock = await block(`ALTER SEQUENCE ${table}_fence CACHE 1`);
+  const requests = [request('k'), request('k')];
+
+  for (const each of requests) await expect(store.acquire(each)).rejects.toThrow(/no reply/);
+  await unblock();
+  for (const { key, owner } of requests)
+    await until(() =>
+      store.abandon(key, owner).then(
+        () => true,
+        () => false,
+      ),
+    );
+
+  expect(await other.acquire(request('k'))).toMatchObject({ acquired: true });
+});

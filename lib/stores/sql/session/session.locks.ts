@@ -136,6 +136,8 @@ export class SessionLocks {
     const isQueued = session.load > 0;
     const taken = session.run(async (query) => {
       if (isQueued) requireWanted(claim);
+      // An attempt that has timed out may have won meanwhile. The server would grant the name twice, and one release would leave it held.
+      if (session.holds.has(name)) return undefined;
       let fence: bigint | undefined;
       try {
         if (session.label !== claim.label) {
