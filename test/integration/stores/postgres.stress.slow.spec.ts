@@ -133,13 +133,15 @@ describe('the sessions on the server stay within the limit', () => {
     await expectNoHarm({ call, sessions, limit: limit + 1, unblock });
   });
 
-  (hasServer('pgbouncer') ? it : it.skip)('behind PgBouncer in transaction mode', async () => {
-    const table = newTable();
-    const bouncer = await PgBouncer.start({ target: connection, mode: 'transaction', poolSize: limit });
-    ends.push(() => bouncer.stop());
-    const call = await lockCalls(postgresStore({ ...STRESSED, connection: bouncer.url, table }));
-    await expectNoHarm({ call, sessions, limit, unblock: await block(`LOCK TABLE ${table}`) });
-  });
+  if (hasServer('pgbouncer')) {
+    it('behind PgBouncer in transaction mode', async () => {
+      const table = newTable();
+      const bouncer = await PgBouncer.start({ target: connection, mode: 'transaction', poolSize: limit });
+      ends.push(() => bouncer.stop());
+      const call = await lockCalls(postgresStore({ ...STRESSED, connection: bouncer.url, table }));
+      await expectNoHarm({ call, sessions, limit, unblock: await block(`LOCK TABLE ${table}`) });
+    });
+  }
 });
 
 it('opens no connection in place of a session that cannot be terminated, as during a disk stall', async () => {
