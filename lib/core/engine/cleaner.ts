@@ -1,4 +1,5 @@
 import { Fifo, type Queued } from '../../utils/fifo.js';
+import { groupBy } from '../../utils/in-chunks.js';
 import type { Clock, Timer } from '../contract/index.js';
 import type { Backend } from './backend.js';
 
@@ -62,7 +63,7 @@ export class Cleaner {
     const timeout = new Promise<void>((resolve) => {
       timer = this.clock.after(CLOSE_TIMEOUT_MS, resolve);
     });
-    const backlogs = [...this.#lanes.keys()].map((backend) => tasks.filter((task) => task.backend === backend));
+    const backlogs = [...groupBy(tasks, ({ backend }) => backend).values()];
     const drain = async (backlog: Task[]): Promise<void> => {
       while (backlog.length > 0) {
         const next = backlog.splice(-MAX_IN_FLIGHT);
@@ -71,6 +72,7 @@ export class Cleaner {
     };
     await Promise.race([Promise.all(backlogs.map(drain)), timeout]);
     timer?.cancel();
+    // Stops the loops that are still running.
     for (const backlog of backlogs) backlog.length = 0;
   }
 

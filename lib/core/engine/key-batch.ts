@@ -3,8 +3,8 @@ import type { Waiter } from './waiter.js';
 /**
  * The waiters of one call for consecutive keys, which are requested together so that free keys take one round trip.
  *
- * As soon as one key is blocked, the call gives up all later keys. So it never holds a key while it waits for an earlier one, for longer than
- * the store takes to reply, and calls cannot deadlock. It keeps its place in the queue of the first blocked key, so it cannot starve either.
+ * As soon as one key is blocked, the call gives up all later keys. It therefore holds keys out of order only until the store
+ * replies, so calls cannot deadlock. It keeps its place in the queue of the first blocked key, so it cannot starve either.
  */
 export class KeyBatch {
   /** In the order of their keys. A waiter that is withdrawn is removed. */

@@ -406,7 +406,7 @@ export class LockEngine implements LockTelemetrySource {
   /**
    * Requests the first of `next`, and with it the following keys for as long as they may be free.
    *
-   * @returns the waiters, from which those behind a blocked key disappear
+   * @returns the waiters in key order. The array shrinks when a key is blocked and later waiters are withdrawn.
    */
   #requestTogether(call: LockCall, keys: readonly string[], next: readonly string[], caller: Caller): Waiter[] {
     const { backend, options } = call;

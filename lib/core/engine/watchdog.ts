@@ -1,6 +1,6 @@
 import { DueQueue } from '../../utils/due-queue.js';
+import { groupBy } from '../../utils/in-chunks.js';
 import type { Clock } from '../contract/index.js';
-import type { Backend } from './backend.js';
 import { Lease } from './lease.js';
 
 /** The batch size per event-loop turn, so that thousands of due leases do not block the event loop. */
@@ -27,23 +27,15 @@ export class Watchdog {
     // Losses come first, because their listeners may release or extend the other leases.
     for (const lease of leases) lease.check(now);
 
-    const due = new Map<Backend, Lease[]>();
+    const due: Lease[] = [];
     for (const lease of leases) {
       if (now < lease.renewAt) lease.schedule();
-      else if (due.has(lease.backend)) due.get(lease.backend)?.push(lease);
-      else due.set(lease.backend, [lease]);
+      else due.push(lease);
     }
-    for (const [backend, all] of due) for (const batch of batchesOf(all)) Lease.renewAll(backend, batch);
+    for (const [backend, all] of groupBy(due, ({ backend }) => backend)) {
+      // A batch ends with its slowest renewal. A shared or permit key can contend with its other holders, so it gets a batch of its own.
+      const batches = groupBy(all, ({ mode, storeHold }) => (mode.limit === 1 ? undefined : storeHold.key));
+      for (const batch of batches.values()) Lease.renewAll(backend, batch);
+    }
   }
-}
-
-/** A batch ends with its slowest renewal. That of a shared lock or a permit can contend with other holders, so each such key has its own. */
-function batchesOf(leases: readonly Lease[]): Iterable<Lease[]> {
-  const batches = new Map<string | undefined, Lease[]>();
-  for (const lease of leases) {
-    const key = lease.mode.limit === 1 ? undefined : lease.storeHold.key;
-    if (batches.has(key)) batches.get(key)?.push(lease);
-    else batches.set(key, [lease]);
-  }
-  return batches.values();
 }

@@ -16,7 +16,7 @@ const VARIABLES = ['autocommit', 'wait_timeout', 'innodb_lock_wait_timeout'] as 
 type SessionVariable = (typeof VARIABLES)[number];
 
 /** Identifies one run of a server. The high bits of `UUID_SHORT()` are its id and the time at which it started. */
-const EPOCH = `CONCAT(@@hostname, ':', @@port, ':', UUID_SHORT() >> 24)`;
+const SERVER_RUN = `CONCAT(@@hostname, ':', @@port, ':', UUID_SHORT() >> 24)`;
 const NO_SUCH_THREAD = 1094;
 // A killed session ends within milliseconds, unless its rollback takes long.
 const MAX_ATTEMPTS = 80;
@@ -43,14 +43,14 @@ export async function leaveSession(query: SessionQuery, { before, isolation }: S
 }
 
 export async function identifySession(run: RunSql, { threadId }: CoreConnection): Promise<SessionId> {
-  const { rows } = await run(`SELECT CONNECTION_ID() AS id, ${EPOCH} AS epoch`, []);
+  const { rows } = await run(`SELECT CONNECTION_ID() AS id, ${SERVER_RUN} AS epoch`, []);
   const id = readNumber(rows[0]?.['id'], 'id');
   return { id, epoch: readText(rows[0]?.['epoch'], 'epoch'), isDirect: id === threadId };
 }
 
 /** Terminates sessions, and returns those that still existed. */
 export async function terminateSessions(run: RunSql, sessions: readonly SessionId[]): Promise<SessionId[]> {
-  const { rows } = await run(`SELECT ${EPOCH} AS epoch`, []);
+  const { rows } = await run(`SELECT ${SERVER_RUN} AS epoch`, []);
   const current = readText(rows[0]?.['epoch'], 'epoch');
   const found: SessionId[] = [];
   for (const session of sessions) {
@@ -86,7 +86,7 @@ async function killOnce(run: RunSql, connection: number): Promise<boolean> {
 /** Returns whether the session is executing a statement. After a lock request, this means that it is waiting. */
 export async function isBusy(query: SessionQuery, { id, epoch }: SessionId): Promise<boolean> {
   const { rows } = await query(
-    `SELECT ${EPOCH} AS epoch FROM information_schema.PROCESSLIST WHERE ID = ${id} AND COMMAND = 'Query'`,
+    `SELECT ${SERVER_RUN} AS epoch FROM information_schema.PROCESSLIST WHERE ID = ${id} AND COMMAND = 'Query'`,
   );
   // After a failover, the id belongs to another session.
   return rows.some((row) => readText(row['epoch'], 'epoch') === epoch);

@@ -1,3 +1,4 @@
+import { groupBy } from '../../utils/in-chunks.js';
 import { readBoolean, readText } from '../sql/read-value.js';
 import type { RunSql, SqlResult } from '../sql/sql.connection.js';
 import type { Renewals } from '../sql/table/lock.table.js';
@@ -52,7 +53,7 @@ export class LeaseDialect implements TableDialect {
   /** Renews in one batch per ttl. */
   async renew(run: RunSql, leases: readonly HashedLease[]): Promise<Renewals> {
     const renewals = new Map<string, 'renewed' | 'unknown'>();
-    for (const [ttl, group] of byTtl(leases)) {
+    for (const [ttl, group] of groupBy(leases, ({ ttl }) => ttl)) {
       const { renewed, skipped } = await this.#renewUnlocked(run, group, ttl);
       for (const { owner } of renewed) renewals.set(owner, 'renewed');
       for (const { owner } of skipped) renewals.set(owner, 'unknown');
@@ -101,14 +102,4 @@ interface Batch {
   readonly renewed: readonly HashedLease[];
   /** Still live, but their rows were locked. */
   readonly skipped: readonly HashedLease[];
-}
-
-function byTtl(leases: readonly HashedLease[]): Map<number, HashedLease[]> {
-  const groups = new Map<number, HashedLease[]>();
-  for (const lease of leases) {
-    const group = groups.get(lease.ttl);
-    if (group) group.push(lease);
-    else groups.set(lease.ttl, [lease]);
-  }
-  return groups;
 }

@@ -7,7 +7,7 @@ import { script, whole, type RedisScript } from '../redis-client/redis.script.js
 import type { Subscriptions } from '../redis-client/redis.subscriptions.js';
 import { KeyListeners } from '../shared/key-listeners.js';
 import { Opened } from '../shared/opened.js';
-import { asUnsent } from '../shared/store-state.js';
+import { trackingUnsent } from '../shared/store-state.js';
 import { RedisLink } from './redis.link.js';
 import { readRedisOptions, type RedisSettings, type RedisStoreOptions } from './redis.options.js';
 import { warningsOf } from './redis.server-info.js';
@@ -122,19 +122,15 @@ class RedisRecords implements RecordStore {
     return this.#opened.open();
   }
 
-  async acquire(
+  acquire(
     key: string,
     owner: string,
     fingerprint: string,
     lockTtl: number,
     signal?: AbortSignal,
   ): Promise<RecordState> {
-    const call = { caller: { signal }, isSent: false, onSend: () => void (call.isSent = true) };
-    try {
-      return await this.#run(acquire, key, [owner, fingerprint, whole(lockTtl)], call);
-    } catch (error) {
-      throw call.isSent ? error : asUnsent(error);
-    }
+    const args = [owner, fingerprint, whole(lockTtl)];
+    return trackingUnsent((onSend) => this.#run(acquire, key, args, { caller: { signal }, onSend }));
   }
 
   complete(key: string, owner: string, response: unknown, ttl: number): Promise<boolean> {

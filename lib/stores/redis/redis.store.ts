@@ -15,7 +15,7 @@ import { inGroups } from '../../utils/in-chunks.js';
 import { ClientStore } from '../redis-client/client.store.js';
 import { isIoredisCluster, isNodeRedisCluster } from '../redis-client/redis.client.js';
 import { isShared, LeaseHold, renewLeases, SharedHold } from '../shared/lease.hold.js';
-import { asUnsent } from '../shared/store-state.js';
+import { trackingUnsent } from '../shared/store-state.js';
 import { toAcquireResult, untilNextPoll, waitLoop, type Refusal } from '../shared/wait-loop.js';
 import type { RedisSettings } from './redis.options.js';
 import { RedisResources } from './redis.resources.js';
@@ -57,9 +57,8 @@ export class RedisStore extends ClientStore<RedisResources> implements LockStore
   async acquire(request: AcquireRequest): Promise<AcquireResult> {
     const { locks, wakeUps, subscriber } = this.opened.get();
     const { key, owner, ttl, mode, wait } = request;
-    const call = { caller: request, isSent: false, onSend: () => void (call.isSent = true) };
-    const attempt = async (): Promise<StoreHold | Refusal> => {
-      const { reply, start } = await locks.acquire(request, call);
+    const attempt = async (onSend: () => void): Promise<StoreHold | Refusal> => {
+      const { reply, start } = await locks.acquire(request, { caller: request, onSend });
       if (isGranted(reply)) {
         const validUntil = leaseDeadline(start, ttl);
         if (mode.limit > 1) return new SharedHold(key, owner, reply, validUntil, locks.shared);
@@ -68,13 +67,11 @@ export class RedisStore extends ClientStore<RedisResources> implements LockStore
       if (wait) void subscriber.verify();
       return { holder: reply, retryIn: untilNextPoll(this.settings.pollInterval, reply.remaining) };
     };
-    try {
-      // The waiter is registered before its first attempt, because a wake-up arrives on another connection and may
-      // overtake the refusal.
-      return wait ? await waitLoop(request, wakeUps, attempt) : toAcquireResult(await attempt());
-    } catch (error) {
-      throw call.isSent ? error : asUnsent(error);
-    }
+    // The waiter is registered before its first attempt, because a wake-up arrives on another connection and may
+    // overtake the refusal.
+    return trackingUnsent((onSend) =>
+      wait ? waitLoop(request, wakeUps, () => attempt(onSend)) : attempt(onSend).then(toAcquireResult),
+    );
   }
 
   abandon(key: string, owner: string): Promise<void> {

@@ -17,3 +17,13 @@ export function asUnsent(error: unknown): unknown {
   const cause = error instanceof LockStoreError ? error.cause : error;
   return new LockStoreError(detailOf(error), { cause, retryable: isRetryable(error), unsent: true });
 }
+
+/** Runs an acquisition, and applies {@link asUnsent} to its error unless it has called `onSend`. */
+export async function trackingUnsent<T>(acquire: (onSend: () => void) => Promise<T>): Promise<T> {
+  const request = { isSent: false };
+  try {
+    return await acquire(() => (request.isSent = true));
+  } catch (error) {
+    throw request.isSent ? error : asUnsent(error);
+  }
+}

@@ -1,7 +1,7 @@
 import type { RecordState, RecordStore, RecordWatch } from '../../core/contract/index.js';
 import { KeyListeners } from '../shared/key-listeners.js';
 import { recordState } from '../shared/record-state.js';
-import { asUnsent } from '../shared/store-state.js';
+import { trackingUnsent } from '../shared/store-state.js';
 import { keyHash, readableKey } from './key-hash.js';
 import { readText, unlessNull } from './read-value.js';
 import type { RunSql, TablePush, Priority, SqlPool, SqlResult } from './sql.connection.js';
@@ -83,15 +83,12 @@ export class SqlRecords implements RecordStore {
   ): Promise<RecordState> {
     this.#sweeper.maybeSweep();
     const values = { id: keyHash(key), key: readableKey(key), owner, fingerprint, ttl };
-    const request = { signal, isSent: false };
-    try {
-      return await this.#runner.use({ priority: 'call', caller: request }, (run) => {
-        request.isSent = true;
+    return trackingUnsent((onSend) =>
+      this.#runner.use({ priority: 'call', caller: { signal } }, (run) => {
+        onSend();
         return this.#acquire((statement) => run(statement.text, parameters(statement, values)), owner);
-      });
-    } catch (error) {
-      throw request.isSent ? error : asUnsent(error);
-    }
+      }),
+    );
   }
 
   complete(key: string, owner: string, response: unknown, ttl: number): Promise<boolean> {

@@ -51,7 +51,8 @@ export class SqlRunner<D extends ErrorDialect = ErrorDialect> {
   }
 
   /**
-   * Calls `work` when a connection is free, unless the turn's caller has gone, and again if the server has rolled its statement back.
+   * Calls `work` on a pooled connection, and repeats it if the server rolls its statement back. Rejects without calling it if the caller
+   * has gone.
    *
    * @param again decides whether `work` is repeated after an error
    */

@@ -15,7 +15,7 @@ const atEndOfTurn = setImmediate;
 export interface BatchOperation<Call, Result> {
   /** Calls `work` when a connection is free. @param alone the call, if the statement is for only one */
   use<T>(work: (run: RunSql) => Promise<T>, alone: Call | undefined): Promise<T>;
-  /** Returns the caller without whom the call is not sent. Default: it is always sent. */
+  /** Returns the caller of a call. The call is dropped once that caller's signal has aborted. */
   callerOf?(call: Call): Caller;
   /** Sends a single call. It may wait for its row. */
   one(run: RunSql, call: Call): Promise<Result>;

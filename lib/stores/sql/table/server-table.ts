@@ -1,7 +1,7 @@
 import type { ListedKey, ListRequest, StoreGuarantees, StoreInspection } from '../../../core/contract/index.js';
 import { LockStoreError } from '../../../core/errors/index.js';
 import type { Lease } from '../../shared/lease.hold.js';
-import { asUnsent } from '../../shared/store-state.js';
+import { trackingUnsent } from '../../shared/store-state.js';
 import { keyHash, readableKey } from '../key-hash.js';
 import { readBigint, readNumber, readText, unlessNull } from '../read-value.js';
 import {
@@ -42,7 +42,7 @@ type Release = Pick<Lease, 'key' | 'owner'>;
 interface FirstClaim {
   readonly key: string;
   readonly claim: Claim;
-  isSent: boolean;
+  readonly onSend: () => void;
 }
 
 /** A burst of calls waits for as long as the server keeps replying. The engine limits each call by its `wait`. */
@@ -95,13 +95,8 @@ export class ServerTable implements LockTable {
   }
 
   async claim(claim: Claim, ticketLife: number | undefined): Promise<ClaimResult> {
-    const first = { key: claim.key, claim, isSent: false };
-    try {
-      const grant = await this.#claims.run(first);
-      if (grant) return grant;
-    } catch (error) {
-      throw first.isSent ? error : asUnsent(error);
-    }
+    const grant = await trackingUnsent((onSend) => this.#claims.run({ key: claim.key, claim, onSend }));
+    if (grant) return grant;
     return ticketLife === undefined ? refused(await this.#readState(claim)) : NO_TICKET;
   }
 
@@ -274,7 +269,7 @@ export class ServerTable implements LockTable {
   #claimBatcher(): Batcher<FirstClaim, Grant | false> {
     const { batches } = this.dialect;
     const send = (first: FirstClaim): Claim => {
-      first.isSent = true;
+      first.onSend();
       return first.claim;
     };
     return new Batcher(this.#blocked, {
