@@ -1,16 +1,20 @@
 // The import rules of lib. ARCHITECTURE.md explains the layers.
+import { ENTRY_POINTS } from './scripts/entry-points.mjs';
 
 /** Optional peers, and the only folder that may import each: users must not need a package that they do not use, even to type-check. */
 const PEERS = {
-  'stores/redis-client': ['ioredis', 'iovalkey', 'redis', '@redis'],
-  'stores/postgres': ['pg'],
-  'stores/mysql': ['mysql2'],
-  'stores/sqlite': ['better-sqlite3'],
-  'stores/etcd': ['etcd3'],
-  'stores/zookeeper': ['node-zookeeper-client'],
+  'stores/redis/client': ['ioredis', 'iovalkey', 'redis', '@redis'],
+  'stores/sql/postgres': ['pg'],
+  'stores/sql/mysql': ['mysql2'],
+  'stores/sql/sqlite': ['better-sqlite3'],
+  'stores/coordination/etcd': ['etcd3'],
+  'stores/coordination/zookeeper': ['node-zookeeper-client'],
   'integrations/opentelemetry': ['@opentelemetry'],
   'integrations/terminus': ['@nestjs/terminus'],
 };
+
+/** The folders of the stores. The other files of `redis`, `sql` and `coordination` are shared within that family. */
+const STORES = ENTRY_POINTS.map(({ source }) => /^lib\/(stores\/.+)\/index/.exec(source)?.[1]).filter(Boolean);
 
 const FOUNDATION = ['utils', 'core/(contract|errors|keys|options|load-package)'];
 
@@ -33,20 +37,29 @@ export default {
     layer('core-knows-no-backend', lib('core'), ['utils', 'core']),
     layer('nest-knows-only-core', lib('nest'), ['utils', 'core', 'nest']),
     layer('sql-knows-only-the-foundation', lib('sql'), [...FOUNDATION, 'sql']),
-    layer('stores-know-no-engine-and-no-other-store', '^lib/stores/([^/]+)/', [
+    layer('stores-know-no-engine-and-no-other-family', '^lib/stores/([^/]+)/', [
       ...FOUNDATION,
       'sql',
-      'stores/($1|shared|sql|redis-client)',
+      'stores/($1|common)',
     ]),
+    {
+      name: 'a-family-knows-none-of-its-stores',
+      severity: 'error',
+      from: { path: lib('stores'), pathNot: lib(...STORES) },
+      to: { path: lib(...STORES) },
+    },
+    ...STORES.map((store) => ({
+      name: `${store}-knows-no-other-store`,
+      severity: 'error',
+      from: { path: lib(store) },
+      to: { path: lib(...STORES), pathNot: lib(store) },
+    })),
     layer('fencing-knows-no-engine', lib('fencing'), [...FOUNDATION, 'sql', 'fencing']),
     layer('transaction-knows-no-engine', lib('transaction'), [
       ...FOUNDATION,
       'sql',
       'transaction',
       'stores/sql',
-      'stores/mysql/primary',
-      'stores/mysql/tokens',
-      'stores/postgres/postgres[.](errors|server|tokens)',
     ]),
     layer('main-entry-loads-no-subpath', '^lib/[^/]+$', ['utils', 'core', 'nest', 'lock[^/]+']),
     {

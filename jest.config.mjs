@@ -1,4 +1,5 @@
 import { availableParallelism } from 'node:os';
+import { ENTRY_POINTS } from './scripts/entry-points.mjs';
 import { hasServer, serverUrl } from './test/support/servers/binaries.mjs';
 
 const SERVERS = ['redis', 'redis6', 'redlock', 'postgres', 'pgbouncer', 'mysql', 'etcd', 'zookeeper', 'sqlite'];
@@ -27,11 +28,7 @@ const shared = {
     // Relative imports carry the extension of the file that the build emits.
     '^(\\.{1,2}/.*)\\.js$': '$1',
     // One copy of the library in a test, also where a sample imports it by its name.
-    '^nestjs-distributed-lock$': '<rootDir>/lib/index.ts',
-    '^nestjs-distributed-lock/(fencing|idempotency|inspector|testing|transaction)$': '<rootDir>/lib/$1/index.ts',
-    '^nestjs-distributed-lock/(nestjs-idempotency|nestjs-locks|opentelemetry|terminus)$':
-      '<rootDir>/lib/integrations/$1/index.ts',
-    '^nestjs-distributed-lock/([^/.]+)$': '<rootDir>/lib/stores/$1/index.ts',
+    ...Object.fromEntries(ENTRY_POINTS.map(({ specifier, source }) => [`^${specifier}$`, `<rootDir>/${source}`])),
   },
   transform: {
     '\\.ts$': [

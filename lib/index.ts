@@ -1,22 +1,22 @@
 export { LOCK_MODULE_OPTIONS, LockModule, type LockModuleExtras, type LockOptionsFactory } from './lock.module.js';
-export type { HandOffOptions, LockModuleOptions } from './lock-module.options.js';
+export type { HandOffOptions, LockModuleOptions } from './lock-module-options.js';
 export { LockService } from './lock.service.js';
-export { createLockService, type StandaloneLockOptions, type StandaloneLockService } from './lock.standalone.js';
+export { createLockService, type StandaloneLockOptions, type StandaloneLockService } from './lock-standalone.js';
 export type { CampaignOptions } from './core/campaign.js';
 export type { ResumeOptions } from './core/resume.js';
-export type { ListOptions, LockHolder, LockInspection } from './core/lock.inspection.js';
+export type { ListOptions, LockHolder, LockInspection } from './core/lock-inspection.js';
 export {
   DistributedLock,
   type Lockable,
   type LockedMethodDecorator,
 } from './nest/decorators/distributed-lock.decorator.js';
-export type { ContendedCall, DistributedLockOptions } from './nest/decorators/distributed-lock.options.js';
-export type { ReturnShape } from './nest/metadata/lock.metadata.js';
+export type { ContendedCall, DistributedLockOptions } from './nest/decorators/distributed-lock-options.js';
+export type { ReturnShape } from './nest/metadata/lock-metadata.js';
 export { LockKey } from './nest/decorators/lock-key.decorator.js';
 export { LockInterceptor } from './nest/interceptors/lock.interceptor.js';
-export { OnOneInstance, WithoutOverlapping } from './nest/jobs/job.decorators.js';
+export { OnOneInstance, WithoutOverlapping } from './nest/jobs/job-decorators.js';
 export type { JobOptions, OnOneInstanceOptions, RunJobOptions, WithoutOverlappingOptions } from './core/job.js';
-export type { CronJobLike } from './core/job.tick.js';
+export type { CronJobLike } from './core/job-tick.js';
 export {
   LeaderElection,
   type LeaderElectionOptions,
@@ -25,9 +25,9 @@ export {
 } from './nest/leaders/leader-election.decorator.js';
 export { lockKey, type KeyValue } from './core/keys/index.js';
 export type { Lock, LockBody, LockJson } from './core/engine/lock.js';
-export type { LockEventSubject, LockEventListener, LockEventName, LockEvents } from './core/engine/lock.events.js';
-export type { LockTelemetry, LockTelemetrySource, StoreName } from './core/engine/lock.telemetry.js';
-export type { HoldTrace, LockTracer, TracedLock, WaitTrace } from './core/engine/lock.telemetry.js';
+export type { LockEventSubject, LockEventListener, LockEventName, LockEvents } from './core/engine/lock-events.js';
+export type { LockTelemetry, LockTelemetrySource, StoreName } from './core/engine/lock-telemetry.js';
+export type { HoldTrace, LockTracer, TracedLock, WaitTrace } from './core/engine/lock-telemetry.js';
 export type {
   AcquireOptions,
   ContendedInfo,

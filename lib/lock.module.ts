@@ -1,20 +1,20 @@
 import { ConfigurableModuleBuilder, Logger, Module, type DynamicModule, type Provider } from '@nestjs/common';
 import { APP_INTERCEPTOR, DiscoveryModule } from '@nestjs/core';
-import { LockRuntime } from './core/lock.runtime.js';
-import { optionError, requireOptions, rules, show, durationUnitWarnings } from './core/options/index.js';
-import { resolveModuleOptions, type LockModuleOptions } from './lock-module.options.js';
+import { LockRuntime } from './core/lock-runtime.js';
+import { durationUnitWarnings, optionError, requireOptions, rules, show } from './core/options/index.js';
+import { resolveModuleOptions, type LockModuleOptions } from './lock-module-options.js';
+import { startRuntime } from './lock-startup.js';
 import { LockService } from './lock.service.js';
-import { startRuntime } from './lock.startup.js';
 import { LockRuntimeRef } from './nest/decorators/locked-method.js';
-import { LockJobsModule } from './nest/discovery/jobs.module.js';
-import { LockExplorer } from './nest/discovery/lock.explorer.js';
 import { LockInterceptorBindingModule } from './nest/discovery/interceptor-binding.module.js';
+import { LockJobsModule } from './nest/discovery/jobs.module.js';
+import { LockExplorer } from './nest/discovery/lock-explorer.js';
+import { LockScope } from './nest/interceptors/lock-scope.js';
 import { LockInterceptor } from './nest/interceptors/lock.interceptor.js';
-import { LockScope } from './nest/interceptors/lock.scope.js';
-import { LeaderElections } from './nest/leaders/leader.elections.js';
+import { LeaderElections } from './nest/leaders/leader-elections.js';
+import { LockLifecycleModule, Shutdown } from './nest/lifecycle.module.js';
 import { otherCopies } from './nest/other-copies.js';
 import { forwardService, requireSingletonOptions } from './nest/runtime-ref.js';
-import { LockLifecycleModule, Shutdown } from './nest/lifecycle.module.js';
 
 const logger = new Logger('LockModule');
 // A string, because Nest 12 cannot report a dependency cycle through a symbol.

@@ -1,14 +1,14 @@
 import { Injectable } from '@nestjs/common';
 import { Campaign, type CampaignOptions } from './core/campaign.js';
 import type { StoreGuarantees } from './core/contract/index.js';
-import { checkListener, type LockEventListener, type LockEventName } from './core/engine/lock.events.js';
+import { checkListener, type LockEventListener, type LockEventName } from './core/engine/lock-events.js';
+import type { StoreName } from './core/engine/lock-telemetry.js';
 import type { Lock, LockBody } from './core/engine/lock.js';
-import type { StoreName } from './core/engine/lock.telemetry.js';
 import { LockContendedError } from './core/errors/index.js';
 import { readJobCall, type RunJobOptions } from './core/job.js';
 import { checkKey } from './core/keys/index.js';
-import { inspect, list, readListOptions, type ListOptions, type LockInspection } from './core/lock.inspection.js';
-import type { LockRuntime } from './core/lock.runtime.js';
+import { inspect, list, readListOptions, type ListOptions, type LockInspection } from './core/lock-inspection.js';
+import type { LockRuntime } from './core/lock-runtime.js';
 import {
   ACQUIRE_OPTION_NAMES,
   optionsAndBody,

@@ -29,7 +29,7 @@ function embedInspectorPage() {
 // prettier-ignore
 export const PAGE_FILES = ${JSON.stringify(files, null, 2)};
 `;
-  rewrite('lib/inspector/page.files.ts', () => source);
+  rewrite('lib/inspector/page-files.ts', () => source);
 }
 
 /**

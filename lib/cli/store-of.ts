@@ -6,24 +6,25 @@ type Create = (url: string, options: object) => Promise<LockStore>;
 
 /** The store factories by URL protocol. Stores are imported on demand, so that only one client has to be installed. */
 const STORES: Readonly<Record<string, Create>> = {
-  redis: async (url, options) => (await import('../stores/redis/index.js')).redisStore({ url, ...options }),
+  redis: async (url, options) =>
+    (await import('../stores/redis/single-server/index.js')).redisStore({ url, ...options }),
   postgres: async (connection, options) =>
-    (await import('../stores/postgres/index.js')).postgresStore({ connection, createTable: false, ...options }),
+    (await import('../stores/sql/postgres/index.js')).postgresStore({ connection, createTable: false, ...options }),
   mysql: async (connection, options) =>
-    (await import('../stores/mysql/index.js')).mysqlStore({ connection, createTable: false, ...options }),
+    (await import('../stores/sql/mysql/index.js')).mysqlStore({ connection, createTable: false, ...options }),
   sqlite: async (url, options) => {
     const filename = url.replace(/^sqlite:(\/\/)?/, '');
     // SQLite would create a missing file, which would hide a typo.
     if (!existsSync(filename)) throw new LockOptionsError(`There is no file "${filename}".`);
-    return (await import('../stores/sqlite/index.js')).sqliteStore({ filename, createTable: false, ...options });
+    return (await import('../stores/sql/sqlite/index.js')).sqliteStore({ filename, createTable: false, ...options });
   },
   etcd: async (url, options) => {
     const hosts = url.replace(/^etcd:/, 'http:').replace(/^etcds:/, 'https:');
-    return (await import('../stores/etcd/index.js')).etcdStore({ hosts, ...options });
+    return (await import('../stores/coordination/etcd/index.js')).etcdStore({ hosts, ...options });
   },
   zookeeper: async (url, options) => {
     const connectionString = url.replace(/^zookeeper:\/\//, '');
-    return (await import('../stores/zookeeper/index.js')).zookeeperStore({ connectionString, ...options });
+    return (await import('../stores/coordination/zookeeper/index.js')).zookeeperStore({ connectionString, ...options });
   },
 };
 

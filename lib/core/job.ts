@@ -1,5 +1,5 @@
 import 'reflect-metadata';
-import { cronTick, tickAt, type CronJobLike, type Tick } from './job.tick.js';
+import { cronTick, tickAt, type CronJobLike, type Tick } from './job-tick.js';
 import { checkKey, checkText, NameTemplate } from './keys/index.js';
 import { optionError, readOptions, rules, type Duration, type RulesFor } from './options/index.js';
 

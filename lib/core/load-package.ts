@@ -1,5 +1,5 @@
 import { LockOptionsError } from './errors/index.js';
-import { detailOf } from './errors/lock.error.js';
+import { detailOf } from './errors/lock-error.js';
 
 /** The outcome of importing a package: its exports, or the error. */
 export type Imported = { readonly names: object } | { readonly failure: unknown };

@@ -2,7 +2,7 @@ import { EXCLUSIVE } from './contract/index.js';
 import type { Lock } from './engine/lock.js';
 import { decodeHandle, detachedOwner } from './engine/transfer.js';
 import { checkKeys } from './keys/index.js';
-import type { LockRuntime } from './lock.runtime.js';
+import type { LockRuntime } from './lock-runtime.js';
 import { checkTemplates, type AcquireOptions } from './options/index.js';
 
 /** The options of a resumed lock. The defaults are those of the module, not those of the lock that was detached. */

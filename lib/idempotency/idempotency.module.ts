@@ -8,11 +8,11 @@ import {
 } from '@nestjs/common';
 import { DiscoveryModule, DiscoveryService, MetadataScanner } from '@nestjs/core';
 import { LockInterceptorBindingModule } from '../nest/discovery/interceptor-binding.module.js';
-import { forwardService, requireSingletonOptions } from '../nest/runtime-ref.js';
 import { LockLifecycleModule, Shutdown, Startup, type StartupParticipant } from '../nest/lifecycle.module.js';
-import { checkIdempotentMethods } from './idempotency.checks.js';
-import { readModuleOptions, type IdempotencyModuleOptions } from './idempotency.options.js';
-import { IdempotencyRuntime, IdempotencyRuntimeRef } from './idempotency.runtime.js';
+import { forwardService, requireSingletonOptions } from '../nest/runtime-ref.js';
+import { checkIdempotentMethods } from './idempotency-checks.js';
+import { readModuleOptions, type IdempotencyModuleOptions } from './idempotency-options.js';
+import { IdempotencyRuntime, IdempotencyRuntimeRef } from './idempotency-runtime.js';
 import { IdempotencyService } from './idempotency.service.js';
 
 // A string, because Nest 12 cannot report a dependency cycle through a symbol.

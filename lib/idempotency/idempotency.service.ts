@@ -2,8 +2,8 @@ import { Inject, Injectable } from '@nestjs/common';
 import { checkKey } from '../core/keys/index.js';
 import { optionsAndBody } from '../core/options/index.js';
 import { fingerprintOf } from './fingerprint.js';
-import { readFingerprint, type IdempotencyOptions } from './idempotency.options.js';
-import { IdempotencyRuntime } from './idempotency.runtime.js';
+import { readFingerprint, type IdempotencyOptions } from './idempotency-options.js';
+import { IdempotencyRuntime } from './idempotency-runtime.js';
 import { execute } from './outcome.js';
 
 /** Runs a callback once per key, and replays its result to repeated calls. */

@@ -8,29 +8,29 @@ import {
 import { Stream } from 'node:stream';
 import { isObservable, lastValueFrom } from 'rxjs';
 import { isLockError, LockErrorCode, LockKeyError } from '../core/errors/index.js';
-import { detailOf } from '../core/errors/lock.error.js';
-import { keyResolver, readsRequest, NameTemplate, type MethodInfo } from '../core/keys/index.js';
+import { detailOf } from '../core/errors/lock-error.js';
+import { keyResolver, NameTemplate, readsRequest, type MethodInfo } from '../core/keys/index.js';
 import { isObject, optionError, requireOptions, rules, show } from '../core/options/index.js';
 import { BodyProbe } from '../nest/decorators/body-probe.js';
 import { decoratedMethod, refuseBareUse } from '../nest/decorators/check-use.js';
 import { injectService, keepIdentity } from '../nest/decorators/distributed-lock.decorator.js';
 import { methodInfo } from '../nest/decorators/lock-key.decorator.js';
-import { locksOf } from '../nest/metadata/lock.metadata.js';
 import type { Method } from '../nest/decorators/locked-method.js';
 import { bindInterceptor, requireScope } from '../nest/interceptors/interceptor-binding.js';
-import { LockScope } from '../nest/interceptors/lock.scope.js';
+import { LockScope } from '../nest/interceptors/lock-scope.js';
+import { locksOf } from '../nest/metadata/lock-metadata.js';
 import { injectedRef } from '../nest/runtime-ref.js';
 import { fingerprintOf } from './fingerprint.js';
-import { payloadOf, readHeaderKey, targetOf, type HeaderKey } from './header.key.js';
-import { isInsideAnyHandler, isInsideHandler, runRequest } from './http.request.js';
-import type { HttpResponse } from './http.response.js';
-import { checkCallOptions, type IdempotencyOptions } from './idempotency.options.js';
+import { payloadOf, readHeaderKey, targetOf, type HeaderKey } from './header-key.js';
+import { isInsideAnyHandler, isInsideHandler, runRequest } from './http-request.js';
+import type { HttpResponse } from './http-response.js';
+import { checkCallOptions, type IdempotencyOptions } from './idempotency-options.js';
 import {
   IDEMPOTENCY_RUNTIME,
   IdempotencyRuntimeRef,
   type CallIdentity,
   type IdempotencyRuntime,
-} from './idempotency.runtime.js';
+} from './idempotency-runtime.js';
 import { operationName, refuseUnscopedHeader, type KeyFunction, type Operation } from './operation.js';
 import { execute } from './outcome.js';
 

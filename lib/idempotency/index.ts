@@ -5,14 +5,14 @@ export {
   IdempotencyNotReplayableError,
 } from '../core/errors/index.js';
 export type { ResultCodec } from '../core/options/result-codec.js';
-export { header, type HeaderKey, type HeaderKeyOptions } from './header.key.js';
-export { IdempotentReplay } from './http.request.js';
+export { header, type HeaderKey, type HeaderKeyOptions } from './header-key.js';
+export { IdempotentReplay } from './http-request.js';
 export { IdempotencyModule } from './idempotency.module.js';
 export type {
   IdempotencyEncryption,
   IdempotencyModuleOptions,
   IdempotencyOptions,
   IdempotencyOutcome,
-} from './idempotency.options.js';
+} from './idempotency-options.js';
 export { IdempotencyService } from './idempotency.service.js';
 export { Idempotent, type IdempotentOptions } from './idempotent.decorator.js';

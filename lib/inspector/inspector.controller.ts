@@ -1,13 +1,13 @@
 import { Controller, Get, Inject, Param, Post, Req, Res, UseGuards, VERSION_NEUTRAL, type Type } from '@nestjs/common';
 import { HttpAdapterHost } from '@nestjs/core';
 import type { IncomingHttpHeaders } from 'node:http';
-import type { StoreName } from '../core/engine/lock.telemetry.js';
+import type { StoreName } from '../core/engine/lock-telemetry.js';
 import { isObject } from '../core/options/index.js';
-import { ForcedReleases, senderOf, type NamedHolder, type ReleaseRequest } from './forced.releases.js';
-import type { InspectorGuard } from './inspector.options.js';
+import { ForcedReleases, senderOf, type NamedHolder, type ReleaseRequest } from './forced-releases.js';
+import type { InspectorGuard } from './inspector-options.js';
 import { InspectorService, LOCK_ORDERS, type LockOrder, type StateRequest } from './inspector.service.js';
 import { jsonBody } from './json-body.js';
-import { PAGE_FILES } from './page.files.js';
+import { PAGE_FILES } from './page-files.js';
 
 /** The fields common to Express and Fastify requests. */
 interface HttpRequest {

@@ -2,9 +2,8 @@ import { ConfigurableModuleBuilder, Logger, Module, type DynamicModule } from '@
 import { DiscoveryModule } from '@nestjs/core';
 import { requireOptions } from '../core/options/index.js';
 import { LockJobsModule } from '../nest/discovery/jobs.module.js';
-import { DeclaredLocks } from './declared.locks.js';
-import { ForcedReleases } from './forced.releases.js';
-import { inspectorController } from './inspector.controller.js';
+import { DeclaredLocks } from './declared-locks.js';
+import { ForcedReleases } from './forced-releases.js';
 import {
   INSPECTOR_SETTINGS,
   readGuards,
@@ -13,10 +12,11 @@ import {
   requireGuard,
   type InspectorRoute,
   type LockInspectorOptions,
-} from './inspector.options.js';
+} from './inspector-options.js';
+import { inspectorController } from './inspector.controller.js';
 import { InspectorService } from './inspector.service.js';
 import { JobHistory } from './job-history.js';
-import { RecentEvents } from './recent.events.js';
+import { RecentEvents } from './recent-events.js';
 
 const logger = new Logger('LockInspector');
 

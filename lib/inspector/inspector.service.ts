@@ -1,15 +1,15 @@
 import { Inject, Injectable } from '@nestjs/common';
-import type { StoreName } from '../core/engine/lock.telemetry.js';
+import type { StoreName } from '../core/engine/lock-telemetry.js';
 import { codeOf } from '../core/errors/error-code.js';
 import { isLockError, LockErrorCode } from '../core/errors/index.js';
-import type { LockInspection } from '../core/lock.inspection.js';
+import type { LockInspection } from '../core/lock-inspection.js';
 import { LockService } from '../lock.service.js';
-import { DeclaredLocks } from './declared.locks.js';
+import { DeclaredLocks } from './declared-locks.js';
 import { findLock } from './find-lock.js';
-import { INSPECTOR_SETTINGS, type InspectorSettings } from './inspector.options.js';
+import { INSPECTOR_SETTINGS, type InspectorSettings } from './inspector-options.js';
 import { JobHistory, type LastTick } from './job-history.js';
-import { hashOf, shownHolder, lockRow, type ShownHolder, type LockRow, type ShownName } from './lock.row.js';
-import { MINUTES, RecentEvents, type RecentTemplate } from './recent.events.js';
+import { hashOf, lockRow, shownHolder, type LockRow, type ShownHolder, type ShownName } from './lock-row.js';
+import { MINUTES, RecentEvents, type RecentTemplate } from './recent-events.js';
 import { Snapshots } from './snapshots.js';
 
 /** The largest `limit` that `LockService.list()` accepts. */

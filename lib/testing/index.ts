@@ -1,7 +1,7 @@
 export { storeConformance } from './conformance/store-conformance.js';
-export type { CreateWithSettings, StoreConformance } from './conformance/conformance.options.js';
-export type { ConformanceHooks, EndFault, Hook, NotApplicable } from './conformance/conformance.options.js';
-export type { ConformanceRunner } from './conformance/conformance.options.js';
+export type { CreateWithSettings, StoreConformance } from './conformance/conformance-options.js';
+export type { ConformanceHooks, EndFault, Hook, NotApplicable } from './conformance/conformance-options.js';
+export type { ConformanceRunner } from './conformance/conformance-options.js';
 export { checkHistory, createHistoryChecker } from './conformance/history-checker.js';
 export type {
   HistoryChecker,

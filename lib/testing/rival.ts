@@ -1,6 +1,6 @@
 import { EXCLUSIVE } from '../core/contract/index.js';
 import { ownerToken } from '../core/engine/owner-token.js';
-import type { MemoryStore } from '../stores/memory/memory.store.js';
+import type { MemoryStore } from '../stores/memory/memory-store.js';
 
 /** A simulated owner that holds a key until the test releases it. Disposable: `using rival = locks.contend(key)`. */
 export interface Rival extends Disposable {

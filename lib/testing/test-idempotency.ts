@@ -1,4 +1,4 @@
-import type { IdempotencyModuleOptions } from '../idempotency/idempotency.options.js';
+import type { IdempotencyModuleOptions } from '../idempotency/idempotency-options.js';
 import { memoryRecords } from '../stores/memory/index.js';
 
 /**

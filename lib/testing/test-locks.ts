@@ -2,7 +2,7 @@ import type { Clock, LockStore, StoreGuarantees, StoreHold } from '../core/contr
 import { fencingToken } from '../core/engine/hand-off.js';
 import { checkKey } from '../core/keys/index.js';
 import { isObject, readOptions, rules, type RulesFor } from '../core/options/index.js';
-import { MemoryStore } from '../stores/memory/memory.store.js';
+import { MemoryStore } from '../stores/memory/memory-store.js';
 import { rivalFor, type MeetableRival, type Rival } from './rival.js';
 import { TestStore, type OutageOptions } from './test-store.js';
 

@@ -6,7 +6,7 @@ import type {
   StoreHold,
   TransferRequest,
 } from '../core/contract/index.js';
-import type { MemoryStore } from '../stores/memory/memory.store.js';
+import type { MemoryStore } from '../stores/memory/memory-store.js';
 
 /** The options of a simulated outage. */
 export interface OutageOptions {

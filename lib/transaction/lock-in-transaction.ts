@@ -2,16 +2,16 @@ import { isLockError, LockErrorCode, type LockError } from '../core/errors/index
 import { checkKey } from '../core/keys/index.js';
 import { optionError } from '../core/options/index.js';
 import { transactionOf, type SqlClient, type TransactionExecutor } from '../sql/executor.js';
-import { mysqlDialect } from './mysql.dialect.js';
-import { postgresDialect } from './postgres.dialect.js';
+import { mysqlDialect } from './mysql-dialect.js';
+import { postgresDialect } from './postgres-dialect.js';
 import { explainTableError } from './table-check.js';
+import { ended, saysTransactionEnded, toLockError } from './transaction-errors.js';
 import { RELEASE_SAVEPOINT, TransactionLock, type LockingDialect } from './transaction-lock.js';
-import { ended, saysTransactionEnded, toLockError } from './transaction.errors.js';
 import {
   readTransactionOptions,
   type TransactionLockOptions,
   type TransactionLockSettings,
-} from './transaction.options.js';
+} from './transaction-options.js';
 
 /** A lock that is held until its transaction ends. It has no release method. */
 export interface TransactionHold {

@@ -1,9 +1,9 @@
 import { LockContendedError } from '../core/errors/index.js';
 import { transactionOf, type Executor, type SqlClient } from '../sql/executor.js';
 import { readText } from '../sql/read-value.js';
-import { PLACE, type OnceRecord } from './once.record.js';
+import { PLACE, type OnceRecord } from './once-record.js';
+import { ended, notInTransaction, saysTransactionEnded, sqliteSays } from './transaction-errors.js';
 import { firstRow } from './transaction-lock.js';
-import { ended, notInTransaction, saysTransactionEnded, sqliteSays } from './transaction.errors.js';
 
 const connectionIds = new WeakMap<object, number>();
 let nextConnectionId = 0;

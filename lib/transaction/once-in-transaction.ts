@@ -1,5 +1,5 @@
 import { isLockError, LockUnavailableError } from '../core/errors/index.js';
-import { detailOf } from '../core/errors/lock.error.js';
+import { detailOf } from '../core/errors/lock-error.js';
 import { checkKey } from '../core/keys/index.js';
 import {
   optionError,
@@ -19,11 +19,11 @@ import { mysqlDdl } from '../sql/tables/mysql-ddl.js';
 import { postgresDdl } from '../sql/tables/postgres-ddl.js';
 import { lockInSession } from './lock-in-transaction.js';
 import { sqliteRecord } from './once-in-sqlite.js';
-import { PLACE, runOnce, type OnceRecord, type OnceResult } from './once.record.js';
+import { PLACE, runOnce, type OnceRecord, type OnceResult } from './once-record.js';
 import { explainTableError } from './table-check.js';
+import { LockTransactionError, serverError } from './transaction-errors.js';
 import { firstRow, TransactionLock } from './transaction-lock.js';
-import { LockTransactionError, serverError } from './transaction.errors.js';
-import { readTransactionOptions, type TransactionLockOptions } from './transaction.options.js';
+import { readTransactionOptions, type TransactionLockOptions } from './transaction-options.js';
 
 /** The options of `onceInTransaction()`. */
 export interface OnceOptions<T = unknown>

@@ -1,12 +1,12 @@
 import type { LockOptionsError } from '../core/errors/index.js';
-import { detailOf } from '../core/errors/lock.error.js';
+import { detailOf } from '../core/errors/lock-error.js';
 import { findObject } from '../sql/tables/ensure-tables.js';
 import { mysqlDdl } from '../sql/tables/mysql-ddl.js';
 import { postgresDdl } from '../sql/tables/postgres-ddl.js';
 import { sqliteFault } from '../sql/tables/sqlite-ddl.js';
 import { tableError, type TableUser } from '../sql/tables/table-errors.js';
+import { serverError, sqliteSays } from './transaction-errors.js';
 import type { TransactionLock } from './transaction-lock.js';
-import { serverError, sqliteSays } from './transaction.errors.js';
 
 // Nothing here creates a table. On MySQL, DDL would commit the caller's transaction. Elsewhere, the table would be
 // invisible to others until the commit, and vanish with a rollback.

@@ -4,7 +4,7 @@ import { isObject, optionError } from '../core/options/index.js';
 import type { TransactionExecutor } from '../sql/executor.js';
 import { keyHash, readableKey } from '../sql/key-hash.js';
 import type { Row } from '../sql/tables/declaration.js';
-import type { TransactionLockSettings } from './transaction.options.js';
+import type { TransactionLockSettings } from './transaction-options.js';
 
 /** The server-specific parts of a transaction lock. */
 export interface LockingDialect {

@@ -15,8 +15,8 @@ export interface Clock {
   after(delay: number, callback: () => void, keepAlive?: boolean): Timer;
 }
 
-// setTimeout() fires immediately for larger values, so longer delays are split into steps.
-const MAX_TIMEOUT_MS = 2 ** 31 - 1;
+/** The largest 32-bit timeout. `setTimeout()` fires immediately for larger values, and PostgreSQL rejects them. */
+export const MAX_TIMEOUT_MS = 2 ** 31 - 1;
 
 class SystemTimer implements Timer {
   #handle: NodeJS.Timeout | undefined;
@@ -52,4 +52,14 @@ export const systemClock: Clock = {
 /** Resolves after `delay` ms on `clock`. It keeps the process alive unless `keepAlive` is `false`. */
 export function sleep(clock: Clock, delay: number, { keepAlive = true } = {}): Promise<void> {
   return new Promise((resolve) => void clock.after(delay, resolve, keepAlive));
+}
+
+/** Keeps the process alive until `promise` settles. Stores unref their timers, so Node could otherwise exit during start-up or shutdown. */
+export async function keepAliveUntil<T>(promise: Promise<T>): Promise<T> {
+  const timer = setTimeout(() => undefined, MAX_TIMEOUT_MS);
+  try {
+    return await promise;
+  } finally {
+    clearTimeout(timer);
+  }
 }

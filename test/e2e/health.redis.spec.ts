@@ -4,9 +4,9 @@ import { HealthCheck, HealthCheckService, TerminusModule, type HealthCheckResult
 import { Test } from '@nestjs/testing';
 import type { AddressInfo } from 'node:net';
 import { LockModule, type LockModuleOptions } from '../../lib/index.js';
-import { memoryStore } from '../../lib/stores/memory/index.js';
-import { redisStore } from '../../lib/stores/redis/index.js';
 import { LockHealthIndicator } from '../../lib/integrations/terminus/index.js';
+import { memoryStore } from '../../lib/stores/memory/index.js';
+import { redisStore } from '../../lib/stores/redis/single-server/index.js';
 import { RedisServer } from '../support/servers/redis/redis-server.js';
 import { until } from '../support/time.js';
 

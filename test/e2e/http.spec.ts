@@ -26,11 +26,11 @@ import { get } from 'node:http';
 import type { AddressInfo, Socket } from 'node:net';
 import { map, throwError, type Observable } from 'rxjs';
 import { DistributedLock, LockModule, LockService, type LockStore } from '../../lib/index.js';
-import { LockScope } from '../../lib/nest/interceptors/lock.scope.js';
+import { LockScope } from '../../lib/nest/interceptors/lock-scope.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
-import { gatedStream, Gauge } from './corners/support.js';
 import { Gate, nextTurn, until } from '../support/time.js';
+import { gatedStream, Gauge } from './corners/support.js';
 
 @Injectable()
 class Never implements CanActivate {

@@ -1,7 +1,7 @@
 import { Test } from '@nestjs/testing';
 import { afterEach, expect, it, jest } from '@jest/globals';
 import { IdempotencyModule, IdempotencyService, type IdempotencyModuleOptions } from '../../lib/idempotency/index.js';
-import { etcdStore } from '../../lib/stores/etcd/index.js';
+import { etcdStore } from '../../lib/stores/coordination/etcd/index.js';
 import { memoryRecords, memoryStore } from '../../lib/stores/memory/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
 import { elapse } from '../support/time.js';

@@ -6,7 +6,7 @@ import { Redis } from 'ioredis';
 import { LockModule, LockService, OnOneInstance } from '../../lib/index.js';
 import { LockInspectorModule } from '../../lib/inspector/index.js';
 import { InspectorService, type LocksPage, type ShownJob } from '../../lib/inspector/inspector.service.js';
-import { redisStore } from '../../lib/stores/redis/index.js';
+import { redisStore } from '../../lib/stores/redis/single-server/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
 import { RedisServer } from '../support/servers/redis/redis-server.js';
 import { until } from '../support/time.js';

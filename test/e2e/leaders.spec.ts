@@ -12,7 +12,7 @@ import {
   type OnLeadershipLost,
 } from '../../lib/index.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
-import { postgresStore } from '../../lib/stores/postgres/index.js';
+import { postgresStore } from '../../lib/stores/sql/postgres/index.js';
 import { fakeLockService, testLocks } from '../../lib/testing/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
 import { elapse, Gate, until } from '../support/time.js';

@@ -31,7 +31,7 @@ import {
   Observable,
 } from 'rxjs';
 import { DistributedLock, LockInterceptor, LockService } from '../../lib/index.js';
-import { LockScope } from '../../lib/nest/interceptors/lock.scope.js';
+import { LockScope } from '../../lib/nest/interceptors/lock-scope.js';
 import { silent } from '../support/fakes/silent-logger.js';
 import { elapse, Gate, until } from '../support/time.js';
 import { useVirtualTime } from '../support/virtual-time.js';

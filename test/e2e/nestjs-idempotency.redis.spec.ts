@@ -3,9 +3,9 @@ import { Test } from '@nestjs/testing';
 import { expect, it, jest } from '@jest/globals';
 import { Redis } from 'ioredis';
 import { provideIdempotencyStore, type RecordStore } from '../../lib/integrations/nestjs-idempotency/index.js';
-import { redisRecords } from '../../lib/stores/redis/index.js';
-import { RedisServer } from '../support/servers/redis/redis-server.js';
+import { redisRecords } from '../../lib/stores/redis/single-server/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
+import { RedisServer } from '../support/servers/redis/redis-server.js';
 
 // The part of `IdempotencyStorage` from @nestjs/idempotency that the provider uses.
 @Injectable()

@@ -13,12 +13,12 @@ import {
   type LockStore,
   type LockTelemetry,
 } from '../../lib/index.js';
-import { LOCK_METRICS } from '../../lib/integrations/opentelemetry/lock.metrics.js';
 import { openTelemetry } from '../../lib/integrations/opentelemetry/index.js';
+import { LOCK_METRICS } from '../../lib/integrations/opentelemetry/lock-metrics.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
+import { manualClock } from '../../lib/testing/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
 import { TelemetrySdk } from '../support/telemetry-sdk.js';
-import { manualClock } from '../../lib/testing/index.js';
 
 /** Private data in a key, which no exported telemetry may contain. */
 const SECRET = 'jane.doe';

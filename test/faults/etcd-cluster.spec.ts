@@ -1,5 +1,5 @@
 import { afterAll, expect, test } from '@jest/globals';
-import { etcdStore } from '../../lib/stores/etcd/index.js';
+import { etcdStore } from '../../lib/stores/coordination/etcd/index.js';
 import { EtcdCluster } from '../support/servers/etcd-cluster.js';
 import { TcpProxy } from '../support/servers/tcp-proxy.js';
 import { TestEngine } from '../support/test-engine.js';

@@ -3,7 +3,7 @@ import { expect, test } from '@jest/globals';
 import { Redis } from 'ioredis';
 import { setTimeout as sleep } from 'node:timers/promises';
 import pg from 'pg';
-import { postgresSchema } from '../../lib/stores/postgres/index.js';
+import { postgresSchema } from '../../lib/stores/sql/postgres/index.js';
 import { PostgresServer } from '../support/servers/postgres-server.js';
 import { RedisServer } from '../support/servers/redis/redis-server.js';
 import { until } from '../support/time.js';

@@ -5,8 +5,8 @@ import { NestFactory } from '@nestjs/core';
 import { Cron, CronExpression, ScheduleModule, SchedulerRegistry } from '@nestjs/schedule';
 import { appendFileSync } from 'node:fs';
 import { LockModule, LockService, OnOneInstance } from '../../lib/index.js';
-import { postgresStore } from '../../lib/stores/postgres/index.js';
-import { redisStore } from '../../lib/stores/redis/index.js';
+import { redisStore } from '../../lib/stores/redis/single-server/index.js';
+import { postgresStore } from '../../lib/stores/sql/postgres/index.js';
 import { answerCalls } from '../support/workers/answer-calls.js';
 
 export interface Config {

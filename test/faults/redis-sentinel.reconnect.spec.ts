@@ -1,6 +1,6 @@
 import { afterAll, afterEach, expect, test } from '@jest/globals';
 import { Redis } from 'ioredis';
-import { redisStore } from '../../lib/stores/redis/index.js';
+import { redisStore } from '../../lib/stores/redis/single-server/index.js';
 import { NEVER, take } from '../support/servers/redis/redis-requests.js';
 import { ask } from '../support/servers/redis/redis-sentinel-ask.js';
 import { RedisSentinel } from '../support/servers/redis/redis-sentinel.js';

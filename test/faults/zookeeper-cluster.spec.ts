@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { describe, test } from '@jest/globals';
-import { zookeeperStore } from '../../lib/stores/zookeeper/index.js';
+import { zookeeperStore } from '../../lib/stores/coordination/zookeeper/index.js';
 import { useCleanUps } from '../support/clean-ups.js';
-import { until } from '../support/time.js';
-import { TestEngine } from '../support/test-engine.js';
 import { connectedClient } from '../support/servers/zookeeper-backend.js';
 import { ZookeeperCluster } from '../support/servers/zookeeper-cluster.js';
 import { TICK_TIME } from '../support/servers/zookeeper-server.js';
+import { TestEngine } from '../support/test-engine.js';
+import { until } from '../support/time.js';
 
 const SESSION = 4 * TICK_TIME;
 

@@ -1,9 +1,9 @@
 import { expect, test } from '@jest/globals';
-import { zookeeperStore } from '../../lib/stores/zookeeper/index.js';
+import { zookeeperStore } from '../../lib/stores/coordination/zookeeper/index.js';
 import { take } from '../support/servers/redis/redis-requests.js';
-import { until } from '../support/time.js';
 import { connectedClient, ZookeeperBackend } from '../support/servers/zookeeper-backend.js';
 import { TICK_TIME } from '../support/servers/zookeeper-server.js';
+import { until } from '../support/time.js';
 import { faultDuration } from '../support/workers/seeded-random.js';
 
 const MIN_KEYS = 6_000;

@@ -1,8 +1,8 @@
 import type { Clock, LockStore } from '../../lib/core/contract/index.js';
-import type { Hold } from '../../lib/core/engine/hold.js';
 import { DEFAULT_HAND_OFF } from '../../lib/core/engine/hand-off.js';
-import { LockEngine } from '../../lib/core/engine/lock.engine.js';
-import type { LockRequest } from '../../lib/core/engine/lock.request.js';
+import type { Hold } from '../../lib/core/engine/hold.js';
+import { LockEngine } from '../../lib/core/engine/lock-engine.js';
+import type { LockRequest } from '../../lib/core/engine/lock-request.js';
 
 /** What a call asks for unless a test says otherwise. Times in ms. */
 export const REQUEST = {

@@ -3,12 +3,12 @@ import { readFileSync } from 'node:fs';
 import { win32 } from 'node:path';
 import { loadPackage, type OptionalPackage } from '../../lib/core/load-package.js';
 import { loadApi } from '../../lib/integrations/opentelemetry/api.js';
-import { ownClients } from '../../lib/stores/etcd/etcd.own-clients.js';
-import { ownPool as mysqlPool } from '../../lib/stores/mysql/mysql.driver.js';
-import { ownPool as postgresPool } from '../../lib/stores/postgres/postgres.pool.js';
-import { ownClient as redisClient } from '../../lib/stores/redis-client/redis.own-client.js';
-import { loadDriver } from '../../lib/stores/sqlite/sqlite.driver.js';
-import { ownClient as zookeeperClient } from '../../lib/stores/zookeeper/zookeeper.own-client.js';
+import { ownClients } from '../../lib/stores/coordination/etcd/etcd-own-clients.js';
+import { ownClient as zookeeperClient } from '../../lib/stores/coordination/zookeeper/zookeeper-own-client.js';
+import { ownClient as redisClient } from '../../lib/stores/redis/client/redis-own-client.js';
+import { ownPool as mysqlPool } from '../../lib/stores/sql/mysql/mysql-driver.js';
+import { ownPool as postgresPool } from '../../lib/stores/sql/postgres/postgres-pool.js';
+import { loadDriver } from '../../lib/stores/sql/sqlite/sqlite-driver.js';
 
 const etcd = { hosts: ['localhost:2379'], auth: undefined, credentials: undefined, options: {} };
 

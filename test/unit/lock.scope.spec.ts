@@ -2,7 +2,7 @@ import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import type { ExecutionContext } from '@nestjs/common';
 import { expect, it } from '@jest/globals';
-import { LockScope } from '../../lib/nest/interceptors/lock.scope.js';
+import { LockScope } from '../../lib/nest/interceptors/lock-scope.js';
 
 const rpcContext = () => ({ getType: () => 'rpc', getHandler: () => rpcContext }) as unknown as ExecutionContext;
 

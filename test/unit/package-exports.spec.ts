@@ -1,20 +1,10 @@
 import { expect, test } from '@jest/globals';
-import { existsSync, readdirSync, readFileSync } from 'node:fs';
-import { basename } from 'node:path';
+import { readFileSync } from 'node:fs';
+import { ENTRY_POINTS } from '../../scripts/entry-points.mjs';
 
 const manifest = JSON.parse(readFileSync('package.json', 'utf8')) as { exports: object; typesVersions: object };
 
-const entriesIn = (parent: string) =>
-  readdirSync(`lib/${parent}`)
-    .map((name) => `${parent}/${name}`)
-    .filter((folder) => existsSync(`lib/${folder}/index.ts`));
-
-/** Tells a store from the code that stores share: only a store exports a factory named after its folder. */
-const isStore = (folder: string) =>
-  readFileSync(`lib/${folder}/index.ts`, 'utf8').includes(` ${basename(folder)}Store`);
-
-const FEATURES = ['fencing', 'idempotency', 'inspector', 'testing', 'transaction'];
-const folders = [...entriesIn('stores').filter(isStore), ...entriesIn('integrations'), ...FEATURES];
+const subpaths = ENTRY_POINTS.filter(({ name }) => name !== 'index').map(({ name, source }) => ({ name, file: source.slice('lib/'.length, -'.ts'.length) }));
 
 function conditions(file: string) {
   const build = (format: string) => ({
@@ -27,13 +17,13 @@ function conditions(file: string) {
 test('package.json exports every store, integration and feature in both formats', () => {
   expect(manifest.exports).toEqual({
     '.': conditions('index'),
-    ...Object.fromEntries(folders.map((folder) => [`./${basename(folder)}`, conditions(`${folder}/index`)])),
+    ...Object.fromEntries(subpaths.map(({ name, file }) => [`./${name}`, conditions(file)])),
     './package.json': './package.json',
   });
 });
 
 test('package.json maps the same subpaths for compilers that ignore exports', () => {
   expect(manifest.typesVersions).toEqual({
-    '*': Object.fromEntries(folders.map((folder) => [basename(folder), [`./dist/cjs/${folder}/index.d.ts`]])),
+    '*': Object.fromEntries(subpaths.map(({ name, file }) => [name, [`./dist/cjs/${file}.d.ts`]])),
   });
 });

@@ -8,7 +8,7 @@ import { documentedStores } from '../../tools/site/documented-stores.mjs';
 
 const READMES = { en: 'README.md', zh: 'README.zh-CN.md' } as const;
 const read = (file: string): string => readFileSync(file, 'utf8');
-const stores = () => documentedStores((name) => import(`../../lib/stores/${name}/index.js`) as Promise<object>);
+const stores = () => documentedStores((name) => import(`nestjs-distributed-lock/${name}`) as Promise<object>);
 
 it.each(['en', 'zh'] as const)(
   'shows the guarantees that the stores state (%s; npm run docs writes them)',

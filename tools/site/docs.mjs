@@ -16,14 +16,14 @@ const usage = `npm run docs [-- --serve | --no-site]
 
 const { serve, 'no-site': noSite } = readOptions(usage, { serve: { type: 'boolean' }, 'no-site': { type: 'boolean' } });
 
-const stores = await documentedStores((name) => import(`../../dist/esm/stores/${name}/index.js`));
+const stores = await documentedStores((name) => import(`nestjs-distributed-lock/${name}`));
 for (const [language, name] of Object.entries({ en: 'README.md', zh: 'README.zh-CN.md' })) {
   const readme = join(root, name);
   writeFileSync(readme, withGuarantees(readFileSync(readme, 'utf8'), guaranteesTable(stores, language)));
 }
 
 // The package does not export this list.
-const { LOCK_METRICS } = await import('../../dist/esm/integrations/opentelemetry/lock.metrics.js');
+const { LOCK_METRICS } = await import('../../dist/esm/integrations/opentelemetry/lock-metrics.js');
 const observability = join(root, 'docs/guides/observability.md');
 writeFileSync(observability, withMetrics(readFileSync(observability, 'utf8'), metricsTable(LOCK_METRICS)));
 

@@ -1,4 +1,4 @@
-import type { LockMetric } from '../../lib/integrations/opentelemetry/lock.metrics.js';
+import type { LockMetric } from '../../lib/integrations/opentelemetry/lock-metrics.js';
 
 export function prometheusName(name: string, metric: Pick<LockMetric, 'kind' | 'unit'>): string;
 export function metricsTable(metrics: Readonly<Record<string, LockMetric>>): string;

@@ -1,5 +1,5 @@
+import { jitter } from '../../utils/backoff.js';
 import { onAbort } from '../../utils/cancellation.js';
-import { jitter } from '../../utils/jitter.js';
 import { WakeSignal } from '../../utils/wake-signal.js';
 import {
   EXCLUSIVE,
@@ -8,12 +8,12 @@ import {
   type HolderInfo,
   type QueueStatus,
 } from '../contract/index.js';
-import { detailOf, isUnsent } from '../errors/lock.error.js';
+import { detailOf, isUnsent } from '../errors/lock-error.js';
 import type { Backend } from './backend.js';
 import { checkAcquired, inspected } from './check-answers.js';
-import type { EngineContext } from './engine.context.js';
+import type { EngineContext } from './engine-context.js';
 import { Lease } from './lease.js';
-import type { LockRequest } from './lock.request.js';
+import type { LockRequest } from './lock-request.js';
 import { ownerToken } from './owner-token.js';
 
 const MIN_POLL_MS = 1;

@@ -4,7 +4,7 @@ import type { Clock } from '../contract/index.js';
 import { LockShutdownError, LockUnavailableError } from '../errors/index.js';
 import type { Backend } from './backend.js';
 import type { Activity } from './grace-period.js';
-import type { LockCall } from './lock.request.js';
+import type { LockCall } from './lock-request.js';
 
 interface Candidate extends Queued<Candidate>, Activity {
   readonly keys: readonly string[];

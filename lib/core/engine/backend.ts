@@ -1,9 +1,9 @@
-import { keepAliveUntil } from '../../utils/keep-alive.js';
+import { keepAliveUntil } from '../../utils/clock.js';
 import { StoreUse, type LockStore, type StoreGuarantees } from '../contract/index.js';
 import { LockOptionsError } from '../errors/index.js';
-import { detailOf } from '../errors/lock.error.js';
+import { detailOf } from '../errors/lock-error.js';
 import type { ResolvedLockOptions } from '../options/index.js';
-import { LockEventHub } from './lock.events.js';
+import { LockEventHub } from './lock-events.js';
 
 /** A store with its name in the module. Opens the store once, and retries on the next use if opening fails. */
 export class Backend {

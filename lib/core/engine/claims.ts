@@ -1,11 +1,11 @@
+import { jitter } from '../../utils/backoff.js';
 import { sleep } from '../../utils/clock.js';
-import { jitter } from '../../utils/jitter.js';
 import { EXCLUSIVE, type AcquireRequest, type StoreHold, type Timer } from '../contract/index.js';
 import { LockShutdownError, LockUnavailableError } from '../errors/index.js';
-import { isRetryable } from '../errors/lock.error.js';
+import { isRetryable } from '../errors/lock-error.js';
 import type { Backend } from './backend.js';
 import { checkAcquired, inspected } from './check-answers.js';
-import type { EngineContext } from './engine.context.js';
+import type { EngineContext } from './engine-context.js';
 import { ownerToken } from './owner-token.js';
 
 const INITIAL_BACKOFF_MS = 50;

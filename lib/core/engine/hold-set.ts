@@ -4,10 +4,10 @@ import { LockLostError, LockOptionsError } from '../errors/index.js';
 import { parseDuration, type Duration } from '../options/duration.js';
 import type { Backend } from './backend.js';
 import type { Caller } from './caller.js';
+import type { EngineContext } from './engine-context.js';
 import type { Hold } from './hold.js';
 import type { HeldLock } from './lock.js';
 import { detachedOwner, encodeHandle } from './transfer.js';
-import type { EngineContext } from './engine.context.js';
 
 /**
  * Combines the holds of one call into one lock, which is lost as soon as any of them is. With `enabled: false` it has

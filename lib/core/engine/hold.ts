@@ -3,13 +3,13 @@ import { LockLostError, LockOptionsError, LockShutdownError, LockUnavailableErro
 import { parseDuration, type Duration } from '../options/duration.js';
 import type { Backend } from './backend.js';
 import type { Caller } from './caller.js';
-import type { EngineContext } from './engine.context.js';
+import type { EngineContext } from './engine-context.js';
 import type { Activity } from './grace-period.js';
 import { fencingToken } from './hand-off.js';
 import type { Lease, LeaseListener, Renewal } from './lease.js';
-import { about, type LockEventSubject } from './lock.events.js';
-import { limitOf, type LockRequest } from './lock.request.js';
-import type { HoldTrace } from './lock.telemetry.js';
+import { about, type LockEventSubject } from './lock-events.js';
+import { limitOf, type LockRequest } from './lock-request.js';
+import type { HoldTrace } from './lock-telemetry.js';
 import { ownerToken } from './owner-token.js';
 import { detachedOwner, requireTransfer, transfer } from './transfer.js';
 

@@ -3,11 +3,11 @@ import type { QueueStatus, Timer } from '../contract/index.js';
 import { LockShutdownError } from '../errors/index.js';
 import { Acquirer, MAX_SILENCE_MS } from './acquirer.js';
 import type { Backend } from './backend.js';
-import type { EngineContext } from './engine.context.js';
+import type { EngineContext } from './engine-context.js';
 import { canHandOff, canJoinGroup } from './hand-off.js';
 import { Hold, type HoldQueue } from './hold.js';
 import type { Lease } from './lease.js';
-import { limitOf } from './lock.request.js';
+import { limitOf } from './lock-request.js';
 import type { Refusal, Waiter, WaiterQueue } from './waiter.js';
 
 /** One acquisition in the store, for a permit waiter or for a group of readers that will share the lease. */

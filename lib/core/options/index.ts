@@ -1,5 +1,5 @@
 export * from './duration.js';
-export * from './lock.options.js';
+export * from './lock-options.js';
 export * from './options-and-body.js';
 export * from './read-options.js';
 export * from './resolve-options.js';

@@ -1,8 +1,8 @@
 import { EXCLUSIVE, modeOf, SHARED, type LockMode } from '../contract/index.js';
-import type { LockOptions, OnContended, ResolvedLockOptions } from './lock.options.js';
+import type { LockOptions, OnContended, ResolvedLockOptions } from './lock-options.js';
 import { refuseUnknown, requireOptions } from './read-options.js';
-import * as rules from './rules.js';
 import { optionError, type Rule, type RulesFor } from './rules.js';
+import * as rules from './rules.js';
 
 export const DEFAULT_LOCK_OPTIONS: ResolvedLockOptions = {
   mode: EXCLUSIVE,

@@ -1,8 +1,8 @@
 import type { FactoryProvider, Type } from '@nestjs/common';
 import type { LockStore } from '../../core/contract/index.js';
-import { checkStore, NestjsLockStore } from './nestjs-lock.store.js';
+import { checkStore, NestjsLockStore } from './nestjs-lock-store.js';
 
-export type { NestjsLockResult, NestjsLockStore } from './nestjs-lock.store.js';
+export type { NestjsLockResult, NestjsLockStore } from './nestjs-lock-store.js';
 
 /** The part of `LocksStorage` from `@nestjs/locks` that this package uses. */
 export interface LockSourceRegistry {

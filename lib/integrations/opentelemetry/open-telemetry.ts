@@ -1,10 +1,10 @@
 import type { Meter, Tracer } from '@opentelemetry/api';
-import type { LockTelemetry, LockTelemetrySource, LockTracer } from '../../core/engine/lock.telemetry.js';
+import type { LockTelemetry, LockTelemetrySource, LockTracer } from '../../core/engine/lock-telemetry.js';
 import { readOptions, rules, type RulesFor } from '../../core/options/index.js';
 import { loadApi } from './api.js';
 import { describeLocks } from './attributes.js';
-import { levelTracer, meterEvents } from './lock.meter.js';
-import { LockSpans } from './lock.spans.js';
+import { levelTracer, meterEvents } from './lock-meter.js';
+import { LockSpans } from './lock-spans.js';
 
 /** The options of {@link openTelemetry}. Providers are typed structurally, so no OpenTelemetry types are required. */
 export interface OpenTelemetryOptions {

@@ -1,2 +1,2 @@
-export { LockHealthIndicator } from './lock.health-indicator.js';
-export type { LockHealth, LockHealthOptions, LockStoreHealth } from './lock.health-indicator.js';
+export { LockHealthIndicator } from './lock-health-indicator.js';
+export type { LockHealth, LockHealthOptions, LockStoreHealth } from './lock-health-indicator.js';

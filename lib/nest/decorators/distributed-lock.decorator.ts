@@ -9,14 +9,14 @@ import {
   readsRequest,
   type KeySource,
 } from '../../core/keys/index.js';
-import { checkTemplates, show, durationUnitWarnings } from '../../core/options/index.js';
+import { checkTemplates, durationUnitWarnings, show } from '../../core/options/index.js';
 import { bindInterceptor, requireScope } from '../interceptors/interceptor-binding.js';
-import { LockScope } from '../interceptors/lock.scope.js';
+import { LockScope } from '../interceptors/lock-scope.js';
+import { addLockMetadata, type ReturnShape } from '../metadata/lock-metadata.js';
 import { BodyProbe } from './body-probe.js';
 import { checkDecoratorOptions, decoratedMethod, refuseBareUse } from './check-use.js';
-import type { DistributedLockOptions } from './distributed-lock.options.js';
+import type { DistributedLockOptions } from './distributed-lock-options.js';
 import { methodInfo } from './lock-key.decorator.js';
-import { addLockMetadata, type ReturnShape } from '../metadata/lock.metadata.js';
 import { lockedAsyncIterable } from './locked-async-iterable.js';
 import { LOCK_RUNTIME, LockRuntimeRef, type Method } from './locked-method.js';
 import { lockedObservable } from './locked-observable.js';

@@ -1,12 +1,12 @@
 import type { ExecutionContext } from '@nestjs/common';
 import type { ResolveKeys } from '../../core/keys/index.js';
-import type { LockRuntime } from '../../core/lock.runtime.js';
+import type { LockRuntime } from '../../core/lock-runtime.js';
 import { optionError, show, type ContendedInfo, type LockOptions } from '../../core/options/index.js';
-import { LockScope } from '../interceptors/lock.scope.js';
+import { LockScope } from '../interceptors/lock-scope.js';
+import { isEndless } from '../metadata/lock-metadata.js';
 import { injectedRef, RuntimeRef, runtimeSlot } from '../runtime-ref.js';
 import type { BodyProbe } from './body-probe.js';
-import type { ContendedCall } from './distributed-lock.options.js';
-import { isEndless } from '../metadata/lock.metadata.js';
+import type { ContendedCall } from './distributed-lock-options.js';
 
 export type Method = (this: unknown, ...args: never[]) => unknown;
 

@@ -2,7 +2,7 @@ import { AsyncResource } from 'node:async_hooks';
 import { types } from 'node:util';
 import { isObservable, Observable, takeWhile } from 'rxjs';
 import { optionError } from '../../core/options/index.js';
-import type { ReturnShape } from '../metadata/lock.metadata.js';
+import type { ReturnShape } from '../metadata/lock-metadata.js';
 import { lockedCall, type LockedMethod, type Method } from './locked-method.js';
 
 /** Holds the lock until the method's promise has settled or, for a handler, until its scope has ended. */

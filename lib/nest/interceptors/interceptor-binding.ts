@@ -2,9 +2,9 @@
 import 'reflect-metadata';
 import { UseInterceptors, type CallHandler, type ExecutionContext } from '@nestjs/common';
 import type { Observable } from 'rxjs';
-import { locksOf } from '../metadata/lock.metadata.js';
+import { locksOf } from '../metadata/lock-metadata.js';
+import { LockScope } from './lock-scope.js';
 import { LockInterceptor } from './lock.interceptor.js';
-import { LockScope } from './lock.scope.js';
 
 /** The metadata that `@UseInterceptors()` writes. */
 const INTERCEPTORS = '__interceptors__';

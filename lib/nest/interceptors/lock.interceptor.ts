@@ -1,9 +1,9 @@
 import { AsyncResource } from 'node:async_hooks';
 import { Injectable, type CallHandler, type ExecutionContext, type NestInterceptor } from '@nestjs/common';
 import { Observable, Subscription, takeWhile, type Subscriber } from 'rxjs';
-import { isLockException } from '../../core/errors/lock.error.js';
-import { isEndless } from '../metadata/lock.metadata.js';
-import { LockScope } from './lock.scope.js';
+import { isLockException } from '../../core/errors/lock-error.js';
+import { isEndless } from '../metadata/lock-metadata.js';
+import { LockScope } from './lock-scope.js';
 import { exceptionFor, sendsEveryValue } from './transports.js';
 
 /**

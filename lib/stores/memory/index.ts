@@ -1,2 +1,2 @@
-export { memoryStore, type MemoryStoreOptions } from './memory.store.js';
-export { memoryRecords, type MemoryRecordsOptions } from './memory.records.js';
+export { memoryStore, type MemoryStoreOptions } from './memory-store.js';
+export { memoryRecords, type MemoryRecordsOptions } from './memory-records.js';

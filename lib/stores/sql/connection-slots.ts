@@ -1,8 +1,7 @@
-import { Backlog } from '../../utils/backlog.js';
 import { onAbort } from '../../utils/cancellation.js';
-import type { Queued } from '../../utils/fifo.js';
-import { clearDeadline, setDeadline, type Expirable } from '../shared/deadline.js';
-import { droppedError, type Priority, type Turn } from './sql.connection.js';
+import { Backlog, type Queued } from '../../utils/fifo.js';
+import { clearDeadline, setDeadline, type Expirable } from '../common/deadline.js';
+import { droppedError, type Priority, type Turn } from './sql-connection.js';
 
 /** Calls are served in the order of arrival until one has waited this long. */
 const OVERLOAD_MS = 100;

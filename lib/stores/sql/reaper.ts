@@ -1,7 +1,7 @@
 import { systemClock } from '../../core/contract/index.js';
 import { inBackground } from '../../utils/async-context.js';
 import { WakeSignal } from '../../utils/wake-signal.js';
-import type { SessionId } from './sql.connection.js';
+import type { SessionId } from './sql-connection.js';
 
 /** A terminated session usually ends within this time. */
 const INITIAL_BACKOFF_MS = 5;

@@ -1,11 +1,11 @@
 import type { StoreGuarantees } from '../../core/contract/index.js';
 import { isLockError, LockErrorCode, LockStoreError } from '../../core/errors/index.js';
+import type { LockTables } from '../../sql/table-names.js';
 import type { SchemaFeature, ServerDdl, TableSet } from '../../sql/tables/declaration.js';
 import { ensureTables, faultOf } from '../../sql/tables/ensure-tables.js';
 import type { TableUser } from '../../sql/tables/table-errors.js';
-import type { LockTables } from '../../sql/table-names.js';
-import { notOpenError } from '../shared/store-state.js';
-import type { RunSql, SqlPool, StatementLimits } from './sql.connection.js';
+import { notOpenError } from '../common/store-errors.js';
+import type { RunSql, SqlPool, StatementLimits } from './sql-connection.js';
 
 /** The guarantees that all PostgreSQL and MySQL modes have in common. */
 export const SERVER_GUARANTEES = {

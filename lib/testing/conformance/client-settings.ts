@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import type { LockStore } from '../../core/contract/index.js';
-import { isApplicable } from './conformance.options.js';
-import type { ConformanceSuite } from './conformance.suite.js';
+import { isApplicable } from './conformance-options.js';
+import type { ConformanceSuite } from './conformance-suite.js';
 
 const HOLDS = 8;
 

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import type { ConformanceSuite } from './conformance.suite.js';
+import type { ConformanceSuite } from './conformance-suite.js';
 
 export function closing(suite: ConformanceSuite): void {
   suite.stores('closing', ({ test }) => {

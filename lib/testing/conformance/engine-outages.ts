@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
-import { LockErrorCode, isLockError } from '../../core/errors/index.js';
+import { isLockError, LockErrorCode } from '../../core/errors/index.js';
 import { rejection, succeeds } from './assertions.js';
-import type { ConformanceSuite } from './conformance.suite.js';
+import type { ConformanceSuite } from './conformance-suite.js';
 import { OUTAGES } from './outages.js';
 
 export function engineOutages(suite: ConformanceSuite): void {

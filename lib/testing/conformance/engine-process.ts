@@ -2,9 +2,9 @@ import type { LockStore } from '../../core/contract/index.js';
 import type { Backend } from '../../core/engine/backend.js';
 import { DEFAULT_HAND_OFF } from '../../core/engine/hand-off.js';
 import type { Hold } from '../../core/engine/hold.js';
-import { LockEngine } from '../../core/engine/lock.engine.js';
-import type { LockEvents } from '../../core/engine/lock.events.js';
-import type { BodyCall, LockRequest } from '../../core/engine/lock.request.js';
+import { LockEngine } from '../../core/engine/lock-engine.js';
+import type { LockEvents } from '../../core/engine/lock-events.js';
+import type { BodyCall, LockRequest } from '../../core/engine/lock-request.js';
 import type { Lock } from '../../core/engine/lock.js';
 
 /** Longer than any test. */

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import * as clock from 'node:process';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { LockErrorCode, isLockError } from '../../core/errors/index.js';
+import { isLockError, LockErrorCode } from '../../core/errors/index.js';
 import { rejection, succeeds } from './assertions.js';
-import type { ConformanceSuite } from './conformance.suite.js';
+import type { ConformanceSuite } from './conformance-suite.js';
 import { createHistoryChecker } from './history-checker.js';
 
 /** Behaviour that depends on both the engine and the store. The engine's own logic is tested in virtual time. */

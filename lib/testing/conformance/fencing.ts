@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import type { StoreHold } from '../../core/contract/index.js';
 import { succeeds } from './assertions.js';
-import type { ConformanceSuite } from './conformance.suite.js';
+import type { ConformanceSuite } from './conformance-suite.js';
 
 export function fencing(suite: ConformanceSuite): void {
   const { fencing: reach, expiry } = suite.guarantees;

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import type { StoreHold } from '../../core/contract/index.js';
 import { assertHolder } from './assertions.js';
-import type { ConformanceSuite } from './conformance.suite.js';
+import type { ConformanceSuite } from './conformance-suite.js';
 
 const LONG = 'long/'.repeat(2_048);
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import type { LockStore, RenewOutcome, StoreHold } from '../../core/contract/index.js';
-import type { ConformanceSuite } from './conformance.suite.js';
+import type { ConformanceSuite } from './conformance-suite.js';
 
 export function leases(suite: ConformanceSuite): void {
   if (suite.guarantees.expiry !== 'lease') return;

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { EXCLUSIVE, modeOf, SHARED, type LockMode, type LockStore, type StoreHold } from '../../core/contract/index.js';
 import { ownerToken } from '../../core/engine/owner-token.js';
-import type { ConformanceContext } from './conformance.context.js';
-import type { ConformanceSuite } from './conformance.suite.js';
+import type { ConformanceContext } from './conformance-context.js';
+import type { ConformanceSuite } from './conformance-suite.js';
 
 /**
  * Tests the shared and permit modes, if the store supports them. {@link LockMode} defines which modes are compatible.

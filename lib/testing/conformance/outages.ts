@@ -2,9 +2,9 @@ import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { LockErrorCode } from '../../core/errors/index.js';
 import { assertHolder, rejection, succeeds } from './assertions.js';
-import type { ConformanceContext } from './conformance.context.js';
-import { type ConformanceHooks, isApplicable } from './conformance.options.js';
-import type { ConformanceSuite } from './conformance.suite.js';
+import type { ConformanceContext } from './conformance-context.js';
+import { isApplicable, type ConformanceHooks } from './conformance-options.js';
+import type { ConformanceSuite } from './conformance-suite.js';
 
 /** Not scaled, because no lease is involved: the test only waits for a refused connection. */
 const WAIT_MS = 2_000;

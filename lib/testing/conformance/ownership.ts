@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { ownerToken } from '../../core/engine/owner-token.js';
 import { assertHolder } from './assertions.js';
-import type { ConformanceSuite } from './conformance.suite.js';
+import type { ConformanceSuite } from './conformance-suite.js';
 
 /** Overrides the fields that change between two inspections. */
 const TIMES = { age: 0, remaining: 0 };

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { RecordStore, RecordWatch } from '../../core/contract/index.js';
-import { globalRunner, type ConformanceRunner } from './conformance.options.js';
+import { globalRunner, type ConformanceRunner } from './conformance-options.js';
 
 const TIMEOUT_MS = 30_000;
 const HOUR = 3_600_000;

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { clientSettings } from './client-settings.js';
 import { closing } from './closing.js';
-import { globalRunner, type ConformanceRunner, type StoreConformance } from './conformance.options.js';
-import { ConformanceSuite } from './conformance.suite.js';
-import { engine } from './engine.js';
+import { globalRunner, type ConformanceRunner, type StoreConformance } from './conformance-options.js';
+import { ConformanceSuite } from './conformance-suite.js';
 import { engineOutages } from './engine-outages.js';
+import { engine } from './engine.js';
 import { fencing } from './fencing.js';
 import { keys } from './keys.js';
 import { leases } from './leases.js';

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import type { LockStore, StoreHold } from '../../core/contract/index.js';
 import { ownerToken } from '../../core/engine/owner-token.js';
-import type { ConformanceContext } from './conformance.context.js';
-import type { ConformanceSuite } from './conformance.suite.js';
+import type { ConformanceContext } from './conformance-context.js';
+import type { ConformanceSuite } from './conformance-suite.js';
 
 /** Tests `transfer()`, on which `detach()` and `resume()` rely. */
 export function transfers(suite: ConformanceSuite): void {

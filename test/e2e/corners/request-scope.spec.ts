@@ -15,7 +15,7 @@ import {
 import { Test } from '@nestjs/testing';
 import { IdempotencyModule, Idempotent } from '../../../lib/idempotency/index.js';
 import { DistributedLock, LockInterceptor, LockModule } from '../../../lib/index.js';
-import { LockScope } from '../../../lib/nest/interceptors/lock.scope.js';
+import { LockScope } from '../../../lib/nest/interceptors/lock-scope.js';
 import { memoryRecords } from '../../../lib/stores/memory/index.js';
 import { listen } from './platforms.js';
 import { ErrorLog, lockModule } from './support.js';

@@ -1,6 +1,6 @@
 import { execFileSync } from 'node:child_process';
-import type { MysqlMode } from '../../../lib/stores/mysql/index.js';
-import type { PostgresMode } from '../../../lib/stores/postgres/index.js';
+import type { MysqlMode } from '../../../lib/stores/sql/mysql/index.js';
+import type { PostgresMode } from '../../../lib/stores/sql/postgres/index.js';
 import { binary } from '../../support/servers/binaries.mjs';
 import { EtcdCluster } from '../../support/servers/etcd-cluster.js';
 import { RedisCluster } from '../../support/servers/redis/redis-cluster.js';

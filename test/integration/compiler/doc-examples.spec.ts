@@ -5,7 +5,10 @@ import ts from 'typescript';
 import { around, examples, fragments, type Example, type Fragment } from '../../support/documentation.js';
 
 // Of packages that have none of their own.
-const DECLARATIONS = ['lib/stores/zookeeper/node-zookeeper-client.d.ts', 'test/support/other-packages.d.ts'];
+const DECLARATIONS = [
+  'lib/stores/coordination/zookeeper/node-zookeeper-client.d.ts',
+  'test/support/other-packages.d.ts',
+];
 const PRELUDE = 'test/support/example-prelude.ts';
 
 /** What else a page's examples take for granted, by names that may mean something else on another page. */

@@ -1,15 +1,11 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from '@jest/globals';
+import { ENTRY_POINTS } from '../../../scripts/entry-points.mjs';
 
-/** Folders below lib/stores that are parts of stores. */
-const PARTS = ['redis-client', 'shared', 'sql'];
+const stores = ENTRY_POINTS.filter(({ source }) => /^lib\/stores\/.+\//.test(source)).map(({ name }) => name);
 
-const stores = readdirSync('lib/stores', { withFileTypes: true })
-  .filter((entry) => entry.isDirectory() && !PARTS.includes(entry.name))
-  .map(({ name }) => name);
-
-test('finds the store folders', () => {
+test('finds the stores', () => {
   expect(stores).toEqual(expect.arrayContaining(['memory', 'redis', 'sqlite']));
 });
 

@@ -1,5 +1,5 @@
 import { expect, test } from '@jest/globals';
-import { LockEngine } from '../../../lib/core/engine/lock.engine.js';
+import { LockEngine } from '../../../lib/core/engine/lock-engine.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { manualClock } from '../../../lib/testing/index.js';
 

@@ -1,7 +1,7 @@
 // Tries to take one key in a worker thread, and tells whether it could.
 import { parentPort, workerData } from 'node:worker_threads';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
-import { sqliteStore } from '../../../lib/stores/sqlite/index.js';
+import { sqliteStore } from '../../../lib/stores/sql/sqlite/index.js';
 
 const { filename, index } = workerData as { readonly filename?: string; readonly index: number };
 const store = filename === undefined ? memoryStore() : sqliteStore({ filename });

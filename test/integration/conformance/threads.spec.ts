@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, test } from '@jest/globals';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
-import { sqliteStore } from '../../../lib/stores/sqlite/index.js';
+import { sqliteStore } from '../../../lib/stores/sql/sqlite/index.js';
 import { hasServer } from '../../support/servers/available.js';
 
 const folder = mkdtempSync(join(tmpdir(), 'lock-threads-'));

@@ -2,7 +2,7 @@ import { afterAll, expect, it } from '@jest/globals';
 import { Logger } from '@nestjs/common';
 import { DataSource, type QueryRunner } from 'typeorm';
 import { createLockService } from '../../../lib/index.js';
-import { postgresStore } from '../../../lib/stores/postgres/index.js';
+import { postgresStore } from '../../../lib/stores/sql/postgres/index.js';
 import { examples, runnable } from '../../support/documentation.js';
 import { sharedPostgres } from '../../support/servers/postgres-server.js';
 import { until } from '../../support/time.js';

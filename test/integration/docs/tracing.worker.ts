@@ -5,9 +5,9 @@ import { NestFactory } from '@nestjs/core';
 import { once } from 'node:events';
 import { createRequire } from 'node:module';
 import { LeaderElection, LockModule, LockService, type LockStore } from '../../../lib/index.js';
-import { mysqlStore } from '../../../lib/stores/mysql/index.js';
-import { postgresStore } from '../../../lib/stores/postgres/index.js';
-import { redisStore } from '../../../lib/stores/redis/index.js';
+import { redisStore } from '../../../lib/stores/redis/single-server/index.js';
+import { mysqlStore } from '../../../lib/stores/sql/mysql/index.js';
+import { postgresStore } from '../../../lib/stores/sql/postgres/index.js';
 import { examples, runnable } from '../../support/documentation.js';
 import { answerCalls } from '../../support/workers/answer-calls.js';
 

@@ -3,7 +3,7 @@ import { Injectable, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import pg from 'pg';
 import { IdempotencyModule, Idempotent } from '../../../lib/idempotency/index.js';
-import { postgresRecords } from '../../../lib/stores/postgres/index.js';
+import { postgresRecords } from '../../../lib/stores/sql/postgres/index.js';
 import { onceInTransaction } from '../../../lib/transaction/index.js';
 
 /** A point in a call at which its process can die. */

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll } from '@jest/globals';
 import pg from 'pg';
-import { postgresRecords, postgresStore, postgresSchema } from '../../../lib/stores/postgres/index.js';
+import { postgresRecords, postgresSchema, postgresStore } from '../../../lib/stores/sql/postgres/index.js';
 import { urlOf, type Address } from '../../support/orms/libraries.mjs';
 import { PostgresServer } from '../../support/servers/postgres-server.js';
 import { TIMEOUTS } from '../stores/sql.fixture.js';

@@ -4,7 +4,7 @@ import Database from 'better-sqlite3';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { sqliteRecords, sqliteStore, sqliteSchema } from '../../../lib/stores/sqlite/index.js';
+import { sqliteRecords, sqliteSchema, sqliteStore } from '../../../lib/stores/sql/sqlite/index.js';
 import { applicationTables, everyLibrary } from './features.js';
 
 const folder = mkdtempSync(join(tmpdir(), 'lock-libraries-'));

@@ -11,21 +11,21 @@ import {
   type NestjsLockResult,
   type NestjsLockStore,
 } from '../../../lib/integrations/nestjs-locks/index.js';
-import { etcdStore } from '../../../lib/stores/etcd/index.js';
+import { etcdStore } from '../../../lib/stores/coordination/etcd/index.js';
+import { zookeeperStore } from '../../../lib/stores/coordination/zookeeper/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
-import { mysqlStore } from '../../../lib/stores/mysql/index.js';
-import { postgresStore } from '../../../lib/stores/postgres/index.js';
-import { redisStore } from '../../../lib/stores/redis/index.js';
-import { redlockStore } from '../../../lib/stores/redlock/index.js';
-import { zookeeperStore } from '../../../lib/stores/zookeeper/index.js';
-import { sqliteStore } from '../../../lib/stores/sqlite/index.js';
+import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
+import { redisStore } from '../../../lib/stores/redis/single-server/index.js';
+import { mysqlStore } from '../../../lib/stores/sql/mysql/index.js';
+import { postgresStore } from '../../../lib/stores/sql/postgres/index.js';
+import { sqliteStore } from '../../../lib/stores/sql/sqlite/index.js';
 import { hasServer } from '../../support/servers/available.js';
-import { until } from '../../support/time.js';
 import { EtcdServer } from '../../support/servers/etcd-server.js';
 import { sharedMysql } from '../../support/servers/mysql-server.js';
-import { memoryProcess } from '../../support/workers/memory-process.js';
 import { sharedPostgres } from '../../support/servers/postgres-server.js';
 import { sharedRedis } from '../../support/servers/redis/redis-server.js';
+import { until } from '../../support/time.js';
+import { memoryProcess } from '../../support/workers/memory-process.js';
 
 const MONTH = 30 * 24 * 3_600_000;
 const TTL = 2_000;

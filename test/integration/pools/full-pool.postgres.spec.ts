@@ -4,8 +4,8 @@ import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/glob
 import mysql from 'mysql2/promise';
 import pg from 'pg';
 import type { LockStore, RecordStore } from '../../../lib/core/contract/index.js';
-import { mysqlRecords, mysqlStore } from '../../../lib/stores/mysql/index.js';
-import { postgresRecords, postgresStore } from '../../../lib/stores/postgres/index.js';
+import { mysqlRecords, mysqlStore } from '../../../lib/stores/sql/mysql/index.js';
+import { postgresRecords, postgresStore } from '../../../lib/stores/sql/postgres/index.js';
 import { hasServer } from '../../support/servers/available.js';
 import { sharedMysql } from '../../support/servers/mysql-server.js';
 import { sharedPostgres } from '../../support/servers/postgres-server.js';

@@ -7,9 +7,9 @@ import { join } from 'node:path';
 import pg from 'pg';
 import { DataSource } from 'typeorm';
 import { LockErrorCode } from '../../../lib/index.js';
-import { mysqlStore } from '../../../lib/stores/mysql/index.js';
-import { postgresStore } from '../../../lib/stores/postgres/index.js';
-import { sqliteStore } from '../../../lib/stores/sqlite/index.js';
+import { mysqlStore } from '../../../lib/stores/sql/mysql/index.js';
+import { postgresStore } from '../../../lib/stores/sql/postgres/index.js';
+import { sqliteStore } from '../../../lib/stores/sql/sqlite/index.js';
 import {
   mysqlHooks,
   mysqlOthers,
@@ -18,12 +18,12 @@ import {
   postgresOthers,
   postgresOwners,
 } from '../../support/orms/owners.mjs';
+import { hasServer } from '../../support/servers/available.js';
 import { sharedMysql } from '../../support/servers/mysql-server.js';
 import { sharedPostgres } from '../../support/servers/postgres-server.js';
 import { take } from '../../support/servers/redis/redis-requests.js';
-import { excludes, openStores } from './excludes.js';
-import { hasServer } from '../../support/servers/available.js';
 import { TIMEOUTS } from '../stores/sql.fixture.js';
+import { excludes, openStores } from './excludes.js';
 
 const { ends, endAll, opened } = openStores();
 

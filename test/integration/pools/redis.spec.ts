@@ -1,7 +1,7 @@
 import { afterAll, afterEach, beforeAll, expect, it } from '@jest/globals';
 import { Queue } from 'bullmq';
 import { Redis } from 'ioredis';
-import { redisStore } from '../../../lib/stores/redis/index.js';
+import { redisStore } from '../../../lib/stores/redis/single-server/index.js';
 import { keyvClient } from '../../support/orms/owners.mjs';
 import { RedisServer } from '../../support/servers/redis/redis-server.js';
 import { excludes, openStores } from './excludes.js';

@@ -1,8 +1,8 @@
 // Takes a lock in an SQL store, and closes the service when the standard input ends.
 import { text } from 'node:stream/consumers';
 import { createLockService } from '../../../lib/index.js';
-import { mysqlStore } from '../../../lib/stores/mysql/index.js';
-import { postgresStore } from '../../../lib/stores/postgres/index.js';
+import { mysqlStore } from '../../../lib/stores/sql/mysql/index.js';
+import { postgresStore } from '../../../lib/stores/sql/postgres/index.js';
 
 const [connection = '', table] = process.argv.slice(2);
 const store = (connection.startsWith('mysql') ? mysqlStore : postgresStore)({ connection, table });

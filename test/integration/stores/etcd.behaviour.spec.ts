@@ -9,19 +9,19 @@ import { afterAll, afterEach, beforeEach, describe, expect, it } from '@jest/glo
 import { Test } from '@nestjs/testing';
 import { Etcd3, type IKeyValue } from 'etcd3';
 import { LockModule, LockService } from '../../../lib/index.js';
-import { etcdStore, type EtcdLockStore, type EtcdStoreOptions } from '../../../lib/stores/etcd/index.js';
+import { EtcdDialect } from '../../../lib/stores/coordination/etcd/etcd-dialect.js';
+import { readEtcdOptions } from '../../../lib/stores/coordination/etcd/etcd-options.js';
+import { etcdStore, type EtcdLockStore, type EtcdStoreOptions } from '../../../lib/stores/coordination/etcd/index.js';
+import { QueueStore } from '../../../lib/stores/coordination/queue-store.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
-import { EtcdDialect } from '../../../lib/stores/etcd/etcd.dialect.js';
-import { readEtcdOptions } from '../../../lib/stores/etcd/etcd.options.js';
-import { QueueStore } from '../../../lib/stores/shared/queue/queue.store.js';
 import { failureOf } from '../../support/failure.js';
 import { CountedEtcd } from '../../support/fakes/counted-etcd.js';
 import { EtcdBackend } from '../../support/servers/etcd-backend.js';
 import { EtcdServer } from '../../support/servers/etcd-server.js';
 import { newOwner, request, take } from '../../support/servers/redis/redis-requests.js';
-import { nextTurn, until } from '../../support/time.js';
 import { TcpProxy } from '../../support/servers/tcp-proxy.js';
 import { TestEngine } from '../../support/test-engine.js';
+import { nextTurn, until } from '../../support/time.js';
 
 const backend = await EtcdBackend.start();
 const admin = new Etcd3({ hosts: backend.directUrl });

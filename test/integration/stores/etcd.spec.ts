@@ -1,5 +1,5 @@
 import { afterAll } from '@jest/globals';
-import { etcdStore } from '../../../lib/stores/etcd/index.js';
+import { etcdStore } from '../../../lib/stores/coordination/etcd/index.js';
 import { storeConformance } from '../../../lib/testing/index.js';
 import { EtcdBackend } from '../../support/servers/etcd-backend.js';
 import { REFUSED } from '../../support/servers/refused.js';

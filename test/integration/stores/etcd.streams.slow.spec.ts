@@ -5,13 +5,13 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, it } from '@jest/globals';
 import { Etcd3 } from 'etcd3';
-import { etcdStore, type EtcdLockStore, type EtcdStoreOptions } from '../../../lib/stores/etcd/index.js';
+import { etcdStore, type EtcdLockStore, type EtcdStoreOptions } from '../../../lib/stores/coordination/etcd/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { EtcdServer } from '../../support/servers/etcd-server.js';
 import { request, take } from '../../support/servers/redis/redis-requests.js';
-import { until } from '../../support/time.js';
 import { freePort } from '../../support/servers/redis/redis-server.js';
 import { ServerProcess } from '../../support/servers/server-process.js';
+import { until } from '../../support/time.js';
 
 const USER = { username: 'app', password: 'hunter2' };
 const key = 'a key';

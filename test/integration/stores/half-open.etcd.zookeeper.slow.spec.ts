@@ -1,8 +1,8 @@
 import { afterAll, expect, it } from '@jest/globals';
 import { Etcd3 } from 'etcd3';
 import type { LockStore } from '../../../lib/core/contract/index.js';
-import { etcdStore } from '../../../lib/stores/etcd/index.js';
-import { zookeeperStore } from '../../../lib/stores/zookeeper/index.js';
+import { etcdStore } from '../../../lib/stores/coordination/etcd/index.js';
+import { zookeeperStore } from '../../../lib/stores/coordination/zookeeper/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { EtcdBackend } from '../../support/servers/etcd-backend.js';
 import { take } from '../../support/servers/redis/redis-requests.js';

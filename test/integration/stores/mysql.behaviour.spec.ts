@@ -6,17 +6,22 @@ import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import callbackMysql from 'mysql2';
 import mysql, { type Connection, type Pool } from 'mysql2/promise';
 import type { LockStore } from '../../../lib/core/contract/index.js';
-import { LockEngine } from '../../../lib/core/engine/lock.engine.js';
-import { mysqlSchema, mysqlStore, type MysqlMode, type MysqlStoreOptions } from '../../../lib/stores/mysql/index.js';
-import { toLockError } from '../../../lib/stores/mysql/mysql.errors.js';
+import { LockEngine } from '../../../lib/core/engine/lock-engine.js';
+import {
+  mysqlSchema,
+  mysqlStore,
+  type MysqlMode,
+  type MysqlStoreOptions,
+} from '../../../lib/stores/sql/mysql/index.js';
+import { toLockError } from '../../../lib/stores/sql/mysql/mysql-errors.js';
 import { EngineProcess } from '../../../lib/testing/conformance/engine-process.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { compiled } from '../../support/compiled.js';
 import { MysqlBackend } from '../../support/servers/mysql-backend.js';
 import { MysqlServer, onMysql } from '../../support/servers/mysql-server.js';
+import { untilBlocked } from '../../support/servers/mysql-waits.js';
 import { newOwner, request, take } from '../../support/servers/redis/redis-requests.js';
 import { until } from '../../support/time.js';
-import { untilBlocked } from '../../support/servers/mysql-waits.js';
 import { HOUR, TIMEOUTS, untilQueued } from './sql.fixture.js';
 
 const MODES: readonly MysqlMode[] = ['table', 'row', 'named'];

@@ -1,10 +1,10 @@
 import { afterAll } from '@jest/globals';
-import { mysqlStore, type MysqlMode } from '../../../lib/stores/mysql/index.js';
 import type { StoreGuarantees } from '../../../lib/core/contract/index.js';
+import { mysqlStore, type MysqlMode } from '../../../lib/stores/sql/mysql/index.js';
 import { storeConformance } from '../../../lib/testing/index.js';
-import { mysqlSettings } from '../../support/servers/mysql-settings.js';
-import { MysqlBackend } from '../../support/servers/mysql-backend.js';
 import { migratedHooks, type HostedServer } from '../../support/servers/hosted-sql.js';
+import { MysqlBackend } from '../../support/servers/mysql-backend.js';
+import { mysqlSettings } from '../../support/servers/mysql-settings.js';
 import { REFUSED } from '../../support/servers/refused.js';
 
 const session: StoreGuarantees = {

@@ -1,7 +1,7 @@
 import { afterAll, describe, expect, it } from '@jest/globals';
 import mysql, { type Pool } from 'mysql2/promise';
 import type { LockStore, StoreHold } from '../../../lib/core/contract/index.js';
-import { mysqlRecords, mysqlStore, type MysqlStoreOptions, mysqlSchema } from '../../../lib/stores/mysql/index.js';
+import { mysqlRecords, mysqlSchema, mysqlStore, type MysqlStoreOptions } from '../../../lib/stores/sql/mysql/index.js';
 import { EngineProcess } from '../../../lib/testing/conformance/engine-process.js';
 import { lockInTransaction } from '../../../lib/transaction/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';

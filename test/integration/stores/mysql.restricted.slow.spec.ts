@@ -1,5 +1,5 @@
 import { afterAll } from '@jest/globals';
-import { mysqlRecords } from '../../../lib/stores/mysql/index.js';
+import { mysqlRecords } from '../../../lib/stores/sql/mysql/index.js';
 import { recordConformance } from '../../../lib/testing/index.js';
 import { hostedMysql, printedSchema } from '../../support/servers/hosted-sql.js';
 import { mysqlConformance } from './mysql.conformance.js';

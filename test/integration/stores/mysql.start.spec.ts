@@ -3,7 +3,12 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import mysql, { type Connection, type Pool, type PoolConnection } from 'mysql2/promise';
 import type { LockStore } from '../../../lib/core/contract/index.js';
-import { mysqlSchema, mysqlStore, type MysqlMode, type MysqlStoreOptions } from '../../../lib/stores/mysql/index.js';
+import {
+  mysqlSchema,
+  mysqlStore,
+  type MysqlMode,
+  type MysqlStoreOptions,
+} from '../../../lib/stores/sql/mysql/index.js';
 import { EngineProcess } from '../../../lib/testing/conformance/engine-process.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { MysqlBackend } from '../../support/servers/mysql-backend.js';

@@ -4,7 +4,7 @@ import { afterAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { createPool } from 'mysql2';
 import mysql, { type RowDataPacket } from 'mysql2/promise';
 import { LockErrorCode } from '../../../lib/core/errors/index.js';
-import { mysqlRecords, mysqlSchema, mysqlStore, type SchemaOptions } from '../../../lib/stores/mysql/index.js';
+import { mysqlRecords, mysqlSchema, mysqlStore, type SchemaOptions } from '../../../lib/stores/sql/mysql/index.js';
 import { lockInTransaction, onceInTransaction } from '../../../lib/transaction/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { failureOf } from '../../support/failure.js';

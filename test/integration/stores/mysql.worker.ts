@@ -1,6 +1,6 @@
 // A process that acquires a lock, reports that, and holds it until it is killed. See mysql.behaviour.spec.ts.
 import { randomBytes } from 'node:crypto';
-import { mysqlStore, type MysqlStoreOptions } from '../../../lib/stores/mysql/index.js';
+import { mysqlStore, type MysqlStoreOptions } from '../../../lib/stores/sql/mysql/index.js';
 
 const [options, key, ttl] = JSON.parse(process.argv[2]!) as [MysqlStoreOptions, string, number];
 const store = mysqlStore(options);

@@ -1,10 +1,10 @@
 import { afterAll } from '@jest/globals';
 import type { StoreGuarantees } from '../../../lib/core/contract/index.js';
-import { postgresStore } from '../../../lib/stores/postgres/index.js';
+import { postgresStore } from '../../../lib/stores/sql/postgres/index.js';
 import { storeConformance } from '../../../lib/testing/index.js';
+import { migratedHooks, type HostedServer } from '../../support/servers/hosted-sql.js';
 import { pgSettings } from '../../support/servers/pg-settings.js';
 import { PostgresBackend } from '../../support/servers/postgres-backend.js';
-import { migratedHooks, type HostedServer } from '../../support/servers/hosted-sql.js';
 import { REFUSED } from '../../support/servers/refused.js';
 
 interface Variant {

@@ -11,10 +11,10 @@ import {
 import { LockErrorCode } from '../../../lib/core/errors/index.js';
 import {
   postgresRecords,
+  postgresSchema,
   postgresStore,
   type PostgresStoreOptions,
-  postgresSchema,
-} from '../../../lib/stores/postgres/index.js';
+} from '../../../lib/stores/sql/postgres/index.js';
 import { lockInTransaction } from '../../../lib/transaction/index.js';
 import { hasServer } from '../../support/servers/available.js';
 import { PgBouncer } from '../../support/servers/pgbouncer.js';

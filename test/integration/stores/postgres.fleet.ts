@@ -1,5 +1,5 @@
 import { fork, type ChildProcess } from 'node:child_process';
-import type { PostgresMode } from '../../../lib/stores/postgres/index.js';
+import type { PostgresMode } from '../../../lib/stores/sql/postgres/index.js';
 import { compiled } from '../../support/compiled.js';
 import { WorkerProcess } from '../../support/workers/worker-process.js';
 

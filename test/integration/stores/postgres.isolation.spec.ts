@@ -1,5 +1,5 @@
 import { afterAll, expect, test } from '@jest/globals';
-import { postgresStore, type PostgresMode } from '../../../lib/stores/postgres/index.js';
+import { postgresStore, type PostgresMode } from '../../../lib/stores/sql/postgres/index.js';
 import { PostgresBackend } from '../../support/servers/postgres-backend.js';
 import { TestEngine } from '../../support/test-engine.js';
 import { TIMEOUTS } from './sql.fixture.js';

@@ -1,5 +1,5 @@
 import { afterAll, expect, it } from '@jest/globals';
-import { postgresStore } from '../../../lib/stores/postgres/index.js';
+import { postgresStore } from '../../../lib/stores/sql/postgres/index.js';
 import { fakeLockService } from '../../../lib/testing/index.js';
 import { PostgresBackend } from '../../support/servers/postgres-backend.js';
 

@@ -3,11 +3,11 @@ import { connect, createServer, type AddressInfo } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, expect, test } from '@jest/globals';
 import pg from 'pg';
-import { postgresStore, type PostgresStoreOptions } from '../../../lib/stores/postgres/index.js';
+import { postgresStore, type PostgresStoreOptions } from '../../../lib/stores/sql/postgres/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { PostgresServer } from '../../support/servers/postgres-server.js';
-import { until } from '../../support/time.js';
 import { TestEngine } from '../../support/test-engine.js';
+import { until } from '../../support/time.js';
 import { TIMEOUTS, untilQueued } from './sql.fixture.js';
 
 const server = await PostgresServer.start();

@@ -1,5 +1,5 @@
 import { afterAll } from '@jest/globals';
-import { postgresRecords } from '../../../lib/stores/postgres/index.js';
+import { postgresRecords } from '../../../lib/stores/sql/postgres/index.js';
 import { recordConformance } from '../../../lib/testing/index.js';
 import { hostedPostgres, printedSchema } from '../../support/servers/hosted-sql.js';
 import { postgresConformance } from './postgres.conformance.js';

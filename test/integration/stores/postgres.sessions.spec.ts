@@ -2,12 +2,12 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, expect, test } from '@jest/globals';
 import pg from 'pg';
 import { LockErrorCode } from '../../../lib/core/errors/index.js';
-import { postgresStore, type PostgresMode } from '../../../lib/stores/postgres/index.js';
-import { applySettings, setLimits } from '../../../lib/stores/postgres/session-settings.js';
+import { postgresStore, type PostgresMode } from '../../../lib/stores/sql/postgres/index.js';
+import { applySettings, setLimits } from '../../../lib/stores/sql/postgres/session-settings.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { PostgresBackend } from '../../support/servers/postgres-backend.js';
-import { until } from '../../support/time.js';
 import { TestEngine } from '../../support/test-engine.js';
+import { until } from '../../support/time.js';
 import { Fleet } from './postgres.fleet.js';
 import { TIMEOUTS } from './sql.fixture.js';
 

@@ -1,8 +1,8 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import pg from 'pg';
 import { ownerToken } from '../../../lib/core/engine/owner-token.js';
-import { postgresRecords, postgresStore } from '../../../lib/stores/postgres/index.js';
 import { keyHash } from '../../../lib/sql/key-hash.js';
+import { postgresRecords, postgresStore } from '../../../lib/stores/sql/postgres/index.js';
 import { hasServer } from '../../support/servers/binaries.mjs';
 import { PgBouncer } from '../../support/servers/pgbouncer.js';
 import { PostgresServer } from '../../support/servers/postgres-server.js';

@@ -8,7 +8,7 @@ import {
   postgresSchema,
   postgresStore,
   type SchemaOptions,
-} from '../../../lib/stores/postgres/index.js';
+} from '../../../lib/stores/sql/postgres/index.js';
 import { lockInTransaction, onceInTransaction } from '../../../lib/transaction/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { failureOf } from '../../support/failure.js';

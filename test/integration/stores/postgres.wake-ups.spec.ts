@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, expect, test } from '@jest/globals';
 import pg from 'pg';
 import type { LockStore } from '../../../lib/core/contract/index.js';
-import { postgresStore, type PostgresStoreOptions } from '../../../lib/stores/postgres/index.js';
+import { postgresStore, type PostgresStoreOptions } from '../../../lib/stores/sql/postgres/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { PostgresBackend } from '../../support/servers/postgres-backend.js';
 import { take } from '../../support/servers/redis/redis-requests.js';

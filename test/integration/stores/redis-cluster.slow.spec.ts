@@ -1,6 +1,6 @@
 import { afterAll, afterEach, describe, expect, test } from '@jest/globals';
 import type { LockStore } from '../../../lib/core/contract/index.js';
-import { redisStore } from '../../../lib/stores/redis/index.js';
+import { redisStore } from '../../../lib/stores/redis/single-server/index.js';
 import { storeConformance } from '../../../lib/testing/index.js';
 import { RedisClusterBackend } from '../../support/servers/redis/redis-cluster-backend.js';
 import {
@@ -9,8 +9,8 @@ import {
   type TestClusterClient,
 } from '../../support/servers/redis/redis-cluster-clients.js';
 import type { Address } from '../../support/servers/redis/redis-cluster.js';
-import { REFUSED } from '../../support/servers/refused.js';
 import { ALL_MAPPED } from '../../support/servers/redis/redis-settings.js';
+import { REFUSED } from '../../support/servers/refused.js';
 
 interface Variant {
   readonly family: ClusterFamily;

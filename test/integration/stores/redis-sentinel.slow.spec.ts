@@ -1,15 +1,15 @@
 import { afterAll, afterEach, describe } from '@jest/globals';
 import type { LockStore } from '../../../lib/core/contract/index.js';
-import { redisStore } from '../../../lib/stores/redis/index.js';
+import { redisStore } from '../../../lib/stores/redis/single-server/index.js';
 import { storeConformance } from '../../../lib/testing/index.js';
 import type { TestClient } from '../../support/servers/redis/redis-clients.js';
-import { ALL_MAPPED } from '../../support/servers/redis/redis-settings.js';
-import { REFUSED } from '../../support/servers/refused.js';
 import {
   connectBySentinel,
   RedisSentinelBackend,
   type SentinelSet,
 } from '../../support/servers/redis/redis-sentinel-backend.js';
+import { ALL_MAPPED } from '../../support/servers/redis/redis-settings.js';
+import { REFUSED } from '../../support/servers/refused.js';
 import { REDIS_GUARANTEES } from './redis.guarantees.js';
 
 interface Variant {

@@ -7,7 +7,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { inspect } from 'node:util';
 import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import type { LockStore } from '../../../lib/core/contract/index.js';
-import { redisStore } from '../../../lib/stores/redis/index.js';
+import { redisStore } from '../../../lib/stores/redis/single-server/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { failureOf } from '../../support/failure.js';
 import { documentedAcl } from '../../support/servers/redis/hosted-redis.js';
@@ -18,8 +18,8 @@ import {
   type TestClient,
 } from '../../support/servers/redis/redis-clients.js';
 import { NEVER, newOwner, request, take } from '../../support/servers/redis/redis-requests.js';
-import { until } from '../../support/time.js';
 import { RedisServer } from '../../support/servers/redis/redis-server.js';
+import { until } from '../../support/time.js';
 
 const FOR_SHARING = ['+hgetall', '+hset', '+hdel', '+lpush'];
 

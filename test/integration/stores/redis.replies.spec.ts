@@ -3,17 +3,17 @@ import { Redis as Ioredis6, Command as Command6 } from 'ioredis';
 import { Redis as Ioredis5, Command as Command5 } from 'ioredis5';
 import { createClient as createClient6 } from 'redis';
 import { createClient as createClient5 } from 'redis5';
-import { fencedKey } from '../../../lib/fencing/index.js';
 import type { LockStore } from '../../../lib/core/contract/index.js';
-import { redisStore, type RedisClient } from '../../../lib/stores/redis/index.js';
-import { redlockStore } from '../../../lib/stores/redlock/index.js';
+import { fencedKey } from '../../../lib/fencing/index.js';
+import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
+import { redisStore, type RedisClient } from '../../../lib/stores/redis/single-server/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
-import { ALL_MAPPED } from '../../support/servers/redis/redis-settings.js';
 import { clientFamilies, type ClientFamily, type TestClient } from '../../support/servers/redis/redis-clients.js';
 import { NEVER, newOwner, request, take } from '../../support/servers/redis/redis-requests.js';
-import { until } from '../../support/time.js';
 import { RedisServer } from '../../support/servers/redis/redis-server.js';
+import { ALL_MAPPED } from '../../support/servers/redis/redis-settings.js';
 import { TestEngine } from '../../support/test-engine.js';
+import { until } from '../../support/time.js';
 
 const servers: RedisServer[] = [];
 

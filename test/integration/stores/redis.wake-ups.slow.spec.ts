@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import type { LockStore } from '../../../lib/core/contract/index.js';
-import { redisStore } from '../../../lib/stores/redis/index.js';
-import { redlockStore } from '../../../lib/stores/redlock/index.js';
+import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
+import { redisStore } from '../../../lib/stores/redis/single-server/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import {
   clientFamilies,
@@ -10,9 +10,9 @@ import {
   type TestClient,
 } from '../../support/servers/redis/redis-clients.js';
 import { NEVER, request, take } from '../../support/servers/redis/redis-requests.js';
-import { until } from '../../support/time.js';
 import { RedisServer } from '../../support/servers/redis/redis-server.js';
 import { TcpProxy } from '../../support/servers/tcp-proxy.js';
+import { until } from '../../support/time.js';
 
 const servers: RedisServer[] = [];
 const admins: TestClient[] = [];

@@ -1,20 +1,20 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, describe, expect, it } from '@jest/globals';
 import type { AcquireResult, LockStore } from '../../../lib/core/contract/index.js';
-import { withdrawScript, voteScript } from '../../../lib/stores/redlock/redlock.scripts.js';
-import { clientFamilies } from '../../support/servers/redis/redis-clients.js';
+import { voteScript, withdrawScript } from '../../../lib/stores/redis/redlock/redlock-scripts.js';
 import { documentedAcl } from '../../support/servers/redis/hosted-redis.js';
+import { clientFamilies } from '../../support/servers/redis/redis-clients.js';
 import { NEVER, newOwner, request, take } from '../../support/servers/redis/redis-requests.js';
-import { until } from '../../support/time.js';
 import type { RedlockBackend, RedlockTestNode } from '../../support/servers/redis/redlock-backend.js';
 import {
   allFree,
   NODE_TIMEOUT,
   nodeFaults,
-  RedlockFixture,
   outcomeOf,
+  RedlockFixture,
 } from '../../support/servers/redis/redlock-fixture.js';
 import { TcpProxy } from '../../support/servers/tcp-proxy.js';
+import { until } from '../../support/time.js';
 
 const fixture = new RedlockFixture();
 afterEach(async () => {

@@ -1,6 +1,6 @@
 import { afterAll, afterEach } from '@jest/globals';
 import type { LockStore } from '../../../lib/core/contract/index.js';
-import { redlockStore } from '../../../lib/stores/redlock/index.js';
+import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
 import { storeConformance } from '../../../lib/testing/index.js';
 import { clientFamily, type TestClient } from '../../support/servers/redis/redis-clients.js';
 import { redisSettings } from '../../support/servers/redis/redis-settings.js';

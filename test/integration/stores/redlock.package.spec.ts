@@ -1,11 +1,11 @@
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { Redis } from 'ioredis';
 import type { LockStore, StoreHold } from '../../../lib/core/contract/index.js';
-import { redlockStore, type RedlockStoreOptions } from '../../../lib/stores/redlock/index.js';
+import { redlockStore, type RedlockStoreOptions } from '../../../lib/stores/redis/redlock/index.js';
 import { NEVER, newOwner, request, take } from '../../support/servers/redis/redis-requests.js';
-import { until } from '../../support/time.js';
 import { RedlockBackend } from '../../support/servers/redis/redlock-backend.js';
 import { packageRedlock, type PackageLock, type PackageOptions } from '../../support/servers/redis/redlock-package.js';
+import { until } from '../../support/time.js';
 
 let backend: RedlockBackend;
 let count = 0;

@@ -2,12 +2,12 @@ import { once } from 'node:events';
 import { createServer, type AddressInfo, type Socket } from 'node:net';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import type { LockStore } from '../../../lib/core/contract/index.js';
-import { etcdStore } from '../../../lib/stores/etcd/index.js';
-import { mysqlStore } from '../../../lib/stores/mysql/index.js';
-import { postgresStore } from '../../../lib/stores/postgres/index.js';
-import { redisStore } from '../../../lib/stores/redis/index.js';
-import { redlockStore } from '../../../lib/stores/redlock/index.js';
-import { zookeeperStore } from '../../../lib/stores/zookeeper/index.js';
+import { etcdStore } from '../../../lib/stores/coordination/etcd/index.js';
+import { zookeeperStore } from '../../../lib/stores/coordination/zookeeper/index.js';
+import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
+import { redisStore } from '../../../lib/stores/redis/single-server/index.js';
+import { mysqlStore } from '../../../lib/stores/sql/mysql/index.js';
+import { postgresStore } from '../../../lib/stores/sql/postgres/index.js';
 import { TestEngine } from '../../support/test-engine.js';
 
 // Accepts connections, and never replies.

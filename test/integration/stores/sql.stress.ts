@@ -3,7 +3,7 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { modeOf, type LockStore, type RecordStore } from '../../../lib/core/contract/index.js';
 import { ownerToken } from '../../../lib/core/engine/owner-token.js';
-import { within } from '../../../lib/stores/shared/bounded.js';
+import { within } from '../../../lib/stores/common/deadline.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { take } from '../../support/servers/redis/redis-requests.js';
 import type { TcpProxy } from '../../support/servers/tcp-proxy.js';

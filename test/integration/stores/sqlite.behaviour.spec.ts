@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { AcquireRequest, LockStore, QueueStatus, StoreHold } from '../../../lib/core/contract/index.js';
 import { LockOptionsError } from '../../../lib/core/errors/index.js';
-import { sqliteSchema, sqliteStore, type SqliteStoreOptions } from '../../../lib/stores/sqlite/index.js';
+import { sqliteSchema, sqliteStore, type SqliteStoreOptions } from '../../../lib/stores/sql/sqlite/index.js';
 import { until } from '../../support/time.js';
 import { HOUR, TIMEOUTS, untilQueued } from './sql.fixture.js';
 

@@ -161,7 +161,7 @@ describe('processes that share an SQLite file', () => {
     const script = join(folder, 'alone.mjs');
     writeFileSync(
       script,
-      `import { sqliteStore } from '${process.cwd()}/lib/stores/sqlite/index.ts';
+      `import { sqliteStore } from '${process.cwd()}/lib/stores/sql/sqlite/index.ts';
       const store = sqliteStore({ filename: '${filename}' });
       const { signal } = new AbortController();
       const request = { key: 'k', label: 'l', mode: { kind: 'exclusive', limit: 1 }, ttl: 500, wait: true, signal, onStatus: () => undefined };

@@ -1,7 +1,7 @@
 import { afterAll } from '@jest/globals';
 import Database from 'better-sqlite3';
 import type { LockStore } from '../../../lib/core/contract/index.js';
-import { sqliteStore, type SqliteDriver } from '../../../lib/stores/sqlite/index.js';
+import { sqliteStore, type SqliteDriver } from '../../../lib/stores/sql/sqlite/index.js';
 import { storeConformance } from '../../../lib/testing/index.js';
 import { SqliteBackend } from '../../support/servers/sqlite-backend.js';
 

@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import Database from 'better-sqlite3';
 import { LockErrorCode } from '../../../lib/core/errors/index.js';
-import { sqliteRecords, sqliteStore } from '../../../lib/stores/sqlite/index.js';
+import { sqliteRecords, sqliteStore } from '../../../lib/stores/sql/sqlite/index.js';
 import { onceInTransaction } from '../../../lib/transaction/index.js';
 import { failureOf } from '../../support/failure.js';
 import { printedSchema } from '../../support/servers/hosted-sql.js';

@@ -4,21 +4,21 @@ import { afterAll, afterEach, describe, expect, jest, test } from '@jest/globals
 import { ACL, createClient, type Client } from 'node-zookeeper-client';
 import type { LockStore } from '../../../lib/core/contract/index.js';
 import { LockErrorCode } from '../../../lib/core/errors/index.js';
-import { memoryStore } from '../../../lib/stores/memory/index.js';
 import {
   zookeeperStore,
   type ZookeeperLockStore,
   type ZookeeperStoreOptions,
-} from '../../../lib/stores/zookeeper/index.js';
-import type { ClientCalls } from '../../../lib/stores/zookeeper/zookeeper.client.js';
-import { keyNode } from '../../../lib/stores/zookeeper/zookeeper.names.js';
-import { kill, ownClient, patch } from '../../../lib/stores/zookeeper/zookeeper.own-client.js';
+} from '../../../lib/stores/coordination/zookeeper/index.js';
+import type { ClientCalls } from '../../../lib/stores/coordination/zookeeper/zookeeper-client.js';
+import { keyNode } from '../../../lib/stores/coordination/zookeeper/zookeeper-names.js';
+import { kill, ownClient, patch } from '../../../lib/stores/coordination/zookeeper/zookeeper-own-client.js';
+import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { newOwner, request, take } from '../../support/servers/redis/redis-requests.js';
-import { nextTurn, until } from '../../support/time.js';
 import { TcpProxy } from '../../support/servers/tcp-proxy.js';
-import { TestEngine } from '../../support/test-engine.js';
 import { connectedClient, ZookeeperBackend } from '../../support/servers/zookeeper-backend.js';
 import { TICK_TIME, ZookeeperServer } from '../../support/servers/zookeeper-server.js';
+import { TestEngine } from '../../support/test-engine.js';
+import { nextTurn, until } from '../../support/time.js';
 
 const backend = await ZookeeperBackend.start({
   config: ['enforceQuota=true'],

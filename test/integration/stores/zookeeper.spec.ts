@@ -1,8 +1,8 @@
 import { afterAll } from '@jest/globals';
-import { zookeeperStore } from '../../../lib/stores/zookeeper/index.js';
+import { zookeeperStore } from '../../../lib/stores/coordination/zookeeper/index.js';
 import { storeConformance } from '../../../lib/testing/index.js';
-import { ZookeeperBackend } from '../../support/servers/zookeeper-backend.js';
 import { REFUSED } from '../../support/servers/refused.js';
+import { ZookeeperBackend } from '../../support/servers/zookeeper-backend.js';
 import { TICK_TIME } from '../../support/servers/zookeeper-server.js';
 
 const backend = await ZookeeperBackend.start();

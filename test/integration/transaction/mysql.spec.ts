@@ -3,12 +3,12 @@ import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import mysql from 'mysql2/promise';
 import { LockErrorCode } from '../../../lib/core/errors/index.js';
-import { mysqlSchema } from '../../../lib/stores/mysql/index.js';
+import { mysqlSchema } from '../../../lib/stores/sql/mysql/index.js';
 import { lockInTransaction, LockTransactionError, type SqlAdapter } from '../../../lib/transaction/index.js';
 import { onMysql, SERVER_NAME, sharedMysql } from '../../support/servers/mysql-server.js';
+import { untilBlocked } from '../../support/servers/mysql-waits.js';
 import { TcpProxy } from '../../support/servers/tcp-proxy.js';
 import { incrementFromProcesses } from './counter.js';
-import { untilBlocked } from '../../support/servers/mysql-waits.js';
 
 let server: Awaited<ReturnType<typeof sharedMysql>>;
 const connections: mysql.Connection[] = [];

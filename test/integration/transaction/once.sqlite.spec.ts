@@ -3,7 +3,7 @@ import Database from 'better-sqlite3';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { sqliteSchema } from '../../../lib/stores/sqlite/index.js';
+import { sqliteSchema } from '../../../lib/stores/sql/sqlite/index.js';
 import { onceInTransaction } from '../../../lib/transaction/index.js';
 
 const folder = mkdtempSync(join(tmpdir(), 'once-'));

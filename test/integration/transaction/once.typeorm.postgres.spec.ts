@@ -1,7 +1,7 @@
 import { expect, it } from '@jest/globals';
 import { randomUUID } from 'node:crypto';
 import { DataSource, EntitySchema } from 'typeorm';
-import { postgresSchema } from '../../../lib/stores/postgres/index.js';
+import { postgresSchema } from '../../../lib/stores/sql/postgres/index.js';
 import { onceInTransaction } from '../../../lib/transaction/index.js';
 import { PostgresServer } from '../../support/servers/postgres-server.js';
 

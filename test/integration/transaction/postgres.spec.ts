@@ -2,14 +2,14 @@ import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { createHash, randomUUID } from 'node:crypto';
 import pg from 'pg';
 import { LockErrorCode } from '../../../lib/core/errors/index.js';
-import { postgresSchema } from '../../../lib/stores/postgres/index.js';
+import { postgresSchema } from '../../../lib/stores/sql/postgres/index.js';
 import { lockInTransaction, LockTransactionError } from '../../../lib/transaction/index.js';
-import { TcpProxy } from '../../support/servers/tcp-proxy.js';
+import { hasServer } from '../../support/servers/available.js';
 import { PgBouncer } from '../../support/servers/pgbouncer.js';
 import { sharedPostgres } from '../../support/servers/postgres-server.js';
-import { incrementFromProcesses } from './counter.js';
-import { hasServer } from '../../support/servers/available.js';
+import { TcpProxy } from '../../support/servers/tcp-proxy.js';
 import { until } from '../../support/time.js';
+import { incrementFromProcesses } from './counter.js';
 
 let server: Awaited<ReturnType<typeof sharedPostgres>>;
 const clients: pg.Client[] = [];

@@ -1,16 +1,16 @@
 import { Campaign } from '../../../lib/core/campaign.js';
-import { LockEngine } from '../../../lib/core/engine/lock.engine.js';
-import { LockRuntime } from '../../../lib/core/lock.runtime.js';
-import { readModuleOptions, type IdempotencyModuleOptions } from '../../../lib/idempotency/idempotency.options.js';
+import { LockEngine } from '../../../lib/core/engine/lock-engine.js';
+import { LockRuntime } from '../../../lib/core/lock-runtime.js';
+import { DEFAULT_LOCK_OPTIONS } from '../../../lib/core/options/index.js';
+import { readModuleOptions, type IdempotencyModuleOptions } from '../../../lib/idempotency/idempotency-options.js';
 import {
   IDEMPOTENCY_RUNTIME,
   IdempotencyRuntime,
   IdempotencyRuntimeRef,
-} from '../../../lib/idempotency/idempotency.runtime.js';
+} from '../../../lib/idempotency/idempotency-runtime.js';
+import { LockService } from '../../../lib/lock.service.js';
 import { LOCK_RUNTIME, LockRuntimeRef } from '../../../lib/nest/decorators/locked-method.js';
 import { Candidate, type Participant } from '../../../lib/nest/leaders/candidate.js';
-import { LockService } from '../../../lib/lock.service.js';
-import { DEFAULT_LOCK_OPTIONS } from '../../../lib/core/options/index.js';
 import type { Environment } from '../environment.js';
 import type { Host } from './host.js';
 import { StoreClient } from './store.client.js';

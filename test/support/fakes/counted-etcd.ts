@@ -1,5 +1,10 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { EtcdCallOptions, EtcdClient, EtcdStream, EtcdTxnReply } from '../../../lib/stores/etcd/etcd.client.js';
+import type {
+  EtcdCallOptions,
+  EtcdClient,
+  EtcdStream,
+  EtcdTxnReply,
+} from '../../../lib/stores/coordination/etcd/etcd-client.js';
 
 /** A client that counts what it is asked, and whose requests may get lost on their way. */
 export class CountedEtcd implements EtcdClient {

@@ -1,4 +1,9 @@
-import type { EtcdClient, EtcdKeepAliveReply, EtcdStream, EtcdTxnReply } from '../../../lib/stores/etcd/etcd.client.js';
+import type {
+  EtcdClient,
+  EtcdKeepAliveReply,
+  EtcdStream,
+  EtcdTxnReply,
+} from '../../../lib/stores/coordination/etcd/etcd-client.js';
 
 /** Answers as an etcd would with no keys, as soon as `held` lets it. */
 export class FakeEtcd implements EtcdClient {

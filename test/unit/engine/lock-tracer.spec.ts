@@ -1,8 +1,8 @@
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
-import { LockEngine } from '../../../lib/core/engine/lock.engine.js';
-import { LockRuntime } from '../../../lib/core/lock.runtime.js';
-import { LockService, type HoldTrace, type LockStore, type LockTracer } from '../../../lib/index.js';
+import { LockEngine } from '../../../lib/core/engine/lock-engine.js';
+import { LockRuntime } from '../../../lib/core/lock-runtime.js';
 import { DEFAULT_LOCK_OPTIONS } from '../../../lib/core/options/index.js';
+import { LockService, type HoldTrace, type LockStore, type LockTracer } from '../../../lib/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 
 let store: LockStore;

@@ -1,7 +1,7 @@
 import { expect, it } from '@jest/globals';
 import type { LockStore, RenewRequest } from '../../../lib/core/contract/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
-import { MemoryStore } from '../../../lib/stores/memory/memory.store.js';
+import { MemoryStore } from '../../../lib/stores/memory/memory-store.js';
 import { manualClock } from '../../../lib/testing/index.js';
 import { TestEngine } from '../../support/test-engine.js';
 

@@ -1,8 +1,8 @@
 import { expect, it } from '@jest/globals';
-import { failureOf } from '../../../lib/integrations/opentelemetry/lock.spans.js';
 import { codeOf } from '../../../lib/core/errors/error-code.js';
 import { LockShutdownError, LockUnavailableError } from '../../../lib/index.js';
-import { failureForTerminus10 } from '../../../lib/integrations/terminus/lock.health-indicator.js';
+import { failureOf } from '../../../lib/integrations/opentelemetry/lock-spans.js';
+import { failureForTerminus10 } from '../../../lib/integrations/terminus/lock-health-indicator.js';
 
 it('throws for a store that is down only with Terminus 10', async () => {
   class HealthCheckError extends Error {

@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
-import { resolveModuleOptions } from '../../../lib/lock-module.options.js';
 import { parseDuration } from '../../../lib/core/options/index.js';
 import { DEFAULT_LOCK_OPTIONS, resolveOptions } from '../../../lib/core/options/resolve-options.js';
+import { resolveModuleOptions } from '../../../lib/lock-module-options.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 
 const store = memoryStore();

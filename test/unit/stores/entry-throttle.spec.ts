@@ -1,5 +1,5 @@
 import { expect, test } from '@jest/globals';
-import { EntryThrottle } from '../../../lib/stores/shared/queue/entry-throttle.js';
+import { EntryThrottle } from '../../../lib/stores/coordination/entry-throttle.js';
 import { nextTurn } from '../../support/time.js';
 
 /** Starts `count` requests on a throttle that admits two. */

@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { Etcd3 } from 'etcd3';
-import { etcdStore, type EtcdStoreOptions } from '../../../lib/stores/etcd/index.js';
+import { etcdStore, type EtcdStoreOptions } from '../../../lib/stores/coordination/etcd/index.js';
 
 const hosts = 'http://localhost:2379';
 

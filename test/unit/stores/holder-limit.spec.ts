@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import fc from 'fast-check';
-import { blockersOf, holdersIn } from '../../../lib/stores/shared/holder-limit.js';
+import { blockersOf, holdersIn } from '../../../lib/stores/common/holder-limit.js';
 
 const SHARED = Infinity;
 

@@ -1,5 +1,5 @@
 import { expect, it } from '@jest/globals';
-import { findDatabase, requireSupportedVersion } from '../../../lib/stores/mysql/mysql.setup.js';
+import { findDatabase, requireSupportedVersion } from '../../../lib/stores/sql/mysql/mysql-setup.js';
 
 const server = (selected: string | null, folds: number) => () =>
   Promise.resolve({ rows: [{ selected, folds }], changes: 0 });

@@ -1,5 +1,5 @@
 import { expect, it } from '@jest/globals';
-import { toLockError } from '../../../lib/stores/mysql/mysql.errors.js';
+import { toLockError } from '../../../lib/stores/sql/mysql/mysql-errors.js';
 
 it.each([
   ['HANDSHAKE_SSL_ERROR', 'Client network socket disconnected before secure TLS connection was established', true],

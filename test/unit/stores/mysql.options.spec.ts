@@ -1,9 +1,9 @@
 import { afterEach, describe, expect, it } from '@jest/globals';
 import callbackMysql from 'mysql2';
 import mysql from 'mysql2/promise';
-import { mysqlSchema, mysqlStore, type MysqlStoreOptions } from '../../../lib/stores/mysql/index.js';
-import { readMysqlOptions } from '../../../lib/stores/mysql/mysql.options.js';
-import { addressOf } from '../../../lib/stores/sql/sql.options.js';
+import { mysqlSchema, mysqlStore, type MysqlStoreOptions } from '../../../lib/stores/sql/mysql/index.js';
+import { readMysqlOptions } from '../../../lib/stores/sql/mysql/mysql-options.js';
+import { addressOf } from '../../../lib/stores/sql/sql-options.js';
 
 const connection = 'mysql://user:hunter2@localhost/app';
 

@@ -1,9 +1,9 @@
 import { expect, test } from '@jest/globals';
 import pg from 'pg';
 import { LockErrorCode } from '../../../lib/core/errors/index.js';
-import { postgresSchema, postgresStore, type PostgresStoreOptions } from '../../../lib/stores/postgres/index.js';
-import { readPostgresOptions } from '../../../lib/stores/postgres/postgres.options.js';
-import { toLockError } from '../../../lib/stores/postgres/postgres.errors.js';
+import { postgresSchema, postgresStore, type PostgresStoreOptions } from '../../../lib/stores/sql/postgres/index.js';
+import { toLockError } from '../../../lib/stores/sql/postgres/postgres-errors.js';
+import { readPostgresOptions } from '../../../lib/stores/sql/postgres/postgres-options.js';
 
 const connection = 'postgres://app:s3cret@db.example:5433/shop';
 const pool = (max?: number) => new pg.Pool({ host: 'db.example', max });

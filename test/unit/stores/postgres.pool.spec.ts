@@ -3,8 +3,8 @@ import { setImmediate as turn } from 'node:timers/promises';
 import { beforeEach, expect, test } from '@jest/globals';
 import pg from 'pg';
 import { LockErrorCode } from '../../../lib/core/errors/index.js';
-import type { PgTemplate } from '../../../lib/stores/postgres/postgres.client.js';
-import { PgSessions } from '../../../lib/stores/postgres/postgres.pool.js';
+import type { PgTemplate } from '../../../lib/stores/sql/postgres/postgres-client.js';
+import { PgSessions } from '../../../lib/stores/sql/postgres/postgres-pool.js';
 
 const FATAL = Object.assign(new Error('terminating connection due to administrator command'), { code: '57P01' });
 

@@ -1,7 +1,7 @@
 import { expect, it, jest } from '@jest/globals';
 import { systemClock } from '../../../lib/core/contract/index.js';
-import { RecoveringDriver } from '../../../lib/stores/redis-client/recovering.driver.js';
-import type { RedisDriver } from '../../../lib/stores/redis-client/redis.driver.js';
+import { RecoveringDriver } from '../../../lib/stores/redis/client/recovering-driver.js';
+import type { RedisDriver } from '../../../lib/stores/redis/client/redis-driver.js';
 import { elapse } from '../../support/time.js';
 import { useVirtualTime } from '../../support/virtual-time.js';
 

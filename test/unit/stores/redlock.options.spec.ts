@@ -3,8 +3,8 @@ import { describe, expect, it } from '@jest/globals';
 import { Cluster, Redis } from 'ioredis';
 import pg from 'pg';
 import { createClient } from 'redis';
-import { redlockStore, type RedlockStoreOptions } from '../../../lib/stores/redlock/index.js';
-import { readRedlockOptions } from '../../../lib/stores/redlock/redlock.options.js';
+import { redlockStore, type RedlockStoreOptions } from '../../../lib/stores/redis/redlock/index.js';
+import { readRedlockOptions } from '../../../lib/stores/redis/redlock/redlock-options.js';
 
 const urls = ['redis://a', 'redis://b', 'redis://c'];
 const ioredis = () => new Redis({ lazyConnect: true });

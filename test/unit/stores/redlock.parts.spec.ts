@@ -1,7 +1,8 @@
 import { describe, expect, it } from '@jest/globals';
-import { QuorumCall } from '../../../lib/stores/redlock/quorum-call.js';
-import { PendingWithdrawals } from '../../../lib/stores/redlock/pending-withdrawals.js';
-import { NodeFailure } from '../../../lib/stores/redlock/redlock.node.js';
+import { LockStoreError } from '../../../lib/core/errors/index.js';
+import { PendingWithdrawals } from '../../../lib/stores/redis/redlock/pending-withdrawals.js';
+import { QuorumCall } from '../../../lib/stores/redis/redlock/quorum-call.js';
+import { NodeFailure } from '../../../lib/stores/redis/redlock/redlock-node.js';
 import {
   identityScript,
   inspectScript,
@@ -9,9 +10,8 @@ import {
   voteScript,
   type SeenVote,
   type VoteReply,
-} from '../../../lib/stores/redlock/redlock.scripts.js';
-import { contention, holderSeen, noQuorum } from '../../../lib/stores/redlock/redlock.verdict.js';
-import { LockStoreError } from '../../../lib/core/errors/index.js';
+} from '../../../lib/stores/redis/redlock/redlock-scripts.js';
+import { contention, holderSeen, noQuorum } from '../../../lib/stores/redis/redlock/redlock-verdict.js';
 import { until } from '../../support/time.js';
 
 const me = 'a'.repeat(32);

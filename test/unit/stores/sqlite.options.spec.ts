@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { LockOptionsError } from '../../../lib/core/errors/index.js';
-import { sqliteSchema, sqliteStore, type SqliteStoreOptions } from '../../../lib/stores/sqlite/index.js';
-import { readSqliteOptions } from '../../../lib/stores/sqlite/sqlite.options.js';
+import { sqliteSchema, sqliteStore, type SqliteStoreOptions } from '../../../lib/stores/sql/sqlite/index.js';
+import { readSqliteOptions } from '../../../lib/stores/sql/sqlite/sqlite-options.js';
 
 describe('the options of sqliteStore()', () => {
   const filename = '/tmp/locks.db';

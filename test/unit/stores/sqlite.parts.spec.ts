@@ -1,9 +1,9 @@
 import { describe, expect, it, jest } from '@jest/globals';
 import { LockOptionsError, LockStoreError } from '../../../lib/core/errors/index.js';
-import { loadDriver } from '../../../lib/stores/sqlite/sqlite.driver.js';
-import { pollDelay } from '../../../lib/stores/sql/table/table.waiters.js';
-import { retryWhileBusy } from '../../../lib/stores/sqlite/sqlite.connection.js';
-import { isBusy, resultCode, toLockError } from '../../../lib/stores/sqlite/sqlite.errors.js';
+import { retryWhileBusy } from '../../../lib/stores/sql/sqlite/sqlite-connection.js';
+import { loadDriver } from '../../../lib/stores/sql/sqlite/sqlite-driver.js';
+import { isBusy, resultCode, toLockError } from '../../../lib/stores/sql/sqlite/sqlite-errors.js';
+import { pollDelay } from '../../../lib/stores/sql/table/table-waiters.js';
 import { useVirtualTime } from '../../support/virtual-time.js';
 
 useVirtualTime();

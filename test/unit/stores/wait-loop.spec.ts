@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import type { AcquireRequest, StoreHold } from '../../../lib/core/contract/index.js';
-import { waitLoop, type Attempt } from '../../../lib/stores/shared/wait-loop.js';
-import { jitter } from '../../../lib/utils/jitter.js';
+import { waitLoop, type Attempt } from '../../../lib/stores/common/wait-loop.js';
+import { jitter } from '../../../lib/utils/backoff.js';
 import { WakeSignal } from '../../../lib/utils/wake-signal.js';
 import { useVirtualTime } from '../../support/virtual-time.js';
 

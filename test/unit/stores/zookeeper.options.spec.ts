@@ -1,9 +1,9 @@
 import { inspect } from 'node:util';
 import { describe, expect, it } from '@jest/globals';
 import { ACL, createClient } from 'node-zookeeper-client';
-import { zookeeperStore, type ZookeeperStoreOptions } from '../../../lib/stores/zookeeper/index.js';
-import { keyNode, queueOf } from '../../../lib/stores/zookeeper/zookeeper.names.js';
-import { readZookeeperOptions } from '../../../lib/stores/zookeeper/zookeeper.options.js';
+import { zookeeperStore, type ZookeeperStoreOptions } from '../../../lib/stores/coordination/zookeeper/index.js';
+import { keyNode, queueOf } from '../../../lib/stores/coordination/zookeeper/zookeeper-names.js';
+import { readZookeeperOptions } from '../../../lib/stores/coordination/zookeeper/zookeeper-options.js';
 
 const connectionString = 'zk1:2181,zk2:2181/app';
 

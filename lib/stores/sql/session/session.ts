@@ -1,7 +1,7 @@
 import { systemClock, type LockMode, type StoreHold, type Timer } from '../../../core/contract/index.js';
 import { KeyMap } from '../../../utils/key-map.js';
-import type { SessionId, SqlConnection, StatementLimits } from '../sql.connection.js';
-import type { SessionQuery, SessionClaim, SessionDialect } from './session.dialect.js';
+import type { SessionId, SqlConnection, StatementLimits } from '../sql-connection.js';
+import type { SessionClaim, SessionDialect, SessionQuery } from './session-dialect.js';
 
 export interface SessionSettings extends StatementLimits {
   /** The value of the `mode` option, such as `row`. */

@@ -1,4 +1,4 @@
-import { droppedError, type Caller, type RunSql } from '../sql.connection.js';
+import { droppedError, type Caller, type RunSql } from '../sql-connection.js';
 import type { BlockedKeys } from './blocked-keys.js';
 
 const MAX_BATCH_SIZE = 128;

@@ -1,8 +1,8 @@
 import type { ListedKey, ListRequest, StoreGuarantees, StoreInspection } from '../../../core/contract/index.js';
-import type { Lease } from '../../shared/lease.hold.js';
-import { trackingUnsent } from '../../shared/store-state.js';
 import { keyHash, readableKey } from '../../../sql/key-hash.js';
 import { notUnderstood, readBigint, readNumber, readText, unlessNull } from '../../../sql/read-value.js';
+import type { Lease } from '../../common/lease-hold.js';
+import { trackingUnsent } from '../../common/store-errors.js';
 import {
   droppedError,
   type Caller,
@@ -12,8 +12,8 @@ import {
   type StatementLimits,
   type TablePush,
   type Turn,
-} from '../sql.connection.js';
-import { SqlRunner } from '../sql.runner.js';
+} from '../sql-connection.js';
+import { SqlRunner } from '../sql-runner.js';
 import { parameters, type Statement } from '../statement.js';
 import { SERVER_GUARANTEES } from '../table-setup.js';
 import { Batcher } from './batcher.js';
@@ -29,11 +29,11 @@ import type {
   Renewals,
   Swap,
   Ticket,
-} from './lock.table.js';
-import { holderOf, inspectShared, isSharedRow } from './shared.locks.js';
-import type { HashedClaim, HashedOwner, TableDialect } from './table.dialect.js';
-import { TableStore } from './table.store.js';
-import { ServerWaiters, type ServerPace } from './table.waiters.js';
+} from './lock-table.js';
+import { holderOf, inspectShared, isSharedRow } from './shared-locks.js';
+import type { HashedClaim, HashedOwner, TableDialect } from './table-dialect.js';
+import { TableStore } from './table-store.js';
+import { ServerWaiters, type ServerPace } from './table-waiters.js';
 
 type Values = Readonly<Record<string, unknown>>;
 type Release = Pick<Lease, 'key' | 'owner'>;

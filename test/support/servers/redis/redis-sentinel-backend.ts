@@ -2,10 +2,10 @@ import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Redis as Ioredis6 } from 'ioredis';
 import { Redis as Ioredis5 } from 'ioredis5';
-import type { RedisClient } from '../../../../lib/stores/redis/index.js';
+import type { RedisClient } from '../../../../lib/stores/redis/single-server/index.js';
 import type { ConformanceHooks } from '../../../../lib/testing/index.js';
-import { createSentinel } from './node-redis.js';
 import { proxyFaults } from '../proxy-faults.js';
+import { createSentinel } from './node-redis.js';
 import type { TestClient } from './redis-clients.js';
 import { RedisSentinel } from './redis-sentinel.js';
 

@@ -1,10 +1,10 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { redisStore, type RedisStoreOptions } from '../../../../lib/stores/redis/index.js';
+import { redisStore, type RedisStoreOptions } from '../../../../lib/stores/redis/single-server/index.js';
+import { TestEngine } from '../../test-engine.js';
 import type { TestClient } from './redis-clients.js';
 import { ask } from './redis-sentinel-ask.js';
 import { connectBySentinel, type SentinelClientSettings } from './redis-sentinel-backend.js';
 import type { RedisSentinel, RedisSentinelNode } from './redis-sentinel.js';
-import { TestEngine } from '../../test-engine.js';
 
 const COMMAND_TIMEOUT = 1_500;
 

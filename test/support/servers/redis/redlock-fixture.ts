@@ -1,9 +1,9 @@
 import { Redis } from 'ioredis';
 import type { LockStore } from '../../../../lib/core/contract/index.js';
-import { redlockStore, type RedlockStoreOptions } from '../../../../lib/stores/redlock/index.js';
-import { RedlockBackend, type RedlockTestNode } from './redlock-backend.js';
-import { until } from '../../time.js';
+import { redlockStore, type RedlockStoreOptions } from '../../../../lib/stores/redis/redlock/index.js';
 import { TestEngine } from '../../test-engine.js';
+import { until } from '../../time.js';
+import { RedlockBackend, type RedlockTestNode } from './redlock-backend.js';
 
 /** In ms: survives a stall of one second. */
 export const NODE_TIMEOUT = 1_500;

@@ -1,0 +1,339 @@
+/** The guarantees of a store, as returned by `LockService.guarantees()`. */
+export interface StoreGuarantees {
+  /** Whether the store itself verifies the owner token on renewal and release. */
+  readonly ownership: boolean;
+  /**
+   * The scope in which fencing tokens increase: across all keys (`global`), or within each key (`per-key`). `none`
+   * means that the store issues no tokens.
+   */
+  readonly fencing: 'global' | 'per-key' | 'none';
+  /** Whether a granted lock survives a failover to another node. */
+  readonly survivesFailover: boolean;
+  /** Whether waiting processes acquire the key in arrival order. */
+  readonly fifo: boolean;
+  /**
+   * The scope of mutual exclusion: one thread, one process, the processes of one host, or every process that can reach
+   * the store.
+   */
+  readonly reach: 'thread' | 'process' | 'host' | 'network';
+  /**
+   * How the lock of a crashed holder ends.
+   *
+   * - `lease`: when its `ttl` elapses.
+   * - `session`: when the process has been silent for the session timeout. A session survives a reconnection.
+   * - `connection`: when the connection that acquired it closes.
+   */
+  readonly expiry: 'lease' | 'session' | 'connection';
+  /** How a waiting process learns that the key is free. `push` also polls slowly, in case a notification is lost. */
+  readonly wakeUp: 'push' | 'poll';
+}
+
+/**
+ * The number of low bits of a fencing token that count local hand-offs. With a microsecond timestamp above them, a
+ * token fits a signed 64-bit column until 2255.
+ */
+export const HAND_OFF_BITS = 10n;
+
+/**
+ * The mode in which a key is locked. A store lists the kinds that it supports in {@link LockStore.modes}.
+ *
+ * One rule covers all kinds: a request is granted if no earlier request is waiting, and the number of holders would not
+ * exceed the `limit` of any of them. An exclusive lock is a single permit. Shared holders and permit holders exclude
+ * each other, because one shared hold can represent many readers in a process.
+ */
+export interface LockMode {
+  readonly kind: 'exclusive' | 'shared' | 'permits';
+  /**
+   * The maximum number of concurrent holders, including this one: 1 for `exclusive`, `Infinity` for `shared`, or the
+   * number of permits.
+   */
+  readonly limit: number;
+}
+
+export const EXCLUSIVE: LockMode = Object.freeze({ kind: 'exclusive', limit: 1 });
+export const SHARED: LockMode = Object.freeze({ kind: 'shared', limit: Infinity });
+
+/** Returns the mode that admits at most `limit` holders. A limit of 1 is exclusive, and `Infinity` is shared. */
+export function modeOf(limit: number): LockMode {
+  if (limit === 1) return EXCLUSIVE;
+  return limit === Infinity ? SHARED : { kind: 'permits', limit };
+}
+
+/** What the store knows about the holder of a contended key. */
+export interface HolderInfo {
+  /** The label of the holding process: its `instance` option, or its host name and process id. */
+  readonly label?: string;
+  /** Milliseconds until the lease ends unless it is renewed. Absent where the store has no lease. */
+  readonly remaining?: number;
+}
+
+/** The status that a store reports while a request is waiting. */
+export type QueueStatus =
+  | {
+      readonly kind: 'contended';
+      readonly holder?: HolderInfo | undefined;
+      /** `false` if the request has been refused, but is not in the store's queue yet. */
+      readonly queued?: boolean;
+    }
+  | { readonly kind: 'unreachable'; readonly cause: unknown };
+
+/** The argument of {@link LockStore.acquire}. */
+export interface AcquireRequest {
+  /** A non-empty, well-formed string. Keys must be compared exactly, code unit by code unit. */
+  readonly key: string;
+  /** The owner token: 32 random lower-case hexadecimal digits, unique to this acquisition. */
+  readonly owner: string;
+  /** The label of the requesting process, which {@link LockStore.inspect} reports as the holder. */
+  readonly label: string;
+  /** The lock mode. Its kind is always one of {@link LockStore.modes}. */
+  readonly mode: LockMode;
+  /** The lease time in ms. */
+  readonly ttl: number;
+  /**
+   * Whether to wait for the key. If `false`, the store makes exactly one attempt and creates no queue entry. If `true`,
+   * it queues the request until it is granted or `signal` aborts; a store without a queue returns `acquired: false`,
+   * and the engine polls.
+   */
+  readonly wait: boolean;
+  /**
+   * Aborts when no caller is waiting any longer. `acquire()` should then resolve or reject promptly, and drop what it has
+   * not sent yet.
+   */
+  readonly signal: AbortSignal;
+  /**
+   * Reports the status during the wait, and must do so when the wait begins: a call with several keys then gives up
+   * its later keys. The last status decides whether a timeout counts as contention or as an outage.
+   */
+  onStatus(status: QueueStatus): void;
+}
+
+/** A change of the owner of an exclusive lock. */
+export interface TransferRequest extends Pick<AcquireRequest, 'key' | 'owner' | 'label' | 'ttl'> {
+  /** The owner token that must hold the key now. */
+  readonly from: string;
+}
+
+/** The result of {@link LockStore.acquire}. If the outcome is unknown, the method rejects instead. */
+export type AcquireResult =
+  | { readonly acquired: true; readonly hold: StoreHold }
+  | {
+      /**
+       * Another owner holds the key. If the request had `wait: true`, the engine polls again with the same owner token.
+       */
+      readonly acquired: false;
+      readonly holder?: HolderInfo | undefined;
+      /**
+       * The delay before the engine polls again, in ms (at least 1). Default: a backoff from 50 to 500 ms, ± 25%. The
+       * engine polls sooner when this process releases the key or {@link HolderInfo.remaining} has elapsed, and once
+       * more shortly before a wait times out.
+       */
+      readonly retryIn?: number | undefined;
+    };
+
+/** A lock that the store has granted. */
+export interface StoreHold {
+  /** The key of the request. */
+  readonly key: string;
+  /** The owner token of the request. */
+  readonly owner: string;
+  /**
+   * The fencing token: below 2^53, and greater than every earlier token of this key. `undefined` if the store issues
+   * none.
+   */
+  readonly fence: bigint | undefined;
+  /**
+   * The time until which the lock is certainly valid, on the monotonic clock: the start of the request that acquired or
+   * last renewed it, plus the lease time, minus drift (see `leaseDeadline()`). The store advances it with each renewal
+   * of the lease or the session.
+   */
+  readonly validUntil: number;
+  /**
+   * Set by the engine. The store calls it once if it detects a loss, such as an expired session or a closed connection.
+   */
+  onLost?: ((cause: unknown) => void) | undefined;
+  /**
+   * Releases the key if this owner still holds it, and returns whether it did. Rejects if the outcome is unknown; the
+   * engine then calls {@link LockStore.abandon}.
+   */
+  release(): Promise<boolean>;
+}
+
+/** The outcome of one renewal. */
+export type RenewOutcome =
+  | 'renewed'
+  /** The owner no longer holds the key. A renewal must never re-create it. */
+  | 'lost'
+  /** The store did not confirm the renewal. The engine retries until the lease expires. */
+  | 'unknown';
+
+/** A request to renew one lease. */
+export interface RenewRequest {
+  /** The hold that {@link LockStore.acquire} returned. */
+  readonly hold: StoreHold;
+  /** The lease time in ms, from now. */
+  readonly ttl: number;
+}
+
+/** One holder of a key, as reported by {@link LockStore.inspect}. Fields that the store does not know are omitted. */
+export interface StoreHolder {
+  /** The holder's owner token. If it is omitted, `label` is required. */
+  readonly owner?: string | undefined;
+  /** The label of the holding process. */
+  readonly label?: string | undefined;
+  /** The time since the key was granted, in ms. */
+  readonly age?: number | undefined;
+  /** The time until the lease expires unless it is renewed, in ms. */
+  readonly remaining?: number | undefined;
+  /** The holder's fencing token. */
+  readonly fence?: bigint | undefined;
+}
+
+/** The state of a held key. The inherited fields describe its oldest holder. */
+export interface StoreInspection extends StoreHolder {
+  /** The number of processes that are queued for the key. */
+  readonly waiters?: number | undefined;
+  /** All holders, oldest first, if the key is held in shared or permit mode. */
+  readonly holders?: readonly StoreHolder[] | undefined;
+  /** The smallest {@link LockMode.limit} of the holders. Default 1. */
+  readonly limit?: number | undefined;
+}
+
+/** The argument of {@link LockStore.list}. */
+export interface ListRequest {
+  /** A prefix that the listed keys must start with. */
+  readonly prefix: string;
+  /** A non-empty prefix of keys that are not listed, and do not count towards the limit. */
+  readonly exclude?: string | undefined;
+  /** The maximum number of keys to return. */
+  readonly limit: number;
+}
+
+/** Whether a listing includes a key, if that is held. */
+export function isListed(key: string, { prefix, exclude }: ListRequest): boolean {
+  return key.startsWith(prefix) && !(exclude !== undefined && key.startsWith(exclude));
+}
+
+export interface ListedKey extends StoreInspection {
+  readonly key: string;
+}
+
+/**
+ * The interface that a lock backend implements.
+ *
+ * For each key, the engine runs at most one exclusive acquisition at a time; shared and permit acquisitions can be
+ * concurrent. It renews leases in batches, and cleans up after requests with an unknown outcome.
+ *
+ * A store must apply a timeout to each request, so that no method hangs on a dead server. It may throw any error, such as
+ * `LockStoreError`: the engine reports it as the `cause` of a `LockUnavailableError`. An error with `retryable: false`, such as a wrong
+ * password, ends a wait immediately.
+ */
+export interface LockStore {
+  /** The name of the backend, such as `redis` or `sqlite`. Used in messages. */
+  readonly name: string;
+  readonly guarantees: StoreGuarantees;
+  /**
+   * The store's mode and server for the start-up log, such as `mode row, db.internal:5432`. Must not contain secrets.
+   */
+  readonly description?: string | undefined;
+  /** The kinds of {@link LockMode} that the store supports. */
+  readonly modes: readonly LockMode['kind'][];
+
+  /**
+   * The maximum number of keys that one process can hold or wait for, if each needs a connection. Default: no limit.
+   */
+  readonly capacity?: number | undefined;
+
+  /**
+   * The maximum number of keys that one process can wait for, if each wait needs a connection. Default:
+   * {@link capacity}.
+   */
+  readonly waitCapacity?: number | undefined;
+
+  /**
+   * Warnings from `open()` about server settings under which locks can be lost, each with its fix. The module logs them
+   * at start-up.
+   */
+  readonly warnings?: readonly string[];
+
+  /**
+   * Set by the engine. The store calls it to report a problem found after `open()`, and again when the problem is
+   * resolved.
+   */
+  onWarning?: ((warning: string) => void) | undefined;
+
+  /**
+   * Connects, checks the configuration and permissions, and creates any missing tables or other objects. The engine
+   * calls it again after a failure. Must reject promptly if the store is closed in the meantime.
+   *
+   * @param onRetry called with each error after which the store retries
+   */
+  open(onRetry?: (cause: unknown) => void): Promise<void>;
+
+  /**
+   * Acquires a key. A repeated call with the same owner must find a grant whose reply was lost, and keep its position
+   * in the queue.
+   *
+   * The store may return a hold that was granted after `signal` aborted; the engine releases it. A rejection means that
+   * the outcome is unknown. The engine then calls {@link abandon}, which must take effect after every request that this
+   * call sent. It does not if the error has `unsent: true`, by which a store reports that this call sent nothing.
+   */
+  acquire(request: AcquireRequest): Promise<AcquireResult>;
+
+  /**
+   * Ensures that the owner neither holds the key nor is queued for it. Idempotent. Rejects if the outcome is unknown.
+   */
+  abandon(key: string, owner: string): Promise<void>;
+
+  /**
+   * Renews leases, and returns their outcomes in the same order. Stores that keep locks alive with a session omit this
+   * method, and advance {@link StoreHold.validUntil} themselves.
+   */
+  renew?(requests: readonly RenewRequest[]): Promise<RenewOutcome[]>;
+
+  /**
+   * Gives an exclusive lock to a new owner, with a new lease and a new fencing token, ahead of any waiter. The comparison of the owner and its
+   * replacement must be atomic, so that only one of two transfers from the same owner succeeds. Absent where locks end with a session or a
+   * connection; `detach()` and `resume()` are then refused.
+   *
+   * Unless it succeeds, the engine calls {@link abandon} for the new owner.
+   *
+   * @returns the new owner's hold, or `undefined` if `from` has no live lease of the key
+   */
+  transfer?(request: TransferRequest): Promise<StoreHold | undefined>;
+
+  /** Returns the holders of a key, or `undefined` if it is free. */
+  inspect(key: string): Promise<StoreInspection | undefined>;
+
+  /** Lists the keys that are currently held, in any order. Omitted if the store cannot list keys. */
+  list?(request: ListRequest): Promise<ListedKey[]>;
+
+  /** Removes all holders of a key, and grants it to the next waiter. Returns `false` if the key was free. */
+  forceRelease(key: string): Promise<boolean>;
+
+  /**
+   * Closes the connections that the store opened itself, but not clients that the application passed in. Leases remain
+   * until they expire.
+   *
+   * @param options with `keepHolds`, a session store should let sessions that hold a key expire instead of ending them.
+   *   A store may ignore it.
+   */
+  close(options?: { readonly keepHolds?: boolean }): Promise<void>;
+
+  /**
+   * Returns a new, unopened store with the same configuration. It is called for each application after the first that is given this
+   * object. Without it, applications share the object: each calls `open()`, and the last one to end calls `close()`.
+   */
+  duplicate?(): LockStore;
+}
+
+/**
+ * Returns the time until which a lease is certainly valid, on the same clock as `start`. As in the Redlock algorithm,
+ * it subtracts 1% of the ttl for clock drift and 2 ms for timer resolution.
+ *
+ * @param start the time at which the request that acquired or renewed the lease was sent, not when its reply arrived
+ * @param ttl the lease time in milliseconds
+ * @see https://redis.io/docs/latest/develop/use/patterns/distributed-locks/
+ */
+export function leaseDeadline(start: number, ttl: number): number {
+  return start + ttl - (ttl * 0.01 + 2);
+}

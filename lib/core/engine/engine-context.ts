@@ -1,0 +1,21 @@
+import type { WaitGroup } from '../../utils/wait-group.js';
+import type { Clock } from '../contract/index.js';
+import type { Cleaner } from './cleaner.js';
+import type { HandOffLimits } from './hand-off.js';
+import type { LockEventHub } from './lock-events.js';
+import type { LockTracer } from './lock-telemetry.js';
+import type { Watchdog } from './watchdog.js';
+
+/** The collaborators that all queues, holds and leases of one engine share. */
+export interface EngineContext {
+  readonly clock: Clock;
+  /** The name that stores show for this process. */
+  readonly label: string;
+  readonly handOff: HandOffLimits;
+  readonly events: LockEventHub;
+  readonly watchdog: Watchdog;
+  readonly cleaner: Cleaner;
+  /** Store operations that must finish before the stores are closed. */
+  readonly pending: WaitGroup;
+  tracer: LockTracer | undefined;
+}

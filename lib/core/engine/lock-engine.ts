@@ -1,0 +1,500 @@
+import { AsyncContext } from '../../utils/async-context.js';
+import { keepAliveUntil } from '../../utils/clock.js';
+import { KeyMap } from '../../utils/key-map.js';
+import { WaitGroup } from '../../utils/wait-group.js';
+import {
+  EXCLUSIVE,
+  systemClock,
+  type Clock,
+  type ListedKey,
+  type ListRequest,
+  type LockStore,
+  type StoreInspection,
+} from '../contract/index.js';
+import {
+  LockContendedError,
+  LockLostError,
+  LockOptionsError,
+  LockReentrancyError,
+  LockShutdownError,
+  LockUnavailableError,
+} from '../errors/index.js';
+import { Admission } from './admission.js';
+import { Backend } from './backend.js';
+import { CallChain } from './call-chain.js';
+import { Caller } from './caller.js';
+import { checkReleased, inspected } from './check-answers.js';
+import { Claims } from './claims.js';
+import { Cleaner } from './cleaner.js';
+import type { EngineContext } from './engine-context.js';
+import { GracePeriod, type Activity } from './grace-period.js';
+import type { HandOffLimits } from './hand-off.js';
+import { HoldSet } from './hold-set.js';
+import type { Hold } from './hold.js';
+import { KeyBatch } from './key-batch.js';
+import { KeyQueue } from './key-queue.js';
+import { Lease } from './lease.js';
+import { about, LockEventHub, type LockEventListener, type LockEventName } from './lock-events.js';
+import { LockHandle } from './lock-handle.js';
+import { limitOf, type BodyCall, type LockCall, type LockRequest } from './lock-request.js';
+import { guardedTracer, type LockTelemetrySource, type LockTracer, type StoreName } from './lock-telemetry.js';
+import type { Lock, LockBody } from './lock.js';
+import { ownerToken } from './owner-token.js';
+import { requireTransfer, transfer } from './transfer.js';
+import { Waiter } from './waiter.js';
+import { Watchdog } from './watchdog.js';
+
+export interface EngineOptions {
+  /** At least one store, by name. */
+  readonly stores: ReadonlyMap<string, LockStore>;
+  /** The name that stores show for this process. */
+  readonly label: string;
+  readonly handOff: HandOffLimits;
+  /** Default: the process's monotonic clock. */
+  readonly clock?: Clock | undefined;
+}
+
+/**
+ * Implements everything that is the same for all stores.
+ *
+ * A call takes its keys in order, and requests free keys together (`KeyBatch`). For each, a `Waiter` joins the `KeyQueue`, whose `Acquirer` obtains a `Lease` from the store. The waiter then
+ * becomes a `Hold`, and the holds of the call form its `HoldSet`.
+ */
+export class LockEngine implements LockTelemetrySource {
+  readonly clock: Clock;
+  readonly label: string;
+  readonly events = new LockEventHub();
+  readonly chain = new CallChain();
+  readonly claims: Claims;
+
+  readonly #context: EngineContext;
+  readonly #backends = new Map<string, Backend>();
+  readonly #queues = new Map<Backend, KeyMap<KeyQueue>>();
+  readonly #admissions = new Map<Backend, Admission>();
+  readonly #announcement = new AbortController();
+  readonly #tasks = new Set<Activity>();
+  readonly #currentTask = new AsyncContext<Activity>();
+  #gracePeriod: GracePeriod | undefined;
+  #isClosed = false;
+  /** A garbage-collected handle is reported but not released, because the work under its lock may still be running. */
+  readonly #handles = new FinalizationRegistry<Hold>((hold) => {
+    if (!hold.held) return;
+    this.events.emit('leaked', { ...about(hold.backend, hold.request), held: this.clock.now() - hold.acquiredAt });
+  });
+
+  constructor({ stores, label, handOff, clock = systemClock }: EngineOptions) {
+    this.clock = clock;
+    this.label = label;
+    this.#context = {
+      clock,
+      label,
+      handOff,
+      events: this.events,
+      watchdog: new Watchdog(clock),
+      cleaner: new Cleaner(clock),
+      pending: new WaitGroup(),
+      tracer: undefined,
+    };
+    this.claims = new Claims(this.#context);
+    for (const [name, store] of stores) {
+      const backend = new Backend(name, store, this.events);
+      this.#backends.set(name, backend);
+      this.#queues.set(backend, new KeyMap());
+      if (store.capacity !== undefined) this.#admissions.set(backend, new Admission(clock, backend, store.capacity));
+    }
+  }
+
+  get stores(): readonly StoreName[] {
+    return [...this.#backends.values()].map(({ name, store }) => ({ name, backend: store.name }));
+  }
+
+  /** Aborts when the application begins to shut down. Locks can still be acquired until the engine closes. */
+  get shutdownAnnounced(): AbortSignal {
+    return this.#announcement.signal;
+  }
+
+  /** Whether the caller runs under a lock or as a task, and is therefore part of work that has already started. */
+  get isNested(): boolean {
+    const task = this.#currentTask.get();
+    return this.chain.isLocked || (task !== undefined && this.#tasks.has(task));
+  }
+
+  /** The number of keys that this process holds or waits for. */
+  get queueCount(): number {
+    return this.#allQueues().length;
+  }
+
+  /** The holds that are neither released nor lost. */
+  get holds(): readonly Hold[] {
+    return this.#allQueues().flatMap((queue) => queue.holds);
+  }
+
+  /** The number of acquisitions and releases in flight. */
+  get pendingCount(): number {
+    return this.#context.pending.count;
+  }
+
+  /** @throws LockOptionsError if no store has that name */
+  backend(name: string, place: string): Backend {
+    const backend = this.#backends.get(name);
+    if (backend !== undefined) return backend;
+    const known = [...this.#backends.keys()].map((known) => `"${known}"`).join(', ');
+    throw new LockOptionsError(`${place}: there is no store "${name}"; the module has ${known}.`);
+  }
+
+  on<E extends LockEventName>(event: E, listener: LockEventListener<E>): () => void {
+    return this.events.on(event, listener);
+  }
+
+  trace(tracer: LockTracer): void {
+    this.#context.tracer = guardedTracer(tracer, (error) => this.events.onError?.(error, 'tracer'));
+  }
+
+  /** Opens all stores. If one fails, closes them and throws its error. */
+  async open(): Promise<void> {
+    const opened = await Promise.allSettled([...this.#backends.values()].map((backend) => backend.open()));
+    const failure = opened.find((result) => result.status === 'rejected');
+    if (failure === undefined) return;
+    await this.close(0);
+    throw failure.reason;
+  }
+
+  /**
+   * Runs a callback while holding the keys of a call. Only `onLost: 'throw'` can replace its result, and nothing
+   * replaces its error.
+   */
+  async run<T>(call: BodyCall<T>, body: LockBody<T>): Promise<T> {
+    let holds: HoldSet;
+    try {
+      holds = await this.acquireAll(call);
+    } catch (error) {
+      if (call.onContended !== undefined && error instanceof LockContendedError) return call.onContended(error);
+      throw error;
+    }
+
+    if (call.bodySignal !== undefined) holds.abortWith(call.bodySignal);
+    holds.beforeRelease = call.beforeRelease;
+    const scope = this.chain.open(holds);
+    const release = (): Promise<boolean> => {
+      scope.end();
+      return holds.release();
+    };
+    let result: T;
+    try {
+      // Other code may have blocked the event loop since the keys were granted.
+      holds.throwIfLost();
+      result = await scope.run(traced(holds, body));
+      // An interceptor can still roll back at this point, but not at the deferred release.
+      if (call.deferRelease !== undefined && !holds.held) enforceOnLost(call, holds, result);
+    } catch (error) {
+      if (call.deferRelease === undefined) await release();
+      else call.deferRelease(() => release().then(() => undefined));
+      throw error;
+    }
+
+    if (call.deferRelease === undefined) {
+      await release();
+      enforceOnLost(call, holds, result);
+    } else {
+      call.deferRelease(() => release().then(() => enforceOnLost(call, holds, result)));
+    }
+    return result;
+  }
+
+  /** Runs work that holds no lock, but that the shutdown waits for as it does for a holder. */
+  async runTask<T>(work: () => Promise<T>): Promise<T> {
+    const task: Activity = { isRunningWork: true };
+    this.#tasks.add(task);
+    try {
+      return await this.#currentTask.run(task, work);
+    } finally {
+      this.#tasks.delete(task);
+    }
+  }
+
+  /** Acquires the keys of a call for a caller that releases them manually. */
+  async acquireHandle(call: LockCall): Promise<Lock> {
+    return this.#handleOf(await this.acquireAll(call));
+  }
+
+  /**
+   * Takes over a detached lock. Keys are transferred in order, so of two concurrent calls only the one that gets the first key continues.
+   *
+   * @param owners the owner token of each key of the call
+   */
+  async resume(call: LockCall, owners: readonly string[]): Promise<Lock> {
+    const { backend, keys, options } = call;
+    const caller = new Caller(this.#context);
+    const holds = new HoldSet(this.#context, backend, keys, caller);
+    if (!options.enabled) return this.#handleOf(holds);
+    requireTransfer(backend, 'resume()');
+    if (owners.length === 0) throw new LockLostError(holds.key, 'it was detached while locking was disabled');
+    this.#refuseIfClosed(keys[0]);
+
+    // The first transfer spends the handle, so the shutdown waits for the call as it does for a holder.
+    const task: Activity = { isRunningWork: true };
+    this.#tasks.add(task);
+    this.#context.pending.add();
+    try {
+      for (const [index, key] of keys.entries()) {
+        const request = { ...requestFor(call, key, keys), handOff: false };
+        holds.holds.push(await this.#resumeKey(backend, request, caller, owners[index] as string));
+      }
+      holds.start();
+      return this.#handleOf(holds);
+    } catch (error) {
+      // The handle is spent, so nobody could resume the remaining keys.
+      for (let index = holds.holds.length; index > 0 && index < keys.length; index += 1) {
+        this.#context.cleaner.abandon(backend, keys[index] as string, owners[index] as string, options.ttl);
+      }
+      void holds.release();
+      throw error;
+    } finally {
+      this.#context.pending.done();
+      this.#tasks.delete(task);
+    }
+  }
+
+  /** Acquires all keys of a call or none, under one deadline. */
+  async acquireAll(call: LockCall): Promise<HoldSet> {
+    const { backend, options } = call;
+    // Every process takes keys in the same order, which rules out circular waits.
+    const keys = call.keys.length === 1 ? call.keys : [...new Set(call.keys)].sort();
+    const caller = new Caller(this.#context);
+    const holds = new HoldSet(this.#context, backend, keys, caller);
+    if (!options.enabled) return holds;
+
+    try {
+      const admitted = this.#admit(call, keys);
+      if (admitted !== undefined) holds.onReleased(await admitted);
+      for (let size = keys.length; holds.holds.length < keys.length;) {
+        const from = holds.holds.length;
+        const reentered = this.#reenter(call, keys[from] as string);
+        if (reentered !== undefined) {
+          holds.holds.push(reentered);
+          continue;
+        }
+        const waiters = this.#requestTogether(call, keys, keys.slice(from, from + size), caller);
+        for (const waiter of waiters) holds.holds.push(await waiter.promise);
+        // Keeps the number of withdrawn requests linear when many keys are contended.
+        size = 2 * waiters.length + 1;
+      }
+      holds.start();
+      return holds;
+    } catch (error) {
+      // Not awaited: `wait` bounds the call even if the store has stopped replying.
+      void holds.release();
+      throw error;
+    }
+  }
+
+  /** Acquires a single key, for code that needs access to the hold and its lease. */
+  async acquire(backend: Backend, request: LockRequest): Promise<Hold> {
+    const hold = await this.#enqueue(backend, request, new Caller(this.#context)).promise;
+    hold.start();
+    return hold;
+  }
+
+  /** @throws LockUnavailableError if the store fails */
+  inspect(backend: Backend, key: string): Promise<StoreInspection | undefined> {
+    return callStore(backend, key, () => inspected(backend.store, key));
+  }
+
+  /**
+   * Lists the keys that are currently held.
+   *
+   * @throws LockUnavailableError if the store fails
+   */
+  list(backend: Backend, request: ListRequest): Promise<readonly ListedKey[]> {
+    return callStore(backend, `${request.prefix}*`, async () => (await backend.store.list?.(request)) ?? []);
+  }
+
+  /** @throws LockUnavailableError if the store fails */
+  forceRelease(backend: Backend, key: string): Promise<boolean> {
+    const queues = this.#queuesOf(backend);
+    return callStore(backend, key, async () => {
+      const evicted = queues.get(key)?.leases ?? [];
+      const released = checkReleased(backend.store, 'forceRelease()', await backend.store.forceRelease(key));
+      queues.get(key)?.onForceRelease(evicted);
+      return released;
+    });
+  }
+
+  /** Returns the number of callers in this process that wait for the key. */
+  localWaiters(backend: Backend, key: string): number {
+    return this.#queuesOf(backend).get(key)?.waiters ?? 0;
+  }
+
+  /** Tells leaders and candidates to stop. Idempotent. */
+  announceShutdown(): void {
+    this.#announcement.abort(new LockShutdownError());
+  }
+
+  /** Announces the shutdown, and limits every wait and hold to `timeout` ms from now on. Later calls return the same period. */
+  beginShutdown(timeout: number): GracePeriod {
+    this.announceShutdown();
+    return (this.#gracePeriod ??= new GracePeriod(timeout, () => this.#activities()));
+  }
+
+  /** Serves calls for up to `timeout` ms, until none is left. Then refuses calls, revokes the remaining locks, and closes the stores. */
+  close(timeout: number): Promise<void> {
+    return keepAliveUntil(this.#close(timeout));
+  }
+
+  async #close(timeout: number): Promise<void> {
+    this.announceShutdown();
+    if (timeout > 0) await GracePeriod.idle([this.beginShutdown(timeout)]);
+    this.#gracePeriod?.end();
+    this.#isClosed = true;
+    this.claims.close();
+    for (const admission of this.#admissions.values()) admission.close();
+    // Waiters first, so that a lock that an abort listener releases is not handed off to one.
+    for (const queue of this.#allQueues()) queue.shutDown();
+    for (const hold of this.holds) hold.shutDown();
+    // A request in flight may still win its key, which must be released while the store is open.
+    await this.#context.pending.idle();
+    for (const queue of this.#allQueues()) queue.close();
+    await this.#context.cleaner.close();
+    await Promise.allSettled([...this.#backends.values()].map((backend) => backend.close()));
+  }
+
+  #handleOf(holds: HoldSet): Lock {
+    const handle = new LockHandle(holds);
+    for (const hold of holds.holds) this.#handles.register(handle, hold, holds);
+    holds.onReleased(() => this.#handles.unregister(holds));
+    return handle;
+  }
+
+  async #resumeKey(backend: Backend, request: LockRequest, caller: Caller, from: string): Promise<Hold> {
+    const context = this.#context;
+    const { key, ttl } = request;
+    const storeHold = await transfer(context, backend, { key, from, owner: ownerToken(), ttl });
+    const lease = new Lease(context, backend, storeHold, { ttl, hasUnconfirmedRequest: false }, EXCLUSIVE);
+    if (this.#isClosed) {
+      lease.abandon();
+      throw new LockShutdownError(key);
+    }
+    const waiter = new Waiter(context, { backend, caller, request, ancestors: [] });
+    (this.#queuesOf(backend).get(key) ?? this.#createQueue(backend, key)).adopt(waiter, lease);
+    return waiter.promise;
+  }
+
+  /** Reserves connections for a call with several keys, if the store needs one per key. Resolves to the function that returns them. */
+  #admit(call: LockCall, keys: readonly string[]): Promise<() => void> | undefined {
+    const { backend, options } = call;
+    const admission = this.#admissions.get(backend);
+    if (admission === undefined) return undefined;
+    const needed = keys.filter((key) => this.chain.holdsOf(backend, key).length === 0);
+    // A call that queues behind its own ancestor must time out on that key, not on the ancestor's connections.
+    const waitsForAncestor = !options.reentrant && needed.length < keys.length;
+    if (needed.length < 2 || waitsForAncestor) return undefined;
+    this.#refuseIfClosed(needed[0]);
+    return admission.enter(needed, options.wait, call);
+  }
+
+  /** Enters the call chain's own hold of the key, if there is one and the call is reentrant. */
+  #reenter({ backend, options }: LockCall, key: string): Hold | undefined {
+    const hold = options.reentrant ? this.chain.holdsOf(backend, key)[0] : undefined;
+    if (hold === undefined) return undefined;
+    // Acquiring a new lock instead would let the outer call write stale data with a valid fencing token.
+    hold.throwIfLost();
+    if (limitOf(hold.request) > limitOf(options)) throw new LockReentrancyError(key, true);
+    hold.enter();
+    return hold;
+  }
+
+  /**
+   * Requests the first of `next`, and with it the following keys for as long as they may be free.
+   *
+   * @returns the waiters in key order. The array shrinks when a key is blocked and later waiters are withdrawn.
+   */
+  #requestTogether(call: LockCall, keys: readonly string[], next: readonly string[], caller: Caller): Waiter[] {
+    const { backend, options } = call;
+    const first = next[0] as string;
+    // A waiter behind other callers of this process is not told that it is blocked.
+    const isInUse = (key: string): boolean =>
+      this.#queuesOf(backend).get(key) !== undefined || this.chain.holdsOf(backend, key).length > 0;
+    // Concurrent requests would queue on a shared connection, or spread over those that waits need.
+    const sharesConnections = backend.store.waitCapacity !== undefined && backend.store.capacity === undefined;
+    // Two single attempts could each get one of the other's keys, and both be refused.
+    if (next.length === 1 || options.wait === 0 || sharesConnections || isInUse(first)) {
+      return [this.#enqueue(backend, requestFor(call, first, keys), caller)];
+    }
+    const batch = new KeyBatch();
+    for (const key of next) {
+      if (batch.isBlocked || isInUse(key)) break;
+      this.#enqueue(backend, requestFor(call, key, keys), caller, batch);
+    }
+    return batch.waiters;
+  }
+
+  #enqueue(backend: Backend, request: LockRequest, caller: Caller, batch?: KeyBatch): Waiter {
+    const { key } = request;
+    this.#refuseIfClosed(key);
+    const ancestors = this.chain.holdsOf(backend, key);
+    const waiter = new Waiter(this.#context, { backend, caller, request, ancestors });
+    const queues = this.#queuesOf(backend);
+    batch?.add(waiter);
+    queues.get(key)?.checkExpiry();
+    (queues.get(key) ?? this.#createQueue(backend, key)).enqueue(waiter);
+    return waiter;
+  }
+
+  #refuseIfClosed(key: string | undefined): void {
+    if (this.#isClosed) throw new LockShutdownError(key);
+  }
+
+  #activities(): Activity[] {
+    const waiters = this.#allQueues().flatMap((queue) => queue.allWaiters);
+    const admissions = [...this.#admissions.values()].flatMap((admission) => admission.waiters);
+    // A caller that awaits its release may go on to the next lock.
+    const releases = this.pendingCount > 0 ? [{ isRunningWork: false }] : [];
+    return [...waiters, ...admissions, ...this.holds, ...this.#tasks, ...releases];
+  }
+
+  #createQueue(backend: Backend, key: string): KeyQueue {
+    const queues = this.#queuesOf(backend);
+    const queue = new KeyQueue(this.#context, backend, key, () => {
+      if (queues.get(key) === queue) queues.delete(key);
+    });
+    queues.set(key, queue);
+    return queue;
+  }
+
+  #queuesOf(backend: Backend): KeyMap<KeyQueue> {
+    return this.#queues.get(backend) as KeyMap<KeyQueue>;
+  }
+
+  #allQueues(): KeyQueue[] {
+    return [...this.#queues.values()].flatMap((queues) => [...queues.values()]);
+  }
+}
+
+function requestFor(call: LockCall, key: string, distinctKeys: readonly string[]): LockRequest {
+  const { mode, ttl, renew, wait, maxHold, minHold, maxWaiters } = call.options;
+  const template = typeof call.template === 'object' ? call.template[call.keys.indexOf(key)] : call.template;
+  const handOff = distinctKeys.length === 1;
+  const { signal, callerGone, endless } = call;
+  return { key, mode, ttl, renew, wait, maxHold, minHold, maxWaiters, handOff, template, signal, callerGone, endless };
+}
+
+function enforceOnLost({ options }: LockCall, holds: HoldSet, result: unknown): void {
+  const lost = options.onLost === 'throw' ? holds.lostError : undefined;
+  if (lost !== undefined) throw new LockLostError(lost.key ?? '', lost.reason, lost.cause, result);
+}
+
+/** Wraps the callback in the tracing span of the last acquired key. A reentrant call is already inside that span. */
+function traced<T>({ holds }: HoldSet, body: LockBody<T>): LockBody<T> {
+  const hold = holds.at(-1);
+  const trace = hold?.isReentered ? undefined : hold?.trace;
+  return trace === undefined ? body : (lock) => trace.run(() => Promise.resolve(body(lock)));
+}
+
+async function callStore<T>(backend: Backend, key: string, operation: () => Promise<T>): Promise<T> {
+  try {
+    if (!backend.isOpen) await backend.open();
+    return await operation();
+  } catch (cause) {
+    throw new LockUnavailableError(`Could not inspect or release "${key}": ${backend.failure(cause)}`, { key, cause });
+  }
+}

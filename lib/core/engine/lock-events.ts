@@ -1,0 +1,161 @@
+import type { StoreGuarantees } from '../contract/index.js';
+import { LockOptionsError } from '../errors/index.js';
+import { show } from '../options/index.js';
+import type { LockRequest } from './lock-request.js';
+
+/** The fields that identify the lock of an event. */
+export interface LockEventSubject {
+  readonly key: string;
+  /** The name of the store in the module. */
+  readonly store: string;
+  /**
+   * The template that the key was built from, such as `order:<orderId>`. Use it for metric labels instead of the key,
+   * which may be sensitive and has unbounded cardinality.
+   */
+  readonly template: string | undefined;
+}
+
+/** The payload of each lock event, by name. Durations (`waited`, `held`, `remaining`, `led`) are in milliseconds. */
+export interface LockEvents {
+  /** A lock was acquired. `handedOff` is `true` if another holder in this process passed it on. */
+  acquired: LockEventSubject & { readonly waited: number; readonly handedOff: boolean };
+  /** A call gave up because another owner held the key. */
+  contended: LockEventSubject & { readonly waited: number; readonly holder: string | undefined };
+  /** A call gave up because the store failed or did not respond. */
+  unavailable: LockEventSubject & { readonly waited: number; readonly cause: unknown };
+  /** A call has waited for one second for a key that its own async call chain holds. If the holder awaits that call, it cannot succeed. */
+  nestedWait: LockEventSubject & { readonly waited: number };
+  /** A holder released its lock. */
+  released: LockEventSubject & { readonly held: number };
+  /**
+   * A lock was lost. `atRelease` is `true` if the loss was discovered by the release, in which case `released` was
+   * emitted first.
+   */
+  lost: LockEventSubject & { readonly held: number; readonly error: Error; readonly atRelease: boolean };
+  /**
+   * A caller received a lease from another caller in this process, without a request to the store. Emitted before the
+   * receiver's `acquired` event, with the receiver's template.
+   */
+  handedOff: LockEventSubject & { readonly handOffs: number };
+  /** A lease was renewed, automatically or by `extend()`. `remaining` is its new time to expiry. */
+  renewed: LockEventSubject & { readonly remaining: number };
+  /** The store did not confirm a renewal. It is retried until the lease expires. */
+  renewalFailed: LockEventSubject & { readonly remaining: number; readonly cause: unknown };
+  /** A lock was garbage-collected without `release()`. Its key is still held and renewed. */
+  leaked: LockEventSubject & { readonly held: number };
+  /** The store did not confirm a release. It is retried in the background. */
+  releaseFailed: LockEventSubject & { readonly cause: unknown };
+  /** This process became the leader. See `campaign()` and `@LeaderElection()`. */
+  leadershipAcquired: LockEventSubject & { readonly fencingToken: bigint | undefined };
+  /**
+   * This process stopped leading. `led` is the length of its term. `lost` is `true` if its lock was lost, and `false`
+   * if it stepped down.
+   */
+  leadershipLost: LockEventSubject & {
+    readonly fencingToken: bigint | undefined;
+    readonly led: number;
+    readonly lost: boolean;
+  };
+  /**
+   * A job started in this process. `scheduledAt` is the time of the tick in milliseconds since the epoch, or
+   * `undefined` for a direct call.
+   */
+  jobStarted: LockEventSubject & { readonly scheduledAt: number | undefined };
+  /** This process skipped a call of a job. */
+  jobSkipped: LockEventSubject & {
+    readonly scheduledAt: number | undefined;
+    /**
+     * `claimed`: `holder` has claimed the tick. `overlap`: `holder` is still running the job. `late`: `maxDelay` has
+     * passed. `shutdown`: the application is shutting down.
+     */
+    readonly reason: 'claimed' | 'overlap' | 'late' | 'shutdown';
+    readonly holder?: string | undefined;
+  };
+  /** A store was opened. `backend` is its kind, such as `redis`, and `description` names its mode and server. */
+  storeOpened: {
+    readonly store: string;
+    readonly backend: string;
+    readonly description: string | undefined;
+    readonly guarantees: StoreGuarantees;
+  };
+  /** A store reported a problem, such as a server setting under which locks can be lost. */
+  storeWarning: { readonly store: string; readonly warning: string };
+}
+
+/** Returns the fields that identify a request's lock in an event. */
+export function about({ name }: { readonly name: string }, { key, template }: LockRequest): LockEventSubject {
+  return { key, store: name, template };
+}
+
+export type LockEventName = keyof LockEvents;
+
+export const LOCK_EVENT_NAMES: readonly LockEventName[] = [
+  'acquired',
+  'contended',
+  'unavailable',
+  'nestedWait',
+  'released',
+  'lost',
+  'handedOff',
+  'renewed',
+  'renewalFailed',
+  'leaked',
+  'releaseFailed',
+  'leadershipAcquired',
+  'leadershipLost',
+  'jobStarted',
+  'jobSkipped',
+  'storeOpened',
+  'storeWarning',
+];
+
+export type LockEventListener<E extends LockEventName> = (event: LockEvents[E]) => void;
+
+/** @throws LockOptionsError if the event is unknown, or the listener is not a function */
+export function checkListener(event: unknown, listener: unknown): void {
+  if (!LOCK_EVENT_NAMES.includes(event as LockEventName)) {
+    throw new LockOptionsError(`on(): there is no event ${show(event)}. Valid events: ${LOCK_EVENT_NAMES.join(', ')}.`);
+  }
+  if (typeof listener !== 'function')
+    throw new LockOptionsError(`on(): the listener is ${show(listener)}, but must be a function.`);
+}
+
+/** A `node:diagnostics_channel` channel, on which an event is published in addition to its listeners. */
+export interface EventChannel {
+  readonly hasSubscribers: boolean;
+  publish(event: unknown): void;
+}
+
+/** A typed event emitter. Listener errors go to `onError`, and cannot affect a lock. */
+export class LockEventHub {
+  readonly #listeners = new Map<LockEventName, Set<(event: never) => void>>();
+  readonly channels = new Map<LockEventName, EventChannel>();
+  onError: ((error: unknown, event: LockEventName | 'tracer') => void) | undefined;
+
+  /** Subscribes to an event, and returns a function that unsubscribes. */
+  on<E extends LockEventName>(event: E, listener: LockEventListener<E>): () => void {
+    const listeners = this.#listeners.get(event) ?? new Set();
+    this.#listeners.set(event, listeners.add(listener));
+    return () => listeners.delete(listener);
+  }
+
+  /** Returns whether an event has subscribers, so that frequent events need not be built when it has none. */
+  has(event: LockEventName): boolean {
+    return (this.#listeners.get(event)?.size ?? 0) > 0 || this.channels.get(event)?.hasSubscribers === true;
+  }
+
+  emit<E extends LockEventName>(name: E, event: LockEvents[E]): void {
+    this.channels.get(name)?.publish(event);
+    const listeners = this.#listeners.get(name) as Set<LockEventListener<E>> | undefined;
+    if (listeners === undefined) return;
+    for (const listener of listeners) {
+      try {
+        // An async listener fails by rejecting, which the catch block does not see.
+        const result = (listener as (event: LockEvents[E]) => unknown)(event);
+        if (result instanceof Promise) result.catch((error: unknown) => this.onError?.(error, name));
+      } catch (error) {
+        this.onError?.(error, name);
+      }
+    }
+  }
+}

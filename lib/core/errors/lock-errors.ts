@@ -1,0 +1,268 @@
+import { brandOf, LockErrorCode, LockException, PlainLockError, type LockError } from './lock-error.js';
+
+/** Another owner holds the key, and it did not become free within `wait`. HTTP status 423. */
+export class LockContendedError extends LockException {
+  readonly code = LockErrorCode.Contended;
+  /**
+   * The suggested delay before a retry, in whole seconds; sent as `Retry-After`. For a lock with `minHold`, it estimates the rest of that
+   * time. Otherwise it is 1, because the holder may release at any moment.
+   */
+  override readonly retryAfter: number;
+  /** The label of the process that holds the lock, if the store reports it. */
+  readonly holder: string | undefined;
+  /** The time spent waiting, in milliseconds. */
+  readonly waited: number;
+
+  constructor({
+    key,
+    holder,
+    waited,
+    maxWaiters,
+    retryIn = 0,
+  }: {
+    readonly key: string;
+    readonly holder?: string | undefined;
+    readonly waited: number;
+    /** The `maxWaiters` limit, if the call was rejected without waiting because the local queue was full. */
+    readonly maxWaiters?: number | undefined;
+    /** The time for which the key is expected to stay taken, in ms. */
+    readonly retryIn?: number | undefined;
+  }) {
+    const locked = `"${key}" is locked by ${holder ?? 'another owner'}`;
+    super(
+      423,
+      'Locked',
+      maxWaiters === undefined
+        ? `${locked}; gave up after ${Math.round(waited)} ms`
+        : `${locked}, and ${maxWaiters} callers in this process are already waiting for it (maxWaiters)`,
+      { key },
+    );
+    this.holder = holder;
+    this.waited = waited;
+    this.retryAfter = Math.max(1, Math.ceil(retryIn / 1000));
+  }
+}
+
+/**
+ * The store did not respond or returned an error, so the state of the key is unknown. `cause` holds the underlying
+ * error. HTTP status 503.
+ */
+export class LockUnavailableError extends LockException {
+  readonly code = LockErrorCode.Unavailable;
+  /** The number of seconds to wait before a retry. Sent as the `Retry-After` header. */
+  override readonly retryAfter = 1;
+
+  constructor(
+    detail: string,
+    options: {
+      readonly key?: string | undefined;
+      readonly cause?: unknown;
+      /** `false` if a retry cannot succeed until the configuration is changed. Default `true`. */
+      readonly retryable?: boolean;
+    } = {},
+  ) {
+    super(503, 'Service Unavailable', detail, options);
+    this.retryable = options.retryable ?? true;
+  }
+
+  /** Whether a retry can succeed without a change to the configuration. */
+  readonly retryable: boolean;
+}
+
+/**
+ * A store failed: it could not be reached, refused a request or sent an unexpected reply. It prevents the application from starting.
+ * Afterwards, callers receive a {@link LockUnavailableError} with this error as its `cause`.
+ */
+export class LockStoreError extends PlainLockError {
+  readonly code = LockErrorCode.Store;
+  /** Whether a retry can succeed without a change to the configuration. */
+  readonly retryable: boolean;
+  /** Whether an acquisition failed before anything was sent to the server, so that it needs no clean-up. */
+  readonly unsent: boolean;
+
+  constructor(
+    message: string,
+    options: {
+      readonly key?: string | undefined;
+      readonly cause?: unknown;
+      /** `false` if a retry cannot succeed until the configuration is changed. Default `true`. */
+      readonly retryable?: boolean;
+      /** Default `false`. */
+      readonly unsent?: boolean;
+    } = {},
+  ) {
+    super(message, options.key, options.cause);
+    this.retryable = options.retryable ?? true;
+    this.unsent = options.unsent ?? false;
+  }
+}
+
+/** The lock ended before its holder released it, so another owner may now hold the key. */
+export class LockLostError extends PlainLockError {
+  readonly code = LockErrorCode.Lost;
+  /** The callback's return value, if `onLost: 'throw'` replaced it with this error. */
+  declare readonly result: unknown;
+
+  constructor(
+    key: string,
+    readonly reason: string,
+    cause?: unknown,
+    result?: unknown,
+  ) {
+    super(`The lock on "${key}" is no longer held: ${reason}`, key, cause);
+    // Not enumerable, so that logging the error does not leak business data.
+    Object.defineProperty(this, 'result', { value: result, enumerable: false });
+  }
+}
+
+/**
+ * The key is invalid or could not be derived from the arguments. Nothing was locked, and the callback did not run.
+ */
+export class LockKeyError extends PlainLockError {
+  readonly code = LockErrorCode.Key;
+}
+
+/**
+ * A call waited for a key that its own async call chain holds until `wait` expired, or a reentrant call tried to
+ * upgrade a shared lock.
+ */
+export class LockReentrancyError extends PlainLockError {
+  readonly code = LockErrorCode.Reentrancy;
+
+  /** @param shared whether the call chain holds a shared lock and requested an exclusive one */
+  constructor(key: string, shared = false) {
+    super(
+      `"${key}" is already held by this call chain. ` +
+        (shared
+          ? 'A shared lock cannot be upgraded: acquire the exclusive lock in the outer call.'
+          : 'Lock only in the outer call, or set `reentrant: true` on `@DistributedLock` or `withLock()` to run under the existing lock.'),
+      key,
+    );
+  }
+}
+
+/**
+ * An option or an argument is invalid, or an API was misused. The message names the value, the place and the fix.
+ */
+export class LockOptionsError extends PlainLockError {
+  readonly code = LockErrorCode.Options;
+  /** Always `false`. When a store throws this error, all waiting callers fail immediately. */
+  readonly retryable = false;
+
+  constructor(message: string, cause?: unknown) {
+    super(message, undefined, cause);
+  }
+}
+
+/** The application has closed, or is shutting down and the call has outlasted `shutdownTimeout`. HTTP status 503. */
+export class LockShutdownError extends LockException {
+  readonly code = LockErrorCode.Shutdown;
+  /** The number of seconds to wait before a retry. Sent as the `Retry-After` header. */
+  override readonly retryAfter = 1;
+
+  constructor(key?: string) {
+    const detail = `The application is shutting down${key === undefined ? '' : `, so the call for "${key}" was ended`}`;
+    super(503, 'Service Unavailable', detail, { key });
+  }
+}
+
+/**
+ * The resource rejected the fencing token, usually because a later holder has claimed the resource. Nothing was
+ * written. HTTP status 409.
+ */
+export class LockFencedError extends LockException {
+  readonly code = LockErrorCode.Fenced;
+
+  constructor(
+    detail: string,
+    /** The rejected fencing token. */
+    readonly fencingToken: bigint,
+  ) {
+    super(409, 'Conflict', detail);
+    // Not enumerable, because `JSON.stringify()` throws on a bigint, which would break the logging of this error.
+    Object.defineProperty(this, 'fencingToken', { value: fencingToken, enumerable: false });
+  }
+}
+
+/** The fencing headers of a request are missing or do not contain a valid token. HTTP status 400. */
+export class FencingHeaderError extends LockException {
+  readonly code = LockErrorCode.FencingHeader;
+
+  constructor(detail: string) {
+    super(400, 'Bad Request', detail);
+  }
+}
+
+/** Maps each error code to its error class. */
+export interface LockErrorsByCode {
+  readonly LOCK_CONTENDED: LockContendedError;
+  readonly LOCK_UNAVAILABLE: LockUnavailableError;
+  readonly LOCK_STORE: LockStoreError;
+  readonly LOCK_LOST: LockLostError;
+  readonly LOCK_KEY: LockKeyError;
+  readonly LOCK_REENTRANCY: LockReentrancyError;
+  readonly LOCK_OPTIONS: LockOptionsError;
+  readonly LOCK_SHUTDOWN: LockShutdownError;
+  readonly LOCK_FENCED: LockFencedError;
+  readonly LOCK_FENCING_HEADER: FencingHeaderError;
+  readonly [LockErrorCode.IdempotencyConflict]: IdempotencyConflictError;
+  readonly [LockErrorCode.IdempotencyMismatch]: IdempotencyMismatchError;
+  readonly [LockErrorCode.IdempotencyNotReplayable]: IdempotencyNotReplayableError;
+}
+
+/**
+ * Returns whether `error` was thrown by this package and, if `code` is given, whether it has that code. Unlike
+ * `instanceof`, it also recognizes errors from another copy of the package. Another error with the same `code` does not match.
+ */
+export function isLockError(error: unknown): error is LockError;
+export function isLockError<C extends LockErrorCode>(error: unknown, code: C): error is LockErrorsByCode[C];
+export function isLockError(error: unknown, code?: LockErrorCode): error is LockError {
+  return brandOf(error) !== undefined && (code === undefined || (error as LockError).code === code);
+}
+
+/** Another call with the same idempotency key is in flight, and did not complete within `wait`. HTTP status 409. */
+export class IdempotencyConflictError extends LockException {
+  readonly code = LockErrorCode.IdempotencyConflict;
+  /** The number of seconds to wait before a retry. Sent as the `Retry-After` header. */
+  override readonly retryAfter = 1;
+
+  constructor(key: string, waited: number) {
+    super(
+      409,
+      'A request with this idempotency key is still being processed',
+      `another call with the idempotency key "${key}" is in flight; gave up after ${Math.round(waited)} ms`,
+      { key },
+    );
+  }
+}
+
+/** The idempotency key was already used with a different payload. HTTP status 422. */
+export class IdempotencyMismatchError extends LockException {
+  readonly code = LockErrorCode.IdempotencyMismatch;
+
+  constructor(key: string) {
+    super(
+      422,
+      'This idempotency key was already used with a different request',
+      `the idempotency key "${key}" was already used with a different payload`,
+      { key },
+    );
+  }
+}
+
+/**
+ * A call with this idempotency key has completed, but its outcome cannot be replayed. The operation does not run again,
+ * so do not retry. HTTP status 410.
+ */
+export class IdempotencyNotReplayableError extends LockException {
+  readonly code = LockErrorCode.IdempotencyNotReplayable;
+
+  constructor(key: string, reason: string) {
+    super(
+      410,
+      'The request with this idempotency key was processed, but its response is not available',
+      `the call with the idempotency key "${key}" has completed, but its outcome cannot be replayed: ${reason}`,
+      { key },
+    );
+  }
+}

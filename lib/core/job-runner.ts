@@ -1,0 +1,117 @@
+import type { Backend } from './engine/backend.js';
+import type { LockEvents, LockEventSubject } from './engine/lock-events.js';
+import { claimKey, type Tick } from './job-tick.js';
+import type { JobSettings } from './job.js';
+import type { LockRuntime } from './lock-runtime.js';
+import { optionError, UNTIL_RELEASED, type ContendedInfo, type LockOptions } from './options/index.js';
+
+type Skip = Pick<LockEvents['jobSkipped'], 'reason' | 'holder'>;
+
+/** Runs the jobs of one application: claims the tick, takes the lock against overlap, and reports the outcome. */
+export class JobRunner {
+  readonly #warned = new Set<Backend>();
+
+  /** @param wallClock returns the scheduler's current time, in milliseconds since the epoch */
+  constructor(
+    private readonly runtime: LockRuntime,
+    private readonly wallClock: () => number,
+  ) {}
+
+  /**
+   * Returns the job's store, and warns once if its claims can end early.
+   *
+   * @throws LockOptionsError if the store is missing or unsuitable
+   */
+  check(job: Omit<JobSettings, 'key'>): Backend {
+    const { runtime } = this;
+    const backend = runtime.backendFor(runtime.resolve(lockOptions(job), job.name), job.name);
+    if (job.onOneInstance === undefined || !runtime.defaults.enabled) return backend;
+    const { name, capacity, guarantees } = backend.store;
+    if (capacity !== undefined) {
+      throw optionError(
+        job.name,
+        `the store "${backend.name}" (${name}) needs a connection for each key, so the claims of past ticks would use up its ` +
+          `${capacity} connections. Add a store in mode 'table' to the module, and name it in the job's store option`,
+      );
+    }
+    if (guarantees.expiry !== 'lease' && !this.#warned.has(backend)) {
+      this.#warned.add(backend);
+      const warning =
+        `the claim of a job's tick ends with the ${guarantees.expiry} that made it. If an instance stops or disconnects just after a ` +
+        "tick, one whose clock is behind can run that tick again. To rule this out, give jobs a Redis store or an SQL store in mode 'table'.";
+      runtime.engine.events.emit('storeWarning', { store: backend.name, warning });
+    }
+    return backend;
+  }
+
+  /**
+   * Claims a tick, and makes its call unless the tick is skipped. The call is expected to reach {@link run}.
+   *
+   * @returns the call's result, or `undefined` if the tick was skipped
+   * @throws LockUnavailableError if the store fails: the call has not been made
+   */
+  async runTick<T>(job: JobSettings, tick: Tick, call: () => T | Promise<T>): Promise<T | undefined> {
+    const { engine } = this.runtime;
+    const backend = this.check(job);
+    const isStopping = engine.shutdownAnnounced.aborted && !engine.isNested;
+    // No other instance runs a tick that this one has claimed, so shutdown must not interrupt between the claim and the
+    // run.
+    return engine.runTask(async () => {
+      const skip = await this.#claim(backend, job, tick, isStopping);
+      if (skip === undefined) return call();
+      engine.events.emit('jobSkipped', { ...subjectOf(job, backend), scheduledAt: tick.time, ...skip });
+      return undefined;
+    });
+  }
+
+  /**
+   * Runs the body, under the job's lock if it must not overlap.
+   *
+   * @param scheduledAt the time of the tick for events, or `undefined` for a direct call
+   * @returns the body's result, or `undefined` if another run holds the lock
+   * @throws LockUnavailableError if the store fails: the body has not run
+   */
+  async run<T>(job: JobSettings, scheduledAt: number | undefined, body: () => T | Promise<T>): Promise<T | undefined> {
+    const { engine } = this.runtime;
+    const about = { ...subjectOf(job, this.check(job)), scheduledAt };
+    const start = async (): Promise<T> => {
+      engine.events.emit('jobStarted', about);
+      return body();
+    };
+    if (job.withoutOverlapping === undefined) return engine.runTask(start);
+    const onContended = ({ holder }: ContendedInfo): void =>
+      engine.events.emit('jobSkipped', { ...about, reason: 'overlap', holder });
+    return this.runtime.withLock(job.key, { ...lockOptions(job), onContended }, start);
+  }
+
+  /** Returns the reason to skip the tick, if there is one. */
+  async #claim(backend: Backend, job: JobSettings, tick: Tick, isStopping: boolean): Promise<Skip | undefined> {
+    if (job.onOneInstance === undefined) return undefined;
+    // Once providers are being destroyed, a run is likely to fail, and its claim would stop healthy instances from
+    // running the tick.
+    if (isStopping) return { reason: 'shutdown' };
+    if (!this.runtime.defaults.enabled) return undefined;
+    const { maxDelay, maxClockSkew } = job.onOneInstance;
+    const deadline = tick.time + tick.window + maxDelay;
+    const isOverdue = (): boolean => this.wallClock() >= deadline;
+    if (isOverdue()) return { reason: 'late' };
+
+    // The claim lasts until the deadline has passed on the slowest clock.
+    const ttl = Math.ceil(deadline - Math.min(tick.time, this.wallClock()) + maxClockSkew);
+    const key = claimKey(job.key, tick);
+    const claim = await this.runtime.engine.claims.claim(backend, { key, template: job.template, ttl, isOverdue });
+    if (!claim.won) return { reason: 'claimed', holder: claim.holder };
+    // After the deadline, the key may have been free because an earlier claim had expired.
+    return isOverdue() ? { reason: 'late' } : undefined;
+  }
+}
+
+function subjectOf({ key, template }: JobSettings, backend: Backend): LockEventSubject {
+  return { key, store: backend.name, template };
+}
+
+/** Overrides the module defaults that would let runs overlap, queue or end early. */
+function lockOptions({ store, template, withoutOverlapping }: Omit<JobSettings, 'key'>): LockOptions {
+  const { ttl, maxHold = Infinity } = withoutOverlapping ?? {};
+  return { ...UNTIL_RELEASED, store, template, ttl, maxHold, mode: 'exclusive', reentrant: false, wait: 0 };
+}

@@ -1,0 +1,112 @@
+import { requireSupport, type Backend } from './engine/backend.js';
+import type { LockEngine } from './engine/lock-engine.js';
+import type { BodyCall, LockCall } from './engine/lock-request.js';
+import type { LockBody } from './engine/lock.js';
+import type { LockContendedError } from './errors/index.js';
+import { JobRunner } from './job-runner.js';
+import { checkKeys } from './keys/index.js';
+import { checkTemplates, resolveOptions, type LockOptions, type ResolvedLockOptions } from './options/index.js';
+
+/** The module's defaults for every lock. */
+export type LockDefaults = ResolvedLockOptions & { readonly store: string };
+
+/** The controls of a call that only decorators use. */
+export type CallControls = Pick<BodyCall<unknown>, 'callerGone' | 'bodySignal' | 'deferRelease' | 'endless'>;
+
+/**
+ * The internal provider behind `LockService` and the decorators: validates calls, applies the module's defaults, and passes them to the engine.
+ *
+ * Like every provider, it has no `#private` members: instrumentation wraps providers in a Proxy, through which those cannot be read.
+ */
+export class LockRuntime {
+  readonly jobs: JobRunner;
+  /** Decorators pass the same frozen options to every call, so they are validated once. */
+  private readonly resolved = new WeakMap<LockOptions, ResolvedLockOptions>();
+
+  constructor(
+    readonly engine: LockEngine,
+    readonly defaults: LockDefaults,
+    wallClock = () => Date.now(),
+  ) {
+    this.jobs = new JobRunner(this, wallClock);
+  }
+
+  /**
+   * Runs `body` while holding the keys.
+   *
+   * @throws LockKeyError, LockOptionsError synchronously, for invalid input
+   */
+  withLock<T>(
+    givenKeys: string | readonly string[],
+    givenOptions: LockOptions | undefined,
+    body: LockBody<T>,
+    { callerGone, bodySignal, deferRelease, endless }: CallControls = {},
+  ): Promise<T> {
+    const place = 'withLock()';
+    const keys = checkKeys(givenKeys, place);
+    const options = this.resolve(givenOptions, place);
+    const call: BodyCall<T> = {
+      backend: this.backendFor(options, place),
+      keys,
+      options,
+      template: checkTemplates(options.template, keys, place),
+      signal: options.signal,
+      callerGone,
+      endless,
+      onContended: fallbackFor(options, keys),
+      bodySignal,
+      deferRelease,
+    };
+    return this.engine.run(call, body);
+  }
+
+  /** Builds the call for a lock that is released manually. Such a lock is never reentrant. */
+  manualCall(key: string, options: ResolvedLockOptions, place: string): LockCall {
+    return {
+      backend: this.backendFor(options, place),
+      keys: [key],
+      options: options.reentrant ? { ...options, reentrant: false } : options,
+      template: checkTemplates(options.template, [key], place),
+      signal: options.signal,
+    };
+  }
+
+  /**
+   * Validates options and merges them with the module's defaults.
+   *
+   * @param allowed the option names that are valid at `place`; default: all
+   */
+  resolve(given: LockOptions | undefined, place: string, allowed?: readonly string[]): ResolvedLockOptions {
+    if (given === undefined) return this.defaults;
+    if (allowed !== undefined || !Object.isFrozen(given)) return resolveOptions(this.defaults, given, place, allowed);
+    const resolved = this.resolved.get(given) ?? resolveOptions(this.defaults, given, place);
+    this.resolved.set(given, resolved);
+    return resolved;
+  }
+
+  /** Returns the store that `options` names, or the default store. */
+  backend(options: { readonly store?: string } | undefined, place: string): Backend {
+    const { store = this.defaults.store } = this.resolve(options, place, ['store']);
+    return this.engine.backend(store, place);
+  }
+
+  /**
+   * Returns the store for a lock.
+   *
+   * @throws LockOptionsError if it does not exist, or does not support the options
+   */
+  backendFor(options: ResolvedLockOptions, place: string): Backend {
+    const backend = this.engine.backend(options.store ?? this.defaults.store, place);
+    if (options.enabled) requireSupport(backend, options, place);
+    backend.checkMinHold(options, place);
+    return backend;
+  }
+}
+
+function fallbackFor<T>({ onContended }: ResolvedLockOptions, keys: readonly string[]): BodyCall<T>['onContended'] {
+  if (onContended === 'throw') return undefined;
+  return (error: LockContendedError) => {
+    const { holder, waited } = error;
+    return (onContended === 'skip' ? undefined : onContended({ keys, holder, waited, error })) as T;
+  };
+}

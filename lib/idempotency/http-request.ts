@@ -1,0 +1,167 @@
+import { HttpException } from '@nestjs/common';
+import { isLockError } from '../core/errors/index.js';
+import type { LockScope } from '../nest/interceptors/lock-scope.js';
+import { AsyncContext } from '../utils/async-context.js';
+import { WakeSignal } from '../utils/wake-signal.js';
+import { observeResponse, replaceResponse, whenClosed, type HttpResponse } from './http-response.js';
+import type { Claim, IdempotencyRuntime, IdempotentCall } from './idempotency-runtime.js';
+import {
+  execute,
+  isFinalRefusal,
+  isRetryableStatus,
+  notReplayable,
+  replay,
+  unwrap,
+  type Execution,
+  type NotReplayable,
+  type StoredResponse,
+} from './outcome.js';
+
+/** The time that interceptors and filters get to produce a response for a client that has disconnected. */
+const DISCONNECT_GRACE_MS = 2_000;
+
+/**
+ * Ends a repeated HTTP request without a handler result. The client receives the recorded response, whatever interceptors
+ * and filters make of this exception. Code that logs every exception should ignore it.
+ */
+export class IdempotentReplay extends HttpException {
+  constructor(status: number) {
+    super('The recorded response is replayed', status);
+  }
+}
+
+/** The response that resulted from an execution. */
+interface Sent {
+  readonly content: StoredResponse | NotReplayable;
+  readonly status?: number;
+  /** Whether the handler chose the status, rather than an interceptor or a filter. */
+  readonly byHandler?: boolean;
+}
+
+/** One call of a handler. An interceptor that retries makes several for one request. */
+interface Attempt {
+  readonly execution: Execution;
+  /** Whether the interceptors received the outcome. Otherwise the response does not result from it. */
+  delivered?: boolean;
+  /** Ends the wait for the response. */
+  readonly giveUp?: () => Promise<void>;
+}
+
+const handling = new AsyncContext<HttpResponse>();
+const lastAttempts = new WeakMap<HttpResponse, Promise<Attempt>>();
+
+/** Whether the caller is any idempotent route handler, or code that it called. */
+export const isInsideAnyHandler = (): boolean => handling.get() !== undefined;
+
+/** Whether the caller is the idempotent handler of this response, or code that it called. */
+export const isInsideHandler = (response: HttpResponse): boolean => handling.get() === response;
+
+/** Runs or replays a route handler. Its outcome is the response, which exists only after this function has returned. */
+export async function runRequest(
+  runtime: IdempotencyRuntime,
+  call: IdempotentCall,
+  scope: LockScope,
+  response: HttpResponse,
+): Promise<unknown> {
+  const earlier = lastAttempts.get(response);
+  // Attempts take turns, because a request would otherwise wait for its own lease.
+  const takeTurn = async (): Promise<Attempt> => {
+    const previous = await earlier?.catch(() => undefined);
+    if (previous?.execution.state === 'completed') return previous;
+    await previous?.giveUp?.();
+    return replayOrExecute(runtime, call, scope, response);
+  };
+  const last = takeTurn();
+  lastAttempts.set(response, last);
+  const attempt = await last;
+  attempt.delivered ||= !scope.ended;
+  return unwrap(attempt.execution);
+}
+
+async function replayOrExecute(
+  runtime: IdempotencyRuntime,
+  call: IdempotentCall,
+  scope: LockScope,
+  response: HttpResponse,
+): Promise<Attempt> {
+  const claim = await runtime.claim(call);
+  if (claim.kind === 'response') {
+    replaceResponse(response, claim);
+    throw new IdempotentReplay(claim.status);
+  }
+  if (claim.kind !== 'claim') return { execution: await execute(() => replay(call.key, claim, call.options)) };
+  if (scope.ended) {
+    // An interceptor has responded during the wait, so a run now could not be replayed.
+    await claim.release();
+    throw scope.reason;
+  }
+  return executeAndRecord(runtime, claim, scope, response);
+}
+
+async function executeAndRecord(
+  { settings }: IdempotencyRuntime,
+  claim: Claim,
+  scope: LockScope,
+  response: HttpResponse,
+): Promise<Attempt> {
+  const preempted: Sent = { content: notReplayable('another response was sent while the handler was running') };
+  let sent: Sent | undefined;
+  // While the handler runs, the response is not delayed: the handler may be waiting for it.
+  let onSent = (content: Sent['content'], status: number): Promise<void> | undefined => {
+    const byHandler = isInsideHandler(response);
+    // A response sent outside the handler's async context may still be the handler's, since callbacks can lose the
+    // context. It is attributed to an interceptor only if the scope has ended or the status is retryable.
+    sent = byHandler || (!scope.ended && !isRetryableStatus(status)) ? { content, status, byHandler } : preempted;
+    return undefined;
+  };
+  observeResponse(response, settings.replayHeaders, (content, status) => onSent(content, status));
+
+  const execution = await handling.run(response, () => claim.execute());
+  if (execution.state === 'skipped') sent ??= preempted;
+  if (sent !== undefined) {
+    // An error thrown after the handler has sent its whole response does not change what the client received.
+    const responded = sent.byHandler === true && sent.content.kind === 'response' && execution.state === 'failed';
+    const final: Execution = responded ? { ...execution, state: 'completed' } : execution;
+    await settle(claim, final, sent);
+    return { execution: final };
+  }
+
+  const handlerStatus = response.statusCode;
+  const grace = new WakeSignal({ clock: settings.clock });
+  let settled: Promise<void> | undefined;
+  const settleOnce = (outcome: Sent): Promise<void> => {
+    grace.notify();
+    return (settled ??= settle(claim, execution, outcome));
+  };
+  const giveUp = () => settleOnce({ content: notReplayable('no response was sent') });
+  const attempt: Attempt = { execution, giveUp };
+  onSent = (content, status) =>
+    settleOnce(
+      scope.ended && !attempt.delivered
+        ? preempted
+        : { content, status, byHandler: status === handlerStatus || isInsideHandler(response) },
+    );
+  whenClosed(response, () => void grace.sleep(DISCONNECT_GRACE_MS).then(giveUp));
+  return attempt;
+}
+
+/** Records the response, or frees the key. */
+async function settle(claim: Claim, execution: Execution, sent: Sent): Promise<void> {
+  const { state, outcome } = execution;
+  const { content, status, byHandler } = sent;
+  if (state === 'skipped' || !claim.shouldRecord({ ...outcome, status }, isFinal(execution, sent)))
+    return claim.release();
+  const failedLater = state === 'completed' && !byHandler && status !== undefined && isRetryableStatus(status);
+  await claim.record(
+    failedLater ? notReplayable(`the request failed with status ${status} after the handler had completed`) : content,
+  );
+}
+
+function isFinal({ state, outcome }: Execution, { status, byHandler }: Sent): boolean {
+  if (status === undefined) return state === 'completed';
+  if (isRetryableStatus(status)) return state === 'completed' && !byHandler;
+  if (state === 'completed' || !('error' in outcome)) return true;
+  const { error } = outcome;
+  // The status of an application's own error is known only from its filter.
+  return !isLockError(error) && isFinalRefusal(error instanceof HttpException ? error.getStatus() : status);
+}

@@ -1,0 +1,199 @@
+import { systemClock, type Clock, type RecordStore } from '../core/contract/index.js';
+import {
+  hasMethod,
+  isObject,
+  nested,
+  optionError,
+  readOptions,
+  requireOptions,
+  rules,
+  show,
+  type Duration,
+  type RulesFor,
+  type Values,
+} from '../core/options/index.js';
+import { checkCodec, type ResultCodec } from '../core/options/result-codec.js';
+
+/** The outcome of a run, as passed to `storeIf`. */
+export interface IdempotencyOutcome {
+  /** The return value, if the callback returned. */
+  readonly result?: unknown;
+  /** The error, if the callback threw. */
+  readonly error?: unknown;
+  /** The status of a route handler's response, unless none was sent for this outcome. */
+  readonly status?: number | undefined;
+}
+
+export interface IdempotencyOptions<T = unknown> extends ResultCodec<T> {
+  /** How long a result is kept and replayed to calls with the same key. @default '24h' */
+  readonly retain?: Duration;
+  /**
+   * The lease time of a running call, at least 100 ms. The lease is renewed, so this is how long a crashed process
+   * blocks the key. @default '20s'
+   */
+  readonly lockTtl?: Duration;
+  /**
+   * The behaviour while another call with the same key is running: wait for its result, or fail at once. @default
+   * 'wait'
+   */
+  readonly inFlight?: 'wait' | 'reject';
+  /** How long to wait for a call in flight before failing with `IdempotencyConflictError`. @default '30s' */
+  readonly wait?: Duration;
+  /**
+   * Plain data, such as the payload, that must equal the first call's. Otherwise the call fails with
+   * `IdempotencyMismatchError`. A class instance is refused with `LockOptionsError`, because its content may be hidden.
+   */
+  readonly fingerprint?: unknown;
+  /** The name of the record store, if the module has several. @default 'default' */
+  readonly store?: string;
+  /** A signal that cancels the wait. The call then rejects with the signal's reason. */
+  readonly signal?: AbortSignal;
+  /**
+   * Whether to record the outcome of a callback that has started. If not, the next call runs the callback again.
+   * Default: results, and errors with a 4xx status other than 401, 408, 423, 425, 429 and 499.
+   */
+  readonly storeIf?: (outcome: IdempotencyOutcome) => boolean;
+}
+
+export interface IdempotencyEncryption {
+  /**
+   * The encryption keys by ID: 32 bytes each, as a Buffer or a base64 string. Keep an old key until its records have
+   * expired.
+   */
+  readonly keys: Readonly<Record<string, Buffer | string>>;
+  /** The ID of the key that encrypts new records. */
+  readonly current: string;
+  /**
+   * Whether to replay records that were stored before encryption was enabled. Otherwise their repeats fail with status 410. Remove it once
+   * they have expired, because anyone who can write to the store can forge such a record. @default false
+   */
+  readonly allowUnencrypted?: boolean;
+}
+
+export interface IdempotencyModuleOptions extends Omit<
+  IdempotencyOptions,
+  'fingerprint' | 'signal' | keyof ResultCodec
+> {
+  /**
+   * The record store, such as `redisRecords({ url })` or `postgresRecords({ pool })`, or an object of named stores that
+   * includes `default`.
+   */
+  readonly records: RecordStore | Readonly<Record<string, RecordStore>>;
+  /** The largest result or response body that is stored, in bytes of UTF-8. A larger one is returned, and repeated calls fail with status 410. @default 1_000_000 */
+  readonly maxSize?: number;
+  /** Response headers to replay besides the standard ones, such as `Content-Type` and `Location`. `Set-Cookie` is refused. */
+  readonly replayHeaders?: readonly string[];
+  /** How long a call may wait, and how long `app.close()` waits for a running callback, once the shutdown has begun. @default '10s' */
+  readonly shutdownTimeout?: Duration;
+  /** The keys for encrypting stored results with AES-256-GCM. Default: no encryption. */
+  readonly encryption?: IdempotencyEncryption;
+  /**
+   * The clock for waits and renewals, for tests. Pass the same one to `memoryRecords()`. Default: the monotonic clock
+   * of the process.
+   */
+  readonly clock?: Clock;
+  /**
+   * Whether a method whose key comes from the request runs without a record if there is no request, for unit tests. Otherwise such a call
+   * fails. `testIdempotency()` sets it. @default false
+   */
+  readonly allowDirectCalls?: boolean;
+}
+
+const CALL_RULES = {
+  retain: rules.withDefault(24 * 3_600_000, rules.duration({ min: 1 })),
+  // Shorter than the default `wait`, so that a waiting call can take over from a crashed process.
+  lockTtl: rules.withDefault(20_000, rules.duration({ min: 100 })),
+  inFlight: rules.withDefault('wait', rules.oneOf('wait', 'reject')),
+  wait: rules.withDefault(30_000, rules.duration({ min: 0, infinite: true })),
+  store: rules.withDefault('default', rules.storeName),
+  storeIf: rules.optional(
+    rules.func<(outcome: IdempotencyOutcome) => boolean>('a function that returns true or false'),
+  ),
+} satisfies RulesFor<Omit<IdempotencyOptions, 'fingerprint' | 'signal' | keyof ResultCodec>>;
+
+const NEVER_REPLAYED = ['set-cookie', 'connection', 'content-encoding', 'content-length', 'transfer-encoding'];
+
+const isHeaderList = (value: unknown): value is string[] =>
+  Array.isArray(value) && value.every((name) => typeof name === 'string' && /^[\w-]+$/.test(name));
+
+const isRecordStore = (value: unknown): value is RecordStore => isObject(value) && hasMethod(value, 'complete');
+
+const RULES = {
+  ...CALL_RULES,
+  records: (value: unknown, name: string, place: string): ReadonlyMap<string, RecordStore> => {
+    const stores = new Map(
+      Object.entries(isRecordStore(value) ? { default: value } : (Object(value) as Record<string, unknown>)),
+    );
+    if (stores.has('default') && [...stores.values()].every(isRecordStore)) return stores as Map<string, RecordStore>;
+    const locks = [value, ...stores.values()].find((store) => isObject(store) && hasMethod(store, 'forceRelease'));
+    if (locks !== undefined) {
+      const { name: store } = locks as { readonly name?: unknown };
+      throw optionError(
+        place,
+        `${name} has the lock store ${show(store)}, which keeps no records. Use a record store instead: ` +
+          'postgresRecords({ pool }), redisRecords({ url })',
+      );
+    }
+    throw optionError(
+      place,
+      `${name} is ${show(value)}, but must be a record store, such as redisRecords({ url }), or an object of named stores that includes 'default'`,
+    );
+  },
+  maxSize: rules.withDefault(1_000_000, rules.count(1)),
+  replayHeaders: (value: unknown, name: string, place: string): string[] => {
+    if (value === undefined) return [];
+    if (!isHeaderList(value)) throw optionError(place, `${name} is ${show(value)}, but must be a list of header names`);
+    const headers = value.map((header) => header.toLowerCase());
+    const unsafe = headers.find((header) => NEVER_REPLAYED.includes(header));
+    if (unsafe === undefined) return headers;
+    throw optionError(
+      place,
+      `${name} contains ${show(unsafe)}, which belongs to one response and is never replayed. Remove it`,
+    );
+  },
+  shutdownTimeout: rules.durationOr('10s', 0),
+  clock: rules.withDefault(systemClock, rules.clock),
+  allowDirectCalls: rules.withDefault(false, rules.bool),
+  encryption: rules.optional(
+    nested('{ keys, current }', {
+      keys: rules.must<IdempotencyEncryption['keys']>('an object that maps IDs to keys', () => undefined),
+      current: rules.text('the id of a key', /./),
+      allowUnencrypted: rules.withDefault(false, rules.bool),
+    }),
+  ),
+} satisfies RulesFor<IdempotencyModuleOptions>;
+
+export type IdempotencySettings = Values<typeof RULES>;
+export type CallSettings = Values<typeof CALL_RULES>;
+
+export function readModuleOptions(options: IdempotencyModuleOptions): IdempotencySettings {
+  return readOptions({ place: 'IdempotencyModule', example: '{ records: redisRecords({ url }) }' }, RULES, options);
+}
+
+const SIGNAL = rules.optional(rules.check<AbortSignal>('an AbortSignal', (value) => value instanceof AbortSignal));
+
+const CALL_EXAMPLE = "{ retain: '24h' }";
+
+/** Returns the `fingerprint` option of `run()`. @throws LockOptionsError if it is a function or a promise, instead of their value */
+export function readFingerprint(given: IdempotencyOptions, place: string): unknown {
+  const { fingerprint } = requireOptions(given, place, CALL_EXAMPLE) as IdempotencyOptions;
+  if (typeof fingerprint !== 'function' && !(fingerprint instanceof Promise)) return fingerprint;
+  const what = typeof fingerprint === 'function' ? 'function' : 'promise';
+  throw optionError(place, `fingerprint is a ${what}, but must be the value to compare`);
+}
+
+/** Validates the other options of a call and merges them with the module defaults. */
+export function readCallOptions(defaults: CallSettings, given: IdempotencyOptions, place: string): CallSettings {
+  const { fingerprint: _, signal, serialize, deserialize, ...options } = given;
+  checkCodec({ serialize, deserialize }, place);
+  SIGNAL(signal, 'signal', place);
+  if (Object.keys(options).length === 0) return defaults;
+  const read = readOptions({ place, example: CALL_EXAMPLE }, CALL_RULES, options);
+  const set = Object.entries(options).flatMap(([name, value]) => ((value as unknown) === undefined ? [] : [name]));
+  return { ...defaults, ...Object.fromEntries(set.map((name) => [name, read[name as keyof CallSettings]])) };
+}
+
+/** @throws LockOptionsError when an option of the decorator is invalid */
+export function checkCallOptions(given: IdempotencyOptions, place: string): void {
+  readCallOptions({} as CallSettings, given, place);
+}

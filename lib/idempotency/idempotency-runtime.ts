@@ -1,0 +1,253 @@
+import { Logger } from '@nestjs/common';
+import { StoreUse, type RecordStore } from '../core/contract/index.js';
+import { Cleaner, type Cleanable } from '../core/engine/cleaner.js';
+import { GracePeriod, type Activity } from '../core/engine/grace-period.js';
+import { ownerToken } from '../core/engine/owner-token.js';
+import { LockShutdownError } from '../core/errors/index.js';
+import { optionError, show } from '../core/options/index.js';
+import { sizeOf } from '../core/options/plain-data.js';
+import { RuntimeRef, runtimeSlot } from '../nest/runtime-ref.js';
+import { printable } from '../utils/printable.js';
+import { CallQueue } from './call-queue.js';
+import {
+  readCallOptions,
+  type IdempotencyOptions,
+  type IdempotencyOutcome,
+  type IdempotencySettings,
+} from './idempotency-options.js';
+import { OperationNames } from './operation.js';
+import {
+  isBuiltInException,
+  isFinalRefusal,
+  notReplayable,
+  replay,
+  toStored,
+  unwrap,
+  type Execution,
+  type NotReplayable,
+  type StoredOutcome,
+} from './outcome.js';
+import { RecordCodec } from './record-codec.js';
+import { RecordLease } from './record-lease.js';
+
+/** What makes two calls the same. */
+export interface CallIdentity {
+  /** The name of a decorated method's operation. Operations share no records with each other, or with `run()`, which has none. */
+  readonly operation?: string;
+  readonly key: string;
+  /** The digest that a repeated call must match. */
+  readonly fingerprint: string;
+}
+
+export interface IdempotentCall extends CallIdentity {
+  readonly options: IdempotencyOptions;
+  /** The call site that error messages name: `run()`, or the decorator and its method. */
+  readonly place: string;
+  readonly execute: () => Promise<Execution>;
+}
+
+/** No key of `run()` can start like that of an operation, because `checkKey()` takes the prefix for a placeholder. */
+const recordKeyOf = ({ operation, key }: CallIdentity): string =>
+  operation === undefined ? key : `<operation>:${JSON.stringify([operation, key])}`;
+
+/** The right to run the callback for a key. It ends with `record()` or `release()`. No method rejects. */
+export interface Claim {
+  readonly kind: 'claim';
+  execute(): Promise<Execution>;
+  /** Applies `storeIf`. */
+  shouldRecord(outcome: IdempotencyOutcome, byDefault: boolean): boolean;
+  /** Resolves to the outcome of another call if that took over the key and was recorded first. */
+  record(outcome: StoredOutcome): Promise<StoredOutcome | undefined>;
+  release(): Promise<void>;
+}
+
+/** The internal provider behind `@Idempotent()` and `IdempotencyService`. */
+export class IdempotencyRuntime {
+  readonly operations = new OperationNames();
+  private readonly logger = new Logger('IdempotencyModule');
+  private readonly codec: RecordCodec;
+  private readonly stores = new Map<string, StoreUse<RecordStore>>();
+  private readonly cleaner: Cleaner;
+  private readonly cleanables = new Map<RecordStore, Cleanable>();
+  /** The queues of running and waiting calls, by store and key. */
+  private readonly queues = new Map<string, CallQueue>();
+  private readonly leases = new Set<RecordLease>();
+  private readonly warned = new Set<string>();
+  private gracePeriod: GracePeriod | undefined;
+  private isClosed = false;
+
+  constructor(readonly settings: IdempotencySettings) {
+    this.cleaner = new Cleaner(settings.clock);
+    this.codec = new RecordCodec(settings.encryption);
+    for (const [name, records] of settings.records) this.stores.set(name, new StoreUse(records));
+  }
+
+  /** Runs or replays a call whose outcome is a value. `runRequest()` is the counterpart for HTTP. */
+  async run(call: IdempotentCall): Promise<unknown> {
+    const { key, options, place } = call;
+    const claim = await this.claim(call);
+    if (claim.kind !== 'claim') return replay(key, claim, options);
+
+    const execution = await claim.execute();
+    const { state, outcome } = execution;
+    const isRefusal =
+      'error' in outcome && isBuiltInException(outcome.error) && isFinalRefusal(outcome.error.getStatus());
+    if (state === 'skipped' || !claim.shouldRecord(outcome, state === 'completed' || isRefusal)) {
+      await claim.release();
+      return unwrap(execution);
+    }
+    const winner = await claim.record(await toStored(execution, options, place));
+    return winner?.kind === 'result' ? replay(key, winner, options) : unwrap(execution);
+  }
+
+  /** Waits until the key has a completed record, or this call may run its callback. */
+  async claim(idempotentCall: IdempotentCall): Promise<Claim | StoredOutcome> {
+    const { key, fingerprint, options, place, execute } = idempotentCall;
+    const recordKey = recordKeyOf(idempotentCall);
+    const { store, lockTtl, inFlight, wait, retain, storeIf } = readCallOptions(this.settings, options, place);
+    const records = this.recordsOf(store, place);
+    const owner = ownerToken();
+    const call = {
+      key,
+      owner,
+      fingerprint,
+      lockTtl,
+      wait: inFlight === 'reject' ? 0 : wait,
+      signal: options.signal,
+      abandon: () => this.cleaner.abandon(this.cleanableOf(records), recordKey, owner, lockTtl),
+    };
+    call.signal?.throwIfAborted();
+    if (this.isClosed) throw new LockShutdownError(key);
+
+    const turn = await this.queueFor(store, records, recordKey).join(call);
+    if (turn.state === 'completed') return this.decode(turn.response as string, recordKey, place);
+
+    const lease = new RecordLease(this.settings.clock, records, recordKey, call, () => {
+      this.leases.delete(lease);
+      turn.end();
+    });
+    this.leases.add(lease);
+    return {
+      kind: 'claim',
+      execute,
+      shouldRecord: (outcome, byDefault) => {
+        try {
+          return storeIf ? storeIf(outcome) : byDefault;
+        } catch (error) {
+          this.logger.error(`${place}: storeIf failed, so the default applies: ${printable(error)}`);
+          return byDefault;
+        }
+      },
+      record: async (outcome) => {
+        const content = this.encode(outcome, recordKey, place);
+        const recorded = await lease.complete(content, retain);
+        if (lease.lost)
+          this.logger.warn(`${place}: the lease expired, so another call with the same key may have run too.`);
+        if (recorded === undefined)
+          this.logger.error(`${place}: the record could not be stored, so a repeated call may run again.`);
+        return recorded === undefined || recorded === content ? undefined : this.decode(recorded, recordKey, place);
+      },
+      release: () => lease.release(),
+    };
+  }
+
+  /** @throws LockOptionsError if the module has no such store */
+  recordsOf(name: string, place: string): RecordStore {
+    const records = this.stores.get(name)?.store;
+    if (records !== undefined) return records;
+    const names = [...this.settings.records.keys()].join(', ');
+    throw optionError(place, `there is no record store ${show(name)}. The module has: ${names}`);
+  }
+
+  /** Logs a warning once. Clients can cause it with every request, so `kind` must not depend on them. */
+  warnOnce(kind: string, warning: string): void {
+    if (this.warned.has(kind)) return;
+    this.warned.add(kind);
+    this.logger.warn(printable(warning));
+  }
+
+  /** Limits every wait to `shutdownTimeout` from now on. Later calls return the same period. */
+  beginShutdown(): GracePeriod {
+    return (this.gracePeriod ??= new GracePeriod(this.settings.shutdownTimeout, () => [
+      ...this.waiters(),
+      ...this.leases,
+    ]));
+  }
+
+  /** Opens the record stores. */
+  async open(): Promise<void> {
+    const stores = [...this.stores.values()].map(({ store }) => store);
+    for (const store of stores) store.onWarning = (warning) => this.logger.warn(warning);
+    await Promise.all(stores.map((store) => store.open()));
+  }
+
+  /** Refuses waiting and new calls, and closes the record stores. */
+  async close(): Promise<void> {
+    this.isClosed = true;
+    this.gracePeriod?.end();
+    for (const waiter of this.waiters()) waiter.interrupt?.();
+    for (const lease of this.leases) lease.end();
+    await this.cleaner.close();
+    await Promise.all([...this.stores.values()].map((use) => use.close()));
+  }
+
+  private waiters(): Activity[] {
+    return [...this.queues.values()].flatMap((queue) => queue.waiters);
+  }
+
+  private cleanableOf(records: RecordStore): Cleanable {
+    const abandon = async (key: string, owner: string): Promise<void> => {
+      await records.release(key, owner);
+    };
+    const cleanable = this.cleanables.get(records) ?? { store: { abandon, guarantees: { expiry: 'lease' } } };
+    this.cleanables.set(records, cleanable);
+    return cleanable;
+  }
+
+  private queueFor(store: string, records: RecordStore, key: string): CallQueue {
+    const id = JSON.stringify([store, key]);
+    const onEmpty = (): void => void this.queues.delete(id);
+    const queue = this.queues.get(id) ?? new CallQueue(this.settings.clock, records, key, onEmpty);
+    this.queues.set(id, queue);
+    return queue;
+  }
+
+  /** Falls back to a record without an outcome, because the callback must not run again. */
+  private encode(outcome: StoredOutcome, key: string, place: string): string {
+    if (outcome.kind === 'not-replayable') {
+      const reason = printable(outcome.reason);
+      this.logger.warn(`${place}: repeated calls will fail, because the outcome cannot be replayed: ${reason}`);
+      return this.codec.encode(outcome, key);
+    }
+    const { maxSize } = this.settings;
+    try {
+      const size = sizeOfOutcome(outcome);
+      if (size > maxSize) throw new Error(`it has ${size} bytes, but maxSize is ${maxSize}`);
+      return this.codec.encode(outcome, key);
+    } catch (error) {
+      return this.encode(notReplayable((error as Error).message), key, place);
+    }
+  }
+
+  /** An unreadable record, such as one whose encryption key was removed, still shows that the callback has run. */
+  private decode(content: string, key: string, place: string): StoredOutcome {
+    try {
+      return this.codec.decode(content, key);
+    } catch (error) {
+      const reason = `its record cannot be read: ${(error as Error).message}`;
+      this.logger.warn(`${place}: a repeated call has failed, because ${printable(reason)}`);
+      return notReplayable(reason);
+    }
+  }
+}
+
+function sizeOfOutcome(outcome: Exclude<StoredOutcome, NotReplayable>): number {
+  if (outcome.kind === 'response') return Buffer.byteLength(outcome.body ?? '');
+  return sizeOf(outcome.kind === 'result' ? outcome.data : outcome.response);
+}
+
+export class IdempotencyRuntimeRef extends RuntimeRef<IdempotencyRuntime> {
+  protected readonly module = 'IdempotencyModule';
+}
+
+export const IDEMPOTENCY_RUNTIME = runtimeSlot('IdempotencyModule', '{ records }', 'testIdempotency()');

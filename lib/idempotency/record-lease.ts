@@ -1,0 +1,84 @@
+import type { Clock, RecordStore, Timer } from '../core/contract/index.js';
+import type { Activity } from '../core/engine/grace-period.js';
+import { jitter } from '../utils/backoff.js';
+import type { Call } from './call-queue.js';
+
+const INITIAL_BACKOFF_MS = 20;
+const MAX_BACKOFF_MS = 500;
+const TAKEN_OVER = Symbol('taken over');
+
+/** The in-flight record of one call. It is renewed until it is completed or released. */
+export class RecordLease implements Activity {
+  readonly isRunningWork = true;
+  #renewal: Timer | undefined;
+  #ended = false;
+  /** Whether the lease is known to have expired, so that another call may have run too. */
+  lost = false;
+
+  constructor(
+    private readonly clock: Clock,
+    private readonly records: RecordStore,
+    private readonly key: string,
+    private readonly call: Call,
+    private readonly onEnd: () => void,
+  ) {
+    this.#renewAfter(call.lockTtl / 3);
+  }
+
+  /**
+   * Replaces the lease with a completed record, retrying as the same owner for `lockTtl`. If another call has taken
+   * over, waits for it like a repeated call. Never rejects.
+   *
+   * @returns the content of the record, which is another call's if that took over; `undefined` if there is none
+   */
+  async complete(content: string, retain: number): Promise<string | undefined> {
+    const { lockTtl, wait } = this.call;
+    const start = this.clock.now();
+    for (let delay = INITIAL_BACKOFF_MS; ; delay = Math.min(2 * delay, MAX_BACKOFF_MS)) {
+      const elapsed = this.clock.now() - start;
+      const recorded = await this.#tryComplete(content, retain).catch(() => undefined);
+      const timeout = recorded === TAKEN_OVER ? Math.max(lockTtl, wait) : lockTtl;
+      if (typeof recorded === 'string' || this.#ended || elapsed >= timeout) {
+        this.end();
+        return recorded === TAKEN_OVER ? undefined : recorded;
+      }
+      await new Promise<void>((resolve) => this.clock.after(jitter(delay), resolve, true));
+    }
+  }
+
+  /** Frees the key for the next call. If the store is unavailable, that is retried in the background. */
+  async release(): Promise<void> {
+    await this.records.release(this.key, this.call.owner).catch(this.call.abandon);
+    this.end();
+  }
+
+  /** Stops renewals and retries. */
+  end(): void {
+    this.#ended = true;
+    this.#renewal?.cancel();
+    this.onEnd();
+  }
+
+  async #tryComplete(content: string, retain: number): Promise<string | typeof TAKEN_OVER | undefined> {
+    const { records, key } = this;
+    const { owner, fingerprint, lockTtl } = this.call;
+    if (await records.complete(key, owner, content, retain)) return content;
+    // Either an earlier attempt succeeded and its reply was lost, or the lease has expired.
+    const found = await records.acquire(key, owner, fingerprint, lockTtl);
+    this.lost ||= found.state !== 'completed' || found.response !== content;
+    if (found.state === 'acquired') return (await records.complete(key, owner, content, retain)) ? content : undefined;
+    if (found.state === 'in-flight') return TAKEN_OVER;
+    return found.fingerprint === fingerprint ? (found.response as string) : undefined;
+  }
+
+  #renewAfter(delay: number): void {
+    if (this.#ended) return;
+    const { owner, lockTtl } = this.call;
+    this.#renewal?.cancel();
+    this.#renewal = this.clock.after(delay, () => {
+      // Scheduled first, so that a request without a reply does not delay the next one.
+      this.#renewAfter(lockTtl / 3);
+      this.records.extend(this.key, owner, lockTtl).catch(() => this.#renewAfter(lockTtl / 20));
+    });
+  }
+}

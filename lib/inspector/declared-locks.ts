@@ -1,0 +1,63 @@
+import { Inject, Injectable, type OnModuleInit } from '@nestjs/common';
+import { DiscoveryService, MetadataScanner } from '@nestjs/core';
+import type { LockEventSubject } from '../core/engine/lock-events.js';
+import { LockService } from '../lock.service.js';
+import { decoratedClasses } from '../nest/discovery/decorated-classes.js';
+import type { Election } from '../nest/leaders/leader-election.decorator.js';
+import { locksOf } from '../nest/metadata/lock-metadata.js';
+import { literalsOf, Templates } from './templates.js';
+
+/** Each election costs a request to the store on every refresh. */
+const MAX_ELECTIONS = 100;
+
+/** Collects the key templates and elections that the application declares. */
+@Injectable()
+export class DeclaredLocks implements OnModuleInit {
+  /** The names that may be shown while keys are hidden. */
+  readonly templates = new Templates();
+  readonly elections = new Map<string, Election>();
+  /** Whether elections started by `campaign()` were left out of {@link elections}. */
+  moreElections = false;
+
+  constructor(
+    @Inject(DiscoveryService) private readonly discovery: DiscoveryService,
+    @Inject(MetadataScanner) private readonly scanner: MetadataScanner,
+    @Inject(LockService) private readonly locks: LockService,
+  ) {}
+
+  onModuleInit(): void {
+    for (const { election, methods } of decoratedClasses(this.discovery, this.scanner)) {
+      if (election !== undefined) this.addElection(election);
+      for (const { jobs, method } of methods) {
+        for (const job of jobs) this.templates.add(job.template);
+        for (const { options } of locksOf(method))
+          [options.template ?? []].flat().forEach((each) => this.templates.add(each));
+      }
+    }
+    // Elections and templates that no decorator declares are discovered from events.
+    this.locks.on('leadershipAcquired', ({ key, store }) => this.addCampaign({ key, store }));
+    for (const event of ['acquired', 'contended'] as const) {
+      this.locks.on(event, (about) => {
+        const template = this.publicTemplate(about);
+        if (template !== undefined) this.templates.add(template);
+      });
+    }
+  }
+
+  /** Returns the template of an event unless it may contain data: `campaign()`, for example, reports its key as the template. */
+  publicTemplate({ key, template }: LockEventSubject): string | undefined {
+    if (template === undefined || this.templates.has(template)) return template;
+    return literalsOf(template).length > 1 && !key.includes(template) ? template : undefined;
+  }
+
+  private addCampaign(election: Election): void {
+    if (this.elections.has(election.key)) return;
+    if (this.elections.size < MAX_ELECTIONS) this.elections.set(election.key, election);
+    else this.moreElections = true;
+  }
+
+  private addElection(election: Election): void {
+    this.elections.set(election.key, election);
+    this.templates.add(election.key);
+  }
+}

@@ -1,0 +1,111 @@
+import { Inject, Injectable, type OnModuleInit } from '@nestjs/common';
+import type { LockEventSubject } from '../core/engine/lock-events.js';
+import { LockService } from '../lock.service.js';
+import { JobRegistry } from '../nest/discovery/jobs.module.js';
+import { DeclaredLocks } from './declared-locks.js';
+import { INSPECTOR_SETTINGS, type InspectorSettings } from './inspector-options.js';
+
+/** The length of the statistics window. */
+export const MINUTES = 15;
+/** Bounds memory. Further templates in a minute are counted together with locks that have no template. */
+const MAX_TEMPLATES_PER_MINUTE = 200;
+
+interface Counts {
+  acquired: number;
+  /** The longest wait of a successful acquisition, in milliseconds. */
+  longestWait: number;
+  contended: number;
+  unavailable: number;
+  lost: number;
+}
+
+/** The recent statistics of one template. */
+export interface RecentTemplate extends Readonly<Counts> {
+  readonly store: string;
+  /** `undefined`: all locks whose template is missing, hidden or beyond the limit. */
+  readonly template: string | undefined;
+  /** The number of failed acquisitions and lost locks per minute, with the current minute last. */
+  readonly failures: readonly number[];
+}
+
+type Rows = Map<string, Counts & Pick<LockEventSubject, 'store' | 'template'>>;
+
+/** Counts the lock events of this process over the last {@link MINUTES} minutes. */
+@Injectable()
+export class RecentEvents implements OnModuleInit {
+  private readonly minutes = new Map<number, Rows>();
+
+  constructor(
+    @Inject(LockService) private readonly locks: LockService,
+    @Inject(DeclaredLocks) private readonly declared: DeclaredLocks,
+    @Inject(JobRegistry) private readonly jobs: JobRegistry,
+    @Inject(INSPECTOR_SETTINGS) private readonly settings: InspectorSettings,
+  ) {}
+
+  onModuleInit(): void {
+    this.locks.on('acquired', (event) => {
+      const counts = this.countsOf(event);
+      counts.acquired += 1;
+      counts.longestWait = Math.max(counts.longestWait, event.waited);
+    });
+    for (const name of ['contended', 'unavailable', 'lost'] as const) {
+      this.locks.on(name, (event) => {
+        // Contention on a job's key is expected: another instance is running the job.
+        if (name === 'contended' && this.jobs.has(event.key)) return;
+        this.countsOf(event)[name] += 1;
+      });
+    }
+  }
+
+  /** Returns the statistics by template, with the most failures first. */
+  recent(): RecentTemplate[] {
+    const last = minuteNow();
+    const found = new Map<string, RecentTemplate & { failures: number[] }>();
+    for (const [minute, rows] of this.minutes) {
+      if (minute <= last - MINUTES) continue;
+      for (const [name, { store, template, ...counts }] of rows) {
+        const sum = found.get(name);
+        const failures = sum?.failures ?? Array.from({ length: MINUTES }, () => 0);
+        failures[MINUTES - 1 - (last - minute)] = failuresOf(counts);
+        found.set(name, {
+          ...{ store, template, failures },
+          acquired: counts.acquired + (sum?.acquired ?? 0),
+          longestWait: Math.max(counts.longestWait, sum?.longestWait ?? 0),
+          contended: counts.contended + (sum?.contended ?? 0),
+          unavailable: counts.unavailable + (sum?.unavailable ?? 0),
+          lost: counts.lost + (sum?.lost ?? 0),
+        });
+      }
+    }
+    return [...found.values()].sort((a, b) => failuresOf(b) - failuresOf(a) || b.longestWait - a.longestWait);
+  }
+
+  private countsOf(event: LockEventSubject): Counts {
+    const { store } = event;
+    const template = this.settings.keys ? event.template : this.declared.publicTemplate(event);
+    const rows = this.rowsNow();
+    const shown = rows.size < MAX_TEMPLATES_PER_MINUTE ? template : undefined;
+    const name = JSON.stringify([store, shown]);
+    let counts = rows.get(name);
+    if (counts === undefined) {
+      const none = { acquired: 0, longestWait: 0, contended: 0, unavailable: 0, lost: 0 };
+      rows.set(name, (counts = { store, template: shown, ...none }));
+    }
+    return counts;
+  }
+
+  private rowsNow(): Rows {
+    const minute = minuteNow();
+    const known = this.minutes.get(minute);
+    if (known !== undefined) return known;
+    const rows: Rows = new Map();
+    this.minutes.set(minute, rows);
+    for (const past of this.minutes.keys()) if (past <= minute - MINUTES) this.minutes.delete(past);
+    return rows;
+  }
+}
+
+const minuteNow = (): number => Math.floor(performance.now() / 60_000);
+
+const failuresOf = ({ contended, unavailable, lost }: Pick<Counts, 'contended' | 'unavailable' | 'lost'>): number =>
+  contended + unavailable + lost;

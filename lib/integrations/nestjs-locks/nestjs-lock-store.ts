@@ -1,0 +1,146 @@
+import { hostname } from 'node:os';
+import { StoreUse, type AcquireRequest, type AcquireResult, type LockStore } from '../../core/contract/index.js';
+import type { Hold } from '../../core/engine/hold.js';
+import { LockEngine } from '../../core/engine/lock-engine.js';
+import { LockContendedError, LockUnavailableError } from '../../core/errors/index.js';
+import { checkText } from '../../core/keys/index.js';
+import { optionError, rules } from '../../core/options/index.js';
+import { storeRule } from '../../core/options/store-rule.js';
+
+/** The result of {@link NestjsLockStore.acquire}. */
+export type NestjsLockResult = { acquired: true; fencingToken: number } | { acquired: false };
+
+const NAME = 'nestjs-locks';
+const isTtl = rules.count(1, Infinity, ' (ms)');
+
+/** Allows for the time between extending a lock and reading its remaining validity. */
+const EXTEND_TOLERANCE_MS = 50;
+/** With this factor, a session that was last kept alive half a ttl ago still has a full ttl left. */
+const SESSION_TTL_FACTOR = 1.5;
+
+/**
+ * Adapts etcd to callers that renew each lock themselves. A lock expires after its ttl on this process's clock. If the
+ * process dies or disconnects, the lock expires with its session, after 1 to 1.5 times the ttl.
+ */
+class LongerSessions implements LockStore {
+  readonly name: string;
+  readonly guarantees: LockStore['guarantees'];
+  readonly modes: LockStore['modes'];
+  readonly open: LockStore['open'] = (onError) => this.store.open(onError);
+  readonly abandon: LockStore['abandon'] = (key, owner) => this.store.abandon(key, owner);
+  readonly inspect: LockStore['inspect'] = (key) => this.store.inspect(key);
+  readonly forceRelease: LockStore['forceRelease'] = (key) => this.store.forceRelease(key);
+  readonly close: LockStore['close'] = () => this.use.close({ keepHolds: true });
+  private readonly use: StoreUse<LockStore>;
+  private readonly store: LockStore;
+
+  constructor(store: LockStore) {
+    this.use = new StoreUse(store);
+    this.store = this.use.store;
+    ({ name: this.name, guarantees: this.guarantees, modes: this.modes } = store);
+  }
+
+  acquire(request: AcquireRequest): Promise<AcquireResult> {
+    return this.store.acquire({ ...request, ttl: request.ttl * SESSION_TTL_FACTOR });
+  }
+}
+
+/**
+ * Adapts a `LockStore` to the store interface of `@nestjs/locks`. Methods make one attempt, and reject if the store
+ * does not respond.
+ */
+export class NestjsLockStore {
+  private readonly engine: LockEngine;
+  private readonly holds = new Map<string, Hold>();
+
+  /** @throws LockOptionsError when the store has no leases or no fencing tokens */
+  constructor(given: LockStore) {
+    const store = checkStore(given);
+    const label = `${hostname()}:${process.pid}`;
+    const stores = new Map([[NAME, hasSessions(store) ? new LongerSessions(store) : store]]);
+    this.engine = new LockEngine({ stores, label, handOff: { max: 0, time: 0 } });
+  }
+
+  /** Connects to the store. Optional: otherwise the first call connects. */
+  open(): Promise<void> {
+    return this.engine.open();
+  }
+
+  async acquire(key: string, owner: string, ttl: number): Promise<NestjsLockResult> {
+    const request = { key: checkText(key, 'acquire()'), ttl: isTtl(ttl, 'ttl', 'acquire()') };
+    try {
+      const hold = await this.engine.acquire(this.engine.backend(NAME, 'acquire()'), {
+        ...request,
+        ...{ renew: false, wait: 0, maxHold: Infinity, minHold: 0, maxWaiters: Infinity, handOff: false },
+      });
+      const id = idOf(key, owner);
+      this.holds.set(id, hold);
+      // The caller may never release an expired lock, so remove the entry when it is lost.
+      hold.signal.addEventListener('abort', () => this.forget(id, hold), { once: true });
+      return { acquired: true, fencingToken: Number(hold.lease.storeHold.fence) };
+    } catch (error) {
+      if (error instanceof LockContendedError) return { acquired: false };
+      throw error;
+    }
+  }
+
+  async renew(key: string, owner: string, ttl: number): Promise<boolean> {
+    const hold = this.holds.get(idOf(key, owner));
+    if (!hold?.held) return false;
+    const wanted = isTtl(ttl, 'ttl', 'renew()');
+    if (!hold.lease.isRenewable) {
+      // The store keeps the session alive. If keep-alives have been failing, less than a full ttl remains.
+      if ((await hold.extend(wanted)) >= wanted - EXTEND_TOLERANCE_MS) return true;
+      throw new LockUnavailableError(`the store did not respond to the renewal of "${key}"`);
+    }
+    const { outcome, cause } = await hold.lease.renew(wanted);
+    if (outcome === 'unknown')
+      throw new LockUnavailableError(`the store did not respond to the renewal of "${key}"`, { key, cause });
+    return outcome === 'renewed';
+  }
+
+  async release(key: string, owner: string): Promise<boolean> {
+    const id = idOf(key, owner);
+    const hold = this.holds.get(id);
+    if (!hold?.held) return false;
+    this.forget(id, hold);
+    return hold.release();
+  }
+
+  /** Closes the store. Leases that are still held expire by themselves: `@nestjs/locks` keeps them at shutdown to cover clock skew. */
+  async close(): Promise<void> {
+    for (const { lease } of this.holds.values()) lease.lose('its store was closed');
+    await this.engine.close(0);
+  }
+
+  /** Nest calls it after `@nestjs/locks` has released its locks. */
+  onApplicationShutdown(): Promise<void> {
+    return this.close();
+  }
+
+  private forget(id: string, hold: Hold): void {
+    if (this.holds.get(id) === hold) this.holds.delete(id);
+  }
+}
+
+/** The length prefix makes the ID unambiguous: ('ab', 'c') and ('a', 'bc') differ. */
+function idOf(key: string, owner: string): string {
+  return `${key.length}:${key}${owner}`;
+}
+
+const hasSessions = (store: LockStore): boolean => store.name === 'etcd';
+
+/** @throws LockOptionsError if the store has no leases or no fencing tokens */
+export function checkStore(given: LockStore): LockStore {
+  const store = storeRule(given, 'the store', 'lockStoreOf()');
+  const { expiry, fencing } = store.guarantees;
+  if ((expiry !== 'lease' && !hasSessions(store)) || fencing === 'none') {
+    const missing =
+      expiry === 'lease' ? 'no fencing tokens' : `locks that last as long as a ${expiry}, and no ttl of their own`;
+    throw optionError(
+      'lockStoreOf()',
+      `the ${store.name} store has ${missing}, which @nestjs/locks needs. Use redisStore(), etcdStore(), sqliteStore(), or postgresStore() and mysqlStore() in mode 'table'`,
+    );
+  }
+  return store;
+}

@@ -1,0 +1,147 @@
+import { Inject, Injectable, Logger } from '@nestjs/common';
+import type { StoreName } from '../../core/engine/lock-telemetry.js';
+import { codeOf } from '../../core/errors/error-code.js';
+import { detailOf } from '../../core/errors/lock-error.js';
+import { optionError, readOptions, rules, show, type Duration, type RulesFor } from '../../core/options/index.js';
+import { LockService } from '../../lock.service.js';
+import { bounded } from '../../stores/common/deadline.js';
+
+export interface LockHealthOptions {
+  /** The name of the store to check. Default: all stores. */
+  readonly store?: string;
+  /** The time that each store has to respond, at least 1 ms. Default 1 s. */
+  readonly timeout?: Duration;
+}
+
+export interface LockStoreHealth {
+  readonly status: 'up' | 'down';
+  /** The type of the store, such as `redis`. */
+  readonly backend: string;
+  /** The duration of the check in milliseconds. */
+  readonly responseTime: number;
+  /**
+   * The error code if the store is down, such as `ECONNREFUSED` or `TIMEOUT`; `UNAVAILABLE` if there is none. Details
+   * are logged.
+   */
+  readonly reason?: string;
+}
+
+/** The result of a health check. The status is `up` if every checked store responded. */
+export interface LockHealth {
+  readonly status: 'up' | 'down';
+  readonly stores: Readonly<Record<string, LockStoreHealth>>;
+  /** `false` if locking is disabled, in which case no store was checked. */
+  readonly enabled?: false;
+}
+
+const SHAPE = { place: 'pingCheck()', example: "{ store: 'default', timeout: '1s' }" };
+const RULES = {
+  store: rules.optional(rules.storeName),
+  timeout: rules.durationOr('1s', 1),
+} satisfies RulesFor<LockHealthOptions>;
+type PingResult = 'ok' | 'timeout' | { readonly error: unknown };
+
+/** The key that the check inspects. It is never locked. */
+const KEY = 'nestjs-distributed-lock:health';
+
+/**
+ * A health indicator for `@nestjs/terminus`: `health.check([() => locks.pingCheck('locks')])` makes a round trip to
+ * each store.
+ */
+@Injectable()
+export class LockHealthIndicator {
+  private readonly down = new Set<string>();
+  private readonly logger = new Logger('LockHealthIndicator');
+
+  /** @internal */
+  constructor(@Inject(LockService) private readonly locks: LockService) {}
+
+  /**
+   * Checks one store, or all stores concurrently. A store that is down is reported in the result, except with Terminus
+   * 10, which expects a `HealthCheckError` to be thrown.
+   *
+   * @param key the name of the result in the health report
+   * @throws LockOptionsError for an unknown option or store
+   */
+  async pingCheck<Key extends string>(key: Key, options: LockHealthOptions = {}): Promise<Record<Key, LockHealth>> {
+    const { stores, timeout } = this.resolve(options);
+    const result = (health: LockHealth) => ({ [key]: health }) as Record<Key, LockHealth>;
+    // With locking disabled, the module does not open its stores.
+    if (!this.locks.options().enabled) return result({ status: 'up', stores: {}, enabled: false });
+    const found = await Promise.all(
+      stores.map(async (store) => [store.name, await this.check(store, timeout)] as const),
+    );
+    const status = found.every(([, health]) => health.status === 'up') ? 'up' : 'down';
+    const health = result({ status, stores: Object.fromEntries(found) });
+    const failure = status === 'down' ? await failureForTerminus10(key, health) : undefined;
+    if (failure !== undefined) throw failure;
+    return health;
+  }
+
+  private resolve(options: LockHealthOptions): { stores: readonly StoreName[]; timeout: number } {
+    const { store, timeout } = readOptions(SHAPE, RULES, options);
+    const all = this.locks.stores();
+    const stores = store === undefined ? all : all.filter(({ name }) => name === store);
+    if (stores.length > 0) return { stores, timeout };
+    const known = all.map(({ name }) => `"${name}"`).join(', ');
+    throw optionError(SHAPE.place, `there is no store ${show(store)}; the module has ${known}`);
+  }
+
+  private async check({ name, backend }: StoreName, timeout: number): Promise<LockStoreHealth> {
+    const since = performance.now();
+    const result = await ping(() => this.locks.inspect(KEY, { store: name }), timeout);
+    this.log(name, result);
+    const responseTime = Math.round(performance.now() - since);
+    if (result === 'ok') return { status: 'up', backend, responseTime };
+    const reason = result === 'timeout' ? 'TIMEOUT' : (codeOf(result.error) ?? 'UNAVAILABLE');
+    return { status: 'down', backend, responseTime, reason };
+  }
+
+  /** Logs each change of status, with the error details that the public health response omits. */
+  private log(store: string, result: PingResult): void {
+    if (result === 'ok') {
+      if (this.down.delete(store)) this.logger.log(`The store "${store}" is up again.`);
+    } else if (!this.down.has(store)) {
+      this.down.add(store);
+      const reason = result === 'timeout' ? 'the health check timed out' : reasonOf(result.error);
+      this.logger.warn(`The store "${store}" is down: ${reason}`);
+    }
+  }
+}
+
+/** Returns the message of the underlying client error. */
+function reasonOf(error: unknown): string {
+  const { cause = error } = error as { cause?: unknown };
+  return detailOf(cause);
+}
+
+function ping(request: () => Promise<unknown>, timeout: number): Promise<PingResult> {
+  return bounded(request, { timeout, late: () => 'timeout' }).then(
+    () => 'ok',
+    (error: unknown) => (error === 'timeout' ? error : { error }),
+  );
+}
+
+/**
+ * Returns the error to throw for a failed check with Terminus 10, which treats any returned result as healthy. Returns
+ * `undefined` for later versions, which respond to a thrown error with 500.
+ */
+export async function failureForTerminus10(
+  key: string,
+  result: object,
+  load: () => Promise<object> = loadTerminus,
+): Promise<Error | undefined> {
+  const terminus = await load();
+  if (!('HealthCheckError' in terminus) || 'HealthIndicatorService' in terminus) return undefined;
+  const { HealthCheckError } = terminus as { HealthCheckError: new (message: string, causes: object) => Error };
+  return new HealthCheckError(`${key} is down`, result);
+}
+
+/** The `try` lets a bundler continue without a missing package. */
+async function loadTerminus(): Promise<object> {
+  try {
+    return await import('@nestjs/terminus');
+  } catch {
+    return {};
+  }
+}

@@ -1,0 +1,218 @@
+import { hostname } from 'node:os';
+import type { Clock, LockStore } from './core/contract/index.js';
+import { requireSupport } from './core/engine/backend.js';
+import { DEFAULT_HAND_OFF } from './core/engine/hand-off.js';
+import type { LockTelemetry } from './core/engine/lock-telemetry.js';
+import {
+  DEFAULT_LOCK_OPTIONS,
+  lockRulesExcept,
+  nested,
+  optionError,
+  readOptions,
+  requireOne,
+  resolveOptions,
+  rules,
+  show,
+  type ContendedInfo,
+  type Duration,
+  type LockOptions,
+  type ResolvedLockOptions,
+  type Rule,
+  type RulesFor,
+  type Values,
+} from './core/options/index.js';
+import { storeRule } from './core/options/store-rule.js';
+import type { LockModuleExtras } from './lock.module.js';
+import type { ContendedCall } from './nest/decorators/distributed-lock-options.js';
+
+/**
+ * Limits on local hand-off: passing a released lock directly to a waiter in the same process, without a request to the
+ * store. When a limit is reached, the lock returns to the store so that other processes get their turn.
+ */
+export interface HandOffOptions {
+  /**
+   * The maximum number of additional callers that one lease may serve, in sequence or as a group of readers. From 0 (no
+   * hand-off) to 1023. Default 100.
+   */
+  readonly max?: number;
+  /** The period after the store granted a lease during which it may be handed off. Default 25 ms. */
+  readonly time?: Duration;
+}
+
+/** Options for `LockModule.forRoot()`: the stores, and the default options for every lock. */
+export interface LockModuleOptions extends Omit<
+  LockOptions,
+  'signal' | 'store' | 'template' | 'onContended' | 'mode' | 'permits'
+> {
+  /**
+   * The default action when a key does not become free within `wait`: see {@link OnContended}. For a method with
+   * `@DistributedLock`, a function also receives the `ExecutionContext`, if any, and the method's arguments. Default
+   * `throw`.
+   */
+  readonly onContended?:
+    'throw' | 'skip' | ((info: ContendedInfo & Partial<ContendedCall>, ...args: unknown[]) => unknown);
+  /**
+   * The store that keeps the locks, such as `redisStore({ url })`. Set either `store` or `stores`, unless `enabled` is
+   * `false`.
+   */
+  readonly store?: LockStore;
+  /** Several stores, by name. A lock selects one with its `store` option, and otherwise uses `defaultStore`. */
+  readonly stores?: Readonly<Record<string, LockStore>>;
+  /** The name of the store for locks that select none. Default: the store named `default`, or the only store. */
+  readonly defaultStore?: string;
+  /**
+   * Whether to open each store on first use instead of at bootstrap, so that the application starts even if a store is
+   * unreachable. Default `false`.
+   */
+  readonly lazyConnect?: boolean;
+  /**
+   * How long a call may wait for a key, and how long it may hold one, once the shutdown has begun. After that, a waiter fails with
+   * `LockShutdownError`, and the `lock.signal` of a holder aborts. Default 10 s.
+   */
+  readonly shutdownTimeout?: Duration;
+  /** Limits on passing a lock directly between callers in this process. Default `{ max: 100, time: '25ms' }`. */
+  readonly handOff?: HandOffOptions;
+  /**
+   * Whether `lock.signal` of a decorated method also aborts when the client of its request disconnects. The lock is
+   * still held until the method ends. It applies to handlers that have `LockInterceptor`, and to the methods that they call. Default `false`.
+   */
+  readonly abortOnDisconnect?: boolean;
+  /**
+   * The label that identifies this process as a holder in stores and errors. 1 to 200 characters. Default
+   * `<hostname>:<pid>`.
+   */
+  readonly instance?: string;
+  /**
+   * A clock for tests, such as `manualClock()`. The store must use the same one. Default: the process's monotonic
+   * clock.
+   */
+  readonly clock?: Clock;
+  /** An integration that records metrics and traces, such as `openTelemetry()`. Default: none. */
+  readonly telemetry?: LockTelemetry;
+}
+
+const SHAPE = {
+  place: 'LockModule',
+  example: '{ store: redisStore({ … }) } or { stores: { default: redisStore({ … }), jobs: … } }',
+};
+const severalStores: Rule<ReadonlyMap<string, LockStore>> = (value, name, place) => {
+  const stores = Object.entries(rules.object(value, name, place));
+  if (stores.length === 0) throw optionError(place, `${name} is empty. Give at least one store`);
+  return new Map(stores.map(([key, store]) => [key, storeRule(store, `${name}.${key}`, place)]));
+};
+
+/** Rejects a {@link LockModuleExtras} option in a factory's result: Nest needs its value before the factory runs. */
+const extra: Rule<undefined> = (value, name, place) => {
+  if (value === undefined) return undefined;
+  throw optionError(place, `${name} must be set next to useFactory, not in the options that it returns`);
+};
+
+const LOCK_DEFAULTS = lockRulesExcept('store', 'signal', 'template', 'mode', 'permits');
+
+const RULES = {
+  store: rules.optional(storeRule),
+  stores: rules.optional(severalStores),
+  defaultStore: rules.optional(rules.storeName),
+  lazyConnect: rules.withDefault(false, rules.bool),
+  shutdownTimeout: rules.durationOr('10s', 0),
+  handOff: rules.withDefault(
+    {},
+    nested("an object: { max: 100, time: '25ms' }", {
+      max: rules.withDefault(DEFAULT_HAND_OFF.max, rules.count(0, 1023)),
+      time: rules.withDefault(DEFAULT_HAND_OFF.time, rules.duration({ min: 0, infinite: true })),
+    }),
+  ),
+  abortOnDisconnect: rules.withDefault(false, rules.bool),
+  instance: rules.withDefault(
+    `${hostname()}:${process.pid}`,
+    rules.text('a string of 1 to 200 characters', /^.{1,200}$/s),
+  ),
+  clock: rules.optional(rules.clock),
+  telemetry: rules.optional(
+    rules.having<LockTelemetry>('an object with attach(), such as the result of openTelemetry()', 'attach'),
+  ),
+  isGlobal: extra,
+  interceptor: extra,
+  ...LOCK_DEFAULTS,
+} satisfies RulesFor<LockModuleOptions & LockModuleExtras>;
+
+type Own = 'lazyConnect' | 'abortOnDisconnect' | 'shutdownTimeout' | 'handOff' | 'instance' | 'clock' | 'telemetry';
+
+export interface ResolvedModuleOptions extends Pick<Values<typeof RULES>, Own> {
+  readonly stores: ReadonlyMap<string, LockStore>;
+  /** The default lock options, including the name of the default store. */
+  readonly defaults: ResolvedLockOptions & { readonly store: string };
+}
+
+/** @throws LockOptionsError that names the option, its value and what is allowed */
+export function resolveModuleOptions(options: LockModuleOptions, place = SHAPE.place): ResolvedModuleOptions {
+  const values = readOptions({ ...SHAPE, place }, RULES, options);
+  const stores = storesOf(values, place);
+  const given = Object.entries(values).filter(([option]) => option in LOCK_DEFAULTS);
+  const defaults = {
+    ...resolveOptions(DEFAULT_LOCK_OPTIONS, Object.fromEntries(given), place),
+    store: defaultStoreOf(stores, values.defaultStore, place),
+  };
+  const [name, store] = [defaults.store, stores.get(defaults.store) as LockStore];
+  if (defaults.enabled) requireSupport({ name, store }, defaults, place);
+  return {
+    ...values,
+    stores,
+    defaults,
+    // With locking disabled, an unreachable store must not prevent the application from starting.
+    lazyConnect: values.lazyConnect || !defaults.enabled,
+  };
+}
+
+async function refuse(): Promise<never> {
+  const problem = 'there is no store, because locking is disabled (enabled: false)';
+  throw optionError(
+    SHAPE.place,
+    `${problem}. To lock, inspect or release keys, configure one: store: redisStore({ … })`,
+  );
+}
+
+/** A placeholder for when locking is disabled and no store is configured. */
+const noStore: LockStore = {
+  name: 'none',
+  guarantees: {
+    ownership: false,
+    fencing: 'none',
+    survivesFailover: false,
+    fifo: false,
+    reach: 'thread',
+    expiry: 'lease',
+    wakeUp: 'poll',
+  },
+  modes: ['exclusive'],
+  open: refuse,
+  acquire: refuse,
+  abandon: () => Promise.resolve(),
+  inspect: refuse,
+  forceRelease: refuse,
+  close: () => Promise.resolve(),
+};
+
+function storesOf(
+  { store, stores, enabled }: Pick<Values<typeof RULES>, 'store' | 'stores' | 'enabled'>,
+  place: string,
+): ReadonlyMap<string, LockStore> {
+  if (enabled === false && store === undefined && stores === undefined) return new Map([['default', noStore]]);
+  requireOne({ store, stores }, ['store', 'stores'], { ...SHAPE, place });
+  return stores ?? new Map([['default', store as LockStore]]);
+}
+
+function defaultStoreOf(stores: ReadonlyMap<string, LockStore>, given: string | undefined, place: string): string {
+  const names = [...stores.keys()];
+  const known = names.map((name) => `"${name}"`).join(', ');
+  if (given !== undefined) {
+    if (stores.has(given)) return given;
+    throw optionError(place, `defaultStore is ${show(given)}, but the stores are ${known}`);
+  }
+  if (stores.has('default')) return 'default';
+  if (names.length === 1) return names[0] as string;
+  throw optionError(
+    place,
+    `none of the stores ${known} is the default. Set defaultStore, or name one of them "default"`,
+  );
+}

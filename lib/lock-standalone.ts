@@ -1,0 +1,62 @@
+import { Logger, type LoggerService } from '@nestjs/common';
+import type { LockRuntime } from './core/lock-runtime.js';
+import { durationUnitWarnings, requireOptions, rules } from './core/options/index.js';
+import { resolveModuleOptions, type LockModuleOptions } from './lock-module-options.js';
+import { startRuntime } from './lock-startup.js';
+import { LockService } from './lock.service.js';
+
+const PLACE = 'createLockService()';
+const loggerRule = rules.having<LoggerService>('false, or a logger such as console', 'log', 'warn', 'error');
+
+/** The options of {@link createLockService}: those of `LockModule.forRoot()`, except for `abortOnDisconnect`. */
+export interface StandaloneLockOptions extends Omit<LockModuleOptions, 'abortOnDisconnect'> {
+  /** The logger for lost locks, outages and store warnings, or `false` for none. Default: Nest's `Logger`. */
+  readonly logger?: LoggerService | false;
+}
+
+/** A {@link LockService} that its creator must close. */
+export interface StandaloneLockService extends LockService, AsyncDisposable {
+  /**
+   * Waits up to `shutdownTimeout` for the calls in progress. Then refuses calls, releases the remaining locks, and closes the stores. Clients and
+   * pools that were passed to a store stay open. Idempotent. `await using` calls it at the end of the block.
+   */
+  close(): Promise<void>;
+}
+
+/**
+ * Creates a {@link LockService} without a Nest application, for migrations and scripts, and opens its stores.
+ *
+ * @throws LockOptionsError if an option is invalid
+ * @throws LockStoreError if a store cannot be reached, unless `lazyConnect` is set
+ * @example
+ * ```ts
+ * await using locks = await createLockService({ store: redisStore({ url }) });
+ * await locks.withLock('migrations', { wait: '5m' }, () => migrate());
+ * ```
+ */
+export async function createLockService(options: StandaloneLockOptions): Promise<StandaloneLockService> {
+  requireOptions(options, PLACE, '{ store: redisStore({ … }) }');
+  const { logger: given = new Logger('LockService'), ...moduleOptions } = options;
+  const logger = given !== false && loggerRule(given, 'logger', PLACE);
+  const resolved = resolveModuleOptions(moduleOptions, PLACE);
+  if (logger) for (const warning of durationUnitWarnings(moduleOptions, PLACE)) logger.warn(warning);
+  return new ClosableLockService(await startRuntime(resolved, logger), resolved.shutdownTimeout);
+}
+
+class ClosableLockService extends LockService implements StandaloneLockService {
+  readonly #shutdownTimeout: number;
+  #closing: Promise<void> | undefined;
+
+  constructor(runtime: LockRuntime, shutdownTimeout: number) {
+    super(runtime);
+    this.#shutdownTimeout = shutdownTimeout;
+  }
+
+  close(): Promise<void> {
+    return (this.#closing ??= this.runtime.engine.close(this.#shutdownTimeout));
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+}

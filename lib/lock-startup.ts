@@ -1,0 +1,25 @@
+import type { LoggerService } from '@nestjs/common';
+import { LockEngine } from './core/engine/lock-engine.js';
+import { LockRuntime } from './core/lock-runtime.js';
+import type { ResolvedModuleOptions } from './lock-module-options.js';
+import { publishLockEvents } from './nest/observability/lock-channels.js';
+import { logLockEvents } from './nest/observability/lock-logger.js';
+
+/** Creates the engine, attaches logging and telemetry, and opens the stores. Closes them again if that fails. */
+export async function startRuntime(
+  options: ResolvedModuleOptions,
+  logger: LoggerService | false,
+): Promise<LockRuntime> {
+  const { stores, instance, handOff, lazyConnect, clock, telemetry, defaults } = options;
+  const engine = new LockEngine({ stores, label: instance, handOff, clock });
+  if (logger) logLockEvents(engine.events, logger);
+  publishLockEvents(engine.events);
+  try {
+    await telemetry?.attach(engine);
+  } catch (error) {
+    await engine.close(0);
+    throw error;
+  }
+  if (!lazyConnect) await engine.open();
+  return new LockRuntime(engine, defaults);
+}

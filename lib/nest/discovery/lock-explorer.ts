@@ -1,0 +1,78 @@
+import { Inject, Injectable, Logger, type OnModuleInit } from '@nestjs/common';
+import { DiscoveryService, MetadataScanner } from '@nestjs/core';
+import { LockRuntime } from '../../core/lock-runtime.js';
+import type { ResolvedLockOptions } from '../../core/options/index.js';
+import { isScheduled } from '../jobs/job-schedule.js';
+import { locksOf, type LockMetadata } from '../metadata/lock-metadata.js';
+import { decoratedClasses, type DecoratedClass } from './decorated-classes.js';
+
+const logger = new Logger('LockModule');
+
+/**
+ * Validates decorated methods at start-up against the module's configuration, which is unknown when a class is defined.
+ */
+@Injectable()
+export class LockExplorer implements OnModuleInit {
+  constructor(
+    @Inject(DiscoveryService) private readonly discovery: DiscoveryService,
+    @Inject(MetadataScanner) private readonly scanner: MetadataScanner,
+    @Inject(LockRuntime) private readonly runtime: LockRuntime,
+  ) {}
+
+  /**
+   * @throws LockOptionsError if a method's store is missing or does not support its options, or if its options conflict
+   *   with the module's defaults
+   */
+  async onModuleInit(): Promise<void> {
+    try {
+      for (const decorated of decoratedClasses(this.discovery, this.scanner)) this.check(decorated);
+    } catch (error) {
+      // Nest does not close an application that failed to start, and open connections would keep the process alive.
+      await this.runtime.engine.close(0);
+      throw error;
+    }
+    this.runtime.backend(undefined, 'LockModule').checkMinHold(this.runtime.defaults, 'LockModule');
+    this.warnOfMultipleModules();
+  }
+
+  /** Warns about several `LockModule`s in one application. That can be deliberate, but is more often a mistake. */
+  private warnOfMultipleModules(): void {
+    const runtimes = this.discovery.getProviders().filter(({ token }) => token === LockRuntime);
+    // Every module runs this check, but only the first one warns.
+    if (runtimes.length < 2 || (runtimes[0]?.instance as LockRuntime).engine !== this.runtime.engine) return;
+    logger.warn(
+      `This application configures ${runtimes.length} LockModules, each with its own LockService: locks of one do not ` +
+        'exclude locks of another, unless their stores are the same backend with the same prefix. To use several stores, configure one module: ' +
+        'LockModule.forRoot({ stores: { default: …, other: … } }).',
+    );
+  }
+
+  private check({ methods }: DecoratedClass): void {
+    for (const { method, jobs } of methods) {
+      for (const job of jobs) this.runtime.jobs.check(job);
+      for (const lock of locksOf(method)) {
+        const { options, place } = lock;
+        const resolved = this.runtime.resolve(options, place);
+        const backend = this.runtime.backendFor(resolved, place);
+        const warning = jobs.length === 0 ? scheduledLockWarning(method, lock, resolved) : undefined;
+        // A process-local store has no other instances that could repeat the job.
+        if (warning !== undefined && !['thread', 'process'].includes(backend.store.guarantees.reach))
+          logger.warn(warning);
+      }
+    }
+  }
+}
+
+/** Returns a warning if a scheduled method has a plain lock that lets it run more than once per tick. */
+function scheduledLockWarning(
+  method: object,
+  { place }: LockMetadata,
+  { wait, minHold }: ResolvedLockOptions,
+): string | undefined {
+  if (!isScheduled(method) || minHold > 0) return undefined;
+  const why =
+    wait > 0
+      ? 'each instance waits for its turn, then runs the job again'
+      : 'instances that start late run the job again';
+  return `${place} is scheduled: ${why}. For one run per tick, use @OnOneInstance() instead, or set wait: 0 and minHold.`;
+}

@@ -1,0 +1,73 @@
+import { Job, type JobKind, type OnOneInstanceOptions, type WithoutOverlappingOptions } from '../../core/job.js';
+import { optionError } from '../../core/options/index.js';
+import { BodyProbe } from '../decorators/body-probe.js';
+import { decoratedMethod, refuseBareUse } from '../decorators/check-use.js';
+import { injectService, keepIdentity, returnShape } from '../decorators/distributed-lock.decorator.js';
+import { runtimeRefOf, type Method } from '../decorators/locked-method.js';
+import { streamShapeOf } from '../decorators/locked-promise.js';
+import { takeScheduledTime } from './job-schedule.js';
+
+/**
+ * Starts each tick of a scheduled method on one instance: the first that claims it in the store. On the others, the method is not called. If
+ * an instance dies after its claim, that run is lost.
+ *
+ * - `@Cron()`: one run per scheduled time.
+ * - `@Interval()`: at most one run per period, counted from the epoch.
+ * - `@Timeout()`: at most one run within `maxDelay + maxClockSkew`.
+ *
+ * Only the scheduler's own call claims a tick. Every other call runs, on whichever instance makes it. The order of the decorators does not
+ * matter. A run holds no lock and can overlap another one, unless you add {@link WithoutOverlapping}.
+ *
+ * @param options the options, or only the key
+ * @throws LockOptionsError, LockKeyError when the class is defined or the application starts
+ */
+export function OnOneInstance(options: OnOneInstanceOptions | string = {}): MethodDecorator {
+  return jobDecorator('onOneInstance', '@OnOneInstance()', options);
+}
+
+/**
+ * Allows one run of a job at a time, across all instances. A call during a run resolves to `undefined`, emits `jobSkipped` and logs a
+ * warning. A run holds the lock of the job's key, which is `locks.current()` in the method.
+ *
+ * @param options the options, or only the key
+ * @throws LockOptionsError, LockKeyError when the class is defined or the application starts
+ */
+export function WithoutOverlapping(options: WithoutOverlappingOptions | string = {}): MethodDecorator {
+  return jobDecorator('withoutOverlapping', '@WithoutOverlapping()', options);
+}
+
+function jobDecorator(kind: JobKind, use: string, given: unknown): MethodDecorator {
+  refuseBareUse(use, given);
+  return (target, name, descriptor) => {
+    const method = decoratedMethod(use, target, name, descriptor);
+    const declared = Job.declaredBy(target, name);
+    const job = declared ?? new Job(`${target.constructor.name}.${String(name)}`);
+    const place = `${use} on ${job.name}`;
+    job.configure(kind, given, place);
+    // The other job decorator has already wrapped the method.
+    if (declared !== undefined) return;
+    if (returnShape(target, name, method, place) !== 'promise') throw streamError(place);
+    const probe = BodyProbe.for(target, name);
+    const body = probe.passingOnTo(method);
+    const wrapped: Method = async function (...args) {
+      probe.withhold();
+      const scheduledAt = takeScheduledTime(job);
+      const ref = runtimeRefOf(this, place);
+      const { jobs } = ref.current ?? (await ref.started(place));
+      const result = await jobs.run(job.settingsFor(this), scheduledAt, () => body.apply(this, args));
+      if (streamShapeOf(result) !== undefined) throw streamError(place);
+      return result;
+    };
+    (descriptor as PropertyDescriptor).value = keepIdentity(wrapped, method);
+    job.markOn(target, name);
+    injectService(target);
+  };
+}
+
+function streamError(place: string): Error {
+  return optionError(
+    place,
+    'the method returns a stream, which would run after the job has ended. Await it in the method, for example with lastValueFrom(), ' +
+      "or use @DistributedLock(key, { wait: 0, onContended: 'skip' })",
+  );
+}

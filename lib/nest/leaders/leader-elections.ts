@@ -1,0 +1,103 @@
+import { Inject, Injectable, Logger, type OnApplicationBootstrap, type OnModuleInit } from '@nestjs/common';
+import { DiscoveryService } from '@nestjs/core';
+import { Campaign } from '../../core/campaign.js';
+import { LockOptionsError } from '../../core/errors/index.js';
+import { detailOf } from '../../core/errors/lock-error.js';
+import { LockRuntime } from '../../core/lock-runtime.js';
+import { inBackground } from '../../utils/async-context.js';
+import { Candidate, type Participant } from './candidate.js';
+import { electionOf, type Election } from './leader-election.decorator.js';
+
+/** Finds the providers with `@LeaderElection()` and lets them campaign while the application runs. */
+@Injectable()
+export class LeaderElections implements OnModuleInit, OnApplicationBootstrap {
+  private readonly logger = new Logger('LockModule');
+  private readonly candidates = new Map<string, Candidate>();
+
+  constructor(
+    @Inject(DiscoveryService) private readonly discovery: DiscoveryService,
+    @Inject(LockRuntime) private readonly runtime: LockRuntime,
+  ) {}
+
+  /** @throws LockOptionsError if a provider cannot be a candidate, or the options of an election cannot be met */
+  async onModuleInit(): Promise<void> {
+    try {
+      this.discover();
+      this.checkConnections();
+    } catch (error) {
+      // Nest does not close an application that failed to start, and open connections would keep the process alive.
+      await this.runtime.engine.close(0);
+      throw error;
+    }
+  }
+
+  onApplicationBootstrap(): void {
+    for (const candidate of this.candidates.values()) void inBackground(() => candidate.run());
+  }
+
+  private discover(): void {
+    for (const wrapper of [...this.discovery.getProviders(), ...this.discovery.getControllers()]) {
+      const { metatype, instance } = wrapper as { metatype: unknown; instance: unknown };
+      // With `useFactory` or `useValue`, the class can be found only through the instance.
+      const type = [metatype, (instance as object | null | undefined)?.constructor].find(
+        (each) => typeof each === 'function' && electionOf(each) !== undefined,
+      ) as (new () => unknown) | undefined;
+      const election = type && electionOf(type);
+      if (election === undefined) continue;
+      const place = `@LeaderElection("${election.key}") on ${type?.name}`;
+      if (wrapper.isTransient || !wrapper.isDependencyTreeStatic()) {
+        throw new LockOptionsError(
+          `${place}: the provider is request-scoped or transient, or depends on one that is. Only a singleton can lead.`,
+        );
+      }
+      this.enter(place, election, instance as Participant);
+    }
+  }
+
+  private enter(place: string, election: Election, participant: Participant): void {
+    if (participant.onLeadershipAcquired === undefined && participant.onLeadershipLost === undefined) {
+      throw new LockOptionsError(
+        `${place}: the class has neither onLeadershipAcquired(lock) nor onLeadershipLost(lock), so nothing would happen. Add one.`,
+      );
+    }
+    const { key, ...options } = election;
+    const campaign = new Campaign(this.runtime, key, options, place);
+    const candidate = this.candidates.get(key) ?? this.newCandidate(election, campaign);
+    const { call } = candidate.campaign;
+    if (call.options.ttl !== campaign.call.options.ttl || call.backend !== campaign.call.backend) {
+      throw new LockOptionsError(
+        `${place}: another provider takes part in this election with a different ttl or store. Use the same options for both.`,
+      );
+    }
+    candidate.add(participant);
+  }
+
+  private newCandidate(election: Election, campaign: Campaign): Candidate {
+    const candidate = new Candidate(this.runtime.engine, campaign, (what, error) => {
+      this.logger.error(
+        `Election "${election.key}": ${what}: ${detailOf(error)}`,
+        error instanceof Error ? error.stack : undefined,
+      );
+    });
+    this.candidates.set(election.key, candidate);
+    return candidate;
+  }
+
+  /**
+   * Checks that elections leave a connection for other locks. Each candidate occupies one for as long as the
+   * application runs.
+   */
+  private checkConnections(): void {
+    if (!this.runtime.defaults.enabled) return;
+    const backends = [...this.candidates.values()].map(({ campaign }) => campaign.call.backend);
+    for (const { name, store } of new Set(backends)) {
+      const elections = backends.filter((backend) => backend.store === store).length;
+      const limit = store.waitCapacity ?? store.capacity ?? Infinity;
+      if (elections < limit) continue;
+      throw new LockOptionsError(
+        `@LeaderElection(): the store "${name}" (${store.name}) has maxConnections: ${limit}, and elections occupy ${elections} ` +
+          `(one each), which leaves none for other locks. Set maxConnections to more than ${elections}, or use mode 'table'.`,
+      );
+    }
+  }
+}

@@ -1,0 +1,132 @@
+import { Logger, type LoggerService } from '@nestjs/common';
+import { inspect } from 'node:util';
+import type { StoreGuarantees } from '../../core/contract/index.js';
+import type { LockEventHub } from '../../core/engine/lock-events.js';
+import { detailOf } from '../../core/errors/lock-error.js';
+import { printable } from '../../utils/printable.js';
+
+/**
+ * The minimum time between two log lines of one kind. An outage fails every call and renewal, which would flood the
+ * log.
+ */
+const LOG_INTERVAL_MS = 10_000;
+
+/** Logs lock events with Nest's logger: lost locks as errors, outages as warnings, and contention at debug level. */
+export function logLockEvents(
+  events: LockEventHub,
+  logger: LoggerService = new Logger('LockModule'),
+  now = () => performance.now(),
+): void {
+  // Keys can come from clients, and must not forge log lines.
+  const write = (level: 'debug' | 'log' | 'warn' | 'error', line: string): void =>
+    void logger[level]?.(printable(line));
+  const warn = throttledLog(LOG_INTERVAL_MS, now, (line) => write('warn', line));
+  const fail = throttledLog(LOG_INTERVAL_MS, now, (line) => write('error', line));
+
+  // Stores with a logged outage, so that their recovery is logged too.
+  const unavailableStores = new Set<string>();
+  let stopListening: (() => void) | undefined;
+  const outage = (kind: string, { store, cause }: { store: string; cause: unknown }, what: string): void =>
+    warn(`${kind} of ${store}`, () => {
+      unavailableStores.add(store);
+      // Subscribed only during an outage, because an event without listeners is not even created.
+      stopListening ??= events.on('acquired', (event) => {
+        if (!event.handedOff) logRecovery(event);
+      });
+      return `${what}: ${describeCause(cause)}`;
+    });
+  const logRecovery = ({ store }: { readonly store: string }): void => {
+    if (unavailableStores.delete(store)) write('log', `The store "${store}" is available again.`);
+    if (unavailableStores.size > 0) return;
+    stopListening?.();
+    stopListening = undefined;
+  };
+
+  events.on('storeOpened', ({ store, backend, description, guarantees }) => {
+    const what = description === undefined ? backend : `${backend}, ${description}`;
+    write('log', `The store "${store}" is open: ${what}. ${describeReach(guarantees)}`);
+  });
+  events.on('renewed', logRecovery);
+  events.on('leaked', ({ key, template, held }) => {
+    const what = template === undefined ? `"${key}"` : `the template "${template}"`;
+    const line = () =>
+      `A lock on ${what} was garbage-collected without release(), and stays held until its lease expires or the application stops ` +
+      `(it was acquired ${Math.round(held / 1_000)} s ago). Call release() in a finally block, declare the lock with "await using", or set maxHold.`;
+    fail(`a dropped lock of ${template ?? 'no template'}`, line);
+  });
+  events.on('nestedWait', ({ key, template, waited }) => {
+    const line = () =>
+      `A call has waited ${Math.round(waited)} ms for "${key}", which its own call chain holds. If the holder awaits this call, ` +
+      'both are blocked until the wait times out. Set `reentrant: true` on the inner call, or lock only once.';
+    warn(`a nested wait of ${template ?? 'no template'}`, line);
+  });
+  events.on('lost', ({ error, held }) => {
+    const why = error.cause === undefined ? '' : `: ${describeCause(error.cause)}`;
+    write('error', `${error.message}${why} (after ${Math.round(held)} ms)`);
+  });
+  events.on('renewalFailed', (event) => {
+    const left = `the lock expires in ${Math.round(event.remaining)} ms`;
+    outage('renewal', event, `The store "${event.store}" did not confirm the renewal of "${event.key}"; ${left}`);
+  });
+  events.on('releaseFailed', (event) => {
+    const what = `The store "${event.store}" did not confirm the release of "${event.key}", which will be retried`;
+    outage('release', event, what);
+  });
+  events.on('unavailable', (event) => {
+    outage('acquisition', event, `"${event.key}" was not locked: the store "${event.store}" is unavailable`);
+  });
+  events.on('contended', ({ key, waited, holder }) => {
+    write('debug', `"${key}" was not locked within ${Math.round(waited)} ms: ${holder ?? 'another owner'} holds it`);
+  });
+  events.on('jobSkipped', ({ key, template, reason, holder = 'another instance' }) => {
+    const explanation = {
+      claimed: `${holder} has claimed this tick`,
+      shutdown: 'the application is shutting down',
+      overlap: `a run is still in progress on ${holder}. If runs can hang, set maxHold`,
+      late: 'this instance reached the tick more than maxDelay after its scheduled time',
+    }[reason];
+    const line = `Skipped the job "${key}": ${explanation}.`;
+    if (reason === 'claimed' || reason === 'shutdown') write('debug', line);
+    else warn(`${reason} of ${template ?? 'no template'}`, () => line);
+  });
+  events.on('storeWarning', ({ store, warning }) => write('warn', `The store "${store}": ${warning}`));
+  events.onError = (error, event) => {
+    const what = event === 'tracer' ? 'Lock telemetry' : `A listener of the lock event "${event}"`;
+    fail(what, () => `${what} failed: ${describeCause(error)}`);
+  };
+}
+
+function describeReach({ reach, survivesFailover }: StoreGuarantees): string {
+  if (reach === 'host') return 'Its locks are shared by the processes of this host only.';
+  if (reach !== 'network') return `Its locks are visible to this ${reach} only.`;
+  return survivesFailover
+    ? 'Its locks survive a failover of the servers.'
+    : 'Its locks may be lost in a failover of the servers.';
+}
+
+function describeCause(cause: unknown): string {
+  if (cause === undefined) return 'no response in time';
+  return cause instanceof Error ? detailOf(cause) : inspect(cause);
+}
+
+/**
+ * Logs at most one line of each kind per interval, with the number of lines suppressed since the previous one. Kinds
+ * are never evicted, so there must be few.
+ */
+function throttledLog(
+  intervalMs: number,
+  now: () => number,
+  write: (line: string) => void,
+): (kind: string, line: () => string) => void {
+  const history = new Map<string, { readonly since: number; suppressed: number }>();
+  return (kind, line) => {
+    const last = history.get(kind);
+    if (last !== undefined && now() - last.since < intervalMs) {
+      last.suppressed += 1;
+      return;
+    }
+    history.set(kind, { since: now(), suppressed: 0 });
+    const suppressed = last?.suppressed ?? 0;
+    write(suppressed === 0 ? line() : `${line()} (${suppressed} more suppressed since the last such message)`);
+  };
+}

@@ -1,0 +1,68 @@
+import type { LockStoreError } from '../../core/errors/index.js';
+import { attempt } from '../../utils/attempt.js';
+import { closedError, notOpenError } from './store-errors.js';
+
+/** The context of an attempt to open a store. */
+export interface Opening {
+  /** Aborted when the store is closed. The attempt must then fail immediately. */
+  readonly signal: AbortSignal;
+  /** Called with each failure that is retried. */
+  readonly onRetry: (cause: unknown) => void;
+}
+
+export interface LifecycleSteps<T> {
+  /** The store's name. */
+  readonly name: string;
+  open(opening: Opening): Promise<T>;
+  close(resources: T, closed: LockStoreError): Promise<void>;
+}
+
+/** Manages the resources that a store opens once and keeps until it is closed. A failed `open()` may be retried. */
+export class Lifecycle<T> {
+  #opening: Promise<T> | undefined;
+  #current: T | undefined;
+  #closing: Promise<void> | undefined;
+  readonly #closed = new AbortController();
+
+  constructor(private readonly steps: LifecycleSteps<T>) {}
+
+  /** The resources, or `undefined` until the store is open. They remain readable after `close()`. */
+  get current(): T | undefined {
+    return this.#current;
+  }
+
+  /** @throws LockStoreError if the store is closed or not open yet */
+  get(): T {
+    if (this.#closing) throw closedError(this.steps.name);
+    if (this.#current === undefined) throw notOpenError(this.steps.name);
+    return this.#current;
+  }
+
+  /** Runs `work` with the resources. Rejects if the store is closed or not open yet. */
+  use<R>(work: (resources: T) => Promise<R>): Promise<R> {
+    return attempt(() => work(this.get()));
+  }
+
+  async open(onRetry: Opening['onRetry'] = () => undefined): Promise<void> {
+    if (this.#closing) throw closedError(this.steps.name);
+    this.#opening ??= this.steps.open({ signal: this.#closed.signal, onRetry });
+    const opening = this.#opening;
+    try {
+      this.#current = await opening;
+    } catch (error) {
+      if (this.#opening === opening) this.#opening = undefined;
+      throw error;
+    }
+  }
+
+  close(): Promise<void> {
+    this.#closing ??= this.#close();
+    return this.#closing;
+  }
+
+  async #close(): Promise<void> {
+    this.#closed.abort(closedError(this.steps.name));
+    const resources = await this.#opening?.catch(() => undefined);
+    if (resources !== undefined) await this.steps.close(resources, closedError(this.steps.name));
+  }
+}

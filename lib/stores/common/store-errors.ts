@@ -1,0 +1,29 @@
+import { isLockError, LockStoreError } from '../../core/errors/index.js';
+import { detailOf, isRetryable } from '../../core/errors/lock-error.js';
+
+/** Creates the error for calls that are made, or still waiting, after a store has been closed. */
+export function closedError(name: string): LockStoreError {
+  return new LockStoreError(`the ${name} store is closed`, { retryable: false });
+}
+
+export function notOpenError(name: string): LockStoreError {
+  return new LockStoreError(`the ${name} store is not open`);
+}
+
+/** Marks the error of an acquisition that has written nothing, and so needs no clean-up. */
+export function asUnsent(error: unknown): unknown {
+  if (isLockError(error) && !(error instanceof LockStoreError)) return error;
+  // A copy, because other calls of a batch or a queue may have received the same error.
+  const cause = error instanceof LockStoreError ? error.cause : error;
+  return new LockStoreError(detailOf(error), { cause, retryable: isRetryable(error), unsent: true });
+}
+
+/** Runs an acquisition, and applies {@link asUnsent} to its error unless it has called `onSend`. */
+export async function trackingUnsent<T>(acquire: (onSend: () => void) => Promise<T>): Promise<T> {
+  const request = { isSent: false };
+  try {
+    return await acquire(() => (request.isSent = true));
+  } catch (error) {
+    throw request.isSent ? error : asUnsent(error);
+  }
+}

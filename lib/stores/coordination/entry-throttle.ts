@@ -1,0 +1,51 @@
+import { onAbort } from '../../utils/cancellation.js';
+import { Backlog, type Queued } from '../../utils/fifo.js';
+
+interface Turn extends Queued<Turn> {
+  readonly resolve: () => void;
+  readonly reject: (error: unknown) => void;
+}
+
+/**
+ * Limits the requests in flight that create entries. A request that was sent to a slow server cannot be recalled: it
+ * delays keep-alives and later calls, and needs a clean-up. One that is queued here is dropped when its caller leaves.
+ */
+export class EntryThrottle {
+  readonly #queue = new Backlog<Turn>();
+  #inFlight = 0;
+
+  constructor(private readonly limit: number) {}
+
+  /** Runs `request` when there is room. Rejects without running it if `signal` aborts, or if a request in flight fails. */
+  async run<T>(signal: AbortSignal, request: () => Promise<T>): Promise<T> {
+    if (this.#inFlight < this.limit) this.#inFlight += 1;
+    else await this.#turn(signal);
+    try {
+      return await request();
+    } catch (error) {
+      // Otherwise, a call without a `wait` would sit through the timeouts of the whole queue.
+      if (error !== signal.reason) while (this.#queue.length > 0) this.#next()?.reject(error);
+      throw error;
+    } finally {
+      const next = this.#next();
+      if (next) next.resolve();
+      else this.#inFlight -= 1;
+    }
+  }
+
+  #turn(signal: AbortSignal): Promise<void> {
+    signal.throwIfAborted();
+    let stopListening: () => void;
+    return new Promise<void>((resolve, reject) => {
+      const turn: Turn = { resolve, reject };
+      this.#queue.push(turn);
+      stopListening = onAbort(signal, () => this.#queue.remove(turn) && reject(signal.reason as Error));
+    }).finally(() => stopListening());
+  }
+
+  #next(): Turn | undefined {
+    const next = this.#queue.next();
+    if (next) this.#queue.remove(next);
+    return next;
+  }
+}

@@ -1,0 +1,217 @@
+import {
+  isListed,
+  type ListedKey,
+  type ListRequest,
+  type StoreHolder,
+  type StoreInspection,
+} from '../../../core/contract/index.js';
+import { LockStoreError, type LockError } from '../../../core/errors/index.js';
+import { unlessAborted } from '../../../utils/cancellation.js';
+import { holdersIn } from '../../common/holder-limit.js';
+import type { Opening } from '../../common/lifecycle.js';
+import { parseEntryValue } from '../entry-value.js';
+import type { Entered, Entry, QueueClaim, QueueDialect, QueuePosition } from '../queue-dialect.js';
+import type { EtcdClient, EtcdKeyValue } from './etcd-client.js';
+import { EtcdEndpoints } from './etcd-endpoints.js';
+import { EtcdEntries } from './etcd-entries.js';
+import { toLockError, unreached } from './etcd-errors.js';
+import { EtcdNames, limitOf, type KeyRange } from './etcd-names.js';
+import type { EtcdSettings } from './etcd-options.js';
+import { ownClients } from './etcd-own-clients.js';
+import { all, first, found, foundAll, leaseTime } from './etcd-protocol.js';
+import { EtcdRequests } from './etcd-requests.js';
+import type { EtcdSession } from './etcd-session.js';
+import { EtcdSessions, probe } from './etcd-sessions.js';
+import { EtcdWatches } from './etcd-watches.js';
+
+/**
+ * The arguments for `if()` or `and()` of an etcd3 client without a namespace. The transaction succeeds only while the
+ * lock's entry exists.
+ *
+ * @example
+ * ```ts
+ * const [clause] = store.guardTxn(lock);
+ * const { succeeded } = await client.if(...clause).then(client.put('balance').value('90')).commit();
+ * ```
+ */
+export type EtcdClause = readonly [name: string, column: 'Create', comparator: '==', revision: string];
+
+/** Implements lock queues in etcd. Entries are ordered by their create revision. */
+export class EtcdDialect implements QueueDialect<EtcdSession, EtcdClause> {
+  readonly name = 'etcd';
+  readonly address: string;
+  onWarning: ((warning: string) => void) | undefined;
+  readonly #names: EtcdNames;
+  readonly #endpoints: EtcdEndpoints;
+  readonly #requests: EtcdRequests;
+  readonly #watches: EtcdWatches;
+  readonly #sessions: EtcdSessions;
+  readonly #entries: EtcdEntries;
+  readonly #holders: EtcdHolders;
+  /** Set in open(), after the client library has been loaded. */
+  #newClient!: (host: string) => EtcdClient;
+
+  constructor(private readonly settings: EtcdSettings) {
+    const { client, hosts = [], prefix, commandTimeout, pollInterval } = settings;
+    this.#names = new EtcdNames(prefix);
+    this.#endpoints = client ? EtcdEndpoints.given(client) : EtcdEndpoints.own(hosts, (host) => this.#newClient(host));
+    this.address = this.#endpoints.address;
+    this.#requests = new EtcdRequests(this.#endpoints, commandTimeout);
+    this.#watches = new EtcdWatches(this.#endpoints, {
+      interval: pollInterval,
+      timeout: commandTimeout,
+      onFailing: (reason) =>
+        this.onWarning?.(
+          `etcd at ${this.address}: keys cannot be watched: ${reason}. The watch stream is being reopened. Until then, waiters poll ` +
+            `every ${pollInterval} ms. If permission was denied, grant the etcd user read access to all keys under the prefix.`,
+        ),
+      onRestored: () => this.onWarning?.(`etcd at ${this.address}: wake-ups arrive again.`),
+    });
+    this.#sessions = new EtcdSessions(this.#requests, this.#names, this.#watches, (session) =>
+      this.#entries.check(session),
+    );
+    this.#entries = new EtcdEntries(this.#requests, this.#names, this.#sessions);
+    this.#holders = new EtcdHolders(this.#requests, this.#names);
+  }
+
+  async open({ signal, onRetry }: Opening): Promise<void> {
+    const { client, commandTimeout, connectTimeout } = this.settings;
+    if (!client) this.#newClient = await ownClients(this.settings, commandTimeout);
+    try {
+      await unlessAborted(probe(this.#requests, this.#names, connectTimeout, onRetry), signal);
+    } catch (error) {
+      if (signal.aborted) this.#requests.closed = signal.reason as LockStoreError;
+      this.#endpoints.close();
+      throw unreached(this.address, connectTimeout, error);
+    }
+  }
+
+  async close(reason: LockStoreError, keepHolds = false): Promise<void> {
+    await this.#sessions.close(reason, keepHolds);
+    this.#watches.close();
+    this.#requests.closed = reason;
+    this.#endpoints.close();
+  }
+
+  session(ttl: number): Promise<EtcdSession> {
+    return this.#sessions.get(ttl);
+  }
+
+  enter(session: EtcdSession, claim: QueueClaim): Promise<Entered> {
+    return this.#entries.enter(session, claim);
+  }
+
+  poll(_session: EtcdSession, claim: QueueClaim, entry: Entry): Promise<QueuePosition> {
+    return this.#entries.poll(claim, entry);
+  }
+
+  watch(_session: EtcdSession, _key: string, ahead: string, notify: () => void, seen = 0n): Promise<() => void> {
+    return Promise.resolve(this.#watches.add(ahead, seen, notify));
+  }
+
+  leave(owner: string): Promise<boolean> {
+    return this.#entries.leave(owner);
+  }
+
+  clauseOf(_key: string, { id, fence }: Entry): EtcdClause {
+    return [id, 'Create', '==', String(fence)];
+  }
+
+  inspect(key: string): Promise<StoreInspection | undefined> {
+    return this.#holders.inspect(this.#names.queue(key));
+  }
+
+  list(request: ListRequest): Promise<ListedKey[]> {
+    return this.#holders.list(request);
+  }
+
+  forceRelease(key: string): Promise<boolean> {
+    return this.#holders.remove(this.#names.queue(key));
+  }
+
+  toLockError(error: unknown): LockError {
+    return toLockError(error, this.address);
+  }
+}
+
+// Limits the retries when the holder changes between two requests.
+const MAX_ATTEMPTS = 20;
+const PAGE_SIZE = 1_000;
+
+/** Inspects, lists and force-releases the locks of any process. */
+class EtcdHolders {
+  constructor(
+    private readonly requests: EtcdRequests,
+    private readonly names: EtcdNames,
+  ) {}
+
+  async inspect(queue: KeyRange): Promise<StoreInspection | undefined> {
+    const { reply } = await this.requests.txn({ success: [first(queue)] });
+    const holder = found(reply, 0);
+    if (holder === undefined) return undefined;
+    // `count` covers the whole range, regardless of the request's limit.
+    const length = Number(reply.responses[0]?.response_range?.count);
+    if (limitOf(holder) === 1) return { ...(await this.#describe(holder)), waiters: length - 1 };
+    const [entries, limits] = await this.#holding(queue);
+    const holders = await Promise.all(entries.map((entry) => this.#describe(entry)));
+    return holders[0] && { ...holders[0], waiters: length - holders.length, holders, limit: Math.min(...limits) };
+  }
+
+  /** Lists held keys in the order of their hashes. */
+  async list(request: ListRequest): Promise<ListedKey[]> {
+    const listed: ListedKey[] = [];
+    const { start, end } = this.names.all;
+    for (let from = start; ;) {
+      const page = { key: from, range_end: end, limit: PAGE_SIZE, sort_target: 'Key', sort_order: 'Ascend' };
+      const { reply } = await this.requests.txn({ success: [{ request_range: page }] });
+      const entries = foundAll(reply, 0);
+      for (const { key: name, value } of entries) {
+        const queue = this.names.queueOf(name);
+        // The entries of a queue are adjacent, so this skips the rest of a queue that was already listed.
+        if (queue.start.compare(from) < 0) continue;
+        from = queue.end;
+        const { key } = parseEntryValue(value);
+        if (key === undefined || !isListed(key, request)) continue;
+        const seen = await this.inspect(queue);
+        if (seen !== undefined) listed.push({ ...seen, key });
+        if (listed.length === request.limit) return listed;
+      }
+      if (entries.length < PAGE_SIZE) return listed;
+    }
+  }
+
+  /** Removes the entries of all holders. */
+  async remove(queue: KeyRange): Promise<boolean> {
+    for (let attempts = MAX_ATTEMPTS; attempts > 0; attempts -= 1) {
+      const [entries] = await this.#holding(queue);
+      if (entries.length === 0) return false;
+      const removals = await Promise.all(entries.map((entry) => this.requests.removeExactly(entry)));
+      // If a request was retried, its first attempt may have removed the entry.
+      if (removals.some(({ reply, repeated }) => reply.succeeded || repeated)) return true;
+    }
+    throw new LockStoreError(`etcd: the holder changed during each of ${MAX_ATTEMPTS} attempts to remove it`);
+  }
+
+  /** Returns the entries that hold the key, and the holder limit of each. */
+  async #holding(queue: KeyRange): Promise<[readonly EtcdKeyValue[], readonly number[]]> {
+    const { reply } = await this.requests.txn({ success: [all(queue)] });
+    const entries = foundAll(reply, 0);
+    const limits = entries.map(limitOf);
+    const count = holdersIn(limits);
+    return [entries.slice(0, count), limits.slice(0, count)];
+  }
+
+  async #describe(entry: EtcdKeyValue): Promise<StoreHolder> {
+    const { reply: lease } = await this.requests.request((client, options) =>
+      client.leaseClient.leaseTimeToLive({ ID: entry.lease, keys: false }, options),
+    );
+    const remaining = leaseTime(lease);
+    const { owner, label } = parseEntryValue(entry.value);
+    return {
+      owner: owner ?? String(entry.key),
+      label,
+      remaining: remaining > 0 ? remaining : undefined,
+      fence: BigInt(entry.create_revision),
+    };
+  }
+}

@@ -1,0 +1,65 @@
+import { createHash } from 'node:crypto';
+import type { QueueClaim } from '../queue-dialect.js';
+
+/** A range of etcd keys, from `start` (inclusive) to `end` (exclusive). */
+export interface KeyRange {
+  readonly start: Buffer;
+  readonly end: Buffer;
+}
+
+const MAX_STORED_KEY_LENGTH = 1_000;
+
+/**
+ * Builds etcd keys: `prefix/HASH/LEASE.GENERATION.NUMBER` for an entry, where HASH is the SHA-256 of the lock key, and
+ * `prefix/sessions/LEASE` for a session's marker.
+ */
+export class EtcdNames {
+  constructor(private readonly prefix: string) {}
+
+  /** `generation` and `number` distinguish the entries of one session in the same queue. */
+  entry(key: string, lease: string, generation: number, number: number): string {
+    return `${this.#folder(key)}${lease}.${generation}.${number}`;
+  }
+
+  queue(key: string): KeyRange {
+    return rangeOf(this.#folder(key));
+  }
+
+  /** Returns the range of the queue that contains an entry. */
+  queueOf(name: Buffer): KeyRange {
+    return rangeOf(String(name).slice(0, name.lastIndexOf('/') + 1));
+  }
+
+  /** The range of all queues. Hexadecimal hashes sort before `sessions`, so session markers are excluded. */
+  get all(): KeyRange {
+    return { start: Buffer.from(`${this.prefix}/0`), end: Buffer.from(`${this.prefix}/g`) };
+  }
+
+  session(lease: string): string {
+    return `${this.prefix}/sessions/${lease}`;
+  }
+
+  #folder(key: string): string {
+    return `${this.prefix}/${createHash('sha256').update(key, 'utf8').digest('hex')}/`;
+  }
+}
+
+function rangeOf(folder: string): KeyRange {
+  // '0' is the byte after '/'.
+  return { start: Buffer.from(folder), end: Buffer.from(`${folder.slice(0, -1)}0`) };
+}
+
+/**
+ * Serializes an entry's value: the readable lock key (the name has only its hash), the owner, the label and the holder
+ * limit. The limit is omitted if it is 1, and 0 means unlimited.
+ */
+export function entryValue({ key, owner, label, mode }: Omit<QueueClaim, 'wait' | 'signal'>): string {
+  const limit = mode.limit === 1 ? undefined : Number.isFinite(mode.limit) ? mode.limit : 0;
+  return JSON.stringify({ key: key.slice(0, MAX_STORED_KEY_LENGTH), owner, label, limit });
+}
+
+export function limitOf({ value }: { readonly value: Buffer }): number {
+  // A regular expression avoids parsing the JSON of every entry, most of which have no limit.
+  const [, limit = '1'] = /,"limit":(\d+)\}$/.exec(value.toString('latin1')) ?? [];
+  return Number(limit) || Infinity;
+}

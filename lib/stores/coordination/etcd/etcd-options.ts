@@ -1,0 +1,132 @@
+import {
+  MAX_PORT,
+  nested,
+  optionError,
+  readOptions,
+  rules,
+  show,
+  type Duration,
+  type RulesFor,
+  type Values,
+} from '../../../core/options/index.js';
+import { clientProblem, type EtcdClient } from './etcd-client.js';
+
+/** TLS certificates, in PEM format. */
+export interface EtcdCredentials {
+  readonly rootCertificate: Buffer;
+  readonly privateKey?: Buffer | undefined;
+  readonly certChain?: Buffer | undefined;
+}
+
+/** The options of {@link etcdStore}. Exactly one of `client` and `hosts` is required. */
+export interface EtcdStoreOptions {
+  /**
+   * An existing `Etcd3` client (etcd3 1.x). The store never closes it or changes its options. The client picks a random
+   * member for each call, so prefer `hosts` for a cluster.
+   */
+  readonly client?: EtcdClient | undefined;
+  /**
+   * The client URLs of the members, such as `'http://localhost:2379'`, or `'https://…'` for TLS. The store creates one
+   * etcd3 client per member, and closes them at shutdown.
+   */
+  readonly hosts?: string | readonly string[] | undefined;
+  /** The credentials for etcd authentication. Only with `hosts`. */
+  readonly auth?: { readonly username: string; readonly password: string } | undefined;
+  /** The TLS certificates. Only with `hosts`. */
+  readonly credentials?: EtcdCredentials | undefined;
+  /** Additional etcd3 options, such as `grpcOptions`. Only with `hosts`. */
+  readonly options?: Readonly<Record<string, unknown>> | undefined;
+  /**
+   * The prefix of all etcd keys, without a trailing slash. Processes with the same prefix share their locks. @default
+   * 'lock'
+   */
+  readonly prefix?: string | undefined;
+  /** The timeout of a request, including retries on other members. After it, etcd counts as unavailable. @default '2s' */
+  readonly commandTimeout?: Duration | undefined;
+  /**
+   * The interval at which a waiter polls. Watches wake waiters; polling limits the delay after a lost event. @default
+   * '5s'
+   */
+  readonly pollInterval?: Duration | undefined;
+  /** The timeout of the first connection. @default '5s' */
+  readonly connectTimeout?: Duration | undefined;
+}
+
+const SHAPE = {
+  place: 'etcdStore',
+  example: "{ hosts: 'http://localhost:2379' }, or { client } with a client of your own",
+  either: ['client', 'hosts'],
+  onlyWithAddress: {
+    auth: 'A client has its own',
+    credentials: 'A client has its own',
+    options: 'A client has its own',
+  },
+} as const;
+
+const MAX_PREFIX_LENGTH = 200;
+const secretString = rules.secret<string>('a non-empty string', (value) => typeof value === 'string' && value !== '');
+const buffer = rules.secret<Buffer>('a Buffer', (value) => Buffer.isBuffer(value));
+
+const RULES = {
+  client: rules.optional(rules.must<EtcdClient>('an `Etcd3` of etcd3 1.x', clientProblem)),
+  hosts: rules.optional(hosts),
+  auth: rules.optional(nested('an object { username, password }', { username: secretString, password: secretString })),
+  credentials: rules.optional(
+    nested('an object { rootCertificate, privateKey, certChain }', {
+      rootCertificate: buffer,
+      privateKey: rules.optional(buffer),
+      certChain: rules.optional(buffer),
+    }),
+  ),
+  options: rules.withDefault({}, rules.object),
+  prefix: rules.withDefault(
+    'lock',
+    rules.check<string>(
+      `a string of 1 to ${MAX_PREFIX_LENGTH} characters that neither begins nor ends with a slash or a space`,
+      (value) =>
+        typeof value === 'string' &&
+        value.length <= MAX_PREFIX_LENGTH &&
+        /^[^/\s](.*[^/\s])?$/s.test(value) &&
+        value.isWellFormed(),
+    ),
+  ),
+  commandTimeout: rules.durationOr(2_000),
+  pollInterval: rules.durationOr(5_000),
+  connectTimeout: rules.durationOr(5_000),
+} satisfies RulesFor<EtcdStoreOptions>;
+
+export type EtcdSettings = Values<typeof RULES>;
+
+/** @throws LockOptionsError */
+export function readEtcdOptions(given: EtcdStoreOptions): EtcdSettings {
+  const settings = readOptions(SHAPE, RULES, given);
+  const { hosts = [], credentials } = settings;
+  if (credentials !== undefined && !hosts.some(isTls) && hosts.some((host) => /^http:/i.test(host))) {
+    throw optionError(SHAPE.place, "credentials are for TLS, but hosts begin with 'http:'. Use 'https:'");
+  }
+  return settings;
+}
+
+/** Validates `hosts`. Errors never include a host, because it may contain a password. */
+function hosts(value: unknown, name: string, place: string): readonly string[] {
+  const all: readonly unknown[] = Array.isArray(value) ? value : [value];
+  if (all.length === 0) throw optionError(place, `${name} is empty. Give at least one, such as http://localhost:2379`);
+  const checked = all.map((host) => {
+    if (typeof host !== 'string' || !/^(https?:\/\/)?(\[[0-9a-f:]+\]|[^\s/:@]+):\d+\/?$/i.test(host)) {
+      const what = typeof host === 'string' ? 'one that' : `${show(host)}, which`;
+      throw optionError(place, `${name} has ${what} is not like http://localhost:2379`);
+    }
+    if (Number(/:(\d+)\/?$/.exec(host)?.[1]) > MAX_PORT) {
+      throw optionError(place, `${name} has a port above ${MAX_PORT}`);
+    }
+    return host.replace(/\/$/, '');
+  });
+  if (checked.some(isTls) && !checked.every(isTls)) {
+    throw optionError(place, `${name} mixes https: with other schemes. Use https: for all hosts or for none`);
+  }
+  return [...new Set(checked)];
+}
+
+function isTls(host: string): boolean {
+  return /^https:/i.test(host);
+}

@@ -1,0 +1,199 @@
+import { systemClock } from '../../../core/contract/index.js';
+import type { LockError, LockStoreError } from '../../../core/errors/index.js';
+import { sleep } from '../../../utils/clock.js';
+import { inChunks } from '../../../utils/in-chunks.js';
+import { bounded } from '../../common/deadline.js';
+import type { Opening } from '../../common/lifecycle.js';
+import type { EtcdCall, EtcdCallOptions, EtcdClient, EtcdKeyValue, EtcdTxnReply } from './etcd-client.js';
+import type { EtcdEndpoints } from './etcd-endpoints.js';
+import { failureOf, isDeadline, isStaleLogin, timeoutError, toLockError } from './etcd-errors.js';
+import { created, found, hasRemoved, MAX_TXN_OPERATIONS, remove, txnReply, type EtcdTxn } from './etcd-protocol.js';
+
+export interface TimedReply<T> {
+  readonly reply: T;
+  /** The time of the first attempt, on the monotonic clock. */
+  readonly start: number;
+  /** Whether the request was sent more than once, and may therefore have been applied more than once. */
+  readonly repeated: boolean;
+}
+
+/** Sends a request through a client. It must be idempotent, because it may be retried. */
+type Send<T> = (client: EtcdClient, options: EtcdCallOptions) => Promise<T>;
+type OnRetry = Opening['onRetry'];
+
+const MIN_ATTEMPT_TIMEOUT_MS = 200;
+const ATTEMPTS_PER_TIMEOUT = 3;
+const INITIAL_BACKOFF_MS = 20;
+const MAX_BACKOFF_MS = 200;
+/** The user's client enforces its own deadlines. This margin lets its error arrive before the store's timeout. */
+const DEADLINE_GRACE_MS = 50;
+
+const maybeApplied = new WeakSet<object>();
+
+/** Whether the request that failed with `error` may have been applied, or may still be. */
+export function mayHaveBeenApplied(error: unknown): boolean {
+  return maybeApplied.has(error as object);
+}
+
+/** Sends requests with a timeout. A silent member uses up only part of it, which leaves time to try the others. */
+export class EtcdRequests {
+  /** Set when the store closes. Requests fail with this error from then on. */
+  closed: LockStoreError | undefined;
+
+  constructor(
+    readonly endpoints: EtcdEndpoints,
+    /** The default timeout of a request, in ms. */
+    readonly commandTimeout: number,
+  ) {}
+
+  /**
+   * Sends a request, and retries transient failures for up to `timeout` ms.
+   * @param onRetry called with each failure that is retried
+   * @throws LockStoreError
+   */
+  request<T>(send: Send<T>, timeout = this.commandTimeout, onRetry?: OnRetry): Promise<TimedReply<T>> {
+    if (this.closed) return Promise.reject(this.closed);
+    return new Request(this, send, timeout, onRetry).run();
+  }
+
+  txn(txn: EtcdTxn, timeout?: number): Promise<TimedReply<EtcdTxnReply>> {
+    return this.request(
+      (client, options) => client.kv.txn(txn, options).then((reply) => txnReply(txn, reply)),
+      timeout,
+    );
+  }
+
+  /**
+   * Runs any number of operations, split into transactions that etcd accepts. Returns the first key that each has read.
+   */
+  each(operations: readonly object[]): Promise<(EtcdKeyValue | undefined)[]> {
+    return inChunks(operations, MAX_TXN_OPERATIONS, async (success) => {
+      const { reply } = await this.txn({ success });
+      return success.map((_, index) => found(reply, index));
+    });
+  }
+
+  /** Deletes an entry. The reply says whether it existed. */
+  remove(name: string): Promise<TimedReply<boolean>> {
+    const key = Buffer.from(name);
+    return this.request((client, options) => client.kv.deleteRange({ key }, options).then(hasRemoved));
+  }
+
+  /** Deletes the entry, unless it has been recreated under the same name. */
+  removeExactly({ key, create_revision }: EtcdKeyValue): Promise<TimedReply<EtcdTxnReply>> {
+    const name = String(key);
+    return this.txn({ compare: [created(name, create_revision)], success: [remove(name)] });
+  }
+
+  /**
+   * Creates a lease.
+   * @param ID chosen by the caller, so that a retry does not create a second lease
+   * @param TTL in seconds
+   */
+  grantLease(ID: string, TTL: number, timeout?: number, onRetry?: OnRetry): Promise<TimedReply<{ TTL: string }>> {
+    return this.request((client, options) => client.leaseClient.leaseGrant({ TTL, ID }, options), timeout, onRetry);
+  }
+
+  revokeLease(ID: string, timeout?: number): Promise<unknown> {
+    return this.request((client, options) => client.leaseClient.leaseRevoke({ ID }, options), timeout);
+  }
+}
+
+class Request<T> {
+  readonly #start = systemClock.now();
+  #sent = 0;
+  #maybeApplied = false;
+  /** The last failure that was more specific than a timeout. */
+  #reason: Error | undefined;
+
+  constructor(
+    private readonly requests: EtcdRequests,
+    private readonly send: Send<T>,
+    private readonly timeout: number,
+    private readonly onRetry?: OnRetry,
+  ) {}
+
+  async run(): Promise<TimedReply<T>> {
+    const { endpoints } = this.requests;
+    for (let failures = 0; ; failures += 1) {
+      const host = endpoints.current;
+      try {
+        const reply = await this.#once(host);
+        return { reply, start: this.#start, repeated: this.#sent > 1 };
+      } catch (error) {
+        const failure = failureOf(error);
+        this.#maybeApplied ||= failure.maybeApplied;
+        const renewable = isStaleLogin(error) && failures === 0;
+        if (renewable) endpoints.close([host]);
+        else endpoints.failed(host);
+        if (failure.transient && !isDeadline(error)) this.#reason = error as Error;
+        const reported = this.#reported(error);
+        if (this.requests.closed || !(failure.transient || renewable) || this.#left() <= 0) throw reported;
+        this.onRetry?.(reported);
+      }
+      // Back off after each round through the members.
+      const pause = Math.min(INITIAL_BACKOFF_MS * 2 ** Math.floor(failures / endpoints.hosts.length), MAX_BACKOFF_MS);
+      if ((failures + 1) % endpoints.hosts.length === 0)
+        await sleep(systemClock, Math.min(pause, Math.max(1, this.#left())));
+    }
+  }
+
+  #once(host: string): Promise<T> {
+    const { endpoints } = this.requests;
+    const client = endpoints.clientOf(host);
+    const late = (): Error => timeoutError(this.timeout);
+    if (endpoints.given) {
+      return bounded(() => this.send(client, this.#deadlines()), { timeout: this.#left() + DEADLINE_GRACE_MS, late });
+    }
+    // The call is cancelled manually, because a gRPC deadline would cost a timer here and another in etcd for every
+    // call.
+    let call: EtcdCall | undefined;
+    let isTimedOut = false;
+    const started = (begun: EtcdCall): void => {
+      call = begun;
+      // Authentication delayed the call past its timeout. It can be cancelled only after it has started.
+      if (isTimedOut) queueMicrotask(() => begun.cancel());
+    };
+    this.#sent += 1;
+    return bounded(() => this.send(client, { started }), {
+      timeout: this.#attemptTimeout(Math.min(ATTEMPTS_PER_TIMEOUT, endpoints.hosts.length)),
+      late: () => {
+        isTimedOut = true;
+        call?.cancel();
+        return late();
+      },
+    });
+  }
+
+  /** Gives each attempt its own deadline. etcd3 reads the options again whenever it retries on another member. */
+  #deadlines(): EtcdCallOptions {
+    let reading = false;
+    const next = (): number => {
+      if (!reading) this.#sent += 1;
+      reading = true;
+      queueMicrotask(() => (reading = false));
+      return Date.now() + this.#attemptTimeout(ATTEMPTS_PER_TIMEOUT);
+    };
+    return {
+      get deadline() {
+        return next();
+      },
+    };
+  }
+
+  #attemptTimeout(attempts: number): number {
+    return Math.max(1, Math.min(Math.max(MIN_ATTEMPT_TIMEOUT_MS, this.timeout / attempts), this.#left()));
+  }
+
+  #left(): number {
+    return this.#start + this.timeout - systemClock.now();
+  }
+
+  /** Builds the error to throw. If the last attempt only timed out, an earlier failure is the more useful reason. */
+  #reported(last: unknown): LockError {
+    const reason = isDeadline(last) ? (this.#reason ?? last) : last;
+    const reported = this.requests.closed ?? toLockError(reason, this.requests.endpoints.address);
+    if (this.#maybeApplied) maybeApplied.add(reported);
+    return reported;
+  }
+}

@@ -1,0 +1,44 @@
+import type { GuardingLockStore } from '../guarded-lock.js';
+import { queueStore } from '../queue-store.js';
+import { EtcdDialect, type EtcdClause } from './etcd-dialect.js';
+import { readEtcdOptions, type EtcdStoreOptions } from './etcd-options.js';
+
+export type {
+  EtcdCall,
+  EtcdCallOptions,
+  EtcdClient,
+  EtcdHeader,
+  EtcdKeepAliveReply,
+  EtcdKeyValue,
+  EtcdStream,
+  EtcdTimeToLiveReply,
+  EtcdTxnReply,
+  EtcdWatchReply,
+} from './etcd-client.js';
+export type { ForEachKey, GuardedLock, GuardingLockStore } from '../guarded-lock.js';
+export type { EtcdCredentials, EtcdStoreOptions } from './etcd-options.js';
+export type { EtcdClause } from './etcd-dialect.js';
+
+/** The store that {@link etcdStore} returns. */
+export type EtcdLockStore = GuardingLockStore<EtcdClause>;
+
+/**
+ * Creates a store that keeps locks in etcd 3.4 or later.
+ *
+ * A lock is an entry in the queue of its key. Locks with the same `ttl` share a lease, which is kept alive while the
+ * process runs. Acquiring a free lock takes one transaction, and releasing it takes one request. Each waiter watches
+ * the entry ahead of its own, so waiters are served in arrival order and a release wakes only the next one.
+ *
+ * A granted lock survives the loss of any minority of members. The fencing token is the entry's create revision. {@link
+ * GuardingLockStore.guardTxn} makes etcd itself reject the writes of a stale holder.
+ *
+ * @example
+ * ```ts
+ * LockModule.forRoot({ store: etcdStore({ hosts: ['http://etcd-1:2379', 'http://etcd-2:2379', 'http://etcd-3:2379'] }) })
+ * ```
+ * @throws LockOptionsError if an option is missing, unknown or out of range
+ */
+export function etcdStore(options: EtcdStoreOptions): EtcdLockStore {
+  const settings = readEtcdOptions(options);
+  return queueStore(() => new EtcdDialect(settings), settings);
+}

@@ -1,0 +1,120 @@
+import { LockStoreError } from '../../../core/errors/index.js';
+import { show } from '../../../core/options/duration.js';
+import { bounded } from '../../common/deadline.js';
+import type { ClientCalls, Done, Stat } from './zookeeper-client.js';
+import { codeOf, isUnknown, unlessGone, ZK } from './zookeeper-errors.js';
+import { queueOf, type EntryName } from './zookeeper-names.js';
+import type { ZookeeperSettings } from './zookeeper-options.js';
+import { creatingContainers, returningStats, withoutRetries, type Created } from './zookeeper-protocol-extensions.js';
+
+/** Node creation modes. The server deletes a container after its last child is deleted. */
+export const MODE = { persistent: 0, ephemeralSequential: 3, container: 4 } as const;
+
+export interface NodeData {
+  readonly data: Buffer | undefined;
+  readonly stat: Stat;
+}
+
+/**
+ * Sends a client's requests immediately and in call order, each with a timeout. The caller must ensure that the client
+ * is connected. A disconnected client queues requests indefinitely, and later sends them ahead of its credentials.
+ */
+export class Calls {
+  readonly #client: ClientCalls;
+  readonly #containers: ClientCalls;
+  readonly #appending: ClientCalls;
+
+  constructor(
+    client: ClientCalls,
+    private readonly address: string,
+    private readonly settings: Pick<ZookeeperSettings, 'commandTimeout' | 'acl'>,
+  ) {
+    this.#client = withoutRetries(client);
+    this.#containers = creatingContainers(this.#client);
+    this.#appending = returningStats(this.#client);
+  }
+
+  /** Appends an entry to a queue. The returned path may or may not include the chroot. */
+  async append(prefix: string, data: Buffer): Promise<Created> {
+    const created = await this.#send<string | Created>((done) =>
+      this.#appending.create(prefix, data, this.settings.acl, MODE.ephemeralSequential, done),
+    );
+    const { path, stat } =
+      typeof created === 'string' ? { path: created, stat: undefined } : (Object(created) as Partial<Created>);
+    if (typeof path !== 'string') throw this.#malformedReply('create()', `the path ${show(path)}`);
+    return { path, stat };
+  }
+
+  create(path: string, mode: number): Promise<unknown> {
+    const client = mode === MODE.container ? this.#containers : this.#client;
+    return this.#send((done) => client.create(path, Buffer.alloc(0), this.settings.acl, mode, done));
+  }
+
+  /**
+   * Reads the queue under a key's node. The server may lag behind the leader, but not behind what this client has seen.
+   */
+  async queue(parent: string): Promise<EntryName[]> {
+    return queueOf(await this.children(parent));
+  }
+
+  async children(parent: string): Promise<string[]> {
+    const children = this.#send<string[]>((done) => this.#client.getChildren(parent, undefined, done));
+    const names = await unlessGone<string[], string[]>(children, []);
+    // A malformed reply must not be mistaken for an empty queue.
+    if (Array.isArray(names) && names.every((name) => typeof name === 'string')) return names;
+    throw this.#malformedReply('getChildren()', show(names));
+  }
+
+  /** Reads the up-to-date queue. The preceding write makes a lagging server catch up, which matters after a reconnect. */
+  async freshQueue(parent: string): Promise<EntryName[]> {
+    const [, queue] = await Promise.all([this.barrier(), this.queue(parent)]);
+    return queue;
+  }
+
+  /** Reads a node. exists() is avoided, because on a deleted node it leaves a watch that never fires. */
+  async data(path: string, watcher?: () => void): Promise<NodeData> {
+    const node = await this.#send<NodeData>((done) =>
+      this.#client.getData(path, watcher, (error, data, stat) => done(error, { data, stat })),
+    );
+    const { czxid, ephemeralOwner } = Object(node.stat) as Partial<Record<keyof Stat, unknown>>;
+    if (Buffer.isBuffer(czxid) && Buffer.isBuffer(ephemeralOwner)) return node;
+    throw this.#malformedReply('getData()', `the stat ${show(node.stat)}`);
+  }
+
+  /** Deletes a node, and returns whether it existed. */
+  async remove(path: string): Promise<boolean> {
+    const removed = this.#send<true>((done) => this.#client.remove(path, -1, (error) => done(error, true)));
+    return unlessGone(removed, false);
+  }
+
+  /**
+   * Sends a no-op write. It passes through the leader and a quorum, so its reply proves that the leader considers the
+   * session alive, and later reads on this connection are at least as recent. `sync` guarantees less, and the library
+   * does not offer it.
+   */
+  async barrier(timeout = this.settings.commandTimeout): Promise<void> {
+    try {
+      const check = this.#client.transaction().check('/', -1);
+      await this.#send<unknown>((done) => check.commit((error) => done(error, undefined)), timeout);
+    } catch (error) {
+      // A rejected write has also passed through the leader, so it serves as a barrier.
+      if (isUnknown(error) || codeOf(error) === ZK.sessionExpired) throw error;
+    }
+  }
+
+  #send<T>(start: (done: Done<[T]>) => void, timeout = this.settings.commandTimeout): Promise<T> {
+    const call = (): Promise<T> =>
+      new Promise((resolve, reject) => {
+        start((error, value) => (error ? reject(error) : resolve(value)));
+      });
+    const late = (): Error => new LockStoreError(`zookeeper at ${this.address} did not reply within ${timeout} ms`);
+    return bounded(call, { timeout, late });
+  }
+
+  #malformedReply(call: string, reply: string): LockStoreError {
+    return new LockStoreError(
+      `zookeeper at ${this.address}: unexpected reply to ${call}: ${reply}. Check the client for a wrapper or a patch that changes replies`,
+      { retryable: false },
+    );
+  }
+}

@@ -1,0 +1,199 @@
+import {
+  isListed,
+  type HolderInfo,
+  type ListedKey,
+  type ListRequest,
+  type StoreHolder,
+  type StoreInspection,
+} from '../../../core/contract/index.js';
+import { LockStoreError, type LockError } from '../../../core/errors/index.js';
+import { blockersOf, holdersIn } from '../../common/holder-limit.js';
+import type { Opening } from '../../common/lifecycle.js';
+import { holderIn, parseEntryValue } from '../entry-value.js';
+import type { Entered, Entry, QueueClaim, QueueDialect, QueuePosition } from '../queue-dialect.js';
+import type { Calls } from './zookeeper-calls.js';
+import { ClientManager } from './zookeeper-client-manager.js';
+import { EntryRegistry, type EntryNode } from './zookeeper-entries.js';
+import { toLockError, unlessGone } from './zookeeper-errors.js';
+import { KeyNodes } from './zookeeper-key-nodes.js';
+import type { EntryName } from './zookeeper-names.js';
+import type { ZookeeperSettings } from './zookeeper-options.js';
+import type { ZookeeperSession } from './zookeeper-session-keeper.js';
+
+/**
+ * The arguments for `check()` of a transaction. The transaction succeeds only while the lock's node exists, and that
+ * node is never recreated. The client must have the same chroot as the store, and permission to read the lock's nodes.
+ *
+ * @example
+ * ```ts
+ * const [check] = store.guardTxn(lock);
+ * client.transaction().check(...check).setData('/balance', Buffer.from('90')).commit((error) => …); // NO_NODE: it was lost
+ * ```
+ */
+export type ZookeeperCheck = readonly [path: string, version: -1];
+
+// Limits the retries when other processes delete nodes concurrently.
+const MAX_ATTEMPTS = 5;
+
+/** Implements lock queues in ZooKeeper, as the ephemeral sequential children of a key's node. */
+export class ZookeeperDialect implements QueueDialect<ZookeeperSession, ZookeeperCheck> {
+  readonly name = 'zookeeper';
+  readonly address: string;
+  readonly #clients: ClientManager;
+  readonly #keyNodes: KeyNodes;
+  readonly #entries: EntryRegistry;
+
+  constructor(settings: ZookeeperSettings) {
+    this.#clients = new ClientManager(settings);
+    this.address = this.#clients.address;
+    this.#keyNodes = new KeyNodes(settings.root);
+    this.#entries = new EntryRegistry(this.#clients, this.#keyNodes);
+  }
+
+  open(opening: Opening): Promise<void> {
+    return this.#clients.open((connection) => this.#keyNodes.open(connection), opening);
+  }
+
+  session(): Promise<ZookeeperSession> {
+    return this.#clients.session();
+  }
+
+  async enter(session: ZookeeperSession, claim: QueueClaim): Promise<Entered> {
+    const connection = await this.#clients.ready(session);
+    for (let attempts = 0; attempts < MAX_ATTEMPTS; attempts += 1) {
+      claim.signal.throwIfAborted();
+      const entry = await this.#entries.find(session, claim);
+      if (entry) {
+        const position = await this.poll(session, claim, entry);
+        if (position.kind !== 'gone') return { entry, position };
+      } else {
+        const appended = await this.#entries.append(connection, claim);
+        if (appended) return this.#entered(connection.calls, claim, ...appended);
+      }
+    }
+    throw new LockStoreError(
+      `zookeeper at ${this.address}: the lock's node was deleted during each of ${MAX_ATTEMPTS} attempts to create it`,
+    );
+  }
+
+  async poll(session: ZookeeperSession, { owner }: QueueClaim, { id }: Entry): Promise<QueuePosition> {
+    const node = this.#entries.nodeOf(owner);
+    if (node?.id !== id) return { kind: 'gone' };
+    return this.#clients.reading(session, async (connection) => {
+      const { calls } = connection;
+      const [exists, queue] = await Promise.all([this.#entries.read(connection, node), calls.queue(node.parent)]);
+      return exists ? positionOf(calls, node, queue) : { kind: 'gone' };
+    });
+  }
+
+  async watch(session: ZookeeperSession, key: string, ahead: string, notify: () => void): Promise<() => void> {
+    return this.#clients.reading(session, async ({ watches }) => {
+      const read = await unlessGone(watches.read(`${this.#keyNodes.pathOf(key)}/${ahead}`, notify));
+      if (read) return read.stop;
+      notify();
+      return () => undefined;
+    });
+  }
+
+  leave(owner: string): Promise<boolean> {
+    return this.#entries.leave(owner);
+  }
+
+  inspect(key: string): Promise<StoreInspection | undefined> {
+    return this.#clients.reading(undefined, ({ calls }) => inspect(calls, this.#keyNodes.pathOf(key)));
+  }
+
+  list(request: ListRequest): Promise<ListedKey[]> {
+    return this.#clients.reading(undefined, async ({ calls }) => {
+      const listed: ListedKey[] = [];
+      for (const parent of await this.#keyNodes.all(calls)) {
+        const [first] = await calls.queue(parent);
+        const node = first && (await unlessGone(calls.data(`${parent}/${first.name}`)));
+        const { key } = parseEntryValue(node?.data);
+        if (key === undefined || !isListed(key, request)) continue;
+        const seen = await inspect(calls, parent);
+        if (seen !== undefined) listed.push({ ...seen, key });
+        if (listed.length === request.limit) break;
+      }
+      return listed;
+    });
+  }
+
+  async forceRelease(key: string): Promise<boolean> {
+    const { calls } = await this.#clients.ready();
+    const parent = this.#keyNodes.pathOf(key);
+    const holders = holdersOf(await calls.freshQueue(parent));
+    const removed = await Promise.all(holders.map(({ name }) => calls.remove(`${parent}/${name}`)));
+    return removed.includes(true);
+  }
+
+  clauseOf(key: string, { id }: Entry): ZookeeperCheck {
+    return [`${this.#keyNodes.pathOf(key)}/${id}`, -1];
+  }
+
+  close(reason: LockStoreError): Promise<void> {
+    return this.#clients.close(reason, (connection) => this.#entries.removeAll(connection));
+  }
+
+  toLockError(error: unknown): LockError {
+    return toLockError(error, this.address);
+  }
+
+  /** Returns the position of a new entry. If the caller does not wait and the key is held, removes the entry again. */
+  async #entered(calls: Calls, claim: QueueClaim, entry: EntryNode, queue: readonly EntryName[]): Promise<Entered> {
+    if (!claim.wait && !holdersOf(queue).some(({ name }) => name === entry.id)) {
+      const [holder] = await Promise.all([holderOf(calls, entry.parent, queue), this.leave(claim.owner)]);
+      return { entry: undefined, holder };
+    }
+    return { entry, position: await positionOf(calls, entry, queue) };
+  }
+}
+
+/** Returns the entries that hold the key. */
+function holdersOf(queue: readonly EntryName[]): readonly EntryName[] {
+  return queue.slice(0, holdersIn(queue.map(({ limit }) => limit)));
+}
+
+async function positionOf(
+  calls: Calls,
+  { id, parent }: EntryNode,
+  queue: readonly EntryName[],
+): Promise<QueuePosition> {
+  const index = queue.findIndex(({ name }) => name === id);
+  const own = queue[index];
+  if (own === undefined) return { kind: 'gone' };
+  const ahead = blockersOf(queue.slice(0, index), own.limit).map(({ name }) => name);
+  if (ahead.length === 0) return { kind: 'first' };
+  return { kind: 'behind', ahead, holder: await holderOf(calls, parent, queue) };
+}
+
+/** Returns the holder of the first entry, or `undefined` if it cannot be read. */
+async function holderOf(calls: Calls, parent: string, [first]: readonly EntryName[]): Promise<HolderInfo | undefined> {
+  const node = first && (await unlessGone(calls.data(`${parent}/${first.name}`)).catch(() => undefined));
+  return holderIn(node?.data);
+}
+
+async function inspect(calls: Calls, parent: string): Promise<StoreInspection | undefined> {
+  for (let attempts = MAX_ATTEMPTS; attempts > 0; attempts -= 1) {
+    const queue = await calls.freshQueue(parent);
+    const entries = holdersOf(queue);
+    const nodes = await Promise.all(entries.map(({ name }) => unlessGone(calls.data(`${parent}/${name}`))));
+    const holders = nodes.flatMap((node, index): StoreHolder[] => {
+      if (!node) return [];
+      return [
+        {
+          owner: entries[index]?.owner,
+          label: parseEntryValue(node.data).label,
+          fence: node.stat.czxid.readBigInt64BE(),
+        },
+      ];
+    });
+    const [first] = holders;
+    const waiters = queue.length - entries.length;
+    const limit = Math.min(...entries.map((entry) => entry.limit));
+    if (first) return limit === 1 ? { ...first, waiters } : { ...first, waiters, holders, limit };
+    if (queue.length === 0) return undefined;
+    // The holders released the key in the meantime. Read the queue again for their successors.
+  }
+  return undefined;
+}

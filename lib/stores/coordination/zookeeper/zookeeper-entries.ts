@@ -1,0 +1,227 @@
+import { systemClock } from '../../../core/contract/index.js';
+import type { EntryHold } from '../live-session.js';
+import { OwnerRecord } from '../owner-record.js';
+import type { Entry, QueueClaim } from '../queue-dialect.js';
+import type { ClientManager } from './zookeeper-client-manager.js';
+import type { ZookeeperConnection } from './zookeeper-connection.js';
+import { codeOf, isUnknown, unlessGone, ZK } from './zookeeper-errors.js';
+import type { KeyNodes } from './zookeeper-key-nodes.js';
+import { entryData, namePrefix, type EntryName } from './zookeeper-names.js';
+import type { SessionListener, ZookeeperSession } from './zookeeper-session-keeper.js';
+
+/** The delay before a holder watches its own node. Most locks are released sooner, and never need the watch. */
+const WATCH_DELAY_MS = 50;
+
+/** The node of a queue entry that this process created. */
+export interface EntryNode extends Entry {
+  readonly owner: string;
+  readonly parent: string;
+  readonly path: string;
+  readonly sessionId: string;
+  /** The node's creation zxid; 0 until the node has been read. */
+  fence: bigint;
+  readonly notify: () => void;
+}
+
+type Appended = readonly [EntryNode, readonly EntryName[]];
+
+class ZookeeperRecord extends OwnerRecord {
+  constructor(
+    readonly key: string,
+    /** `undefined` if the create got no reply or the node was not found. Only the queue then shows whether it exists. */
+    public node: EntryNode | undefined,
+  ) {
+    super();
+  }
+}
+
+/**
+ * Creates, finds, watches and removes the queue entries of this process, including those whose creation is unconfirmed.
+ */
+export class EntryRegistry implements SessionListener {
+  /** The records by owner. Each is kept until its entry is known to be gone. */
+  readonly #records = new Map<string, ZookeeperRecord>();
+  readonly #unwatched: EntryNode[] = [];
+
+  constructor(
+    private readonly clients: ClientManager,
+    private readonly keyNodes: KeyNodes,
+  ) {
+    clients.listener = this;
+  }
+
+  /** Returns the node of the owner's entry, if it is known. */
+  nodeOf(owner: string): EntryNode | undefined {
+    return this.#records.get(owner)?.node;
+  }
+
+  /** Finds the owner's existing entry in this session, and removes any other entries of that owner. */
+  async find(session: ZookeeperSession, { key, owner }: QueueClaim): Promise<EntryNode | undefined> {
+    const record = this.#records.get(owner);
+    if (!record) return undefined;
+    if (record.leaving) {
+      await this.leave(owner);
+      return undefined;
+    }
+    const { sessionId } = session.connection;
+    if (record.node?.sessionId === sessionId) return record.node;
+    const parent = this.keyNodes.pathOf(key);
+    return this.clients.reading(session, async (connection) => {
+      let found: EntryNode | undefined;
+      for (const { name } of await ownEntries(connection, parent, owner)) {
+        const node = this.#node(parent, name, owner, sessionId);
+        if (!found && (await this.read(connection, node))) found = node;
+        else await connection.calls.remove(node.path);
+      }
+      this.#records.delete(owner);
+      if (found) this.#records.set(owner, new ZookeeperRecord(key, found));
+      return found;
+    });
+  }
+
+  /**
+   * Appends an entry and reads the queue in one round trip. Returns `undefined` if the key's node or the entry was
+   * deleted in the meantime.
+   *
+   * The read follows the create on the same connection, so it includes every earlier entry. It may also include an
+   * entry that has since been deleted, which the watch on that entry then detects.
+   */
+  async append(connection: ZookeeperConnection, claim: QueueClaim): Promise<Appended | undefined> {
+    const { key, owner, label } = claim;
+    const parent = this.keyNodes.pathOf(key);
+    const { calls } = connection;
+    // Recorded before the request is sent, because the node may exist even if no reply arrives.
+    const record = new ZookeeperRecord(key, undefined);
+    this.#records.set(owner, record);
+    const [made, appended, listed] = await Promise.allSettled([
+      this.keyNodes.make(parent, connection),
+      calls.append(`${parent}/${namePrefix(claim)}`, entryData(label, key)),
+      calls.queue(parent),
+    ]);
+    if (appended.status === 'rejected') {
+      const reason: unknown = appended.reason;
+      if (!isUnknown(reason) && this.#records.get(owner) === record) this.#records.delete(owner);
+      if (codeOf(reason) === ZK.noNode) {
+        await this.keyNodes.missing(parent, connection, made.status === 'rejected' ? made.reason : undefined);
+        return undefined;
+      }
+      throw reason;
+    }
+    const { path, stat } = appended.value;
+    const node = this.#node(parent, path.slice(path.lastIndexOf('/') + 1), owner, connection.sessionId);
+    record.node = node;
+    // The record may have been removed while the request was in flight.
+    this.#records.set(owner, record);
+    if (listed.status === 'rejected') throw listed.reason;
+    if (stat) {
+      node.fence = stat.czxid.readBigInt64BE();
+      this.#watchLater(node);
+    } else if (!(await this.read(connection, node))) return undefined;
+    return [node, listed.value];
+  }
+
+  /**
+   * Reads and watches an entry. Returns `false` if this server finds it missing or owned by another session; the next
+   * lookup then goes through the leader.
+   */
+  async read(connection: ZookeeperConnection, node: EntryNode): Promise<boolean> {
+    const read = await unlessGone(connection.watches.read(node.path, node.notify));
+    if (read?.node.stat.ephemeralOwner.toString('hex') === node.sessionId) {
+      node.fence = read.node.stat.czxid.readBigInt64BE();
+      return true;
+    }
+    const record = this.#records.get(node.owner);
+    if (record?.node === node) record.node = undefined;
+    return false;
+  }
+
+  /**
+   * Removes the owner's entry.
+   * @returns whether there was one. Rejects if the outcome is unknown; the removal is then retried at the next
+   *   keep-alive.
+   */
+  async leave(owner: string): Promise<boolean> {
+    const record = this.#records.get(owner);
+    // No request was ever sent for this owner.
+    if (record === undefined) return false;
+    const existed = await record.remove(() => this.#remove(record, owner));
+    if (this.#records.get(owner) === record) this.#records.delete(owner);
+    return existed;
+  }
+
+  /**
+   * Marks the entries of lost holds for removal. The server may have kept the session, and they must not block others.
+   */
+  sessionEnded(holds: readonly EntryHold[]): void {
+    for (const { owner } of holds) {
+      const record = this.#records.get(owner);
+      if (record) record.leaving = true;
+    }
+    if (this.clients.current?.connection.ended) this.#records.clear();
+  }
+
+  sessionAlive(): void {
+    for (const [owner, record] of this.#records) {
+      if (record.removalPending) this.leave(owner).catch(() => undefined);
+    }
+  }
+
+  /** Removes all entries from a session that stays open. */
+  async removeAll({ calls }: ZookeeperConnection): Promise<void> {
+    const records = [...this.#records.values()];
+    for (const record of records) record.leaving = true;
+    await Promise.allSettled(records.map(async ({ node }) => node && calls.remove(node.path)));
+  }
+
+  #node(parent: string, id: string, owner: string, sessionId: string): EntryNode {
+    const path = `${parent}/${id}`;
+    const node = { id, owner, parent, path, sessionId, fence: 0n, notify: () => this.#check(node) };
+    return node;
+  }
+
+  /** Reads and watches the node again. If it was deleted externally, its holder loses the lock. */
+  #check(node: EntryNode): void {
+    const record = this.#records.get(node.owner);
+    const connection = this.clients.current?.connection;
+    if (record?.node !== node || record.leaving) return;
+    if (!connection || connection.ended || connection.sessionId !== node.sessionId) return;
+    this.clients
+      .reading(undefined, (present) => this.read(present, node))
+      .then(
+        (exists) => {
+          if (exists || record.leaving) return;
+          const hold = this.clients.current?.holds.get(node.owner);
+          if (hold?.entry === node) hold.lose(new Error('its node was deleted by forceRelease() or by another client'));
+        },
+        () => this.#watchLater(node),
+      );
+  }
+
+  #watchLater(node: EntryNode): void {
+    this.#unwatched.push(node);
+    if (this.#unwatched.length > 1) return;
+    systemClock.after(WATCH_DELAY_MS, () => {
+      for (const { notify } of this.#unwatched.splice(0)) notify();
+    });
+  }
+
+  async #remove({ key, node }: ZookeeperRecord, owner: string): Promise<boolean> {
+    const connection = await this.clients.ready();
+    const { calls } = connection;
+    if (node) {
+      const existed = await calls.remove(node.path);
+      this.keyNodes.used(node.parent, connection);
+      // A lock from an earlier session has already been reported as lost.
+      return existed && node.sessionId === connection.sessionId;
+    }
+    // This read sees every create sent for the owner: a session's requests run in order, and those still pending from
+    // an earlier connection never run.
+    const parent = this.keyNodes.pathOf(key);
+    const own = await ownEntries(connection, parent, owner);
+    return (await Promise.all(own.map(({ name }) => calls.remove(`${parent}/${name}`)))).includes(true);
+  }
+}
+
+async function ownEntries({ calls }: ZookeeperConnection, parent: string, owner: string): Promise<EntryName[]> {
+  return (await calls.freshQueue(parent)).filter((entry) => entry.owner === owner);
+}

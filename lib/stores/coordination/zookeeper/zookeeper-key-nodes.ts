@@ -1,0 +1,85 @@
+import { randomBytes } from 'node:crypto';
+import { posix } from 'node:path';
+import { LockStoreError } from '../../../core/errors/index.js';
+import { MODE, type Calls } from './zookeeper-calls.js';
+import type { ZookeeperConnection } from './zookeeper-connection.js';
+import { codeOf, ZK } from './zookeeper-errors.js';
+import { keyNode } from './zookeeper-names.js';
+
+// The nodes of this many recently used keys are kept, so that they need not be recreated.
+const MAX_KEPT_NODES = 1_000;
+
+/**
+ * Manages the parent node of each key's queue. The server deletes empty containers, but at most 10,000 a minute, so
+ * each process also deletes those that it has not used recently. That delete fails harmlessly while the node has
+ * entries.
+ */
+export class KeyNodes {
+  /** The nodes that are believed to exist, least recently used first. */
+  readonly #known = new Set<string>();
+
+  constructor(private readonly root: string) {}
+
+  pathOf(key: string): string {
+    return `${this.root}/${keyNode(key)}`;
+  }
+
+  /** Returns the paths of all existing key nodes. */
+  async all(calls: Calls): Promise<string[]> {
+    return (await calls.children(this.root)).map((name) => `${this.root}/${name}`);
+  }
+
+  /** Creates the root below the chroot. Then creates and removes an entry, to check the permissions and the server's version. */
+  async open(connection: ZookeeperConnection): Promise<void> {
+    await this.#makeRoot(connection);
+    const probe = `${this.root}/probe-${randomBytes(8).toString('hex')}-`;
+    const { path } = await connection.calls.append(probe, Buffer.alloc(0));
+    await connection.calls.remove(`${this.root}/${posix.basename(path)}`);
+  }
+
+  /** Creates the node, unless it is believed to exist. */
+  async make(path: string, { calls }: ZookeeperConnection): Promise<void> {
+    if (!this.#known.has(path)) await calls.create(path, MODE.container);
+  }
+
+  /**
+   * Handles a key node that turned out to be missing, and recreates the root if necessary.
+   * @param failure the error from creating the node, if any. It is rethrown unless a retry can succeed.
+   */
+  async missing(path: string, connection: ZookeeperConnection, failure: unknown): Promise<void> {
+    this.#known.delete(path);
+    if (failure === undefined || codeOf(failure) === ZK.nodeExists) return;
+    if (codeOf(failure) !== ZK.noNode) throw failure as Error;
+    await this.#makeRoot(connection);
+  }
+
+  /** Marks a node as recently used, and deletes the least recently used one if there are too many. */
+  used(path: string, { connected, calls }: ZookeeperConnection): void {
+    this.#known.delete(path);
+    this.#known.add(path);
+    const [oldest] = this.#known;
+    if (this.#known.size <= MAX_KEPT_NODES || oldest === undefined) return;
+    this.#known.delete(oldest);
+    // Best effort. A process that is about to enter this queue recreates the node.
+    if (connected) calls.remove(oldest).catch(() => undefined);
+  }
+
+  async #makeRoot({ calls, chroot, address }: ZookeeperConnection): Promise<void> {
+    let path = '';
+    for (const name of this.root.slice(1).split('/')) {
+      const top = path === '';
+      path += `/${name}`;
+      try {
+        await calls.create(path, MODE.persistent);
+      } catch (error) {
+        const code = codeOf(error);
+        if (code === ZK.noNode && top && chroot) {
+          const problem = `zookeeper at ${address}: the chroot "${chroot}" does not exist. Create it first`;
+          throw new LockStoreError(problem, { retryable: false });
+        }
+        // An existing root is usable even without the permission to create it.
+        if (code !== ZK.nodeExists && code !== ZK.noAuth) throw error;
+      }
+    }
+  }
+}

@@ -1,0 +1,168 @@
+import {
+  MAX_PORT,
+  optionError,
+  readOptions,
+  rules,
+  show,
+  type Duration,
+  type RulesFor,
+  type Values,
+} from '../../../core/options/index.js';
+import { clientProblem, type ClientCalls, type ZookeeperAcl, type ZookeeperClient } from './zookeeper-client.js';
+
+/** Credentials for `addAuthInfo()`. */
+export interface ZookeeperAuth {
+  /** The authentication scheme, such as `'digest'`. */
+  readonly scheme: string;
+  /** The credentials. For `digest`, they have the form `'user:password'`. */
+  readonly auth: string | Buffer;
+}
+
+/** The options of {@link zookeeperStore}. Exactly one of `connectionString` and `client` is required. */
+export interface ZookeeperStoreOptions {
+  /**
+   * The servers, with an optional chroot: `'zk1:2181,zk2:2181,zk3:2181/app'`. The store creates its own
+   * node-zookeeper-client client, replaces it when its session expires, and closes it at shutdown.
+   */
+  readonly connectionString?: string | undefined;
+  /**
+   * An existing client, which you must connect. The store never closes it or changes its options, but does drop a
+   * silent socket so that the client reconnects. Locks live in the client's session. A client cannot recover from an
+   * expired session: every call then fails with `LockUnavailableError` until you create a new client and store.
+   */
+  readonly client?: ZookeeperClient | undefined;
+  /**
+   * How long the servers keep the session and the locks of a silent process. The servers clamp it to their allowed
+   * range, by default 2 to 20 ticks. Only with `connectionString`.
+   * @default '10s'
+   */
+  readonly sessionTimeout?: Duration | undefined;
+  /** The credentials. Only with `connectionString`. */
+  readonly auth?: readonly ZookeeperAuth[] | undefined;
+  /**
+   * The ACL of every node that the store creates, such as `ACL.CREATOR_ALL_ACL` of node-zookeeper-client.
+   * @default ZooKeeper's open ACL, which allows anyone everything
+   */
+  readonly acl?: readonly ZookeeperAcl[] | undefined;
+  /** The parent path of all locks, relative to the chroot. It is created if it is missing. @default '/locks' */
+  readonly root?: string | undefined;
+  /** The timeout of a request. After it, ZooKeeper counts as unavailable. @default '2s' */
+  readonly commandTimeout?: Duration | undefined;
+  /** The timeout of the first connection. @default '5s' */
+  readonly connectTimeout?: Duration | undefined;
+  /**
+   * The interval at which a waiter polls. Watches wake waiters; polling limits the delay after a lost event. @default
+   * '5s'
+   */
+  readonly pollInterval?: Duration | undefined;
+  /**
+   * The servers' `tickTime`. Followers report live sessions to the leader twice per tick, so this determines how soon a
+   * keep-alive counts as confirmed.
+   * @default half of the session timeout, and at most 3 s (ZooKeeper's default)
+   */
+  readonly tickTime?: Duration | undefined;
+}
+
+const SHAPE = {
+  place: 'zookeeperStore',
+  example: "{ connectionString: 'host:2181,host:2181' }, or { client } with a client of your own",
+  either: ['client', 'connectionString'],
+  onlyWithAddress: { sessionTimeout: 'A client has its own', auth: 'Call addAuthInfo() of your client' },
+} as const;
+
+const isAcl = (item: unknown): boolean => typeof (Object(item) as { toRecord?: unknown }).toRecord === 'function';
+
+const RULES = {
+  client: rules.optional(
+    rules.must<ClientCalls>('what createClient() of node-zookeeper-client returns', clientProblem),
+  ),
+  connectionString: rules.optional(readConnectionString),
+  sessionTimeout: rules.durationOr(10_000, 100),
+  auth: rules.withDefault([], readAuth),
+  acl: rules.optional(
+    rules.check<readonly ZookeeperAcl[]>(
+      'a non-empty array of node-zookeeper-client ACLs',
+      (value) => Array.isArray(value) && value.length > 0 && value.every(isAcl),
+    ),
+  ),
+  root: rules.withDefault(
+    '/locks',
+    rules.check<string>(
+      "an absolute path such as '/locks' that does not end in a slash and is not below '/zookeeper'",
+      (value) => isPath(value) && !/^\/zookeeper(\/|$)/.test(value),
+    ),
+  ),
+  commandTimeout: rules.durationOr(2_000),
+  connectTimeout: rules.durationOr(5_000),
+  pollInterval: rules.durationOr(5_000),
+  tickTime: rules.optional(rules.duration({ min: 1 })),
+} satisfies RulesFor<ZookeeperStoreOptions>;
+
+export type ZookeeperSettings = Values<typeof RULES>;
+
+/** @throws LockOptionsError */
+export function readZookeeperOptions(given: ZookeeperStoreOptions): ZookeeperSettings {
+  const settings = readOptions(SHAPE, RULES, given);
+  const { client, sessionTimeout, tickTime = 0 } = settings;
+  if (client === undefined && 2 * tickTime > sessionTimeout) {
+    throw optionError(
+      SHAPE.place,
+      `tickTime is ${tickTime} ms, but no server grants a session shorter than twice that, and sessionTimeout is ${sessionTimeout} ms`,
+    );
+  }
+  return settings;
+}
+
+// The library does not support IPv6 addresses, and treats everything after the first slash as the chroot.
+const HOSTS = /^[^\s,:/[\]@]+(:\d{1,5})?(,[^\s,:/[\]@]+(:\d{1,5})?)*$/;
+
+/** Validates `connectionString`. Errors never include an unparsable string, because it may contain a password. */
+function readConnectionString(value: unknown, name: string, place: string): string {
+  const wrong = (problem: string) => optionError(place, `${name} ${problem}`);
+  const unreadable = (what: string) =>
+    wrong(
+      `${what}, but must look like 'host:2181,host:2181' or 'host:2181,host:2181/chroot', with names or IPv4 addresses`,
+    );
+  if (typeof value !== 'string') throw unreadable(`is ${show(value)}`);
+  if (value === '') throw unreadable('is empty');
+  const [servers = '', ...below] = value.split('/');
+  const chroot = `/${below.join('/')}`;
+  const portless = servers.split(',').find((server) => !server.includes(':'));
+  // In `user/pass@host`, the apparent server name is part of the credentials and must not be shown.
+  const cut = portless !== undefined && chroot.includes('@');
+  if (!HOSTS.test(servers) || cut) throw unreadable('cannot be read');
+  if (portless !== undefined) throw wrong(`has '${portless}' without a port, but must look like 'host:2181,host:2181'`);
+  const port = servers.match(/(?<=:)\d+/g)?.find((each) => Number(each) < 1 || Number(each) > MAX_PORT);
+  if (port !== undefined) throw wrong(`has the port ${port}, but must have one from 1 to ${MAX_PORT}`);
+  if (chroot.includes(',')) {
+    throw wrong("has a comma in its chroot, but the chroot is given once, at the end: 'host:2181,host:2181/chroot'");
+  }
+  if (chroot !== '/' && !isPath(chroot)) throw unreadable('cannot be read');
+  return value;
+}
+
+function readAuth(value: unknown, name: string, place: string): readonly ZookeeperAuth[] {
+  const wrong = (problem: string) => optionError(place, `${name}${problem}`);
+  // The value is not shown, because it may be a password.
+  if (!Array.isArray(value)) throw wrong(' must be an array of { scheme, auth }');
+  for (const item of value as unknown[]) {
+    const { scheme, auth } = Object(item) as { scheme?: unknown; auth?: unknown };
+    if (typeof scheme !== 'string' || scheme === '') throw wrong(`: a scheme is ${show(scheme)}, but must be a string`);
+    if (typeof auth !== 'string' && !Buffer.isBuffer(auth)) {
+      throw wrong(`: the credentials of '${scheme}' must be a string, such as 'user:password', or a Buffer`);
+    }
+    if (scheme === 'digest' && !auth.toString().includes(':')) {
+      throw wrong(`: the credentials of 'digest' have no password. They must look like 'user:password'`);
+    }
+  }
+  return value as ZookeeperAuth[];
+}
+
+/** Whether `value` is a valid ZooKeeper path other than `/`. */
+function isPath(value: unknown): value is string {
+  if (typeof value !== 'string' || !value.startsWith('/')) return false;
+  return value
+    .slice(1)
+    .split('/')
+    .every((name) => name !== '' && name !== '.' && name !== '..' && !/\p{Cc}|\p{Cs}|\p{Co}|\p{Cn}/u.test(name));
+}

@@ -1,0 +1,17 @@
+export { leaseDeadline } from '../core/contract/index.js';
+export type {
+  AcquireRequest,
+  AcquireResult,
+  HolderInfo,
+  ListedKey,
+  ListRequest,
+  LockMode,
+  LockStore,
+  QueueStatus,
+  RenewOutcome,
+  RenewRequest,
+  StoreHold,
+  StoreHolder,
+  StoreInspection,
+  TransferRequest,
+} from '../core/contract/index.js';

@@ -1,0 +1,123 @@
+import {
+  systemClock,
+  type Clock,
+  type RecordState,
+  type RecordStore,
+  type RecordWatch,
+} from '../../core/contract/index.js';
+import { LockOptionsError } from '../../core/errors/index.js';
+import { readOptions, rules, type RulesFor } from '../../core/options/index.js';
+import { KeyListeners } from '../common/key-listeners.js';
+import { recordState } from '../common/record-state.js';
+
+/** The options of {@link memoryRecords}. */
+export interface MemoryRecordsOptions {
+  /**
+   * Declares that the application always runs as one process, which allows this store with `NODE_ENV=production`.
+   * @default false
+   */
+  readonly singleProcess?: boolean;
+  /** The clock by which records expire, such as `manualClock()` in tests. Default: the process's monotonic clock. */
+  readonly clock?: Clock;
+}
+
+interface Entry {
+  /** The owner of the call in flight; `undefined` once it has completed. */
+  readonly owner: string | undefined;
+  readonly fingerprint: string;
+  /** Stored as JSON, so that callers cannot mutate it. */
+  readonly response: string;
+  readonly expiresAt: number;
+}
+
+const RULES = {
+  singleProcess: rules.withDefault(false, rules.bool),
+  clock: rules.withDefault(systemClock, rules.clock),
+} satisfies RulesFor<MemoryRecordsOptions>;
+const SWEEP_INTERVAL_MS = 60_000;
+
+class MemoryRecords implements RecordStore {
+  readonly name = 'memory';
+  readonly #entries = new Map<string, Entry>();
+  readonly #listeners = new KeyListeners();
+  #sweepAt = 0;
+
+  constructor(
+    private readonly singleProcess: boolean,
+    private readonly clock: Clock,
+  ) {}
+
+  async open(): Promise<void> {
+    if (this.singleProcess || process.env['NODE_ENV'] !== 'production') return;
+    throw new LockOptionsError(
+      'memoryRecords(): with NODE_ENV=production each instance would keep its own records and run a repeated call again. Use a shared store such as redisRecords(), or ' +
+        'set memoryRecords({ singleProcess: true }) if there is only ever one process.',
+    );
+  }
+
+  async acquire(key: string, owner: string, fingerprint: string, lockTtl: number): Promise<RecordState> {
+    this.#sweep();
+    const found = this.#live(key);
+    if (found && found.owner !== owner) return recordState(found.owner, found.fingerprint, found.response);
+    this.#entries.set(key, { owner, fingerprint, response: 'null', expiresAt: this.clock.now() + lockTtl });
+    return { state: 'acquired' };
+  }
+
+  async complete(key: string, owner: string, response: unknown, ttl: number): Promise<boolean> {
+    const completed = this.#change(key, owner, { owner: undefined, response: JSON.stringify(response) }, ttl);
+    if (completed) this.#listeners.notify(key);
+    return completed;
+  }
+
+  async release(key: string, owner: string): Promise<boolean> {
+    if (this.#live(key)?.owner !== owner) return false;
+    this.#entries.delete(key);
+    this.#listeners.notify(key);
+    return true;
+  }
+
+  async extend(key: string, owner: string, lockTtl: number): Promise<boolean> {
+    return this.#change(key, owner, {}, lockTtl);
+  }
+
+  watch(key: string, notify: () => void): RecordWatch {
+    return { live: true, stop: this.#listeners.add(key, notify) };
+  }
+
+  async close(): Promise<void> {
+    this.#entries.clear();
+  }
+
+  #live(key: string): Entry | undefined {
+    const entry = this.#entries.get(key);
+    return entry && entry.expiresAt > this.clock.now() ? entry : undefined;
+  }
+
+  #change(key: string, owner: string, changes: Partial<Entry>, ttl: number): boolean {
+    const entry = this.#live(key);
+    if (entry?.owner !== owner) return false;
+    this.#entries.set(key, { ...entry, ...changes, expiresAt: this.clock.now() + ttl });
+    return true;
+  }
+
+  #sweep(): void {
+    const now = this.clock.now();
+    if (now < this.#sweepAt) return;
+    this.#sweepAt = now + SWEEP_INTERVAL_MS;
+    for (const [key, { expiresAt }] of this.#entries) if (expiresAt <= now) this.#entries.delete(key);
+  }
+}
+
+/**
+ * Creates a store that keeps idempotency records in this process's memory, for development and tests. With
+ * `NODE_ENV=production`, it fails to open unless `singleProcess` is set.
+ * @throws LockOptionsError if an option is unknown or invalid
+ */
+export function memoryRecords(options: MemoryRecordsOptions = {}): RecordStore {
+  const { singleProcess, clock } = readOptions(
+    { place: 'memoryRecords()', example: '{ singleProcess: true }' },
+    RULES,
+    options,
+  );
+  return new MemoryRecords(singleProcess, clock);
+}

@@ -1,0 +1,60 @@
+import type { LockMode, StoreInspection } from '../../../core/contract/index.js';
+import type { LockStoreError } from '../../../core/errors/index.js';
+import { Lifecycle, type Opening } from '../../common/lifecycle.js';
+
+/** The resources that exist between a successful `open()` and `close()`. */
+export interface ClientResources {
+  /** The server's address, for messages. */
+  readonly address: string;
+  /** Problems in the server's or the client's configuration that can cause locks to be lost. */
+  readonly warnings: readonly string[];
+  readonly locks: {
+    inspect(key: string): Promise<StoreInspection | undefined>;
+    forceRelease(key: string): Promise<boolean>;
+  };
+  close(reason: LockStoreError): Promise<void>;
+}
+
+/** The base class of the Redis and Redlock stores. */
+export abstract class ClientStore<S extends ClientResources> {
+  readonly modes: readonly LockMode['kind'][] = ['exclusive'];
+
+  onWarning: ((warning: string) => void) | undefined;
+
+  protected readonly lifecycle: Lifecycle<S>;
+
+  constructor(
+    readonly name: string,
+    open: (opening: Opening, warn: (warning: string) => void) => Promise<S>,
+  ) {
+    this.lifecycle = new Lifecycle<S>({
+      name,
+      open: (opening) => open(opening, (warning) => this.onWarning?.(warning)),
+      close: (resources, closed) => resources.close(closed),
+    });
+  }
+
+  get description(): string | undefined {
+    return this.lifecycle.current?.address;
+  }
+
+  get warnings(): readonly string[] {
+    return this.lifecycle.current?.warnings ?? [];
+  }
+
+  open(onRetry?: (cause: unknown) => void): Promise<void> {
+    return this.lifecycle.open(onRetry);
+  }
+
+  inspect(key: string): Promise<StoreInspection | undefined> {
+    return this.lifecycle.use(({ locks }) => locks.inspect(key));
+  }
+
+  forceRelease(key: string): Promise<boolean> {
+    return this.lifecycle.use(({ locks }) => locks.forceRelease(key));
+  }
+
+  close(): Promise<void> {
+    return this.lifecycle.close();
+  }
+}

@@ -1,0 +1,136 @@
+import { LockStoreError } from '../../../core/errors/index.js';
+import { OWN_CONNECTION_OPTIONS, retryStrategy } from './client-options.js';
+import {
+  followCredentials,
+  IoredisConnection,
+  IoredisDriver,
+  IoredisListener,
+  withFailureReason,
+  type Address,
+} from './ioredis-driver.js';
+import { slotOf, type IoredisClient, type IoredisCluster } from './redis-client.js';
+import type { ConnectionListener, ListeningConnection, Receive, RedisDriver, RedisNode } from './redis-driver.js';
+
+interface Credentials {
+  readonly username?: string | null;
+  readonly password?: string | null;
+}
+
+/** Drives a duplicate of the user's ioredis `Cluster`. ioredis follows slot migrations by itself. */
+export class IoredisClusterDriver extends IoredisConnection<IoredisCluster> implements RedisDriver {
+  readonly clustered = true;
+  readonly ordered = false;
+  readonly advice = 'it was closed';
+  #first = '';
+  /** The node of the latest connection attempt. */
+  #lastTriedNode: Address | undefined;
+
+  constructor(template: IoredisCluster) {
+    const currentOptions = () => (template.options as { redisOptions?: Credentials }).redisOptions;
+    const redisOptions = { ...currentOptions() };
+    const own = template.duplicate([], {
+      lazyConnect: true,
+      enableOfflineQueue: false,
+      clusterRetryStrategy: retryStrategy,
+      // Limits redirections, so that a command does not run long after its caller has timed out.
+      maxRedirections: 6,
+      redisOptions: { ...redisOptions, ...OWN_CONNECTION_OPTIONS },
+    }) as IoredisCluster;
+    super(own, true);
+    this.client.on('+node', (added) => {
+      const node = added as IoredisClient;
+      const { username, password } = node.options as Credentials;
+      this.#lastTriedNode = node.options;
+      // Credentials in the address of a start-up node take precedence.
+      if (password === redisOptions.password && (username ?? undefined) === redisOptions.username)
+        followCredentials(node, currentOptions);
+    });
+  }
+
+  get address(): string {
+    this.#first ||= addressOf(this.client.nodes('master')[0]);
+    return this.#first ? `${this.#first} and its cluster` : 'a cluster';
+  }
+
+  override listen(listener: ConnectionListener): () => void {
+    return super.listen(withFailureReason(listener, () => this.#lastTriedNode));
+  }
+
+  node(key: string): Promise<RedisNode> {
+    const address = this.nodeAddress(key);
+    const client = this.client.nodes('master').find((node) => addressOf(node) === address);
+    if (client) return Promise.resolve(new IoredisDriver(client, false));
+    this.relocate();
+    return Promise.reject(new LockStoreError(`redis at ${this.address}: no node is known for slot ${slotOf(key)}`));
+  }
+
+  nodeAddress(key: string): string | undefined {
+    return this.client.slots[slotOf((this.keyPrefix ?? '') + key)]?.[0];
+  }
+
+  masters(): Promise<RedisNode[]> {
+    return Promise.resolve(this.client.nodes('master').map((node) => new IoredisDriver(node, false)));
+  }
+
+  relocate(): void {
+    this.client.refreshSlotsCache();
+  }
+
+  /**
+   * Subscribes at a random node, because every node receives all published messages. A subscribed `Cluster` is not
+   * used: while no node is reachable, it reconnects thousands of times a second.
+   */
+  listener(receive: Receive): ListeningConnection {
+    const nodes = this.client.nodes('master');
+    const node = nodes[Math.floor(Math.random() * nodes.length)];
+    return node ? new ClusterListener(this.client, node, receive) : NO_NODE;
+  }
+}
+
+class ClusterListener extends IoredisListener {
+  // A node that has left the cluster may keep running, but receives no more messages.
+  readonly #onNodeRemoved = (node: unknown): void => {
+    if (addressOf(node as IoredisClient) === addressOf(this.client)) this.client.disconnect();
+  };
+
+  constructor(
+    private readonly cluster: IoredisCluster,
+    node: IoredisClient,
+    receive: Receive,
+  ) {
+    // No automatic reconnect: the next subscriber picks another node.
+    super(node, receive, null);
+    cluster.on('-node', this.#onNodeRemoved);
+  }
+
+  /** Always `false`, because another node can take over. */
+  override get ended(): boolean {
+    return false;
+  }
+
+  override destroy(): void {
+    this.cluster.off('-node', this.#onNodeRemoved);
+    super.destroy();
+  }
+}
+
+/** A placeholder that ends immediately, so that the subscriber retries after a backoff. */
+const NO_NODE: ListeningConnection = {
+  ready: false,
+  ended: false,
+  start: () => undefined,
+  listen: ({ ended }) => {
+    setImmediate(ended);
+    return () => undefined;
+  },
+  subscribe: () => Promise.reject(new Error('no node is known')),
+  unsubscribe: () => Promise.resolve(),
+  destroy: () => undefined,
+};
+
+/** Returns `host:port`, or an empty string if there is no node. */
+function addressOf(node: IoredisClient | undefined): string {
+  if (!node) return '';
+  const { host, port } = node.options as { host?: string; port?: number };
+  return `${host}:${port}`;
+}

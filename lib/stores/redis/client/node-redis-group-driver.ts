@@ -1,0 +1,190 @@
+import { EventEmitter } from 'node:events';
+import { systemClock, type Timer } from '../../../core/contract/index.js';
+import { bounded } from '../../common/deadline.js';
+import { retryStrategy } from './client-options.js';
+import { NodeRedisDriver, prefixOf, withDefaultTypes, type Listening } from './node-redis-driver.js';
+import { isNodeRedisCluster, listenTo, slotOf, type NodeRedisGroup } from './redis-client.js';
+import type { ConnectionListener, ListeningConnection, Receive, RedisDriver, RedisNode } from './redis-driver.js';
+
+const CONNECT_TIMEOUT_MS = 10_000;
+
+// A single connection to the master keeps commands in order. Replicas are not used.
+const SENTINEL = { masterPoolSize: 1, replicaPoolSize: 0, reserveClient: false };
+
+/**
+ * Drives a duplicate of the user's node-redis Sentinel or Cluster client. The driver retries the first connection
+ * itself, because node-redis gives up after a failure.
+ */
+export class NodeRedisGroupDriver implements RedisDriver, RedisNode {
+  readonly owned = true;
+  readonly clustered: boolean;
+  readonly ordered = false;
+  readonly advice = 'it was closed';
+  readonly #events = new EventEmitter();
+  #client: Listening<NodeRedisGroup>;
+  #connecting = false;
+  #destroyed = false;
+  #retryTimer: Timer | undefined;
+
+  constructor(
+    private readonly template: NodeRedisGroup,
+    private readonly isSubscriber = false,
+  ) {
+    this.clustered = isNodeRedisCluster(template);
+    this.#events.setMaxListeners(0);
+    this.#client = this.#make();
+  }
+
+  get address(): string {
+    return this.clustered ? 'a cluster' : 'a sentinel';
+  }
+
+  get keyPrefix(): string | undefined {
+    return prefixOf(this.template);
+  }
+
+  get status(): string {
+    if (this.ready) return 'ready';
+    return this.#destroyed ? 'closed' : 'connecting';
+  }
+
+  get ready(): boolean {
+    return !this.#destroyed && !this.#connecting && this.#client.isOpen && this.#client.isReady;
+  }
+
+  get ended(): boolean {
+    return this.#destroyed;
+  }
+
+  start(): void {
+    if (!this.#connecting && !this.#destroyed && !this.#client.isOpen) void this.#connect(1);
+  }
+
+  listen(listener: ConnectionListener): () => void {
+    return listenTo(this.#events, listener);
+  }
+
+  evalsha(sha: string, keys: readonly string[], args: readonly string[]): Promise<unknown> {
+    return withDefaultTypes(this.#client).evalSha(sha, { keys: [...keys], arguments: [...args] });
+  }
+
+  eval(source: string, keys: readonly string[], args: readonly string[]): Promise<unknown> {
+    return withDefaultTypes(this.#client).eval(source, { keys: [...keys], arguments: [...args] });
+  }
+
+  async node(key: string): Promise<RedisNode> {
+    if (!this.#client.getNodeClientForKey) return this;
+    return new NodeRedisDriver(await this.#client.getNodeClientForKey(key), false);
+  }
+
+  nodeAddress(key: string): string | undefined {
+    return this.#client.slots?.[slotOf((this.keyPrefix ?? '') + key)]?.master.address;
+  }
+
+  async masters(): Promise<RedisNode[]> {
+    const { masters } = this.#client;
+    if (!masters) return [this];
+    const clients = await Promise.all(masters.map(async (node) => this.#client.nodeClient?.(node)));
+    return clients.flatMap((client) => (client ? new NodeRedisDriver(client, false) : []));
+  }
+
+  /** Refreshes the slot map. node-redis does that only when a command that it has routed is redirected. */
+  relocate(key: string): void {
+    if (this.clustered) this.#client.sendCommand(key, false, ['GET', key]).catch(() => undefined);
+  }
+
+  /** Sends a command to the master of a Sentinel setup. */
+  command(...args: readonly string[]): Promise<unknown> {
+    return this.#client.sendCommand(false, [...args]);
+  }
+
+  /**
+   * Gives each subscriber a client of its own. The pub/sub connection of a client cannot be replaced, and would stay deaf
+   * if it missed a failover or the network dropped it.
+   */
+  listener(receive: Receive): ListeningConnection {
+    const own = new NodeRedisGroupDriver(this.template, true);
+    const listener = (message: string, channel: string): void => receive(channel, message);
+    return {
+      get ready() {
+        return own.ready;
+      },
+      ended: false,
+      start: () => own.start(),
+      listen: (events) => own.listen(events),
+      subscribe: (channel) => own.#client.subscribe(channel, listener),
+      unsubscribe: (channel) => own.#client.unsubscribe(channel),
+      destroy: () => own.destroy(),
+    };
+  }
+
+  quit(): Promise<unknown> {
+    return this.#client.close();
+  }
+
+  destroy(): void {
+    if (this.#destroyed) return;
+    this.#destroyed = true;
+    this.#retryTimer?.cancel();
+    this.#events.emit('end');
+    end(this.#client);
+  }
+
+  #make(): Listening<NodeRedisGroup> {
+    const cluster = this.isSubscriber ? { minimizeConnections: true } : {};
+    const client = this.template.duplicate(this.clustered ? cluster : SENTINEL) as Listening<NodeRedisGroup>;
+    // The only connection of a cluster's subscriber has failed. The next subscriber picks another node.
+    if (this.isSubscriber) client.on('node-error', () => this.#events.emit('end'));
+    client.on('ready', () => this.#emit(client, 'ready'));
+    client.on('error', (error) => this.#emit(client, 'error', error));
+    return client;
+  }
+
+  #emit(client: Listening<NodeRedisGroup>, event: 'ready' | 'error', error?: unknown): void {
+    if (client !== this.#client) return;
+    if (event === 'ready' || this.#events.listenerCount('error') > 0) this.#events.emit(event, error);
+  }
+
+  /**
+   * Connects, and retries with a new client after each failure or timeout, because the state of a half-connected client
+   * is unknown.
+   */
+  async #connect(attempt: number): Promise<void> {
+    const client = this.#client;
+    this.#connecting = true;
+    try {
+      await bounded(() => client.connect(), {
+        timeout: CONNECT_TIMEOUT_MS,
+        late: (pending) => {
+          // Otherwise, a connection that succeeds after the timeout would leak.
+          pending.then(
+            () => end(client),
+            () => undefined,
+          );
+          return new Error(`the client did not connect within ${CONNECT_TIMEOUT_MS} ms`);
+        },
+      });
+    } catch (error) {
+      this.#emit(client, 'error', error);
+      end(client);
+      if (this.#destroyed) return;
+      this.#client = this.#make();
+      this.#retryTimer = systemClock.after(retryStrategy(attempt), () => void this.#connect(attempt + 1));
+      return;
+    }
+    if (this.#destroyed) {
+      end(client);
+      return;
+    }
+    this.#connecting = false;
+    this.#events.emit('ready');
+  }
+}
+
+function end(client: Listening<NodeRedisGroup>): void {
+  try {
+    Promise.resolve(client.destroy()).catch(() => undefined);
+  } catch {
+    // The client is already closed.
+  }
+}

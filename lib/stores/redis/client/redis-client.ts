@@ -1,0 +1,147 @@
+import keySlot from 'cluster-key-slot';
+import { hasMethod, show } from '../../../core/options/index.js';
+import type { ConnectionListener } from './redis-driver.js';
+
+/** Returns the cluster hash slot of a key. */
+export const slotOf: (key: string) => number = keySlot;
+
+/** The members of an ioredis (5 or 6) or iovalkey client that the store uses. */
+export interface IoredisClient {
+  readonly status: string;
+  readonly options: object;
+  connect(): Promise<unknown>;
+  duplicate(override?: object): unknown;
+  evalsha(sha: string, numberOfKeys: number, ...keysAndArgs: string[]): Promise<unknown>;
+  eval(source: string, numberOfKeys: number, ...keysAndArgs: string[]): Promise<unknown>;
+  /** Sends an arbitrary command. */
+  call(command: string, ...args: string[]): Promise<unknown>;
+  on(event: string, listener: (...args: unknown[]) => void): unknown;
+  off(event: string, listener: (...args: unknown[]) => void): unknown;
+  quit(): Promise<unknown>;
+  disconnect(reconnect?: boolean): void;
+}
+
+/** The members of an ioredis (5 or 6) or iovalkey `Cluster` that the store uses. */
+export interface IoredisCluster extends Omit<IoredisClient, 'duplicate'> {
+  /** The `host:port` addresses of the nodes that serve each slot, master first. */
+  readonly slots: readonly (readonly string[])[];
+  nodes(role: 'master'): IoredisClient[];
+  duplicate(nodes?: never[], override?: object): unknown;
+  refreshSlotsCache(): void;
+}
+
+/** The members of a node-redis client (`redis` 5 or later) that the store uses. */
+export interface NodeRedisClient {
+  readonly isOpen: boolean;
+  readonly isReady: boolean;
+  readonly options: object | undefined;
+  connect(): Promise<unknown>;
+  duplicate(override?: object): unknown;
+  evalSha(sha: string, options?: { keys?: string[]; arguments?: string[] }): Promise<unknown>;
+  eval(source: string, options?: { keys?: string[]; arguments?: string[] }): Promise<unknown>;
+  sendCommand(args: string[], options?: { typeMapping: object }): Promise<unknown>;
+  /** Returns a view of the client that maps replies to other types. */
+  withTypeMapping(mapping: object): unknown;
+  on(event: string, listener: (...args: unknown[]) => void): unknown;
+  off(event: string, listener: (...args: unknown[]) => void): unknown;
+  close(): Promise<unknown>;
+  destroy(): unknown;
+}
+
+/**
+ * The members of a node-redis `createSentinel()` or `createCluster()` client (`redis` 6 or later) that the store uses.
+ */
+export interface NodeRedisGroup extends Omit<NodeRedisClient, 'options' | 'sendCommand'> {
+  sendCommand(...args: unknown[]): Promise<unknown>;
+  /** Returns the client of the node that serves `key`. Only cluster clients have it. */
+  getNodeClientForKey?(key: string): Promise<NodeRedisClient>;
+  /** The shard that serves each slot. Only cluster clients have it. */
+  readonly slots?: readonly { readonly master: { readonly address: string } }[];
+  readonly masters?: readonly object[];
+  nodeClient?(node: object): Promise<NodeRedisClient> | NodeRedisClient;
+}
+
+/** A client with its pub/sub methods. */
+export type Subscribable<C, Listener extends unknown[] = []> = C & {
+  subscribe(channel: string, ...listener: Listener): Promise<unknown>;
+  unsubscribe(channel: string): Promise<unknown>;
+};
+
+/** An ioredis, iovalkey or node-redis client. The store detects the library from the client's methods. */
+export type RedisClient = IoredisClient | NodeRedisClient;
+
+/** An ioredis `Cluster`, or a node-redis Cluster or Sentinel client. */
+export type RedisGroup = IoredisCluster | NodeRedisGroup;
+
+/** Adds a connection listener to a client of either library. Returns a function that removes it. */
+export function listenTo(
+  client: Pick<RedisClient, 'on' | 'off'>,
+  { ready, ended, failed }: ConnectionListener,
+): () => void {
+  const listeners = Object.entries({ ready, end: ended, error: failed });
+  for (const [event, listener] of listeners) client.on(event, listener);
+  return () => {
+    for (const [event, listener] of listeners) client.off(event, listener);
+  };
+}
+
+export const ACCEPTED_CLIENTS =
+  'a `Redis` of ioredis 5 or 6 or of iovalkey, or the client that `createClient()` of redis 5 or later returns';
+
+export const ACCEPTED_GROUPS =
+  `${ACCEPTED_CLIENTS}; or, for several nodes, a \`Cluster\` of ioredis 5 or 6 or of iovalkey, or what \`createSentinel()\` or ` +
+  '`createCluster()` of redis 6 or later return';
+
+export function isIoredisCluster(client: unknown): client is IoredisCluster {
+  return has(client, 'nodes', 'evalsha', 'refreshSlotsCache', 'duplicate');
+}
+
+/**
+ * Rejects node-redis 5, whose multi-node clients do not report readiness and whose cluster client does not follow a
+ * failover.
+ */
+export function isNodeRedisGroup(client: unknown): client is NodeRedisGroup {
+  return isGroupWith(client, 'getMasterNode') || isNodeRedisCluster(client);
+}
+
+export function isNodeRedisCluster(client: unknown): client is NodeRedisGroup {
+  return isGroupWith(client, 'getNodeClientForKey');
+}
+
+function isGroupWith(client: unknown, method: string): boolean {
+  return has(client, 'evalSha', method, 'duplicate', 'destroy') && typeof client.isReady === 'boolean';
+}
+
+export function isIoredis(client: unknown): client is IoredisClient {
+  return has(client, 'evalsha', 'eval', 'duplicate', 'connect', 'on') && typeof client.status === 'string';
+}
+
+function isNodeRedis(client: unknown): client is NodeRedisClient {
+  // Version 4 has no destroy().
+  const looksLike = has(client, 'evalSha', 'eval', 'duplicate', 'destroy', 'on') && typeof client.isReady === 'boolean';
+  // Cluster and Sentinel clients have the same methods, but no `isPubSubActive`.
+  return looksLike && typeof client.isPubSubActive === 'boolean';
+}
+
+/**
+ * Describes a value that is not a supported single-node client, for an error message. Returns `undefined` if it is
+ * supported.
+ */
+export function clientProblem(client: unknown): string | undefined {
+  if (isIoredisCluster(client)) return 'a Cluster';
+  if (isIoredis(client) || isNodeRedis(client)) return undefined;
+  if (has(client, 'evalSha')) return 'a client of redis 4 or older, a pool, a cluster or a sentinel';
+  return show(client);
+}
+
+/** Like {@link clientProblem}, but also accepts Cluster and Sentinel clients. */
+export function groupProblem(client: unknown): string | undefined {
+  if (isIoredisCluster(client) || isNodeRedisGroup(client)) return undefined;
+  if (has(client, 'evalSha', 'getSlotRandomNode')) return 'a cluster of redis 5, which does not find a new master';
+  return clientProblem(client);
+}
+
+function has(value: unknown, ...methods: readonly string[]): value is Record<string, unknown> {
+  if (typeof value !== 'object' || value === null) return false;
+  return methods.every((method) => hasMethod(value, method));
+}

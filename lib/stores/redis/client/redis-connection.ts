@@ -1,0 +1,267 @@
+import { systemClock } from '../../../core/contract/index.js';
+import { LockStoreError } from '../../../core/errors/index.js';
+import { bounded, within } from '../../common/deadline.js';
+import { drainOutbox } from './publishing.js';
+import { ScriptBatches, type BatchScript } from './redis-batches.js';
+import type { RedisDriver, RedisNode } from './redis-driver.js';
+import { isMoved, isNoScript, isReadOnly, isTimeout, silenceError, toLockError } from './redis-errors.js';
+import { Readiness } from './redis-readiness.js';
+import { listOf, parseReply, textOf } from './redis-replies.js';
+import type { RedisScript } from './redis-script.js';
+
+export interface TimedReply<T = unknown> {
+  /** A time at which the request had not been sent yet, on the monotonic clock. */
+  readonly start: number;
+  readonly reply: T;
+}
+
+export interface CallOptions {
+  /** The caller. Its signal is read only if the call has to wait, because creating a signal is expensive. */
+  readonly caller?: { readonly signal?: AbortSignal | undefined } | undefined;
+  /** Called when the request has stopped waiting for the connection, and may reach the server. */
+  readonly onSend?: (() => void) | undefined;
+  /** Returns whether a request that the server has not executed should be sent again. Default: always. */
+  readonly wanted?: (() => boolean) | undefined;
+  /** Replaces the connection's timeout, in ms. */
+  readonly timeout?: number | undefined;
+  /** Bypasses the client's routing. */
+  readonly node?: RedisNode | undefined;
+}
+
+/**
+ * Runs scripts on a client in call order, each with a timeout.
+ *
+ * A client queues commands without limit while its server is disconnected or silent, and cannot cancel them. Requests
+ * therefore wait here until the server is ready, where they are dropped when they time out or their caller has gone.
+ */
+export class RedisConnection {
+  readonly readiness: Readiness;
+  /** The timed-out requests of an unordered client by key, until the client settles them. */
+  readonly #lateCalls = new Map<string, Promise<unknown>>();
+  readonly #batches: ScriptBatches;
+  /** The scripts that the server lacks. Their next request carries the source. */
+  readonly #uncached = new Set<RedisScript>();
+  #inFlight = 0;
+  #closed: Error | undefined;
+
+  constructor(
+    readonly driver: RedisDriver,
+    /** The time that a request waits for the connection, and then for its reply, in ms. */
+    readonly timeout: number,
+    batch: BatchScript,
+  ) {
+    this.readiness = new Readiness(driver);
+    this.#uncached.add(batch);
+    this.#batches = new ScriptBatches(batch, (keys, args) =>
+      // The connection may have closed while the calls were collected.
+      driver.ready ? this.#send(batch, keys, args) : Promise.reject(new Error('the connection was lost')),
+    );
+  }
+
+  get address(): string {
+    return this.driver.address;
+  }
+
+  /** @throws LockStoreError if the script fails or its outcome is unknown */
+  async run<T>(
+    script: RedisScript<T>,
+    keys: readonly string[],
+    args: readonly string[],
+    options: CallOptions = {},
+  ): Promise<TimedReply<T>> {
+    const [key] = keys;
+    if (this.#closed || !this.readiness.isReady(key)) await this.ready(key, options);
+    options.onSend?.();
+    const start = systemClock.now();
+    let reply: unknown;
+    this.#inFlight += 1;
+    try {
+      reply = await (this.#batch(script, keys, args, options) ?? this.#sendAlone(script, keys, args, options));
+    } catch (error) {
+      reply = await this.#repeat(error, start, script, keys, args, options);
+    } finally {
+      this.#inFlight -= 1;
+    }
+    if (this.driver.clustered) {
+      // Polling covers a lost message, and the subscriber's test reports a refusal.
+      reply = drainOutbox(reply, (channel, message) => void this.publish(channel, message, key).catch(() => undefined));
+    }
+    return { start, reply: parseReply(this, script, reply, keys.length) };
+  }
+
+  /**
+   * Publishes a message at the node that serves `key`. With sharded pub/sub, that redirects it to the node of the channel.
+   *
+   * @throws LockStoreError if that fails
+   */
+  async publish(channel: string, message: string, key = channel, timeout = this.timeout): Promise<void> {
+    const send = async (name: string) => (await this.driver.node(name)).command('PUBLISH', channel, message);
+    const redirect = (error: unknown) => (isMoved(error) ? send(channel) : Promise.reject(error));
+    await this.request(() => send(key).catch(redirect), key, timeout);
+  }
+
+  /** Waits until a request for `key` can be sent. */
+  async ready(key: string | undefined, { caller, timeout = this.timeout }: CallOptions = {}): Promise<void> {
+    if (this.#closed) throw this.#closed;
+    await this.readiness.wait({ key, timeout, signal: caller?.signal });
+  }
+
+  /** Runs commands other than scripts on the node that serves `key`. */
+  async onNode<T>(key: string, commands: (node: RedisNode) => Promise<T>): Promise<T> {
+    await this.ready(key);
+    return this.request(async () => commands(await this.driver.node(key)), key);
+  }
+
+  /** Applies a timeout to commands that are sent directly to the node that serves `key`. */
+  request<T>(send: () => Promise<T>, key?: string, timeout = this.timeout): Promise<T> {
+    return bounded(send, {
+      timeout,
+      late: () => this.#late(key, timeout),
+      failure: (error) => this.#failure(error),
+    });
+  }
+
+  /**
+   * Scans all masters for names that start with `start`. The names include the client's `keyPrefix`, and may be
+   * repeated.
+   */
+  async *scan(start: string): AsyncGenerator<string[]> {
+    await this.ready(undefined);
+    const { keyPrefix = '' } = this.driver;
+    const pattern = `${(keyPrefix + start).replace(/[*?[\]\\]/g, '\\$&')}*`;
+    for (const node of await this.request(() => this.driver.masters())) {
+      let cursor = '0';
+      do {
+        const command = ['SCAN', cursor, 'MATCH', pattern, 'COUNT', '1000'];
+        const [next, names] = listOf(await this.request(() => node.command(...command)), 2);
+        cursor = textOf(next);
+        yield listOf(names, 0).map(textOf);
+      } while (cursor !== '0');
+    }
+  }
+
+  /** Waits until no timed-out request for `key` can still overtake a new one. Rejects after the timeout. */
+  async settled(key: string): Promise<void> {
+    const lateCalls = this.#lateCalls.get(key);
+    if (lateCalls === undefined) return;
+    const late = () => new LockStoreError(`redis at ${this.address}: an earlier request may still be executed`);
+    await bounded(() => lateCalls, { timeout: this.timeout, late });
+  }
+
+  get hasLateCalls(): boolean {
+    return this.#lateCalls.size > 0;
+  }
+
+  /**
+   * Calls `callback` when the timed-out requests for `key` have settled. They may have run only just then, because
+   * clients resend requests after a failover.
+   */
+  afterLateCalls(key: string, callback: () => void): void {
+    void this.#lateCalls.get(key)?.then(callback);
+  }
+
+  /** Rejects new calls and those that wait for the connection. Requests in flight keep their timeout. */
+  close(reason: Error): void {
+    this.#closed ??= reason;
+    this.readiness.close(this.#closed);
+  }
+
+  /** A lone call is not batched, because that would only add latency. In a cluster, keys are in different slots. */
+  #batch(
+    script: RedisScript,
+    keys: readonly string[],
+    args: readonly string[],
+    { node, timeout = this.timeout }: CallOptions,
+  ): Promise<unknown> | undefined {
+    if (this.#inFlight === 1 || this.driver.clustered || node || timeout !== this.timeout) return undefined;
+    return this.#batches.add(script, keys, args);
+  }
+
+  #sendAlone(
+    script: RedisScript,
+    keys: readonly string[],
+    args: readonly string[],
+    options: CallOptions,
+  ): Promise<unknown> {
+    // Earlier calls go first.
+    this.#batches.flush();
+    return this.#send(script, keys, args, options);
+  }
+
+  #send(
+    script: RedisScript,
+    keys: readonly string[],
+    args: readonly string[],
+    { node, timeout = this.timeout }: CallOptions = {},
+  ): Promise<unknown> {
+    const target = node ?? this.driver;
+    const late = (pending: Promise<unknown>): LockStoreError => {
+      if (!this.driver.ordered) for (const key of keys) this.#remember(key, pending);
+      return this.#late(keys[0], timeout);
+    };
+    const failure = (error: unknown): unknown => {
+      if (isNoScript(error)) this.#uncached.add(script);
+      // The client's own timeout can be the shorter one.
+      if (isTimeout(error)) this.readiness.suspend(keys[0]);
+      return error;
+    };
+    const send = (): Promise<unknown> =>
+      this.#uncached.delete(script) ? target.eval(script.source, keys, args) : target.evalsha(script.sha, keys, args);
+    return bounded(send, { timeout, late, failure });
+  }
+
+  /**
+   * Sends a request again if the server has not executed it: it lacked the script, or is a replica and the connection
+   * has been replaced since.
+   */
+  async #repeat(
+    error: unknown,
+    start: number,
+    script: RedisScript,
+    keys: readonly string[],
+    args: readonly string[],
+    options: CallOptions,
+  ): Promise<unknown> {
+    const { caller, wanted, node, timeout = this.timeout } = options;
+    const repeat = async (cause: unknown): Promise<unknown> => {
+      if (caller?.signal?.aborted || wanted?.() === false || !this.readiness.isReady(keys[0])) throw cause;
+      this.#uncached.add(script);
+      return this.#sendAlone(script, keys, args, options);
+    };
+    const repeatOnPrimary = async (cause: unknown): Promise<unknown> => {
+      this.driver.reportError?.(cause, start);
+      const replacement = isReadOnly(cause) && !node ? this.driver.replacement?.() : undefined;
+      if (replacement && (await within(replacement, timeout, 'a new connection').catch(() => false)))
+        return repeat(cause);
+      throw cause;
+    };
+    try {
+      return await (isNoScript(error) ? repeat(error).catch(repeatOnPrimary) : repeatOnPrimary(error));
+    } catch (cause) {
+      throw this.#failure(cause, script, keys[0]);
+    }
+  }
+
+  /** Stops sending to the node of a request that has timed out, and returns the request's error. */
+  #late(key: string | undefined, timeout: number): LockStoreError {
+    const { driver } = this;
+    this.readiness.suspend(key);
+    driver.reportTimeout?.();
+    return silenceError(driver, `did not reply within ${Math.round(timeout)} ms`);
+  }
+
+  #remember(key: string, lateCall: Promise<unknown>): void {
+    const settled = Promise.allSettled([this.#lateCalls.get(key), lateCall]).then(() => {
+      if (this.#lateCalls.get(key) === settled) this.#lateCalls.delete(key);
+    });
+    this.#lateCalls.set(key, settled);
+  }
+
+  /** Converts a client's error to the error that callers see. */
+  #failure(error: unknown, script?: RedisScript, key?: string): LockStoreError {
+    const { address, clustered, recovery } = this.driver;
+    const moved = clustered && isMoved(error);
+    if (moved && key !== undefined) this.driver.relocate?.(key);
+    return toLockError(error, address, { script, recovery, retryable: moved || undefined });
+  }
+}

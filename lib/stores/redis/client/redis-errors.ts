@@ -1,0 +1,131 @@
+import { LockStoreError } from '../../../core/errors/index.js';
+import type { Recovery, RedisDriver } from './redis-driver.js';
+import type { RedisScript } from './redis-script.js';
+
+// The proxy of Alibaba Cloud inspects the source of each script.
+const SCRIPT_CHECK = /bad lua script for redis cluster/i;
+// Before Redis 5, a script cannot write after TIME.
+const OUTDATED = /Write commands not allowed after non deterministic commands/;
+
+// Errors that a retry cannot fix until the configuration changes.
+const PERMANENT = [
+  // Before Redis 7, the code of an error in a script follows the script's line number.
+  /(^|user_script:\s*\d+: )(WRONGPASS|NOAUTH|NOPERM|NOPROTO|MOVED|CROSSSLOT|WRONGTYPE|DENIED)\b/,
+  /^ERR (unknown command|invalid password|invalid username|AUTH |Client sent AUTH|Error compiling script)/i,
+  /^ERR Unknown Redis command called from/i,
+  /user executing the script can't|ACL failure in script|no permissions to (run|access)/i,
+  /ERR syntax error|This Redis command is not allowed from script/,
+  SCRIPT_CHECK,
+  OUTDATED,
+  // After a failed SELECT, ioredis would continue in database 0.
+  /^ERR (DB index is out of range|SELECT is not allowed)/,
+  /subscriber mode|monitoring mode/i,
+];
+
+const ADVICE: readonly (readonly [RegExp, string])[] = [
+  [/^NOAUTH/, ' (the server requires a password; set it in the url or the client options, not with auth())'],
+  [/\bREADONLY\b/, ' (the server is a replica; the address must lead to the primary)'],
+  [
+    SCRIPT_CHECK,
+    ' (the proxy of Alibaba Cloud refuses the scripts; set the instance parameter script_check_enable to 0)',
+  ],
+  [OUTDATED, ' (the store needs Redis 6.0 or later; upgrade the server)'],
+];
+
+export function isNoScript(error: unknown): boolean {
+  return error instanceof Error && error.message.startsWith('NOSCRIPT');
+}
+
+/** Whether the server is a replica. Before Redis 7, the code of an error in a script is not at the start. */
+export function isReadOnly(error: unknown): boolean {
+  return /\b(READONLY|MASTERDOWN)\b/.test(textOf(error));
+}
+
+export function isWrongType(error: unknown): boolean {
+  return /\bWRONGTYPE\b/.test(textOf(error));
+}
+
+export function isPermanent(error: unknown): boolean {
+  const message = textOf(error);
+  return PERMANENT.some((pattern) => pattern.test(message));
+}
+
+/** Whether an error reports a missing connection without giving the reason. */
+export function isVague(error: unknown): boolean {
+  return /^(All sentinels are unreachable|Connection is closed|Failed to refresh slots cache(\.?$|: Connection is closed)|All the root nodes are unavailable)/.test(
+    textOf(error),
+  );
+}
+
+/** Whether a cluster node reports that the slot has moved or is migrating. */
+export function isMoved(error: unknown): boolean {
+  return /^(MOVED|ASK|TRYAGAIN)\b/.test(textOf(error));
+}
+
+/** Converts an error of a client library to a {@link LockStoreError}. */
+export function toLockError(
+  error: unknown,
+  address: string,
+  {
+    script,
+    recovery,
+    retryable = !isPermanent(error),
+  }: { script?: RedisScript | undefined; recovery?: Recovery | undefined; retryable?: boolean | undefined } = {},
+): LockStoreError {
+  if (error instanceof LockStoreError) return error;
+  const text = textOf(error);
+  const command = script ? commandOf(text, script) : '';
+  const advice = ADVICE.find(([pattern]) => pattern.test(text))?.[1] ?? '';
+  const fix = recovery && isReadOnly(error) ? `. To follow a failover, ${recovery.demoted}` : '';
+  return new LockStoreError(`redis at ${address}: ${text}${command}${advice}${fix}`, {
+    cause: clean(error),
+    retryable,
+  });
+}
+
+/** Creates the error for a server that is connected but does not reply. */
+export function silenceError({ address, recovery }: RedisDriver, problem: string): LockStoreError {
+  const fix = recovery ? `. To recover from a connection that the network has dropped, ${recovery.silent}` : '';
+  return new LockStoreError(`redis at ${address} ${problem}${fix}`);
+}
+
+/**
+ * Returns a copy that is safe to log. The client's error carries the failed command, which for AUTH includes the
+ * password.
+ */
+export function clean(error: unknown): Error | undefined {
+  if (error === undefined) return undefined;
+  const copy: Error & { code?: unknown } = new Error(textOf(error));
+  if (error instanceof Error) copy.name = error.name;
+  const { code } = Object(error) as { code?: unknown };
+  if (typeof code === 'string' || typeof code === 'number') copy.code = code;
+  return copy;
+}
+
+/** Finds the command that failed in a script. Redis reports only the line number. */
+function commandOf(message: string, { name, source }: RedisScript): string {
+  const line = /user_script:(\d+)/.exec(message)?.[1];
+  const command = line && /redis\.call\('(\w+)'/.exec(source.split('\n')[Number(line) - 1] ?? '')?.[1];
+  return command ? ` (${command} in the ${name} script)` : '';
+}
+
+function textOf(error: unknown): string {
+  if (!(error instanceof Error)) return typeof error === 'string' ? error : 'unknown error';
+  // A host with several addresses gives an AggregateError, which has no message of its own.
+  const own =
+    error.message || (error instanceof AggregateError ? error.errors.map(textOf).join('; ') : '') || error.name;
+  // An ioredis cluster keeps the node's error in a separate property.
+  const { lastNodeError } = error as { lastNodeError?: unknown };
+  const text = lastNodeError instanceof Error ? `${own.replace(/\.$/, '')}: ${lastNodeError.message}` : own;
+  // The error for an unknown command repeats its arguments, which may be secret.
+  return text.replace(/,? with args beginning with:[^]*$/, '');
+}
+
+/** Whether the client library gave up on a command because of its own timeout setting. */
+export function isTimeout(error: unknown): boolean {
+  return (
+    error instanceof Error &&
+    !(error instanceof LockStoreError) &&
+    /timed out|timeout/i.test(`${error.constructor.name} ${error.message}`)
+  );
+}

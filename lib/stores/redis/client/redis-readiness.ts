@@ -1,0 +1,199 @@
+import { systemClock } from '../../../core/contract/index.js';
+import { LockStoreError } from '../../../core/errors/index.js';
+import { unlessAborted } from '../../../utils/cancellation.js';
+import { bounded } from '../../common/deadline.js';
+import type { RedisDriver } from './redis-driver.js';
+import { clean, isTimeout, isVague, silenceError, toLockError } from './redis-errors.js';
+
+interface Waiter extends Pick<ReadinessWait, 'key' | 'onRetry'> {
+  resolve(): void;
+  reject(error: unknown): void;
+}
+
+export interface ReadinessWait {
+  /** Selects the node of a cluster. */
+  readonly key?: string | undefined;
+  /** The maximum wait, in ms. */
+  readonly timeout: number;
+  readonly signal?: AbortSignal | undefined;
+  /** Whether to wait for a closed client too, because its owner may be about to connect it. */
+  readonly waitIfClosed?: boolean;
+  /** Called with each failure that the client retries. */
+  readonly onRetry?: ((cause: unknown) => void) | undefined;
+}
+
+/** After this time without a connection, the wait is reported even if the client has emitted no error. */
+const SILENCE_REPORT_DELAY_MS = 250;
+
+/** The pause before a silent node is probed again, after the client has given up on the previous PING. */
+const PROBE_DELAY_MS = 100;
+
+/**
+ * Waits until a request can be sent, so that it never enters a queue of the client, where it cannot be cancelled. That
+ * requires a connection, and a node that is not silent. A node is silent from a timeout until it replies again.
+ *
+ * The client has one set of listeners, and only while there is a waiter or a silent node.
+ */
+export class Readiness {
+  readonly #waiters = new Set<Waiter>();
+  /** By silent node, the PING whose reply is awaited. */
+  readonly #silent = new Map<string, Promise<unknown>>();
+  #unlisten: (() => void) | undefined;
+  #lastError: unknown;
+  #isClosed = false;
+
+  constructor(private readonly driver: RedisDriver) {}
+
+  isReady(key?: string): boolean {
+    return this.driver.ready && !this.#isSilent(key);
+  }
+
+  /**
+   * Marks the node of `key` as silent, until it replies to a PING or the client has reconnected. The reply to the
+   * timed-out request cannot be awaited instead: a client may drop a request at a reconnect without settling it.
+   */
+  suspend(key: string | undefined): void {
+    const node = this.#nodeOf(key);
+    if (this.#isClosed || !this.driver.ready || this.#silent.has(node)) return;
+    const probe = (): void => {
+      const ping = this.driver.node(key ?? '').then((target) => target.command('PING'));
+      this.#silent.set(node, ping);
+      const isCurrent = (): boolean => this.#silent.get(node) === ping;
+      const resume = (): void => {
+        if (isCurrent() && this.#silent.delete(node)) this.#wake();
+      };
+      ping.then(resume, (error: unknown) => {
+        // A timeout in the client is not a reply.
+        if (isTimeout(error)) systemClock.after(PROBE_DELAY_MS, () => isCurrent() && probe());
+        else resume();
+      });
+    };
+    probe();
+    this.#listen();
+  }
+
+  async wait({ key, timeout, signal, waitIfClosed = false, onRetry }: ReadinessWait): Promise<void> {
+    signal?.throwIfAborted();
+    if (this.isReady(key)) return;
+    this.driver.start();
+    if (this.driver.ended && !waitIfClosed) throw this.#closed();
+
+    let waiter: Waiter | undefined;
+    const ready = new Promise<void>((resolve, reject) => {
+      waiter = { key, resolve, reject, onRetry };
+      this.#waiters.add(waiter);
+      this.#listen();
+    });
+    const early =
+      onRetry &&
+      systemClock.after(Math.min(SILENCE_REPORT_DELAY_MS, timeout / 2), () => onRetry(this.#unreachableError()));
+    try {
+      await bounded(() => (signal ? unlessAborted(ready, signal) : ready), {
+        timeout,
+        late: () => this.refusal(),
+      });
+    } finally {
+      early?.cancel();
+      if (waiter) this.#waiters.delete(waiter);
+      // After a timeout, this removes the listener from `signal`, which the caller uses for all of its attempts.
+      waiter?.resolve();
+      this.#unlistenIfIdle();
+    }
+  }
+
+  /**
+   * Records the error of another connection to the same server. Returns why this client is unusable too, or `undefined`
+   * if it is ready.
+   */
+  recordError(error: unknown): LockStoreError | undefined {
+    if (!this.driver.ready && error !== undefined && !isVague(error)) this.#lastError = error;
+    return this.unavailability;
+  }
+
+  /** Returns the error for a request that is not sent, and reports a silence that continues to the driver. */
+  refusal(): LockStoreError {
+    if (!this.driver.ready) return this.#unreachableError();
+    this.driver.reportTimeout?.();
+    return silenceError(this.driver, 'has not replied since a request timed out');
+  }
+
+  /** Rejects all waits. */
+  close(error: unknown): void {
+    this.#isClosed = true;
+    this.#silent.clear();
+    this.#each((each) => each.reject(error));
+    this.#unlistenIfIdle();
+  }
+
+  #isSilent(key: string | undefined): boolean {
+    return this.#silent.size > 0 && this.#silent.has(this.#nodeOf(key));
+  }
+
+  #nodeOf(key: string | undefined): string {
+    return (key === undefined ? undefined : this.driver.nodeAddress?.(key)) ?? '';
+  }
+
+  #wake(): void {
+    for (const waiter of this.#waiters) if (this.isReady(waiter.key)) waiter.resolve();
+    this.#unlistenIfIdle();
+  }
+
+  #listen(): void {
+    this.#unlisten ??= this.driver.listen({
+      ready: () => {
+        this.#silent.clear();
+        this.#wake();
+      },
+      ended: () => this.#each((each) => each.reject(this.#closed())),
+      failed: (error) => {
+        // Keep the earlier, more specific error.
+        if (this.#lastError !== undefined && isVague(error)) return;
+        this.#lastError = error;
+        const failure = toLockError(error, this.driver.address);
+        this.#each((each) => (failure.retryable ? each.onRetry?.(failure) : each.reject(failure)));
+      },
+    });
+  }
+
+  #unlistenIfIdle(): void {
+    if (this.#waiters.size > 0 || this.#silent.size > 0) return;
+    this.#unlisten?.();
+    this.#unlisten = undefined;
+    this.#lastError = undefined;
+  }
+
+  #each(settle: (waiter: Waiter) => void): void {
+    for (const waiter of [...this.#waiters]) settle(waiter);
+  }
+
+  /** The reason why the client is unusable, or `undefined` if it is ready. */
+  get unavailability(): LockStoreError | undefined {
+    return this.driver.ready ? undefined : this.#unreachableError();
+  }
+
+  #unreachableError(): LockStoreError {
+    if (this.driver.ended) return this.#closed();
+    const cause = clean(this.#lastError);
+    const why = cause === undefined ? '' : `: ${cause.message}`;
+    const silent = cause === undefined || /time-?d?\s?out|ETIMEDOUT/i.test(cause.message);
+    const waited = silent ? `; ${this.#silenceHint}` : '';
+    return new LockStoreError(
+      `redis at ${this.driver.address} is not reachable (status ${this.driver.status})${why}${waited}`,
+      { cause },
+    );
+  }
+
+  /** A hint for a server that accepts connections but never replies, which causes no error in the client. */
+  get #silenceHint(): string {
+    return this.driver.address.endsWith('(TLS)')
+      ? 'waited for the TLS handshake. If the port accepts connections, it may not use TLS (try redis://)'
+      : 'waited for the first reply. If the port accepts connections, it may require TLS (try rediss://), or may not be a Redis port';
+  }
+
+  #closed(): LockStoreError {
+    return new LockStoreError(
+      `redis at ${this.driver.address} is not connected (status ${this.driver.status}): ${this.driver.advice}`,
+      { cause: clean(this.#lastError) },
+    );
+  }
+}

@@ -1,0 +1,156 @@
+import { randomBytes } from 'node:crypto';
+import { connect } from 'node:net';
+import { LockStoreError } from '../../../core/errors/index.js';
+import { bounded } from '../../common/deadline.js';
+import { isIoredis, isIoredisCluster, isNodeRedisCluster, type RedisClient, type RedisGroup } from './redis-client.js';
+import type { RedisConnection } from './redis-connection.js';
+import type { Endpoint, RedisDriver } from './redis-driver.js';
+import { isPermanent, toLockError } from './redis-errors.js';
+import { flagOf } from './redis-replies.js';
+import { script } from './redis-script.js';
+
+/**
+ * Touches keys that do not exist, with a command that the ACL of every store permits. A proxy may route a script by its
+ * first key without checking the others, so that only the node behind it refuses them.
+ */
+export const slotsScript = script(
+  'slots',
+  flagOf,
+  `
+for _, key in ipairs(KEYS) do
+  redis.call('PEXPIRE', key, 5000)
+end
+return 1`,
+);
+
+/** Returns whether a probe key exists. It uses PEXPIRE, which the ACL of every store permits. */
+const existsScript = script('exists', flagOf, `return redis.call('PEXPIRE', KEYS[1], 5000)`);
+
+/** If other nodes have half of the slots, this many keys miss them with a probability of 2^-64. */
+const SAMPLED_KEYS = 64;
+const PROXY_CHECK_TIMEOUT_MS = 500;
+
+/**
+ * Finds out whether the server behind a plain client refuses scripts whose keys are in different hash slots, and marks the driver as
+ * clustered if it does.
+ *
+ * @param run runs {@link slotsScript} on the names of the given lock keys
+ * @throws LockStoreError if the server is one of several nodes of a cluster
+ */
+export async function detectHashSlots(
+  driver: RedisDriver,
+  run: (keys: readonly string[]) => Promise<unknown>,
+  fix: string,
+): Promise<void> {
+  if (!driver.ordered) return;
+  const id = randomBytes(16).toString('hex');
+  const keys = Array.from({ length: SAMPLED_KEYS }, (_, index) => `probe:${id}:${index}`);
+  try {
+    // A short command first: Redis disconnects a client that sends a long one without a password, and hides the reason.
+    await run(keys.slice(0, 2));
+    await run(keys);
+    return;
+  } catch (error) {
+    if (!/CROSSSLOT|same slot|non.local key/i.test(String(error))) throw error;
+  }
+  try {
+    await Promise.all(keys.map((key) => run([key])));
+  } catch (cause) {
+    if (!String(cause).includes('MOVED')) throw cause;
+    throw new LockStoreError(
+      `redis at ${driver.address} is one of several nodes of a cluster, and redirects some keys to the others (MOVED). ${fix}`,
+      { cause, retryable: false },
+    );
+  }
+  driver.clustered = true;
+}
+
+/**
+ * Verifies that the user's client sees a probe key that the store has written on a duplicate of it. A duplicate has the
+ * client's options, but not the effect of its `select()`.
+ *
+ * @throws LockStoreError if they reach different databases
+ */
+export async function requireSameDatabase(
+  client: RedisClient | RedisGroup,
+  connection: RedisConnection,
+  name: string,
+  timeout: number,
+): Promise<void> {
+  // A cluster client has no selected database, and neither has a node-redis client without a connection.
+  if (isIoredisCluster(client) || isNodeRedisCluster(client) || !(isIoredis(client) || client.isOpen)) return;
+  const { address } = connection;
+  const { source } = existsScript;
+  const isVisible = await bounded(
+    () => (isIoredis(client) ? client.eval(source, 1, name) : client.eval(source, { keys: [name] })),
+    {
+      timeout,
+      read: flagOf,
+      late: () => new LockStoreError(`redis at ${address} did not reply to the client within ${timeout} ms`),
+      failure: (error) => toLockError(error, address),
+    },
+  );
+  if (isVisible) return;
+  const { reply: stillExists } = await connection.run(existsScript, [name], []);
+  if (!stillExists) throw new LockStoreError(`redis at ${address}: the probe key expired during the start-up check`);
+  throw new LockStoreError(
+    `redis at ${address}: the connection that the store has opened with duplicate() reaches another database than the client. ` +
+      'Set the database in the client options (db in ioredis, database in node-redis) instead of calling select().',
+    { retryable: false },
+  );
+}
+
+/**
+ * Runs the start-up of a connection, and fails with the reason if the server is twemproxy. It closes the connection at
+ * each command that it does not know, which a client cannot tell from an outage.
+ *
+ * @param start must call `onRetry` when a connection attempt fails and is retried
+ */
+export function refusingProxies<T>(driver: RedisDriver, start: (onRetry: () => void) => Promise<T>): Promise<T> {
+  return new Promise((resolve, reject) => {
+    let firstCheck: Promise<void> | undefined;
+    const check = (): Promise<void> => refuseTwemproxy(driver).catch(reject);
+    start(() => void (firstCheck ??= check())).then(resolve, async (error: unknown) => {
+      if (!isPermanent(error)) await check();
+      reject(error);
+    });
+  });
+}
+
+/**
+ * twemproxy sends a script to the server of its first key, even if other keys belong to other servers.
+ *
+ * @throws LockStoreError if the server behaves like it
+ */
+export async function refuseTwemproxy({ address, endpoint }: RedisDriver): Promise<void> {
+  if (!endpoint || !(await closesOnInfo(endpoint))) return;
+  throw new LockStoreError(
+    `redis at ${address} replies to PING but closes the connection at INFO, as twemproxy (nutcracker) does. ` +
+      'That proxy can send a script to a server that does not have its keys. Connect to the Redis server directly.',
+    { retryable: false },
+  );
+}
+
+/** Needs no credentials: Redis replies to both commands, if only with NOAUTH. */
+function closesOnInfo(endpoint: Endpoint): Promise<boolean> {
+  return new Promise((resolve) => {
+    const socket = connect(endpoint).unref();
+    let hasSentInfo = false;
+    const end = (result: boolean): void => {
+      resolve(result);
+      socket.destroy();
+    };
+    socket.setTimeout(PROXY_CHECK_TIMEOUT_MS, () => end(false));
+    socket.on('error', () => undefined);
+    socket.on('close', () => end(hasSentInfo));
+    socket.on('data', (reply) => {
+      if (hasSentInfo || !/^(\+PONG|-NOAUTH)/.test(reply.toString())) {
+        end(false);
+        return;
+      }
+      hasSentInfo = true;
+      socket.write('*1\r\n$4\r\nINFO\r\n');
+    });
+    socket.write('*1\r\n$4\r\nPING\r\n');
+  });
+}

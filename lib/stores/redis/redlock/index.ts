@@ -1,0 +1,28 @@
+import { duplicable, type LockStore } from '../../../core/contract/index.js';
+import { readRedlockOptions, type RedlockStoreOptions } from './redlock-options.js';
+import { RedlockStore } from './redlock-store.js';
+
+export type { IoredisClient, NodeRedisClient, RedisClient } from '../client/redis-client.js';
+export type { RedlockInstance } from './redlock-instance.js';
+export type { RedlockStoreOptions } from './redlock-options.js';
+
+/**
+ * Creates a store that locks on a majority of 3, 5 or more independent Redis servers (6.0 or later), using the Redlock algorithm.
+ *
+ * Locking continues while a minority of the servers is unavailable. To share locks with code that still uses the `redlock` package, pass
+ * its instance as {@link RedlockStoreOptions.redlock}.
+ *
+ * There are **no fencing tokens**, because the servers share no counter. A server that loses its data must stay down for as long as the
+ * longest lease, or a key can have two holders. If that matters, use `redisStore` with a fenced resource, or a consensus-based store.
+ *
+ * The guide "Hosted services" lists the permissions that the Redis user needs.
+ *
+ * @example
+ * ```ts
+ * LockModule.forRoot({ store: redlockStore({ urls: ['redis://a:6379', 'redis://b:6379', 'redis://c:6379'] }) })
+ * ```
+ * @throws LockOptionsError if an option is missing, unknown or invalid, or if `clients` or `urls` has an even number of nodes
+ */
+export function redlockStore(options: RedlockStoreOptions): LockStore {
+  return duplicable(() => new RedlockStore(readRedlockOptions(options)));
+}

@@ -1,0 +1,245 @@
+import {
+  leaseDeadline,
+  systemClock,
+  type AcquireRequest,
+  type HolderInfo,
+  type RenewOutcome,
+  type StoreInspection,
+  type TransferRequest,
+} from '../../../core/contract/index.js';
+import { LockStoreError } from '../../../core/errors/index.js';
+import { broadcast, type NodeCall, type QuorumCall } from './quorum-call.js';
+import { NodeFailure, type RedlockNode } from './redlock-node.js';
+import type { VoteReply, WithdrawReply } from './redlock-scripts.js';
+import { contention, holderSeen, noQuorum } from './redlock-verdict.js';
+import { Retakes, type Renewal } from './retakes.js';
+
+/** A lock granted by a majority of the nodes. */
+export interface QuorumGrant {
+  readonly won: true;
+  readonly round: number;
+  readonly validUntil: number;
+  /** The rounds of voting, including late replies. Absent after a transfer or a renewal, when any node may have a vote. */
+  quorums?: readonly QuorumCall<VoteReply>[] | undefined;
+}
+
+export type Outcome = QuorumGrant | { readonly won: false; readonly holder: HolderInfo; readonly split: boolean };
+
+/** The leader of a split vote doubles its pause between rounds up to this, and up to half of `nodeTimeout`, while the others withdraw. */
+const MAX_SPLIT_PAUSE_MS = 256;
+
+const NO_VOTE: WithdrawReply = { had: false, listeners: 0 };
+
+const had = (withdrawal: WithdrawReply): boolean => withdrawal.had;
+
+/**
+ * The Redlock algorithm. Each operation is sent to all nodes in parallel, and decided by a majority of the replies.
+ *
+ * A *vote* is the lock's key on one node. An owner holds the lock while it has the votes of a majority.
+ *
+ * @see https://redis.io/docs/latest/develop/use/patterns/distributed-locks/
+ */
+export class RedlockLocks {
+  /**
+   * The round number stored with new votes. It grows after an unconfirmed withdrawal, which may still reach its node at any time and
+   * must not delete a later vote of the same owner.
+   */
+  #round = 0;
+  readonly #retakes: Retakes;
+
+  constructor(
+    private readonly nodes: readonly RedlockNode[],
+    private readonly nodeTimeoutMs: number,
+  ) {
+    this.#retakes = new Retakes(nodes, nodeTimeoutMs);
+  }
+
+  /**
+   * Acquires the votes of a majority, or withdraws the votes that it received.
+   *
+   * If the votes are split between several owners, the leading owner retries while the others withdraw.
+   *
+   * @throws LockStoreError if too few nodes reply, or the lease has expired when they do
+   */
+  async acquire(call: AcquireRequest): Promise<Outcome> {
+    const { ttl, key, owner } = call;
+    const quorums: QuorumCall<VoteReply>[] = [];
+    for (;;) {
+      const round = this.#round;
+      const start = systemClock.now();
+      const quorum = await this.#elect(call, round);
+      quorums.push(quorum);
+      const won = quorum.count(({ granted }) => granted) >= quorum.majority;
+      const validUntil = leaseDeadline(start, ttl);
+      if (won && validUntil > systemClock.now()) return { won, round, validUntil, quorums };
+      const { holder, split, leads } = contention(quorum, owner);
+      const delay = 2 ** quorums.length;
+      if (!won && quorum.hasQuorum && leads && delay <= Math.min(MAX_SPLIT_PAUSE_MS, this.nodeTimeoutMs / 2)) {
+        await pause(delay);
+        continue;
+      }
+      await this.#withdraw(key, owner, round, () => true, quorums);
+      if (won)
+        throw new LockStoreError(`a majority of the nodes took longer than the ttl (${ttl} ms) to reply. Increase ttl`);
+      if (!quorum.hasQuorum) throw noQuorum(quorum);
+      return { won, holder, split };
+    }
+  }
+
+  /**
+   * Releases the lock. Returns whether the owner still held it, and how many processes are subscribed to its release.
+   *
+   * @throws LockStoreError if too few nodes reply
+   */
+  async release(key: string, owner: string, { round, quorums }: QuorumGrant): Promise<WithdrawReply> {
+    const decided = (votes: QuorumCall<WithdrawReply>): boolean => votes.majorityMatches(had) !== undefined;
+    const quorum = await this.#withdraw(key, owner, round, decided, quorums);
+    const held = quorum.majorityMatches(had);
+    if (held === undefined) throw noQuorum(quorum);
+    return { had: held, listeners: Math.max(...quorum.replies.map(({ listeners }) => listeners)) };
+  }
+
+  /**
+   * Withdraws an owner's votes. Resolves once a majority has confirmed; the other nodes are retried in the background.
+   *
+   * @throws LockStoreError if too few nodes reply
+   */
+  async abandon(key: string, owner: string): Promise<void> {
+    const quorum = await this.#withdraw(key, owner, this.#round, ({ hasQuorum }) => hasQuorum);
+    if (!quorum.hasQuorum) throw noQuorum(quorum);
+  }
+
+  /**
+   * Moves the votes of `from` to a new owner. Each node moves its vote once, so two transfers cannot both reach a majority.
+   *
+   * @returns `undefined` if `from` has no majority
+   * @throws LockStoreError if too few nodes reply
+   */
+  async transfer(request: TransferRequest): Promise<QuorumGrant | undefined> {
+    const round = this.#round;
+    const validUntil = leaseDeadline(systemClock.now(), request.ttl);
+    const unconfirmed = this.#retakes.end(request.from);
+    const quorum = await broadcast(this.nodes, {
+      request: async (node) => {
+        if (!unconfirmed?.has(node)) return node.transfer(request, round);
+        await node.withdraw(request.key, request.from, round);
+        return false;
+      },
+      decided: (votes) => votes.majorityMatches(Boolean) !== undefined,
+      awaitAll: true,
+    });
+    const won = quorum.majorityMatches(Boolean);
+    if (won === undefined) throw noQuorum(quorum);
+    return won ? { won, round, validUntil } : undefined;
+  }
+
+  /**
+   * Renews leases, and retakes their missing votes in the background.
+   *
+   * @returns their outcomes in order, and the start time of the request, from which the new leases count
+   */
+  async renew(calls: readonly Renewal[]): Promise<{ start: number; outcomes: RenewOutcome[] }> {
+    const start = systemClock.now();
+    const outcomes = (quorum: QuorumCall<boolean[]>): RenewOutcome[] =>
+      calls.map((_, index) => {
+        const renewed = quorum.majorityMatches((reply) => reply[index] === true);
+        if (renewed === undefined) return 'unknown';
+        return renewed ? 'renewed' : 'lost';
+      });
+    const replies = this.nodes.map(async (node) => {
+      const extended = await node.renew(calls);
+      return calls.map(({ owner }, index) => extended[index] === true && this.#retakes.counts(owner, node));
+    });
+    const decision = broadcast(this.nodes, {
+      request: (_, index) => replies[index] as Promise<boolean[]>,
+      decided: (votes) => votes.hasQuorum && !outcomes(votes).includes('unknown'),
+    }).then(outcomes);
+    // A restarted node replies after the decision, because it has to load the script.
+    const all = Promise.all([decision, ...replies.map((reply) => reply.catch(() => undefined))]);
+    calls.forEach((call, index) => {
+      const missing = all.then(([decided, ...extended]) =>
+        decided[index] === 'renewed' ? this.nodes.filter((_, node) => extended[node]?.[index] === false) : [],
+      );
+      void this.#retakes.after(call, missing);
+    });
+    return { start, outcomes: await decision };
+  }
+
+  /** @throws LockStoreError if too few nodes reply */
+  async inspect(key: string): Promise<StoreInspection | undefined> {
+    const quorum = await broadcast(this.nodes, {
+      request: (node) => node.inspect(key),
+      decided: (votes) => {
+        const seen = holderSeen(votes)?.owner;
+        return votes.count((vote) => vote?.owner === seen) >= votes.majority;
+      },
+    });
+    if (!quorum.hasQuorum) throw noQuorum(quorum);
+    return holderSeen(quorum);
+  }
+
+  /**
+   * Deletes all votes for a key, including those of a minority. Returns whether the key may have had a holder.
+   *
+   * @throws LockStoreError if too few nodes reply, so that the key may still be held
+   */
+  async forceRelease(key: string): Promise<boolean> {
+    const quorum = await broadcast(this.nodes, {
+      request: (node) => node.clear(key),
+      decided: ({ hasQuorum }) => hasQuorum,
+      awaitAll: true,
+    });
+    if (!quorum.hasQuorum) throw noQuorum(quorum);
+    return quorum.count(had) > 0 && quorum.majorityMatches(had) !== false;
+  }
+
+  #elect(call: AcquireRequest, round: number): Promise<QuorumCall<VoteReply>> {
+    const timeout = Math.min(this.nodeTimeoutMs, call.ttl);
+    return broadcast(this.nodes, {
+      request: (node, _, wanted) => node.vote(call, round, timeout, () => wanted() && !call.signal.aborted),
+      decided: (quorum) => {
+        const votes = quorum.count(({ granted }) => granted);
+        return votes >= quorum.majority || (votes + quorum.pending < quorum.majority && quorum.hasQuorum);
+      },
+    });
+  }
+
+  /**
+   * Withdraws an owner's votes up to `round`, including those whose reply was lost or is still in flight.
+   *
+   * @param quorums the owner's vote requests, if known; nodes that cannot have granted any of them are skipped
+   */
+  async #withdraw(
+    key: string,
+    owner: string,
+    round: number,
+    decided: NodeCall<WithdrawReply>['decided'],
+    quorums?: readonly QuorumCall<VoteReply>[],
+  ): Promise<QuorumCall<WithdrawReply>> {
+    this.#retakes.end(owner);
+    const quorum = await broadcast(this.nodes, {
+      request: (node, index) =>
+        quorums && !mayHaveVoted(quorums, index) ? Promise.resolve(NO_VOTE) : node.withdraw(key, owner, round),
+      decided,
+      awaitAll: true,
+    });
+    if (quorum.unknown > 0) this.#round = Math.max(this.#round, round + 1);
+    return quorum;
+  }
+}
+
+/** Returns whether a node may have, or may still grant, a vote for the owner. A later reply overrides earlier outcomes. */
+function mayHaveVoted(quorums: readonly QuorumCall<VoteReply>[], index: number): boolean {
+  let may = false;
+  for (const { votes } of quorums) {
+    const vote = votes[index];
+    if (vote === undefined) may = true;
+    else if (vote instanceof NodeFailure) may ||= vote.sent;
+    else may = vote.reply.granted;
+  }
+  return may;
+}
+
+export function pause(ms: number): Promise<void> {
+  return new Promise((resolve) => void systemClock.after(ms, resolve));
+}

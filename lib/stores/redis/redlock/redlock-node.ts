@@ -1,0 +1,269 @@
+import { randomBytes } from 'node:crypto';
+import { systemClock, type TransferRequest } from '../../../core/contract/index.js';
+import { LockOptionsError, LockStoreError } from '../../../core/errors/index.js';
+import { inChunks } from '../../../utils/in-chunks.js';
+import type { Lease } from '../../common/lease-hold.js';
+import { closeDriver } from '../client/driver-of.js';
+import { clusteredArgument } from '../client/publishing.js';
+import { RedisConnection, type CallOptions } from '../client/redis-connection.js';
+import type { RedisDriver } from '../client/redis-driver.js';
+import { toLockError } from '../client/redis-errors.js';
+import { renewScript, whole, type RedisScript } from '../client/redis-script.js';
+import { Subscriptions } from '../client/redis-subscriptions.js';
+import { detectHashSlots, refuseTwemproxy, refusingProxies, slotsScript } from '../client/server-checks.js';
+import { PendingWithdrawals } from './pending-withdrawals.js';
+import { PLACE } from './redlock-options.js';
+import {
+  databaseScript,
+  identityScript,
+  inspectScript,
+  transferScript,
+  voteBatch,
+  voteScript,
+  withdrawScript,
+  type RedlockNames,
+  type SeenVote,
+  type VoteReply,
+  type WithdrawReply,
+} from './redlock-scripts.js';
+
+/** The reason why a request to one node has no usable reply. */
+export class NodeFailure extends Error {
+  constructor(
+    /** The failure, converted to a lock error. */
+    override readonly cause: Error,
+    /** Whether the request was sent, so that the node may have executed it. */
+    readonly sent: boolean,
+  ) {
+    super(cause.message);
+    this.name = 'NodeFailure';
+  }
+
+  /** Whether a retry cannot succeed until the configuration changes. */
+  get permanent(): boolean {
+    return (this.cause as { retryable?: boolean }).retryable === false;
+  }
+}
+
+export interface VoteCall extends Lease {
+  readonly label: string;
+}
+
+export interface NodeSettings {
+  readonly names: RedlockNames;
+  /** The database that the client must be in, if any. */
+  readonly database: number | undefined;
+  /** The timeout of one request, in ms. */
+  readonly nodeTimeout: number;
+  readonly pollInterval: number;
+  readonly warn: (warning: string) => void;
+  /** The nodes by their Redis `run_id`, shared between them to detect a server that is listed twice. */
+  readonly seen: Map<string, RedlockNode>;
+}
+
+interface RunOptions extends CallOptions {
+  /** Whether the request is part of the start-up check. */
+  readonly probing?: boolean;
+}
+
+const MIN_CHECK_INTERVAL_MS = 500;
+const MIN_ECHO_TIMEOUT_MS = 500;
+const PROBE_TTL_MS = '5000';
+
+/** One independent Redis server: its lock operations, its start-up check, and the withdrawals that it has yet to confirm. */
+export class RedlockNode {
+  readonly subscriber: Subscriptions;
+  readonly #connection: RedisConnection;
+  readonly #pending = new PendingWithdrawals(({ key, owner, round }) => this.#withdraw(key, owner, round));
+  /** The reason why the node may not vote; `undefined` once it has passed its start-up check. */
+  #problem: Error | undefined;
+  #checkedAt = -Infinity;
+
+  constructor(
+    private readonly driver: RedisDriver,
+    private readonly settings: NodeSettings,
+  ) {
+    this.#connection = new RedisConnection(driver, settings.nodeTimeout, voteBatch);
+    this.#problem = this.#error('has not been reached yet');
+    const { nodeTimeout, pollInterval, names, warn } = settings;
+    const timeout = Math.max(nodeTimeout, MIN_ECHO_TIMEOUT_MS);
+    this.subscriber = new Subscriptions(this.#connection, { timeout, pollInterval, key: names.lock('probe'), warn });
+  }
+
+  get address(): string {
+    return this.driver.address;
+  }
+
+  /** Whether the node has passed its start-up check and is responsive. */
+  get up(): boolean {
+    return !this.#problem && this.#connection.readiness.isReady();
+  }
+
+  /** The reason why the node has not finished its start-up. */
+  get delay(): LockStoreError {
+    return this.#connection.readiness.unavailability ?? this.#error('was not ready in time');
+  }
+
+  /** Connects, and runs the start-up check that the node must pass before it votes. */
+  async start(timeout: number, onRetry: (cause: unknown) => void): Promise<void> {
+    const deadline = systemClock.now() + timeout;
+    await refusingProxies(this.driver, async (checkForProxy) => {
+      const report = (cause: unknown): void => {
+        checkForProxy();
+        onRetry(cause);
+      };
+      await this.#connection.readiness.wait({ timeout, waitIfClosed: true, onRetry: report });
+      await this.#check(Math.max(1, deadline - systemClock.now()));
+    });
+  }
+
+  /** Requests the node's vote within `timeout` ms. The request is dropped if `wanted` returns `false` by the time it can be sent. */
+  vote(
+    { key, owner, label, ttl }: VoteCall,
+    round: number,
+    timeout: number,
+    wanted: () => boolean,
+  ): Promise<VoteReply> {
+    const args = [owner, String(round), this.settings.names.value(owner, round, label), whole(ttl)];
+    return this.#run(voteScript, [key], args, { timeout, wanted });
+  }
+
+  /** Deletes an owner's vote. If that fails, it throws and retries in the background. */
+  async withdraw(key: string, owner: string, round: number): Promise<WithdrawReply> {
+    try {
+      return await this.#withdraw(key, owner, round);
+    } catch (error) {
+      this.#pending.enqueue({ key, owner, round });
+      throw error;
+    }
+  }
+
+  /** Renews the votes of several leases, and returns for each whether it was renewed. */
+  renew(leases: readonly Lease[]): Promise<boolean[]> {
+    // The keys share no hash tag, so a server that enforces hash slots needs one script call for each.
+    if (this.driver.clustered && leases.length > 1) return inChunks(leases, 1, (lease) => this.renew(lease));
+    const keys = leases.map(({ key }) => key);
+    const args = leases.flatMap(({ owner, ttl }) => [owner, whole(ttl)]);
+    return this.#run(renewScript, keys, args);
+  }
+
+  /** Returns whether `from` had the vote. */
+  transfer({ key, from, owner, label, ttl }: TransferRequest, round: number): Promise<boolean> {
+    return this.#run(transferScript, [key], [from, this.settings.names.value(owner, round, label), whole(ttl)]);
+  }
+
+  inspect(key: string): Promise<SeenVote | undefined> {
+    return this.#run(inspectScript, [key], []);
+  }
+
+  /** Deletes the vote for a key, whoever owns it. */
+  clear(key: string): Promise<WithdrawReply> {
+    return this.#withdraw(key, '', 0);
+  }
+
+  close(reason: LockStoreError): void {
+    this.#pending.close();
+    this.#connection.close(reason);
+    this.subscriber.destroy();
+  }
+
+  /** Closes the connection if the store created it. */
+  disconnect(timeout: number): Promise<void> {
+    return closeDriver(this.driver, timeout);
+  }
+
+  async #check(timeout: number): Promise<void> {
+    this.#checkedAt = systemClock.now();
+    try {
+      await this.#selfTest(timeout);
+      this.#problem = undefined;
+    } catch (error) {
+      this.#problem = error instanceof NodeFailure ? error.cause : (error as Error);
+      throw error;
+    }
+  }
+
+  /**
+   * Identifies the server, and runs the lock commands once on a temporary key, so that a missing permission or a read-only replica is
+   * detected at start-up.
+   */
+  async #selfTest(timeout: number): Promise<void> {
+    const { names, database, seen } = this.settings;
+    const probing = { timeout, probing: true };
+    await detectHashSlots(
+      this.driver,
+      (keys) => this.#run(slotsScript, keys, [], probing),
+      'Each node of Redlock must be an independent server. For a cluster, use redisStore() with a cluster client.',
+    );
+    // A proxy may not report a run ID.
+    const runId = await this.#run(identityScript, ['probe'], [], probing);
+    const other = seen.get(runId ?? '') ?? this;
+    if (other !== this) {
+      throw new LockOptionsError(
+        `${PLACE}: ${other.address} and ${this.address} are the same server. Each node must be a separate Redis server.`,
+      );
+    }
+    if (runId !== undefined) seen.set(runId, this);
+    const owner = randomBytes(16).toString('hex');
+    const key = `probe:${owner}`;
+    await this.#run(voteScript, [key], [owner, '0', owner, PROBE_TTL_MS], probing);
+    if (database !== undefined && !(await this.#run(databaseScript, [key], [String(database)], probing))) {
+      throw new LockOptionsError(
+        `${PLACE}: redlock locks in database ${database} (its db setting), but its client for ${this.address} uses another, so the ` +
+          `store would not see its locks. Pass { clients, prefix: '' } instead, with clients for database ${database}.`,
+      );
+    }
+    await this.#run(renewScript, [key], [owner, PROBE_TTL_MS], probing);
+    await this.#run(inspectScript, [key], [], probing);
+    await this.#withdraw(key, owner, 0, probing);
+    await this.subscriber.open(names.channel(key), { onMessage: () => undefined });
+    this.subscriber.unsubscribe(names.channel(key));
+    if (!this.subscriber.isLive) await refuseTwemproxy(this.driver);
+  }
+
+  /** Throws if the node has not passed its start-up check, and repeats that check in the background. */
+  #requireChecked(): void {
+    if (!this.#problem) return;
+    if (systemClock.now() > this.#checkedAt + MIN_CHECK_INTERVAL_MS) {
+      this.#check(this.settings.nodeTimeout).catch(() => undefined);
+    }
+    throw new NodeFailure(this.#problem, false);
+  }
+
+  #withdraw(key: string, owner: string, round: number, options?: RunOptions): Promise<WithdrawReply> {
+    const args = [owner, String(round), this.settings.names.channel(key), clusteredArgument(this.driver)];
+    return this.#run(withdrawScript, [key], args, options);
+  }
+
+  async #run<T>(
+    script: RedisScript<T>,
+    keys: readonly string[],
+    args: readonly string[],
+    { probing = false, ...options }: RunOptions = {},
+  ): Promise<T> {
+    if (!probing) this.#requireChecked();
+    if (!this.#connection.readiness.isReady()) await this.#connect(options);
+    const names = keys.map((key) => this.settings.names.lock(key));
+    try {
+      return (await this.#connection.run(script, names, args, options)).reply;
+    } catch (error) {
+      throw new NodeFailure(error as Error, true);
+    }
+  }
+
+  /** Waits for the connection, but not for a silent node, which would delay every split vote. */
+  async #connect(options: CallOptions): Promise<void> {
+    const { readiness } = this.#connection;
+    try {
+      if (this.driver.ready) throw readiness.refusal();
+      await this.#connection.ready(undefined, options);
+      if (options.wanted?.() === false) throw this.#error('connected after the request had been decided');
+    } catch (error) {
+      throw new NodeFailure(toLockError(error, this.address), false);
+    }
+  }
+
+  #error(problem: string): LockStoreError {
+    return new LockStoreError(`redis at ${this.address} ${problem}`);
+  }
+}

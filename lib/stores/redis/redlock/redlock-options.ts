@@ -1,0 +1,134 @@
+import {
+  optionError,
+  readOptions,
+  requireOptions,
+  rules,
+  serverUrl,
+  show,
+  type Duration,
+  type Rule,
+  type RulesFor,
+  type Values,
+} from '../../../core/options/index.js';
+import type { ClientSource } from '../client/driver-of.js';
+import { ACCEPTED_CLIENTS, clientProblem, type RedisClient } from '../client/redis-client.js';
+import { REDIS_URL } from '../client/redis-url.js';
+import { clientsOfInstance, databaseOfInstance, type RedlockInstance } from './redlock-instance.js';
+
+/** The options of `redlockStore()`. Exactly one of `clients`, `urls` and `redlock` is required. */
+export interface RedlockStoreOptions {
+  /**
+   * Your own clients, one for each independent Redis server: ioredis 5 or 6, iovalkey, or node-redis (`redis`) 5 or later. The store
+   * never closes or replaces them, or changes their options. It opens one more connection to each node with `duplicate()`.
+   */
+  readonly clients?: readonly RedisClient[] | undefined;
+  /** One `redis://` or `rediss://` URL for each node. The store creates its own clients, and closes them at shutdown. */
+  readonly urls?: readonly (string | URL)[] | undefined;
+  /**
+   * An existing instance of `redlock` 4 or 5, or of `@sesamecare-oss/redlock`. The store uses its clients and its key names, so code that
+   * locks through the instance and code that locks through the store exclude each other.
+   *
+   * The store does not call the instance, and ignores its retry, drift and extension settings. It rejects an instance with a Cluster
+   * client or a custom acquire script, and does not open if its `db` setting differs from the database of its clients.
+   */
+  readonly redlock?: RedlockInstance | undefined;
+  /** Additional options for the clients created from `urls`, such as `tls`, in the format of the client library. */
+  readonly options?: Readonly<Record<string, unknown>> | undefined;
+  /**
+   * The prefix of every Redis key, which is followed by a colon. Processes with the same prefix share locks. With `''`, the Redis key is
+   * the lock key itself, as in the `redlock` package, and the holder's label is not stored.
+   *
+   * @default 'lock', or '' with `redlock`
+   */
+  readonly prefix?: string | undefined;
+  /** The timeout of one request to one node. Keep it well below the shortest `ttl`. @default '200ms' */
+  readonly nodeTimeout?: Duration | undefined;
+  /**
+   * The interval at which a waiting process polls. Waiters are normally woken by a pub/sub message; polling covers lost messages, and
+   * releases by the `redlock` package, which publishes none. @default '1s'
+   */
+  readonly pollInterval?: Duration | undefined;
+  /** The timeout for the first connection to a majority of the nodes. @default '5s' */
+  readonly connectTimeout?: Duration | undefined;
+}
+
+export const PLACE = 'redlockStore';
+const SHAPE = {
+  place: PLACE,
+  example:
+    "{ urls: ['redis://a:6379', 'redis://b:6379', 'redis://c:6379'] }, { clients } with your own client for each node, or { redlock } with an instance of the redlock package",
+  either: ['clients', 'urls'],
+  onlyWithAddress: { options: 'Clients have their own' },
+} as const;
+
+const RULES = {
+  clients: rules.optional(
+    nodes(rules.must<RedisClient>(ACCEPTED_CLIENTS, (client) => clientProblem(client) ?? sentinelProblem(client))),
+  ),
+  urls: rules.optional(nodes(serverUrl(REDIS_URL))),
+  redlock: rules.optional(clientsOfInstance),
+  options: rules.withDefault({}, rules.object),
+  prefix: rules.optional(rules.text('a string without braces or spaces', /^[^{}\s\p{Cs}]*$/u)),
+  nodeTimeout: rules.durationOr(200),
+  pollInterval: rules.durationOr(1_000),
+  connectTimeout: rules.durationOr(5_000),
+} satisfies RulesFor<RedlockStoreOptions>;
+
+export interface RedlockSettings extends Omit<
+  Values<typeof RULES>,
+  'clients' | 'urls' | 'redlock' | 'options' | 'prefix'
+> {
+  readonly prefix: string;
+  /** The database in which the `redlock` instance locks, if it selects one itself. */
+  readonly database: number | undefined;
+  /** The client or URL of each node. */
+  readonly sources: readonly ClientSource<RedisClient>[];
+}
+
+/** Validates the options and applies the defaults. @throws LockOptionsError */
+export function readRedlockOptions(given: RedlockStoreOptions): RedlockSettings {
+  const raw = requireOptions(given, PLACE, SHAPE.example);
+  const hasInstance = raw['redlock'] !== undefined;
+  const conflict = ['clients', 'urls', 'options'].find((name) => hasInstance && raw[name] !== undefined);
+  if (conflict !== undefined) {
+    throw optionError(
+      PLACE,
+      `both redlock and ${conflict} are given. Remove ${conflict}: the instance has its own clients`,
+    );
+  }
+  const shape = hasInstance ? { place: PLACE, example: SHAPE.example } : SHAPE;
+  const { redlock, clients = redlock, urls = [], options, prefix, ...settings } = readOptions(shape, RULES, given);
+  return {
+    ...settings,
+    prefix: prefix ?? (hasInstance ? '' : 'lock'),
+    database: databaseOfInstance(raw['redlock']),
+    sources: clients?.map((client) => ({ client })) ?? urls.map((url) => ({ url, options })),
+  };
+}
+
+/** Returns a rule for an odd number of distinct nodes. */
+function nodes<T>(each: Rule<T>): Rule<readonly T[]> {
+  return (value, name, place) => {
+    if (!Array.isArray(value)) {
+      throw optionError(place, `${name} is ${show(value)}, but must be an array, with one entry for each node`);
+    }
+    const list = value.map((item, index) => each(item, `${name}[${index}]`, place));
+    // A single node is allowed, to share locks with the redlock package during a migration.
+    if (list.length % 2 === 0) {
+      throw optionError(
+        place,
+        `${name} names ${list.length} nodes, but a quorum needs an odd number, 3 or more: ` +
+          'an even number tolerates no more failures than one node fewer. For a single Redis server, use redisStore',
+      );
+    }
+    const twice = list.findIndex((node, index) => list.indexOf(node) !== index);
+    if (twice === -1) return list;
+    throw optionError(place, `${name}[${twice}] is in the list twice. Each node must be a separate Redis server`);
+  };
+}
+
+/** Rejects Sentinel clients: a promoted replica may lack a vote of the old primary, and grant it a second time. */
+function sentinelProblem(client: unknown): string | undefined {
+  const { sentinels } = ((client as RedisClient).options ?? {}) as { readonly sentinels?: unknown };
+  return sentinels ? 'a Sentinel client, whose primary can change' : undefined;
+}

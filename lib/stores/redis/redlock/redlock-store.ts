@@ -1,0 +1,235 @@
+import {
+  leaseDeadline,
+  systemClock,
+  type AcquireRequest,
+  type AcquireResult,
+  type LockStore,
+  type RenewOutcome,
+  type RenewRequest,
+  type StoreGuarantees,
+  type StoreHold,
+  type TransferRequest,
+} from '../../../core/contract/index.js';
+import { LockStoreError } from '../../../core/errors/index.js';
+import { unlessAborted } from '../../../utils/cancellation.js';
+import { inChunks } from '../../../utils/in-chunks.js';
+import { within } from '../../common/deadline.js';
+import { LeaseHold, type Releaser } from '../../common/lease-hold.js';
+import type { Opening } from '../../common/lifecycle.js';
+import { toAcquireResult, untilNextPoll, waitLoop, type Refusal } from '../../common/wait-loop.js';
+import { ClientStore, type ClientResources } from '../client/client-store.js';
+import { driverFor } from '../client/driver-of.js';
+import { pollIntervalOf } from '../client/redis-subscriptions.js';
+import { broadcast } from './quorum-call.js';
+import { pause, RedlockLocks, type QuorumGrant } from './redlock-locks.js';
+import { RedlockNode, type VoteCall } from './redlock-node.js';
+import { PLACE, type RedlockSettings } from './redlock-options.js';
+import { RedlockNames } from './redlock-scripts.js';
+import { noQuorum } from './redlock-verdict.js';
+import { RedlockWakeUps } from './redlock-wake-ups.js';
+
+const GUARANTEES: StoreGuarantees = Object.freeze({
+  ownership: true,
+  fencing: 'none',
+  survivesFailover: false,
+  fifo: false,
+  reach: 'network',
+  expiry: 'lease',
+  wakeUp: 'push',
+});
+
+// Redis serves no other client while a script runs, so batches are kept small.
+const RENEWALS_PER_SCRIPT = 100;
+/** The delay before a waiter's first retry. It shrinks by 1 ms with each retry, which favors those that have waited longer. */
+const NEW_WAITER_DELAY_MS = 3;
+/** The base of the exponential backoff after a split vote. */
+const INITIAL_BACKOFF_MS = 5;
+/** The minimum time for which a process yields after a release, so that other waiters can be notified and request their votes. */
+const MIN_YIELD_MS = 5;
+
+class RedlockHold extends LeaseHold {
+  readonly label: string;
+
+  constructor(
+    { key, owner, label }: Omit<VoteCall, 'ttl'>,
+    readonly grant: QuorumGrant,
+    releaser: Releaser,
+  ) {
+    super(key, owner, undefined, grant.validUntil, releaser);
+    this.label = label;
+  }
+}
+
+/** @see redlockStore */
+export class RedlockStore extends ClientStore<RedlockResources> implements LockStore {
+  readonly guarantees = GUARANTEES;
+  /** For each recently released key, a promise that resolves when this process may request it again. */
+  readonly #turns = new Map<string, Promise<void>>();
+
+  constructor(private readonly settings: RedlockSettings) {
+    super('redlock', (opening, warn) => RedlockResources.open(settings, opening, warn));
+  }
+
+  async acquire(request: AcquireRequest): Promise<AcquireResult> {
+    const resources = this.lifecycle.get();
+    if (request.wait) await this.#turns.get(request.key);
+    let attempts = 0;
+    let splits = 0;
+    let firstRefusedAt: number | undefined;
+    const attempt = async (): Promise<StoreHold | Refusal> => {
+      const delay = NEW_WAITER_DELAY_MS + 1 - attempts;
+      if (attempts > 0 && delay > 0) await pause(delay);
+      attempts += 1;
+      const outcome = await resources.locks.acquire(request);
+      if (outcome.won) return this.#holdOf(resources, request, outcome);
+      const { holder, split } = outcome;
+      if (request.wait) resources.wakeUps.verify();
+      splits = split ? splits + 1 : 0;
+      const now = systemClock.now();
+      const interval = pollIntervalOf(this.settings, resources.wakeUps.isLive, now - (firstRefusedAt ??= now));
+      const nextPoll = untilNextPoll(interval, holder.remaining);
+      // After a split vote the key is probably free, so retry soon, with jitter to avoid another split.
+      const backoff = splits > 0 ? INITIAL_BACKOFF_MS * 2 ** splits * Math.random() : Infinity;
+      return { holder, retryIn: Math.min(nextPoll, backoff) };
+    };
+    const first = await attempt();
+    return request.wait && 'retryIn' in first
+      ? waitLoop(request, resources.wakeUps, attempt, first)
+      : toAcquireResult(first);
+  }
+
+  abandon(key: string, owner: string): Promise<void> {
+    return this.lifecycle.use(({ locks }) => locks.abandon(key, owner));
+  }
+
+  renew(requests: readonly RenewRequest[]): Promise<RenewOutcome[]> {
+    return this.lifecycle.use(({ locks }) =>
+      inChunks(requests, RENEWALS_PER_SCRIPT, async (chunk) => {
+        const renewals = chunk.map(({ hold, ttl }) => {
+          const { key, owner, label, grant } = hold as RedlockHold;
+          grant.quorums = undefined;
+          return { key, owner, label, ttl, round: grant.round };
+        });
+        const { start, outcomes } = await locks.renew(renewals);
+        chunk.forEach(({ hold, ttl }, index) => {
+          if (!(hold instanceof LeaseHold) || outcomes[index] === 'lost') return;
+          const deadline = leaseDeadline(start, ttl);
+          // Even an unconfirmed renewal may have shortened the lease on some nodes.
+          hold.validUntil = outcomes[index] === 'renewed' ? deadline : Math.min(hold.validUntil, deadline);
+        });
+        return outcomes;
+      }),
+    );
+  }
+
+  async transfer(request: TransferRequest): Promise<StoreHold | undefined> {
+    const resources = this.lifecycle.get();
+    const grant = await resources.locks.transfer(request);
+    return grant && this.#holdOf(resources, request, grant);
+  }
+
+  #holdOf(resources: RedlockResources, call: VoteCall, grant: QuorumGrant): StoreHold {
+    return new RedlockHold(call, grant, { release: (key, owner) => this.#release(resources, key, owner, grant) });
+  }
+
+  /**
+   * Releases a key, and delays this process's next request for it if other processes are waiting. Otherwise a busy process would always
+   * reacquire the key before they are notified, and starve them.
+   */
+  async #release(resources: RedlockResources, key: string, owner: string, grant: QuorumGrant): Promise<boolean> {
+    const start = systemClock.now();
+    const own = resources.wakeUps.listensFor(key) ? 1 : 0;
+    const released = resources.locks.release(key, owner, grant);
+    const yieldToWaiters = async (): Promise<void> => {
+      const others = await released.then(
+        ({ listeners }) => listeners - own,
+        () => 0,
+      );
+      if (others > 0) await pause(MIN_YIELD_MS + 2 * (systemClock.now() - start));
+      if (this.#turns.get(key) === turn) this.#turns.delete(key);
+    };
+    const turn = yieldToWaiters();
+    this.#turns.set(key, turn);
+    return (await released).had;
+  }
+}
+
+/** How long start-up waits for the remaining nodes once a majority is ready. */
+const SLOW_NODE_GRACE_MS = 500;
+const SINGLE_NODE_WARNING =
+  'redlockStore has a single node, so it tolerates no failure. Switch to redisStore once no instance locks with the redlock package.';
+
+/** The nodes and subscriptions of an open store. */
+class RedlockResources implements ClientResources {
+  /** Start-up warnings about a single-node setup, or about nodes that cannot vote yet. */
+  warnings: readonly string[] = [];
+  readonly locks: RedlockLocks;
+  readonly wakeUps: RedlockWakeUps;
+
+  private constructor(
+    private readonly nodes: readonly RedlockNode[],
+    private readonly settings: RedlockSettings,
+    names: RedlockNames,
+  ) {
+    this.locks = new RedlockLocks(nodes, settings.nodeTimeout);
+    const subscribers = nodes.map(({ subscriber }) => subscriber);
+    this.wakeUps = new RedlockWakeUps(subscribers, Math.floor(nodes.length / 2) + 1, (key) => names.channel(key));
+  }
+
+  /** Connects to a majority of the nodes and runs their start-up checks. On failure, it closes every connection that it opened. */
+  static async open(
+    settings: RedlockSettings,
+    { signal, onRetry }: Opening,
+    warn: (warning: string) => void,
+  ): Promise<RedlockResources> {
+    const { sources, prefix, database, nodeTimeout, pollInterval, connectTimeout } = settings;
+    const names = new RedlockNames(prefix);
+    const clientSettings = { place: PLACE, connectTimeout };
+    const drivers = await Promise.all(sources.map((source) => driverFor(source, 'shared', clientSettings)));
+    const nodeSettings = { names, database, nodeTimeout, pollInterval, warn, seen: new Map<string, RedlockNode>() };
+    const nodes = drivers.map((driver) => new RedlockNode(driver, nodeSettings));
+    const resources = new RedlockResources(nodes, settings, names);
+    try {
+      await unlessAborted(resources.#connect(onRetry), signal);
+      return resources;
+    } catch (error) {
+      await resources.close(new LockStoreError('the redlock store could not be opened', { cause: error }));
+      throw error;
+    }
+  }
+
+  get address(): string {
+    return this.nodes.map(({ address }) => address).join(', ');
+  }
+
+  async close(reason: LockStoreError): Promise<void> {
+    this.wakeUps.close(reason);
+    for (const node of this.nodes) node.close(reason);
+    await Promise.all(this.nodes.map((node) => node.disconnect(this.settings.nodeTimeout)));
+  }
+
+  async #connect(onRetry: Opening['onRetry']): Promise<void> {
+    const started = this.nodes.map((node) => node.start(this.settings.connectTimeout, onRetry));
+    const quorum = await broadcast(this.nodes, {
+      request: (_, index) => started[index] as Promise<void>,
+      decided: ({ hasQuorum, failures }) => hasQuorum || failures.some(({ permanent }) => permanent),
+    });
+    if (quorum.hasQuorum)
+      await within(Promise.allSettled(started), SLOW_NODE_GRACE_MS, 'connecting').catch(() => undefined);
+    const wrong = quorum.failures.find(({ permanent }) => permanent);
+    if (wrong) throw wrong.cause;
+    if (!quorum.hasQuorum) throw noQuorum(quorum);
+    const spare = quorum.replies.length - quorum.majority;
+    if (this.nodes.length === 1) this.warnings = [SINGLE_NODE_WARNING];
+    else
+      this.warnings = this.nodes.flatMap((node, index) => {
+        const vote = quorum.votes[index];
+        if (vote && 'reply' in vote) return [];
+        const { message } = vote?.cause ?? node.delay;
+        return (
+          `a node cannot vote: ${message}. ${quorum.replies.length} of ${this.nodes.length} nodes are available, of which ` +
+          `${spare === 0 ? 'none' : spare} may fail. Later lock requests check the node again.`
+        );
+      });
+  }
+}

@@ -1,0 +1,38 @@
+import { duplicable, type LockStore } from '../../../core/contract/index.js';
+import { readRedisOptions, type RedisStoreOptions } from './redis-options.js';
+import { RedisStore } from './redis-store.js';
+
+export type {
+  IoredisClient,
+  IoredisCluster,
+  NodeRedisClient,
+  NodeRedisGroup,
+  RedisClient,
+  RedisGroup,
+} from '../client/redis-client.js';
+export type { RedisStoreOptions } from './redis-options.js';
+
+/**
+ * Creates a store that keeps locks in Redis (6.0 or later) or Valkey: a single node, Sentinel, or Cluster.
+ *
+ * Acquiring a free lock takes one round trip, and releasing it takes another. Waiters queue on the server. A release
+ * reserves the lock for the first waiter and wakes it through pub/sub, so waiters are served in arrival order.
+ * If the server refuses pub/sub, the store warns once, and waiters poll.
+ *
+ * Redis replicates asynchronously, so a lock may be granted twice around a failover. {@link
+ * RedisStoreOptions.waitReplicas} makes that rare; where it matters, have the resource check the fencing token. Tokens
+ * increase across all keys of a prefix, or in a cluster across the keys of a hash slot. Set `maxmemory-policy` to
+ * `noeviction`, because any other policy may evict a held lock.
+ *
+ * The guide "Hosted services" lists the permissions that the Redis user needs.
+ *
+ * @example
+ * ```ts
+ * LockModule.forRoot({ store: redisStore({ url: 'redis://localhost:6379' }) })
+ * ```
+ * @throws LockOptionsError if an option is missing, unknown or out of range
+ */
+export function redisStore(options: RedisStoreOptions): LockStore {
+  return duplicable(() => new RedisStore(readRedisOptions(options)));
+}
+export { redisRecords, type RedisRecordsOptions } from './redis-records.js';

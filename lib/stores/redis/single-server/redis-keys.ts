@@ -1,0 +1,87 @@
+import { slotOf } from '../client/redis-client.js';
+
+/**
+ * Names one fence counter per cluster slot. All keys of a script must be in one slot, and a slot cannot be chosen
+ * directly, so candidate names are hashed until one falls into the wanted slot. The other candidates are cached for
+ * their own slots.
+ */
+class FenceCounters {
+  readonly #names = new Map<number, string>();
+  #tried = 0;
+
+  constructor(private readonly prefix: string) {}
+
+  forSlot(slot: number): string {
+    for (;;) {
+      const found = this.#names.get(slot);
+      if (found !== undefined) return found;
+      const name = `{${this.prefix}#${this.#tried}}:fence`;
+      this.#tried += 1;
+      const other = slotOf(name);
+      // The first match wins, so that every process picks the same name.
+      if (!this.#names.has(other)) this.#names.set(other, name);
+    }
+  }
+}
+
+/**
+ * Builds the Redis key names under one prefix.
+ *
+ * A lock and its queue share a hash tag, so that they are in the same cluster slot. Names cannot collide: a lock ends
+ * in `}`, a queue ends in `}:queue`, and a counter's tag has no colon after the prefix.
+ */
+export class RedisKeys {
+  /** The common prefix of all locks, queues and holder hashes. */
+  readonly #start: string;
+  readonly #counters: FenceCounters | undefined;
+  readonly #counter: string;
+  /** The prefix of the per-process wake-up channels. Clients do not add their `keyPrefix` to channels. */
+  readonly wake: string;
+
+  constructor(prefix: string, { clustered }: { readonly clustered: boolean }) {
+    this.#start = `{${prefix}:`;
+    this.#counters = clustered ? new FenceCounters(prefix) : undefined;
+    this.#counter = `{${prefix}}:fence`;
+    this.wake = `${prefix}:wake:`;
+  }
+
+  lock(key: string): string {
+    return `${this.#start}${key}}`;
+  }
+
+  /** Returns the name prefix of all locks whose keys start with `start`. */
+  lockStart(start: string): string {
+    return this.#start + start;
+  }
+
+  /**
+   * Returns the lock key in a Redis name, or `undefined` if it does not name a lock. The name may start with the
+   * client's `keyPrefix`.
+   */
+  keyOf(name: string): string | undefined {
+    const at = name.indexOf(this.#start);
+    return at >= 0 && name.endsWith('}') ? name.slice(at + this.#start.length, -1) : undefined;
+  }
+
+  queue(key: string): string {
+    return `${this.#start}${key}}:queue`;
+  }
+
+  /** Returns the name of the hash that lists the holders of a shared lock. */
+  holders(key: string): string {
+    return `${this.#start}${key}}:holders`;
+  }
+
+  /**
+   * Returns the name of the key's fence counter. All keys share one counter (one per slot in a cluster), so counters do
+   * not accumulate.
+   */
+  fence(key: string): string {
+    return this.#counters?.forSlot(slotOf(this.lock(key))) ?? this.#counter;
+  }
+
+  /** Returns the key's group. Keys of the same group may be passed to one script. */
+  group(key: string): number {
+    return this.#counters ? slotOf(this.lock(key)) : 0;
+  }
+}

@@ -1,0 +1,202 @@
+import {
+  isListed,
+  type ListedKey,
+  type ListRequest,
+  type LockMode,
+  type StoreInspection,
+  type TransferRequest,
+} from '../../../core/contract/index.js';
+import type { Lease, Releaser } from '../../common/lease-hold.js';
+import type { CallOptions, RedisConnection, TimedReply } from '../client/redis-connection.js';
+import { isWrongType } from '../client/redis-errors.js';
+import { renewScript, whole, type RedisScript } from '../client/redis-script.js';
+import type { RedisKeys } from './redis-keys.js';
+import type { ReplicaConfirmations } from './redis-replicas.js';
+import {
+  acquireScript,
+  inspectScript,
+  isGranted,
+  releaseScript,
+  transferScript,
+  type AcquireReply,
+} from './redis-scripts.js';
+import { inspectSharedScript, joinScript, leaveScript, renewSharedScript } from './redis-shared-scripts.js';
+
+export interface AcquireCall extends Lease {
+  readonly label: string;
+  /** Whether to queue when somebody else holds the key. */
+  readonly wait: boolean;
+  /** The lock mode. Default: exclusive. */
+  readonly mode?: LockMode;
+}
+
+const NOBODY = '0'.repeat(32);
+
+/** A key that was overwritten with another type is not a lock, and must not hide the others. */
+function skipWrongType(error: unknown): undefined {
+  if (isWrongType(error)) return undefined;
+  throw error;
+}
+
+/** Typed wrappers around the lock scripts. */
+export class RedisLocks implements Releaser {
+  /** Whether this process has ever requested a shared lock or a permit. If not, clean-up can skip the shared scripts. */
+  #shares = false;
+  /** Releases shared locks and permits. */
+  readonly shared: Releaser = {
+    release: (key, owner) => {
+      this.#releaseAgain(key, owner, true);
+      return this.leave(key, owner);
+    },
+  };
+
+  constructor(
+    private readonly connection: RedisConnection,
+    private readonly keys: RedisKeys,
+    /** Returns the current result of `queueArgument()`. */
+    private readonly queue: () => string,
+    private readonly replicas?: ReplicaConfirmations,
+  ) {}
+
+  acquire(call: AcquireCall, options?: CallOptions): Promise<TimedReply<AcquireReply>> {
+    const { key, owner, label, ttl, wait, mode } = call;
+    const limit = mode?.limit ?? 1;
+    const { keys } = this;
+    const names = [keys.lock(key), keys.queue(key), keys.fence(key)];
+    if (limit > 1) {
+      this.#shares = true;
+      const args = [owner, whole(ttl), label, this.queue(), wait ? '1' : '', limit === Infinity ? '0' : String(limit)];
+      return this.#write(joinScript, [...names, keys.holders(key)], args, isGranted, options);
+    }
+    const args = [this.#caller(owner), whole(ttl), label];
+    return this.#write(acquireScript, names, wait ? args : [...args, 'once'], isGranted, options);
+  }
+
+  /** Leaves the queue, and releases the key if the owner holds it. */
+  release(key: string, owner: string): Promise<boolean> {
+    if (this.connection.hasLateCalls) this.#releaseAgain(key, owner, false);
+    return this.#release(key, owner);
+  }
+
+  /** Like {@link release}, for an owner that may still have requests in flight. */
+  async abandon(key: string, owner: string): Promise<void> {
+    await this.connection.settled(this.keys.lock(key));
+    await this.release(key, owner);
+    if (this.#shares) await this.shared.release(key, owner);
+  }
+
+  /** Releases a shared lock or a permit, and leaves the queue. */
+  async leave(key: string, owner: string, onlyQueue = false): Promise<boolean> {
+    const keys = [...this.#lockAndQueue(key), this.keys.holders(key)];
+    const args = [owner, this.queue(), onlyQueue ? '1' : ''];
+    return (await this.connection.run(leaveScript, keys, args)).reply;
+  }
+
+  /** Releases a reservation, unless its owner has claimed the lock in the meantime. */
+  async decline(key: string, owner: string): Promise<void> {
+    await this.#release(key, owner, `${owner}:0:`);
+    if (this.#shares) await this.leave(key, owner, true);
+  }
+
+  /** Returns the key's group. Leases of the same group can be renewed in one call. */
+  groupOf(key: string): number {
+    return this.keys.group(key);
+  }
+
+  /** Renews leases of one group. The reply says for each whether it was extended. */
+  renew(calls: readonly Lease[]): Promise<TimedReply<boolean[]>> {
+    return this.#write(
+      renewScript,
+      calls.map(({ key }) => this.keys.lock(key)),
+      calls.flatMap(({ owner, ttl }) => [owner, whole(ttl)]),
+      () => true,
+    );
+  }
+
+  /** Like {@link renew}, for shared locks and permits. */
+  renewShared(calls: readonly Lease[]): Promise<TimedReply<boolean[]>> {
+    return this.#write(
+      renewSharedScript,
+      calls.flatMap(({ key }) => [this.keys.lock(key), this.keys.holders(key)]),
+      calls.flatMap(({ owner, ttl }) => [owner, whole(ttl)]),
+      () => true,
+    );
+  }
+
+  /** Returns the new owner's fencing token, or `undefined` if `from` does not hold the key. */
+  transfer({ key, from, owner, ttl, label }: TransferRequest): Promise<TimedReply<bigint | undefined>> {
+    const keys = [this.keys.lock(key), this.keys.fence(key)];
+    return this.#write(transferScript, keys, [from, owner, whole(ttl), label], (fence) => fence !== undefined);
+  }
+
+  async inspect(key: string): Promise<StoreInspection | undefined> {
+    const { reply } = await this.connection.run(inspectScript, this.#lockAndQueue(key), []);
+    if (reply !== 'several') return reply;
+    return (await this.connection.run(inspectSharedScript, [this.keys.holders(key), this.keys.queue(key)], [])).reply;
+  }
+
+  /** Lists held keys in SCAN order. */
+  async list(request: ListRequest): Promise<ListedKey[]> {
+    const { prefix, limit } = request;
+    const listed = new Map<string, ListedKey>();
+    for await (const names of this.connection.scan(this.keys.lockStart(prefix))) {
+      // SCAN may return a name more than once.
+      const keys = new Set(
+        names.flatMap((name) => this.keys.keyOf(name) ?? []).filter((key) => isListed(key, request)),
+      );
+      for (const key of listed.keys()) keys.delete(key);
+      const found = await Promise.all(
+        [...keys]
+          .slice(0, limit - listed.size)
+          .map(async (key) => ({ key, ...(await this.inspect(key).catch(skipWrongType)) })),
+      );
+      for (const each of found) if ('owner' in each) listed.set(each.key, each);
+      if (listed.size >= limit) break;
+    }
+    return [...listed.values()];
+  }
+
+  async forceRelease(key: string): Promise<boolean> {
+    const { reply } = await this.connection.run(releaseScript, this.#lockAndQueue(key), [this.#caller(NOBODY), '']);
+    return reply === 'several' ? this.leave(key, '') : reply;
+  }
+
+  /**
+   * Releases again after timed-out attempts have settled, because one of them may reacquire the key. If this fails, the
+   * lease expires.
+   */
+  #releaseAgain(key: string, owner: string, isShared: boolean): void {
+    const release = () => (isShared ? this.leave(key, owner) : this.#release(key, owner));
+    this.connection.afterLateCalls(this.keys.lock(key), () => void release().catch(() => undefined));
+  }
+
+  /** @param expected the required prefix of the lock's value. Default: `owner:` */
+  async #release(key: string, owner: string, expected?: string): Promise<boolean> {
+    const caller = this.#caller(owner);
+    const args = expected === undefined ? [caller] : [caller, expected];
+    // An exclusive owner does not hold a key that is shared.
+    return (await this.connection.run(releaseScript, this.#lockAndQueue(key), args)).reply === true;
+  }
+
+  /** Runs a script whose writes replicas must confirm if `waitReplicas` is set. */
+  #write<T>(
+    script: RedisScript<T>,
+    keys: readonly string[],
+    args: readonly string[],
+    hasWritten: (reply: T) => boolean,
+    options?: CallOptions,
+  ): Promise<TimedReply<T>> {
+    return (
+      this.replicas?.run(script, keys, args, hasWritten, options) ?? this.connection.run(script, keys, args, options)
+    );
+  }
+
+  /** Packs the owner and the queue settings into one argument, because each argument costs the client time and memory. */
+  #caller(owner: string): string {
+    return `${owner}:${this.queue()}`;
+  }
+
+  #lockAndQueue(key: string): string[] {
+    return [this.keys.lock(key), this.keys.queue(key)];
+  }
+}

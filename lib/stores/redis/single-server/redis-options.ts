@@ -1,0 +1,123 @@
+import {
+  nested,
+  optionError,
+  readOptions,
+  rules,
+  serverUrl,
+  show,
+  type Duration,
+  type RulesFor,
+  type Values,
+} from '../../../core/options/index.js';
+import type { ClientSource } from '../client/driver-of.js';
+import {
+  ACCEPTED_GROUPS,
+  groupProblem,
+  isIoredisCluster,
+  isNodeRedisCluster,
+  type RedisClient,
+  type RedisGroup,
+} from '../client/redis-client.js';
+import { REDIS_URL } from '../client/redis-url.js';
+import type { WaitReplicas } from './redis-replicas.js';
+
+/** The options of {@link redisStore}. Exactly one of `client` and `url` is required. */
+export interface RedisStoreOptions {
+  /**
+   * An existing client: ioredis 5 or 6, iovalkey, or node-redis (`redis`) 5 or later. An ioredis `Cluster` and the
+   * `createSentinel()` and `createCluster()` clients of node-redis 6 are also accepted.
+   *
+   * The store sends its requests on this client, and never closes or replaces it, or changes its options. It opens a
+   * `duplicate()` for pub/sub. With `waitReplicas`, a Cluster or a node-redis Sentinel client, requests use a duplicate
+   * too, and the store does not open if that reaches another database.
+   */
+  readonly client?: RedisClient | RedisGroup | undefined;
+  /**
+   * A `redis://` or `rediss://` URL. The store creates its own ioredis or node-redis client, and closes it at shutdown.
+   */
+  readonly url?: string | URL | undefined;
+  /** Additional options for the client library, such as `tls`. Only with `url`. */
+  readonly options?: Readonly<Record<string, unknown>> | undefined;
+  /**
+   * The prefix of all keys and channels. Processes with the same prefix share their locks. A prefix must not start with
+   * another prefix and a colon: the keys of `lock` and `lock:jobs` would collide.
+   * @default 'lock'
+   */
+  readonly prefix?: string | undefined;
+  /** How long a request waits for the connection, and then for its reply, before Redis counts as unavailable. @default '1s' */
+  readonly commandTimeout?: Duration | undefined;
+  /**
+   * The interval at which a waiter polls. Messages wake waiters; polling limits the delay after a lost message.
+   * While messages do not arrive, a waiter polls at least every 250 ms.
+   * @default '1s'
+   */
+  readonly pollInterval?: Duration | undefined;
+  /** How long a lock stays reserved for a waiter that has been woken but has not claimed it yet. @default '1s' */
+  readonly claimTtl?: Duration | undefined;
+  /** The timeout of the first connection. @default '5s' */
+  readonly connectTimeout?: Duration | undefined;
+  /**
+   * Requires `count` replicas to confirm each acquisition and renewal, using WAIT with `timeout` (default `'100ms'`).
+   * If fewer confirm, the acquisition fails with `LockUnavailableError`. This makes it rare that a failover loses a
+   * lock, but not impossible: Redis may promote a replica that did not confirm. Each lock costs a round trip to the
+   * replicas, and the store opens a dedicated connection, on which one WAIT runs at a time.
+   *
+   * `false` accepts the risk of a failover, and turns off the start-up warning about it.
+   * @default undefined
+   */
+  readonly waitReplicas?: { readonly count: number; readonly timeout?: Duration | undefined } | false | undefined;
+}
+
+const SHAPE = {
+  place: 'redisStore',
+  example: "{ url: 'redis://localhost:6379' }, or { client } with a client of your own",
+  either: ['client', 'url'],
+  onlyWithAddress: { options: 'A client has its own' },
+} as const;
+
+const replicas = nested('{ count, timeout } or false', {
+  count: rules.count(1, Infinity, ': the number of replicas that must confirm a lock'),
+  timeout: rules.durationOr(100, 1),
+});
+const RULES = {
+  client: rules.optional(rules.must<RedisClient | RedisGroup>(ACCEPTED_GROUPS, groupProblem)),
+  url: rules.optional(serverUrl(REDIS_URL)),
+  options: rules.withDefault({}, rules.object),
+  prefix: rules.withDefault('lock', rules.text('a non-empty string without braces or spaces', /^[^{}\s\p{Cs}]+$/u)),
+  commandTimeout: rules.durationOr(1_000),
+  pollInterval: rules.durationOr(1_000),
+  claimTtl: rules.durationOr(1_000),
+  connectTimeout: rules.durationOr(5_000),
+  waitReplicas: (value, name, place) => (value === undefined || value === false ? value : replicas(value, name, place)),
+} satisfies RulesFor<RedisStoreOptions>;
+
+export interface RedisSettings extends Omit<Values<typeof RULES>, 'client' | 'url' | 'options' | 'waitReplicas'> {
+  readonly source: ClientSource<RedisClient | RedisGroup>;
+  readonly waitReplicas: WaitReplicas | undefined;
+  /** Whether `waitReplicas` was set, even to `false`. If so, there is no warning about replicas. */
+  readonly isFailoverAcknowledged: boolean;
+}
+
+/** @throws LockOptionsError */
+export function readRedisOptions(given: RedisStoreOptions, place: string = SHAPE.place): RedisSettings {
+  const { client, url, options, waitReplicas, ...settings } = readOptions({ ...SHAPE, place }, RULES, given);
+  if (waitReplicas) refuseKeyPrefix(client);
+  return {
+    ...settings,
+    source: client === undefined ? { url: url as string, options } : { client },
+    waitReplicas: waitReplicas || undefined,
+    isFailoverAcknowledged: waitReplicas !== undefined,
+  };
+}
+
+function refuseKeyPrefix(client: object | undefined): void {
+  if (!isIoredisCluster(client) && !isNodeRedisCluster(client)) return;
+  const { options, _keyPrefix } = client as { options?: { keyPrefix?: unknown }; _keyPrefix?: unknown };
+  const keyPrefix = options?.keyPrefix ?? _keyPrefix;
+  if (!keyPrefix) return;
+  throw optionError(
+    SHAPE.place,
+    `waitReplicas cannot be combined with the keyPrefix ${show(keyPrefix)} of a cluster client: waitReplicas sends commands directly ` +
+      'to a node, which bypasses keyPrefix. Use the prefix option of the store, and a client without keyPrefix',
+  );
+}

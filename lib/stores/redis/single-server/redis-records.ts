@@ -1,0 +1,221 @@
+import { randomBytes } from 'node:crypto';
+import { duplicable, type RecordState, type RecordStore, type RecordWatch } from '../../../core/contract/index.js';
+import { KeyListeners } from '../../common/key-listeners.js';
+import { Lifecycle } from '../../common/lifecycle.js';
+import { trackingUnsent } from '../../common/store-errors.js';
+import { clusteredArgument, publishing } from '../client/publishing.js';
+import { batchOf } from '../client/redis-batches.js';
+import type { CallOptions } from '../client/redis-connection.js';
+import { flagOf, integerOf, listOf, textOf } from '../client/redis-replies.js';
+import { script, whole, type RedisScript } from '../client/redis-script.js';
+import type { Subscriptions } from '../client/redis-subscriptions.js';
+import { RedisLink } from './redis-link.js';
+import { readRedisOptions, type RedisSettings, type RedisStoreOptions } from './redis-options.js';
+import { warningsOf } from './redis-server-info.js';
+
+/** The options of {@link redisRecords}. They are those of `redisStore()`, but `prefix` defaults to `'idempotency'`. */
+export type RedisRecordsOptions = Pick<
+  RedisStoreOptions,
+  'client' | 'url' | 'options' | 'prefix' | 'commandTimeout' | 'connectTimeout'
+>;
+
+/**
+ * Acquires a record. A record is a hash that has `owner` while its call is in flight and `response` afterwards.
+ * `awaited` is set if another caller is waiting for the result.
+ *
+ * KEYS: 1 record · ARGV: 1 owner · 2 fingerprint · 3 ttl in ms
+ * Returns: {0, '', ''} acquired · {1, fingerprint, ''} in flight · {2, fingerprint, response} completed.
+ */
+const acquire = script(
+  'acquire record',
+  (reply): RecordState => {
+    const [state, fingerprint, response] = listOf(reply, 3);
+    switch (integerOf(state)) {
+      case 0:
+        return { state: 'acquired' };
+      case 1:
+        return { state: 'in-flight', fingerprint: textOf(fingerprint) };
+      default:
+        return {
+          state: 'completed',
+          fingerprint: textOf(fingerprint),
+          response: JSON.parse(textOf(response)) as unknown,
+        };
+    }
+  },
+  `
+local found = redis.call('HMGET', KEYS[1], 'owner', 'fingerprint', 'response', 'awaited')
+if found[3] then
+  return {2, found[2], found[3]}
+end
+if found[1] and found[1] ~= ARGV[1] then
+  if not found[4] then
+    redis.call('HSET', KEYS[1], 'awaited', 1)
+  end
+  return {1, found[2], ''}
+end
+redis.call('HSET', KEYS[1], 'owner', ARGV[1], 'fingerprint', ARGV[2])
+redis.call('PEXPIRE', KEYS[1], ARGV[3])
+return {0, '', ''}
+`,
+);
+
+/**
+ * Builds a script that changes a record only if the owner still holds its lease.
+ *
+ * KEYS: 1 record · ARGV: 1 owner · 2 ttl in ms · 3 channel · 4 key to publish · 5 clustered · 6 response
+ * Returns: 1 if the owner held the lease, otherwise 0.
+ */
+const change = (name: string, ...what: string[]) =>
+  script(
+    name,
+    flagOf,
+    publishing,
+    `
+local found = redis.call('HMGET', KEYS[1], 'owner', 'awaited')
+if found[1] ~= ARGV[1] then
+  return 0
+end`,
+    ...what,
+    'return with_outbox(1)',
+  );
+const announce = `
+if found[2] then
+  publish(ARGV[3], ARGV[4], ARGV[5])
+end`;
+const extend = change('extend record', `redis.call('PEXPIRE', KEYS[1], ARGV[2])`);
+const release = change('release record', `redis.call('DEL', KEYS[1])`, announce);
+const complete = change(
+  'complete record',
+  `redis.call('HDEL', KEYS[1], 'owner', 'awaited')`,
+  `redis.call('HSET', KEYS[1], 'response', ARGV[6])`,
+  `redis.call('PEXPIRE', KEYS[1], ARGV[2])`,
+  announce,
+);
+const recordBatch = batchOf([acquire, extend, release, complete]);
+
+const PROBE_TTL_MS = 5_000;
+
+class RedisRecords implements RecordStore {
+  readonly name = 'redis';
+  onWarning: ((warning: string) => void) | undefined;
+  readonly #channel: string;
+  readonly #lifecycle: Lifecycle<{ readonly link: RedisLink; readonly recordEvents: RedisRecordEvents }>;
+
+  constructor(settings: RedisSettings) {
+    this.#channel = `${settings.prefix}:record`;
+    const user = {
+      batch: recordBatch,
+      probeName: `${this.#channel}:probe`,
+      warn: (warning: string) => this.onWarning?.(warning),
+    };
+    this.#lifecycle = new Lifecycle({
+      name: this.name,
+      open: (opening) =>
+        RedisLink.open(settings, user, opening, async (link) => {
+          await link.detectHashSlots((key) => `${this.#channel}:${key}`);
+          await this.#probe(link);
+          const about = { isFailoverAcknowledged: true, what: 'records' } as const;
+          for (const warning of await warningsOf(link.connection, user.probeName, about)) user.warn(warning);
+          return { link, recordEvents: new RedisRecordEvents(link.subscriber, this.#channel) };
+        }),
+      close: ({ link }) => link.close(),
+    });
+  }
+
+  open(): Promise<void> {
+    return this.#lifecycle.open();
+  }
+
+  acquire(
+    key: string,
+    owner: string,
+    fingerprint: string,
+    lockTtl: number,
+    signal?: AbortSignal,
+  ): Promise<RecordState> {
+    const args = [owner, fingerprint, whole(lockTtl)];
+    return trackingUnsent((onSend) => this.#run(acquire, key, args, { caller: { signal }, onSend }));
+  }
+
+  async complete(key: string, owner: string, response: unknown, ttl: number): Promise<boolean> {
+    return this.#run(complete, key, [owner, whole(ttl), ...this.#announcement(key), JSON.stringify(response)]);
+  }
+
+  async release(key: string, owner: string): Promise<boolean> {
+    return this.#run(release, key, [owner, '', ...this.#announcement(key)]);
+  }
+
+  extend(key: string, owner: string, lockTtl: number): Promise<boolean> {
+    return this.#run(extend, key, [owner, whole(lockTtl)]);
+  }
+
+  watch(key: string, notify: () => void): RecordWatch {
+    return this.#lifecycle.get().recordEvents.watch(key, notify);
+  }
+
+  close(): Promise<void> {
+    return this.#lifecycle.close();
+  }
+
+  #announcement(key: string): string[] {
+    return [this.#channel, key, clusteredArgument(this.#lifecycle.get().link.driver)];
+  }
+
+  /** Releases a record and completes another, so that a replica or a missing permission is found at start-up. */
+  async #probe(link: RedisLink): Promise<void> {
+    const owner = randomBytes(16).toString('hex');
+    const name = `${this.#channel}:probe:${owner}`;
+    await link.connection.run(acquire, [name], [owner, '', whole(PROBE_TTL_MS)]);
+    await link.requireSameDatabase(name);
+    await link.connection.run(release, [name], [owner]);
+    await link.connection.run(acquire, [name], [owner, '', whole(PROBE_TTL_MS)]);
+    // An expiry of 0 deletes the record.
+    await link.connection.run(complete, [name], [owner, '0', '', '', '', 'null']);
+  }
+
+  async #run<T>(what: RedisScript<T>, key: string, args: string[], options?: CallOptions): Promise<T> {
+    const { connection } = this.#lifecycle.get().link;
+    return (await connection.run(what, [`${this.#channel}:${key}`], args, options)).reply;
+  }
+}
+
+/**
+ * Creates a store for idempotency records in Redis. Each record is one key, so every operation takes one round trip in
+ * any topology. A process that waits for a call in flight is notified through pub/sub, on a connection that opens at
+ * the first wait.
+ *
+ * The guide "Hosted services" lists the permissions that the Redis user needs.
+ *
+ * @throws LockOptionsError if an option is missing, unknown or out of range
+ */
+export function redisRecords(options: RedisRecordsOptions): RecordStore {
+  return duplicable(() => new RedisRecords(readRedisOptions({ prefix: 'idempotency', ...options }, 'redisRecords')));
+}
+
+/**
+ * Notifies waiters when a record is completed or released. All keys share one channel, which is subscribed at the first
+ * wait.
+ */
+class RedisRecordEvents {
+  readonly #listeners = new KeyListeners();
+  #isSubscribed = false;
+
+  constructor(
+    private readonly subscriber: Subscriptions,
+    private readonly channel: string,
+  ) {}
+
+  watch(key: string, notify: () => void): RecordWatch {
+    const { subscriber } = this;
+    if (!this.#isSubscribed) subscriber.subscribe(this.channel, { onMessage: (each) => this.#listeners.notify(each) });
+    this.#isSubscribed = true;
+    return {
+      stop: this.#listeners.add(key, notify),
+      get live() {
+        subscriber.verify();
+        return subscriber.isLive;
+      },
+    };
+  }
+}

@@ -1,0 +1,113 @@
+import { LockStoreError } from '../../../core/errors/index.js';
+import type { CallOptions, RedisConnection, TimedReply } from '../client/redis-connection.js';
+import type { RedisNode } from '../client/redis-driver.js';
+import { integerOf, textOf } from '../client/redis-replies.js';
+import type { RedisScript } from '../client/redis-script.js';
+
+/** The number of replicas that must confirm a lock, and the time that they have. */
+export interface WaitReplicas {
+  readonly count: number;
+  /** The timeout of WAIT, in ms. */
+  readonly timeout: number;
+}
+
+/**
+ * Waits for replicas to confirm the writes of a connection.
+ *
+ * WAIT covers only the writes of its own connection, so it would succeed immediately after a reconnect. The
+ * connection's identity must therefore be the same before the script and after WAIT. WAIT also blocks its connection,
+ * so only one runs at a time, and all writes made in the meantime share the next one.
+ *
+ * @see https://redis.io/docs/latest/commands/wait/
+ */
+export class ReplicaConfirmations {
+  /** By connection: the WAIT in flight, and the one that is queued behind it. */
+  readonly #inFlight = new Map<string, Promise<number>>();
+  readonly #next = new Map<string, Promise<number>>();
+  #hasClientInfo = true;
+
+  constructor(
+    private readonly settings: WaitReplicas,
+    private readonly server: RedisConnection,
+  ) {}
+
+  /** Runs a script, and waits for the replicas if `hasWritten` says so. */
+  async run<T>(
+    script: RedisScript<T>,
+    keys: readonly string[],
+    args: readonly string[],
+    hasWritten: (reply: T) => boolean,
+    options?: CallOptions,
+  ): Promise<TimedReply<T>> {
+    const { server } = this;
+    const [key = ''] = keys;
+    await server.ready(key, options);
+    // The script and WAIT go directly to one node, bypassing cluster routing.
+    const node = await server.request(() => server.driver.node(key), key);
+    const before = server.request(() => this.#identityOf(node), key);
+    before.catch(() => undefined);
+    const result = await server.run(script, keys, args, { ...options, node });
+    // Twice the timeout, because this WAIT may be queued behind one that is in flight.
+    const timeout = 2 * this.settings.timeout + server.timeout;
+    if (hasWritten(result.reply)) await server.request(() => this.#confirm(node, before), key, timeout);
+    return result;
+  }
+
+  /**
+   * Rejects unless `count` replicas have confirmed the connection's writes.
+   *
+   * @param before the connection's identity when the script was sent
+   */
+  async #confirm(node: RedisNode, before: Promise<string>): Promise<void> {
+    const { count, timeout } = this.settings;
+    const acknowledged = await this.#enqueue(node, await before);
+    if (acknowledged >= count) return;
+    throw new LockStoreError(
+      `redis at ${this.server.address}: ${acknowledged} of ${count} replicas confirmed the lock within ${timeout} ms (waitReplicas)`,
+    );
+  }
+
+  /**
+   * Identifies a connection by its client ID and the addresses of both ends. Redis 6.0 lacks CLIENT INFO, which the
+   * start-up probe finds out. The ID is unique within one run of a server, so the run ID serves there.
+   */
+  async #identityOf(node: RedisNode): Promise<string> {
+    if (this.#hasClientInfo) {
+      try {
+        const text = textOf(await node.command('CLIENT', 'INFO'));
+        return /^id=\d+ addr=\S+ laddr=\S+/.exec(text)?.[0] ?? text;
+      } catch (error) {
+        if (!/Unknown subcommand or wrong number/.test(String(error))) throw error;
+        this.#hasClientInfo = false;
+      }
+    }
+    const [id, info] = await Promise.all([node.command('CLIENT', 'ID'), node.command('INFO', 'server')]);
+    return `${integerOf(id)} ${/^run_id:\w+/m.exec(textOf(info))?.[0] ?? ''}`;
+  }
+
+  #enqueue(node: RedisNode, connection: string): Promise<number> {
+    const start = (): Promise<number> => {
+      this.#next.delete(connection);
+      const reply = this.#wait(node, connection).finally(() => this.#inFlight.delete(connection));
+      this.#inFlight.set(connection, reply);
+      return reply;
+    };
+    const inFlight = this.#inFlight.get(connection);
+    if (inFlight === undefined) return this.#next.get(connection) ?? start();
+    const next = this.#next.get(connection) ?? inFlight.then(start, start);
+    this.#next.set(connection, next);
+    return next;
+  }
+
+  async #wait(node: RedisNode, connection: string): Promise<number> {
+    const { count, timeout } = this.settings;
+    const [acknowledged, after] = await Promise.all([
+      node.command('WAIT', String(count), String(Math.ceil(timeout))),
+      this.#identityOf(node),
+    ]);
+    if (after === connection) return integerOf(acknowledged);
+    throw new LockStoreError(
+      `redis at ${this.server.address}: the connection was lost before replicas confirmed the lock`,
+    );
+  }
+}

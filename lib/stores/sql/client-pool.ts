@@ -1,0 +1,338 @@
+import { Socket } from 'node:net';
+import { isPromise } from 'node:util/types';
+import { LockStoreError } from '../../core/errors/index.js';
+import { WaitGroup } from '../../utils/wait-group.js';
+import { clearDeadline, setDeadline, within, type Expirable } from '../common/deadline.js';
+import { ConnectionSlots } from './connection-slots.js';
+import { connectListeners, type ConnectHooks } from './pool-template.js';
+import type { Lender, PooledClient, PooledConnection } from './pooled-connection.js';
+import { Reaper } from './reaper.js';
+import {
+  NotPrimaryError,
+  type Priority,
+  type RunSql,
+  type SessionId,
+  type SqlPool,
+  type StatementLimits,
+  type Turn,
+} from './sql-connection.js';
+
+/** How long an idle connection has to reply when it is verified. A false alarm costs only a new connection. */
+const VERIFY_TIMEOUT_MS = 2_000;
+
+/** Sessions, the listener and the start-up need few connections, and must not wait behind a backlog of calls. */
+const DEFAULT_TURN: Turn = { priority: 'release' };
+
+export interface PoolSettings extends StatementLimits {
+  /** Host, port and database, for messages. */
+  readonly address: string;
+  /** The size of the driver's pool. */
+  readonly poolSize: number;
+}
+
+/** A caller that waits for the driver's pool. */
+interface Checkout extends Expirable {
+  readonly reject: (error: unknown) => void;
+}
+
+/**
+ * Manages the store's own connection pool, which is created on first use.
+ *
+ * However its statements fail, the server has at most `poolSize + 1` of its sessions. Each connection takes one of `poolSize` slots. If it is closed while a
+ * statement runs, its slot stays taken until the {@link Reaper} has terminated the session, over the one further connection.
+ */
+export abstract class ClientPool<
+  Pool,
+  Client extends PooledClient,
+  Connection extends PooledConnection<Client>,
+> implements SqlPool {
+  readonly address: string;
+  protected pool: Pool | undefined;
+  readonly #limits: StatementLimits;
+  /** The product and its address, for messages. */
+  readonly #server: string;
+  readonly #slots: ConnectionSlots;
+  readonly #reaper = new Reaper({
+    terminate: (sessions) => this.#terminate(sessions),
+    onUnreachable: (error) => this.#onUnreachable(error),
+    isAwaited: () => this.#slots.hasWaiters,
+  });
+  /** The discarded connections whose sessions may still exist. */
+  readonly #terminations = new Set<Promise<void>>();
+  /** The connections that are checked out, or whose sessions are being terminated. */
+  readonly #inUse = new WaitGroup();
+  /** Tracked here because a closing pool may never call back. */
+  readonly #checkouts = new Set<Checkout>();
+  /** The sessions of the clients that have been prepared; `undefined` where the server does not identify them. */
+  readonly #sessions = new WeakMap<Client, SessionId | undefined>();
+  /** The connect listeners of the application, as they run for each new client. */
+  readonly #listeners = new WeakMap<Client, Promise<unknown>>();
+  /** The open sockets, including those that the driver has ended and the server has not. */
+  readonly #sockets = new Set<Socket>();
+  #creating: Promise<Pool> | undefined;
+  #closed = false;
+
+  constructor(product: string, settings: PoolSettings) {
+    const { address, poolSize } = settings;
+    this.address = address;
+    this.#limits = settings;
+    this.#server = `${product} at ${address}`;
+    this.#slots = new ConnectionSlots(poolSize, (timeout) => this.#exhaustedError(timeout));
+  }
+
+  protected abstract create(): Promise<Pool>;
+  protected abstract end(pool: Pool): Promise<void>;
+  /** Checks out a client. `done` may be called more than once. */
+  protected abstract checkOut(pool: Pool, done: (error: unknown, client?: Client) => void): void;
+  /** Wraps a client. Called in the same tick as the checkout. */
+  protected abstract open(client: Client, lender: Lender): Connection;
+  /** Returns the socket of a client, if the driver exposes it. */
+  protected abstract socketOf(client: Client): unknown;
+  /** The number of connections that the pool would hand out at once. */
+  protected abstract idleCount(pool: Pool): number;
+  /** Whether an error of the driver says that the server, or the session, is read-only. */
+  protected abstract isReadOnlyError(error: unknown): boolean;
+  /** Asks the server for the identity of a new client's session. */
+  protected abstract identify(run: RunSql, client: Client): Promise<SessionId>;
+  /** Terminates sessions, and returns those that still exist. */
+  protected abstract terminate(run: RunSql, sessions: readonly SessionId[]): Promise<readonly SessionId[]>;
+
+  async connect(timeout: number, turn = DEFAULT_TURN): Promise<Connection> {
+    const pool = this.pool ?? (await this.#ensurePool());
+    const { priority, isPatient } = turn;
+    let end = performance.now() + timeout;
+    const left = (): number => Math.max(0, end - performance.now());
+    for (;;) {
+      if (this.#isClosed()) throw this.#closedError();
+      if (!this.#slots.tryTake(priority)) {
+        this.#reaper.retry();
+        await this.#slots.wait(turn, timeout);
+        if (isPatient) end = performance.now() + timeout;
+      }
+      const connection = await this.#checkOut(pool, this.#lender(priority), timeout, left());
+      if (!this.#sessions.has(connection.client)) await this.#prepare(connection, left);
+      if (this.#isClosed()) connection.release();
+      if (!connection.isEnded) return connection;
+      // The connection ended right after checkout; the next one may be healthy.
+      if (left() === 0) throw this.#timeoutError(timeout);
+    }
+  }
+
+  async terminated(): Promise<void> {
+    if (this.#terminations.size === 0) return;
+    await within(Promise.all(this.#terminations), this.#limits.commandTimeout, 'the termination of a session');
+  }
+
+  isReadOnly(error: unknown): boolean {
+    return error instanceof NotPrimaryError || this.isReadOnlyError(error);
+  }
+
+  async close(): Promise<void> {
+    this.#closed = true;
+    this.#slots.rejectWaiters(this.#closedError());
+    this.#reaper.retry();
+    // A statement in flight may yet time out, and its session would outlive the process.
+    await within(this.#inUse.idle(), 2 * this.#limits.commandTimeout, 'closing').catch(() => undefined);
+    this.#reaper.stop();
+    for (const checkout of this.#checkouts) this.#giveUp(checkout, this.#closedError());
+    const pool = await this.#creating?.catch(() => undefined);
+    if (pool) await this.end(pool);
+    // The drivers only half-close their sockets, so a stalled server would keep the process alive.
+    for (const socket of this.#sockets) socket.unref();
+  }
+
+  /** Registers a new client of the store's pool, and runs the listeners that the application's pool has for `event` on it. */
+  protected initialize(client: Client, hooks: ConnectHooks, event: string): void {
+    const socket = this.socketOf(client);
+    if (socket instanceof Socket) this.#sockets.add(socket.once('close', () => this.#sockets.delete(socket)));
+    const running = connectListeners(hooks, event).map(async (listener) => {
+      const result = listener.call(hooks.template, client);
+      // Not any thenable: the query object of mysql2 has a then() that throws.
+      if (isPromise(result)) await result;
+    });
+    if (running.length === 0) return;
+    const done = Promise.all(running);
+    // Reported to the caller that takes the client.
+    done.catch(() => undefined);
+    this.#listeners.set(client, done);
+  }
+
+  #isClosed(): boolean {
+    return this.#closed;
+  }
+
+  #ensurePool(): Promise<Pool> {
+    if (this.#closed) return Promise.reject(this.#closedError());
+    this.#creating ??= this.create().then(
+      (pool) => (this.pool = pool),
+      (error: unknown) => {
+        this.#creating = undefined;
+        throw error;
+      },
+    );
+    return this.#creating;
+  }
+
+  /** Returns the lender of a connection that has a slot. */
+  #lender(priority: Priority): Lender {
+    return {
+      onFailure: () => this.#verifyIdle(),
+      onReleased: (hasReplied) => this.#slots.free(priority, hasReplied),
+      onDiscarded: (closed, session) => {
+        const termination = closed
+          .then(() => session && this.#reaper.reap(session))
+          .then(() => {
+            this.#terminations.delete(termination);
+            this.#slots.free(priority, false);
+          });
+        this.#terminations.add(termination);
+        return termination;
+      },
+    };
+  }
+
+  /**
+   * Checks out a client. Unless that succeeds, the slot is freed when the driver has given up too.
+   *
+   * @param left the remainder of `timeout`, in ms
+   */
+  #checkOut(pool: Pool, lender: Lender, timeout: number, left = timeout): Promise<Connection> {
+    return new Promise((resolve, reject) => {
+      const onLate = (): void => this.#giveUp(checkout, this.#timeoutError(timeout));
+      const checkout: Checkout = { dueAt: Infinity, slot: 0, onLate, reject };
+      let isCalled = false;
+      this.#checkouts.add(checkout);
+      setDeadline(checkout, left);
+      const done = (error: unknown, client?: Client): void => {
+        // A wrapper may both call back and return a promise.
+        if (isCalled) return;
+        isCalled = true;
+        clearDeadline(checkout);
+        if (this.#checkouts.delete(checkout) && client !== undefined) {
+          const connection = this.open(client, this.#counted(lender));
+          connection.session = this.#sessions.get(client);
+          resolve(connection);
+          return;
+        }
+        client?.release();
+        lender.onReleased(false);
+        reject(error);
+      };
+      try {
+        this.checkOut(pool, done);
+      } catch (error) {
+        done(error);
+      }
+    });
+  }
+
+  /** Counts a connection as in use until it is released, or its session has ended. */
+  #counted(lender: Lender): Lender {
+    this.#inUse.add();
+    return {
+      onFailure: () => lender.onFailure(),
+      onReleased: (hasReplied) => {
+        lender.onReleased(hasReplied);
+        this.#inUse.done();
+      },
+      onDiscarded: (closed, session) => lender.onDiscarded(closed, session).then(() => this.#inUse.done()),
+    };
+  }
+
+  #giveUp(checkout: Checkout, error: LockStoreError): void {
+    this.#checkouts.delete(checkout);
+    clearDeadline(checkout);
+    checkout.reject(error);
+  }
+
+  /**
+   * Waits for the connect listeners, which may select the schema or the role, and identifies the session. Destroys the connection if a
+   * listener fails.
+   *
+   * @param left returns the remaining time, in ms
+   */
+  async #prepare(connection: Connection, left: () => number): Promise<void> {
+    const { client } = connection;
+    const listeners = this.#listeners.get(client);
+    try {
+      if (listeners && !connection.isEnded) await within(listeners, left(), 'a connect listener of the pool');
+    } catch (error) {
+      connection.destroy();
+      throw error;
+    }
+    try {
+      connection.session = await this.identify(this.#runOn(connection), client);
+    } catch (error) {
+      if (connection.isEnded && error instanceof LockStoreError) throw error;
+      // Otherwise the caller tries another connection, or this is a proxy that does not know the statement.
+    }
+    this.#sessions.set(client, connection.session);
+  }
+
+  #runOn(connection: Connection): RunSql {
+    return (text, params) => connection.query(text, params, this.#limits.commandTimeout);
+  }
+
+  /** Runs without a slot. The driver's pool has room, because it no longer counts the connections of these sessions. */
+  async #terminate(sessions: readonly SessionId[]): Promise<readonly SessionId[]> {
+    const { connectTimeout } = this.#limits;
+    // These statements never wait, so their session ends with its socket.
+    const lender: Lender = { onFailure: () => undefined, onReleased: () => undefined, onDiscarded: (closed) => closed };
+    const connection = await this.#checkOut(this.pool as Pool, lender, connectTimeout);
+    if (!this.#sessions.has(connection.client)) await this.#prepare(connection, () => connectTimeout);
+    try {
+      return await this.terminate(this.#runOn(connection), sessions);
+    } catch (error) {
+      if (connection.isEnded) throw error;
+      // The server has refused. Waiting for these sessions would take their slots out of use.
+      return [];
+    } finally {
+      connection.release();
+    }
+  }
+
+  #onUnreachable(error: unknown): void {
+    if (this.#closed) this.#reaper.stop();
+    // No slot can become free, so callers learn the reason now instead of timing out.
+    else if (this.#reaper.size === this.#slots.size) this.#slots.rejectWaiters(error);
+  }
+
+  /**
+   * Takes all idle connections out of the pool at once, and returns those that reply and lead to the primary.
+   *
+   * A failover or a NAT gateway breaks all connections together, and finding that out with one call each would outlast
+   * a lease. The next call need not wait for the result, because the connection that failed leaves room for a new one.
+   */
+  #verifyIdle(): void {
+    const { pool } = this;
+    if (pool === undefined || this.#closed) return;
+    for (let left = this.idleCount(pool); left > 0 && this.#slots.tryTake('call'); left -= 1) {
+      this.#verifyOne(pool).catch(() => undefined);
+    }
+  }
+
+  async #verifyOne(pool: Pool): Promise<void> {
+    const lender = { ...this.#lender('call'), onFailure: () => undefined };
+    const connection = await this.#checkOut(pool, lender, VERIFY_TIMEOUT_MS);
+    try {
+      await connection.verifyPrimary(VERIFY_TIMEOUT_MS);
+    } finally {
+      connection.release();
+    }
+  }
+
+  #timeoutError(timeout: number): LockStoreError {
+    return new LockStoreError(`no connection to ${this.#server} within ${Math.round(timeout)} ms`);
+  }
+
+  #exhaustedError(timeout: number): LockStoreError {
+    return new LockStoreError(
+      `all ${this.#slots.size} connections of the store to ${this.#server} are in use, or still connecting: ` +
+        `none became free within ${Math.round(timeout)} ms`,
+    );
+  }
+
+  #closedError(): LockStoreError {
+    return new LockStoreError(`the connections to ${this.address} were closed`, { retryable: false });
+  }
+}

@@ -1,0 +1,118 @@
+import { LockStoreError } from '../../../core/errors/index.js';
+import { MYSQL_PLAIN } from '../../../sql/plain-results.js';
+import { notUnderstood, readBigint, readNumber, readRows } from '../../../sql/read-value.js';
+import { PooledConnection, type Lender } from '../pooled-connection.js';
+import type { SqlResult } from '../sql-connection.js';
+import type { CoreConnection, MysqlReply } from './mysql-client.js';
+import { isNotPrepared, isReadOnly, isSocketError } from './mysql-errors.js';
+import { IS_READ_ONLY } from './primary.js';
+
+// Server status flags. mysql2 exposes them for every reply except a result set.
+const IN_TRANSACTION = 1;
+const AUTOCOMMIT = 2;
+const QUERY = /^\s*(SELECT|SHOW)\b/;
+/** Statements that would commit an open transaction, or fail in it. */
+const COMMITTING = /^\s*(START|CREATE|SET TRANSACTION)\b/;
+
+/** A connection that is checked out of a mysql2 pool. */
+export class MysqlConnection extends PooledConnection<CoreConnection, MysqlReply> {
+  protected readonly isReadOnly = isReadOnly;
+  protected readonly isSocketError = isSocketError;
+  protected readonly readOnlyQuery = `SELECT ${IS_READ_ONLY} AS read_only`;
+  /**
+   * Whether the session is known to be in autocommit mode. Server defaults or a connection listener can disable that.
+   */
+  #clean = false;
+
+  constructor(
+    core: CoreConnection,
+    private readonly address: string,
+    lender: Lender,
+    /** The statements to prepare. Cleared permanently if the server or a proxy rejects prepared statements. */
+    private readonly prepared: Set<string>,
+  ) {
+    super(core, `mysql at ${address}`, lender);
+  }
+
+  override async query(text: string, params: readonly unknown[], timeout: number): Promise<SqlResult> {
+    if (!this.#clean && COMMITTING.test(text)) await super.query('DO 0', [], timeout);
+    return super.query(text, params, timeout);
+  }
+
+  protected send(text: string, params: readonly unknown[], done: (error: unknown, reply?: MysqlReply) => void): void {
+    const query = (): unknown => this.client.query({ ...MYSQL_PLAIN, sql: inlined(text, params) }, done);
+    if (!this.prepared.has(text)) {
+      query();
+      return;
+    }
+    this.client.execute({ ...MYSQL_PLAIN, sql: text, values: params.map(portable) }, (error, reply) => {
+      if (!isNotPrepared(error)) {
+        done(error, reply);
+        return;
+      }
+      this.prepared.clear();
+      query();
+    });
+  }
+
+  protected async discard(): Promise<void> {
+    this.client.destroy();
+    // destroy() only half-closes the socket, which would stay open for minutes if the server is unreachable.
+    this.client.stream?.destroy?.();
+  }
+
+  protected read(reply: MysqlReply, text: string): SqlResult {
+    const { serverStatus } = Object(reply) as { serverStatus?: number };
+    // Only the first status is checked: later transactions are opened by the store itself.
+    if (!this.#clean && serverStatus !== undefined) this.#requireClean(serverStatus);
+    return readReply(reply, QUERY.test(text));
+  }
+
+  // Without autocommit, a lease would never become visible to other processes.
+  #requireClean(serverStatus: number): void {
+    this.#clean = (serverStatus & (IN_TRANSACTION | AUTOCOMMIT)) === AUTOCOMMIT;
+    if (this.#clean) return;
+    this.destroy();
+    throw new LockStoreError(
+      `mysql at ${this.address}: a new connection is within a transaction, or has autocommit off. ` +
+        "Switch autocommit on, on the server and in the pool's connection listeners, or pass connection instead of pool",
+    );
+  }
+}
+
+/**
+ * @param isQuery whether the statement returns rows
+ * @throws LockStoreError when the reply does not match the kind of statement
+ */
+function readReply(reply: MysqlReply, isQuery: boolean): SqlResult {
+  if (isQuery) return { rows: readRows(reply), changes: 0 };
+  if (Array.isArray(reply)) throw notUnderstood(reply, 'affectedRows');
+  const { affectedRows, insertId } = Object(reply) as { affectedRows?: unknown; insertId?: unknown };
+  return {
+    rows: [],
+    changes: readNumber(affectedRows, 'affectedRows'),
+    insertId: readBigint(insertId, 'insertId'),
+  };
+}
+
+const PLAIN_TEXT = /^[\w.-]*$/;
+
+/**
+ * Converts a string with special characters to bytes, so that it means the same in every character set and SQL mode.
+ * mysql2 would escape it with backslashes, which the mode NO_BACKSLASH_ESCAPES treats as literal characters.
+ */
+function portable(value: unknown): unknown {
+  return typeof value === 'string' && !PLAIN_TEXT.test(value) ? Buffer.from(value, 'utf8') : value;
+}
+
+/** Inlines the values into a statement. mysql2's formatting is avoided because `queryFormat` may have replaced it. */
+function inlined(text: string, values: readonly unknown[]): string {
+  let next = 0;
+  return text.replaceAll('?', () => literal(values[next++]));
+}
+
+function literal(value: unknown): string {
+  const given = portable(value);
+  if (Buffer.isBuffer(given)) return `X'${given.toString('hex')}'`;
+  return typeof given === 'string' ? `'${given}'` : String(given);
+}

@@ -1,0 +1,102 @@
+import { isLockError, LockStoreError, type LockError } from '../../../core/errors/index.js';
+import { NotPrimaryError } from '../sql-connection.js';
+
+/** Deadlock, lock wait timeout and snapshot conflict. The statement was rolled back, and can be retried. */
+const CONFLICTS = new Set([1213, 1205, 1020]);
+
+// A retry cannot succeed until the configuration or the privileges change.
+const PERMANENT = new Set([
+  1044, 1045, 1046, 1049, 1054, 1064, 1103, 1142, 1143, 1146, 1227, 1251, 1290, 1364, 1406, 1524, 1698, 1820, 1862,
+  3118, 3159, 4151,
+]);
+// Not HANDSHAKE_SSL_ERROR: mysql2 also reports it for a connection that drops during the TLS handshake.
+const PERMANENT_CODES = new Set(['HANDSHAKE_NO_SSL_SUPPORT', 'AUTH_SWITCH_PLUGIN_ERROR']);
+
+/**
+ * Whether the server or the session is read-only, as during a failover. Error 1290 also reports other server options.
+ */
+export function isReadOnly(error: unknown): boolean {
+  const number = errorNumber(error);
+  if (number === 1792 || number === 1836 || isRefusedByGuard(error)) return true;
+  return number === 1290 && /read[- _]only/i.test(textOf(error));
+}
+
+/** Whether the error is the overflow of `ON_PRIMARY`. */
+function isRefusedByGuard(error: unknown): boolean {
+  return errorNumber(error) === 1690 && (error as Error).message.includes('read_only');
+}
+
+/**
+ * Returns the server's error number, or 0. See
+ * https://dev.mysql.com/doc/mysql-errors/8.0/en/server-error-reference.html
+ */
+export function errorNumber(error: unknown): number {
+  const { errno } = Object(error) as { errno?: unknown };
+  // Node's system errors have negative numbers.
+  return typeof errno === 'number' && errno > 0 ? errno : 0;
+}
+
+/** Whether mysql2 has given up the connection. */
+export function isSocketError(error: unknown): boolean {
+  return (Object(error) as { fatal?: unknown }).fatal === true;
+}
+
+export function isConflict(error: unknown): boolean {
+  return CONFLICTS.has(errorNumber(error));
+}
+
+/** Whether the server (`max_prepared_stmt_count`) or a proxy rejected a prepared statement before executing it. */
+export function isNotPrepared(error: unknown): boolean {
+  return [1461, 1295, 1243].includes(errorNumber(error));
+}
+
+/** The errors for a server shutdown, a killed session and an exceeded `wait_timeout`. */
+const ENDED = new Set([1053, 1079, 1927, 3168, 4031]);
+
+/**
+ * Whether the error means that the server terminated the session. `PROTOCOL_CONNECTION_LOST` does not: over TLS, mysql2
+ * reports it for any closed socket.
+ */
+export function endedByServer(error: unknown): boolean {
+  return ENDED.has(errorNumber(error));
+}
+
+/** Converts a mysql2 error to a `LockError` that says whether a retry can help. */
+export function toLockError(error: unknown, address: string): LockError {
+  if (isLockError(error)) return error;
+  const number = errorNumber(error);
+  const code = (Object(error) as { code?: unknown }).code;
+  const permanent =
+    (PERMANENT.has(number) && !isReadOnly(error)) || (typeof code === 'string' && PERMANENT_CODES.has(code));
+  return new LockStoreError(`mysql at ${address}: ${textOf(error)}${hintOf(error)}`, {
+    cause: clean(error),
+    retryable: !permanent,
+  });
+}
+
+/** Returns a copy that is safe to log. mysql2's error contains the statement with its values. */
+function clean(error: unknown): Error {
+  const copy: Error & { code?: unknown; errno?: unknown } = new Error(textOf(error));
+  const { code, errno } = Object(error) as { code?: unknown; errno?: unknown };
+  if (code !== undefined) copy.code = code;
+  if (errno !== undefined) copy.errno = errno;
+  return copy;
+}
+
+function textOf(error: unknown): string {
+  if (isRefusedByGuard(error)) return new NotPrimaryError().message;
+  if (error instanceof AggregateError && !error.message) return error.errors.map(textOf).join('; ');
+  if (error instanceof Error) return error.message || (error as NodeJS.ErrnoException).code || error.name;
+  return String(error);
+}
+
+function hintOf(error: unknown): string {
+  const number = errorNumber(error);
+  if (number === 1792)
+    return '. The session is read-only (transaction_read_only), as on a replica: connect to the primary';
+  if (isReadOnly(error) && !isRefusedByGuard(error)) return '. This server is read-only: connect to the primary';
+  if (number === 1524) return '. Check the user name first: MySQL 8.4 also says this for an unknown user';
+  if (number === 3058) return '. GET_LOCK() detected a deadlock: the lock was not acquired';
+  if (number === 1213) return '. The server detected a deadlock: the lock was not acquired';
+  return '';
+}

@@ -1,0 +1,64 @@
+import { duplicable, type RecordStore } from '../../../core/contract/index.js';
+import { DEFAULT_TABLES } from '../../../sql/table-names.js';
+import type { SqlResult } from '../sql-connection.js';
+import { SqlRecords, type RecordStatements } from '../sql-records.js';
+import { statement } from '../statement.js';
+import { MysqlDriver } from './mysql-driver.js';
+import { isConflict, toLockError } from './mysql-errors.js';
+import { readMysqlOptions, type MysqlStoreOptions } from './mysql-options.js';
+import { MysqlSetup } from './mysql-setup.js';
+import { NOW } from './mysql-time.js';
+import { ON_PRIMARY } from './primary.js';
+import { text } from './table-sql.js';
+
+/** The options of {@link mysqlRecords}. */
+export type MysqlRecordsOptions = Pick<
+  MysqlStoreOptions,
+  'pool' | 'connection' | 'table' | 'createTable' | 'commandTimeout' | 'connectTimeout' | 'maxConnections'
+>;
+
+const LATER = `${NOW} + INTERVAL @ttl * 1000 MICROSECOND`;
+const sql = (source: string) => statement('question', source);
+
+/**
+ * Creates a store for idempotency records in a MySQL or MariaDB table.
+ *
+ * @param options the same as for `mysqlStore()`; `table` defaults to `'idempotency_record'`
+ * @throws LockOptionsError when an option is missing, unknown or out of range
+ */
+export function mysqlRecords(options: MysqlRecordsOptions): RecordStore {
+  return duplicable(() => createRecords(options));
+}
+
+function createRecords(options: MysqlRecordsOptions): RecordStore {
+  const settings = readMysqlOptions({ table: DEFAULT_TABLES.records, ...options }, 'mysqlRecords');
+  const pool = new MysqlDriver(settings);
+  const setup = new MysqlSetup(settings, pool, 'records');
+  return new SqlRecords({ name: 'mysql', pool, setup, statements, isConflict, toLockError }, settings);
+}
+
+function statements(table: string): RecordStatements {
+  const live = `${ON_PRIMARY} AND id = @id AND owner = @owner AND expires_at > ${NOW}`;
+  // Assignments run from left to right, so `expires_at`, which the others test, comes last. A nonzero insert id means
+  // that the row was live.
+  const renewed = ['owner', 'fingerprint', 'response', 'expires_at'].map(
+    (column) => `${column} = IF(expires_at <= ${NOW}, VALUES(${column}), ${column})`,
+  );
+  const key = `lock_key = IF(expires_at <= ${NOW}, VALUES(lock_key), IF(LAST_INSERT_ID(1), lock_key, lock_key))`;
+  return {
+    read: sql(
+      `SELECT owner, fingerprint, response FROM ${table} WHERE ${ON_PRIMARY} AND id = @id AND expires_at > ${NOW}`,
+    ),
+    take: sql(`
+      INSERT INTO ${table} (id, lock_key, owner, fingerprint, response, expires_at)
+      VALUES (IF(${ON_PRIMARY}, @id, NULL), ${text('@key', 1_000)}, @owner, @fingerprint, NULL, ${LATER})
+      ON DUPLICATE KEY UPDATE ${[key, ...renewed].join(', ')}`),
+    hasTaken: ({ insertId }: SqlResult) => insertId === 0n,
+    complete: sql(
+      `UPDATE ${table} SET owner = NULL, response = ${text('@response')}, expires_at = ${LATER} WHERE ${live}`,
+    ),
+    release: sql(`DELETE FROM ${table} WHERE ${live}`),
+    extend: sql(`UPDATE ${table} SET expires_at = ${LATER} WHERE ${live}`),
+    sweep: sql(`DELETE FROM ${table} WHERE ${ON_PRIMARY} AND expires_at <= ${NOW} LIMIT @limit`),
+  };
+}

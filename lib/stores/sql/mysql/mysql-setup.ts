@@ -1,0 +1,77 @@
+import { LockOptionsError } from '../../../core/errors/index.js';
+import { readNumber, readText, unlessNull } from '../../../sql/read-value.js';
+import { mysqlDdl } from '../../../sql/tables/mysql-ddl.js';
+import type { RunSql } from '../sql-connection.js';
+import { TableSetup, type Location } from '../table-setup.js';
+import type { MysqlDriver } from './mysql-driver.js';
+import type { MysqlSettings } from './mysql-options.js';
+
+/** Locates the database of the tables once, because the selected database may differ between connections. */
+export class MysqlSetup extends TableSetup<MysqlSettings> {
+  constructor(
+    settings: MysqlSettings,
+    private readonly driver: MysqlDriver,
+    feature: 'locks' | 'records' = 'locks',
+  ) {
+    super('mysql', mysqlDdl, settings, feature);
+  }
+
+  /** An SQL expression for the database and table name, which prefixes the names of named locks. */
+  get namespace(): string {
+    // A hexadecimal literal means the same in every character set.
+    return `CONVERT(X'${Buffer.from(`${this.schema}.${this.settings.tables.lock}.`).toString('hex')}' USING utf8mb4)`;
+  }
+
+  /** @throws LockOptionsError when the server is too old, or no database is selected */
+  protected async locate(run: RunSql): Promise<Location> {
+    // The reply shows whether the session is in a transaction, which a CREATE would commit.
+    await run('DO 0', []);
+    const { rows } = await run('SELECT VERSION() AS version, CURRENT_USER() AS account', []);
+    requireSupportedVersion(readText(rows[0]?.['version'], 'version'), this.settings.address, this.place);
+    const schema = await findDatabase(run, this.driver.database, this.place);
+    return { schema, role: readText(rows[0]?.['account'], 'account') };
+  }
+}
+
+/**
+ * @param version the result of `VERSION()`
+ * @throws LockOptionsError if the server is older than MySQL 8.0 or MariaDB 10.6
+ */
+export function requireSupportedVersion(version: string, address: string, place: string): void {
+  const [product, minMajor, minMinor] = version.includes('MariaDB')
+    ? (['MariaDB', 10, 6] as const)
+    : (['MySQL', 8, 0] as const);
+  const [major = 0, minor = 0] = version.split('.').map((part) => Number.parseInt(part, 10));
+  if (major > minMajor || (major === minMajor && minor >= minMinor)) return;
+  throw new LockOptionsError(
+    `${place}: the server at ${address} has version ${version}, which lacks SELECT … FOR UPDATE SKIP LOCKED. ` +
+      `Upgrade to ${product} ${minMajor}.${minMinor} or later, or use another store.`,
+  );
+}
+
+// Parameter markers, and whitespace that `statement()` would collapse.
+const UNSAFE_NAME = /[?@]|\s\s|[^\S ]/;
+
+/**
+ * Returns the database that contains the tables.
+ *
+ * @param configured the database in the pool's configuration, if any
+ * @throws LockOptionsError when no database is selected
+ */
+export async function findDatabase(run: RunSql, configured: string | undefined, place: string): Promise<string> {
+  const { rows } = await run('SELECT DATABASE() AS selected, @@lower_case_table_names AS folds', []);
+  const { selected, folds } = rows[0] ?? {};
+  const found = configured ?? unlessNull(selected, 'selected', readText);
+  if (found === undefined) {
+    throw new LockOptionsError(
+      `${place}: no database is selected. Add /database to the connection URL: mysql://user:password@host:3306/database, ` +
+        'or set the option database of the pool.',
+    );
+  }
+  // The name is hashed into named locks, so all spellings of a case-insensitive name must be normalized.
+  const database = readNumber(folds, 'folds') === 0 ? found : found.toLowerCase();
+  if (!UNSAFE_NAME.test(database)) return database;
+  throw new LockOptionsError(
+    `${place}: the database is called '${database}', but its name must not contain ?, @ or consecutive spaces. Use another database.`,
+  );
+}

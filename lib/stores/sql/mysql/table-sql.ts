@@ -1,0 +1,151 @@
+import type { LockTables } from '../../../sql/table-names.js';
+import { bind, statement, type Statement } from '../statement.js';
+import type { TableStatements } from '../table/table-dialect.js';
+import { deleteUnlocked } from './delete-unlocked.js';
+import { CLOCK, EPOCH, milliseconds, NOW } from './mysql-time.js';
+import { ON_PRIMARY } from './primary.js';
+import { TOKEN_ROWS } from './tokens.js';
+
+/** Returns an SQL expression that decodes bytes as UTF-8 and truncates them to `length` characters. */
+export const text = (value: string, length = 16_000_000): string => `LEFT(CONVERT(${value} USING utf8mb4), ${length})`;
+
+/** Returns an SQL expression for the current time plus `milliseconds`. */
+const later = (milliseconds: string): string => `${NOW} + INTERVAL ${milliseconds} * 1000 MICROSECOND`;
+
+const sql = (source: string): Statement => statement('question', source);
+
+/** Returns one `?` placeholder per value, separated by commas. */
+export const placeholders = (values: readonly unknown[]): string => values.map(() => '?').join(', ');
+
+/** Builds the {@link TableStatements} in SQL that both MySQL and MariaDB accept. */
+export function tableStatements(tables: LockTables): TableStatements {
+  const { lock, waiter, fence } = tables;
+  const ownTicket = `(SELECT own.ticket FROM ${waiter} AS own WHERE own.owner = @owner)`;
+  // An owner without a ticket ranks behind all existing tickets.
+  const nobodyAhead = (blocks: string): string => `NOT EXISTS (
+    SELECT 1 FROM ${waiter} AS queued WHERE queued.id = @id AND queued.expires_at > ${NOW} AND ${blocks}
+  )`;
+  const aheadOfOwn = `queued.ticket < COALESCE(${ownTicket}, 18446744073709551615)`;
+  /** Selects the live holders of the keys that match `condition`. */
+  const inspection = (condition: string): string => `
+      SELECT held.lock_key AS \`key\`, held.owner, held.label, held.fence, ${milliseconds('held.acquired_at', NOW)} AS age,
+        ${milliseconds(NOW, 'held.expires_at')} AS remaining, ${CLOCK} DIV 1000 AS now, (
+          SELECT COUNT(*) FROM ${waiter} AS queued WHERE queued.id = held.id AND queued.expires_at > ${NOW}
+        ) AS waiters
+      FROM ${lock} AS held WHERE ${ON_PRIMARY} AND ${condition} AND held.expires_at > ${NOW}`;
+  // Twice a ticket's lifetime, so that not every ticket renewal has to write this row.
+  const announceQueue = sql(
+    `INSERT INTO ${fence} (id, queued_until) VALUES (1, ${later('2 * @life')})
+    ON DUPLICATE KEY UPDATE queued_until = IF(queued_until < ${later('@life')}, VALUES(queued_until), queued_until)`,
+  );
+  // Skips the tokens that the swap hands out besides the last one.
+  const tokenFloor = `GREATEST(${TOKEN_ROWS.floor}, held.fence) + @tokens - 1`;
+  return {
+    // Cheaper than reading the tickets. MAX() avoids a primary key lookup, for which MariaDB would lock that row before
+    // the key's row.
+    claimUnlessQueues: claim(tables, `COALESCE((SELECT MAX(queued_until) FROM ${fence}) < ${NOW}, TRUE)`),
+    claim: claim(tables, nobodyAhead('queued.owner <> @owner')),
+    claimInTurn: claim(tables, nobodyAhead(aheadOfOwn)),
+    claimPastQueue: claim(tables, 'TRUE', text('@label')),
+    // The SELECT locks the existing row, so this INSERT always updates it.
+    replace: sql(`
+      INSERT INTO ${lock} (id, fence, lock_key, label, owner, acquired_at, expires_at)
+      SELECT @id, IF(steps.step = 1, ${tokenFloor}, ${TOKEN_ROWS.next}), '', ${text('@label')}, @next, ${NOW}, ${later('@ttl')}
+      FROM ${lock} AS held JOIN (SELECT 1 AS step UNION ALL SELECT 2) AS steps
+      WHERE ${ON_PRIMARY} AND held.id = @id AND held.owner = @owner AND held.expires_at > ${NOW}
+      ORDER BY steps.step
+      FOR UPDATE
+      ON DUPLICATE KEY UPDATE fence = LAST_INSERT_ID(VALUES(fence)), label = VALUES(label), owner = VALUES(owner),
+        expires_at = VALUES(expires_at)`),
+
+    readState: sql(`
+      SELECT ${CLOCK} DIV 1000 AS now, held.owner, held.label, ${milliseconds(NOW, 'held.expires_at')} AS remaining, (
+        SELECT COUNT(*) FROM ${waiter} AS queued
+        WHERE queued.id = @id AND queued.expires_at > ${NOW} AND ${aheadOfOwn}
+      ) AS ahead, (
+        SELECT ${milliseconds(NOW, 'mine.expires_at')} FROM ${waiter} AS mine
+        WHERE mine.owner = @owner AND mine.expires_at > ${NOW}
+      ) AS ticket
+      FROM (SELECT 1) AS one LEFT JOIN ${lock} AS held ON held.id = @id AND held.expires_at > ${NOW}
+      WHERE ${ON_PRIMARY}`),
+
+    snapshot: sql(`
+      SELECT 0 AS ticket, ${CLOCK} DIV 1000 AS now, held.owner, held.label,
+        ${milliseconds(NOW, 'held.expires_at')} AS remaining, NULL AS holder_limit
+      FROM (SELECT 1) AS one LEFT JOIN ${lock} AS held ON held.id = @id AND held.expires_at > ${NOW}
+      WHERE ${ON_PRIMARY}
+      UNION ALL
+      SELECT ticket, NULL, owner, NULL, ${milliseconds(NOW, 'expires_at')}, holder_limit
+      FROM ${waiter} WHERE ${ON_PRIMARY} AND id = @id AND expires_at > ${NOW}
+      ORDER BY ticket`),
+
+    enqueue: (id, tickets, life) => [
+      // First, so that no claim misses a ticket.
+      bind(announceQueue, { life }),
+      {
+        text:
+          `INSERT INTO ${waiter} (id, owner, holder_limit, expires_at) ` +
+          `VALUES ${tickets.map(() => `(?, ?, ?, ${later('?')})`).join(', ')} ` +
+          'ON DUPLICATE KEY UPDATE expires_at = VALUES(expires_at)',
+        params: tickets.flatMap(({ owner, limit }) => [id, owner, limit, life]),
+      },
+    ],
+    dequeue: (_id, owners) => ({
+      text: `DELETE FROM ${waiter} WHERE owner IN (${placeholders(owners)})`,
+      params: owners,
+    }),
+    claimDequeues: false,
+
+    // An expired row counts as released, even though it still exists.
+    release: sql(`DELETE FROM ${lock} WHERE ${ON_PRIMARY} AND id = @id AND owner = @owner AND expires_at > ${NOW}`),
+    forceRelease: sql(`DELETE FROM ${lock} WHERE ${ON_PRIMARY} AND id = @id AND expires_at > ${NOW}`),
+
+    inspect: sql(inspection('held.id = @id')),
+    // Compares bytes, because the column's collation ignores case and accents.
+    list: sql(
+      `${inspection(`HEX(held.lock_key) LIKE CONCAT(HEX(@prefix), '%')
+      AND (LENGTH(@exclude) = 0 OR HEX(held.lock_key) NOT LIKE CONCAT(HEX(@exclude), '%'))`)} LIMIT @limit`,
+    ),
+
+    // Rows exist only while a key is held or wanted, so a scan is cheap. It must not wait for one row while it has locked others.
+    sweep: [sweep(lock, 'id'), sweep(waiter, 'ticket')],
+  };
+}
+
+function sweep(table: string, primaryKey: string): Statement {
+  return sql(deleteUnlocked(table, primaryKey, `expires_at <= ${NOW}`, '@limit'));
+}
+
+/**
+ * Builds the statement that inserts the row, or takes over an expired one, if `inTurn` is true. The insert id is the
+ * fencing token, or 0 if refused. An owner that already holds the live row gets its token again, regardless of the
+ * queue.
+ *
+ * The statement writes two rows for the same key. The first is an expired placeholder: it locks the key's row, and
+ * raises the counter to the clock (see {@link TOKEN_ROWS}). The second is the lease. So the token is drawn while the
+ * key is locked, and a claim that waits for a locked row holds nothing that other keys need. If the key is free but has
+ * waiters, the placeholder stays until the next claim or sweep. It expired in 1970, so a clock that steps back
+ * cannot turn it into a lease.
+ *
+ * Assignments run from left to right and see earlier assignments, except in MariaDB's SIMULTANEOUS_ASSIGNMENT mode. The
+ * condition has the same value either way, because `expires_at` is assigned last.
+ */
+function claim({ lock }: LockTables, inTurn: string, label = text('@label', 255)): Statement {
+  const expired = `expires_at <= ${NOW}`;
+  const isLease = `VALUES(expires_at) > ${NOW}`;
+  const wins = `${isLease} AND IF(${expired}, VALUES(owner) <> '', owner = @owner)`;
+  return sql(`
+    INSERT INTO ${lock} (id, fence, lock_key, label, owner, acquired_at, expires_at) VALUES
+      (IF(${ON_PRIMARY}, @id, NULL), ${TOKEN_ROWS.floor}, ${text('@key', 1_000)}, '', '', ${NOW}, ${EPOCH}),
+      (@id, ${TOKEN_ROWS.next}, '', ${label}, IF(${inTurn}, @owner, ''), ${NOW}, ${later('@ttl')})
+    ON DUPLICATE KEY UPDATE
+      fence = GREATEST(fence, IF(
+        ${isLease},
+        LAST_INSERT_ID(IF(${wins}, IF(${expired}, VALUES(fence), fence), 0)),
+        IF(${expired}, VALUES(fence), 0)
+      )),
+      acquired_at = IF(${wins}, VALUES(acquired_at), acquired_at),
+      label = IF(${wins}, VALUES(label), label),
+      owner = IF(${wins}, @owner, owner),
+      expires_at = IF(${wins}, VALUES(expires_at), expires_at)`);
+}

@@ -1,0 +1,69 @@
+import { isLockError, LockOptionsError, LockStoreError, type LockError } from '../../../core/errors/index.js';
+
+/** Returns the SQLSTATE of a server error. See https://www.postgresql.org/docs/current/errcodes-appendix.html */
+function sqlState(error: unknown): string | undefined {
+  const code = (error as { code?: unknown } | null | undefined)?.code;
+  return typeof code === 'string' && /^[0-9A-Z]{5}$/.test(code) ? code : undefined;
+}
+
+/** Whether an error came from the socket or the client, and not from the server, whose errors have a severity. */
+export function isSocketError(error: unknown): boolean {
+  return (Object(error) as { severity?: unknown }).severity === undefined;
+}
+
+/** Whether the statement was rolled back by a deadlock or a serialization failure, and can be retried. */
+export function isConflict(error: unknown): boolean {
+  const state = sqlState(error);
+  return state === '40P01' || state === '40001';
+}
+
+/** Whether a prepared statement is unknown or already exists, as happens behind a transaction pooler. */
+export function isNotPrepared(error: unknown): boolean {
+  const state = sqlState(error);
+  return state === '26000' || state === '42P05';
+}
+
+/** Whether the server terminated the session: by an administrator's command, a shutdown, a crash or an idle timeout. */
+export function endedByServer(error: unknown): boolean {
+  return ['57P01', '57P02', '57P03', '57P05', '25P03'].includes(sqlState(error) ?? '');
+}
+
+/** Whether `NOWAIT` or `lock_timeout` failed the statement because another session holds the lock. */
+export function isLockNotAvailable(error: unknown): boolean {
+  return sqlState(error) === '55P03';
+}
+
+/**
+ * Whether the statement was rolled back for a reason that may concern a single row: a bad value (classes 22 and 54), a
+ * constraint (23), a trigger (P0), or another transaction (a conflict, a lock timeout, a statement timeout).
+ */
+export function isRowError(error: unknown): boolean {
+  return /^(22|23|54|P0|40001|40P01|55P03|57014)/.test(sqlState(isLockError(error) ? error.cause : error) ?? '');
+}
+
+export function isReadOnly(error: unknown): boolean {
+  return sqlState(error) === '25006';
+}
+
+export const READ_ONLY = 'this server is read-only, connect to the primary';
+
+const REASONS: Partial<Record<string, string>> = {
+  '3D000': 'the database does not exist',
+  '42501': 'the role lacks a permission',
+  '42P01': 'a table of the store does not exist',
+};
+
+/** Converts a driver error to a `LockError` that names the cause and says whether a retry can help. */
+export function toLockError(error: unknown, address: string): LockError {
+  if (isLockError(error)) return error;
+  const state = sqlState(error);
+  const message = error instanceof Error && error.message ? error.message : String(error);
+  // Class 28: invalid authorization.
+  const reason = state?.startsWith('28') ? 'the login was refused' : REASONS[state ?? ''];
+  // Retryable, because the server may be read-only only for the duration of a failover.
+  const advice = isReadOnly(error) ? READ_ONLY : undefined;
+  const text = `PostgreSQL at ${address} failed: ${reason ? `${reason}: ` : ''}${message}${advice ? ` (${advice})` : ''}`;
+  // A missing database is a configuration error, which no retry can fix.
+  if (state === '3D000') return new LockOptionsError(text, error);
+  return new LockStoreError(text, { cause: error, retryable: reason === undefined });
+}

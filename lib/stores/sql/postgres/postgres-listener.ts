@@ -1,0 +1,179 @@
+import { randomBytes } from 'node:crypto';
+import { systemClock, type Timer } from '../../../core/contract/index.js';
+import { within } from '../../common/deadline.js';
+import type { TablePush } from '../sql-connection.js';
+import type { PgConnection } from './postgres-connection.js';
+import { toLockError } from './postgres-errors.js';
+import type { PostgresSettings } from './postgres-options.js';
+import type { PgSessions } from './postgres-pool.js';
+
+// A single failure is normal when the server restarts.
+const FAILURES_TO_REPORT = 3;
+const INITIAL_BACKOFF_MS = 100;
+const MAX_BACKOFF_MS = 10_000;
+// Notifications never arrive behind a transaction pooler, so frequent retries would be wasted.
+const UNDELIVERED_BACKOFF_MS = 60_000;
+// Keeps the connection between consecutive waits, such as those of a worker loop.
+const LINGER_MS = 2_000;
+
+/**
+ * Receives release notifications over one LISTEN connection, and reconnects when it fails. The connection is opened by
+ * the first wait, and returns to the pool when there has been no waiter for a while. Without it, waiters poll more
+ * often.
+ *
+ * Every poll of a waiter reads {@link live}, which is how the listener knows that it is still needed.
+ */
+export class PgListener implements TablePush {
+  onWarning: ((warning: string) => void) | undefined;
+  #notify: ((owner: string) => void) | undefined;
+  #connection: PgConnection | undefined;
+  #live = false;
+  #closed = false;
+  /** Whether the listener is neither connected nor trying to connect. */
+  #idle = true;
+  #lastPollAt = -Infinity;
+  #timer: Timer | undefined;
+  #failures = 0;
+  #reported = false;
+
+  constructor(
+    private readonly sessions: PgSessions,
+    private readonly settings: PostgresSettings,
+  ) {}
+
+  get live(): boolean {
+    this.#wake();
+    return this.#live;
+  }
+
+  start(notify: (owner: string) => void): void {
+    this.#notify ??= notify;
+    this.#wake();
+  }
+
+  async close(): Promise<void> {
+    this.#closed = true;
+    this.#stop();
+  }
+
+  #wake(): void {
+    this.#lastPollAt = performance.now();
+    if (!this.#idle || this.#closed) return;
+    this.#idle = false;
+    void this.#listen();
+  }
+
+  /** The time for which the connection is still needed, in ms. Waiters may poll as rarely as every `pollInterval`. */
+  get #neededForMs(): number {
+    return this.#lastPollAt + LINGER_MS + this.settings.pollInterval - performance.now();
+  }
+
+  async #listen(): Promise<void> {
+    const { connectTimeout, commandTimeout, channel } = this.settings;
+    try {
+      const connection = await this.sessions.connect(connectTimeout);
+      if (this.#closed) {
+        connection.release();
+        return;
+      }
+      this.#connection = connection;
+      connection.onEnded = () => this.#reconnectAfter(INITIAL_BACKOFF_MS);
+      const probe = randomBytes(16).toString('hex');
+      const echoed = new Promise<void>((resolve) => {
+        connection.receiveNotifications((payload) => (payload === probe ? resolve() : this.#notify?.(payload)));
+      });
+      await connection.verifyPrimary(commandTimeout);
+      await connection.query(`LISTEN "${channel}"`, [], commandTimeout);
+      await this.#sendProbe(probe);
+      const arrives = await within(echoed, commandTimeout, 'a test notification').then(
+        () => true,
+        () => false,
+      );
+      // The connection has failed meanwhile, and a reconnect is already scheduled.
+      if (this.#connection !== connection) return;
+      if (!arrives) {
+        this.#reconnectAfter(UNDELIVERED_BACKOFF_MS);
+        return;
+      }
+      this.#failures = 0;
+      this.#live = true;
+      if (this.#reported) this.onWarning?.(`postgres at ${this.settings.address}: wake-ups arrive again.`);
+      this.#reported = false;
+      this.#keepAlive(connection);
+    } catch (error) {
+      this.#failures += 1;
+      if (this.#failures === FAILURES_TO_REPORT) this.#report(error);
+      this.#reconnectAfter(Math.min(INITIAL_BACKOFF_MS * 2 ** this.#failures, MAX_BACKOFF_MS));
+    }
+  }
+
+  #report(cause: unknown): void {
+    this.#reported = true;
+    this.onWarning?.(
+      `${toLockError(cause, this.settings.address).message}. Wake-ups are unavailable. ` +
+        'The store keeps reconnecting; until it succeeds, waiters poll more often.',
+    );
+  }
+
+  /** Sends a test notification from another connection. Behind a transaction pooler it does not arrive. */
+  async #sendProbe(probe: string): Promise<void> {
+    const { connectTimeout, commandTimeout, channel } = this.settings;
+    const other = await this.sessions.connect(connectTimeout);
+    try {
+      await other.verifyPrimary(commandTimeout);
+      await other.query('SELECT pg_notify($1, $2)', [channel, probe], commandTimeout);
+    } finally {
+      other.release();
+    }
+  }
+
+  /** Verifies the connection periodically: a dead connection or a demoted primary is otherwise just silent. */
+  #keepAlive(connection: PgConnection): void {
+    const { keepAlive } = this.settings;
+    const neededForMs = this.#neededForMs;
+    if (neededForMs <= 0) {
+      this.#release(connection);
+      return;
+    }
+    this.#timer = systemClock.after(Math.min(keepAlive, neededForMs), () => {
+      const still = (next: () => void) => (): void => (this.#connection === connection ? next() : undefined);
+      connection.verifyPrimary(keepAlive).then(
+        still(() => this.#keepAlive(connection)),
+        still(() => this.#reconnectAfter(INITIAL_BACKOFF_MS)),
+      );
+    });
+  }
+
+  #release(connection: PgConnection): void {
+    this.#live = false;
+    this.#idle = true;
+    this.#connection = undefined;
+    connection.onEnded = undefined;
+    const { channel, commandTimeout } = this.settings;
+    // The next user of the connection must not receive notifications.
+    connection.query(`UNLISTEN "${channel}"`, [], commandTimeout).then(
+      () => connection.release(),
+      () => connection.destroy(),
+    );
+  }
+
+  #reconnectAfter(delay: number): void {
+    this.#stop();
+    if (this.#closed) return;
+    this.#timer = systemClock.after(delay, () => {
+      this.#idle = this.#neededForMs <= 0;
+      if (!this.#idle) void this.#listen();
+    });
+  }
+
+  #stop(): void {
+    this.#live = false;
+    this.#timer?.cancel();
+    const connection = this.#connection;
+    this.#connection = undefined;
+    if (!connection) return;
+    connection.onEnded = undefined;
+    // Destroyed instead of released, because it is still subscribed to the channel.
+    connection.destroy();
+  }
+}

@@ -1,0 +1,77 @@
+import { duplicable, type RecordStore } from '../../../core/contract/index.js';
+import { DEFAULT_TABLES } from '../../../sql/table-names.js';
+import { SqlRecords, type RecordStatements } from '../sql-records.js';
+import { statement } from '../statement.js';
+import { deleteUnlocked } from './delete-unlocked.js';
+import { isConflict, toLockError } from './postgres-errors.js';
+import { PgListener } from './postgres-listener.js';
+import { readPostgresOptions, type PostgresStoreOptions } from './postgres-options.js';
+import { PgSessions } from './postgres-pool.js';
+import { PostgresSetup } from './postgres-setup.js';
+
+/** The options of {@link postgresRecords}. */
+export type PostgresRecordsOptions = Pick<
+  PostgresStoreOptions,
+  'pool' | 'connection' | 'schema' | 'table' | 'createTable' | 'commandTimeout' | 'connectTimeout' | 'maxConnections'
+>;
+
+const NOW = 'clock_timestamp()';
+const LATER = `${NOW} + @ttl::float8 * interval '1 millisecond'`;
+const sql = (text: string) => statement('dollar', text);
+
+/**
+ * Creates a store for idempotency records in a PostgreSQL table.
+ *
+ * @param options the same as for `postgresStore()`; `table` defaults to `'idempotency_record'`
+ * @throws LockOptionsError when an option is missing, unknown or out of range
+ */
+export function postgresRecords(options: PostgresRecordsOptions): RecordStore {
+  return duplicable(() => createRecords(options));
+}
+
+function createRecords(options: PostgresRecordsOptions): RecordStore {
+  const settings = readPostgresOptions({ table: DEFAULT_TABLES.records, ...options }, 'postgresRecords');
+  const sessions = new PgSessions(settings);
+  const dialect = {
+    name: 'postgres',
+    pool: sessions,
+    setup: new PostgresSetup(settings, 'records'),
+    statements: (table: string) => recordStatements(table, settings.channel),
+    isConflict,
+    toLockError,
+  };
+  return new SqlRecords(dialect, settings, settings.listens ? new PgListener(sessions, settings) : undefined);
+}
+
+function recordStatements(table: string, channel: string): RecordStatements {
+  const live = `id = @id AND owner = @owner AND expires_at > ${NOW}`;
+  // Notifies only when there is a waiter, because the server serializes transactions that send notifications.
+  const announced = `CASE WHEN awaited THEN pg_notify('${channel}', encode(id, 'hex'))::text END AS announced`;
+  return {
+    // One round trip. Returns no row if the call in progress ends while its record is being marked as awaited.
+    read: sql(`
+      WITH found AS (
+        SELECT owner, fingerprint, response, awaited FROM ${table} WHERE id = @id AND expires_at > ${NOW}
+      ), taken AS (
+        INSERT INTO ${table} AS ended (id, key, owner, fingerprint, expires_at)
+        SELECT @id::bytea, @key::text, @owner::text, @fingerprint::text, ${LATER} WHERE NOT EXISTS (SELECT FROM found)
+        ON CONFLICT (id) DO UPDATE SET key = excluded.key, owner = excluded.owner, fingerprint = excluded.fingerprint, response = NULL,
+          awaited = false, expires_at = excluded.expires_at
+        WHERE ended.expires_at <= ${NOW}
+        RETURNING owner, fingerprint, response
+      ), marked AS (
+        UPDATE ${table} SET awaited = true
+        WHERE id = @id AND owner <> @owner AND NOT awaited AND expires_at > ${NOW} AND EXISTS (SELECT FROM found)
+        RETURNING 1
+      )
+      SELECT owner, fingerprint, response FROM taken
+      UNION ALL
+      SELECT owner, fingerprint, response FROM found
+      WHERE owner IS NULL OR owner = @owner OR awaited OR EXISTS (SELECT FROM marked)`),
+    complete: sql(`
+      UPDATE ${table} SET owner = NULL, response = @response, expires_at = ${LATER} WHERE ${live} RETURNING ${announced}`),
+    release: sql(`DELETE FROM ${table} WHERE ${live} RETURNING ${announced}`),
+    extend: sql(`UPDATE ${table} SET expires_at = ${LATER} WHERE ${live}`),
+    sweep: sql(deleteUnlocked(table, 'id', `expires_at <= ${NOW}`, '@limit')),
+  };
+}

@@ -1,0 +1,283 @@
+import { readBigint, readBoolean, readText, unlessNull } from '../../../sql/read-value.js';
+import type { LockTables } from '../../../sql/table-names.js';
+import type { RunSql, SqlResult } from '../sql-connection.js';
+import { bind, parameters, statement, type Statement } from '../statement.js';
+import type { Renewals } from '../table/lock-table.js';
+import type { HashedLease, HashedOwner, TableBatches, TableDialect, TableStatements } from '../table/table-dialect.js';
+import { deleteUnlocked } from './delete-unlocked.js';
+import { isConflict, isRowError, toLockError } from './postgres-errors.js';
+import type { PostgresSettings } from './postgres-options.js';
+import { PostgresSetup } from './postgres-setup.js';
+import { drawToken } from './postgres-tokens.js';
+
+/** Implements mode `table` for PostgreSQL. */
+export class PostgresTableDialect implements TableDialect {
+  readonly name = 'postgres';
+  readonly setup: PostgresSetup;
+  readonly wakeUp = 'push';
+  readonly isConflict = isConflict;
+  readonly toLockError = toLockError;
+  readonly batches: TableBatches = {
+    claim: async (run, claims) => {
+      const columns = columnsOf(claims, ['id', 'key', 'owner', 'label', 'ttl']);
+      const won = rowsById(await run(this.statements.claimBatch, columns));
+      return claims.map(({ id }) => {
+        const row = won.get(id.toString('hex'));
+        return row && readBigint(row['fence'], 'fence');
+      });
+    },
+    release: async (run, owners) => {
+      const found = rowsById(await run(this.statements.releaseBatch, columnsOf(owners, ['id', 'owner'])));
+      return owners.map(({ id }) => {
+        const row = found.get(id.toString('hex'));
+        return row === undefined ? false : unlessNull(row['live'], 'live', readBoolean);
+      });
+    },
+    isKeyError: isRowError,
+  };
+  #statements: PostgresStatements | undefined;
+
+  constructor(private readonly settings: PostgresSettings) {
+    this.setup = new PostgresSetup(settings);
+  }
+
+  get statements(): PostgresStatements {
+    const { names } = this.setup;
+    if (this.#statements?.names !== names) this.#statements = tableStatements(names, this.settings.channel);
+    return this.#statements;
+  }
+
+  readClaim({ rows }: SqlResult): bigint | undefined {
+    return rows[0] && readBigint(rows[0]['fence'], 'fence');
+  }
+
+  wasLive({ rows }: SqlResult): boolean {
+    return rows[0] !== undefined && readBoolean(rows[0]['live'], 'live');
+  }
+
+  async abandon(run: RunSql, owner: HashedOwner): Promise<void> {
+    const { abandon } = this.statements;
+    await run(abandon.text, parameters(abandon, owner));
+  }
+
+  async renew(run: RunSql, leases: readonly HashedLease[]): Promise<Renewals> {
+    const { rows } = await run(this.statements.renewal, columnsOf(leases, ['id', 'owner', 'ttl']));
+    return new Map(
+      rows.map((row) => [
+        readText(row['owner'], 'owner'),
+        readBoolean(row['renewed'], 'renewed') ? 'renewed' : 'unknown',
+      ]),
+    );
+  }
+}
+
+/** Returns one array per field, as `unnest()` takes them. */
+function columnsOf<T>(items: readonly T[], fields: readonly (keyof T)[]): unknown[][] {
+  return fields.map((field) => items.map((item) => item[field]));
+}
+
+function rowsById({ rows }: SqlResult): Map<string, SqlResult['rows'][number]> {
+  return new Map(rows.map((row) => [readText(row['id'], 'id'), row]));
+}
+
+/** How long a batch of claims waits for one row. It covers the commit of another process's claim. */
+const BATCH_LOCK_TIMEOUT = '20ms';
+
+// now() would return the start of the transaction. https://www.postgresql.org/docs/current/functions-datetime.html
+const NOW = 'clock_timestamp()';
+const MS_NOW = '(EXTRACT(EPOCH FROM clock.now) * 1000)::float8::text';
+const MAX_TICKET = '9223372036854775807';
+
+const sql = (text: string): Statement => statement('dollar', text);
+const ms = (interval: string): string => `(EXTRACT(EPOCH FROM (${interval})) * 1000)::float8::text`;
+/**
+ * Turns array parameters into rows. The subqueries hide their length, so that the server keeps one plan instead of
+ * planning each batch.
+ */
+const unnest = (...types: string[]): string =>
+  `unnest(${types.map((type, index) => `(SELECT $${index + 1}::${type}[])`).join(', ')})`;
+
+interface PostgresStatements extends TableStatements {
+  /** The table names for which the statements were built. */
+  readonly names: LockTables;
+  /** `@id @owner`. Removes the owner's ticket and row. */
+  readonly abandon: Statement;
+  /**
+   * Renews many leases: arrays of hashes, owners and lease times in ms. Returns `owner` and `renewed` for each live
+   * one. It skips a row that another transaction has locked, because waiting for one key would cost all others their
+   * renewal.
+   */
+  readonly renewal: string;
+  /**
+   * Claims many keys: arrays of hashes, keys, owners, labels and lease times in ms. Returns `id` (hex) and `fence` for
+   * each claim that has won.
+   *
+   * This is the only batch that waits for rows, because an insert cannot skip an uncommitted one. It takes them in the
+   * order of their ids, so batches cannot deadlock, and it fails after {@link BATCH_LOCK_TIMEOUT}.
+   */
+  readonly claimBatch: string;
+  /**
+   * Releases many keys: arrays of hashes and owners. Returns `id` (hex) and `live` for each row; `live` is NULL if it
+   * is locked and was skipped.
+   */
+  readonly releaseBatch: string;
+}
+
+/** @param channel the channel on which the first waiter is notified of its turn */
+function tableStatements(names: LockTables, channel: string): PostgresStatements {
+  const { lock, waiter } = names;
+  const later = (span: string): string => `${NOW} + ${span}::float8 * interval '1 millisecond'`;
+
+  // A live row decides before the queue does: its owner may have missed the reply, and others must not lock it, or a renewal would skip it.
+  const mayClaim = (id: string, owner: string, blocks: string): string => `
+    COALESCE(
+      (SELECT live.owner = ${owner} FROM ${lock} AS live WHERE live.id = ${id} AND live.expires_at > ${NOW}),
+      NOT EXISTS (
+        SELECT FROM ${waiter} AS queued
+        WHERE queued.id = ${id} AND queued.expires_at > ${NOW} AND ${blocks}
+      )
+    )`;
+  // The token is drawn in RETURNING, with the row locked. A token drawn earlier could be lower than that of a previous
+  // holder.
+  const upsert = (rows: string): string => `
+    INSERT INTO ${lock} AS held (id, key, owner, label, acquired_at, expires_at) ${rows}
+    ON CONFLICT (id) DO UPDATE SET key = excluded.key, owner = excluded.owner, label = excluded.label,
+      acquired_at = excluded.acquired_at, expires_at = excluded.expires_at
+    WHERE held.expires_at <= ${NOW} OR held.owner = excluded.owner
+    RETURNING ${drawToken(names)} AS fence`;
+  const claim = (blocks: string): string =>
+    upsert(`
+      SELECT @id::bytea, @key::text, @owner::text, @label::text, ${NOW}, ${later('@ttl')}
+      WHERE ${mayClaim('@id', '@owner', blocks)}`);
+
+  /**
+   * Selects `value` and notifies the first waiter, if any. Both share one column, because each column has a cost in pg.
+   */
+  const notifyFirst = (value: string, id = '@id'): string => `concat(${value}, (
+      SELECT pg_notify('${channel}', head.owner)::text FROM (
+        SELECT queued.owner FROM ${waiter} AS queued
+        WHERE queued.id = ${id} AND queued.expires_at > ${NOW} ORDER BY queued.ticket LIMIT 1
+      ) AS head
+    ))`;
+  const removal = (condition: string): string => `
+    DELETE FROM ${lock} WHERE id = @id AND ${condition} RETURNING ${notifyFirst(`(expires_at > ${NOW})::text`)} AS live`;
+
+  // A read-only server refuses this, so that a connection to a demoted primary cannot report an outdated state.
+  const onPrimary = `WITH on_primary AS (DELETE FROM ${lock} WHERE false)`;
+
+  /** Selects the live holders of the keys that match `condition`. */
+  const inspection = (condition: string): string => `${onPrimary}
+      SELECT held.key, held.owner, held.label, ${ms('clock.now - held.acquired_at')} AS age,
+        ${ms('held.expires_at - clock.now')} AS remaining, ${MS_NOW} AS now, (
+          SELECT count(*)::text FROM ${waiter} AS queued WHERE queued.id = held.id AND queued.expires_at > clock.now
+        ) AS waiters
+      FROM (SELECT ${NOW} AS now) AS clock JOIN ${lock} AS held ON ${condition} AND held.expires_at > clock.now`;
+
+  const sweep = (table: string, primaryKey: string): Statement =>
+    sql(deleteUnlocked(table, primaryKey, `expires_at <= ${NOW}`, '@limit'));
+
+  // Correlated with the row, so that the tokens are drawn while it is locked.
+  const lastToken = `(
+    SELECT max(${drawToken(names)}::bigint)::text FROM generate_series(1, @tokens::int) WHERE held.owner = @next
+  )`;
+
+  const enqueue = sql(`
+    INSERT INTO ${waiter} (id, owner, holder_limit, expires_at)
+    SELECT @id::bytea, owner, holder_limit, ${later('@life')}
+    FROM unnest(@owners::text[], @limits::bigint[]) WITH ORDINALITY AS given (owner, holder_limit, place) ORDER BY place
+    ON CONFLICT (owner) DO UPDATE SET expires_at = excluded.expires_at`);
+
+  const dequeue = sql(`
+    WITH gone AS (DELETE FROM ${waiter} WHERE owner = ANY(@owners::text[]))
+    SELECT pg_notify('${channel}', head.owner)::text FROM (
+      SELECT queued.owner FROM ${waiter} AS queued
+      WHERE queued.id = @id AND queued.expires_at > ${NOW} AND queued.owner <> ALL(@owners::text[])
+      ORDER BY queued.ticket LIMIT 1
+    ) AS head`);
+
+  return {
+    names,
+    claim: sql(claim('queued.owner <> @owner')),
+    claimPastQueue: sql(claim('false')),
+    replace: sql(`
+      UPDATE ${lock} AS held SET owner = @next, label = @label, expires_at = ${later('@ttl')}
+      WHERE id = @id AND owner = @owner AND expires_at > ${NOW}
+      RETURNING ${notifyFirst(lastToken)} AS fence`),
+    claimInTurn: sql(`
+      WITH won AS (${claim(`queued.owner <> @owner AND queued.ticket < COALESCE(
+        (SELECT mine.ticket FROM ${waiter} AS mine WHERE mine.owner = @owner), ${MAX_TICKET})`)}
+      ), left_queue AS (
+        DELETE FROM ${waiter} WHERE owner = @owner AND EXISTS (SELECT FROM won)
+      )
+      SELECT fence FROM won`),
+    readState: sql(`${onPrimary}
+      SELECT ${MS_NOW} AS now, held.owner, held.label, ${ms('held.expires_at - clock.now')} AS remaining, (
+        SELECT count(*)::text FROM ${waiter} AS queued
+        WHERE queued.id = @id AND queued.expires_at > clock.now AND queued.ticket < COALESCE(mine.ticket, ${MAX_TICKET})
+      ) AS ahead, ${ms('mine.expires_at - clock.now')} AS ticket
+      FROM (SELECT ${NOW} AS now) AS clock
+      LEFT JOIN ${lock} AS held ON held.id = @id AND held.expires_at > clock.now
+      LEFT JOIN ${waiter} AS mine ON mine.owner = @owner`),
+    snapshot: sql(`${onPrimary}, clock AS (SELECT ${NOW} AS now)
+      SELECT ${MS_NOW} AS now, owner, label, ${ms('expires_at - clock.now')} AS remaining, holder_limit::text
+      FROM clock, LATERAL (
+        SELECT NULL::bigint AS ticket, held.owner, held.label, held.expires_at, NULL::bigint AS holder_limit
+        FROM (SELECT) AS one LEFT JOIN ${lock} AS held ON held.id = @id AND held.expires_at > clock.now
+        UNION ALL
+        SELECT ticket, owner, NULL, expires_at, holder_limit FROM ${waiter} WHERE id = @id AND expires_at > clock.now
+      ) AS found ORDER BY ticket NULLS FIRST`),
+    enqueue: (id, tickets, life) => [
+      bind(enqueue, { id, life, owners: tickets.map(({ owner }) => owner), limits: tickets.map(({ limit }) => limit) }),
+    ],
+    dequeue: (id, owners) => bind(dequeue, { id, owners }),
+    claimDequeues: true,
+    release: sql(removal('owner = @owner')),
+    forceRelease: sql(removal(`expires_at > ${NOW}`)),
+    abandon: sql(`
+        WITH mine AS (
+          DELETE FROM ${waiter} WHERE owner = @owner RETURNING 1
+        ), gone AS (
+          DELETE FROM ${lock} WHERE id = @id AND owner = @owner RETURNING 1
+        ), head AS (
+          SELECT queued.owner FROM ${waiter} AS queued
+          WHERE queued.id = @id AND queued.expires_at > ${NOW} AND queued.owner <> @owner
+            AND (EXISTS (SELECT FROM mine) OR EXISTS (SELECT FROM gone))
+          ORDER BY queued.ticket LIMIT 1
+        )
+        SELECT pg_notify('${channel}', owner)::text FROM head`),
+    inspect: sql(inspection('held.id = @id')),
+    list: sql(
+      `${inspection("starts_with(held.key, @prefix) AND NOT (starts_with(held.key, @exclude) AND @exclude <> '')")} LIMIT @limit`,
+    ),
+    sweep: [sweep(lock, 'id'), sweep(waiter, 'owner')],
+    claimBatch: `${upsert(`
+      SELECT requested.id, requested.key, requested.owner, requested.label, ${NOW}, ${later('requested.ttl')}
+      FROM ${unnest('bytea', 'text', 'text', 'text', 'float8')} AS requested (id, key, owner, label, ttl)
+      WHERE (SELECT set_config('lock_timeout', '${BATCH_LOCK_TIMEOUT}', true)) IS NOT NULL
+        AND ${mayClaim('requested.id', 'requested.owner', 'queued.owner <> requested.owner')}
+      ORDER BY requested.id`)}, encode(held.id, 'hex') AS id`,
+    releaseBatch: `
+      WITH found AS MATERIALIZED (
+        SELECT requested.id, (
+          SELECT true FROM ${lock} AS held WHERE held.id = requested.id AND held.owner = requested.owner FOR UPDATE SKIP LOCKED
+        ) AS locked
+        FROM ${unnest('bytea', 'text')} AS requested (id, owner)
+        WHERE requested.owner = (SELECT held.owner FROM ${lock} AS held WHERE held.id = requested.id)
+      ), released AS (
+        DELETE FROM ${lock} AS held WHERE held.id = ANY (ARRAY(SELECT id FROM found WHERE locked))
+        RETURNING held.id, ${notifyFirst(`(held.expires_at > ${NOW})::text`, 'held.id')} AS live
+      )
+      SELECT encode(id, 'hex') AS id, live FROM found LEFT JOIN released USING (id)`,
+    renewal: `
+      WITH live AS MATERIALIZED (
+        SELECT id, owner, ttl FROM unnest($1::bytea[], $2::text[], $3::float8[]) AS lease (id, owner, ttl)
+        JOIN ${lock} USING (id, owner) WHERE expires_at > ${NOW}
+      ), locked AS MATERIALIZED (
+        SELECT id, ttl FROM live JOIN ${lock} AS held USING (id, owner) FOR UPDATE OF held SKIP LOCKED
+      ), renewed AS (
+        UPDATE ${lock} AS held SET expires_at = ${NOW} + locked.ttl * interval '1 millisecond'
+        FROM locked WHERE held.id = locked.id AND held.expires_at > ${NOW} RETURNING held.owner
+      )
+      SELECT owner, (owner IN (SELECT owner FROM renewed))::text AS renewed FROM live`,
+  };
+}

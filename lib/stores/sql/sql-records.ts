@@ -1,0 +1,161 @@
+import type { RecordState, RecordStore, RecordWatch } from '../../core/contract/index.js';
+import { keyHash, readableKey } from '../../sql/key-hash.js';
+import { readText, unlessNull } from '../../sql/read-value.js';
+import { KeyListeners } from '../common/key-listeners.js';
+import { recordState } from '../common/record-state.js';
+import { notOpenError, trackingUnsent } from '../common/store-errors.js';
+import type { Priority, SqlPool, SqlResult, StatementLimits, TablePush } from './sql-connection.js';
+import { SqlRunner, type RunnerDialect } from './sql-runner.js';
+import { parameters, type Statement } from './statement.js';
+import { Sweeper } from './sweeper.js';
+
+/**
+ * The statements of an idempotency record table. Each runs in autocommit mode. Rows expire by the server's clock.
+ *
+ * Parameters: `@id` (32 bytes), `@key` (for display), `@owner`, `@fingerprint`, `@response`, `@ttl` (ms), `@limit`.
+ */
+export interface RecordStatements {
+  /**
+   * `@id @key @owner @fingerprint @ttl`. Selects the live row: `owner` (NULL once completed), `fingerprint` and
+   * `response`. If there is none, it may acquire the key and return the new row. If it returns no row, the caller runs
+   * {@link take} or retries.
+   */
+  readonly read: Statement;
+  /** The same parameters. Inserts a lease, or replaces an expired row. */
+  readonly take?: Statement;
+  /** Whether {@link take} acquired the key. */
+  readonly hasTaken?: (result: SqlResult) => boolean;
+  /** `@id @owner @response @ttl`, `@id @owner`, `@id @owner @ttl`. Change the owner's live lease. */
+  readonly complete: Statement;
+  readonly release: Statement;
+  readonly extend: Statement;
+  /** `@limit`. Deletes up to `@limit` expired rows. */
+  readonly sweep: Statement;
+}
+
+export interface RecordDialect extends RunnerDialect {
+  readonly pool: SqlPool;
+  /** @param table the quoted, qualified name */
+  statements(table: string): RecordStatements;
+}
+
+const SWEEP_LIMIT = 500;
+
+/** Stores idempotency records in a table of an SQL server. */
+export class SqlRecords implements RecordStore {
+  readonly name: string;
+  readonly watch: RecordStore['watch'];
+  readonly #sweeper = new Sweeper(() => this.#sweep());
+  readonly #runner: SqlRunner;
+  readonly #listeners = new KeyListeners();
+  /** Built by {@link open}, because the table's schema is not known earlier. */
+  #builtStatements: RecordStatements | undefined;
+
+  /** @param push delivers the ids (hex) of records that were completed or released */
+  constructor(
+    private readonly dialect: RecordDialect,
+    settings: StatementLimits,
+    private readonly push?: TablePush,
+  ) {
+    this.name = dialect.name;
+    this.#runner = new SqlRunner(dialect, dialect.pool, settings);
+    this.watch = push && ((key, notify) => this.#watch(push, key, notify));
+  }
+
+  get onWarning(): ((warning: string) => void) | undefined {
+    return this.push?.onWarning;
+  }
+
+  set onWarning(listener: ((warning: string) => void) | undefined) {
+    if (this.push) this.push.onWarning = listener;
+  }
+
+  async open(): Promise<void> {
+    await this.#runner.open();
+    this.#builtStatements = this.dialect.statements(this.dialect.setup.names.lock);
+    // Unlike the checks, this fails on a read-only server even for a privileged user.
+    await this.#sweep();
+  }
+
+  async acquire(
+    key: string,
+    owner: string,
+    fingerprint: string,
+    ttl: number,
+    signal?: AbortSignal,
+  ): Promise<RecordState> {
+    this.#sweeper.maybeSweep();
+    const values = { id: keyHash(key), key: readableKey(key), owner, fingerprint, ttl };
+    return trackingUnsent((onSend) =>
+      this.#runner.use({ priority: 'call', caller: { signal } }, (run) => {
+        onSend();
+        return this.#acquire((statement) => run(statement.text, parameters(statement, values)), owner);
+      }),
+    );
+  }
+
+  complete(key: string, owner: string, response: unknown, ttl: number): Promise<boolean> {
+    return this.#change('release', 'complete', key, { owner, response: JSON.stringify(response), ttl });
+  }
+
+  async release(key: string, owner: string): Promise<boolean> {
+    // An acquisition that has timed out could otherwise write the lease after it has been removed.
+    await this.dialect.pool.terminated().catch(() => undefined);
+    return this.#change('release', 'release', key, { owner });
+  }
+
+  extend(key: string, owner: string, ttl: number): Promise<boolean> {
+    return this.#change('renewal', 'extend', key, { owner, ttl });
+  }
+
+  async close(): Promise<void> {
+    this.#runner.close();
+    await this.push?.close();
+    await this.dialect.pool.close();
+  }
+
+  get #statements(): RecordStatements {
+    if (this.#builtStatements === undefined) throw notOpenError(this.name);
+    return this.#builtStatements;
+  }
+
+  #watch(push: TablePush, key: string, notify: () => void): RecordWatch {
+    const stop = this.#listeners.add(keyHash(key).toString('hex'), notify);
+    push.start((id) => this.#listeners.notify(id));
+    return {
+      stop,
+      get live() {
+        return push.live;
+      },
+    };
+  }
+
+  async #acquire(run: (statement: Statement) => Promise<SqlResult>, owner: string): Promise<RecordState> {
+    const { read, take, hasTaken } = this.#statements;
+    for (;;) {
+      const [row] = (await run(read)).rows;
+      if (row !== undefined) {
+        const holder = unlessNull(row['owner'], 'owner', readText);
+        if (holder === owner) return { state: 'acquired' };
+        const response = unlessNull(row['response'], 'response', readText) ?? 'null';
+        return recordState(holder, readText(row['fingerprint'], 'fingerprint'), response);
+      }
+      if (take && hasTaken?.(await run(take))) return { state: 'acquired' };
+    }
+  }
+
+  async #sweep(): Promise<boolean> {
+    const { changes } = await this.#runner.run({ priority: 'cleanup' }, this.#statements.sweep, { limit: SWEEP_LIMIT });
+    return changes >= SWEEP_LIMIT;
+  }
+
+  async #change(
+    priority: Priority,
+    change: 'complete' | 'release' | 'extend',
+    key: string,
+    values: object,
+  ): Promise<boolean> {
+    const statement = this.#statements[change];
+    return (await this.#runner.run({ priority }, statement, { ...values, id: keyHash(key) })).changes > 0;
+  }
+}

@@ -1,0 +1,207 @@
+import { realpathSync, statSync } from 'node:fs';
+import { isLockError, LockErrorCode, LockOptionsError, LockStoreError } from '../../../core/errors/index.js';
+import { detailOf } from '../../../core/errors/lock-error.js';
+import { sqliteDdl, sqliteFault } from '../../../sql/tables/sqlite-ddl.js';
+import { tableError } from '../../../sql/tables/table-errors.js';
+import { closedError } from '../../common/store-errors.js';
+import { loadDriver, type SqliteDatabase } from './sqlite-driver.js';
+import { isBusy, resultCode, toLockError, whyNotOpened } from './sqlite-errors.js';
+import { SqliteOperations, transactionsOf } from './sqlite-operations.js';
+import type { SqliteSettings } from './sqlite-options.js';
+
+/**
+ * The store's own connection. It is opened on first use, and reopened after a failure or when the file was replaced: a
+ * process that kept using a moved or deleted file would not exclude those that open the new one.
+ */
+export class SqliteConnection {
+  #session: SqliteOperations | undefined;
+  #file: string | undefined;
+  #opening: Promise<void> | undefined;
+  #closed = false;
+  #wasOpen = false;
+
+  constructor(
+    private readonly settings: SqliteSettings,
+    private readonly feature: 'locks' | 'records' = 'locks',
+  ) {}
+
+  async open(): Promise<void> {
+    this.#closed = false;
+    await this.#ready();
+  }
+
+  /** Runs one operation, and retries while the database is busy, up to the command timeout. */
+  async run<T>(work: (session: SqliteOperations) => T): Promise<T> {
+    try {
+      return await this.#run(work);
+    } catch (error) {
+      if (!isLockError(error, LockErrorCode.Store) || faultOf(error.cause) === undefined) throw error;
+      // A new connection restores the tables, or explains why it cannot.
+      return this.#run(work);
+    }
+  }
+
+  async #run<T>(work: (session: SqliteOperations) => T): Promise<T> {
+    const { filename, commandTimeout } = this.settings;
+    try {
+      await this.#ready();
+      const onSession = (): T => {
+        // The connection may have been closed between retries.
+        if (this.#session === undefined)
+          throw new LockStoreError('The SQLite lock store was closed during the operation');
+        return work(this.#session);
+      };
+      return await retryWhileBusy(onSession, commandTimeout, filename);
+    } catch (error) {
+      if (resultCode(error) !== undefined) this.#drop();
+      // For a running application, a problem with the tables is an outage.
+      if (isLockError(error, LockErrorCode.Options) && this.#wasOpen)
+        throw new LockStoreError(error.message, { retryable: false });
+      throw toLockError(error, filename);
+    }
+  }
+
+  /**
+   * Runs one operation without retrying. Returns `undefined` if the database is busy or closed, or the operation fails.
+   */
+  tryNow<T>(work: (session: SqliteOperations) => T): T | undefined {
+    try {
+      return this.#session && work(this.#session);
+    } catch (error) {
+      if (!isBusy(error)) this.#drop();
+      return undefined;
+    }
+  }
+
+  close(): void {
+    this.#closed = true;
+    this.#drop();
+  }
+
+  /** The path of the write-ahead log, which exists only in WAL mode. */
+  get writeAheadLog(): string {
+    return `${realpathSync(this.settings.filename)}-wal`;
+  }
+
+  async #ready(): Promise<void> {
+    if (this.#closed) throw closedError('sqlite');
+    if (this.#session !== undefined && this.#file !== identityOf(this.settings.filename)) this.#drop();
+    if (this.#session !== undefined) return;
+    this.#opening ??= this.#connect().finally(() => {
+      this.#opening = undefined;
+    });
+    await this.#opening;
+  }
+
+  async #connect(): Promise<void> {
+    const { filename, commandTimeout } = this.settings;
+    const Driver = await loadDriver(this.settings.driver);
+    const problem = whyNotOpened(filename);
+    if (problem !== undefined) throw new LockStoreError(problem, { retryable: false });
+    let database: SqliteDatabase | undefined;
+    try {
+      const opened = (database = new Driver(filename, { timeout: 0 }));
+      // Each step may find the file locked by another process that is starting at the same time.
+      const step = <T>(work: () => T) => retryWhileBusy(work, commandTimeout, filename);
+      await step(() => this.#configure(opened));
+      const session = await step(() => this.#prepare(opened));
+      if (this.#closed) throw closedError('sqlite');
+      this.#file = identityOf(filename);
+      this.#session = session;
+      this.#wasOpen = true;
+    } catch (error) {
+      closeQuietly(database);
+      throw toLockError(error, filename);
+    }
+  }
+
+  #configure(database: SqliteDatabase): void {
+    // SQLite's busy handler would block the event loop.
+    database.exec('PRAGMA busy_timeout = 0');
+    const { clock } = database.prepare(`SELECT unixepoch('subsec') AS clock`).get({}) as { clock: number | null };
+    if (clock === null)
+      throw new LockOptionsError(`sqliteStore: the driver's SQLite is older than 3.42. Upgrade the driver.`);
+    const wanted = this.settings.journalMode === 'wal' ? ' = WAL' : '';
+    const { journal_mode: mode } = database.prepare(`PRAGMA journal_mode${wanted}`).get({}) as { journal_mode: string };
+    if (wanted && mode !== 'wal') {
+      throw new LockOptionsError(
+        `sqliteStore: ${this.settings.filename} cannot be switched to write-ahead logging (it stays in mode ` +
+          `'${mode}'). Use a local disk, or set journalMode: 'keep'.`,
+      );
+    }
+    // Skips the fsync at each commit. A process crash loses nothing. A power failure may lose the last commits, but it
+    // also ends all holders and waiters, and fencing tokens follow the clock. Outside WAL mode, this could corrupt the
+    // file.
+    if (mode === 'wal') database.exec('PRAGMA synchronous = NORMAL');
+  }
+
+  #prepare(database: SqliteDatabase): SqliteOperations {
+    const { filename, tables, createTable } = this.settings;
+    const set = { dialect: 'sqlite', feature: this.feature, tables } as const;
+    const objects = sqliteDdl.objects(set);
+    try {
+      const transaction = transactionsOf(database);
+      return transaction(() => {
+        // In the same transaction, so that nothing is created if an unrelated table has the same name.
+        if (createTable) for (const text of sqliteDdl.create(set, objects)) database.exec(text);
+        for (const { name, columns } of objects)
+          database.prepare(`SELECT ${Object.keys(columns).join()} FROM "${name}"`);
+        return new SqliteOperations(database, tables, transaction);
+      });
+    } catch (error) {
+      if (resultCode(error) !== 'SQLITE_ERROR') throw error;
+      const user = { place: this.feature === 'locks' ? 'sqliteStore' : 'sqliteRecords', set };
+      const problem = `cannot use the tables of "${tables.lock}" in ${filename}: ${detailOf(error)}`;
+      throw tableError(user, faultOf(error) ?? 'mismatch', problem, error);
+    }
+  }
+
+  #drop(): void {
+    closeQuietly(this.#session?.database);
+    this.#session = undefined;
+  }
+}
+
+const faultOf = (error: unknown) => sqliteFault((text) => detailOf(error).includes(text));
+
+// Uses stat only, because opening and closing the file would drop SQLite's POSIX locks on it.
+function identityOf(filename: string): string | undefined {
+  const stat = statSync(filename, { bigint: true, throwIfNoEntry: false });
+  return stat && `${stat.dev}:${stat.ino}`;
+}
+
+function closeQuietly(database: SqliteDatabase | undefined): void {
+  try {
+    database?.close();
+  } catch {
+    // The connection is discarded either way.
+  }
+}
+
+/**
+ * Runs `work`, and retries while another connection has the database locked. This replaces SQLite's busy handler, which
+ * would block the event loop. A write takes tens of microseconds, so the first retry usually succeeds.
+ *
+ * @param timeout the time in ms after which the file counts as unavailable
+ */
+export async function retryWhileBusy<T>(work: () => T, timeout: number, filename: string): Promise<T> {
+  const start = performance.now();
+  for (let attempts = 0; ; attempts += 1) {
+    try {
+      return work();
+    } catch (error) {
+      if (!isBusy(error)) throw error;
+      const waited = performance.now() - start;
+      if (waited >= timeout) {
+        throw new LockStoreError(
+          `The lock database ${filename} is kept locked by another connection; gave up after ${Math.round(waited)} ms`,
+          { cause: error },
+        );
+      }
+      // This timer keeps the process alive, so that it cannot exit with a release pending.
+      await new Promise((resolve) =>
+        attempts < 2 ? setImmediate(resolve) : setTimeout(resolve, 1 + Math.random() * 4),
+      );
+    }
+  }
+}

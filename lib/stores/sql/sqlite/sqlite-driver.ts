@@ -1,0 +1,70 @@
+import { LockOptionsError } from '../../../core/errors/index.js';
+import { findPackage, optionalPackage, type OptionalPackage } from '../../../core/load-package.js';
+
+/** The members of a prepared statement that the store uses. */
+export interface SqliteStatement {
+  run(parameters: object): { changes: number | bigint };
+  all(parameters: object): unknown[];
+  get(parameters: object): unknown;
+  /** Sets whether integers are returned as bigints (better-sqlite3). */
+  safeIntegers?(on: boolean): unknown;
+  /** Sets whether integers are returned as bigints (`node:sqlite`). */
+  setReadBigInts?(on: boolean): unknown;
+  /** Sets whether rows are returned as arrays (`node:sqlite`). */
+  setReturnArrays?(on: boolean): unknown;
+}
+
+/** The members of an open database that the store uses. */
+export interface SqliteDatabase {
+  exec(sql: string): unknown;
+  prepare(sql: string): SqliteStatement;
+  close(): unknown;
+}
+
+/** A database constructor: the `Database` class of better-sqlite3, or the `DatabaseSync` class of `node:sqlite`. */
+export type SqliteDriver = new (filename: string, options?: { timeout?: number }) => SqliteDatabase;
+
+/** The drivers that the store can load by itself. */
+export const driverNames = ['better-sqlite3', 'node:sqlite'] as const;
+export type SqliteDriverName = (typeof driverNames)[number];
+
+const PLACE = 'sqliteStore';
+
+const betterSqlite3 = optionalPackage('better-sqlite3', 'default', async (rethrow) => {
+  try {
+    return await import('better-sqlite3');
+  } catch (error) {
+    return rethrow(error);
+  }
+});
+
+/**
+ * Loads the requested driver. The default is better-sqlite3 if it is installed, and otherwise `node:sqlite`.
+ *
+ * @throws LockOptionsError when the driver is not available
+ */
+export async function loadDriver(
+  wanted: SqliteDriverName | SqliteDriver | undefined,
+  library: OptionalPackage = betterSqlite3,
+): Promise<SqliteDriver> {
+  if (typeof wanted === 'function') return wanted;
+  if (wanted === 'node:sqlite') {
+    const driver = builtIn();
+    if (driver) return driver;
+    throw new LockOptionsError(
+      `${PLACE}: driver is 'node:sqlite', which needs Node 22.13 or later; this is ${process.version}.`,
+    );
+  }
+  const advice = 'no SQLite driver found: install better-sqlite3, or run Node 22.13 or later.';
+  const found = await findPackage(PLACE, [library], advice);
+  if (!(found instanceof LockOptionsError)) return (found.names as { default: SqliteDriver }).default;
+  const driver = wanted === undefined ? builtIn() : undefined;
+  if (driver) return driver;
+  throw found;
+}
+
+// Unlike import(), getBuiltinModule() does not throw for a missing module, and bundlers ignore it.
+function builtIn(): SqliteDriver | undefined {
+  const { getBuiltinModule } = process as { getBuiltinModule?: (name: string) => unknown };
+  return (getBuiltinModule?.('node:sqlite') as { DatabaseSync: SqliteDriver } | undefined)?.DatabaseSync;
+}

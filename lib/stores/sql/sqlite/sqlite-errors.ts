@@ -1,0 +1,76 @@
+import { accessSync, constants, statSync } from 'node:fs';
+import { dirname } from 'node:path';
+import { isLockError, LockStoreError, type LockError } from '../../../core/errors/index.js';
+import { detailOf } from '../../../core/errors/lock-error.js';
+
+// node:sqlite reports result codes as numbers. https://www.sqlite.org/rescode.html
+const NAMES: Partial<Record<number, string>> = {
+  1: 'SQLITE_ERROR',
+  3: 'SQLITE_PERM',
+  5: 'SQLITE_BUSY',
+  6: 'SQLITE_LOCKED',
+  8: 'SQLITE_READONLY',
+  11: 'SQLITE_CORRUPT',
+  14: 'SQLITE_CANTOPEN',
+  15: 'SQLITE_PROTOCOL',
+  23: 'SQLITE_AUTH',
+  26: 'SQLITE_NOTADB',
+};
+
+/** Returns the primary SQLite result code of an error from either driver. */
+export function resultCode(error: unknown): string | undefined {
+  const { code, errcode } = (error ?? {}) as { code?: unknown; errcode?: unknown };
+  // The primary code is the low byte of an extended code, or the first two words of its name.
+  if (typeof errcode === 'number') return NAMES[errcode & 0xff] ?? 'SQLITE_OTHER';
+  return typeof code === 'string' ? /^SQLITE_[A-Z]+/.exec(code)?.[0] : undefined;
+}
+
+/** Whether another connection has the database locked, so that a retry can succeed. */
+export function isBusy(error: unknown): boolean {
+  const code = resultCode(error);
+  return code === 'SQLITE_BUSY' || code === 'SQLITE_LOCKED' || code === 'SQLITE_PROTOCOL';
+}
+
+/** Converts a driver error to a `LockError` that names the problem and says whether a retry can help. */
+export function toLockError(error: unknown, filename: string): LockError {
+  if (isLockError(error)) return error;
+  const reason = permanentReason(resultCode(error), filename);
+  if (reason !== undefined) return new LockStoreError(reason, { cause: error, retryable: false });
+  const message = detailOf(error);
+  return new LockStoreError(`The lock database ${filename} failed: ${message}`, { cause: error });
+}
+
+function permanentReason(code: string | undefined, filename: string): string | undefined {
+  switch (code) {
+    case 'SQLITE_NOTADB':
+      return `${filename} is not an SQLite database (or is an encrypted one).`;
+    case 'SQLITE_CORRUPT':
+      return `The lock database ${filename} is corrupt. Remove it while no process uses it: it holds only locks.`;
+    case 'SQLITE_READONLY':
+    case 'SQLITE_PERM':
+    case 'SQLITE_AUTH':
+      return `The lock database ${filename} cannot be written: the file and its folder must both be writable.`;
+    case 'SQLITE_CANTOPEN':
+      return whyNotOpened(filename);
+    default:
+      return undefined;
+  }
+}
+
+/** Describes a permanent problem with the path. Returns `undefined` otherwise, such as for too many open files. */
+export function whyNotOpened(filename: string): string | undefined {
+  const folder = dirname(filename);
+  if (!statSync(folder, { throwIfNoEntry: false })?.isDirectory()) {
+    return `The folder of the lock database does not exist: ${folder}`;
+  }
+  if (statSync(filename, { throwIfNoEntry: false })?.isDirectory()) return `${filename} is a folder, not a database.`;
+  try {
+    accessSync(folder, constants.W_OK | constants.X_OK);
+    accessSync(filename, constants.R_OK | constants.W_OK);
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== 'ENOENT') {
+      return `The lock database ${filename} cannot be opened: the file and its folder must both be writable.`;
+    }
+  }
+  return undefined;
+}

@@ -1,0 +1,163 @@
+import { resolve } from 'node:path';
+import {
+  methodsMissing,
+  optionError,
+  readOptions,
+  rules,
+  show,
+  type Duration,
+  type Rule,
+  type RulesFor,
+  type Values,
+} from '../../../core/options/index.js';
+import { poolSource, type PoolOwner, type PoolSource } from '../../../sql/executor.js';
+import { DEFAULT_TABLES, lockTables, type LockTables } from '../../../sql/table-names.js';
+import { driverNames, type SqliteDatabase, type SqliteDriver, type SqliteDriverName } from './sqlite-driver.js';
+
+/** The options of `sqliteStore()`. Set exactly one of `filename` and `database`. */
+export interface SqliteStoreOptions {
+  /**
+   * The path of the database file, absolute or relative to the working directory. The file is created if it is missing;
+   * its directory must exist.
+   *
+   * Prefer a dedicated file on a local disk. In the application's database, a long transaction would block all locking,
+   * and SQLite's file locks do not work over a network. Within one process, open the file through only one driver: on
+   * POSIX systems, two copies of SQLite cancel each other's file locks (see "How To Corrupt An SQLite Database File").
+   */
+  readonly filename?: string | undefined;
+  /**
+   * The application's open database: a better-sqlite3 or `node:sqlite` connection, or an object of TypeORM, Drizzle,
+   * Knex or MikroORM 6 on better-sqlite3. The store opens its own connection to the same file with the same driver.
+   *
+   * SQLite allows one writer for each file, so locks are unavailable during the application's write transactions. Use
+   * `filename` with a separate file if those span an `await`.
+   */
+  readonly database?: SqliteDatabase | PoolOwner | undefined;
+  /**
+   * The driver for `filename`: `'better-sqlite3'`, `'node:sqlite'` (Node 22.13 or later), or the database class of
+   * either. The default is better-sqlite3 if it is installed, and otherwise `node:sqlite`.
+   */
+  readonly driver?: SqliteDriverName | SqliteDriver;
+  /**
+   * The name of the lock table. Related tables are named `<table>_waiter`, `<table>_fence` and `<table>_clock`.
+   *
+   * @default 'distributed_lock'
+   */
+  readonly table?: string;
+  /** Whether to create missing tables. If `false`, run `sqliteSchema()` in a migration. @default true */
+  readonly createTable?: boolean;
+  /**
+   * The interval at which the first waiter polls for the key. On Linux and macOS, changes to the write-ahead log wake
+   * waiters sooner, so polling is a fallback. On other systems, or outside WAL mode, it determines the hand-off
+   * latency.
+   *
+   * @default '20ms'
+   */
+  readonly pollInterval?: Duration;
+  /**
+   * How long an operation retries while another connection has the database locked, before the store counts as
+   * unavailable. Retrying does not block the event loop.
+   *
+   * @default '1s'
+   */
+  readonly commandTimeout?: Duration;
+  /**
+   * The journal mode. `'wal'` switches the file to write-ahead logging, which persists in the file. `'keep'` leaves the
+   * mode unchanged; with a rollback journal, each lock costs several disk flushes.
+   *
+   * @default 'wal'
+   */
+  readonly journalMode?: 'wal' | 'keep';
+}
+
+const SHAPE = {
+  place: 'sqliteStore',
+  example: "{ filename: '/var/lib/app/locks.db' }, or { database } with one that is open",
+  either: ['database', 'filename'],
+  onlyWithAddress: { driver: 'A database has its own' },
+} as const;
+
+// URI filenames are rejected: they can select private databases or disable locking, and the drivers treat them
+// differently.
+const plainPath = rules.check<string>(
+  `a file's path, without a "file:" scheme and without blanks around it`,
+  (value) => typeof value === 'string' && !/^file:|\0/i.test(value) && value.trim() === value,
+);
+const path: Rule<string> = (value, name, place) => {
+  if (value !== '' && value !== ':memory:') return resolve(plainPath(value, name, place));
+  throw optionError(
+    place,
+    `${name} is ${show(value)}, a database that no other process can see. ` +
+      'Name a file, or use memoryStore() for the locks of one thread',
+  );
+};
+
+const tables: Rule<LockTables> = (value, name, place) => {
+  const names = lockTables(value, name, place);
+  if (!/^sqlite_/i.test(names.lock)) return names;
+  throw optionError(
+    place,
+    `${name} is ${show(value)}, but must be a name that does not begin with sqlite_, which SQLite reserves`,
+  );
+};
+
+const openDatabase: Rule<SqliteDatabase> = (value, name, place) => {
+  if (methodsMissing(value, ['prepare', 'exec']).length === 0) return value as SqliteDatabase;
+  throw optionError(
+    place,
+    `${name} is not a database of better-sqlite3 or node:sqlite, or of an ORM on better-sqlite3. Pass filename`,
+  );
+};
+
+const RULES = {
+  filename: rules.optional(path),
+  database: rules.optional(poolSource('sqlite', openDatabase, 'filename')),
+  driver: rules.optional(
+    rules.check<SqliteDriverName | SqliteDriver>(
+      `'better-sqlite3', 'node:sqlite', or the class of either`,
+      (value) => typeof value === 'function' || driverNames.includes(value as SqliteDriverName),
+    ),
+  ),
+  table: rules.withDefault(DEFAULT_TABLES.locks, tables),
+  createTable: rules.withDefault(true, rules.bool),
+  pollInterval: rules.durationOr(20, 1),
+  commandTimeout: rules.durationOr(1_000, 1),
+  journalMode: rules.withDefault('wal', rules.oneOf('wal', 'keep')),
+} satisfies RulesFor<SqliteStoreOptions>;
+
+export interface SqliteSettings extends Omit<Values<typeof RULES>, 'filename' | 'database' | 'table'> {
+  readonly filename: string;
+  readonly tables: LockTables;
+}
+
+/** @throws LockOptionsError */
+export function readSqliteOptions(given: SqliteStoreOptions, place: string = SHAPE.place): SqliteSettings {
+  const { database, filename = '', driver, table, ...settings } = readOptions({ ...SHAPE, place }, RULES, given);
+  const source = database === undefined ? { filename, driver } : sourceOf(database);
+  return { ...settings, ...source, tables: table };
+}
+
+/**
+ * Returns the file and the class of an open database. A second copy of SQLite in the process would cancel its file
+ * locks.
+ */
+function sourceOf({ pool, settings }: PoolSource<SqliteDatabase>): { filename: string; driver: SqliteDriver } {
+  const { filename, driver } = pool ? { filename: fileOf(pool), driver: pool.constructor } : { ...settings };
+  if (filename !== '' && filename !== ':memory:')
+    return { filename: path(filename, 'filename', SHAPE.place), driver: driver as SqliteDriver };
+  throw optionError(
+    SHAPE.place,
+    'database is in memory, where no other process can see it. Name a file, or use memoryStore()',
+  );
+}
+
+function fileOf(database: SqliteDatabase): string {
+  try {
+    const rows = database.prepare('PRAGMA database_list').all({}) as Readonly<Record<string, unknown>>[];
+    // Rows may be objects or arrays, with the columns seq, name and file.
+    const [, , file] = rows.map((row) => Object.values(row)).find(([, name]) => name === 'main') ?? [];
+    return typeof file === 'string' ? file : '';
+  } catch (cause) {
+    throw optionError(SHAPE.place, `the file name of database could not be read: ${(cause as Error).message}`, cause);
+  }
+}

@@ -1,0 +1,110 @@
+import type { HolderInfo, ListedKey, ListRequest, LockStore } from '../../../core/contract/index.js';
+import type { Lease } from '../../common/lease-hold.js';
+import type { Caller, Priority } from '../sql-connection.js';
+
+/** The values that an acquisition writes. It is not sent once its signal has aborted. */
+export interface Claim extends Lease, Caller {
+  readonly label: string;
+}
+
+export interface Grant {
+  readonly granted: true;
+  /** The time at which the successful attempt was sent (`performance.now()`). */
+  readonly start: number;
+  readonly fence: bigint;
+}
+
+export interface Refused {
+  readonly granted: false;
+  readonly holder?: HolderInfo | undefined;
+  /** How many live tickets are ahead in the queue. */
+  readonly ahead: number;
+  /** `false` if the owner has no ticket yet. */
+  readonly queued?: boolean;
+  /** Whether the ticket was just written. A concurrent release may have missed it, and notified nobody. */
+  readonly newTicket?: boolean;
+}
+
+export type ClaimResult = Grant | Refused;
+
+/** The outcomes of a renewal by owner. An owner that is absent has lost its lease. */
+export type Renewals = ReadonlyMap<string, 'renewed' | 'unknown'>;
+
+/** Returns the outcomes of a renewal in which no lease was left undecided. */
+export function renewalsOf(renewed: Iterable<string>): Renewals {
+  return new Map(Array.from(renewed, (owner) => [owner, 'renewed']));
+}
+
+/** The state of a key, as one owner sees it. Times are in ms, on the table's clock. */
+export interface KeyState {
+  readonly now: number;
+  /** The owner of the live row, or `undefined` if the key is free. */
+  readonly owner: string | undefined;
+  readonly label: string;
+  readonly remaining: number;
+  /** The number of live tickets ahead of the owner's, or of all live tickets if it has none. */
+  readonly ahead: number;
+  /** The remaining lifetime of the owner's ticket, or `undefined` if it has none. */
+  readonly ticket: number | undefined;
+}
+
+/** A place in the queue of a key. */
+export interface Ticket {
+  readonly owner: string;
+  /** The number of holders that its owner allows, itself included. */
+  readonly limit: number;
+}
+
+/** The row and the whole queue of a key, at one moment. */
+export interface KeySnapshot extends Pick<KeyState, 'now' | 'owner' | 'label' | 'remaining'> {
+  /** The live tickets in queue order, each with its remaining life in ms. */
+  readonly queue: readonly (Ticket & { readonly remaining: number })[];
+}
+
+/** A compare-and-swap of the row of a key. */
+export interface Swap {
+  /** The owner of the live row, or `undefined` if the key must be free. */
+  readonly before: string | undefined;
+  readonly next: Claim;
+  /** The number of fencing tokens to draw. Must be 1 for a free key. */
+  readonly tokens: number;
+}
+
+/** The operations on a lock table. Each commits on its own, and all times are on the table's clock. */
+export interface LockTable extends Pick<
+  LockStore,
+  'name' | 'guarantees' | 'description' | 'open' | 'abandon' | 'inspect' | 'forceRelease'
+> {
+  /**
+   * Makes the first attempt of an owner. An owner that already holds the key is granted it again.
+   *
+   * @param ticketLife the lifetime of a ticket in ms, if the owner will wait; the table may then enqueue it at once
+   */
+  claim(claim: Claim, ticketLife: number | undefined): Promise<ClaimResult>;
+  /** Makes a further attempt for a waiting owner. If it is refused, the owner has a ticket afterwards. */
+  poll(claim: Claim, ticketLife: number): Promise<ClaimResult>;
+  /** Releases a key, and returns whether the owner still held it. */
+  release(key: string, owner: string): Promise<boolean>;
+  /** Reads the row and the queue of a key. May reject instead if `isWanted` returns `false` when its turn has come. */
+  snapshot(key: string, priority: Priority, isWanted: () => boolean): Promise<KeySnapshot>;
+  /**
+   * Appends tickets to the queue in the given order. A ticket that exists keeps its position, and lives for
+   * `ticketLife` ms again.
+   */
+  enqueue(key: string, tickets: readonly Ticket[], ticketLife: number, priority: Priority): Promise<void>;
+  /** Removes tickets, and wakes the next in the queue where it can. */
+  dequeue(key: string, owners: readonly string[], priority: Priority): Promise<void>;
+  /**
+   * Swaps the row of a key, regardless of its queue. Wakes the first in the queue where it can.
+   *
+   * @returns the last of `swap.tokens` consecutive fencing tokens, or `undefined` if the row has changed
+   */
+  replace(swap: Swap, priority: Priority): Promise<bigint | undefined>;
+  /** Extends the leases that are still live. */
+  renew(leases: readonly Lease[]): Promise<Renewals>;
+  list(request: ListRequest): Promise<ListedKey[]>;
+  /** Deletes expired rows and tickets, and returns whether more may remain. */
+  sweep(): Promise<boolean>;
+  /** Rejects all later calls. */
+  close(): void;
+}

@@ -1,0 +1,128 @@
+import type { LockError } from '../../../core/errors/index.js';
+import type { RunSql, SqlResult } from '../sql-connection.js';
+import type { BoundStatement, Statement } from '../statement.js';
+import type { TableSetup } from '../table-setup.js';
+import type { Renewals, Ticket } from './lock-table.js';
+
+/**
+ * The statements of a lock table. Each runs in autocommit mode, and reads the server's clock when it executes. Times in
+ * results are in ms.
+ *
+ * Named parameters: `@id` (32 bytes, see `keyHash`), `@key` (for display), `@owner`, `@label`, `@ttl` and `@life` (ms),
+ * `@limit`.
+ */
+export interface TableStatements {
+  /**
+   * `@id @key @owner @label @ttl`. Inserts the row or takes over an expired one, unless another owner has a live ticket
+   * for the key. The owner's own live row is granted again regardless of tickets. Returns a fencing token greater than
+   * all earlier ones; see {@link TableDialect.readClaim}.
+   */
+  readonly claim: Statement;
+  /** Like {@link claim}, but ignores the queue. */
+  readonly claimPastQueue: Statement;
+  /**
+   * `@id @owner @next @label @ttl @tokens`. Transfers the live row of `@owner` to `@next`. Advances the fencing token
+   * by at least `@tokens`, and returns it like {@link claim}. Notifies the first waiter if the server supports that.
+   */
+  readonly replace: Statement;
+  /** A cheaper {@link claim} that succeeds only while no key has waiters. */
+  readonly claimUnlessQueues?: Statement;
+  /** Like {@link claim}, for an owner with a ticket: only live tickets ahead of its own block it. */
+  readonly claimInTurn: Statement;
+  /**
+   * `@id @owner`. Returns one row: `now`; `owner`, `label` and `remaining` of the live holder (NULL if the key is
+   * free); `ahead`, the number of live tickets before the owner's (all, if it has none); and `ticket`, the remaining
+   * lifetime of its own ticket (NULL if it has none).
+   */
+  readonly readState: Statement;
+  /**
+   * `@id`. One row for the key, with `now`, `owner`, `label` and `remaining` as in {@link readState}. Then one row for
+   * each live ticket in queue order, with its `owner`, `remaining` and `holder_limit`.
+   */
+  readonly snapshot: Statement;
+  /** Appends tickets to the queue in the given order, or renews them for `life` ms. A `limit` of 0 means unlimited. */
+  enqueue(id: Buffer, tickets: readonly Ticket[], life: number): readonly BoundStatement[];
+  /** Removes tickets, and wakes the next in the queue where it can. */
+  dequeue(id: Buffer, owners: readonly string[]): BoundStatement;
+  /** Whether {@link claimInTurn} removes the ticket of a claim that wins. */
+  readonly claimDequeues: boolean;
+  /**
+   * `@id @owner`. Removes the owner's row, and wakes the first in the queue where it can. See
+   * {@link TableDialect.wasLive}.
+   */
+  readonly release: Statement;
+  /** `@id`. Like {@link release}, for any owner of a live row. */
+  readonly forceRelease: Statement;
+  /**
+   * `@id`. Returns `owner`, `label`, `age`, `remaining`, `waiters` and, if stored, `fence`; no row if the key is free.
+   */
+  readonly inspect: Statement;
+  /** `@prefix @exclude @limit`. Like {@link inspect}, for the keys of a `ListRequest`, and with the column `key`. `@exclude` may be empty. */
+  readonly list: Statement;
+  /** `@limit`. Each deletes up to `@limit` expired rows or tickets. */
+  readonly sweep: readonly Statement[];
+}
+
+export interface HashedLease {
+  readonly id: Buffer;
+  readonly owner: string;
+  /** The lease time in ms. */
+  readonly ttl: number;
+}
+
+/** Identifies the row of an owner. */
+export type HashedOwner = Pick<HashedLease, 'id' | 'owner'>;
+
+export interface HashedClaim extends HashedLease {
+  /** The key for display. It and the label have passed through `readableKey`. */
+  readonly key: string;
+  readonly label: string;
+}
+
+/**
+ * Claims and releases of many distinct keys in one statement. Results are in the order of the input.
+ *
+ * These statements must not deadlock with any other of the table, and must not wait for a row for more than a moment.
+ */
+export interface TableBatches {
+  /**
+   * Does {@link TableStatements.claim} for each key. Returns the fencing token, or `undefined` for a claim that was
+   * refused.
+   */
+  claim(run: RunSql, claims: readonly HashedClaim[]): Promise<(bigint | undefined)[]>;
+  /**
+   * Does {@link TableStatements.release} for each key. Returns whether the row was live, or `undefined` if it is locked
+   * and was skipped.
+   */
+  release(run: RunSql, rows: readonly HashedOwner[]): Promise<(boolean | undefined)[]>;
+  /** Whether the server has rolled back a batch for a reason that may concern only one of its keys. */
+  isKeyError(error: unknown): boolean;
+}
+
+/** The server-specific parts of a lock table. */
+export interface TableDialect {
+  /** The store's name: `postgres`, `mysql`. */
+  readonly name: string;
+  readonly setup: TableSetup;
+  readonly wakeUp: 'push' | 'poll';
+  /** Available once the tables have been located. */
+  readonly statements: TableStatements;
+  /** Absent where the server cannot keep one blocked key from holding up a batch. */
+  readonly batches?: TableBatches;
+  /** Called by `open()` after the tables have been verified. */
+  onOpen?(): void;
+  /** Returns the fencing token of a granted claim, or `undefined` for a refused one. */
+  readClaim(result: SqlResult): bigint | undefined;
+  /** Whether `release` or `forceRelease` found the row, and the row was live. */
+  wasLive(result: SqlResult): boolean;
+  /** Removes the owner's ticket and row, without waiting for the row of another owner. */
+  abandon(run: RunSql, owner: HashedOwner): Promise<void>;
+  /** Extends the leases that are still live and still belong to their owners. Skips locked rows, as `unknown`. */
+  renew(run: RunSql, leases: readonly HashedLease[]): Promise<Renewals>;
+  /** Waits for the row of a lease, and returns whether it was extended. Needed where a refused claim also locks the row. */
+  renewWaiting?(run: RunSql, lease: HashedLease): Promise<boolean>;
+  /** Whether the statement was rolled back by a deadlock or a serialization failure, and can be retried. */
+  isConflict(error: unknown): boolean;
+  /** Converts a driver error to a `LockError` without credentials. A `LockError` is returned unchanged. */
+  toLockError(error: unknown, address: string): LockError;
+}

@@ -1,0 +1,216 @@
+import {
+  leaseDeadline,
+  type AcquireRequest,
+  type AcquireResult,
+  type ListedKey,
+  type ListRequest,
+  type LockStore,
+  type RenewOutcome,
+  type RenewRequest,
+  type StoreGuarantees,
+  type StoreHold,
+  type StoreInspection,
+  type TransferRequest,
+} from '../../../core/contract/index.js';
+import { inChunks, inGroups } from '../../../utils/in-chunks.js';
+import { WakeSignal } from '../../../utils/wake-signal.js';
+import { extend, isShared, LeaseHold, leasesOf, SharedHold, type Releaser } from '../../common/lease-hold.js';
+import { closedError } from '../../common/store-errors.js';
+import { waitLoop, type Attempt, type Refusal } from '../../common/wait-loop.js';
+import { Sweeper } from '../sweeper.js';
+import type { ClaimResult, LockTable, Refused } from './lock-table.js';
+import { SharedLocks } from './shared-locks.js';
+import { pollDelay, type TableWaiters } from './table-waiters.js';
+
+const NEW_TICKET_POLL_MS = 20;
+/** The poll interval of a long wait, as a fraction of the time for which nothing has changed. */
+const BACKOFF_FRACTION = 1 / 20;
+const MAX_BACKOFF_MS = 500;
+const MAX_RENEWAL_BATCH = 500;
+
+/**
+ * A store in which each lock is a table row with a lease, measured on the table's clock.
+ *
+ * Waiting processes are served in arrival order: each has a numbered ticket, and a live ticket is never overtaken. A
+ * ticket expires `ticketLife` (at least a second; two after a long wait) after its last renewal, so a crashed waiter blocks the queue no
+ * longer than that. A process that stalls for longer may be overtaken, but regains its position when it resumes.
+ */
+export class TableStore implements LockStore {
+  readonly name: string;
+  readonly guarantees: StoreGuarantees;
+  readonly description: string | undefined;
+  readonly modes = ['exclusive', 'shared', 'permits'] as const;
+
+  readonly #sweeper: Sweeper;
+  readonly #shared: SharedLocks;
+  readonly #releaser: Releaser;
+  readonly #sharedReleaser: Releaser;
+  /** Whether this process has ever requested a shared lock or a permit. */
+  #shares = false;
+  /** The holds by owner, so that an owner that retries receives the same token. */
+  readonly #holds = new Map<string, LeaseHold>();
+
+  /** @param ticketLife the lifetime of a ticket that no poll renews, in ms */
+  constructor(
+    private readonly table: LockTable,
+    private readonly waiters: TableWaiters,
+    private readonly ticketLife: number,
+  ) {
+    this.name = table.name;
+    this.guarantees = table.guarantees;
+    this.description = table.description;
+    this.#shared = new SharedLocks(table);
+    this.#releaser = this.#releaserOf(table);
+    this.#sharedReleaser = this.#releaserOf(this.#shared);
+    this.#sweeper = new Sweeper(() => table.sweep());
+  }
+
+  get onWarning(): ((warning: string) => void) | undefined {
+    return this.waiters.push?.onWarning;
+  }
+
+  set onWarning(listener: ((warning: string) => void) | undefined) {
+    if (this.waiters.push) this.waiters.push.onWarning = listener;
+  }
+
+  async open(): Promise<void> {
+    await this.table.open();
+    this.#sweeper.maybeSweep();
+  }
+
+  acquire(request: AcquireRequest): Promise<AcquireResult> {
+    return this.#claim(request, request.wait ? this.ticketLife : undefined).then((claimed) => {
+      const result = this.#granted(request, claimed);
+      this.#sweeper.maybeSweep();
+      if (result instanceof LeaseHold) return { acquired: true, hold: result };
+      const { holder, queued = true } = result;
+      if (!request.wait) return { acquired: false, holder };
+      // Reported now, so that a short wait that times out before the first poll ends as contention.
+      request.onStatus({ kind: 'contended', holder, queued });
+      if (request.mode.limit > 1) return this.#waitShared(request, result);
+      return waitLoop(request, this.waiters, this.#poller(request));
+    });
+  }
+
+  async abandon(key: string, owner: string): Promise<void> {
+    this.#holds.delete(owner);
+    this.#shared.forget(key, owner);
+    await this.table.abandon(key, owner);
+    if (this.#shares) await this.#shared.release(key, owner);
+  }
+
+  renew(requests: readonly RenewRequest[]): Promise<RenewOutcome[]> {
+    return inGroups(requests, isShared, (group) =>
+      inChunks(group, MAX_RENEWAL_BATCH, async (chunk) => {
+        const start = performance.now();
+        const table = chunk.some(isShared) ? this.#shared : this.table;
+        const renewals = await table.renew(leasesOf(chunk));
+        return chunk.map(({ hold, ttl }) => {
+          const outcome = renewals.get(hold.owner) ?? 'lost';
+          if (outcome === 'renewed') extend(hold, start, ttl);
+          return outcome;
+        });
+      }),
+    );
+  }
+
+  async transfer({ from, ...next }: TransferRequest): Promise<StoreHold | undefined> {
+    const { key, owner, ttl } = next;
+    const start = performance.now();
+    this.#holds.delete(from);
+    const fence = await this.table.replace({ before: from, next, tokens: 1 }, 'release');
+    return fence === undefined
+      ? undefined
+      : new LeaseHold(key, owner, fence, leaseDeadline(start, ttl), this.#releaser);
+  }
+
+  inspect(key: string): Promise<StoreInspection | undefined> {
+    return this.table.inspect(key);
+  }
+
+  list(request: ListRequest): Promise<ListedKey[]> {
+    return this.table.list(request);
+  }
+
+  forceRelease(key: string): Promise<boolean> {
+    return this.table.forceRelease(key);
+  }
+
+  close(): Promise<void> {
+    this.table.close();
+    return this.waiters.close(closedError(this.name));
+  }
+
+  /** Makes one attempt. @param again whether the owner is already waiting */
+  #claim(request: AcquireRequest, ticketLife: number | undefined, again = false): Promise<ClaimResult> {
+    if (request.mode.limit > 1) {
+      this.#shares = true;
+      return this.#shared.claim(request, ticketLife, !again);
+    }
+    return again && ticketLife !== undefined
+      ? this.table.poll(request, ticketLife)
+      : this.table.claim(request, ticketLife);
+  }
+
+  /**
+   * Returns the poll of one waiter. It slows down while the waiter's position and the holder stay the same, as for a leader's candidate,
+   * so that it delays a hand-over by a small part of the time that the key was held.
+   */
+  #poller(request: AcquireRequest): Attempt {
+    let last: Refused | undefined;
+    let changedAt = performance.now();
+    return async () => {
+      const backoff = Math.min((performance.now() - changedAt) * BACKOFF_FRACTION, MAX_BACKOFF_MS);
+      const ticketLife = Math.max(this.ticketLife, 4 * backoff);
+      const polled = this.#granted(request, await this.#claim(request, ticketLife, true));
+      if (polled instanceof LeaseHold) return polled;
+      const hasChanged = polled.ahead !== last?.ahead || polled.holder?.label !== last.holder?.label;
+      last = polled;
+      if (!hasChanged) return this.#refusal(polled, backoff, ticketLife);
+      changedAt = performance.now();
+      return this.#refusal(polled);
+    };
+  }
+
+  /**
+   * Waits for a shared lock or a permit. A batch of this process can wake it, to admit it together with other waiters.
+   */
+  async #waitShared(request: AcquireRequest, refused: Refused): Promise<AcquireResult> {
+    const wakeSignal = new WakeSignal();
+    const stopWaiting = this.#shared.addWaiter(request.owner, wakeSignal);
+    try {
+      return await waitLoop(request, this.waiters, this.#poller(request), this.#refusal(refused), wakeSignal);
+    } finally {
+      stopWaiting();
+    }
+  }
+
+  #refusal(polled: Refused, backoff = 0, ticketLife = this.ticketLife): Refusal {
+    const { pace } = this.waiters;
+    const minInterval = Math.max(pace.minInterval ?? 0, backoff);
+    const retryIn = polled.newTicket ? NEW_TICKET_POLL_MS : pollDelay(polled, { ...pace, minInterval, ticketLife });
+    return { holder: polled.holder, retryIn };
+  }
+
+  #granted({ key, owner, ttl, mode }: AcquireRequest, result: ClaimResult): LeaseHold | Refused {
+    if (!result.granted) return result;
+    const before = this.#holds.get(owner);
+    const fence = before !== undefined && performance.now() < before.validUntil ? before.fence : result.fence;
+    const validUntil = leaseDeadline(result.start, ttl);
+    const hold =
+      mode.limit > 1
+        ? new SharedHold(key, owner, fence, validUntil, this.#sharedReleaser)
+        : new LeaseHold(key, owner, fence, validUntil, this.#releaser);
+    this.#holds.set(owner, hold);
+    return hold;
+  }
+
+  #releaserOf(table: Releaser): Releaser {
+    return {
+      release: (key, owner) => {
+        this.#holds.delete(owner);
+        return table.release(key, owner);
+      },
+    };
+  }
+}

@@ -1,0 +1,82 @@
+import type { AcquireRequest } from '../../../core/contract/index.js';
+import { jitter } from '../../../utils/backoff.js';
+import type { WakeSignal } from '../../../utils/wake-signal.js';
+import type { Waiters } from '../../common/wait-loop.js';
+import type { SqlPool, TablePush } from '../sql-connection.js';
+import type { Refused } from './lock-table.js';
+
+export interface ServerPace {
+  /** The poll interval of the first waiter while notifications work, in ms. */
+  readonly pollInterval: number;
+  /** The poll interval of the first waiter without notifications, in ms. */
+  readonly fastPollInterval: number;
+}
+
+export interface PollPace {
+  /** The poll interval of the first waiter, in ms. */
+  readonly pollInterval: number;
+  /** The minimum poll interval in ms, unless the holder's lease expires sooner. */
+  readonly minInterval?: number;
+  /**
+   * The extra delay after a lease expires, in ms, for all but the first waiter. They poll only in case the first has
+   * died.
+   */
+  readonly followerDelay?: number;
+}
+
+/** The waiters of one process, and their poll intervals. */
+export interface TableWaiters extends Waiters {
+  readonly pace: PollPace;
+  readonly push?: TablePush | undefined;
+  /** Ends every wait with `reason`. */
+  close(reason: unknown): Promise<void>;
+}
+
+/**
+ * The waiters of a PostgreSQL or MySQL table, woken by notifications if available. Closing them also closes the pool.
+ */
+export class ServerWaiters implements TableWaiters {
+  readonly #wakeSignals = new Map<string, WakeSignal>();
+  #closing: Promise<void> | undefined;
+
+  constructor(
+    private readonly pool: SqlPool,
+    private readonly settings: ServerPace,
+    readonly push?: TablePush,
+  ) {}
+
+  get pace(): PollPace {
+    const { pollInterval, fastPollInterval } = this.settings;
+    return { pollInterval: this.push?.live ? pollInterval : fastPollInterval, followerDelay: 100 };
+  }
+
+  add({ owner }: AcquireRequest, wakeSignal: WakeSignal): void {
+    this.#wakeSignals.set(owner, wakeSignal);
+    this.push?.start((woken) => this.#wakeSignals.get(woken)?.notify());
+  }
+
+  delete({ owner }: AcquireRequest, wakeSignal: WakeSignal): void {
+    if (this.#wakeSignals.get(owner) === wakeSignal) this.#wakeSignals.delete(owner);
+  }
+
+  close(reason: unknown): Promise<void> {
+    for (const wakeSignal of this.#wakeSignals.values()) wakeSignal.fail(reason);
+    return (this.#closing ??= Promise.resolve(this.push?.close()).then(() => this.pool.close()));
+  }
+}
+
+// Polls just after the expiry, to allow for rounding and for the time that a statement takes to arrive.
+const EXPIRY_MARGIN_MS = 1;
+
+/**
+ * Returns the delay until the next poll, in ms. It grows with the queue position, but is capped by the holder's lease
+ * and by a quarter of the ticket's lifetime.
+ */
+export function pollDelay(
+  { ahead, holder }: Refused,
+  { pollInterval, minInterval = 0, followerDelay = 0, ticketLife }: PollPace & { readonly ticketLife: number },
+): number {
+  const regular = jitter(Math.max(pollInterval * (1 + ahead), minInterval));
+  const expiry = (holder?.remaining ?? Infinity) + EXPIRY_MARGIN_MS + (ahead > 0 ? jitter(followerDelay) : 0);
+  return Math.max(1, Math.min(regular, expiry, ticketLife / 4));
+}

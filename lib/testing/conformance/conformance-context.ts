@@ -1,0 +1,186 @@
+import assert from 'node:assert/strict';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { EXCLUSIVE, type AcquireRequest, type LockStore, type StoreHold } from '../../core/contract/index.js';
+import { ownerToken } from '../../core/engine/owner-token.js';
+import type { StoreConformance } from './conformance-options.js';
+import { EngineProcess, LONG_TTL_MS, type ProcessOptions } from './engine-process.js';
+import { Queued } from './queued.js';
+import { waitingStore } from './waiting-store.js';
+
+type RequestOptions = Partial<Omit<AcquireRequest, 'key'>>;
+
+/** A tuple for small counts, so that tests can destructure it, and an array otherwise. */
+type Several<T, N extends number> = N extends 2 ? [T, T] : N extends 3 ? [T, T, T] : N extends 4 ? [T, T, T, T] : T[];
+
+interface StartOptions extends ProcessOptions {
+  readonly open?: boolean;
+  readonly store?: LockStore;
+}
+
+/** How long a test waits for an expected event. It detects hangs and is not a performance limit. */
+const TIMEOUT_MS = 20_000;
+
+let keys = 0;
+
+/** The helpers and resources of one test. Durations are multiplied by the store's time scale. */
+export class ConformanceContext {
+  readonly #cleanUps: (() => unknown)[] = [];
+  readonly timeScale: number;
+
+  constructor(private readonly options: StoreConformance) {
+    this.timeScale = options.timeScale ?? 1;
+  }
+
+  /** A ttl in ms that a test can wait out, and that survives a stall of one second between two renewals. */
+  get shortTtl(): number {
+    return this.options.sessionTime ?? this.ms(2_500);
+  }
+
+  /** The default ttl in ms. It outlasts the test, so that expiry cannot hide a missing release. */
+  get longTtl(): number {
+    return this.ms(LONG_TTL_MS);
+  }
+
+  ms(duration: number): number {
+    return duration * this.timeScale;
+  }
+
+  sleep(duration: number): Promise<void> {
+    return sleep(this.ms(duration));
+  }
+
+  /** Returns a key that no other test uses. */
+  key(): string {
+    return `key:${process.pid}:${Date.now().toString(36)}:${(keys += 1)}`;
+  }
+
+  async unopened(): Promise<LockStore> {
+    const store = waitingStore(await this.options.createStore());
+    this.onEnd(() => store.close());
+    return store;
+  }
+
+  /** Opens a store, which represents one process. */
+  async store(): Promise<LockStore> {
+    const store = await this.unopened();
+    await store.open();
+    return store;
+  }
+
+  async stores<N extends number>(count: N): Promise<Several<LockStore, N>> {
+    return (await Promise.all(Array.from({ length: count }, () => this.store()))) as Several<LockStore, N>;
+  }
+
+  /** Starts an engine on its own store. With `open: false` it connects on first use. */
+  async process({ open = true, store, ...options }: StartOptions = {}): Promise<EngineProcess> {
+    const started = new EngineProcess(store ?? (await this.options.createStore()), this.timeScale, options);
+    this.onEnd(() => started.engine.close(0));
+    if (open) await started.engine.open();
+    return started;
+  }
+
+  async processes<N extends number>(count: N): Promise<Several<EngineProcess, N>> {
+    return (await Promise.all(Array.from({ length: count }, () => this.process()))) as Several<EngineProcess, N>;
+  }
+
+  request(key: string, options: RequestOptions = {}): AcquireRequest {
+    return {
+      key,
+      owner: ownerToken(),
+      label: 'conformance',
+      mode: EXCLUSIVE,
+      ttl: this.longTtl,
+      wait: false,
+      signal: new AbortController().signal,
+      onStatus: () => undefined,
+      ...options,
+    };
+  }
+
+  /** Makes one attempt to acquire the key, without waiting. */
+  async attempt(store: LockStore, key: string, options?: RequestOptions): Promise<StoreHold | undefined> {
+    const result = await store.acquire(this.request(key, options));
+    return result.acquired ? result.hold : undefined;
+  }
+
+  /** Acquires the key, and fails the test if it is held. */
+  async take(store: LockStore, key: string, options?: RequestOptions): Promise<StoreHold> {
+    const hold = await this.attempt(store, key, options);
+    assert.ok(hold, `"${key.slice(0, 100)}" should have been free`);
+    return hold;
+  }
+
+  /** Shortens a lease and waits until it has expired. Acquiring with so short a ttl could fail on a slow machine. */
+  async expire(store: LockStore, hold: StoreHold): Promise<StoreHold> {
+    await store.renew?.([{ hold, ttl: this.ms(100) }]);
+    await this.sleep(200);
+    return hold;
+  }
+
+  /** Returns whether one attempt acquires the key. A store error counts as `false`. */
+  async getsKey(store: LockStore, key: string, options?: RequestOptions): Promise<boolean> {
+    return (await this.attempt(store, key, options).catch(() => undefined)) !== undefined;
+  }
+
+  /** Returns whether a new owner is refused the key. */
+  async isTaken(store: LockStore, key: string): Promise<boolean> {
+    const hold = await this.attempt(store, key);
+    await hold?.release();
+    return hold === undefined;
+  }
+
+  /** Starts a waiting acquisition, and resolves when the store reports that it is queued. */
+  async queue(store: LockStore, key: string, options?: RequestOptions): Promise<Queued> {
+    let onContended: () => void = () => undefined;
+    const contended = new Promise<void>((resolve) => (onContended = resolve));
+    const onStatus: AcquireRequest['onStatus'] = (status) => {
+      if (status.kind === 'contended' && status.queued !== false) onContended();
+    };
+    const queued = new Queued(store, this.request(key, { ...options, wait: true, onStatus }));
+    this.onEnd(() => queued.abort());
+    await this.completes(contended, 'the store to report that the request is queued');
+    return queued;
+  }
+
+  async queueAll(stores: readonly LockStore[], key: string): Promise<Queued[]> {
+    const queue: Queued[] = [];
+    for (const store of stores) queue.push(await this.queue(store, key));
+    return queue;
+  }
+
+  /** Awaits the promise, and fails the test with a message that names `what` if it times out. */
+  async completes<T>(promise: Promise<T>, what: string, duration = TIMEOUT_MS): Promise<T> {
+    const controller = new AbortController();
+    const timeout = sleep(this.ms(duration), undefined, { signal: controller.signal }).then(
+      () => assert.fail(`timed out after ${this.ms(duration)} ms waiting for ${what}`),
+      () => new Promise<never>(() => undefined),
+    );
+    try {
+      return await Promise.race([promise, timeout]);
+    } finally {
+      controller.abort();
+    }
+  }
+
+  /** Polls until the condition is true. */
+  async eventually(condition: () => boolean | Promise<boolean>, what: string, duration = TIMEOUT_MS): Promise<void> {
+    const deadline = performance.now() + this.ms(duration);
+    while (!(await condition())) {
+      assert.ok(performance.now() < deadline, `timed out after ${this.ms(duration)} ms waiting for ${what}`);
+      await sleep(10);
+    }
+  }
+
+  /** Waits until the key has `count` waiters. Resolves at once for a store that does not count them. */
+  waiters(store: LockStore, key: string, count: number): Promise<void> {
+    return this.eventually(async () => ((await store.inspect(key))?.waiters ?? count) === count, `${count} waiters`);
+  }
+
+  onEnd(cleanUp: () => unknown): void {
+    this.#cleanUps.push(cleanUp);
+  }
+
+  async end(): Promise<void> {
+    for (const cleanUp of this.#cleanUps.reverse()) await cleanUp();
+  }
+}

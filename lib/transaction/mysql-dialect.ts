@@ -1,0 +1,188 @@
+import { randomBytes } from 'node:crypto';
+import { LockUnavailableError, type LockError } from '../core/errors/index.js';
+import { optionError } from '../core/options/index.js';
+import { readBigint, readBoolean, readNumber, readText } from '../sql/read-value.js';
+import { IS_READ_ONLY } from '../stores/sql/mysql/primary.js';
+import { TOKEN_ROWS } from '../stores/sql/mysql/tokens.js';
+import { checkTables } from './table-check.js';
+import {
+  deadlock,
+  LockTransactionError,
+  notInTransaction,
+  saysTransactionEnded,
+  serverError,
+} from './transaction-errors.js';
+import { SET_SAVEPOINT, UNDO_TO_SAVEPOINT, type LockingDialect, type TransactionLock } from './transaction-lock.js';
+
+// https://dev.mysql.com/doc/mysql-errors/8.0/en/server-error-reference.html and https://mariadb.com/kb/en/mariadb-error-codes/
+const CHANGED_SINCE_SNAPSHOT = 1020;
+const LOCK_WAIT_TIMEOUT = 1205;
+const DEADLOCK = 1213;
+const NOT_PREPARED = 1295;
+const NO_SAVEPOINT = 1305;
+const STATEMENT_TIMEOUT = 1969;
+
+const ROLLED_BACK_ADVICE =
+  'The whole transaction has been rolled back, and further statements would be committed immediately: retry the transaction from the start';
+
+// MariaDB treats this value as unlimited. MySQL allows more, but three years is enough.
+const MAX_WAIT_SECONDS = 100_000_000;
+
+export const mysqlDialect: LockingDialect = {
+  // Outside a transaction, SAVEPOINT has no effect and the rollback to it fails. This is the only check for an open
+  // transaction that works on both MySQL and MariaDB without privileges.
+  begin: [SET_SAVEPOINT, UNDO_TO_SAVEPOINT],
+  // A read-only server, a read-only transaction.
+  permanent: [1290, 1792],
+
+  beginError(error: unknown, { key, settings: { place } }: TransactionLock): LockError | undefined {
+    const { errno } = serverError(error);
+    if (errno === NO_SAVEPOINT) return notInTransaction(place, key, 'START TRANSACTION', error);
+    if (errno !== NOT_PREPARED) return undefined;
+    return optionError(
+      place,
+      "tx prepares its statements, and MySQL does not prepare SAVEPOINT. Send them as text (with Prisma's adapter-mariadb: useTextProtocol: true)",
+      error,
+    );
+  },
+
+  async take(lock: TransactionLock): Promise<boolean> {
+    const session = await readSession(lock);
+    await runBounded(lock, session, takeRow(lock));
+    // Only after the row is locked, so that the query cannot start the transaction's snapshot too early.
+    await checkTables(lock, session.database);
+    return true;
+  },
+
+  /**
+   * Draws from the table's counter while the lock is held. The row has a random key, so that no other transaction waits
+   * for it.
+   */
+  async drawToken(lock: TransactionLock): Promise<bigint> {
+    const table = `\`${lock.settings.tables.fence}\``;
+    const id = `X'${randomBytes(16).toString('hex')}'`;
+    await lock.execute(
+      `REPLACE INTO ${table} (id, fence) VALUES (${id}, ${TOKEN_ROWS.floor}), (${id}, ${TOKEN_ROWS.next})`,
+    );
+    const { token } = await lock.one('SELECT CAST(LAST_INSERT_ID() AS CHAR) AS token');
+    const drawn = readBigint(token, 'token');
+    await lock.execute(`DELETE FROM ${table} WHERE id = ${id}`);
+    return drawn;
+  },
+
+  async failureOf(error: unknown, lock: TransactionLock, undone): Promise<LockError | undefined> {
+    const { key } = lock;
+    // Sequelize ends its transaction after a deadlock, and refuses further statements.
+    const rolledBack =
+      undone !== undefined &&
+      (serverError(undone.failure).errno === NO_SAVEPOINT || saysTransactionEnded(undone.failure));
+    if (undone !== undefined && !rolledBack) return undefined;
+    const state = rolledBack ? 'rolled-back' : 'usable';
+    switch (serverError(error).errno) {
+      case DEADLOCK:
+        return deadlock(key, state, ROLLED_BACK_ADVICE, error);
+      case LOCK_WAIT_TIMEOUT:
+      case STATEMENT_TIMEOUT:
+        if (!rolledBack) return lock.contended();
+        return new LockTransactionError(
+          `"${key}" is locked by another owner, and the server rolls back the whole transaction for that (innodb_rollback_on_timeout). ${ROLLED_BACK_ADVICE}.`,
+          'timeout',
+          state,
+          { key, cause: error },
+        );
+      case CHANGED_SINCE_SNAPSHOT:
+        return new LockTransactionError(
+          `"${key}" was not locked: its row is newer than the transaction's snapshot (innodb_snapshot_isolation). ` +
+            (rolledBack ? ROLLED_BACK_ADVICE : 'Roll back and run the transaction again') +
+            ', with the lock before the first read.',
+          'conflict',
+          state,
+          { key, cause: error },
+        );
+      default:
+        return undefined;
+    }
+  },
+};
+
+type MysqlSession = Awaited<ReturnType<typeof readSession>>;
+
+/** Reads the server type, lock wait timeout and database of a session. Rejects if the server is read-only. */
+async function readSession(lock: TransactionLock) {
+  const { server, seconds, name, demoted } = await lock.one(
+    `SELECT VERSION() AS server, @@SESSION.innodb_lock_wait_timeout AS seconds, DATABASE() AS name, CAST(${IS_READ_ONLY} AS CHAR) AS demoted`,
+  );
+  // A privileged user could lock the row on a replica, but that would exclude nobody on the primary.
+  if (readBoolean(demoted, 'demoted')) {
+    const { key } = lock;
+    throw new LockUnavailableError(
+      `"${key}" was not locked: this server is read-only, connect to the primary. Roll back, and discard the connection.`,
+      { key },
+    );
+  }
+  return {
+    isMariadb: readText(server, 'server').includes('MariaDB'),
+    /** In seconds. */
+    lockWaitTimeout: readNumber(seconds, 'seconds'),
+    database: readText(name, 'name'),
+  };
+}
+
+/**
+ * Returns the statement that inserts the key's row or locks the existing one, until the transaction ends.
+ *
+ * `SELECT … FOR UPDATE` on a missing row would take a gap lock, and concurrent callers would block each other's
+ * inserts. `INSERT IGNORE` would take only a shared lock on an existing row, whereas `ON DUPLICATE KEY UPDATE` takes an
+ * exclusive one.
+ */
+function takeRow({ settings, hash, text }: TransactionLock): string {
+  return (
+    `INSERT INTO \`${settings.tables.lock}\` (key_hash, lock_key) ` +
+    `VALUES (X'${hash}', CONVERT(X'${text}' USING utf8mb4)) ` +
+    'ON DUPLICATE KEY UPDATE used_at = CURRENT_TIMESTAMP(6)'
+  );
+}
+
+/** Runs a statement whose wait for a row lock is limited to the remainder of the call's `wait`. */
+async function runBounded(lock: TransactionLock, session: MysqlSession, text: string): Promise<void> {
+  const wait = Math.max(0, lock.remaining);
+  if (session.isMariadb) {
+    await runOnMariadb(lock, text, wait);
+    return;
+  }
+  const bound = wholeSeconds(wait);
+  await lock.execute(`SET SESSION innodb_lock_wait_timeout = ${bound}`);
+  try {
+    await lock.execute(text, bound * 1_000);
+  } finally {
+    // If this fails, the session and its settings are gone, and the statement's own error is more informative.
+    await lock.execute(`SET SESSION innodb_lock_wait_timeout = ${session.lockWaitTimeout}`).catch(() => undefined);
+  }
+}
+
+/**
+ * Limits the wait with `max_statement_time`, which has millisecond precision; InnoDB's timeout counts whole seconds.
+ */
+async function runOnMariadb(lock: TransactionLock, text: string, wait: number): Promise<void> {
+  const tryOnce = () => lock.execute(`SET STATEMENT innodb_lock_wait_timeout = 0 FOR ${text}`);
+  if (lock.settings.wait === 0) {
+    await tryOnce();
+    return;
+  }
+  const limit = wait < MAX_WAIT_SECONDS * 1_000 ? Math.max(1, Math.ceil(wait)) / 1_000 : 0;
+  const bounds = `innodb_lock_wait_timeout = ${wholeSeconds(wait + 1_000)}, max_statement_time = ${limit}`;
+  try {
+    await lock.execute(`SET STATEMENT ${bounds} FOR ${text}`, wait);
+  } catch (error) {
+    if (serverError(error).errno !== STATEMENT_TIMEOUT) throw error;
+    // The limit includes execution time, so the key may be free and the server merely slow. A non-blocking attempt
+    // decides, unless its failure would roll back the whole transaction.
+    const { ends } = await lock.one('SELECT @@GLOBAL.innodb_rollback_on_timeout AS ends');
+    if (readBoolean(ends, 'ends')) throw error;
+    await tryOnce();
+  }
+}
+
+function wholeSeconds(wait: number): number {
+  return Math.min(MAX_WAIT_SECONDS, Math.max(1, Math.ceil(wait / 1_000)));
+}
