@@ -2,21 +2,21 @@ export { LOCK_MODULE_OPTIONS, LockModule, type LockModuleExtras, type LockOption
 export type { HandOffOptions, LockModuleOptions } from './lock-module-options.js';
 export { LockService } from './lock.service.js';
 export { createLockService, type StandaloneLockOptions, type StandaloneLockService } from './lock-standalone.js';
-export type { CampaignOptions } from './core/campaign.js';
-export type { ResumeOptions } from './core/resume.js';
-export type { ListOptions, LockHolder, LockInspection } from './core/lock-inspection.js';
+export type { CampaignOptions } from './core/runtime/campaign.js';
+export type { ResumeOptions } from './core/runtime/lock-runtime.js';
+export type { ListOptions, LockHolder, LockInspection } from './core/runtime/inspection.js';
 export {
   DistributedLock,
   type Lockable,
   type LockedMethodDecorator,
 } from './nest/decorators/distributed-lock.decorator.js';
-export type { ContendedCall, DistributedLockOptions } from './nest/decorators/distributed-lock-options.js';
-export type { ReturnShape } from './nest/metadata/lock-metadata.js';
+export type { ContendedCall, DistributedLockOptions } from './nest/decorators/distributed-lock.decorator.js';
+export type { ReturnShape } from './nest/lock-metadata.js';
 export { LockKey } from './nest/decorators/lock-key.decorator.js';
 export { LockInterceptor } from './nest/interceptors/lock.interceptor.js';
-export { OnOneInstance, WithoutOverlapping } from './nest/jobs/job-decorators.js';
-export type { JobOptions, OnOneInstanceOptions, RunJobOptions, WithoutOverlappingOptions } from './core/job.js';
-export type { CronJobLike } from './core/job-tick.js';
+export { OnOneInstance, WithoutOverlapping } from './nest/jobs/job.decorator.js';
+export type { JobOptions, OnOneInstanceOptions, RunJobOptions, WithoutOverlappingOptions } from './core/jobs/job.js';
+export type { CronJobLike } from './core/jobs/tick.js';
 export {
   LeaderElection,
   type LeaderElectionOptions,
@@ -36,24 +36,18 @@ export type {
   OnContended,
   ResolvedLockOptions,
 } from './core/options/index.js';
-export * from './core/errors/index.js';
-export { leaseDeadline } from './core/contract/index.js';
-export type {
-  AcquireRequest,
-  AcquireResult,
-  Clock,
-  HolderInfo,
-  ListedKey,
-  ListRequest,
-  LockMode,
-  LockStore,
-  QueueStatus,
-  RenewOutcome,
-  RenewRequest,
-  StoreGuarantees,
-  StoreHold,
-  StoreHolder,
-  StoreInspection,
-  Timer,
-  TransferRequest,
-} from './core/contract/index.js';
+export {
+  isLockError,
+  LockContendedError,
+  LockErrorCode,
+  LockException,
+  LockKeyError,
+  LockLostError,
+  LockOptionsError,
+  LockReentrancyError,
+  LockShutdownError,
+  LockUnavailableError,
+  type LockError,
+  type LockErrorsByCode,
+} from './core/errors/index.js';
+export type { Clock, HolderInfo, LockMode, LockStore, StoreGuarantees, Timer } from './core/contract/index.js';

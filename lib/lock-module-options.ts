@@ -21,9 +21,8 @@ import {
   type RulesFor,
   type Values,
 } from './core/options/index.js';
-import { storeRule } from './core/options/store-rule.js';
 import type { LockModuleExtras } from './lock.module.js';
-import type { ContendedCall } from './nest/decorators/distributed-lock-options.js';
+import type { ContendedCall } from './nest/decorators/distributed-lock.decorator.js';
 
 /**
  * Limits on local hand-off: passing a released lock directly to a waiter in the same process, without a request to the
@@ -98,7 +97,7 @@ const SHAPE = {
 const severalStores: Rule<ReadonlyMap<string, LockStore>> = (value, name, place) => {
   const stores = Object.entries(rules.object(value, name, place));
   if (stores.length === 0) throw optionError(place, `${name} is empty. Give at least one store`);
-  return new Map(stores.map(([key, store]) => [key, storeRule(store, `${name}.${key}`, place)]));
+  return new Map(stores.map(([key, store]) => [key, rules.store(store, `${name}.${key}`, place)]));
 };
 
 /** Rejects a {@link LockModuleExtras} option in a factory's result: Nest needs its value before the factory runs. */
@@ -110,7 +109,7 @@ const extra: Rule<undefined> = (value, name, place) => {
 const LOCK_DEFAULTS = lockRulesExcept('store', 'signal', 'template', 'mode', 'permits');
 
 const RULES = {
-  store: rules.optional(storeRule),
+  store: rules.optional(rules.store),
   stores: rules.optional(severalStores),
   defaultStore: rules.optional(rules.storeName),
   lazyConnect: rules.withDefault(false, rules.bool),

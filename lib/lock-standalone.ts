@@ -1,6 +1,6 @@
 import { Logger, type LoggerService } from '@nestjs/common';
-import type { LockRuntime } from './core/lock-runtime.js';
 import { durationUnitWarnings, requireOptions, rules } from './core/options/index.js';
+import type { LockRuntime } from './core/runtime/lock-runtime.js';
 import { resolveModuleOptions, type LockModuleOptions } from './lock-module-options.js';
 import { startRuntime } from './lock-startup.js';
 import { LockService } from './lock.service.js';

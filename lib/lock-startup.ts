@@ -1,9 +1,8 @@
 import type { LoggerService } from '@nestjs/common';
 import { LockEngine } from './core/engine/lock-engine.js';
-import { LockRuntime } from './core/lock-runtime.js';
+import { LockRuntime } from './core/runtime/lock-runtime.js';
 import type { ResolvedModuleOptions } from './lock-module-options.js';
-import { publishLockEvents } from './nest/observability/lock-channels.js';
-import { logLockEvents } from './nest/observability/lock-logger.js';
+import { logLockEvents, publishLockEvents } from './nest/event-reporting.js';
 
 /** Creates the engine, attaches logging and telemetry, and opens the stores. Closes them again if that fails. */
 export async function startRuntime(

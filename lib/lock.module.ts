@@ -1,7 +1,7 @@
 import { ConfigurableModuleBuilder, Logger, Module, type DynamicModule, type Provider } from '@nestjs/common';
 import { APP_INTERCEPTOR, DiscoveryModule } from '@nestjs/core';
-import { LockRuntime } from './core/lock-runtime.js';
 import { durationUnitWarnings, optionError, requireOptions, rules, show } from './core/options/index.js';
+import { LockRuntime } from './core/runtime/lock-runtime.js';
 import { resolveModuleOptions, type LockModuleOptions } from './lock-module-options.js';
 import { startRuntime } from './lock-startup.js';
 import { LockService } from './lock.service.js';

@@ -1,14 +1,11 @@
 import { Injectable } from '@nestjs/common';
-import { Campaign, type CampaignOptions } from './core/campaign.js';
 import type { StoreGuarantees } from './core/contract/index.js';
 import { checkListener, type LockEventListener, type LockEventName } from './core/engine/lock-events.js';
 import type { StoreName } from './core/engine/lock-telemetry.js';
 import type { Lock, LockBody } from './core/engine/lock.js';
 import { LockContendedError } from './core/errors/index.js';
-import { readJobCall, type RunJobOptions } from './core/job.js';
+import { readJobCall, type RunJobOptions } from './core/jobs/job.js';
 import { checkKey } from './core/keys/index.js';
-import { inspect, list, readListOptions, type ListOptions, type LockInspection } from './core/lock-inspection.js';
-import type { LockRuntime } from './core/lock-runtime.js';
 import {
   ACQUIRE_OPTION_NAMES,
   optionsAndBody,
@@ -17,7 +14,9 @@ import {
   type LockOptions,
   type ResolvedLockOptions,
 } from './core/options/index.js';
-import { resume, type ResumeOptions } from './core/resume.js';
+import { Campaign, type CampaignOptions } from './core/runtime/campaign.js';
+import { inspect, list, readListOptions, type ListOptions, type LockInspection } from './core/runtime/inspection.js';
+import { resume, type LockRuntime, type ResumeOptions } from './core/runtime/lock-runtime.js';
 import { LockRuntimeRef } from './nest/decorators/locked-method.js';
 import { registerCopy } from './nest/other-copies.js';
 import { attempt } from './utils/attempt.js';

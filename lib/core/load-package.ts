@@ -1,5 +1,4 @@
-import { LockOptionsError } from './errors/index.js';
-import { detailOf } from './errors/lock-error.js';
+import { detailOf, LockOptionsError } from './errors/index.js';
 
 /** The outcome of importing a package: its exports, or the error. */
 export type Imported = { readonly names: object } | { readonly failure: unknown };

@@ -1,3 +1,4 @@
+export { FencingHeaderError, LockFencedError } from '../core/errors/index.js';
 export type { SqlDialect } from '../sql/dialect.js';
 export type { SqlAdapter, SqlClient } from '../sql/executor.js';
 export type { Fenced } from './fence.js';

@@ -1,7 +1,11 @@
 import type { Clock, RecordState, RecordStore, RecordWatch, Timer } from '../core/contract/index.js';
 import type { Activity } from '../core/engine/grace-period.js';
-import { IdempotencyConflictError, IdempotencyMismatchError, LockShutdownError } from '../core/errors/index.js';
-import { isUnsent } from '../core/errors/lock-error.js';
+import {
+  IdempotencyConflictError,
+  IdempotencyMismatchError,
+  isUnsent,
+  LockShutdownError,
+} from '../core/errors/index.js';
 import { jitter } from '../utils/backoff.js';
 import { WakeSignal } from '../utils/wake-signal.js';
 import { recordOutage } from './record-outage.js';

@@ -12,7 +12,7 @@ import {
   type RulesFor,
   type Values,
 } from '../core/options/index.js';
-import { checkCodec, type ResultCodec } from '../core/options/result-codec.js';
+import { checkCodec, type ResultCodec } from '../core/options/plain-data.js';
 
 /** The outcome of a run, as passed to `storeIf`. */
 export interface IdempotencyOutcome {

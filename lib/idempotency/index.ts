@@ -4,7 +4,7 @@ export {
   IdempotencyMismatchError,
   IdempotencyNotReplayableError,
 } from '../core/errors/index.js';
-export type { ResultCodec } from '../core/options/result-codec.js';
+export type { ResultCodec } from '../core/options/plain-data.js';
 export { header, type HeaderKey, type HeaderKeyOptions } from './header-key.js';
 export { IdempotentReplay } from './http-request.js';
 export { IdempotencyModule } from './idempotency.module.js';

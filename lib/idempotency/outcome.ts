@@ -1,8 +1,7 @@
 import * as common from '@nestjs/common';
 import { HttpException } from '@nestjs/common';
 import { IdempotencyNotReplayableError, isLockError, LockErrorCode } from '../core/errors/index.js';
-import { findNonData } from '../core/options/plain-data.js';
-import { fromData, toData, type ResultCodec } from '../core/options/result-codec.js';
+import { findNonData, fromData, toData, type ResultCodec } from '../core/options/plain-data.js';
 import type { BodyProbe } from '../nest/decorators/body-probe.js';
 
 /** What happened to the callback of a call. */

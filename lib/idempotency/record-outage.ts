@@ -1,6 +1,5 @@
 import type { RecordStore } from '../core/contract/index.js';
-import { LockUnavailableError } from '../core/errors/index.js';
-import { detailOf, isRetryable } from '../core/errors/lock-error.js';
+import { detailOf, isRetryable, LockUnavailableError } from '../core/errors/index.js';
 
 /** Returns the error that a caller receives when a record store has failed. */
 export function recordOutage(records: RecordStore, key: string, cause: unknown): LockUnavailableError {

@@ -4,7 +4,7 @@ import type { LockEventSubject } from '../core/engine/lock-events.js';
 import { LockService } from '../lock.service.js';
 import { decoratedClasses } from '../nest/discovery/decorated-classes.js';
 import type { Election } from '../nest/leaders/leader-election.decorator.js';
-import { locksOf } from '../nest/metadata/lock-metadata.js';
+import { locksOf } from '../nest/lock-metadata.js';
 import { literalsOf, Templates } from './templates.js';
 
 /** Each election costs a request to the store on every refresh. */

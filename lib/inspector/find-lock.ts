@@ -1,5 +1,5 @@
 import { isLockError, LockErrorCode } from '../core/errors/index.js';
-import type { LockInspection } from '../core/lock-inspection.js';
+import type { LockInspection } from '../core/runtime/inspection.js';
 import type { LockService } from '../lock.service.js';
 
 /** Inspects a key that an operator typed. An invalid key, such as a template copied from the page, is not held. */

@@ -1,8 +1,7 @@
 import { Inject, Injectable } from '@nestjs/common';
 import type { StoreName } from '../core/engine/lock-telemetry.js';
-import { codeOf } from '../core/errors/error-code.js';
-import { isLockError, LockErrorCode } from '../core/errors/index.js';
-import type { LockInspection } from '../core/lock-inspection.js';
+import { codeOf, isLockError, LockErrorCode } from '../core/errors/index.js';
+import type { LockInspection } from '../core/runtime/inspection.js';
 import { LockService } from '../lock.service.js';
 import { DeclaredLocks } from './declared-locks.js';
 import { findLock } from './find-lock.js';

@@ -1,6 +1,6 @@
 import { createHmac, randomBytes } from 'node:crypto';
 import { modeOf, type LockMode } from '../core/contract/index.js';
-import type { LockHolder, LockInspection } from '../core/lock-inspection.js';
+import type { LockHolder, LockInspection } from '../core/runtime/inspection.js';
 
 /** The name of a lock on the page. */
 export interface ShownName {

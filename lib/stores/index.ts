@@ -15,3 +15,4 @@ export type {
   StoreInspection,
   TransferRequest,
 } from '../core/contract/index.js';
+export { LockStoreError } from '../core/errors/index.js';

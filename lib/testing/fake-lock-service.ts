@@ -1,15 +1,15 @@
 import { LockEngine } from '../core/engine/lock-engine.js';
 import { LockOptionsError } from '../core/errors/index.js';
-import { Job } from '../core/job.js';
-import { LockRuntime } from '../core/lock-runtime.js';
+import { Job } from '../core/jobs/job.js';
 import { show } from '../core/options/index.js';
+import { LockRuntime } from '../core/runtime/lock-runtime.js';
 import { readModuleOptions } from '../idempotency/idempotency-options.js';
 import { IDEMPOTENCY_RUNTIME, IdempotencyRuntime, IdempotencyRuntimeRef } from '../idempotency/idempotency-runtime.js';
 import { idempotentMethodIn } from '../idempotency/idempotent.decorator.js';
 import { resolveModuleOptions, type LockModuleOptions } from '../lock-module-options.js';
 import { LockService } from '../lock.service.js';
 import { LOCK_RUNTIME, LockRuntimeRef } from '../nest/decorators/locked-method.js';
-import { locksOf } from '../nest/metadata/lock-metadata.js';
+import { locksOf } from '../nest/lock-metadata.js';
 import { testIdempotency } from './test-idempotency.js';
 import { testLocks } from './test-locks.js';
 

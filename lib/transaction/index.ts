@@ -5,4 +5,4 @@ export type { SqlDialect } from '../sql/dialect.js';
 export type { SqlAdapter, SqlClient } from '../sql/executor.js';
 export { onceInTransaction, type OnceOptions } from './once-in-transaction.js';
 export type { OnceResult, PlainData } from './once-record.js';
-export type { ResultCodec } from '../core/options/result-codec.js';
+export type { ResultCodec } from '../core/options/plain-data.js';

@@ -1,5 +1,4 @@
-import { isLockError, LockUnavailableError } from '../core/errors/index.js';
-import { detailOf } from '../core/errors/lock-error.js';
+import { detailOf, isLockError, LockUnavailableError } from '../core/errors/index.js';
 import { checkKey } from '../core/keys/index.js';
 import {
   optionError,
@@ -9,7 +8,7 @@ import {
   show,
   type Duration,
 } from '../core/options/index.js';
-import { checkCodec, type ResultCodec } from '../core/options/result-codec.js';
+import { checkCodec, type ResultCodec } from '../core/options/plain-data.js';
 import { transactionOf, type SqlClient } from '../sql/executor.js';
 import { keyHash, readableKey } from '../sql/key-hash.js';
 import { readText } from '../sql/read-value.js';

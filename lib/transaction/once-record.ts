@@ -1,8 +1,7 @@
 import { deserialize, serialize } from 'node:v8';
 import { IdempotencyNotReplayableError } from '../core/errors/index.js';
 import { optionError } from '../core/options/index.js';
-import { findNonData } from '../core/options/plain-data.js';
-import { fromData, toData, type ResultCodec } from '../core/options/result-codec.js';
+import { findNonData, fromData, toData, type ResultCodec } from '../core/options/plain-data.js';
 import { AsyncContext } from '../utils/async-context.js';
 
 export const PLACE = 'onceInTransaction()';

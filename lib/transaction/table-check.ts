@@ -1,5 +1,4 @@
-import type { LockOptionsError } from '../core/errors/index.js';
-import { detailOf } from '../core/errors/lock-error.js';
+import { detailOf, type LockOptionsError } from '../core/errors/index.js';
 import { findObject } from '../sql/tables/ensure-tables.js';
 import { mysqlDdl } from '../sql/tables/mysql-ddl.js';
 import { postgresDdl } from '../sql/tables/postgres-ddl.js';

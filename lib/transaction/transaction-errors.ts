@@ -1,5 +1,4 @@
-import { LockUnavailableError, type LockOptionsError } from '../core/errors/index.js';
-import { detailOf } from '../core/errors/lock-error.js';
+import { detailOf, LockUnavailableError, type LockOptionsError } from '../core/errors/index.js';
 import { isObject, optionError } from '../core/options/index.js';
 
 /**

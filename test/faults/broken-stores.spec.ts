@@ -2,7 +2,8 @@
 import 'reflect-metadata';
 import { afterEach, expect, jest, test } from '@jest/globals';
 import { NestFactory } from '@nestjs/core';
-import { leaseDeadline, LockModule, LockService, type LockStore, type StoreGuarantees } from '../../lib/index.js';
+import { LockModule, LockService, type LockStore, type StoreGuarantees } from '../../lib/index.js';
+import { leaseDeadline } from '../../lib/stores/index.js';
 import { elapse } from '../support/time.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 import { SeededRandom } from '../support/workers/seeded-random.js';

@@ -6,7 +6,7 @@ import type { NextFunction, Request, Response } from 'express';
 import type { Server } from 'node:http';
 import type { AddressInfo, Socket } from 'node:net';
 import { setImmediate as endOfTurn, setTimeout as sleep } from 'node:timers/promises';
-import { LockRuntime } from '../../lib/core/lock-runtime.js';
+import { LockRuntime } from '../../lib/core/runtime/lock-runtime.js';
 import { DistributedLock, LockModule, LockService } from '../../lib/index.js';
 import { redisStore } from '../../lib/stores/redis/single-server/index.js';
 import { answerCalls } from '../support/workers/answer-calls.js';

@@ -1,6 +1,6 @@
 import { LockEngine } from '../../lib/core/engine/lock-engine.js';
-import { LockRuntime } from '../../lib/core/lock-runtime.js';
 import { DEFAULT_LOCK_OPTIONS, type ResolvedLockOptions } from '../../lib/core/options/index.js';
+import { LockRuntime } from '../../lib/core/runtime/lock-runtime.js';
 import { LockService } from '../../lib/index.js';
 import { resolveModuleOptions } from '../../lib/lock-module-options.js';
 import type { TestLocks } from '../../lib/testing/index.js';

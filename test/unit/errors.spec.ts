@@ -2,8 +2,7 @@ import { inspect } from 'node:util';
 import { HttpException } from '@nestjs/common';
 import { describe, expect, it } from '@jest/globals';
 import * as errors from '../../lib/core/errors/index.js';
-import { isLockError, LockErrorCode, LockException, type LockError } from '../../lib/core/errors/index.js';
-import { detailOf } from '../../lib/core/errors/lock-error.js';
+import { detailOf, isLockError, LockErrorCode, LockException, type LockError } from '../../lib/core/errors/index.js';
 import { LockTransactionError } from '../../lib/transaction/index.js';
 
 const key = 'order:4711';

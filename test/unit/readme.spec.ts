@@ -1,10 +1,10 @@
 import { expect, it } from '@jest/globals';
 import { readFileSync } from 'node:fs';
+import { LockHandle } from '../../lib/core/engine/lock.js';
 import { LOCK_OPTION_NAMES } from '../../lib/core/options/index.js';
-import { LockHandle } from '../../lib/core/engine/lock-handle.js';
 import { LockErrorCode, LockService } from '../../lib/index.js';
-import { guaranteesTable, withGuarantees } from '../../tools/site/guarantees-table.mjs';
 import { documentedStores } from '../../tools/site/documented-stores.mjs';
+import { guaranteesTable, withGuarantees } from '../../tools/site/guarantees-table.mjs';
 
 const READMES = { en: 'README.md', zh: 'README.zh-CN.md' } as const;
 const read = (file: string): string => readFileSync(file, 'utf8');

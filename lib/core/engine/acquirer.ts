@@ -8,13 +8,13 @@ import {
   type HolderInfo,
   type QueueStatus,
 } from '../contract/index.js';
-import { detailOf, isUnsent } from '../errors/lock-error.js';
+import { detailOf, isUnsent } from '../errors/index.js';
 import type { Backend } from './backend.js';
-import { checkAcquired, inspected } from './check-answers.js';
 import type { EngineContext } from './engine-context.js';
 import { Lease } from './lease.js';
 import type { LockRequest } from './lock-request.js';
 import { ownerToken } from './owner-token.js';
+import { checkAcquired, inspected } from './reply-validation.js';
 
 const MIN_POLL_MS = 1;
 const INITIAL_POLL_MS = 50;

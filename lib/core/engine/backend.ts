@@ -1,7 +1,6 @@
 import { keepAliveUntil } from '../../utils/clock.js';
 import { StoreUse, type LockStore, type StoreGuarantees } from '../contract/index.js';
-import { LockOptionsError } from '../errors/index.js';
-import { detailOf } from '../errors/lock-error.js';
+import { detailOf, LockOptionsError } from '../errors/index.js';
 import type { ResolvedLockOptions } from '../options/index.js';
 import { LockEventHub } from './lock-events.js';
 

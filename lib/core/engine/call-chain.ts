@@ -2,8 +2,7 @@ import { AsyncContext } from '../../utils/async-context.js';
 import type { Backend } from './backend.js';
 import type { HoldSet } from './hold-set.js';
 import type { Hold } from './hold.js';
-import { LockHandle } from './lock-handle.js';
-import type { Lock, LockBody } from './lock.js';
+import { LockHandle, type Lock, type LockBody } from './lock.js';
 
 interface Entry {
   readonly holds: HoldSet;

@@ -1,12 +1,11 @@
 import { jitter } from '../../utils/backoff.js';
 import { sleep } from '../../utils/clock.js';
 import { EXCLUSIVE, type AcquireRequest, type StoreHold, type Timer } from '../contract/index.js';
-import { LockShutdownError, LockUnavailableError } from '../errors/index.js';
-import { isRetryable } from '../errors/lock-error.js';
+import { isRetryable, LockShutdownError, LockUnavailableError } from '../errors/index.js';
 import type { Backend } from './backend.js';
-import { checkAcquired, inspected } from './check-answers.js';
 import type { EngineContext } from './engine-context.js';
 import { ownerToken } from './owner-token.js';
+import { checkAcquired, inspected } from './reply-validation.js';
 
 const INITIAL_BACKOFF_MS = 50;
 const MAX_BACKOFF_MS = 1_000;

@@ -7,8 +7,8 @@ import {
   type StoreHold,
 } from '../contract/index.js';
 import type { Backend } from './backend.js';
-import { checkReleased, isTime, renewed } from './check-answers.js';
 import type { EngineContext } from './engine-context.js';
+import { checkReleased, isTime, renewed } from './reply-validation.js';
 
 /** The fraction of the ttl that remains at the first renewal attempt. It leaves time for retries. */
 const RENEW_WHEN_LEFT = 2 / 3;

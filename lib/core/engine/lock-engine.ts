@@ -22,8 +22,6 @@ import {
 import { Admission } from './admission.js';
 import { Backend } from './backend.js';
 import { CallChain } from './call-chain.js';
-import { Caller } from './caller.js';
-import { checkReleased, inspected } from './check-answers.js';
 import { Claims } from './claims.js';
 import { Cleaner } from './cleaner.js';
 import type { EngineContext } from './engine-context.js';
@@ -31,17 +29,16 @@ import { GracePeriod, type Activity } from './grace-period.js';
 import type { HandOffLimits } from './hand-off.js';
 import { HoldSet } from './hold-set.js';
 import type { Hold } from './hold.js';
-import { KeyBatch } from './key-batch.js';
 import { KeyQueue } from './key-queue.js';
 import { Lease } from './lease.js';
 import { about, LockEventHub, type LockEventListener, type LockEventName } from './lock-events.js';
-import { LockHandle } from './lock-handle.js';
-import { limitOf, type BodyCall, type LockCall, type LockRequest } from './lock-request.js';
+import { Caller, limitOf, type BodyCall, type LockCall, type LockRequest } from './lock-request.js';
 import { guardedTracer, type LockTelemetrySource, type LockTracer, type StoreName } from './lock-telemetry.js';
-import type { Lock, LockBody } from './lock.js';
+import { LockHandle, type Lock, type LockBody } from './lock.js';
 import { ownerToken } from './owner-token.js';
+import { checkReleased, inspected } from './reply-validation.js';
 import { requireTransfer, transfer } from './transfer.js';
-import { Waiter } from './waiter.js';
+import { KeyBatch, Waiter } from './waiter.js';
 import { Watchdog } from './watchdog.js';
 
 export interface EngineOptions {

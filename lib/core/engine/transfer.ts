@@ -2,8 +2,8 @@ import { createHash } from 'node:crypto';
 import type { StoreHold, TransferRequest } from '../contract/index.js';
 import { LockLostError, LockOptionsError, LockUnavailableError } from '../errors/index.js';
 import type { Backend } from './backend.js';
-import { transferred } from './check-answers.js';
 import type { EngineContext } from './engine-context.js';
+import { transferred } from './reply-validation.js';
 
 /** A lock that no process holds: its store, its keys, and the secrets that resume them. */
 export interface DetachedLock {

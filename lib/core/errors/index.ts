@@ -1,2 +1,2 @@
-export { LockErrorCode, LockException, type LockError } from './lock-error.js';
-export * from './lock-errors.js';
+export * from './error-classes.js';
+export * from './lock-error.js';

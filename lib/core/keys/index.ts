@@ -1,4 +1,3 @@
-export { checkKey, checkKeys, checkText } from './check-key.js';
 export {
   keyResolver,
   literalKeyWarnings,
@@ -8,7 +7,6 @@ export {
   type MethodInfo,
   type ResolveKeys,
 } from './key-resolver.js';
-export type { KeyValue } from './key-value.js';
-export { lockKey } from './lock-key.js';
+export { checkKey, checkKeys, checkText, lockKey, type KeyValue } from './lock-key.js';
 export { keepParameters } from './parameters.js';
-export { NameTemplate } from './name-template.js';
+export { NameTemplate } from './template.js';

@@ -1,8 +1,6 @@
 import { LockKeyError } from '../errors/index.js';
 import { show } from '../options/duration.js';
-import { checkKeys } from './check-key.js';
-import { valueEncoder } from './key-value.js';
-import { refuseEmptySegment } from './lock-key.js';
+import { checkKeys, refuseEmptySegment, valueEncoder } from './lock-key.js';
 import { declaredParameters, parametersOf, property, type Parameters, type ReadArgument } from './parameters.js';
 import { parseTemplate, type Placeholder } from './template.js';
 

@@ -1,6 +1,109 @@
 import { LockKeyError } from '../errors/index.js';
 import { show } from '../options/duration.js';
-import { valueEncoder, type KeyValue } from './key-value.js';
+import { isObject } from '../options/rules.js';
+
+/**
+ * A placeholder that was not substituted. It cannot match a value, because {@link valueEncoder} escapes `<` and `{`.
+ */
+const PLACEHOLDER = /<[\p{ID_Start}$_\d][\p{ID_Continue}$.-]*>|\$\{/u;
+
+/**
+ * Validates a key that the application built.
+ *
+ * @param several advice on how to lock several keys, shown if `key` is an array
+ * @throws LockKeyError unless `key` is a non-empty, well-formed string without a placeholder
+ */
+export function checkKey(key: unknown, place: string, several?: string): string {
+  const text = checkText(key, place, several);
+  const placeholder = PLACEHOLDER.exec(text)?.[0];
+  if (placeholder === undefined) return text;
+  throw new LockKeyError(
+    `${place}: the key '${text}' has ${placeholder === '${' ? "a '${'" : `'${placeholder}'`}, which is not substituted here, so all calls would share one key. ` +
+      'Write lockKey`order:${id}`, with backticks. Nothing was locked.',
+  );
+}
+
+/** Like {@link checkKey}, for a key from an external source, which may contain text that looks like a placeholder. */
+export function checkText(key: unknown, place: string, several?: string): string {
+  if (Array.isArray(key) && several !== undefined) {
+    throw new LockKeyError(`${place} takes one key, and was given an array. ${several} Nothing was locked.`);
+  }
+  if (typeof key !== 'string' || key === '') {
+    throw new LockKeyError(`${place}: the key is ${show(key)}, but must be a non-empty string. Nothing was locked.`);
+  }
+  // A lone surrogate is encoded as U+FFFD on the wire, so two different keys could collide.
+  if (!key.isWellFormed()) {
+    throw new LockKeyError(
+      `${place}: the key contains half of a surrogate pair, which cannot be encoded as UTF-8. Nothing was locked.`,
+    );
+  }
+  return key;
+}
+
+/**
+ * Validates one key or an array of keys, and returns an array.
+ *
+ * @throws LockKeyError if a key is invalid or the array is empty
+ */
+export function checkKeys(keys: unknown, place: string): readonly string[] {
+  // A promise is refused below. If it rejects, that must not become an unhandled rejection.
+  if (keys instanceof Promise) keys.catch(() => undefined);
+  if (!Array.isArray(keys)) return [checkKey(keys, place)];
+  if (keys.length === 0) {
+    throw new LockKeyError(`${place}: the list of keys is empty, so there is nothing to lock. Nothing was locked.`);
+  }
+  // Copied, because the caller may modify its array while the call waits.
+  const checked = keys.slice() as string[];
+  for (const key of checked) checkKey(key, place);
+  return checked;
+}
+
+/** The types of value that can be interpolated into a key. */
+export type KeyValue = string | number | bigint | boolean;
+
+/** Validates and escapes one value for use in a key. */
+export type EncodeValue = (value: unknown, name: string, place: string) => string;
+
+const COLON = 0x3a;
+
+/**
+ * Creates an encoder for values that are followed by the literal `next`.
+ *
+ * The end of a value must be unambiguous, or `('x:y', 'z')` and `('x', 'y:z')` would produce the same key. The encoder
+ * therefore percent-escapes `:`, `%`, control characters and the first character of `next`. It also escapes `<` and
+ * `{`, which would look like an unsubstituted placeholder.
+ */
+export function valueEncoder(next: string): EncodeValue {
+  const stop = (next.codePointAt(0) ?? COLON).toString(16);
+  const special = new RegExp(`[%:<{\\u0000-\\u001f\\u007f\\u{${stop}}]`, 'gu');
+  return (value, name, place) => {
+    const text = textOf(value, name, place);
+    // Most values need no escaping, and search() is cheaper than replace() with a function.
+    return text.search(special) === -1 ? text : text.replace(special, percentEscape);
+  };
+}
+
+function textOf(value: unknown, name: string, place: string): string {
+  if (typeof value === 'string' ? value !== '' && value.isWellFormed() : isScalar(value)) return String(value);
+  const fix =
+    isObject(value) && !Array.isArray(value)
+      ? 'Name one of its properties. For an ID object such as an ObjectId, convert it in a key function: (id) => lockKey`order:${id.toString()}`. '
+      : '';
+  throw new LockKeyError(
+    `${place}: ${name} is ${show(value)}, but must be a non-empty string, a finite number, a bigint or a boolean. ` +
+      `${fix}Nothing was locked.`,
+  );
+}
+
+function isScalar(value: unknown): value is number | bigint | boolean {
+  return Number.isFinite(value) || typeof value === 'bigint' || typeof value === 'boolean';
+}
+
+function percentEscape(character: string): string {
+  const code = character.charCodeAt(0);
+  if (code > 127) return encodeURIComponent(character);
+  return `%${code.toString(16).toUpperCase().padStart(2, '0')}`;
+}
 
 /**
  * Builds a key from a tagged template literal. ``lockKey`order:${id}` `` produces the same key as

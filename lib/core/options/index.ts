@@ -1,9 +1,6 @@
 export * from './duration.js';
 export * from './lock-options.js';
-export * from './options-and-body.js';
 export * from './read-options.js';
-export * from './resolve-options.js';
 export { hasMethod, isObject, methodsMissing, optionError, type Rule, type RulesFor, type Values } from './rules.js';
 export * as rules from './rules.js';
 export * from './server-url.js';
-export * from './unit-slips.js';

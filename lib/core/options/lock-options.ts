@@ -1,6 +1,9 @@
-import type { LockMode } from '../contract/index.js';
-import type { LockContendedError } from '../errors/index.js';
-import type { Duration } from './duration.js';
+import { EXCLUSIVE, modeOf, SHARED, type LockMode } from '../contract/index.js';
+import { LockOptionsError, type LockContendedError } from '../errors/index.js';
+import { show, type Duration } from './duration.js';
+import { refuseUnknown, requireOptions } from './read-options.js';
+import * as rules from './rules.js';
+import { optionError, type Rule, type RulesFor } from './rules.js';
 
 /**
  * Options for one acquisition. They are independent: setting one never changes another. Durations are milliseconds or
@@ -130,4 +133,172 @@ export interface ResolvedLockOptions {
   readonly onLost: 'report' | 'throw';
   readonly reentrant: boolean;
   readonly enabled: boolean;
+}
+
+export const DEFAULT_LOCK_OPTIONS: ResolvedLockOptions = {
+  mode: EXCLUSIVE,
+  permits: undefined,
+  ttl: 30_000,
+  renew: true,
+  wait: 5_000,
+  maxHold: Infinity,
+  minHold: 0,
+  maxWaiters: Infinity,
+  store: undefined,
+  guarantee: 'efficiency',
+  template: undefined,
+  signal: undefined,
+  onContended: 'throw',
+  onLost: 'report',
+  reentrant: false,
+  enabled: true,
+};
+
+/** Overrides for jobs and leaders, so that the module's defaults cannot change how long their locks are held. */
+export const UNTIL_RELEASED = { renew: true, maxHold: Infinity, minHold: 0 } as const;
+
+const isTemplate = (value: unknown): boolean => typeof value === 'string' && value !== '';
+
+const modeRule = rules.oneOf('exclusive', 'shared');
+
+const LOCK_RULES = {
+  mode: ((value, name, place) => (modeRule(value, name, place) === 'shared' ? SHARED : EXCLUSIVE)) as Rule<LockMode>,
+  permits: rules.count(1),
+  ttl: rules.duration({ min: 10 }),
+  renew: rules.bool,
+  wait: rules.duration({ min: 0, infinite: true }),
+  maxHold: rules.duration({ min: 1, infinite: true }),
+  minHold: rules.duration({ min: 0 }),
+  maxWaiters: rules.check<number>(
+    'a whole number from 0, or Infinity',
+    (value) => typeof value === 'number' && value >= 0 && (Number.isInteger(value) || value === Infinity),
+  ),
+  store: rules.storeName,
+  guarantee: rules.oneOf('efficiency', 'correctness'),
+  template: rules.check<string | readonly string[]>(
+    "a string such as 'order:<id>', or an array of such strings",
+    (value) => isTemplate(value) || (Array.isArray(value) && value.length > 0 && value.every(isTemplate)),
+  ),
+  signal: rules.check<AbortSignal>('an AbortSignal', (value) => value instanceof AbortSignal),
+  onContended: rules.check<OnContended>(
+    "'throw', 'skip' or a function",
+    (value) => value === 'throw' || value === 'skip' || typeof value === 'function',
+  ),
+  onLost: rules.oneOf('report', 'throw'),
+  reentrant: rules.bool,
+  enabled: rules.bool,
+} satisfies RulesFor<ResolvedLockOptions>;
+
+/** Returns the rules for all lock options except the named ones. Every option is optional. */
+export function lockRulesExcept<Name extends keyof ResolvedLockOptions>(
+  ...excluded: readonly Name[]
+): LockRulesExcept<Name> {
+  const others = Object.entries<Rule<unknown>>(LOCK_RULES).filter(([name]) => !excluded.includes(name as Name));
+  return Object.fromEntries(others.map(([name, rule]) => [name, rules.optional(rule)])) as LockRulesExcept<Name>;
+}
+
+type LockRulesExcept<Name> = {
+  readonly [Each in Exclude<keyof ResolvedLockOptions, Name>]: Rule<ResolvedLockOptions[Each] | undefined>;
+};
+
+export const LOCK_OPTION_NAMES = Object.keys(LOCK_RULES) as (keyof ResolvedLockOptions)[];
+
+const CALLBACK_OPTION_NAMES: readonly string[] = ['onContended', 'onLost', 'reentrant', 'enabled'];
+/** The option names of {@link AcquireOptions}. */
+export const ACQUIRE_OPTION_NAMES = LOCK_OPTION_NAMES.filter((name) => !CALLBACK_OPTION_NAMES.includes(name));
+
+/**
+ * Validates `given` and merges it over `base`.
+ *
+ * @param allowed the option names that are valid at `place`
+ */
+export function resolveOptions(
+  base: ResolvedLockOptions,
+  given: LockOptions | undefined,
+  place: string,
+  allowed: readonly string[] = LOCK_OPTION_NAMES,
+): ResolvedLockOptions {
+  if (given === undefined) return base;
+  const example = "{ wait: '5s' }";
+  const options = requireOptions(given, place, example);
+  refuseUnknown(options, { place, example }, allowed);
+  const checked: Record<string, unknown> = {};
+  for (const [name, value] of Object.entries(options)) {
+    if (value !== undefined) checked[name] = LOCK_RULES[name as keyof ResolvedLockOptions](value, name, place);
+  }
+  if (checked['permits'] !== undefined) {
+    if (checked['mode'] !== undefined) throw optionError(place, 'both mode and permits are given. Give one');
+    checked['mode'] = modeOf(checked['permits'] as number);
+    delete checked['permits'];
+  }
+  const resolved: ResolvedLockOptions = { ...base, ...checked };
+  if (resolved.minHold > resolved.maxHold) {
+    throw optionError(
+      place,
+      `minHold is ${resolved.minHold} ms, but must not be longer than maxHold, which is ${resolved.maxHold} ms`,
+    );
+  }
+  return resolved;
+}
+
+/** @throws LockOptionsError if `template` is an array whose length differs from the number of keys */
+export function checkTemplates(
+  template: ResolvedLockOptions['template'],
+  keys: readonly string[],
+  place: string,
+): string | readonly string[] | undefined {
+  if (typeof template !== 'object' || template.length === keys.length) return template;
+  throw optionError(
+    place,
+    `template is an array of length ${template.length}, but the number of keys is ${keys.length}. Pass one template for all keys, or one per key`,
+  );
+}
+
+/**
+ * Separates the `(options?, callback)` arguments of `withLock()` and similar methods.
+ *
+ * @param call the name of the method, for error messages
+ * @throws LockOptionsError if the callback is missing or comes before the options
+ */
+export function optionsAndBody<O extends object, B extends (...args: never[]) => unknown>(
+  options: O | B,
+  body: B | undefined,
+  call: string,
+): { given: O | undefined; run: B } {
+  const given = typeof options === 'function' ? undefined : options;
+  const run = typeof options === 'function' ? options : body;
+  if (typeof run !== 'function') {
+    throw new LockOptionsError(
+      `${call}(): the callback is ${show(run)}, but must be a function: ${call}(key, options?, callback).`,
+    );
+  }
+  if (given === undefined && body !== undefined) {
+    throw new LockOptionsError(
+      `${call}(): the options must come before the callback: ${call}(key, options, callback).`,
+    );
+  }
+  return { given, run };
+}
+
+/** For each option, the value below which a plain number was probably meant as seconds. */
+const MIN_PLAUSIBLE_MS: Readonly<Record<string, number>> = {
+  ttl: 1000,
+  maxHold: 1000,
+  minHold: 100,
+  shutdownTimeout: 100,
+  wait: 100,
+};
+
+/**
+ * Returns a warning for each duration that was probably meant as seconds. `0` and strings with a unit are unambiguous.
+ */
+export function durationUnitWarnings(given: object, place: string): string[] {
+  return Object.entries(given).flatMap(([name, value]: [string, unknown]) => {
+    // A string without a unit, as read from an environment variable, also means milliseconds.
+    const isNumber = typeof value === 'number' || (typeof value === 'string' && /^\d+$/.test(value));
+    if (!isNumber || Number(value) <= 0 || Number(value) >= (MIN_PLAUSIBLE_MS[name] ?? 0)) return [];
+    return [
+      `${place}: ${name} is ${value}, which is ${value} ms. Write '${value}s' for seconds, or '${value}ms' for milliseconds.`,
+    ];
+  });
 }

@@ -1,4 +1,4 @@
-import type { Clock } from '../contract/index.js';
+import type { Clock, LockStore } from '../contract/index.js';
 import { LockOptionsError } from '../errors/index.js';
 import { parseDuration, show, type Duration, type DurationRule } from './duration.js';
 
@@ -101,3 +101,19 @@ export const clock = having<Clock>('a clock with now() and after(), such as manu
 export const storeName = text("a store's name", /./s);
 
 export const object = secret<Readonly<Record<string, unknown>>>('an object', isObject);
+
+const STORE_METHODS = ['open', 'acquire', 'abandon', 'inspect', 'forceRelease', 'close'] as const;
+
+/** Accepts a store, as returned by `redisStore()` and the other store factories. */
+export const store: Rule<LockStore> = (value, name, place) => {
+  const missing = methodsMissing(value, STORE_METHODS);
+  if (missing.length === 0) return value as LockStore;
+  const fix =
+    value instanceof Promise
+      ? 'Await it in the useFactory of forRootAsync()'
+      : 'Pass the result of redisStore(), postgresStore() or another store factory';
+  throw optionError(
+    place,
+    `${name} is ${show(value)}, which is not a store (it has no ${missing.join('(), no ')}()). ${fix}`,
+  );
+};

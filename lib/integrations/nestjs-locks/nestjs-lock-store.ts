@@ -5,7 +5,6 @@ import { LockEngine } from '../../core/engine/lock-engine.js';
 import { LockContendedError, LockUnavailableError } from '../../core/errors/index.js';
 import { checkText } from '../../core/keys/index.js';
 import { optionError, rules } from '../../core/options/index.js';
-import { storeRule } from '../../core/options/store-rule.js';
 
 /** The result of {@link NestjsLockStore.acquire}. */
 export type NestjsLockResult = { acquired: true; fencingToken: number } | { acquired: false };
@@ -132,7 +131,7 @@ const hasSessions = (store: LockStore): boolean => store.name === 'etcd';
 
 /** @throws LockOptionsError if the store has no leases or no fencing tokens */
 export function checkStore(given: LockStore): LockStore {
-  const store = storeRule(given, 'the store', 'lockStoreOf()');
+  const store = rules.store(given, 'the store', 'lockStoreOf()');
   const { expiry, fencing } = store.guarantees;
   if ((expiry !== 'lease' && !hasSessions(store)) || fencing === 'none') {
     const missing =

@@ -1,7 +1,6 @@
 import type { Attributes, Context, Span, Tracer } from '@opentelemetry/api';
 import type { HoldTrace, LockTracer, TracedLock, WaitTrace } from '../../core/engine/lock-telemetry.js';
-import { codeOf } from '../../core/errors/error-code.js';
-import { isLockError, LockErrorCode } from '../../core/errors/index.js';
+import { codeOf, isLockError, LockErrorCode } from '../../core/errors/index.js';
 import type { OpenTelemetryApi } from './api.js';
 import { ATTRIBUTE, type Describe } from './attributes.js';
 

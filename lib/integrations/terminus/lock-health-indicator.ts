@@ -1,7 +1,6 @@
 import { Inject, Injectable, Logger } from '@nestjs/common';
 import type { StoreName } from '../../core/engine/lock-telemetry.js';
-import { codeOf } from '../../core/errors/error-code.js';
-import { detailOf } from '../../core/errors/lock-error.js';
+import { codeOf, detailOf } from '../../core/errors/index.js';
 import { optionError, readOptions, rules, show, type Duration, type RulesFor } from '../../core/options/index.js';
 import { LockService } from '../../lock.service.js';
 import { bounded } from '../../stores/common/deadline.js';

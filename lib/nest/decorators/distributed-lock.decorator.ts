@@ -1,5 +1,5 @@
 import 'reflect-metadata';
-import { Inject, Logger, type Type } from '@nestjs/common';
+import { Inject, Logger, type ExecutionContext, type Type } from '@nestjs/common';
 import { isObservable, type Observable } from 'rxjs';
 import { LockOptionsError } from '../../core/errors/index.js';
 import {
@@ -9,18 +9,69 @@ import {
   readsRequest,
   type KeySource,
 } from '../../core/keys/index.js';
-import { checkTemplates, durationUnitWarnings, show } from '../../core/options/index.js';
+import {
+  checkTemplates,
+  durationUnitWarnings,
+  show,
+  type ContendedInfo,
+  type LockOptions,
+} from '../../core/options/index.js';
 import { bindInterceptor, requireScope } from '../interceptors/interceptor-binding.js';
 import { LockScope } from '../interceptors/lock-scope.js';
-import { addLockMetadata, type ReturnShape } from '../metadata/lock-metadata.js';
+import { addLockMetadata, type ReturnShape } from '../lock-metadata.js';
 import { BodyProbe } from './body-probe.js';
-import { checkDecoratorOptions, decoratedMethod, refuseBareUse } from './check-use.js';
-import type { DistributedLockOptions } from './distributed-lock-options.js';
+import { checkDecoratorOptions, decoratedMethod, refuseBareUse } from './decorator-checks.js';
 import { methodInfo } from './lock-key.decorator.js';
-import { lockedAsyncIterable } from './locked-async-iterable.js';
-import { LOCK_RUNTIME, LockRuntimeRef, type Method } from './locked-method.js';
-import { lockedObservable } from './locked-observable.js';
-import { lockedPromise } from './locked-promise.js';
+import {
+  LOCK_RUNTIME,
+  lockedAsyncIterable,
+  lockedObservable,
+  lockedPromise,
+  LockRuntimeRef,
+  type Method,
+} from './locked-method.js';
+
+/** The first argument of a decorated method's `onContended` function. */
+export interface ContendedCall extends ContendedInfo {
+  /**
+   * The execution context of the current handler. It is available if `LockInterceptor` wraps the handler: the handler
+   * itself is locked, or the application binds the interceptor.
+   */
+  readonly context: ExecutionContext | undefined;
+}
+
+/** Options for `@DistributedLock()`. Options that are not set fall back to the module's defaults. */
+export interface DistributedLockOptions<
+  A extends readonly unknown[] = readonly never[],
+  C extends 'throw' | 'skip' = 'throw' | 'skip',
+> extends Omit<LockOptions, 'signal' | 'onContended'> {
+  /**
+   * The action to take when the key does not become free within `wait`: see {@link OnContended}. A function also
+   * receives the method's arguments, and its result replaces the method's. Default `throw`.
+   */
+  readonly onContended?: C | ((info: ContendedCall, ...args: A) => unknown);
+  /**
+   * A predicate on the method's arguments. If it returns `false`, the call runs without a lock. It must return a
+   * boolean synchronously. Default: every call is locked.
+   */
+  readonly condition?: (...args: A) => boolean;
+  /**
+   * Whether `lock.signal` also aborts when the client disconnects, so that the method can stop early. The lock is still
+   * held until the method ends. Default: the module's `abortOnDisconnect`.
+   */
+  readonly abortOnDisconnect?: boolean;
+  /**
+   * The kind of value that the method returns. By default it is inferred from the declared return type, which requires
+   * `emitDecoratorMetadata`. Set it if the method returns an Observable that its signature does not declare, or returns
+   * an async iterable without being an async generator. With `'promise'`, any result is returned as it is, after the release.
+   */
+  readonly returns?: ReturnShape;
+  /**
+   * Whether the returned Observable is a feed that ends only when its subscriber leaves. It then releases the lock as soon as that happens.
+   * Otherwise, the lock is held until the work in flight has ended. Default: `true` for a handler with `@Sse()`, otherwise `false`.
+   */
+  readonly endless?: boolean;
+}
 
 /**
  * The return types that a locked method may have. Locking is asynchronous, so it cannot return a value synchronously.

@@ -1,12 +1,15 @@
+import { AsyncResource } from 'node:async_hooks';
+import { types } from 'node:util';
 import type { ExecutionContext } from '@nestjs/common';
+import { isObservable, Observable, takeWhile } from 'rxjs';
 import type { ResolveKeys } from '../../core/keys/index.js';
-import type { LockRuntime } from '../../core/lock-runtime.js';
 import { optionError, show, type ContendedInfo, type LockOptions } from '../../core/options/index.js';
+import type { LockRuntime } from '../../core/runtime/lock-runtime.js';
 import { LockScope } from '../interceptors/lock-scope.js';
-import { isEndless } from '../metadata/lock-metadata.js';
+import { isEndless, type ReturnShape } from '../lock-metadata.js';
 import { injectedRef, RuntimeRef, runtimeSlot } from '../runtime-ref.js';
 import type { BodyProbe } from './body-probe.js';
-import type { ContendedCall } from './distributed-lock-options.js';
+import type { ContendedCall } from './distributed-lock.decorator.js';
 
 export type Method = (this: unknown, ...args: never[]) => unknown;
 
@@ -101,4 +104,151 @@ function optionsFor(
 /** Whether a handler may stream for as long as its client is connected. */
 function lastsWithClient(context: ExecutionContext | undefined): boolean {
   return context !== undefined && (context.getType() === 'ws' || isEndless(context.getHandler()));
+}
+
+/** Holds the lock until the method's promise has settled or, for a handler, until its scope has ended. */
+export function lockedPromise(locked: LockedMethod): Method {
+  return async function (this: unknown, ...args: never[]): Promise<unknown> {
+    const call = lockedCall(locked, this, args);
+    const run = () => locked.method.apply(this, args);
+    if (call === undefined) return await run();
+    if (call.scope !== undefined) return await call.withLock(async () => bindStream(await run()));
+    return await call.withLock(locked.isShapeDeclared ? run : async () => refuseStream(await run(), locked.place));
+  };
+}
+
+/** Makes a handler's stream run in the async context of its lock, and its subscribers in their own. */
+function bindStream(result: unknown): unknown {
+  if (!isObservable(result)) return result;
+  const inside = new AsyncResource('LockedStream');
+  return new Observable((subscriber) => {
+    const outside = new AsyncResource('LockSubscriber');
+    return inside.runInAsyncScope(() =>
+      // A synchronous source emits before there is a subscription to cancel.
+      result.pipe(takeWhile(() => !subscriber.closed)).subscribe({
+        next: (value) => outside.runInAsyncScope(() => subscriber.next(value)),
+        error: (error: unknown) => outside.runInAsyncScope(() => subscriber.error(error)),
+        complete: () => outside.runInAsyncScope(() => subscriber.complete()),
+      }),
+    );
+  });
+}
+
+/**
+ * Returns the kind of stream that a result is, if its code runs only when the caller consumes it. Any other object is a value, even if it
+ * has a `subscribe()` method or can be iterated, like a `Readable`.
+ */
+export function streamShapeOf(result: unknown): Exclude<ReturnShape, 'promise'> | undefined {
+  if (isObservable(result)) return 'observable';
+  return types.isGeneratorObject(result) && Symbol.asyncIterator in result ? 'asyncIterable' : undefined;
+}
+
+/** Returns the result, or throws if it is a stream, which would run after the lock has been released. */
+function refuseStream(result: unknown, place: string): unknown {
+  const shape = streamShapeOf(result);
+  if (shape === undefined) return result;
+  throw optionError(
+    place,
+    'the method returned a stream that its declaration does not show, so the lock would end before it. ' +
+      `Declare the return type (without Promise<…> around it, and imported without \`type\`), or set returns: '${shape}'. If the stream needs no lock, set returns: 'promise'`,
+  );
+}
+
+/** The result of `withLock()` when the stream has run. It distinguishes that case from an `onContended` result. */
+const RAN = Symbol('ran');
+
+/**
+ * Wraps a method so that each subscription acquires the lock, and holds it until the stream completes or fails.
+ *
+ * An unsubscription does not stop a step that is in flight, such as a query. The stream therefore keeps its lock until that step has
+ * produced a value, unless it is declared `endless`.
+ */
+export function lockedObservable(locked: LockedMethod): Method {
+  return function (this: unknown, ...args: never[]): Observable<unknown> {
+    const call = lockedCall(locked, this, args);
+    const run = () => locked.method.apply(this, args) as Observable<unknown>;
+    if (call === undefined) return run();
+    // For a handler, LockInterceptor has already waited for the step in flight when it unsubscribes.
+    const endsAtOnce = locked.endless || call.scope !== undefined;
+    return new Observable((subscriber) => {
+      // Subscribers must not inherit the lock, or their reentrant calls would run concurrently with the source.
+      const outside = new AsyncResource('LockSubscriber');
+      const unsubscribed = new AbortController();
+      subscriber.add(() => unsubscribed.abort());
+      const body = () =>
+        new Promise((resolve, reject) => {
+          if (endsAtOnce && subscriber.closed) {
+            resolve(RAN);
+            return;
+          }
+          const emit = (value: unknown): boolean => {
+            outside.runInAsyncScope(() => subscriber.next(value));
+            return !subscriber.closed;
+          };
+          const subscription = run()
+            .pipe(takeWhile(emit))
+            .subscribe({ error: reject, complete: () => resolve(RAN) });
+          subscription.add(() => resolve(RAN));
+          if (endsAtOnce) subscriber.add(subscription);
+        });
+      call.withLock(body, unsubscribed.signal).then(
+        (result) => {
+          if (result !== RAN && result !== undefined) subscriber.next(result);
+          subscriber.complete();
+        },
+        (error: unknown) => subscriber.error(error),
+      );
+    });
+  };
+}
+
+/**
+ * Wraps a method so that it acquires the lock when the first value is requested, and holds it until the iteration ends.
+ */
+export function lockedAsyncIterable(locked: LockedMethod): Method {
+  return async function* (this: unknown, ...args: never[]): AsyncGenerator {
+    const call = lockedCall(locked, this, args);
+    const run = () => locked.method.apply(this, args) as AsyncIterable<unknown>;
+    if (call === undefined) {
+      yield* run();
+      return;
+    }
+    let finish!: () => void;
+    const finished = new Promise<void>((resolve) => (finish = resolve));
+    // The async context of the lock. The iterator runs in it, so that nested calls see the lock in their call chain.
+    let inside: AsyncResource | undefined;
+    let held!: Promise<unknown>;
+    const fallback = await new Promise((resolve, reject) => {
+      held = call.withLock(async () => {
+        inside = new AsyncResource('LockedIteration');
+        resolve(undefined);
+        await finished;
+      });
+      held.then(resolve, reject);
+    });
+    if (inside === undefined) {
+      if (fallback !== undefined) yield fallback;
+      return;
+    }
+    const resource = inside;
+    try {
+      const iterator = resource.runInAsyncScope(() => run()[Symbol.asyncIterator]());
+      yield* {
+        [Symbol.asyncIterator]: () => ({
+          next: (value: unknown) => resource.runInAsyncScope(() => iterator.next(value)),
+          return: (value?: unknown) =>
+            resource.runInAsyncScope(async () => (await iterator.return?.(value)) ?? { done: true, value }),
+          throw: (error: unknown) =>
+            resource.runInAsyncScope(async () => {
+              if (iterator.throw) return iterator.throw(error);
+              await iterator.return?.();
+              throw error;
+            }),
+        }),
+      };
+    } finally {
+      finish();
+      await held;
+    }
+  };
 }

@@ -1,5 +1,5 @@
 import type { DiscoveryService, MetadataScanner } from '@nestjs/core';
-import { Job } from '../../core/job.js';
+import { Job } from '../../core/jobs/job.js';
 import { electionOf, type Election } from '../leaders/leader-election.decorator.js';
 
 /** One registration of a class as a provider or a controller. */

@@ -6,7 +6,7 @@ import {
   isBoundByApplication,
   unmetScopeRequirement,
 } from '../interceptors/interceptor-binding.js';
-import { restoreLockMetadata } from '../metadata/lock-metadata.js';
+import { restoreLockMetadata } from '../lock-metadata.js';
 import { decoratedClasses } from './decorated-classes.js';
 
 const logger = new Logger('LockModule');

@@ -1,10 +1,10 @@
 import { Inject, Injectable, Logger, Module, type OnApplicationBootstrap } from '@nestjs/common';
 import { DiscoveryModule, DiscoveryService, MetadataScanner } from '@nestjs/core';
 import { LockOptionsError } from '../../core/errors/index.js';
-import type { Job } from '../../core/job.js';
+import type { Job } from '../../core/jobs/job.js';
 import { optionError } from '../../core/options/index.js';
 import { runtimeRefOf } from '../decorators/locked-method.js';
-import { interceptScheduler, isScheduled, tickOwner, type ScheduledJob } from '../jobs/job-schedule.js';
+import { interceptScheduler, isScheduled, tickOwner, type ScheduledJob } from '../jobs/scheduler.js';
 import { LockLifecycleModule, Startup, type StartupParticipant } from '../lifecycle.module.js';
 import { decoratedClasses, type DecoratedClass, type Registration } from './decorated-classes.js';
 

@@ -1,9 +1,9 @@
 import { Inject, Injectable, Logger, type OnModuleInit } from '@nestjs/common';
 import { DiscoveryService, MetadataScanner } from '@nestjs/core';
-import { LockRuntime } from '../../core/lock-runtime.js';
 import type { ResolvedLockOptions } from '../../core/options/index.js';
-import { isScheduled } from '../jobs/job-schedule.js';
-import { locksOf, type LockMetadata } from '../metadata/lock-metadata.js';
+import { LockRuntime } from '../../core/runtime/lock-runtime.js';
+import { isScheduled } from '../jobs/scheduler.js';
+import { locksOf, type LockMetadata } from '../lock-metadata.js';
 import { decoratedClasses, type DecoratedClass } from './decorated-classes.js';
 
 const logger = new Logger('LockModule');

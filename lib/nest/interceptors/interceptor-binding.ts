@@ -2,7 +2,7 @@
 import 'reflect-metadata';
 import { UseInterceptors, type CallHandler, type ExecutionContext } from '@nestjs/common';
 import type { Observable } from 'rxjs';
-import { locksOf } from '../metadata/lock-metadata.js';
+import { locksOf } from '../lock-metadata.js';
 import { LockScope } from './lock-scope.js';
 import { LockInterceptor } from './lock.interceptor.js';
 

@@ -3,9 +3,8 @@ import { systemClock } from '../../core/contract/index.js';
 import { AsyncContext } from '../../utils/async-context.js';
 import type { Cancellation } from '../../utils/cancellation.js';
 import { DueQueue, type Due } from '../../utils/due-queue.js';
-import { locksOf } from '../metadata/lock-metadata.js';
-import { isClientGone, onClientGone } from './client-connection.js';
-import { httpResponseOf } from './transports.js';
+import { locksOf } from '../lock-metadata.js';
+import { httpResponseOf, isClientGone, onClientGone } from './transports.js';
 
 /**
  * How long a call waits before it listens for a disconnect. Most waits are shorter, and adding the listener costs more

@@ -1,8 +1,8 @@
 import { AsyncResource } from 'node:async_hooks';
 import { Injectable, type CallHandler, type ExecutionContext, type NestInterceptor } from '@nestjs/common';
 import { Observable, Subscription, takeWhile, type Subscriber } from 'rxjs';
-import { isLockException } from '../../core/errors/lock-error.js';
-import { isEndless } from '../metadata/lock-metadata.js';
+import { isLockException } from '../../core/errors/index.js';
+import { isEndless } from '../lock-metadata.js';
 import { LockScope } from './lock-scope.js';
 import { exceptionFor, sendsEveryValue } from './transports.js';
 

@@ -1,4 +1,4 @@
-import { detailOf } from '../../core/errors/lock-error.js';
+import { detailOf } from '../../core/errors/index.js';
 import { optionError } from '../../core/options/index.js';
 import type { Query, ServerDdl, SqlObject, TableFault } from './declaration.js';
 import { tableError, type TableUser } from './table-errors.js';

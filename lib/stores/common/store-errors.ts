@@ -1,5 +1,4 @@
-import { isLockError, LockStoreError } from '../../core/errors/index.js';
-import { detailOf, isRetryable } from '../../core/errors/lock-error.js';
+import { detailOf, isLockError, isRetryable, LockStoreError } from '../../core/errors/index.js';
 
 /** Creates the error for calls that are made, or still waiting, after a store has been closed. */
 export function closedError(name: string): LockStoreError {

@@ -17,21 +17,21 @@ import {
 import { BaseExceptionFilter } from '@nestjs/core';
 import { Test } from '@nestjs/testing';
 import { concat, defer, of, type Observable } from 'rxjs';
+import { LockFencedError } from '../../../lib/fencing/index.js';
 import {
   DistributedLock,
   isLockError,
   LockContendedError,
   LockException,
-  LockFencedError,
   LockInterceptor,
   LockService,
   LockUnavailableError,
   type LockModuleOptions,
 } from '../../../lib/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
+import { nextTurn, until } from '../../support/time.js';
 import { listen, platforms } from './platforms.js';
 import { ErrorLog, keysOf, lockModule } from './support.js';
-import { nextTurn, until } from '../../support/time.js';
 
 const missing = new NotFoundException('no such order');
 

@@ -1,7 +1,7 @@
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { detailOf } from '../../../lib/core/errors/lock-error.js';
+import { detailOf } from '../../../lib/core/errors/index.js';
 import { Fleet } from './fleet.js';
 import type { Gauge } from './gauges.js';
 import { HistoryFile } from './history.js';

@@ -3,7 +3,7 @@ import { randomInt } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { detailOf } from '../../../lib/core/errors/lock-error.js';
+import { detailOf } from '../../../lib/core/errors/index.js';
 import { positiveInteger } from '../../support/arguments.js';
 import { hasServer } from '../../support/servers/available.js';
 import { runLoad } from './load.js';

@@ -1,8 +1,8 @@
 // Handles that are dropped, with and without release(). Run with --expose-gc.
 import { setImmediate } from 'node:timers/promises';
 import { LockEngine } from '../../../lib/core/engine/lock-engine.js';
-import { LockRuntime } from '../../../lib/core/lock-runtime.js';
 import { DEFAULT_LOCK_OPTIONS } from '../../../lib/core/options/index.js';
+import { LockRuntime } from '../../../lib/core/runtime/lock-runtime.js';
 import { LockService } from '../../../lib/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { manualClock } from '../../../lib/testing/manual-clock.js';

@@ -1,7 +1,7 @@
-import { Campaign } from '../../../lib/core/campaign.js';
 import { LockEngine } from '../../../lib/core/engine/lock-engine.js';
-import { LockRuntime } from '../../../lib/core/lock-runtime.js';
 import { DEFAULT_LOCK_OPTIONS } from '../../../lib/core/options/index.js';
+import { Campaign } from '../../../lib/core/runtime/campaign.js';
+import { LockRuntime } from '../../../lib/core/runtime/lock-runtime.js';
 import { readModuleOptions, type IdempotencyModuleOptions } from '../../../lib/idempotency/idempotency-options.js';
 import {
   IDEMPOTENCY_RUNTIME,
@@ -10,7 +10,7 @@ import {
 } from '../../../lib/idempotency/idempotency-runtime.js';
 import { LockService } from '../../../lib/lock.service.js';
 import { LOCK_RUNTIME, LockRuntimeRef } from '../../../lib/nest/decorators/locked-method.js';
-import { Candidate, type Participant } from '../../../lib/nest/leaders/candidate.js';
+import { Candidate, type Participant } from '../../../lib/nest/leaders/leader-elections.js';
 import type { Environment } from '../environment.js';
 import type { Host } from './host.js';
 import { StoreClient } from './store.client.js';

@@ -1,11 +1,10 @@
+import type { LockStore, StoreGuarantees } from '../../../lib/index.js';
 import {
   leaseDeadline,
   type AcquireRequest,
   type AcquireResult,
-  type LockStore,
   type RenewRequest,
-  type StoreGuarantees,
-} from '../../../lib/index.js';
+} from '../../../lib/stores/index.js';
 
 /** The operations that the database must provide. Each rejects on a timeout. */
 export interface KeyValue {

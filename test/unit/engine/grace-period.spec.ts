@@ -1,8 +1,8 @@
 import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import type { LockStore } from '../../../lib/core/contract/index.js';
 import type { LockEngine } from '../../../lib/core/engine/lock-engine.js';
-import { LockRuntime } from '../../../lib/core/lock-runtime.js';
 import { DEFAULT_LOCK_OPTIONS } from '../../../lib/core/options/index.js';
+import { LockRuntime } from '../../../lib/core/runtime/lock-runtime.js';
 import { LockService, LockShutdownError, type Lock } from '../../../lib/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { TestEngine } from '../../support/test-engine.js';

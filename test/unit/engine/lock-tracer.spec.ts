@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { LockEngine } from '../../../lib/core/engine/lock-engine.js';
-import { LockRuntime } from '../../../lib/core/lock-runtime.js';
 import { DEFAULT_LOCK_OPTIONS } from '../../../lib/core/options/index.js';
+import { LockRuntime } from '../../../lib/core/runtime/lock-runtime.js';
 import { LockService, type HoldTrace, type LockStore, type LockTracer } from '../../../lib/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 

@@ -6,11 +6,11 @@ import {
   isLockError,
   LockContendedError,
   LockLostError,
-  type AcquireRequest,
   type Lock,
   type LockOptions,
   type LockService,
 } from '../../../lib/index.js';
+import type { AcquireRequest } from '../../../lib/stores/index.js';
 import { VirtualFleet, type Outcome } from '../../support/fakes/virtual-fleet.js';
 
 let fleet: VirtualFleet;

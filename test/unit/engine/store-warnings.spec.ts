@@ -1,7 +1,7 @@
 import { expect, it, jest } from '@jest/globals';
 import type { Logger } from '@nestjs/common';
 import { LockEngine } from '../../../lib/core/engine/lock-engine.js';
-import { logLockEvents } from '../../../lib/nest/observability/lock-logger.js';
+import { logLockEvents } from '../../../lib/nest/event-reporting.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 
 it('emits and logs the warnings that a store reports when it opens', async () => {

@@ -1,5 +1,5 @@
 import { expect, it } from '@jest/globals';
-import { codeOf } from '../../../lib/core/errors/error-code.js';
+import { codeOf } from '../../../lib/core/errors/index.js';
 import { LockShutdownError, LockUnavailableError } from '../../../lib/index.js';
 import { failureOf } from '../../../lib/integrations/opentelemetry/lock-spans.js';
 import { failureForTerminus10 } from '../../../lib/integrations/terminus/lock-health-indicator.js';

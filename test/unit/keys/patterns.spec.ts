@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { checkKey } from '../../../lib/core/keys/check-key.js';
+import { checkKey } from '../../../lib/core/keys/lock-key.js';
 import { show } from '../../../lib/core/options/index.js';
 import { serverUrl } from '../../../lib/core/options/server-url.js';
 import { Templates } from '../../../lib/inspector/templates.js';

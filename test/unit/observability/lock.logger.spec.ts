@@ -2,7 +2,7 @@ import { beforeEach, expect, it } from '@jest/globals';
 import type { Logger } from '@nestjs/common';
 import { LockEventHub } from '../../../lib/core/engine/lock-events.js';
 import { LockContendedError, LockLostError, type StoreGuarantees } from '../../../lib/index.js';
-import { logLockEvents } from '../../../lib/nest/observability/lock-logger.js';
+import { logLockEvents } from '../../../lib/nest/event-reporting.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 
 const about = { key: 'order:7', store: 'main', template: 'order:<id>' };

@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { parseDuration } from '../../../lib/core/options/index.js';
-import { DEFAULT_LOCK_OPTIONS, resolveOptions } from '../../../lib/core/options/resolve-options.js';
+import { DEFAULT_LOCK_OPTIONS, resolveOptions } from '../../../lib/core/options/lock-options.js';
 import { resolveModuleOptions } from '../../../lib/lock-module-options.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 

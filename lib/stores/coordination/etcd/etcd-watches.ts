@@ -1,5 +1,5 @@
 import { systemClock, type Timer } from '../../../core/contract/index.js';
-import { detailOf } from '../../../core/errors/lock-error.js';
+import { detailOf } from '../../../core/errors/index.js';
 import type { EtcdStream, EtcdWatchReply } from './etcd-client.js';
 import type { EtcdEndpoints } from './etcd-endpoints.js';
 

@@ -1,6 +1,5 @@
 import { realpathSync, statSync } from 'node:fs';
-import { isLockError, LockErrorCode, LockOptionsError, LockStoreError } from '../../../core/errors/index.js';
-import { detailOf } from '../../../core/errors/lock-error.js';
+import { detailOf, isLockError, LockErrorCode, LockOptionsError, LockStoreError } from '../../../core/errors/index.js';
 import { sqliteDdl, sqliteFault } from '../../../sql/tables/sqlite-ddl.js';
 import { tableError } from '../../../sql/tables/table-errors.js';
 import { closedError } from '../../common/store-errors.js';

@@ -1,7 +1,6 @@
 import { accessSync, constants, statSync } from 'node:fs';
 import { dirname } from 'node:path';
-import { isLockError, LockStoreError, type LockError } from '../../../core/errors/index.js';
-import { detailOf } from '../../../core/errors/lock-error.js';
+import { detailOf, isLockError, LockStoreError, type LockError } from '../../../core/errors/index.js';
 
 // node:sqlite reports result codes as numbers. https://www.sqlite.org/rescode.html
 const NAMES: Partial<Record<number, string>> = {

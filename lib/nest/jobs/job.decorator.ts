@@ -1,11 +1,10 @@
-import { Job, type JobKind, type OnOneInstanceOptions, type WithoutOverlappingOptions } from '../../core/job.js';
+import { Job, type JobKind, type OnOneInstanceOptions, type WithoutOverlappingOptions } from '../../core/jobs/job.js';
 import { optionError } from '../../core/options/index.js';
 import { BodyProbe } from '../decorators/body-probe.js';
-import { decoratedMethod, refuseBareUse } from '../decorators/check-use.js';
+import { decoratedMethod, refuseBareUse } from '../decorators/decorator-checks.js';
 import { injectService, keepIdentity, returnShape } from '../decorators/distributed-lock.decorator.js';
-import { runtimeRefOf, type Method } from '../decorators/locked-method.js';
-import { streamShapeOf } from '../decorators/locked-promise.js';
-import { takeScheduledTime } from './job-schedule.js';
+import { runtimeRefOf, streamShapeOf, type Method } from '../decorators/locked-method.js';
+import { takeScheduledTime } from './scheduler.js';
 
 /**
  * Starts each tick of a scheduled method on one instance: the first that claims it in the store. On the others, the method is not called. If

@@ -1,5 +1,5 @@
 import 'reflect-metadata';
-import type { LockOptions } from '../../core/options/index.js';
+import type { LockOptions } from '../core/options/index.js';
 
 /** The kind of value that a locked method returns. */
 export type ReturnShape = 'promise' | 'observable' | 'asyncIterable';

@@ -1,11 +1,19 @@
-import { requireSupport, type Backend } from './engine/backend.js';
-import type { LockEngine } from './engine/lock-engine.js';
-import type { BodyCall, LockCall } from './engine/lock-request.js';
-import type { LockBody } from './engine/lock.js';
-import type { LockContendedError } from './errors/index.js';
+import { EXCLUSIVE } from '../contract/index.js';
+import { requireSupport, type Backend } from '../engine/backend.js';
+import type { LockEngine } from '../engine/lock-engine.js';
+import type { BodyCall, LockCall } from '../engine/lock-request.js';
+import type { Lock, LockBody } from '../engine/lock.js';
+import { decodeHandle, detachedOwner } from '../engine/transfer.js';
+import type { LockContendedError } from '../errors/index.js';
+import { checkKeys } from '../keys/index.js';
+import {
+  checkTemplates,
+  resolveOptions,
+  type AcquireOptions,
+  type LockOptions,
+  type ResolvedLockOptions,
+} from '../options/index.js';
 import { JobRunner } from './job-runner.js';
-import { checkKeys } from './keys/index.js';
-import { checkTemplates, resolveOptions, type LockOptions, type ResolvedLockOptions } from './options/index.js';
 
 /** The module's defaults for every lock. */
 export type LockDefaults = ResolvedLockOptions & { readonly store: string };
@@ -109,4 +117,23 @@ function fallbackFor<T>({ onContended }: ResolvedLockOptions, keys: readonly str
     const { holder, waited } = error;
     return (onContended === 'skip' ? undefined : onContended({ keys, holder, waited, error })) as T;
   };
+}
+
+/** The options of a resumed lock. The defaults are those of the module, not those of the lock that was detached. */
+export type ResumeOptions = Pick<AcquireOptions, 'ttl' | 'renew' | 'maxHold' | 'template'>;
+
+const PLACE = 'resume()';
+const OPTION_NAMES: readonly (keyof ResumeOptions)[] = ['ttl', 'renew', 'maxHold', 'template'];
+
+/** Validates a handle and its options, and takes over the lock. */
+export async function resume(runtime: LockRuntime, handle: string, given: ResumeOptions | undefined): Promise<Lock> {
+  const { store, keys, secrets } = decodeHandle(handle, PLACE);
+  const options = { ...runtime.resolve(given, PLACE, OPTION_NAMES), store, mode: EXCLUSIVE, minHold: 0 };
+  const call = {
+    backend: runtime.backendFor(options, PLACE),
+    keys: checkKeys(keys, PLACE),
+    options,
+    template: checkTemplates(options.template, keys, PLACE),
+  };
+  return runtime.engine.resume(call, secrets.map(detachedOwner));
 }

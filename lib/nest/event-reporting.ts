@@ -1,9 +1,10 @@
-import { Logger, type LoggerService } from '@nestjs/common';
+import { channel } from 'node:diagnostics_channel';
 import { inspect } from 'node:util';
-import type { StoreGuarantees } from '../../core/contract/index.js';
-import type { LockEventHub } from '../../core/engine/lock-events.js';
-import { detailOf } from '../../core/errors/lock-error.js';
-import { printable } from '../../utils/printable.js';
+import { Logger, type LoggerService } from '@nestjs/common';
+import type { StoreGuarantees } from '../core/contract/index.js';
+import { LOCK_EVENT_NAMES, type LockEventHub } from '../core/engine/lock-events.js';
+import { detailOf } from '../core/errors/lock-error.js';
+import { printable } from '../utils/printable.js';
 
 /**
  * The minimum time between two log lines of one kind. An outage fails every call and renewal, which would flood the
@@ -129,4 +130,17 @@ function throttledLog(
     const suppressed = last?.suppressed ?? 0;
     write(suppressed === 0 ? line() : `${line()} (${suppressed} more suppressed since the last such message)`);
   };
+}
+
+/**
+ * Returns the channel name of an event, for example `nestjs-distributed-lock:leadership-acquired` for
+ * `leadershipAcquired`.
+ */
+export function channelOf(event: string): string {
+  return `nestjs-distributed-lock:${event.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`)}`;
+}
+
+/** Publishes every event on a channel of `node:diagnostics_channel`, for code that has no access to the application's `LockService`. */
+export function publishLockEvents(events: LockEventHub): void {
+  for (const name of LOCK_EVENT_NAMES) events.channels.set(name, channel(channelOf(name)));
 }

@@ -2,8 +2,15 @@
 import 'reflect-metadata';
 import { randomUUID } from 'node:crypto';
 import type { DiscoveryService } from '@nestjs/core';
-import { cronTick, intervalTick, nextCronTime, startupTick, type CronJobLike, type Tick } from '../../core/job-tick.js';
-import { Job } from '../../core/job.js';
+import { Job } from '../../core/jobs/job.js';
+import {
+  cronTick,
+  intervalTick,
+  nextCronTime,
+  startupTick,
+  type CronJobLike,
+  type Tick,
+} from '../../core/jobs/tick.js';
 import { rules } from '../../core/options/index.js';
 import { AsyncContext } from '../../utils/async-context.js';
 import { runtimeRefOf, type Method } from '../decorators/locked-method.js';

@@ -1,13 +1,12 @@
-import { onAbort } from '../utils/cancellation.js';
-import { EXCLUSIVE } from './contract/index.js';
-import type { LockEngine } from './engine/lock-engine.js';
-import { tokenOf } from './engine/lock-handle.js';
-import type { LockCall } from './engine/lock-request.js';
-import type { Lock } from './engine/lock.js';
-import { LockLostError } from './errors/index.js';
-import { checkKey } from './keys/index.js';
+import { onAbort } from '../../utils/cancellation.js';
+import { EXCLUSIVE } from '../contract/index.js';
+import type { LockEngine } from '../engine/lock-engine.js';
+import type { LockCall } from '../engine/lock-request.js';
+import { tokenOf, type Lock } from '../engine/lock.js';
+import { LockLostError } from '../errors/index.js';
+import { checkKey } from '../keys/index.js';
+import { ACQUIRE_OPTION_NAMES, resolveOptions, UNTIL_RELEASED, type AcquireOptions } from '../options/index.js';
 import type { LockRuntime } from './lock-runtime.js';
-import { ACQUIRE_OPTION_NAMES, resolveOptions, UNTIL_RELEASED, type AcquireOptions } from './options/index.js';
 
 /** Options for a leader's lock. `mode` and `permits` are not available, because an election has one leader. */
 export type CampaignOptions = Omit<AcquireOptions, 'mode' | 'permits'>;

@@ -1,9 +1,9 @@
-import type { Backend } from './engine/backend.js';
-import type { LockEvents, LockEventSubject } from './engine/lock-events.js';
-import { claimKey, type Tick } from './job-tick.js';
-import type { JobSettings } from './job.js';
+import type { Backend } from '../engine/backend.js';
+import type { LockEvents, LockEventSubject } from '../engine/lock-events.js';
+import type { JobSettings } from '../jobs/job.js';
+import { claimKey, type Tick } from '../jobs/tick.js';
+import { optionError, UNTIL_RELEASED, type ContendedInfo, type LockOptions } from '../options/index.js';
 import type { LockRuntime } from './lock-runtime.js';
-import { optionError, UNTIL_RELEASED, type ContendedInfo, type LockOptions } from './options/index.js';
 
 type Skip = Pick<LockEvents['jobSkipped'], 'reason' | 'holder'>;
 

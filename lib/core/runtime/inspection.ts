@@ -1,9 +1,9 @@
-import type { ListRequest, StoreHolder, StoreInspection } from './contract/index.js';
-import type { Backend } from './engine/backend.js';
-import { fencingToken } from './engine/hand-off.js';
-import type { LockEngine } from './engine/lock-engine.js';
-import { CLAIM_PREFIX } from './job-tick.js';
-import { optionError, readOptions, rules, type RulesFor } from './options/index.js';
+import type { ListRequest, StoreHolder, StoreInspection } from '../contract/index.js';
+import type { Backend } from '../engine/backend.js';
+import { fencingToken } from '../engine/hand-off.js';
+import type { LockEngine } from '../engine/lock-engine.js';
+import { CLAIM_PREFIX } from '../jobs/tick.js';
+import { optionError, readOptions, rules, type RulesFor } from '../options/index.js';
 
 /** One holder of a key, as reported by the store. A field is `undefined` if the store does not provide it. */
 export interface LockHolder {

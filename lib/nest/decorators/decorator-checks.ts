@@ -1,6 +1,6 @@
 import { LockOptionsError } from '../../core/errors/index.js';
 import { lockRulesExcept, readOptions, rules, type RulesFor } from '../../core/options/index.js';
-import type { DistributedLockOptions } from './distributed-lock-options.js';
+import type { DistributedLockOptions } from './distributed-lock.decorator.js';
 import type { Method } from './locked-method.js';
 
 const RULES = {
