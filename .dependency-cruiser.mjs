@@ -55,12 +55,7 @@ export default {
       to: { path: lib(...STORES), pathNot: lib(store) },
     })),
     layer('fencing-knows-no-engine', lib('fencing'), [...FOUNDATION, 'sql', 'fencing']),
-    layer('transaction-knows-no-engine', lib('transaction'), [
-      ...FOUNDATION,
-      'sql',
-      'transaction',
-      'stores/sql',
-    ]),
+    layer('transaction-knows-no-engine', lib('transaction'), [...FOUNDATION, 'sql', 'transaction']),
     layer('main-entry-loads-no-subpath', '^lib/[^/]+$', ['utils', 'core', 'nest', 'lock[^/]+']),
     {
       name: 'nest-only-at-the-surface',

@@ -1,9 +1,8 @@
 import { randomBytes } from 'node:crypto';
 import { LockUnavailableError, type LockError } from '../core/errors/index.js';
 import { optionError } from '../core/options/index.js';
+import { IS_READ_ONLY, TOKEN_ROWS } from '../sql/mysql-fragments.js';
 import { readBigint, readBoolean, readNumber, readText } from '../sql/read-value.js';
-import { IS_READ_ONLY } from '../stores/sql/mysql/primary.js';
-import { TOKEN_ROWS } from '../stores/sql/mysql/tokens.js';
 import { checkTables } from './table-check.js';
 import {
   deadlock,

@@ -1,11 +1,9 @@
 import { LockUnavailableError, type LockError } from '../core/errors/index.js';
 import { keyHash } from '../sql/key-hash.js';
+import { IS_READ_ONLY, nextToken, READ_ONLY } from '../sql/postgres-fragments.js';
 import { readBigint, readBoolean, readText } from '../sql/read-value.js';
 import type { Row } from '../sql/tables/declaration.js';
 import { postgresDdl } from '../sql/tables/postgres-ddl.js';
-import { READ_ONLY } from '../stores/sql/postgres/postgres-errors.js';
-import { IS_READ_ONLY } from '../stores/sql/postgres/postgres-server.js';
-import { drawToken } from '../stores/sql/postgres/postgres-tokens.js';
 import { MAX_TIMEOUT_MS } from '../utils/clock.js';
 import { checkTables } from './table-check.js';
 import { deadlock, LockTransactionError, notInTransaction, serverError } from './transaction-errors.js';
@@ -55,7 +53,7 @@ export const postgresDialect: LockingDialect = {
       fence: postgresDdl.quote({ schema }, tables.fence),
       nextToken: postgresDdl.quote({ schema }, tables.nextToken),
     };
-    const { token } = await lock.one(`SELECT ${drawToken(names)} AS token`);
+    const { token } = await lock.one(`SELECT ${nextToken(names)} AS token`);
     return readBigint(token, 'token');
   },
 

@@ -1,11 +1,9 @@
 import type { StoreInspection } from '../../../core/contract/index.js';
 import { keyHash, readableKey } from '../../../sql/key-hash.js';
+import { milliseconds, NOW, ON_PRIMARY, TOKEN_ROWS } from '../../../sql/mysql-fragments.js';
 import { readBigint, readNumber, readText } from '../../../sql/read-value.js';
 import type { SessionClaim, SessionQuery } from '../session/session-dialect.js';
-import { milliseconds, NOW } from './mysql-time.js';
-import { ON_PRIMARY } from './primary.js';
 import { placeholders, text } from './table-sql.js';
-import { TOKEN_ROWS } from './tokens.js';
 
 const SWEEP_LIMIT = 5_000;
 const COLUMNS = 'id, lock_key, owner, label, connection, acquired_at';

@@ -1,11 +1,11 @@
 import { LockStoreError } from '../../../core/errors/index.js';
+import { IS_READ_ONLY } from '../../../sql/mysql-fragments.js';
 import { MYSQL_PLAIN } from '../../../sql/plain-results.js';
 import { notUnderstood, readBigint, readNumber, readRows } from '../../../sql/read-value.js';
 import { PooledConnection, type Lender } from '../pooled-connection.js';
 import type { SqlResult } from '../sql-connection.js';
 import type { CoreConnection, MysqlReply } from './mysql-client.js';
 import { isNotPrepared, isReadOnly, isSocketError } from './mysql-errors.js';
-import { IS_READ_ONLY } from './primary.js';
 
 // Server status flags. mysql2 exposes them for every reply except a result set.
 const IN_TRANSACTION = 1;

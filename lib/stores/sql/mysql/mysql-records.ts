@@ -1,4 +1,5 @@
 import { duplicable, type RecordStore } from '../../../core/contract/index.js';
+import { NOW, ON_PRIMARY } from '../../../sql/mysql-fragments.js';
 import { DEFAULT_TABLES } from '../../../sql/table-names.js';
 import type { SqlResult } from '../sql-connection.js';
 import { SqlRecords, type RecordStatements } from '../sql-records.js';
@@ -7,8 +8,6 @@ import { MysqlDriver } from './mysql-driver.js';
 import { isConflict, toLockError } from './mysql-errors.js';
 import { readMysqlOptions, type MysqlStoreOptions } from './mysql-options.js';
 import { MysqlSetup } from './mysql-setup.js';
-import { NOW } from './mysql-time.js';
-import { ON_PRIMARY } from './primary.js';
 import { text } from './table-sql.js';
 
 /** The options of {@link mysqlRecords}. */

@@ -1,10 +1,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { keyHash, readableKey } from '../../../sql/key-hash.js';
+import { deleteUnlocked, NOW } from '../../../sql/mysql-fragments.js';
 import type { SessionClaim, SessionDialect, SessionQuery } from '../session/session-dialect.js';
-import { deleteUnlocked } from './delete-unlocked.js';
 import type { WrittenHold } from './holds.js';
 import { errorNumber } from './mysql-errors.js';
-import { NOW } from './mysql-time.js';
 import { enterSession, type SavedSettings } from './server-session.js';
 import { SessionModes } from './session-modes.js';
 

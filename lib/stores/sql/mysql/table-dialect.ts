@@ -1,3 +1,4 @@
+import { CLOCK, EPOCH, NOW, ON_PRIMARY } from '../../../sql/mysql-fragments.js';
 import { readBoolean, readText } from '../../../sql/read-value.js';
 import { groupBy } from '../../../utils/in-chunks.js';
 import type { RunSql, SqlResult } from '../sql-connection.js';
@@ -6,8 +7,6 @@ import type { HashedLease, HashedOwner, TableDialect, TableStatements } from '..
 import type { MysqlDriver } from './mysql-driver.js';
 import { isConflict, toLockError } from './mysql-errors.js';
 import type { MysqlSetup } from './mysql-setup.js';
-import { CLOCK, EPOCH, NOW } from './mysql-time.js';
-import { ON_PRIMARY } from './primary.js';
 import { placeholders, tableStatements } from './table-sql.js';
 
 /** Implements mode `table` for MySQL and MariaDB. */

@@ -1,10 +1,15 @@
+import {
+  CLOCK,
+  deleteUnlocked,
+  EPOCH,
+  milliseconds,
+  NOW,
+  ON_PRIMARY,
+  TOKEN_ROWS,
+} from '../../../sql/mysql-fragments.js';
 import type { LockTables } from '../../../sql/table-names.js';
 import { bind, statement, type Statement } from '../statement.js';
 import type { TableStatements } from '../table/table-dialect.js';
-import { deleteUnlocked } from './delete-unlocked.js';
-import { CLOCK, EPOCH, milliseconds, NOW } from './mysql-time.js';
-import { ON_PRIMARY } from './primary.js';
-import { TOKEN_ROWS } from './tokens.js';
 
 /** Returns an SQL expression that decodes bytes as UTF-8 and truncates them to `length` characters. */
 export const text = (value: string, length = 16_000_000): string => `LEFT(CONVERT(${value} USING utf8mb4), ${length})`;

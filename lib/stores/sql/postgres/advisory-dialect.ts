@@ -1,8 +1,8 @@
 import type { LockMode } from '../../../core/contract/index.js';
 import { keyHash } from '../../../sql/key-hash.js';
+import { nextToken, type TokenNames } from '../../../sql/postgres-fragments.js';
 import { readBigint, readBoolean, unlessNull } from '../../../sql/read-value.js';
 import type { SessionClaim, SessionDialect, SessionQuery } from '../session/session-dialect.js';
-import { drawToken, type TokenNames } from './postgres-tokens.js';
 import { PostgresSessionDialect } from './session-dialect.js';
 import type { HolderRow } from './session-label.js';
 
@@ -64,7 +64,7 @@ type Statements = Readonly<Record<'tryLock' | 'lock' | 'unlock', string>>;
 function statementsOf(mode: '' | '_shared', names: TokenNames): Statements {
   return {
     // CASE guarantees the order of evaluation, so the token is drawn only while the lock is held.
-    tryLock: `SELECT CASE WHEN pg_try_advisory_lock${mode}($1::bigint) THEN ${drawToken(names)} END AS fence`,
+    tryLock: `SELECT CASE WHEN pg_try_advisory_lock${mode}($1::bigint) THEN ${nextToken(names)} END AS fence`,
     lock: `SELECT pg_advisory_lock${mode}($1::bigint)::text`,
     unlock: `SELECT pg_advisory_unlock${mode}($1::bigint)::text AS unlocked`,
   };

@@ -1,12 +1,12 @@
 import { createHash } from 'node:crypto';
 import type { Socket } from 'node:net';
 import { PG_PLAIN } from '../../../sql/plain-results.js';
+import { IS_READ_ONLY } from '../../../sql/postgres-fragments.js';
 import { WakeSignal } from '../../../utils/wake-signal.js';
 import { PooledConnection, type Lender } from '../pooled-connection.js';
 import type { SqlResult } from '../sql-connection.js';
 import type { PgClient, PgResult } from './postgres-client.js';
 import { isNotPrepared, isReadOnly, isSocketError } from './postgres-errors.js';
-import { IS_READ_ONLY } from './postgres-server.js';
 import { requestCancel } from './server-session.js';
 
 /** Whether prepared statements are used. Disabled permanently once a transaction pooler is detected. */

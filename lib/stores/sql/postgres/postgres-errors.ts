@@ -1,4 +1,5 @@
 import { isLockError, LockOptionsError, LockStoreError, type LockError } from '../../../core/errors/index.js';
+import { READ_ONLY } from '../../../sql/postgres-fragments.js';
 
 /** Returns the SQLSTATE of a server error. See https://www.postgresql.org/docs/current/errcodes-appendix.html */
 function sqlState(error: unknown): string | undefined {
@@ -44,8 +45,6 @@ export function isRowError(error: unknown): boolean {
 export function isReadOnly(error: unknown): boolean {
   return sqlState(error) === '25006';
 }
-
-export const READ_ONLY = 'this server is read-only, connect to the primary';
 
 const REASONS: Partial<Record<string, string>> = {
   '3D000': 'the database does not exist',

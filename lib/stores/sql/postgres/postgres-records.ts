@@ -1,8 +1,8 @@
 import { duplicable, type RecordStore } from '../../../core/contract/index.js';
+import { deleteUnlocked } from '../../../sql/postgres-fragments.js';
 import { DEFAULT_TABLES } from '../../../sql/table-names.js';
 import { SqlRecords, type RecordStatements } from '../sql-records.js';
 import { statement } from '../statement.js';
-import { deleteUnlocked } from './delete-unlocked.js';
 import { isConflict, toLockError } from './postgres-errors.js';
 import { PgListener } from './postgres-listener.js';
 import { readPostgresOptions, type PostgresStoreOptions } from './postgres-options.js';

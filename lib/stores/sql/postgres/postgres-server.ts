@@ -4,12 +4,6 @@ import type { RunSql } from '../sql-connection.js';
 
 const MIN_MAJOR_VERSION = 12;
 
-/**
- * An SQL condition that is true on a standby and on a demoted primary. libpq uses the same for
- * `target_session_attrs=read-write`.
- */
-export const IS_READ_ONLY = "(pg_is_in_recovery() OR current_setting('default_transaction_read_only')::boolean)";
-
 /** @throws LockOptionsError if the server is older than the statements require */
 export async function checkVersion(run: RunSql, address: string): Promise<void> {
   const { rows } = await run(

@@ -1,11 +1,11 @@
 import { LockOptionsError, LockStoreError } from '../../../core/errors/index.js';
+import { READ_ONLY } from '../../../sql/postgres-fragments.js';
 import { readText } from '../../../sql/read-value.js';
 import { UNSAFE_SCHEMA_CHARACTERS } from '../../../sql/table-names.js';
 import { postgresDdl } from '../../../sql/tables/postgres-ddl.js';
 import type { RunSql } from '../sql-connection.js';
 import { TableSetup, type Location } from '../table-setup.js';
 import { hasConnectHook } from './postgres-client.js';
-import { READ_ONLY } from './postgres-errors.js';
 import type { PostgresSettings } from './postgres-options.js';
 import { checkVersion } from './postgres-server.js';
 

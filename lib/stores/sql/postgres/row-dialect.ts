@@ -1,9 +1,8 @@
 import { keyHash, readableKey } from '../../../sql/key-hash.js';
+import { deleteUnlocked, nextToken } from '../../../sql/postgres-fragments.js';
 import { readBigint } from '../../../sql/read-value.js';
 import type { SessionClaim, SessionDialect, SessionQuery } from '../session/session-dialect.js';
-import { deleteUnlocked } from './delete-unlocked.js';
 import { isLockNotAvailable } from './postgres-errors.js';
-import { drawToken } from './postgres-tokens.js';
 import { PostgresSessionDialect } from './session-dialect.js';
 import type { HolderRow } from './session-label.js';
 
@@ -114,7 +113,7 @@ export class PostgresRowDialect extends PostgresSessionDialect implements Sessio
     // The CTE returns the row only once it is locked, so the token is drawn under the lock.
     const { rows } = await query(
       `WITH mine AS MATERIALIZED (SELECT id FROM ${names.row} WHERE id = $1 FOR UPDATE SKIP LOCKED)
-      SELECT ${drawToken(names)} AS fence FROM mine`,
+      SELECT ${nextToken(names)} AS fence FROM mine`,
       [id],
     );
     return rows[0] && readBigint(rows[0]['fence'], 'fence');

@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { StoreInspection } from '../../../core/contract/index.js';
 import { keyHash } from '../../../sql/key-hash.js';
+import { nextToken } from '../../../sql/postgres-fragments.js';
 import { readBigint, readNumber, readText } from '../../../sql/read-value.js';
 import type { SessionQuery } from '../session/session-dialect.js';
 import type { SessionId, SqlPool } from '../sql-connection.js';
@@ -8,7 +9,6 @@ import { refuseTransactionPooling } from './pooling.js';
 import { endedByServer, toLockError } from './postgres-errors.js';
 import type { PostgresSettings } from './postgres-options.js';
 import { PostgresSetup } from './postgres-setup.js';
-import { drawToken } from './postgres-tokens.js';
 import { SESSION_START, terminateSessions } from './server-session.js';
 import { readHolder, setLabel, type HolderRow } from './session-label.js';
 import { applySettings, setLimits, type SavedSettings } from './session-settings.js';
@@ -33,7 +33,7 @@ export abstract class PostgresSessionDialect {
 
   /** Draws the token in a separate statement, because one that has waited would miss a demotion of its server. */
   protected async tokenAfterWait(query: SessionQuery): Promise<bigint> {
-    const { rows } = await query(`SELECT ${drawToken(this.setup.names)} AS fence`);
+    const { rows } = await query(`SELECT ${nextToken(this.setup.names)} AS fence`);
     return readBigint(rows[0]?.['fence'], 'fence');
   }
 

@@ -1,14 +1,13 @@
+import { deleteUnlocked, nextToken } from '../../../sql/postgres-fragments.js';
 import { readBigint, readBoolean, readText, unlessNull } from '../../../sql/read-value.js';
 import type { LockTables } from '../../../sql/table-names.js';
 import type { RunSql, SqlResult } from '../sql-connection.js';
 import { bind, parameters, statement, type Statement } from '../statement.js';
 import type { Renewals } from '../table/lock-table.js';
 import type { HashedLease, HashedOwner, TableBatches, TableDialect, TableStatements } from '../table/table-dialect.js';
-import { deleteUnlocked } from './delete-unlocked.js';
 import { isConflict, isRowError, toLockError } from './postgres-errors.js';
 import type { PostgresSettings } from './postgres-options.js';
 import { PostgresSetup } from './postgres-setup.js';
-import { drawToken } from './postgres-tokens.js';
 
 /** Implements mode `table` for PostgreSQL. */
 export class PostgresTableDialect implements TableDialect {
@@ -144,7 +143,7 @@ function tableStatements(names: LockTables, channel: string): PostgresStatements
     ON CONFLICT (id) DO UPDATE SET key = excluded.key, owner = excluded.owner, label = excluded.label,
       acquired_at = excluded.acquired_at, expires_at = excluded.expires_at
     WHERE held.expires_at <= ${NOW} OR held.owner = excluded.owner
-    RETURNING ${drawToken(names)} AS fence`;
+    RETURNING ${nextToken(names)} AS fence`;
   const claim = (blocks: string): string =>
     upsert(`
       SELECT @id::bytea, @key::text, @owner::text, @label::text, ${NOW}, ${later('@ttl')}
@@ -178,7 +177,7 @@ function tableStatements(names: LockTables, channel: string): PostgresStatements
 
   // Correlated with the row, so that the tokens are drawn while it is locked.
   const lastToken = `(
-    SELECT max(${drawToken(names)}::bigint)::text FROM generate_series(1, @tokens::int) WHERE held.owner = @next
+    SELECT max(${nextToken(names)}::bigint)::text FROM generate_series(1, @tokens::int) WHERE held.owner = @next
   )`;
 
   const enqueue = sql(`

@@ -1,0 +1,32 @@
+// The SQL fragments that the PostgreSQL stores and the transaction features share.
+
+/**
+ * An SQL condition that is true on a standby and on a demoted primary. libpq uses the same for
+ * `target_session_attrs=read-write`.
+ */
+export const IS_READ_ONLY = "(pg_is_in_recovery() OR current_setting('default_transaction_read_only')::boolean)";
+
+/** The advice in the error of a read-only server. */
+export const READ_ONLY = 'this server is read-only, connect to the primary';
+
+/** The quoted names of the sequence and of the function that issues tokens from it. */
+export interface TokenNames {
+  readonly fence: string;
+  readonly nextToken: string;
+}
+
+/** Returns an SQL expression for the next fencing token, as text. Evaluate it only while the lock is held. */
+export function nextToken(names: TokenNames): string {
+  return `${names.nextToken}('${names.fence}')::text`;
+}
+
+/**
+ * Returns a statement that deletes up to `limit` rows that match `condition`, and skips those that another transaction
+ * has locked. With `IN` instead of an array, the planner may run the subquery again for each row, and exceed the limit.
+ */
+export function deleteUnlocked(table: string, primaryKey: string, condition: string, limit: string): string {
+  return `
+    DELETE FROM ${table} WHERE ${primaryKey} = ANY (ARRAY(
+      SELECT ${primaryKey} FROM ${table} WHERE ${condition} LIMIT ${limit} FOR UPDATE SKIP LOCKED
+    ))`;
+}
