@@ -10,7 +10,7 @@ import {
 } from '../../support/servers/redis/redis-sentinel-backend.js';
 import { ALL_MAPPED } from '../../support/servers/redis/redis-settings.js';
 import { REFUSED } from '../../support/servers/refused.js';
-import { REDIS_GUARANTEES } from './redis.guarantees.js';
+import { REDIS_GUARANTEES } from './redis-guarantees.js';
 
 interface Variant {
   readonly family: string;

@@ -3,7 +3,7 @@ import { afterAll, expect, test } from '@jest/globals';
 import { redisStore } from '../../../lib/stores/redis/single-server/index.js';
 import { RedisBackend } from '../../support/servers/redis/redis-backend.js';
 import { take } from '../../support/servers/redis/redis-requests.js';
-import { redisConformance } from './redis.conformance.js';
+import { redisConformance } from './redis-conformance.js';
 
 const backend = await RedisBackend.start();
 afterAll(() => backend.stop());

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, expect, it } from '@jest/globals';
-import { driverOf } from '../../../lib/stores/redis/client/driver-of.js';
+import { driverOf } from '../../../lib/stores/redis/client/driver-factory.js';
 import { clientFamilies } from '../../support/servers/redis/redis-clients.js';
 import { RedisServer } from '../../support/servers/redis/redis-server.js';
 import { until } from '../../support/time.js';

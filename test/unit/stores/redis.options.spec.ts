@@ -4,8 +4,7 @@ import { Cluster, Redis } from 'ioredis';
 import { createClient, createClientPool, createCluster, createSentinel } from 'redis';
 import { createCluster as createCluster5 } from 'redis5';
 import type { Imported } from '../../../lib/core/load-package.js';
-import { driverOf } from '../../../lib/stores/redis/client/driver-of.js';
-import { ownClient } from '../../../lib/stores/redis/client/redis-own-client.js';
+import { driverOf, ownClient } from '../../../lib/stores/redis/client/driver-factory.js';
 import { redisStore, type RedisStoreOptions } from '../../../lib/stores/redis/single-server/index.js';
 import { readRedisOptions } from '../../../lib/stores/redis/single-server/redis-options.js';
 

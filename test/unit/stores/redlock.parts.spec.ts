@@ -1,8 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { LockStoreError } from '../../../lib/core/errors/index.js';
-import { PendingWithdrawals } from '../../../lib/stores/redis/redlock/pending-withdrawals.js';
-import { QuorumCall } from '../../../lib/stores/redis/redlock/quorum-call.js';
-import { NodeFailure } from '../../../lib/stores/redis/redlock/redlock-node.js';
+import { NodeFailure, PendingWithdrawals } from '../../../lib/stores/redis/redlock/redlock-node.js';
+import { contention, holderSeen, noQuorum, QuorumCall } from '../../../lib/stores/redis/redlock/redlock-quorum.js';
 import {
   identityScript,
   inspectScript,
@@ -11,7 +10,6 @@ import {
   type SeenVote,
   type VoteReply,
 } from '../../../lib/stores/redis/redlock/redlock-scripts.js';
-import { contention, holderSeen, noQuorum } from '../../../lib/stores/redis/redlock/redlock-verdict.js';
 import { until } from '../../support/time.js';
 
 const me = 'a'.repeat(32);

@@ -1,13 +1,11 @@
 import { systemClock } from '../../../core/contract/index.js';
 import { LockStoreError } from '../../../core/errors/index.js';
 import { bounded, within } from '../../common/deadline.js';
-import { drainOutbox } from './publishing.js';
 import { ScriptBatches, type BatchScript } from './redis-batches.js';
 import type { RedisDriver, RedisNode } from './redis-driver.js';
 import { isMoved, isNoScript, isReadOnly, isTimeout, silenceError, toLockError } from './redis-errors.js';
 import { Readiness } from './redis-readiness.js';
-import { listOf, parseReply, textOf } from './redis-replies.js';
-import type { RedisScript } from './redis-script.js';
+import { drainOutbox, listOf, parseReply, textOf, type RedisScript } from './redis-script.js';
 
 export interface TimedReply<T = unknown> {
   /** A time at which the request had not been sent yet, on the monotonic clock. */

@@ -1,10 +1,10 @@
 import { systemClock, type Timer } from '../../../core/contract/index.js';
 import { bounded } from '../../common/deadline.js';
 import { retryStrategy } from './client-options.js';
-import { publishScript } from './publishing.js';
 import type { RedisConnection } from './redis-connection.js';
 import type { ListeningConnection } from './redis-driver.js';
 import { isPermanent, toLockError } from './redis-errors.js';
+import { publishScript } from './redis-script.js';
 
 /** The message that a process publishes to itself to test its subscription. */
 const ECHO = '';

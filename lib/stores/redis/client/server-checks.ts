@@ -6,8 +6,7 @@ import { isIoredis, isIoredisCluster, isNodeRedisCluster, type RedisClient, type
 import type { RedisConnection } from './redis-connection.js';
 import type { Endpoint, RedisDriver } from './redis-driver.js';
 import { isPermanent, toLockError } from './redis-errors.js';
-import { flagOf } from './redis-replies.js';
-import { script } from './redis-script.js';
+import { flagOf, script } from './redis-script.js';
 
 /**
  * Touches keys that do not exist, with a command that the ACL of every store permits. A proxy may route a script by its

@@ -3,7 +3,7 @@ import { readRedlockOptions, type RedlockStoreOptions } from './redlock-options.
 import { RedlockStore } from './redlock-store.js';
 
 export type { IoredisClient, NodeRedisClient, RedisClient } from '../client/redis-client.js';
-export type { RedlockInstance } from './redlock-instance.js';
+export type { RedlockInstance } from './redlock-internals.js';
 export type { RedlockStoreOptions } from './redlock-options.js';
 
 /**

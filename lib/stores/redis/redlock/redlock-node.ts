@@ -1,17 +1,15 @@
 import { randomBytes } from 'node:crypto';
-import { systemClock, type TransferRequest } from '../../../core/contract/index.js';
+import { systemClock, type Timer, type TransferRequest } from '../../../core/contract/index.js';
 import { LockOptionsError, LockStoreError } from '../../../core/errors/index.js';
 import { inChunks } from '../../../utils/in-chunks.js';
 import type { Lease } from '../../common/lease-hold.js';
-import { closeDriver } from '../client/driver-of.js';
-import { clusteredArgument } from '../client/publishing.js';
+import { closeDriver } from '../client/driver-factory.js';
 import { RedisConnection, type CallOptions } from '../client/redis-connection.js';
 import type { RedisDriver } from '../client/redis-driver.js';
 import { toLockError } from '../client/redis-errors.js';
-import { renewScript, whole, type RedisScript } from '../client/redis-script.js';
+import { clusteredArgument, renewScript, whole, type RedisScript } from '../client/redis-script.js';
 import { Subscriptions } from '../client/redis-subscriptions.js';
 import { detectHashSlots, refuseTwemproxy, refusingProxies, slotsScript } from '../client/server-checks.js';
-import { PendingWithdrawals } from './pending-withdrawals.js';
 import { PLACE } from './redlock-options.js';
 import {
   databaseScript,
@@ -265,5 +263,76 @@ export class RedlockNode {
 
   #error(problem: string): LockStoreError {
     return new LockStoreError(`redis at ${this.address} ${problem}`);
+  }
+}
+
+/** A vote that a node may have granted, and that must be deleted from it. */
+export interface Withdrawal {
+  readonly key: string;
+  readonly owner: string;
+  readonly round: number;
+}
+
+/** Beyond this number, the oldest withdrawals are dropped, and their votes expire with their ttl. */
+const MAX_PENDING = 10_000;
+const BATCH_SIZE = 100;
+const RETRY_DELAY_MS = 250;
+
+/** Retries the withdrawals that one node has not confirmed, until it confirms them. */
+export class PendingWithdrawals {
+  readonly #pending = new Map<string, Withdrawal>();
+  #flushing = false;
+  #retry: Timer | undefined;
+  #closed = false;
+
+  constructor(private readonly withdraw: (withdrawal: Withdrawal) => Promise<unknown>) {}
+
+  get size(): number {
+    return this.#pending.size;
+  }
+
+  enqueue(withdrawal: Withdrawal): void {
+    if (this.#closed) return;
+    this.#pending.delete(withdrawal.owner);
+    this.#pending.set(withdrawal.owner, withdrawal);
+    const [oldest] = this.#pending.keys();
+    if (this.#pending.size > MAX_PENDING && oldest !== undefined) this.#pending.delete(oldest);
+    this.#retryLater();
+  }
+
+  /** Sends all pending withdrawals in batches, and schedules a retry if one fails. */
+  async flush(): Promise<void> {
+    if (this.#flushing) return;
+    this.#flushing = true;
+    try {
+      while (this.#pending.size > 0) {
+        const oldest = [...this.#pending.values()].slice(0, BATCH_SIZE);
+        await Promise.all(oldest.map((each) => this.#send(each)));
+      }
+    } catch {
+      this.#retryLater();
+    } finally {
+      this.#flushing = false;
+    }
+  }
+
+  close(): void {
+    this.#closed = true;
+    this.#retry?.cancel();
+    this.#pending.clear();
+  }
+
+  async #send(withdrawal: Withdrawal): Promise<void> {
+    await this.withdraw(withdrawal);
+    // A newer withdrawal of the same owner may have been enqueued meanwhile, and must stay.
+    if (this.#pending.get(withdrawal.owner) === withdrawal) this.#pending.delete(withdrawal.owner);
+  }
+
+  #retryLater(): void {
+    if (this.#closed) return;
+    this.#retry ??= systemClock.after(RETRY_DELAY_MS, () => {
+      this.#retry = undefined;
+      void this.flush();
+    });
   }
 }

@@ -10,10 +10,9 @@ import {
   type RulesFor,
   type Values,
 } from '../../../core/options/index.js';
-import type { ClientSource } from '../client/driver-of.js';
+import { REDIS_URL, type ClientSource } from '../client/driver-factory.js';
 import { ACCEPTED_CLIENTS, clientProblem, type RedisClient } from '../client/redis-client.js';
-import { REDIS_URL } from '../client/redis-url.js';
-import { clientsOfInstance, databaseOfInstance, type RedlockInstance } from './redlock-instance.js';
+import { clientsOfInstance, databaseOfInstance, type RedlockInstance } from './redlock-internals.js';
 
 /** The options of `redlockStore()`. Exactly one of `clients`, `urls` and `redlock` is required. */
 export interface RedlockStoreOptions {

@@ -1,7 +1,5 @@
-import { publishing } from '../client/publishing.js';
 import { batchOf } from '../client/redis-batches.js';
-import { flagOf, integerOf, listOf, textOf } from '../client/redis-replies.js';
-import { script } from '../client/redis-script.js';
+import { flagOf, integerOf, listOf, publishing, script, textOf } from '../client/redis-script.js';
 
 /** Builds the Redis keys, channels and vote values for one prefix. */
 export class RedlockNames {

@@ -18,14 +18,13 @@ import { LeaseHold, type Releaser } from '../../common/lease-hold.js';
 import type { Opening } from '../../common/lifecycle.js';
 import { toAcquireResult, untilNextPoll, waitLoop, type Refusal } from '../../common/wait-loop.js';
 import { ClientStore, type ClientResources } from '../client/client-store.js';
-import { driverFor } from '../client/driver-of.js';
+import { driverFor } from '../client/driver-factory.js';
 import { pollIntervalOf } from '../client/redis-subscriptions.js';
-import { broadcast } from './quorum-call.js';
 import { pause, RedlockLocks, type QuorumGrant } from './redlock-locks.js';
 import { RedlockNode, type VoteCall } from './redlock-node.js';
 import { PLACE, type RedlockSettings } from './redlock-options.js';
+import { broadcast, noQuorum } from './redlock-quorum.js';
 import { RedlockNames } from './redlock-scripts.js';
-import { noQuorum } from './redlock-verdict.js';
 import { RedlockWakeUps } from './redlock-wake-ups.js';
 
 const GUARANTEES: StoreGuarantees = Object.freeze({

@@ -15,12 +15,15 @@ import type { ReplicaConfirmations } from './redis-replicas.js';
 import {
   acquireScript,
   inspectScript,
+  inspectSharedScript,
   isGranted,
+  joinScript,
+  leaveScript,
   releaseScript,
+  renewSharedScript,
   transferScript,
   type AcquireReply,
 } from './redis-scripts.js';
-import { inspectSharedScript, joinScript, leaveScript, renewSharedScript } from './redis-shared-scripts.js';
 
 export interface AcquireCall extends Lease {
   readonly label: string;

@@ -9,7 +9,7 @@ import {
   type RulesFor,
   type Values,
 } from '../../../core/options/index.js';
-import type { ClientSource } from '../client/driver-of.js';
+import { REDIS_URL, type ClientSource } from '../client/driver-factory.js';
 import {
   ACCEPTED_GROUPS,
   groupProblem,
@@ -18,7 +18,6 @@ import {
   type RedisClient,
   type RedisGroup,
 } from '../client/redis-client.js';
-import { REDIS_URL } from '../client/redis-url.js';
 import type { WaitReplicas } from './redis-replicas.js';
 
 /** The options of {@link redisStore}. Exactly one of `client` and `url` is required. */

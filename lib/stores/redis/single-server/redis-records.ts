@@ -3,15 +3,22 @@ import { duplicable, type RecordState, type RecordStore, type RecordWatch } from
 import { KeyListeners } from '../../common/key-listeners.js';
 import { Lifecycle } from '../../common/lifecycle.js';
 import { trackingUnsent } from '../../common/store-errors.js';
-import { clusteredArgument, publishing } from '../client/publishing.js';
 import { batchOf } from '../client/redis-batches.js';
 import type { CallOptions } from '../client/redis-connection.js';
-import { flagOf, integerOf, listOf, textOf } from '../client/redis-replies.js';
-import { script, whole, type RedisScript } from '../client/redis-script.js';
+import {
+  clusteredArgument,
+  flagOf,
+  integerOf,
+  listOf,
+  publishing,
+  script,
+  textOf,
+  whole,
+  type RedisScript,
+} from '../client/redis-script.js';
 import type { Subscriptions } from '../client/redis-subscriptions.js';
-import { RedisLink } from './redis-link.js';
 import { readRedisOptions, type RedisSettings, type RedisStoreOptions } from './redis-options.js';
-import { warningsOf } from './redis-server-info.js';
+import { RedisLink, warningsOf } from './redis-server.js';
 
 /** The options of {@link redisRecords}. They are those of `redisStore()`, but `prefix` defaults to `'idempotency'`. */
 export type RedisRecordsOptions = Pick<

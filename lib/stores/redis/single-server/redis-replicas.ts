@@ -1,8 +1,7 @@
 import { LockStoreError } from '../../../core/errors/index.js';
 import type { CallOptions, RedisConnection, TimedReply } from '../client/redis-connection.js';
 import type { RedisNode } from '../client/redis-driver.js';
-import { integerOf, textOf } from '../client/redis-replies.js';
-import type { RedisScript } from '../client/redis-script.js';
+import { integerOf, textOf, type RedisScript } from '../client/redis-script.js';
 
 /** The number of replicas that must confirm a lock, and the time that they have. */
 export interface WaitReplicas {

@@ -6,7 +6,7 @@ import type { RedisBackend } from '../../support/servers/redis/redis-backend.js'
 import { clientFamily, type TestClient } from '../../support/servers/redis/redis-clients.js';
 import { redisSettings } from '../../support/servers/redis/redis-settings.js';
 import { REFUSED } from '../../support/servers/refused.js';
-import { REDIS_GUARANTEES } from './redis.guarantees.js';
+import { REDIS_GUARANTEES } from './redis-guarantees.js';
 
 interface Variant {
   readonly family: string;

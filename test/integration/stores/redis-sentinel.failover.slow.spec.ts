@@ -1,10 +1,10 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { NEVER } from '../../support/servers/redis/redis-requests.js';
-import { until } from '../../support/time.js';
 import { ask } from '../../support/servers/redis/redis-sentinel-ask.js';
 import { SentinelFixture } from '../../support/servers/redis/redis-sentinel-fixture.js';
 import { RedisSentinel, type RedisSentinelNode } from '../../support/servers/redis/redis-sentinel.js';
+import { until } from '../../support/time.js';
 
 // The longest time from a master's crash to the first lock on the promoted replica, on a loaded machine.
 const FAILOVER = 20_000;
