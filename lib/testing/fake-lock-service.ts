@@ -10,8 +10,7 @@ import { resolveModuleOptions, type LockModuleOptions } from '../lock-module-opt
 import { LockService } from '../lock.service.js';
 import { LOCK_RUNTIME, LockRuntimeRef } from '../nest/decorators/locked-method.js';
 import { locksOf } from '../nest/lock-metadata.js';
-import { testIdempotency } from './test-idempotency.js';
-import { testLocks } from './test-locks.js';
+import { testIdempotency, testLocks } from './test-locks.js';
 
 const CORRECTNESS_GUARANTEES = { reach: 'network', survivesFailover: true } as const;
 

@@ -13,9 +13,9 @@ export type {
 } from './conformance/history-checker.js';
 export { fakeLockService, withTestLocks } from './fake-lock-service.js';
 export { manualClock, type ManualClock } from './manual-clock.js';
-export { testIdempotency } from './test-idempotency.js';
+export { testIdempotency } from './test-locks.js';
 export { testLocks } from './test-locks.js';
 export type { TakenLock, TestLockOptions, TestLocks, TestLocksOptions } from './test-locks.js';
-export type { OutageOptions } from './test-store.js';
-export type { Rival } from './rival.js';
+export type { OutageOptions } from './test-locks.js';
+export type { Rival } from './test-locks.js';
 export { recordConformance } from './conformance/record-conformance.js';

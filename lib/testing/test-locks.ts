@@ -1,10 +1,20 @@
-import type { Clock, LockStore, StoreGuarantees, StoreHold } from '../core/contract/index.js';
+import {
+  EXCLUSIVE,
+  type AcquireRequest,
+  type AcquireResult,
+  type Clock,
+  type LockStore,
+  type StoreGuarantees,
+  type StoreHold,
+  type TransferRequest,
+} from '../core/contract/index.js';
 import { fencingToken } from '../core/engine/hand-off.js';
+import { ownerToken } from '../core/engine/owner-token.js';
 import { checkKey } from '../core/keys/index.js';
 import { isObject, readOptions, rules, type RulesFor } from '../core/options/index.js';
+import type { IdempotencyModuleOptions } from '../idempotency/idempotency-options.js';
+import { memoryRecords } from '../stores/memory/index.js';
 import { MemoryStore } from '../stores/memory/memory-store.js';
-import { rivalFor, type MeetableRival, type Rival } from './rival.js';
-import { TestStore, type OutageOptions } from './test-store.js';
 
 export interface TestLocksOptions {
   /** The time source, such as a {@link manualClock}. Default: the monotonic clock of the process. */
@@ -168,5 +178,143 @@ export class TestLocks {
     const again = this.#holds.get(key)?.owner === owner;
     this.#holds.set(key, hold);
     if (!again && fence !== undefined) this.#taken.push({ key, holder, fencingToken: fencingToken(fence, 0) });
+  }
+}
+
+/**
+ * Returns the `IdempotencyModule` options for a module under test. Records are kept in memory. A test can call a handler whose key comes
+ * from the request, such as one with `header()`: the handler then runs without a record. Requests are served as in production.
+ *
+ * @example
+ * ```ts
+ * Test.createTestingModule({ imports: [IdempotencyModule.forRoot(testIdempotency())], controllers: [OrdersController] });
+ * ```
+ */
+export function testIdempotency(): IdempotencyModuleOptions {
+  return { records: memoryRecords(), shutdownTimeout: 0, allowDirectCalls: true };
+}
+
+/** A simulated owner that holds a key until the test releases it. Disposable: `using rival = locks.contend(key)`. */
+export interface Rival extends Disposable {
+  readonly key: string;
+  /** Resolves when the code under test first finds the key held by this rival, and either fails or starts to wait. */
+  met(): Promise<void>;
+  /** Releases the key to the next waiter. Later calls have no effect. */
+  release(): void;
+}
+
+export interface MeetableRival extends Rival {
+  /** Resolves the promise that `met()` returns. */
+  meet(): void;
+}
+
+/** @param onReleased called once, before the key is free */
+export function rivalFor(key: string, label: string, memory: MemoryStore, onReleased: () => void): MeetableRival {
+  const owner = ownerToken();
+  let meet!: () => void;
+  const met = new Promise<void>((resolve) => (meet = resolve));
+  let released = false;
+  const release = (): void => {
+    if (released) return;
+    released = true;
+    onReleased();
+    void memory.abandon(key, owner);
+  };
+  // No need to await: the memory store grants a free key synchronously.
+  void memory.acquire({
+    ...{ key, owner, label, mode: EXCLUSIVE, ttl: Infinity, wait: false },
+    signal: new AbortController().signal,
+    onStatus: () => undefined,
+  });
+  return { key, met: () => met, meet, release, [Symbol.dispose]: release };
+}
+
+/** The options of a simulated outage. */
+export interface OutageOptions {
+  /**
+   * Whether calls retry until their `wait` expires, as in a real outage, instead of failing at once. Default `false`.
+   */
+  readonly retry?: boolean;
+}
+
+/** Receives the outcome of each acquisition by the code under test. */
+export interface StoreObserver {
+  /** Called when the requested key is held by another owner. */
+  onRefused(key: string): void;
+  onGranted(hold: StoreHold, label: string): void;
+}
+
+/** A wrapper around the memory store that can simulate outages. */
+export class TestStore implements LockStore {
+  readonly name;
+  readonly modes;
+
+  /** Aborted for the duration of an outage. */
+  #outage = new AbortController();
+
+  constructor(
+    private readonly memory: MemoryStore,
+    private readonly observer: StoreObserver,
+    readonly guarantees: StoreGuarantees,
+  ) {
+    this.name = memory.name;
+    this.modes = memory.modes;
+  }
+
+  readonly open: LockStore['open'] = () => this.#ifAvailable(() => this.memory.open());
+  readonly abandon: LockStore['abandon'] = (...args) => this.#ifAvailable(() => this.memory.abandon(...args));
+  readonly renew: NonNullable<LockStore['renew']> = (requests) => this.#ifAvailable(() => this.memory.renew(requests));
+  readonly inspect: LockStore['inspect'] = (key) => this.#ifAvailable(() => this.memory.inspect(key));
+  readonly list: NonNullable<LockStore['list']> = (request) => this.#ifAvailable(() => this.memory.list(request));
+  readonly forceRelease: LockStore['forceRelease'] = (key) => this.#ifAvailable(() => this.memory.forceRelease(key));
+  /** Does nothing, because other modules may share the store. */
+  readonly close: LockStore['close'] = () => Promise.resolve();
+
+  acquire(request: AcquireRequest): Promise<AcquireResult> {
+    return this.#ifAvailable(async () => {
+      const { key, owner, label, mode, ttl, wait } = request;
+      const holder = this.memory.inspectSync(key)?.owner;
+      const pending = this.memory.acquire({
+        ...{ key, owner, label, mode, ttl, wait },
+        // A request that does not wait completes synchronously, so no outage can interrupt it.
+        signal: wait ? AbortSignal.any([request.signal, this.#outage.signal]) : request.signal,
+        onStatus: (status) => request.onStatus(status),
+      });
+      if (holder !== undefined && holder !== owner) this.observer.onRefused(key);
+      const result = await pending;
+      if (!result.acquired) return result;
+      const { hold } = result;
+      const release = hold.release.bind(hold);
+      hold.release = () => this.#ifAvailable(release);
+      this.observer.onGranted(hold, label);
+      return result;
+    });
+  }
+
+  async transfer(request: TransferRequest): Promise<StoreHold | undefined> {
+    const hold = await this.#ifAvailable(() => this.memory.transfer(request));
+    if (hold !== undefined) this.#observe(hold, request.label);
+    return hold;
+  }
+
+  beginOutage({ retry = false }: OutageOptions): void {
+    this.endOutage();
+    this.#outage.abort(Object.assign(new Error('the test has made the store unavailable'), { retryable: retry }));
+  }
+
+  endOutage(): void {
+    if (this.#outage.signal.aborted) this.#outage = new AbortController();
+  }
+
+  #observe(hold: StoreHold, label: string): void {
+    const release = hold.release.bind(hold);
+    hold.release = () => this.#ifAvailable(release);
+    this.observer.onGranted(hold, label);
+  }
+
+  /** Runs `work`, or rejects during an outage. */
+  async #ifAvailable<T>(work: () => Promise<T>): Promise<T> {
+    this.#outage.signal.throwIfAborted();
+    return work();
   }
 }

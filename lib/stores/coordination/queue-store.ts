@@ -5,6 +5,7 @@ import {
   type AcquireResult,
   type ListedKey,
   type ListRequest,
+  type LockStore,
   type StoreGuarantees,
   type StoreInspection,
 } from '../../core/contract/index.js';
@@ -16,9 +17,32 @@ import { Lifecycle } from '../common/lifecycle.js';
 import { closedError } from '../common/store-errors.js';
 import { EntryThrottle } from './entry-throttle.js';
 import { EntryWatches } from './entry-watches.js';
-import type { ForEachKey, GuardedLock, GuardingLockStore } from './guarded-lock.js';
 import { EntryHold, type LiveSession } from './live-session.js';
 import type { Entered, Entry, QueueDialect, QueuePosition } from './queue-dialect.js';
+
+/** The part of a lock that `guardTxn()` reads. The lock that a callback receives satisfies it. */
+export interface GuardedLock {
+  readonly keys: readonly string[];
+  readonly fencingToken: bigint;
+  throwIfLost(): void;
+}
+
+/** A non-empty array with one item for each key of a lock. */
+export type ForEachKey<T> = readonly [T, ...T[]];
+
+/** A store whose server can itself reject the writes of a stale holder. */
+export interface GuardingLockStore<Clause> extends LockStore {
+  /**
+   * Returns the conditions that make a transaction on the store's server succeed only while the lock is held. A client
+   * that has lost the lock then changes nothing, even if it has not noticed the loss.
+   *
+   * @param lock a lock of this store, as the callback receives it
+   * @returns one clause for each of the lock's keys
+   * @throws LockLostError if the lock is known to be lost
+   * @throws LockOptionsError if `lock` is not a lock of this store
+   */
+  guardTxn(lock: GuardedLock): ForEachKey<Clause>;
+}
 
 const GUARANTEES: StoreGuarantees = Object.freeze({
   ownership: true,
@@ -166,7 +190,11 @@ export class QueueStore<S extends LiveSession, C = unknown> implements GuardingL
     this.#wakeSignals.add(wakeSignal);
     const watches = this.#watchesOf(session);
     try {
-      for (let position: QueuePosition = start; ; position = await this.#lifecycle.get().poll(session, request, entry)) {
+      for (
+        let position: QueuePosition = start;
+        ;
+        position = await this.#lifecycle.get().poll(session, request, entry)
+      ) {
         if (position.kind !== 'behind') return position;
         if (!session.alive) return { kind: 'gone' };
         request.onStatus({ kind: 'contended', holder: position.holder });

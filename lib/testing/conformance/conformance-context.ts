@@ -1,11 +1,15 @@
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { EXCLUSIVE, type AcquireRequest, type LockStore, type StoreHold } from '../../core/contract/index.js';
+import {
+  EXCLUSIVE,
+  type AcquireRequest,
+  type AcquireResult,
+  type LockStore,
+  type StoreHold,
+} from '../../core/contract/index.js';
 import { ownerToken } from '../../core/engine/owner-token.js';
 import type { StoreConformance } from './conformance-options.js';
 import { EngineProcess, LONG_TTL_MS, type ProcessOptions } from './engine-process.js';
-import { Queued } from './queued.js';
-import { waitingStore } from './waiting-store.js';
 
 type RequestOptions = Partial<Omit<AcquireRequest, 'key'>>;
 
@@ -183,4 +187,77 @@ export class ConformanceContext {
   async end(): Promise<void> {
     for (const cleanUp of this.#cleanUps.reverse()) await cleanUp();
   }
+}
+
+/** An acquisition that waits in the store. */
+export class Queued {
+  readonly #controller = new AbortController();
+  readonly #result: Promise<AcquireResult>;
+  outcome: 'waiting' | 'granted' | 'ended' = 'waiting';
+
+  constructor(
+    private readonly store: LockStore,
+    readonly request: Omit<AcquireRequest, 'signal'>,
+  ) {
+    this.#result = store.acquire({ ...request, signal: this.#controller.signal });
+    this.#result.then(
+      ({ acquired }) => (this.outcome = acquired ? 'granted' : 'ended'),
+      () => (this.outcome = 'ended'),
+    );
+  }
+
+  async hold(): Promise<StoreHold> {
+    const result = await this.#result;
+    assert.ok(result.acquired, `a waiting acquisition of "${this.request.key}" was refused`);
+    return result.hold;
+  }
+
+  /** Resolves to the hold, or to `undefined` if the wait ends without one. */
+  settled(): Promise<StoreHold | undefined> {
+    return this.hold().catch(() => undefined);
+  }
+
+  abort(): void {
+    this.#controller.abort(new Error('the wait was aborted'));
+  }
+
+  /** Aborts the wait and abandons the key, as the engine does when its last waiter leaves. */
+  async leave(): Promise<void> {
+    this.abort();
+    await this.settled();
+    await this.store.abandon(this.request.key, this.request.owner);
+  }
+}
+
+const DEFAULT_RETRY_MS = 50;
+
+/** Wraps a store so that `acquire()` honours `wait`, by polling if the store leaves waiting to the engine. */
+export function waitingStore(store: LockStore): LockStore {
+  const closing = new AbortController();
+  return withMembers(store, {
+    async acquire(request: AcquireRequest): Promise<AcquireResult> {
+      for (;;) {
+        const result = await store.acquire(request);
+        if (result.acquired || !request.wait) return result;
+        const signal = AbortSignal.any([request.signal, closing.signal]);
+        request.onStatus({ kind: 'contended', holder: result.holder });
+        await sleep(result.retryIn ?? DEFAULT_RETRY_MS, undefined, { signal });
+      }
+    },
+    close(): Promise<void> {
+      closing.abort(new Error('the store was closed'));
+      return store.close();
+    },
+  });
+}
+
+/** Returns a proxy of the store with `members` added or overridden. */
+function withMembers<T extends object>(store: LockStore, members: T): LockStore & T {
+  return new Proxy(store, {
+    get(target, name) {
+      if (name in members) return Reflect.get(members, name) as unknown;
+      const value: unknown = Reflect.get(target, name, target);
+      return typeof value === 'function' ? (value.bind(target) as unknown) : value;
+    },
+  }) as LockStore & T;
 }

@@ -1,9 +1,8 @@
 import assert from 'node:assert/strict';
 import { ownerToken } from '../../core/engine/owner-token.js';
 import { assertHolder } from './assertions.js';
-import type { ConformanceContext } from './conformance-context.js';
+import type { ConformanceContext, Queued } from './conformance-context.js';
 import type { ConformanceSuite } from './conformance-suite.js';
-import type { Queued } from './queued.js';
 
 export function waiting(suite: ConformanceSuite): void {
   suite.stores('waiting', ({ test }) => {

@@ -9,9 +9,13 @@ import {
   type ZookeeperLockStore,
   type ZookeeperStoreOptions,
 } from '../../../lib/stores/coordination/zookeeper/index.js';
-import type { ClientCalls } from '../../../lib/stores/coordination/zookeeper/zookeeper-client.js';
+import {
+  kill,
+  ownClient,
+  patch,
+  type ClientCalls,
+} from '../../../lib/stores/coordination/zookeeper/zookeeper-client.js';
 import { keyNode } from '../../../lib/stores/coordination/zookeeper/zookeeper-names.js';
-import { kill, ownClient, patch } from '../../../lib/stores/coordination/zookeeper/zookeeper-own-client.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { newOwner, request, take } from '../../support/servers/redis/redis-requests.js';
 import { TcpProxy } from '../../support/servers/tcp-proxy.js';

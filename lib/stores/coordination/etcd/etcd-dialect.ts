@@ -9,19 +9,16 @@ import { LockStoreError, type LockError } from '../../../core/errors/index.js';
 import { unlessAborted } from '../../../utils/cancellation.js';
 import { holdersIn } from '../../common/holder-limit.js';
 import type { Opening } from '../../common/lifecycle.js';
-import { parseEntryValue } from '../entry-value.js';
 import type { Entered, Entry, QueueClaim, QueueDialect, QueuePosition } from '../queue-dialect.js';
-import type { EtcdClient, EtcdKeyValue } from './etcd-client.js';
-import { EtcdEndpoints } from './etcd-endpoints.js';
+import { parseEntryValue } from '../queue-entry.js';
+import { EtcdEndpoints, ownClients, type EtcdClient, type EtcdKeyValue } from './etcd-client.js';
 import { EtcdEntries } from './etcd-entries.js';
 import { toLockError, unreached } from './etcd-errors.js';
 import { EtcdNames, limitOf, type KeyRange } from './etcd-names.js';
 import type { EtcdSettings } from './etcd-options.js';
-import { ownClients } from './etcd-own-clients.js';
 import { all, first, found, foundAll, leaseTime } from './etcd-protocol.js';
 import { EtcdRequests } from './etcd-requests.js';
-import type { EtcdSession } from './etcd-session.js';
-import { EtcdSessions, probe } from './etcd-sessions.js';
+import { EtcdSessions, probe, type EtcdSession } from './etcd-sessions.js';
 import { EtcdWatches } from './etcd-watches.js';
 
 /**

@@ -1,8 +1,8 @@
 import { LockStoreError } from '../../../core/errors/index.js';
 import { sleep, systemClock } from '../../../utils/clock.js';
 import { blockersOf } from '../../common/holder-limit.js';
-import { holderIn } from '../entry-value.js';
 import type { Entered, Entry, QueueClaim, QueuePosition } from '../queue-dialect.js';
+import { holderIn } from '../queue-entry.js';
 import type { EtcdKeyValue, EtcdTxnReply } from './etcd-client.js';
 import { isLeaseGone } from './etcd-errors.js';
 import { entryValue, limitOf, type EtcdNames } from './etcd-names.js';
@@ -20,8 +20,7 @@ import {
   remove,
 } from './etcd-protocol.js';
 import { mayHaveBeenApplied, type EtcdRequests, type TimedReply } from './etcd-requests.js';
-import type { EtcdRecord, EtcdSession } from './etcd-session.js';
-import { SESSION_END_NOTICE_MS, type EtcdSessions } from './etcd-sessions.js';
+import { SESSION_END_NOTICE_MS, type EtcdRecord, type EtcdSession, type EtcdSessions } from './etcd-sessions.js';
 
 // Limits the retries when the queue changes between two requests.
 const MAX_ATTEMPTS = 20;

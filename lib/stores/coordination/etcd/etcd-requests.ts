@@ -4,8 +4,14 @@ import { sleep } from '../../../utils/clock.js';
 import { inChunks } from '../../../utils/in-chunks.js';
 import { bounded } from '../../common/deadline.js';
 import type { Opening } from '../../common/lifecycle.js';
-import type { EtcdCall, EtcdCallOptions, EtcdClient, EtcdKeyValue, EtcdTxnReply } from './etcd-client.js';
-import type { EtcdEndpoints } from './etcd-endpoints.js';
+import type {
+  EtcdCall,
+  EtcdCallOptions,
+  EtcdClient,
+  EtcdEndpoints,
+  EtcdKeyValue,
+  EtcdTxnReply,
+} from './etcd-client.js';
 import { failureOf, isDeadline, isStaleLogin, timeoutError, toLockError } from './etcd-errors.js';
 import { created, found, hasRemoved, MAX_TXN_OPERATIONS, remove, txnReply, type EtcdTxn } from './etcd-protocol.js';
 

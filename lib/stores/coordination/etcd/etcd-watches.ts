@@ -1,7 +1,6 @@
 import { systemClock, type Timer } from '../../../core/contract/index.js';
 import { detailOf } from '../../../core/errors/index.js';
-import type { EtcdStream, EtcdWatchReply } from './etcd-client.js';
-import type { EtcdEndpoints } from './etcd-endpoints.js';
+import type { EtcdEndpoints, EtcdStream, EtcdWatchReply } from './etcd-client.js';
 
 interface Watch {
   readonly name: string;

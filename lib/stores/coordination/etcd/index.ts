@@ -1,5 +1,4 @@
-import type { GuardingLockStore } from '../guarded-lock.js';
-import { queueStore } from '../queue-store.js';
+import { queueStore, type GuardingLockStore } from '../queue-store.js';
 import { EtcdDialect, type EtcdClause } from './etcd-dialect.js';
 import { readEtcdOptions, type EtcdStoreOptions } from './etcd-options.js';
 
@@ -15,7 +14,7 @@ export type {
   EtcdTxnReply,
   EtcdWatchReply,
 } from './etcd-client.js';
-export type { ForEachKey, GuardedLock, GuardingLockStore } from '../guarded-lock.js';
+export type { ForEachKey, GuardedLock, GuardingLockStore } from '../queue-store.js';
 export type { EtcdCredentials, EtcdStoreOptions } from './etcd-options.js';
 export type { EtcdClause } from './etcd-dialect.js';
 

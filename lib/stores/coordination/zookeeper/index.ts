@@ -1,10 +1,9 @@
-import type { GuardingLockStore } from '../guarded-lock.js';
-import { queueStore } from '../queue-store.js';
+import { queueStore, type GuardingLockStore } from '../queue-store.js';
 import { ZookeeperDialect, type ZookeeperCheck } from './zookeeper-dialect.js';
 import { readZookeeperOptions, type ZookeeperStoreOptions } from './zookeeper-options.js';
 
 export type { ZookeeperAcl, ZookeeperClient } from './zookeeper-client.js';
-export type { ForEachKey, GuardedLock, GuardingLockStore } from '../guarded-lock.js';
+export type { ForEachKey, GuardedLock, GuardingLockStore } from '../queue-store.js';
 export type { ZookeeperAuth, ZookeeperStoreOptions } from './zookeeper-options.js';
 export type { ZookeeperCheck } from './zookeeper-dialect.js';
 

@@ -9,16 +9,15 @@ import {
 import { LockStoreError, type LockError } from '../../../core/errors/index.js';
 import { blockersOf, holdersIn } from '../../common/holder-limit.js';
 import type { Opening } from '../../common/lifecycle.js';
-import { holderIn, parseEntryValue } from '../entry-value.js';
 import type { Entered, Entry, QueueClaim, QueueDialect, QueuePosition } from '../queue-dialect.js';
-import type { Calls } from './zookeeper-calls.js';
-import { ClientManager } from './zookeeper-client-manager.js';
+import { holderIn, parseEntryValue } from '../queue-entry.js';
 import { EntryRegistry, type EntryNode } from './zookeeper-entries.js';
 import { toLockError, unlessGone } from './zookeeper-errors.js';
 import { KeyNodes } from './zookeeper-key-nodes.js';
 import type { EntryName } from './zookeeper-names.js';
 import type { ZookeeperSettings } from './zookeeper-options.js';
-import type { ZookeeperSession } from './zookeeper-session-keeper.js';
+import type { Calls } from './zookeeper-requests.js';
+import { ClientManager, type ZookeeperSession } from './zookeeper-sessions.js';
 
 /**
  * The arguments for `check()` of a transaction. The transaction succeeds only while the lock's node exists, and that

@@ -1,13 +1,12 @@
 import { systemClock } from '../../../core/contract/index.js';
 import type { EntryHold } from '../live-session.js';
-import { OwnerRecord } from '../owner-record.js';
 import type { Entry, QueueClaim } from '../queue-dialect.js';
-import type { ClientManager } from './zookeeper-client-manager.js';
-import type { ZookeeperConnection } from './zookeeper-connection.js';
+import { OwnerRecord } from '../queue-entry.js';
+import type { ZookeeperConnection } from './zookeeper-client.js';
 import { codeOf, isUnknown, unlessGone, ZK } from './zookeeper-errors.js';
 import type { KeyNodes } from './zookeeper-key-nodes.js';
 import { entryData, namePrefix, type EntryName } from './zookeeper-names.js';
-import type { SessionListener, ZookeeperSession } from './zookeeper-session-keeper.js';
+import type { ClientManager, SessionListener, ZookeeperSession } from './zookeeper-sessions.js';
 
 /** The delay before a holder watches its own node. Most locks are released sooner, and never need the watch. */
 const WATCH_DELAY_MS = 50;

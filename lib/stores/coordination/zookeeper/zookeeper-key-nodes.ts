@@ -1,10 +1,10 @@
 import { randomBytes } from 'node:crypto';
 import { posix } from 'node:path';
 import { LockStoreError } from '../../../core/errors/index.js';
-import { MODE, type Calls } from './zookeeper-calls.js';
-import type { ZookeeperConnection } from './zookeeper-connection.js';
+import type { ZookeeperConnection } from './zookeeper-client.js';
 import { codeOf, ZK } from './zookeeper-errors.js';
 import { keyNode } from './zookeeper-names.js';
+import { MODE, type Calls } from './zookeeper-requests.js';
 
 // The nodes of this many recently used keys are kept, so that they need not be recreated.
 const MAX_KEPT_NODES = 1_000;

@@ -1,11 +1,11 @@
 import { LockStoreError } from '../../../core/errors/index.js';
 import { show } from '../../../core/options/duration.js';
 import { bounded } from '../../common/deadline.js';
+import { creatingContainers, returningStats, withoutRetries, type Created } from './node-zookeeper-client-internals.js';
 import type { ClientCalls, Done, Stat } from './zookeeper-client.js';
 import { codeOf, isUnknown, unlessGone, ZK } from './zookeeper-errors.js';
 import { queueOf, type EntryName } from './zookeeper-names.js';
 import type { ZookeeperSettings } from './zookeeper-options.js';
-import { creatingContainers, returningStats, withoutRetries, type Created } from './zookeeper-protocol-extensions.js';
 
 /** Node creation modes. The server deletes a container after its last child is deleted. */
 export const MODE = { persistent: 0, ephemeralSequential: 3, container: 4 } as const;
