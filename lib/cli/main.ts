@@ -10,7 +10,7 @@ import { createLockService } from '../lock-standalone.js';
 import type { LockService } from '../lock.service.js';
 import { schemaStatements } from '../sql/tables/schema.js';
 import { printable } from '../utils/printable.js';
-import { storeOf } from './store-of.js';
+import { storeFromUrl } from './store-from-url.js';
 
 const USAGE = `Usage: nestjs-distributed-lock <command> [options]
 
@@ -95,7 +95,7 @@ async function main(args: string[]): Promise<number> {
     throw new UsageError(`--limit is ${values.limit}, but must be a positive integer.`);
   const url = values.url ?? process.env['LOCK_URL'];
   if (url === undefined) throw new UsageError('Pass --url, or set LOCK_URL.');
-  const store = await storeOf(url, optionsIn(values.options));
+  const store = await storeFromUrl(url, optionsIn(values.options));
   const locks = await createLockService({ store, logger: false });
   try {
     if (command === 'list') return await list(locks, { prefix: key, limit }, values.json);

@@ -1,14 +1,20 @@
 import type { Clock, RecordState, RecordStore, RecordWatch, Timer } from '../core/contract/index.js';
 import type { Activity } from '../core/engine/grace-period.js';
 import {
+  detailOf,
   IdempotencyConflictError,
   IdempotencyMismatchError,
+  isRetryable,
   isUnsent,
   LockShutdownError,
+  LockUnavailableError,
 } from '../core/errors/index.js';
-import { jitter } from '../utils/backoff.js';
+import { backoff, jitter } from '../utils/backoff.js';
 import { WakeSignal } from '../utils/wake-signal.js';
-import { recordOutage } from './record-outage.js';
+
+const POLL_BACKOFF = { initial: 20, max: 250 };
+/** The poll interval with notifications: one can be lost, and a crashed process sends none. */
+const FALLBACK_POLL_MS = 1_000;
 
 /** A call that either runs its callback or receives the result of an earlier run. */
 export interface Call {
@@ -25,7 +31,7 @@ export interface Call {
   readonly abandon: () => void;
 }
 
-export type Turn =
+type Turn =
   /** The call holds the lease, and calls `end` to admit the next one. */
   { readonly state: 'acquired'; readonly end: () => void } | Extract<RecordState, { readonly state: 'completed' }>;
 
@@ -38,11 +44,6 @@ interface Waiter extends Activity {
   resolve(turn: Turn): void;
   reject(reason: unknown): void;
 }
-
-const INITIAL_POLL_MS = 20;
-const MAX_POLL_MS = 250;
-/** The poll interval with notifications: one can be lost, and a crashed process sends none. */
-const FALLBACK_POLL_MS = 1_000;
 
 /**
  * The calls of one process for one key, in arrival order. Only the first polls the store, and a completed record serves all
@@ -66,6 +67,10 @@ export class CallQueue {
     this.#wakeSignal = new WakeSignal({ clock, keepAlive: true });
   }
 
+  get waiters(): Activity[] {
+    return [...this.#waiters];
+  }
+
   /** Resolves when the call may run its callback, or the key has a completed record. */
   join(call: Call): Promise<Turn> {
     return new Promise((resolve, reject) => {
@@ -83,7 +88,7 @@ export class CallQueue {
   async #serve(): Promise<void> {
     this.#serving = true;
     let watch: RecordWatch | undefined;
-    let pollInterval = INITIAL_POLL_MS;
+    let polls = 0;
     try {
       for (let [next] = this.#waiters; next !== undefined; [next] = this.#waiters) {
         this.#wakeSignal.reset();
@@ -93,15 +98,15 @@ export class CallQueue {
         if (found === undefined) continue;
         if (found.state === 'acquired') {
           await this.#run(next);
-          pollInterval = INITIAL_POLL_MS;
+          polls = 0;
           continue;
         }
         if (found.state === 'completed') this.#replay(found);
         this.#setRunning(found.fingerprint);
         if (this.#waiters.size === 0) break;
         watch ??= this.records.watch?.(this.key, () => this.#wakeSignal.notify());
-        await this.#wakeSignal.sleep(jitter(isPushed ? FALLBACK_POLL_MS : pollInterval));
-        pollInterval = Math.min(2 * pollInterval, MAX_POLL_MS);
+        await this.#wakeSignal.sleep(isPushed ? jitter(FALLBACK_POLL_MS) : backoff(polls, POLL_BACKOFF));
+        polls += 1;
       }
       this.onEmpty();
     } catch (error) {
@@ -110,10 +115,6 @@ export class CallQueue {
     } finally {
       watch?.stop();
     }
-  }
-
-  get waiters(): Activity[] {
-    return [...this.#waiters];
   }
 
   /** Returns `undefined` if the request has failed after its caller was aborted, which says nothing about the next one. */
@@ -186,4 +187,10 @@ export class CallQueue {
     waiter.call.signal?.removeEventListener('abort', waiter.abort);
     if (this.#waiters.size === 0) this.#wakeSignal.notify();
   }
+}
+
+/** Returns the error that a caller receives when a record store has failed. */
+export function recordOutage(records: RecordStore, key: string, cause: unknown): LockUnavailableError {
+  const detail = `The call for "${key}" did not run: the record store (${records.name}) failed: ${detailOf(cause)}`;
+  return new LockUnavailableError(detail, { key, cause, retryable: isRetryable(cause) });
 }

@@ -4,6 +4,7 @@ import { createReadStream } from 'node:fs';
 import type { Readable } from 'node:stream';
 import { LockKeyError } from '../core/errors/index.js';
 import { isObject, optionError, readOptions, rules, show, type RulesFor } from '../core/options/index.js';
+import { hostParameters, routeConstraints } from './nest-internals.js';
 
 export interface HeaderKeyOptions {
   /**
@@ -31,8 +32,6 @@ interface HttpRequest {
   readonly url: string;
   readonly originalUrl?: string;
   readonly body?: unknown;
-  /** The parameters of `@Controller({ host })`. */
-  readonly hosts?: unknown;
   // Express and multer
   readonly route?: { readonly path: unknown };
   readonly readableEnded?: boolean;
@@ -93,22 +92,15 @@ export async function readHeaderKey(
   return JSON.stringify([route, String(owner), value]);
 }
 
-/** Routes with the same method and path can still differ in their version, host or Fastify constraints. */
 function routeOf({ method, route, routeOptions }: HttpRequest, context: ExecutionContext): string {
-  const metadata = (name: string): unknown =>
-    Reflect.getMetadata(name, context.getHandler()) ?? Reflect.getMetadata(name, context.getClass());
-  const constraints = Object.entries(metadata('__fastify_route_constraints__') ?? {}).map((entry) => entry.join('='));
-  return [method, routeOptions?.url ?? route?.path, metadata('__version__'), metadata('host'), constraints]
-    .flat()
-    .filter(Boolean)
-    .map(String)
-    .join(' ');
+  const constraints = routeConstraints(context.getClass(), context.getHandler());
+  return [method, routeOptions?.url ?? route?.path, constraints].flat().filter(Boolean).map(String).join(' ');
 }
 
 /** Returns the URL and host parameters, which identify the requested resource. */
 export function targetOf(context: ExecutionContext): unknown {
-  const { originalUrl, url, hosts } = context.getArgByIndex<HttpRequest>(0);
-  return [originalUrl ?? url, hosts];
+  const { originalUrl, url } = context.getArgByIndex<HttpRequest>(0);
+  return [originalUrl ?? url, hostParameters(context)];
 }
 
 /** Returns the body and the uploads of a request. @throws LockOptionsError if their content is not available */

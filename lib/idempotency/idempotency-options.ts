@@ -33,11 +33,9 @@ export interface IdempotencyOptions<T = unknown> extends ResultCodec<T> {
    */
   readonly lockTtl?: Duration;
   /**
-   * The behaviour while another call with the same key is running: wait for its result, or fail at once. @default
-   * 'wait'
+   * How long to wait for a call in flight before failing with `IdempotencyConflictError`. `0` fails at once. The default
+   * exceeds `lockTtl`, so that a repeated call outlasts the lease of a crashed process. @default '30s'
    */
-  readonly inFlight?: 'wait' | 'reject';
-  /** How long to wait for a call in flight before failing with `IdempotencyConflictError`. @default '30s' */
   readonly wait?: Duration;
   /**
    * Plain data, such as the payload, that must equal the first call's. Otherwise the call fails with
@@ -70,10 +68,7 @@ export interface IdempotencyEncryption {
   readonly allowUnencrypted?: boolean;
 }
 
-export interface IdempotencyModuleOptions extends Omit<
-  IdempotencyOptions,
-  'fingerprint' | 'signal' | keyof ResultCodec
-> {
+export interface IdempotencyModuleOptions extends Pick<IdempotencyOptions, 'retain' | 'lockTtl' | 'wait' | 'storeIf'> {
   /**
    * The record store, such as `redisRecords({ url })` or `postgresRecords({ pool })`, or an object of named stores that
    * includes `default`.
@@ -99,16 +94,22 @@ export interface IdempotencyModuleOptions extends Omit<
   readonly allowDirectCalls?: boolean;
 }
 
-const CALL_RULES = {
+export const DEFAULT_STORE = 'default';
+
+/** The options that the module sets for all calls, and that a call can override. */
+const SHARED_RULES = {
   retain: rules.withDefault(24 * 3_600_000, rules.duration({ min: 1 })),
   // Shorter than the default `wait`, so that a waiting call can take over from a crashed process.
   lockTtl: rules.withDefault(20_000, rules.duration({ min: 100 })),
-  inFlight: rules.withDefault('wait', rules.oneOf('wait', 'reject')),
   wait: rules.withDefault(30_000, rules.duration({ min: 0, infinite: true })),
-  store: rules.withDefault('default', rules.storeName),
   storeIf: rules.optional(
     rules.func<(outcome: IdempotencyOutcome) => boolean>('a function that returns true or false'),
   ),
+};
+
+const CALL_RULES = {
+  ...SHARED_RULES,
+  store: rules.optional(rules.storeName),
 } satisfies RulesFor<Omit<IdempotencyOptions, 'fingerprint' | 'signal' | keyof ResultCodec>>;
 
 const NEVER_REPLAYED = ['set-cookie', 'connection', 'content-encoding', 'content-length', 'transfer-encoding'];
@@ -118,13 +119,14 @@ const isHeaderList = (value: unknown): value is string[] =>
 
 const isRecordStore = (value: unknown): value is RecordStore => isObject(value) && hasMethod(value, 'complete');
 
-const RULES = {
-  ...CALL_RULES,
+const MODULE_RULES = {
+  ...SHARED_RULES,
   records: (value: unknown, name: string, place: string): ReadonlyMap<string, RecordStore> => {
     const stores = new Map(
       Object.entries(isRecordStore(value) ? { default: value } : (Object(value) as Record<string, unknown>)),
     );
-    if (stores.has('default') && [...stores.values()].every(isRecordStore)) return stores as Map<string, RecordStore>;
+    if (stores.has(DEFAULT_STORE) && [...stores.values()].every(isRecordStore))
+      return stores as Map<string, RecordStore>;
     const locks = [value, ...stores.values()].find((store) => isObject(store) && hasMethod(store, 'forceRelease'));
     if (locks !== undefined) {
       const { name: store } = locks as { readonly name?: unknown };
@@ -163,11 +165,15 @@ const RULES = {
   ),
 } satisfies RulesFor<IdempotencyModuleOptions>;
 
-export type IdempotencySettings = Values<typeof RULES>;
-export type CallSettings = Values<typeof CALL_RULES>;
+export type IdempotencySettings = Values<typeof MODULE_RULES>;
+type CallSettings = Values<typeof SHARED_RULES> & { readonly store?: string };
 
 export function readModuleOptions(options: IdempotencyModuleOptions): IdempotencySettings {
-  return readOptions({ place: 'IdempotencyModule', example: '{ records: redisRecords({ url }) }' }, RULES, options);
+  return readOptions(
+    { place: 'IdempotencyModule', example: '{ records: redisRecords({ url }) }' },
+    MODULE_RULES,
+    options,
+  );
 }
 
 const SIGNAL = rules.optional(rules.check<AbortSignal>('an AbortSignal', (value) => value instanceof AbortSignal));

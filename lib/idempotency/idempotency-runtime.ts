@@ -10,6 +10,7 @@ import { RuntimeRef, runtimeSlot } from '../nest/runtime-ref.js';
 import { printable } from '../utils/printable.js';
 import { CallQueue } from './call-queue.js';
 import {
+  DEFAULT_STORE,
   readCallOptions,
   type IdempotencyOptions,
   type IdempotencyOutcome,
@@ -51,8 +52,8 @@ const recordKeyOf = ({ operation, key }: CallIdentity): string =>
   operation === undefined ? key : `<operation>:${JSON.stringify([operation, key])}`;
 
 /** The right to run the callback for a key. It ends with `record()` or `release()`. No method rejects. */
-export interface Claim {
-  readonly kind: 'claim';
+export interface Acquisition {
+  readonly kind: 'acquired';
   execute(): Promise<Execution>;
   /** Applies `storeIf`. */
   shouldRecord(outcome: IdempotencyOutcome, byDefault: boolean): boolean;
@@ -85,26 +86,26 @@ export class IdempotencyRuntime {
   /** Runs or replays a call whose outcome is a value. `runRequest()` is the counterpart for HTTP. */
   async run(call: IdempotentCall): Promise<unknown> {
     const { key, options, place } = call;
-    const claim = await this.claim(call);
-    if (claim.kind !== 'claim') return replay(key, claim, options);
+    const found = await this.acquire(call);
+    if (found.kind !== 'acquired') return replay(key, found, options);
 
-    const execution = await claim.execute();
+    const execution = await found.execute();
     const { state, outcome } = execution;
     const isRefusal =
       'error' in outcome && isBuiltInException(outcome.error) && isFinalRefusal(outcome.error.getStatus());
-    if (state === 'skipped' || !claim.shouldRecord(outcome, state === 'completed' || isRefusal)) {
-      await claim.release();
+    if (state === 'skipped' || !found.shouldRecord(outcome, state === 'completed' || isRefusal)) {
+      await found.release();
       return unwrap(execution);
     }
-    const winner = await claim.record(await toStored(execution, options, place));
+    const winner = await found.record(await toStored(execution, options, place));
     return winner?.kind === 'result' ? replay(key, winner, options) : unwrap(execution);
   }
 
   /** Waits until the key has a completed record, or this call may run its callback. */
-  async claim(idempotentCall: IdempotentCall): Promise<Claim | StoredOutcome> {
+  async acquire(idempotentCall: IdempotentCall): Promise<Acquisition | StoredOutcome> {
     const { key, fingerprint, options, place, execute } = idempotentCall;
     const recordKey = recordKeyOf(idempotentCall);
-    const { store, lockTtl, inFlight, wait, retain, storeIf } = readCallOptions(this.settings, options, place);
+    const { lockTtl, wait, retain, storeIf, store = DEFAULT_STORE } = readCallOptions(this.settings, options, place);
     const records = this.recordsOf(store, place);
     const owner = ownerToken();
     const call = {
@@ -112,7 +113,7 @@ export class IdempotencyRuntime {
       owner,
       fingerprint,
       lockTtl,
-      wait: inFlight === 'reject' ? 0 : wait,
+      wait,
       signal: options.signal,
       abandon: () => this.cleaner.abandon(this.cleanableOf(records), recordKey, owner, lockTtl),
     };
@@ -128,7 +129,7 @@ export class IdempotencyRuntime {
     });
     this.leases.add(lease);
     return {
-      kind: 'claim',
+      kind: 'acquired',
       execute,
       shouldRecord: (outcome, byDefault) => {
         try {

@@ -7,13 +7,24 @@ import {
   type Provider,
 } from '@nestjs/common';
 import { DiscoveryModule, DiscoveryService, MetadataScanner } from '@nestjs/core';
+import { optionError } from '../core/options/index.js';
+import { layersOf } from '../nest/decorators/distributed-lock.decorator.js';
+import { decoratedClasses } from '../nest/discovery/decorated-classes.js';
 import { LockInterceptorBindingModule } from '../nest/discovery/interceptor-binding.module.js';
 import { LockLifecycleModule, Shutdown, Startup, type StartupParticipant } from '../nest/lifecycle.module.js';
 import { forwardService, requireSingletonOptions } from '../nest/runtime-ref.js';
-import { checkIdempotentMethods } from './idempotency-checks.js';
-import { readModuleOptions, type IdempotencyModuleOptions } from './idempotency-options.js';
+import { DEFAULT_STORE, readModuleOptions, type IdempotencyModuleOptions } from './idempotency-options.js';
 import { IdempotencyRuntime, IdempotencyRuntimeRef } from './idempotency-runtime.js';
 import { IdempotencyService } from './idempotency.service.js';
+import { idempotentMethodIn, idempotentMethodOf } from './idempotent.decorator.js';
+import {
+  isClsTransactional,
+  isRouteHandler,
+  isSseHandler,
+  routeParameters,
+  verifyRouteMetadata,
+} from './nest-internals.js';
+import { refuseUnscopedHeader } from './operation.js';
 
 // A string, because Nest 12 cannot report a dependency cycle through a symbol.
 const CONFIGURED_SERVICE = 'IdempotencyService of IdempotencyModule.forRoot()';
@@ -88,3 +99,53 @@ function configuredProviders(): Provider[] {
   exports: [IdempotencyService],
 })
 export class IdempotencyModule extends definition.ConfigurableModuleClass {}
+
+/** Rejects unsupported uses of `@Idempotent()` that can be detected only after all decorators have been applied. */
+function checkIdempotentMethods(
+  discovery: DiscoveryService,
+  scanner: MetadataScanner,
+  runtime: IdempotencyRuntime,
+): void {
+  for (const { type, registrations, methods } of decoratedClasses(discovery, scanner)) {
+    for (const { name, method } of methods) {
+      const idempotent = idempotentMethodOf(method) ?? idempotentMethodIn(type.prototype, name);
+      if (idempotent === undefined) continue;
+      const { operation, options, place } = idempotent;
+      verifyRouteMetadata(place);
+      runtime.recordsOf(options.store ?? DEFAULT_STORE, place);
+
+      if (isRouteHandler(method) && idempotentMethodOf(method) === undefined) {
+        throw optionError(
+          place,
+          'a decorator above it replaces the handler without copying its metadata, so responses cannot be recorded. Place @Idempotent() above that decorator',
+        );
+      }
+      if (operation === undefined && !isRouteHandler(method)) {
+        throw optionError(
+          place,
+          "a header() key identifies a request, but the method is not a route handler. Move the decorator to the handler, or use a key such as 'pay:<id>'",
+        );
+      }
+      if (isSseHandler(method)) {
+        throw optionError(
+          place,
+          'server-sent events cannot be replayed. Move the decorator to the service method that has the effect',
+        );
+      }
+      if (layersOf(method).some((layer) => idempotentMethodOf(layer) && isClsTransactional(layer, discovery))) {
+        throw optionError(
+          place,
+          '@Transactional() or a similar decorator wraps it, so the record would survive a failed commit. Use the order @Idempotent(), @DistributedLock(), @Transactional(), from top to bottom',
+        );
+      }
+
+      if (operation === undefined) continue;
+      for (const { instance, module = 'a module' } of registrations) {
+        if (isRouteHandler(method))
+          refuseUnscopedHeader(operation.key, operation.info, routeParameters(type, name), instance);
+        const resolved = operation.name.tryResolve(instance);
+        if (resolved !== undefined) runtime.operations.use(resolved, operation, instance as object, module);
+      }
+    }
+  }
+}

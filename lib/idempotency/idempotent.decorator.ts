@@ -21,8 +21,7 @@ import { locksOf } from '../nest/lock-metadata.js';
 import { injectedRef } from '../nest/runtime-ref.js';
 import { fingerprintOf } from './fingerprint.js';
 import { payloadOf, readHeaderKey, targetOf, type HeaderKey } from './header-key.js';
-import { isInsideAnyHandler, isInsideHandler, runRequest } from './http-request.js';
-import type { HttpResponse } from './http-response.js';
+import type { HttpResponse } from './http-internals.js';
 import { checkCallOptions, type IdempotencyOptions } from './idempotency-options.js';
 import {
   IDEMPOTENCY_RUNTIME,
@@ -32,6 +31,7 @@ import {
 } from './idempotency-runtime.js';
 import { operationName, refuseUnscopedHeader, type KeyFunction, type Operation } from './operation.js';
 import { execute } from './outcome.js';
+import { isInsideAnyHandler, isInsideHandler, runRequest } from './route-handler.js';
 
 export interface IdempotentOptions extends Omit<IdempotencyOptions, 'fingerprint' | 'signal'> {
   /**

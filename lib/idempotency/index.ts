@@ -1,4 +1,4 @@
-export type { RecordState, RecordStore, RecordWatch } from '../core/contract/index.js';
+export type { RecordStore } from '../core/contract/index.js';
 export {
   IdempotencyConflictError,
   IdempotencyMismatchError,
@@ -6,7 +6,7 @@ export {
 } from '../core/errors/index.js';
 export type { ResultCodec } from '../core/options/plain-data.js';
 export { header, type HeaderKey, type HeaderKeyOptions } from './header-key.js';
-export { IdempotentReplay } from './http-request.js';
+export { IdempotentReplay } from './route-handler.js';
 export { IdempotencyModule } from './idempotency.module.js';
 export type {
   IdempotencyEncryption,

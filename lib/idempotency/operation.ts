@@ -1,13 +1,11 @@
 // Keeps the records of two methods apart, and those of two clients.
-import 'reflect-metadata';
 import { NameTemplate, type MethodInfo } from '../core/keys/index.js';
 import { declaredParameters } from '../core/keys/parameters.js';
 import { parseTemplate, type Placeholder } from '../core/keys/template.js';
 import { optionError, show } from '../core/options/index.js';
+import type { RouteParameters } from './nest-internals.js';
 
 export type KeyFunction = (...args: never[]) => string;
-/** The path in the request that each parameter of a route handler receives, by position. */
-type RouteParameters = ReadonlyMap<number, readonly string[]>;
 
 /** What keeps the records of a method apart from those of others. */
 export interface Operation {
@@ -82,20 +80,11 @@ export function operationName(key: string | KeyFunction, given: string | undefin
   );
 }
 
-/** Nest's parameter decorators by their `RouteParamtypes`, each with the path in the request that it reads. */
-const REQUEST_PATHS: Readonly<Record<string, readonly string[] | undefined>> = {
-  0: [],
-  3: ['body'],
-  4: ['query'],
-  5: ['params'],
-  6: ['headers'],
-};
-
 /**
  * Rejects a key that reads a header, and otherwise only the body, the URL or constants. Clients choose all of these, so one could receive the
  * response of another.
  *
- * @param parameters the result of {@link routeParameters}, once the method is known to be a route handler
+ * @param parameters the result of `routeParameters()`, once the method is known to be a route handler
  * @param instance the controller at start-up. A property that has a value by then does not identify a client
  */
 export function refuseUnscopedHeader(
@@ -123,19 +112,6 @@ export function refuseUnscopedHeader(
     info.place,
     'the key reads a request header, and nothing that identifies the client, so one client could receive the response of another. ' +
       `Use header(${show(header[1] ?? 'Idempotency-Key')}, { scope: (request) => request.user.id }), or add a scope such as <ctx.user.id> to the template`,
-  );
-}
-
-/** Reads the parameter decorators of a route handler. Other transports use the same metadata with other meanings. */
-export function routeParameters(type: object, method: string): RouteParameters {
-  const metadata = (Reflect.getMetadata('__routeArguments__', type, method) ?? {}) as Readonly<
-    Record<string, { readonly index: number; readonly data?: unknown }>
-  >;
-  return new Map(
-    Object.entries(metadata).flatMap(([id, { index, data }]) => {
-      const path = REQUEST_PATHS[id.split(':')[0] as string];
-      return path ? [[index, typeof data === 'string' ? [...path, data] : path] as const] : [];
-    }),
   );
 }
 

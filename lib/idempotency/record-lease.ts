@@ -1,10 +1,10 @@
 import type { Clock, RecordStore, Timer } from '../core/contract/index.js';
 import type { Activity } from '../core/engine/grace-period.js';
-import { jitter } from '../utils/backoff.js';
+import { backoff } from '../utils/backoff.js';
+import { sleep } from '../utils/clock.js';
 import type { Call } from './call-queue.js';
 
-const INITIAL_BACKOFF_MS = 20;
-const MAX_BACKOFF_MS = 500;
+const COMPLETE_BACKOFF = { initial: 20, max: 500 };
 const TAKEN_OVER = Symbol('taken over');
 
 /** The in-flight record of one call. It is renewed until it is completed or released. */
@@ -34,7 +34,7 @@ export class RecordLease implements Activity {
   async complete(content: string, retain: number): Promise<string | undefined> {
     const { lockTtl, wait } = this.call;
     const start = this.clock.now();
-    for (let delay = INITIAL_BACKOFF_MS; ; delay = Math.min(2 * delay, MAX_BACKOFF_MS)) {
+    for (let retries = 0; ; retries += 1) {
       const elapsed = this.clock.now() - start;
       const recorded = await this.#tryComplete(content, retain).catch(() => undefined);
       const timeout = recorded === TAKEN_OVER ? Math.max(lockTtl, wait) : lockTtl;
@@ -42,7 +42,7 @@ export class RecordLease implements Activity {
         this.end();
         return recorded === TAKEN_OVER ? undefined : recorded;
       }
-      await new Promise<void>((resolve) => this.clock.after(jitter(delay), resolve, true));
+      await sleep(this.clock, backoff(retries, COMPLETE_BACKOFF));
     }
   }
 

@@ -9,7 +9,7 @@ export interface LockInspectorOptions {
    * Whether the page shows keys, which may contain personal data, instead of templates such as `order:<orderId>`.
    * @default false
    */
-  readonly keys?: boolean;
+  readonly showKeys?: boolean;
 }
 
 /**
@@ -26,7 +26,7 @@ export interface InspectorRoute {
 }
 
 const PLACE = 'LockInspectorModule';
-const RULES = { keys: rules.withDefault(false, rules.bool) } satisfies RulesFor<LockInspectorOptions>;
+const RULES = { showKeys: rules.withDefault(false, rules.bool) } satisfies RulesFor<LockInspectorOptions>;
 
 export const INSPECTOR_SETTINGS = Symbol('nestjs-distributed-lock:inspector');
 

@@ -1,12 +1,18 @@
+import type { IncomingHttpHeaders } from 'node:http';
+import { Readable } from 'node:stream';
 import { Controller, Get, Inject, Param, Post, Req, Res, UseGuards, VERSION_NEUTRAL, type Type } from '@nestjs/common';
 import { HttpAdapterHost } from '@nestjs/core';
-import type { IncomingHttpHeaders } from 'node:http';
 import type { StoreName } from '../core/engine/lock-telemetry.js';
 import { isObject } from '../core/options/index.js';
-import { ForcedReleases, senderOf, type NamedHolder, type ReleaseRequest } from './forced-releases.js';
 import type { InspectorGuard } from './inspector-options.js';
-import { InspectorService, LOCK_ORDERS, type LockOrder, type StateRequest } from './inspector.service.js';
-import { jsonBody } from './json-body.js';
+import {
+  InspectorService,
+  LOCK_ORDERS,
+  type LockOrder,
+  type NamedHolder,
+  type ReleaseRequest,
+  type StateRequest,
+} from './inspector.service.js';
 import { PAGE_FILES } from './page-files.js';
 
 /** The fields common to Express and Fastify requests. */
@@ -19,6 +25,9 @@ interface HttpRequest {
   readonly user?: unknown;
   readonly body: unknown;
 }
+
+/** The default limit of Express's JSON parser. */
+const MAX_BODY_BYTES = 100 * 1024;
 
 const HEADERS = {
   'Content-Security-Policy':
@@ -46,7 +55,6 @@ export function inspectorController(path: string, guards: readonly InspectorGuar
     constructor(
       @Inject(HttpAdapterHost) private readonly host: HttpAdapterHost,
       @Inject(InspectorService) private readonly inspector: InspectorService,
-      @Inject(ForcedReleases) private readonly releases: ForcedReleases,
     ) {}
 
     @Get()
@@ -86,7 +94,7 @@ export function inspectorController(path: string, guards: readonly InspectorGuar
       const wanted = readReleaseRequest(await jsonBody(request), this.inspector.stores);
       if (wanted === undefined)
         return [400, { message: 'Send JSON of the form { store, key, holders: [{ holder, token }] }.' }];
-      const outcome = await this.releases.release(wanted, senderOf(request));
+      const outcome = await this.inspector.release(wanted, senderOf(request));
       this.inspector.refresh();
       return [{ released: 200, free: 404, changed: 409 }[outcome], { outcome }];
     }
@@ -108,6 +116,13 @@ export function inspectorController(path: string, guards: readonly InspectorGuar
 function isSameOrigin({ host, origin, 'sec-fetch-site': site }: IncomingHttpHeaders): boolean {
   if (site !== undefined) return site === 'same-origin';
   return origin !== undefined && URL.canParse(origin) && new URL(origin).host === host;
+}
+
+/** Describes the sender of a request for the log: the user that a guard has attached, if any, and the IP address. */
+function senderOf({ user, ip }: HttpRequest): string {
+  const { username, email, name, sub, id } = Object(user) as Record<string, unknown>;
+  const known = [username, email, name, sub, id, user].find((each) => ['string', 'number'].includes(typeof each));
+  return `${known === undefined ? 'Somebody' : JSON.stringify(known)} from ${ip ?? 'an unknown address'}`;
 }
 
 /** Returns `undefined` if the body is invalid. */
@@ -137,3 +152,29 @@ const namesOf = (stores: readonly StoreName[]): string[] => stores.map(({ name }
 const isString = (value: unknown): value is string => typeof value === 'string' && value.isWellFormed();
 
 const isOneOf = <T extends string>(known: readonly T[], value: unknown): value is T => known.includes(value as T);
+
+/**
+ * Reads the body of an Express or Fastify request, whether the application has a JSON parser, a raw parser or none.
+ *
+ * @returns `undefined` if the body is not JSON, is incomplete or is too large
+ */
+async function jsonBody(request: HttpRequest): Promise<unknown> {
+  if (!/^application\/json\b/i.test(request.headers['content-type'] ?? '')) return undefined;
+  try {
+    const body = request instanceof Readable && !request.readableEnded ? await readBody(request) : request.body;
+    return typeof body === 'string' || Buffer.isBuffer(body) ? (JSON.parse(body.toString()) as unknown) : body;
+  } catch {
+    return undefined;
+  }
+}
+
+async function readBody(stream: AsyncIterable<Buffer>): Promise<Buffer | undefined> {
+  const chunks: Buffer[] = [];
+  let size = 0;
+  // Leaving the loop early would destroy the socket before the response is sent.
+  for await (const chunk of stream) {
+    size += chunk.length;
+    if (size <= MAX_BODY_BYTES) chunks.push(chunk);
+  }
+  return size <= MAX_BODY_BYTES ? Buffer.concat(chunks) : undefined;
+}

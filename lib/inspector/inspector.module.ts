@@ -3,7 +3,6 @@ import { DiscoveryModule } from '@nestjs/core';
 import { requireOptions } from '../core/options/index.js';
 import { LockJobsModule } from '../nest/discovery/jobs.module.js';
 import { DeclaredLocks } from './declared-locks.js';
-import { ForcedReleases } from './forced-releases.js';
 import {
   INSPECTOR_SETTINGS,
   readGuards,
@@ -56,7 +55,7 @@ const definition = new ConfigurableModuleBuilder<LockInspectorOptions>({
  * Serves a page on which operators see held locks, leaders, jobs and recent contention, and can force-release a lock.
  * Import `LockInspectorModule.forRoot({ path: '/locks', guard: OperatorGuard })` in the root module.
  */
-@Module({ providers: [InspectorService, ForcedReleases, DeclaredLocks, JobHistory, RecentEvents] })
+@Module({ providers: [InspectorService, DeclaredLocks, JobHistory, RecentEvents] })
 export class LockInspectorModule extends definition.ConfigurableModuleClass {
   /**
    * Configures the page.

@@ -1,15 +1,25 @@
-import { Inject, Injectable } from '@nestjs/common';
+import { Inject, Injectable, Logger } from '@nestjs/common';
 import type { StoreName } from '../core/engine/lock-telemetry.js';
 import { codeOf, isLockError, LockErrorCode } from '../core/errors/index.js';
 import type { LockInspection } from '../core/runtime/inspection.js';
 import { LockService } from '../lock.service.js';
+import { printable } from '../utils/printable.js';
 import { DeclaredLocks } from './declared-locks.js';
-import { findLock } from './find-lock.js';
 import { INSPECTOR_SETTINGS, type InspectorSettings } from './inspector-options.js';
-import { JobHistory, type LastTick } from './job-history.js';
-import { hashOf, lockRow, shownHolder, type LockRow, type ShownHolder, type ShownName } from './lock-row.js';
-import { MINUTES, RecentEvents, type RecentTemplate } from './recent-events.js';
-import { Snapshots } from './snapshots.js';
+import {
+  hashOf,
+  lockRow,
+  shownHolder,
+  type InspectorState,
+  type LocksPage,
+  type ShownHolder,
+  type ShownJob,
+  type ShownLeader,
+  type ShownName,
+  type Unavailable,
+} from './inspector-state.js';
+import { JobHistory } from './job-history.js';
+import { MINUTES, RecentEvents } from './recent-events.js';
 
 /** The largest `limit` that `LockService.list()` accepts. */
 const MAX_LISTED_LOCKS = 10_000;
@@ -38,66 +48,27 @@ export interface StateRequest {
   readonly page: number;
 }
 
-export interface LocksPage {
-  readonly rows: readonly LockRow[];
-  readonly page: number;
-  readonly pages: number;
-  readonly total: number;
-  /** The number of waiters, summed over all pages. */
-  readonly waiting: number;
-  /** Whether the listing reached its limit, so that more locks may be held. */
-  readonly more: boolean;
-  /** Whether the store cannot list its keys, so that `prefix` was looked up as a whole key. */
-  readonly unlisted: boolean;
+export type NamedHolder = Pick<ShownHolder, 'holder' | 'token'>;
+
+/** An operator's request to release a lock: the key as typed, and the holders that the page showed. */
+export interface ReleaseRequest {
+  readonly store: string;
+  readonly key: string;
+  /** Every holder of the key, because a forced release evicts them all. */
+  readonly holders: readonly NamedHolder[];
 }
+
+/** `free`: the key is not held. `changed`: it has a holder that the request does not name. */
+type ReleaseOutcome = 'released' | 'free' | 'changed';
 
 interface SearchResult extends Pick<LocksPage, 'more' | 'unlisted'> {
   readonly found: readonly LockInspection[];
 }
 
-/** The leader of an election. `holder` is `null` if there is none. */
-export interface ShownLeader {
-  readonly name: string;
-  readonly holder: ShownHolder | null;
-}
-
-/** A job, as the instance that served the request knows it. Times are in milliseconds since the epoch. */
-export interface ShownJob {
-  readonly name: string;
-  /** `null` if no tick was due since the instance started. */
-  readonly lastTick: LastTick | null;
-  /** `null` if the instance does not schedule the job, or the job is named at run time. */
-  readonly nextTick: number | null;
-  /** The instance that is running the job. Set only for jobs with `@WithoutOverlapping`. */
-  readonly running?: ShownHolder | null;
-}
-
-/**
- * Replaces data that the store failed to return. It carries an error code, because a message could reveal an address.
- */
-export interface Unavailable {
-  readonly unavailable: string;
-}
-
-export interface InspectorState {
-  /** The instance that served the request. */
-  readonly instance: string;
-  readonly keys: boolean;
-  readonly stores: readonly StoreName[];
-  readonly locks: LocksPage | Unavailable;
-  readonly leaders: readonly ShownLeader[] | Unavailable;
-  /** Whether there are more elections than `leaders` lists. */
-  readonly moreLeaders: boolean;
-  readonly jobs: readonly ShownJob[] | Unavailable;
-  /** Whether more jobs were named at run time than `jobs` lists. */
-  readonly moreJobs: boolean;
-  readonly minutes: number;
-  readonly recent: readonly RecentTemplate[];
-}
-
-/** Collects what the page shows. */
+/** Collects what the page shows, and releases locks for operators. */
 @Injectable()
 export class InspectorService {
+  private readonly logger = new Logger('LockInspector');
   private readonly snapshots = new Snapshots();
 
   constructor(
@@ -122,11 +93,36 @@ export class InspectorService {
     ]);
     const { instance } = this.locks;
     const { stores } = this;
-    const { keys } = this.settings;
+    const keys = this.settings.showKeys;
     const recent = this.events.recent();
     const moreLeaders = this.declared.moreElections;
     const moreJobs = this.history.isTruncated;
     return { instance, keys, stores, locks, leaders, moreLeaders, jobs, moreJobs, minutes: MINUTES, recent };
+  }
+
+  /**
+   * Force-releases a lock, and logs that for auditing.
+   *
+   * @param by the operator, as named in the log
+   */
+  async release({ store, key, holders }: ReleaseRequest, by: string): Promise<ReleaseOutcome> {
+    const lock = await this.findLock(store, key);
+    if (lock === undefined) return 'free';
+    const held = lock.holders.map(shownHolder).map(describe);
+    // Holders in one process can have the same description, so each name counts once.
+    const named = holders.map(describe);
+    for (const holder of held) {
+      const index = named.indexOf(holder);
+      if (index < 0) return 'changed';
+      named.splice(index, 1);
+    }
+    // Logged first, because the release may succeed although its reply is lost.
+    this.logger.warn(
+      printable(
+        `${by} releases ${JSON.stringify(key)} (store "${store}", ${held.join('; ')}) at ${new Date().toISOString()}.`,
+      ),
+    );
+    return (await this.locks.forceRelease(key, { store })) ? 'released' : 'free';
   }
 
   /** Discards cached results, so that the next `state()` reads from the stores. */
@@ -137,7 +133,7 @@ export class InspectorService {
   private async page({ store, prefix, order, page }: StateRequest): Promise<LocksPage> {
     const name = JSON.stringify([store, prefix]);
     const { found, more, unlisted } = await this.snapshots.get(name, () =>
-      this.settings.keys ? this.findByPrefix(store, prefix) : this.findByTemplate(store, prefix),
+      this.settings.showKeys ? this.findByPrefix(store, prefix) : this.findByTemplate(store, prefix),
     );
     const pages = Math.max(1, Math.ceil(found.length / PAGE_SIZE));
     const shown = Math.min(page, pages - 1);
@@ -179,19 +175,29 @@ export class InspectorService {
   }
 
   private async findByKey(store: string, key: string): Promise<SearchResult> {
-    const lock = await findLock(this.locks, store, key);
+    const lock = await this.findLock(store, key);
     return { found: lock === undefined ? [] : [lock], more: false, unlisted: false };
   }
 
+  /** Inspects a key that an operator typed. An invalid key, such as a template copied from the page, is not held. */
+  private async findLock(store: string, key: string): Promise<LockInspection | undefined> {
+    try {
+      return await this.locks.inspect(key, { store });
+    } catch (error) {
+      if (isLockError(error, LockErrorCode.Key)) return undefined;
+      throw error;
+    }
+  }
+
   private nameOf(key: string): ShownName {
-    if (this.settings.keys) return { name: key, shows: 'key' };
+    if (this.settings.showKeys) return { name: key, shows: 'key' };
     const template = this.declared.templates.of(key);
     return template === undefined ? { name: hashOf(key), shows: 'hash' } : { name: template, shows: 'template' };
   }
 
   private leaders(): Promise<ShownLeader[]> {
     const leaders = [...this.declared.elections.values()].map(async ({ key, store }) => {
-      const name = this.settings.keys || this.declared.templates.has(key) ? key : `hidden ${hashOf(key)}`;
+      const name = this.settings.showKeys || this.declared.templates.has(key) ? key : `hidden ${hashOf(key)}`;
       return { name, holder: await this.holder(key, store) };
     });
     return Promise.all(leaders);
@@ -199,7 +205,7 @@ export class InspectorService {
 
   private jobs(): Promise<ShownJob[]> {
     const jobs = this.history.list().map(async ({ key, job, lastTick, nextTick }) => ({
-      name: this.settings.keys || job !== undefined ? key : `hidden ${hashOf(key)}`,
+      name: this.settings.showKeys || job !== undefined ? key : `hidden ${hashOf(key)}`,
       lastTick: lastTick ?? null,
       nextTick: nextTick ?? null,
       ...(job?.withoutOverlapping && { running: await this.holder(key, job.store) }),
@@ -221,5 +227,41 @@ async function unlessUnavailable<T>(request: Promise<T>): Promise<T | Unavailabl
   } catch (error) {
     if (isLockError(error, LockErrorCode.Unavailable)) return { unavailable: codeOf(error) ?? 'no response' };
     throw error;
+  }
+}
+
+const describe = ({ holder, token }: NamedHolder): string => `holder ${holder ?? 'unknown'}, token ${token ?? 'none'}`;
+
+interface Snapshot {
+  readonly value: Promise<unknown>;
+  /** The expiry time on the `performance.now()` clock; `Infinity` while loading. */
+  until: number;
+}
+
+/**
+ * Caches each store result for one second, or five times as long as it took to load if that is longer. This bounds the
+ * load on the stores, however many people have the page open.
+ */
+class Snapshots {
+  readonly #cache = new Map<string, Snapshot>();
+
+  get<T>(name: string, load: () => Promise<T>): Promise<T> {
+    const now = performance.now();
+    for (const [other, { until }] of this.#cache) if (until <= now) this.#cache.delete(other);
+    const cached = this.#cache.get(name);
+    if (cached !== undefined) return cached.value as Promise<T>;
+    const value = load();
+    const snapshot: Snapshot = { value, until: Infinity };
+    this.#cache.set(name, snapshot);
+    const ended = (): void => {
+      const end = performance.now();
+      snapshot.until = end + Math.max(1_000, 5 * (end - now));
+    };
+    value.then(ended, ended);
+    return value;
+  }
+
+  clear(): void {
+    this.#cache.clear();
   }
 }

@@ -82,7 +82,7 @@ export class RecentEvents implements OnModuleInit {
 
   private countsOf(event: LockEventSubject): Counts {
     const { store } = event;
-    const template = this.settings.keys ? event.template : this.declared.publicTemplate(event);
+    const template = this.settings.showKeys ? event.template : this.declared.publicTemplate(event);
     const rows = this.rowsNow();
     const shown = rows.size < MAX_TEMPLATES_PER_MINUTE ? template : undefined;
     const name = JSON.stringify([store, shown]);

@@ -17,7 +17,7 @@ import { PointsModule } from './points/points.module.js';
     ConfigModule.forRoot({ isGlobal: true, validate: validateEnvironment }),
     ScheduleModule.forRoot(),
     LockModule.forRootAsync({ isGlobal: true, useClass: LockConfigService }),
-    LockInspectorModule.forRoot({ path: '/locks', guard: LocalhostGuard, keys: true }),
+    LockInspectorModule.forRoot({ path: '/locks', guard: LocalhostGuard, showKeys: true }),
     FlashSaleModule,
     PaymentCallbackModule,
     ClusterCronModule,

@@ -28,8 +28,8 @@ describe.each([
   });
   afterAll(() => browser.stop());
 
-  const start = async (keys = false) => {
-    inspected = await InspectedApp.start(adapter(), memoryStore(), { keys });
+  const start = async (showKeys = false) => {
+    inspected = await InspectedApp.start(adapter(), memoryStore(), { showKeys });
     locks = inspected.app.get(LockService);
   };
 

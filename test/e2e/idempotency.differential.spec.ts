@@ -243,8 +243,8 @@ const retriesInBody = intercepted((source) =>
   }).pipe(retry(1)),
 );
 const RETRIED_TIMEOUTS = {
-  above: route([retriesInBody, idempotent({ inFlight: 'reject' })], slow),
-  below: route([idempotent({ inFlight: 'reject' }), retriesInBody], slow),
+  above: route([retriesInBody, idempotent({ wait: 0 })], slow),
+  below: route([idempotent({ wait: 0 }), retriesInBody], slow),
 };
 const keyedByArgument = () =>
   Idempotent((request: IncomingMessage) => String(request.headers['idempotency-key']), { name: 'by-argument' });

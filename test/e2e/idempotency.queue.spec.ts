@@ -146,7 +146,7 @@ it.each(['acquire', 'release'] as const)(
     records.acquire = (...args) =>
       acquire(...args).then((found) => (isDown && failed === 'acquire' ? outage() : found));
     records.release = (...args) => (isDown ? outage() : release(...args));
-    const { idempotency } = await start({ records, inFlight: 'reject', lockTtl: '60s' });
+    const { idempotency } = await start({ records, wait: 0, lockTtl: '60s' });
     await expect(idempotency.run('k', () => Promise.reject(new Error('declined')))).rejects.toThrow();
     await elapse(8_000);
     isDown = false;

@@ -26,7 +26,7 @@ class Payments {
   }
 
   @Post('slow')
-  @Idempotent(header('Idempotency-Key', { scope: 'global' }), { inFlight: 'reject' })
+  @Idempotent(header('Idempotency-Key', { scope: 'global' }), { wait: 0 })
   async slow() {
     const run = (runs += 1);
     await gate.pass();

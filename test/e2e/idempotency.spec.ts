@@ -99,7 +99,7 @@ describe('IdempotencyService', () => {
     expect(await idempotency.run('k', { storeIf }, () => 'later')).toBe('final');
   });
 
-  it("rejects a different payload, and a concurrent call with inFlight: 'reject'", async () => {
+  it('rejects a different payload, and a concurrent call with wait: 0', async () => {
     const idempotency = await service();
     await idempotency.run('k', { fingerprint: { a: 1, b: [2] } }, () => 1);
     expect(await idempotency.run('k', { fingerprint: { b: [2], a: 1 } }, () => 2)).toBe(1);
@@ -107,7 +107,7 @@ describe('IdempotencyService', () => {
       IdempotencyMismatchError,
     );
     const slow = idempotency.run('slow', () => elapse(200));
-    for (const options of [{ inFlight: 'reject' }, { wait: 50 }] as const) {
+    for (const options of [{ wait: 0 }, { wait: 50 }] as const) {
       await expect(idempotency.run('slow', options, () => 4)).rejects.toBeInstanceOf(IdempotencyConflictError);
     }
     await slow;

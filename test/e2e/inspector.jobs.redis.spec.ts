@@ -5,7 +5,8 @@ import { Test, type TestingModule } from '@nestjs/testing';
 import { Redis } from 'ioredis';
 import { LockModule, LockService, OnOneInstance } from '../../lib/index.js';
 import { LockInspectorModule } from '../../lib/inspector/index.js';
-import { InspectorService, type LocksPage, type ShownJob } from '../../lib/inspector/inspector.service.js';
+import type { LocksPage, ShownJob } from '../../lib/inspector/inspector-state.js';
+import { InspectorService } from '../../lib/inspector/inspector.service.js';
 import { redisStore } from '../../lib/stores/redis/single-server/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
 import { RedisServer } from '../support/servers/redis/redis-server.js';
@@ -34,7 +35,7 @@ beforeAll(async () => {
   redis = new Redis(server.url);
   for (const instance of ['a', 'b']) {
     const lockModule = LockModule.forRoot({ store: redisStore({ url: server.url }), instance, shutdownTimeout: 0 });
-    const imports = [ScheduleModule.forRoot(), lockModule, LockInspectorModule.forRoot({ keys: true })];
+    const imports = [ScheduleModule.forRoot(), lockModule, LockInspectorModule.forRoot({ showKeys: true })];
     const app = await Test.createTestingModule({ imports, providers }).setLogger(silent).compile();
     app.get(LockService).on('jobStarted', ({ key, scheduledAt }) => runners.set(`${key} ${scheduledAt}`, instance));
     apps.push(await app.init());

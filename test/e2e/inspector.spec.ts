@@ -27,7 +27,7 @@ import {
   type LockStore,
 } from '../../lib/index.js';
 import { LockInspectorModule } from '../../lib/inspector/index.js';
-import type { InspectorState, LocksPage } from '../../lib/inspector/inspector.service.js';
+import type { InspectorState, LocksPage } from '../../lib/inspector/inspector-state.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
 import { fakeLockService } from '../../lib/testing/index.js';
 
@@ -194,7 +194,7 @@ describe.each([
   });
 
   it('shows keys when configured to, and searches them by prefix with paging', async () => {
-    await start(LockInspectorModule.forRoot({ ...guarded, keys: true }));
+    await start(LockInspectorModule.forRoot({ ...guarded, showKeys: true }));
     await Promise.all(Array.from({ length: 250 }, (_, i) => locks.acquire(`order:${i}`)));
     await using _seat = await locks.acquire('seat:1', { mode: 'shared' });
     expect((await state({ prefix: 'seat' })).locks.rows).toMatchObject([
@@ -255,8 +255,8 @@ describe.each([
     expect((await state({ prefix: 'order:' })).locks.rows).toEqual(rows);
   });
 
-  it.each([false, true])('treats the key of a campaign like any other with keys: %s', async (keys) => {
-    await start(LockInspectorModule.forRoot({ ...guarded, keys }));
+  it.each([false, true])('treats the key of a campaign like any other with showKeys: %s', async (keys) => {
+    await start(LockInspectorModule.forRoot({ ...guarded, showKeys: keys }));
     await lead(`tenant:${SECRET}`);
     await lead(`tenant:<${SECRET}@example.com>`);
     const shown = await state();
@@ -267,7 +267,7 @@ describe.each([
   });
 
   it('reports omitted elections, and omits no counted template', async () => {
-    await start(LockInspectorModule.forRoot({ ...guarded, keys: true }));
+    await start(LockInspectorModule.forRoot({ ...guarded, showKeys: true }));
     expect((await state()).moreLeaders).toBe(false);
     await Promise.all(Array.from({ length: 110 }, (_, i) => lead(`tenant:${i}`)));
     const { moreLeaders, recent } = await state();
@@ -350,7 +350,7 @@ describe('LockInspectorModule', () => {
       /guard is 'admin', but must be a class or an object with canActivate\(\)/,
     );
     await refused({ guard: [OperatorGuard, class {}] }).toThrow(/guard is/);
-    await refused({ keys: 'yes' }).toThrow(/keys is 'yes', but must be true or false/);
-    await refused({ key: true }).toThrow(/no option "key".*Did you mean "keys"/);
+    await refused({ showKeys: 'yes' }).toThrow(/showKeys is 'yes', but must be true or false/);
+    await refused({ showKey: true }).toThrow(/no option "showKey".*Did you mean "showKeys"/);
   });
 });

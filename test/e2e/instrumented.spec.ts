@@ -30,7 +30,8 @@ import {
   type LockModuleOptions,
 } from '../../lib/index.js';
 import { LockInspectorModule } from '../../lib/inspector/index.js';
-import { provideIdempotencyStore, type RecordStore } from '../../lib/integrations/nestjs-idempotency/index.js';
+import { provideIdempotencyStore } from '../../lib/integrations/nestjs-idempotency/index.js';
+import type { RecordStore } from '../../lib/stores/index.js';
 import { provideLockStore, type NestjsLockStore } from '../../lib/integrations/nestjs-locks/index.js';
 import { openTelemetry } from '../../lib/integrations/opentelemetry/index.js';
 import { memoryRecords, memoryStore } from '../../lib/stores/memory/index.js';
@@ -327,7 +328,7 @@ describe.each([
 
   it('the inspector shows locks, leaders and jobs, and releases a lock', async () => {
     const app = await start(
-      { imports: [LockInspectorModule.forRoot({ keys: true })], providers: [Jobs, Feed] },
+      { imports: [LockInspectorModule.forRoot({ showKeys: true })], providers: [Jobs, Feed] },
       { instance: 'one' },
     );
     const http = request(app.getHttpServer());

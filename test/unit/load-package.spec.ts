@@ -2,7 +2,7 @@ import { describe, expect, it } from '@jest/globals';
 import { readFileSync } from 'node:fs';
 import { win32 } from 'node:path';
 import { loadPackage, type OptionalPackage } from '../../lib/core/load-package.js';
-import { loadApi } from '../../lib/integrations/opentelemetry/api.js';
+import { loadApi } from '../../lib/integrations/opentelemetry/open-telemetry.js';
 import { ownClients } from '../../lib/stores/coordination/etcd/etcd-client.js';
 import { ownClient as zookeeperClient } from '../../lib/stores/coordination/zookeeper/zookeeper-client.js';
 import { ownClient as redisClient } from '../../lib/stores/redis/client/driver-factory.js';

@@ -1,9 +1,7 @@
 import { Logger, type FactoryProvider, type OnApplicationShutdown, type Type } from '@nestjs/common';
 import { StoreUse, type RecordStore } from '../../core/contract/index.js';
 import { ownerToken } from '../../core/engine/owner-token.js';
-import { recordOutage } from '../../idempotency/record-outage.js';
-
-export type { RecordState, RecordStore, RecordWatch } from '../../core/contract/index.js';
+import { recordOutage } from '../../idempotency/call-queue.js';
 
 /** The part of `IdempotencyStorage` from `@nestjs/idempotency` that this package uses. */
 export interface RecordSourceRegistry {

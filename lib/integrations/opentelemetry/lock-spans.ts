@@ -1,8 +1,10 @@
 import type { Attributes, Context, Span, Tracer } from '@opentelemetry/api';
 import type { HoldTrace, LockTracer, TracedLock, WaitTrace } from '../../core/engine/lock-telemetry.js';
 import { codeOf, isLockError, LockErrorCode } from '../../core/errors/index.js';
-import type { OpenTelemetryApi } from './api.js';
 import { ATTRIBUTE, type Describe } from './attributes.js';
+
+/** The type of `@opentelemetry/api`, an optional peer that is imported on first use. */
+export type OpenTelemetryApi = typeof import('@opentelemetry/api');
 
 /** Creates one span for a call's wait and one for its hold. Both are children of the caller's active span. */
 export class LockSpans implements LockTracer {
@@ -61,7 +63,7 @@ export class LockSpans implements LockTracer {
 }
 
 /** How a wait ended, for a span. */
-export interface Failure {
+interface Failure {
   /** `refused` means that the wait was aborted or withdrawn, or that the application is shutting down. */
   readonly outcome: 'contended' | 'unavailable' | 'refused';
   /** The error to record on the span, if the outcome counts as one. */

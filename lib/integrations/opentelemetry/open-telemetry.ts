@@ -1,10 +1,10 @@
 import type { Meter, Tracer } from '@opentelemetry/api';
 import type { LockTelemetry, LockTelemetrySource, LockTracer } from '../../core/engine/lock-telemetry.js';
+import { loadPackage, optionalPackage, type OptionalPackage } from '../../core/load-package.js';
 import { readOptions, rules, type RulesFor } from '../../core/options/index.js';
-import { loadApi } from './api.js';
 import { describeLocks } from './attributes.js';
-import { levelTracer, meterEvents } from './lock-meter.js';
-import { LockSpans } from './lock-spans.js';
+import { levelTracer, meterEvents } from './lock-metrics.js';
+import { LockSpans, type OpenTelemetryApi } from './lock-spans.js';
 
 /** The options of {@link openTelemetry}. Providers are typed structurally, so no OpenTelemetry types are required. */
 export interface OpenTelemetryOptions {
@@ -29,6 +29,19 @@ const RULES = {
     rules.having<NonNullable<OpenTelemetryOptions['meterProvider']>>('a provider with getMeter()', 'getMeter'),
   ),
 } satisfies RulesFor<OpenTelemetryOptions>;
+
+const installed = optionalPackage(
+  '@opentelemetry/api',
+  'metrics',
+  async (rethrow) => {
+    try {
+      return await import('@opentelemetry/api');
+    } catch (error) {
+      return rethrow(error);
+    }
+  },
+  { version: '1.4', exports: 'metrics' },
+);
 
 /**
  * Enables metrics and spans for all locks: `LockModule.forRoot({ telemetry: openTelemetry() })`. They contain the key
@@ -56,4 +69,13 @@ export function openTelemetry(options: OpenTelemetryOptions = {}): LockTelemetry
       if (tracer !== undefined) source.trace(tracer);
     },
   };
+}
+
+/** @throws LockOptionsError when `@opentelemetry/api` is not installed, or cannot be loaded */
+export function loadApi(library: OptionalPackage = installed): Promise<OpenTelemetryApi> {
+  return loadPackage(
+    'openTelemetry()',
+    library,
+    'install @opentelemetry/api and an OpenTelemetry SDK with an exporter.',
+  );
 }

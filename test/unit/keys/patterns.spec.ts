@@ -2,7 +2,7 @@ import { describe, expect, it } from '@jest/globals';
 import { checkKey } from '../../../lib/core/keys/lock-key.js';
 import { show } from '../../../lib/core/options/index.js';
 import { serverUrl } from '../../../lib/core/options/server-url.js';
-import { Templates } from '../../../lib/inspector/templates.js';
+import { Templates } from '../../../lib/inspector/declared-locks.js';
 
 function matches(template: string, key: string): boolean {
   const templates = new Templates();

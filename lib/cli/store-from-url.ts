@@ -39,7 +39,7 @@ const ALIASES: Readonly<Record<string, string>> = {
 const ADDRESS_OPTIONS = ['url', 'connection', 'filename', 'hosts', 'connectionString'];
 
 /** @throws LockOptionsError when there is no store for the URL's protocol, or `options` would replace the URL */
-export async function storeOf(url: string, options: object): Promise<LockStore> {
+export async function storeFromUrl(url: string, options: object): Promise<LockStore> {
   const protocol = /^([a-z]+):/i.exec(url)?.[1]?.toLowerCase() ?? '';
   const create = STORES[ALIASES[protocol] ?? protocol];
   // The message omits the URL, which may contain a password.

@@ -1,10 +1,11 @@
+// Records and replays a route handler, whose outcome is its HTTP response.
 import { HttpException } from '@nestjs/common';
 import { isLockError } from '../core/errors/index.js';
 import type { LockScope } from '../nest/interceptors/lock-scope.js';
 import { AsyncContext } from '../utils/async-context.js';
 import { WakeSignal } from '../utils/wake-signal.js';
-import { observeResponse, replaceResponse, whenClosed, type HttpResponse } from './http-response.js';
-import type { Claim, IdempotencyRuntime, IdempotentCall } from './idempotency-runtime.js';
+import { observeResponse, replaceResponse, whenClosed, type HttpResponse } from './http-internals.js';
+import type { Acquisition, IdempotencyRuntime, IdempotentCall } from './idempotency-runtime.js';
 import {
   execute,
   isFinalRefusal,
@@ -84,23 +85,23 @@ async function replayOrExecute(
   scope: LockScope,
   response: HttpResponse,
 ): Promise<Attempt> {
-  const claim = await runtime.claim(call);
-  if (claim.kind === 'response') {
-    replaceResponse(response, claim);
-    throw new IdempotentReplay(claim.status);
+  const found = await runtime.acquire(call);
+  if (found.kind === 'response') {
+    replaceResponse(response, found);
+    throw new IdempotentReplay(found.status);
   }
-  if (claim.kind !== 'claim') return { execution: await execute(() => replay(call.key, claim, call.options)) };
+  if (found.kind !== 'acquired') return { execution: await execute(() => replay(call.key, found, call.options)) };
   if (scope.ended) {
     // An interceptor has responded during the wait, so a run now could not be replayed.
-    await claim.release();
+    await found.release();
     throw scope.reason;
   }
-  return executeAndRecord(runtime, claim, scope, response);
+  return executeAndRecord(runtime, found, scope, response);
 }
 
 async function executeAndRecord(
   { settings }: IdempotencyRuntime,
-  claim: Claim,
+  acquisition: Acquisition,
   scope: LockScope,
   response: HttpResponse,
 ): Promise<Attempt> {
@@ -116,13 +117,13 @@ async function executeAndRecord(
   };
   observeResponse(response, settings.replayHeaders, (content, status) => onSent(content, status));
 
-  const execution = await handling.run(response, () => claim.execute());
+  const execution = await handling.run(response, () => acquisition.execute());
   if (execution.state === 'skipped') sent ??= preempted;
   if (sent !== undefined) {
     // An error thrown after the handler has sent its whole response does not change what the client received.
     const responded = sent.byHandler === true && sent.content.kind === 'response' && execution.state === 'failed';
     const final: Execution = responded ? { ...execution, state: 'completed' } : execution;
-    await settle(claim, final, sent);
+    await settle(acquisition, final, sent);
     return { execution: final };
   }
 
@@ -131,7 +132,7 @@ async function executeAndRecord(
   let settled: Promise<void> | undefined;
   const settleOnce = (outcome: Sent): Promise<void> => {
     grace.notify();
-    return (settled ??= settle(claim, execution, outcome));
+    return (settled ??= settle(acquisition, execution, outcome));
   };
   const giveUp = () => settleOnce({ content: notReplayable('no response was sent') });
   const attempt: Attempt = { execution, giveUp };
@@ -146,13 +147,13 @@ async function executeAndRecord(
 }
 
 /** Records the response, or frees the key. */
-async function settle(claim: Claim, execution: Execution, sent: Sent): Promise<void> {
+async function settle(acquisition: Acquisition, execution: Execution, sent: Sent): Promise<void> {
   const { state, outcome } = execution;
   const { content, status, byHandler } = sent;
-  if (state === 'skipped' || !claim.shouldRecord({ ...outcome, status }, isFinal(execution, sent)))
-    return claim.release();
+  if (state === 'skipped' || !acquisition.shouldRecord({ ...outcome, status }, isFinal(execution, sent)))
+    return acquisition.release();
   const failedLater = state === 'completed' && !byHandler && status !== undefined && isRetryableStatus(status);
-  await claim.record(
+  await acquisition.record(
     failedLater ? notReplayable(`the request failed with status ${status} after the handler had completed`) : content,
   );
 }

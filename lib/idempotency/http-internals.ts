@@ -1,4 +1,4 @@
-// Reads and replaces responses of Express and Fastify. Only the objects of one request are patched, so other routes pay
+// Reads and replaces responses of Express and Fastify, which have no public hook for one route. Only the objects of one request are patched, so other routes pay
 // nothing. Both happen after serialization, and before compression middleware and `onSend` hooks, which run for replays too.
 import { hasMethod, isObject } from '../core/options/index.js';
 import { notReplayable, type NotReplayable, type StoredResponse } from './outcome.js';
