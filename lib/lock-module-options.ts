@@ -1,7 +1,9 @@
 import { hostname } from 'node:os';
+import type { LoggerService } from '@nestjs/common';
 import type { Clock, LockStore } from './core/contract/index.js';
 import { requireSupport } from './core/engine/backend.js';
 import { DEFAULT_HAND_OFF } from './core/engine/hand-off.js';
+import { LockEngine } from './core/engine/lock-engine.js';
 import type { LockTelemetry } from './core/engine/lock-telemetry.js';
 import {
   DEFAULT_LOCK_OPTIONS,
@@ -21,22 +23,10 @@ import {
   type RulesFor,
   type Values,
 } from './core/options/index.js';
+import { LockRuntime } from './core/runtime/lock-runtime.js';
 import type { LockModuleExtras } from './lock.module.js';
 import type { ContendedCall } from './nest/decorators/distributed-lock.decorator.js';
-
-/**
- * Limits on local hand-off: passing a released lock directly to a waiter in the same process, without a request to the
- * store. When a limit is reached, the lock returns to the store so that other processes get their turn.
- */
-export interface HandOffOptions {
-  /**
-   * The maximum number of additional callers that one lease may serve, in sequence or as a group of readers. From 0 (no
-   * hand-off) to 1023. Default 100.
-   */
-  readonly max?: number;
-  /** The period after the store granted a lease during which it may be handed off. Default 25 ms. */
-  readonly time?: Duration;
-}
+import { logLockEvents, publishLockEvents } from './nest/event-reporting.js';
 
 /** Options for `LockModule.forRoot()`: the stores, and the default options for every lock. */
 export interface LockModuleOptions extends Omit<
@@ -69,8 +59,19 @@ export interface LockModuleOptions extends Omit<
    * `LockShutdownError`, and the `lock.signal` of a holder aborts. Default 10 s.
    */
   readonly shutdownTimeout?: Duration;
-  /** Limits on passing a lock directly between callers in this process. Default `{ max: 100, time: '25ms' }`. */
-  readonly handOff?: HandOffOptions;
+  /**
+   * Limits on local hand-off: passing a released lock directly to a waiter in the same process, without a request to the
+   * store. When a limit is reached, the lock returns to the store so that other processes get their turn.
+   */
+  readonly handOff?: {
+    /**
+     * The maximum number of additional callers that one lease may serve, in sequence or as a group of readers. From 0 (no
+     * hand-off) to 1023. Default 100.
+     */
+    readonly max?: number;
+    /** The period after the store granted a lease during which it may be handed off. Default 25 ms. */
+    readonly time?: Duration;
+  };
   /**
    * Whether `lock.signal` of a decorated method also aborts when the client of its request disconnects. The lock is
    * still held until the method ends. It applies to handlers that have `LockInterceptor`, and to the methods that they call. Default `false`.
@@ -86,7 +87,7 @@ export interface LockModuleOptions extends Omit<
    * clock.
    */
   readonly clock?: Clock;
-  /** An integration that records metrics and traces, such as `openTelemetry()`. Default: none. */
+  /** The result of `openTelemetry()`, to record metrics and traces. Default: none. */
   readonly telemetry?: LockTelemetry;
 }
 
@@ -127,9 +128,7 @@ const RULES = {
     rules.text('a string of 1 to 200 characters', /^.{1,200}$/s),
   ),
   clock: rules.optional(rules.clock),
-  telemetry: rules.optional(
-    rules.having<LockTelemetry>('an object with attach(), such as the result of openTelemetry()', 'attach'),
-  ),
+  telemetry: rules.optional(rules.having<LockTelemetry>('the result of openTelemetry()', 'attach')),
   isGlobal: extra,
   interceptor: extra,
   ...LOCK_DEFAULTS,
@@ -214,4 +213,23 @@ function defaultStoreOf(stores: ReadonlyMap<string, LockStore>, given: string | 
     place,
     `none of the stores ${known} is the default. Set defaultStore, or name one of them "default"`,
   );
+}
+
+/** Creates the engine, attaches logging and telemetry, and opens the stores. Closes them again if that fails. */
+export async function startRuntime(
+  options: ResolvedModuleOptions,
+  logger: LoggerService | false,
+): Promise<LockRuntime> {
+  const { stores, instance, handOff, lazyConnect, clock, telemetry, defaults } = options;
+  const engine = new LockEngine({ stores, label: instance, handOff, clock });
+  if (logger) logLockEvents(engine.events, logger);
+  publishLockEvents(engine.events);
+  try {
+    await telemetry?.attach(engine);
+  } catch (error) {
+    await engine.close(0);
+    throw error;
+  }
+  if (!lazyConnect) await engine.open();
+  return new LockRuntime(engine, defaults);
 }

@@ -1,8 +1,7 @@
 import { Logger, type LoggerService } from '@nestjs/common';
 import { durationUnitWarnings, requireOptions, rules } from './core/options/index.js';
 import type { LockRuntime } from './core/runtime/lock-runtime.js';
-import { resolveModuleOptions, type LockModuleOptions } from './lock-module-options.js';
-import { startRuntime } from './lock-startup.js';
+import { resolveModuleOptions, startRuntime, type LockModuleOptions } from './lock-module-options.js';
 import { LockService } from './lock.service.js';
 
 const PLACE = 'createLockService()';

@@ -2,10 +2,8 @@ import { ConfigurableModuleBuilder, Logger, Module, type DynamicModule, type Pro
 import { APP_INTERCEPTOR, DiscoveryModule } from '@nestjs/core';
 import { durationUnitWarnings, optionError, requireOptions, rules, show } from './core/options/index.js';
 import { LockRuntime } from './core/runtime/lock-runtime.js';
-import { resolveModuleOptions, type LockModuleOptions } from './lock-module-options.js';
-import { startRuntime } from './lock-startup.js';
+import { resolveModuleOptions, startRuntime, type LockModuleOptions } from './lock-module-options.js';
 import { LockService } from './lock.service.js';
-import { LockRuntimeRef } from './nest/decorators/locked-method.js';
 import { LockInterceptorBindingModule } from './nest/discovery/interceptor-binding.module.js';
 import { LockJobsModule } from './nest/discovery/jobs.module.js';
 import { LockExplorer } from './nest/discovery/lock-explorer.js';
@@ -14,7 +12,7 @@ import { LockInterceptor } from './nest/interceptors/lock.interceptor.js';
 import { LeaderElections } from './nest/leaders/leader-elections.js';
 import { LockLifecycleModule, Shutdown } from './nest/lifecycle.module.js';
 import { otherCopies } from './nest/other-copies.js';
-import { forwardService, requireSingletonOptions } from './nest/runtime-ref.js';
+import { forwardService, LockRuntimeRef, requireSingletonOptions } from './nest/runtime-ref.js';
 
 const logger = new Logger('LockModule');
 // A string, because Nest 12 cannot report a dependency cycle through a symbol.

@@ -1,7 +1,6 @@
 import { Injectable } from '@nestjs/common';
 import type { StoreGuarantees } from './core/contract/index.js';
 import { checkListener, type LockEventListener, type LockEventName } from './core/engine/lock-events.js';
-import type { StoreName } from './core/engine/lock-telemetry.js';
 import type { Lock, LockBody } from './core/engine/lock.js';
 import { LockContendedError } from './core/errors/index.js';
 import { readJobCall, type RunJobOptions } from './core/jobs/job.js';
@@ -12,13 +11,12 @@ import {
   type AcquireOptions,
   type ContendedInfo,
   type LockOptions,
-  type ResolvedLockOptions,
 } from './core/options/index.js';
 import { Campaign, type CampaignOptions } from './core/runtime/campaign.js';
 import { inspect, list, readListOptions, type ListOptions, type LockInspection } from './core/runtime/inspection.js';
 import { resume, type LockRuntime, type ResumeOptions } from './core/runtime/lock-runtime.js';
-import { LockRuntimeRef } from './nest/decorators/locked-method.js';
 import { registerCopy } from './nest/other-copies.js';
+import { LockRuntimeRef } from './nest/runtime-ref.js';
 import { attempt } from './utils/attempt.js';
 
 const SEVERAL_KEYS = 'To lock several keys together, use withLock([key, …], callback).';
@@ -144,21 +142,13 @@ export class LockService {
   }
 
   /**
-   * Returns the current leader of an election, in any process, or `undefined` if there is none.
+   * Returns the holders and waiters of a key, or `undefined` if the key is free. For the key of an election, the holder is the leader.
    *
    * @throws LockUnavailableError if the store fails or does not reply
    */
-  leader(key: string, options?: { readonly store?: string }): Promise<LockInspection | undefined> {
-    return inspectKey(this.runtime, key, options, 'leader()');
-  }
-
-  /**
-   * Returns the holders and waiters of a key, or `undefined` if the key is free.
-   *
-   * @throws LockUnavailableError if the store fails or does not reply
-   */
-  inspect(key: string, options?: { readonly store?: string }): Promise<LockInspection | undefined> {
-    return inspectKey(this.runtime, key, options, 'inspect()');
+  async inspect(key: string, options?: { readonly store?: string }): Promise<LockInspection | undefined> {
+    const checked = checkKey(key, 'inspect()');
+    return inspect(this.runtime.engine, this.runtime.backend(options, 'inspect()'), checked);
   }
 
   /**
@@ -186,20 +176,9 @@ export class LockService {
     return this.runtime.engine.forceRelease(backend, checked);
   }
 
-  /** Merges `options` with the module's defaults. Durations are returned in ms. */
-  options(options?: LockOptions): ResolvedLockOptions & { readonly store: string } {
-    const resolved = this.runtime.resolve(options, 'options()');
-    return { ...resolved, store: resolved.store ?? this.runtime.defaults.store };
-  }
-
   /** The label of this process as a holder: the module's `instance` option, or the host name and process id. */
   get instance(): string {
     return this.runtime.engine.label;
-  }
-
-  /** Returns the names of the module's stores and of their backends. */
-  stores(): readonly StoreName[] {
-    return this.runtime.engine.stores;
   }
 
   /** Returns the guarantees of the named store, or of the default store. */
@@ -231,14 +210,4 @@ function acquireHandle(
   const checked = checkKey(key, place, SEVERAL_KEYS);
   const resolved = runtime.resolve(options, place, ACQUIRE_OPTION_NAMES);
   return runtime.engine.acquireHandle(runtime.manualCall(checked, resolved, place));
-}
-
-async function inspectKey(
-  runtime: LockRuntime,
-  key: string,
-  options: { readonly store?: string } | undefined,
-  place: string,
-): Promise<LockInspection | undefined> {
-  const checked = checkKey(key, place);
-  return inspect(runtime.engine, runtime.backend(options, place), checked);
 }

@@ -11,14 +11,12 @@ import { detailOf, isLockError, LockErrorCode, LockKeyError } from '../core/erro
 import { keyResolver, NameTemplate, readsRequest, type MethodInfo } from '../core/keys/index.js';
 import { isObject, optionError, requireOptions, rules, show } from '../core/options/index.js';
 import { BodyProbe } from '../nest/decorators/body-probe.js';
-import { decoratedMethod, refuseBareUse } from '../nest/decorators/decorator-checks.js';
-import { injectService, keepIdentity } from '../nest/decorators/distributed-lock.decorator.js';
 import { methodInfo } from '../nest/decorators/lock-key.decorator.js';
-import type { Method } from '../nest/decorators/locked-method.js';
+import { decoratedMethod, keepIdentity, refuseBareUse, type Method } from '../nest/decorators/method-decorator.js';
 import { bindInterceptor, requireScope } from '../nest/interceptors/interceptor-binding.js';
 import { LockScope } from '../nest/interceptors/lock-scope.js';
 import { locksOf } from '../nest/lock-metadata.js';
-import { injectedRef } from '../nest/runtime-ref.js';
+import { injectedRef, injectService } from '../nest/runtime-ref.js';
 import { fingerprintOf } from './fingerprint.js';
 import { payloadOf, readHeaderKey, targetOf, type HeaderKey } from './header-key.js';
 import type { HttpResponse } from './http-internals.js';

@@ -81,8 +81,8 @@ export class InspectorService {
 
   /** The stores, with the default store first. */
   get stores(): readonly StoreName[] {
-    const first = this.locks.options().store;
-    return this.locks.stores().toSorted((a, b) => Number(b.name === first) - Number(a.name === first));
+    const first = this.locks.runtime.defaults.store;
+    return this.locks.runtime.engine.stores.toSorted((a, b) => Number(b.name === first) - Number(a.name === first));
   }
 
   async state(request: StateRequest): Promise<InspectorState> {

@@ -8,6 +8,7 @@ import {
 } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
 import { GracePeriod } from '../core/engine/grace-period.js';
+import { setModuleDistance } from './nest-internals.js';
 
 export interface ShutdownParticipant {
   /** Stops what must stop early, and returns the period in which calls are still served. Must be idempotent. */
@@ -81,7 +82,7 @@ abstract class SentinelModule
     modules: ModulesContainer,
     private readonly distance: number,
   ) {
-    for (const module of modules.values()) if (Object.is(module.metatype, new.target)) module.distance = distance;
+    setModuleDistance(modules, new.target, distance);
   }
 
   async onModuleInit(): Promise<void> {

@@ -1,5 +1,6 @@
 import 'reflect-metadata';
 import type { LockOptions } from '../core/options/index.js';
+import { isSseHandler } from './nest-internals.js';
 
 /** The kind of value that a locked method returns. */
 export type ReturnShape = 'promise' | 'observable' | 'asyncIterable';
@@ -39,5 +40,5 @@ export function locksOf(method: object): readonly LockMetadata[] {
 
 /** Whether the stream of a handler is declared to end only with its client, by `@Sse()` or by the option `endless`. */
 export function isEndless(handler: object): boolean {
-  return Reflect.hasMetadata('__sse__', handler) || locksOf(handler).some(({ endless }) => endless);
+  return isSseHandler(handler) || locksOf(handler).some(({ endless }) => endless);
 }

@@ -1,8 +1,9 @@
-import type { FactoryProvider, InjectionToken } from '@nestjs/common';
+import { Inject, type FactoryProvider, type InjectionToken, type Type } from '@nestjs/common';
 import { DiscoveryService } from '@nestjs/core';
 import { systemClock } from '../core/contract/index.js';
 import { LockOptionsError } from '../core/errors/index.js';
 import { optionError } from '../core/options/index.js';
+import type { LockRuntime } from '../core/runtime/lock-runtime.js';
 
 /** How long a call during start-up waits for the options of its module. If they depend on that call, they never arrive. */
 const OPTIONS_TIMEOUT_MS = 10_000;
@@ -147,4 +148,27 @@ export function forwardService(
       return found ?? runtimeRef?.started(module);
     },
   };
+}
+
+export class LockRuntimeRef extends RuntimeRef<LockRuntime> {
+  protected readonly module = 'LockModule';
+  /** The module's default for the option. */
+  abortOnDisconnect = false;
+}
+
+export const LOCK_RUNTIME = runtimeSlot('LockModule', '{ store }', 'testLocks().options');
+
+/** @throws LockOptionsError unless Nest has injected a real reference into the object */
+export function runtimeRefOf(self: unknown, place: string): LockRuntimeRef {
+  return injectedRef(self, LOCK_RUNTIME, place) as LockRuntimeRef;
+}
+
+const injected = new WeakMap<object, Set<symbol>>();
+
+/** Makes Nest inject a service into a property of the class. Repeated calls for the same property have no effect. */
+export function injectService(target: object, service: Type = LockRuntimeRef, { property } = LOCK_RUNTIME): void {
+  const properties = injected.get(target) ?? new Set();
+  if (properties.has(property)) return;
+  injected.set(target, properties.add(property));
+  Inject(service)(target, property);
 }

@@ -2,6 +2,7 @@ export { leaseDeadline } from '../core/contract/index.js';
 export type {
   AcquireRequest,
   AcquireResult,
+  Clock,
   HolderInfo,
   ListedKey,
   ListRequest,
@@ -13,9 +14,11 @@ export type {
   RecordWatch,
   RenewOutcome,
   RenewRequest,
+  StoreGuarantees,
   StoreHold,
   StoreHolder,
   StoreInspection,
+  Timer,
   TransferRequest,
 } from '../core/contract/index.js';
 export { LockStoreError } from '../core/errors/index.js';

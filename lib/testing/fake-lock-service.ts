@@ -8,8 +8,8 @@ import { IDEMPOTENCY_RUNTIME, IdempotencyRuntime, IdempotencyRuntimeRef } from '
 import { idempotentMethodIn } from '../idempotency/idempotent.decorator.js';
 import { resolveModuleOptions, type LockModuleOptions } from '../lock-module-options.js';
 import { LockService } from '../lock.service.js';
-import { LOCK_RUNTIME, LockRuntimeRef } from '../nest/decorators/locked-method.js';
 import { locksOf } from '../nest/lock-metadata.js';
+import { LOCK_RUNTIME, LockRuntimeRef } from '../nest/runtime-ref.js';
 import { testIdempotency, testLocks } from './test-locks.js';
 
 const CORRECTNESS_GUARANTEES = { reach: 'network', survivesFailover: true } as const;

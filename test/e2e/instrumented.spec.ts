@@ -24,9 +24,9 @@ import {
   LockKey,
   LockModule,
   LockService,
-  type LockModuleExtras,
   OnOneInstance,
   WithoutOverlapping,
+  type LockModuleExtras,
   type LockModuleOptions,
 } from '../../lib/index.js';
 import { LockInspectorModule } from '../../lib/inspector/index.js';
@@ -34,11 +34,11 @@ import { provideIdempotencyStore } from '../../lib/integrations/nestjs-idempoten
 import type { RecordStore } from '../../lib/stores/index.js';
 import { provideLockStore, type NestjsLockStore } from '../../lib/integrations/nestjs-locks/index.js';
 import { openTelemetry } from '../../lib/integrations/opentelemetry/index.js';
-import { memoryRecords, memoryStore } from '../../lib/stores/memory/index.js';
 import { LockHealthIndicator } from '../../lib/integrations/terminus/index.js';
+import { memoryRecords, memoryStore } from '../../lib/stores/memory/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
-import { TelemetrySdk } from '../support/telemetry-sdk.js';
 import { VirtualFleet } from '../support/fakes/virtual-fleet.js';
+import { TelemetrySdk } from '../support/telemetry-sdk.js';
 
 let fleet: VirtualFleet;
 
@@ -204,12 +204,10 @@ describe.each([
   });
 
   it('LockService acquires, inspects and releases locks', async () => {
-    const locks = (await start({}, { instance: 'one', ttl: '20s' })).get(LockService);
+    const locks = (await start({}, { instance: 'one' })).get(LockService);
     const acquired: string[] = [];
     locks.on('acquired', ({ key }) => acquired.push(key));
     expect(locks.instance).toBe('one');
-    expect(locks.options().ttl).toBe(20_000);
-    expect(locks.stores()).toMatchObject([{ name: 'default' }]);
     expect(locks.guarantees()).toEqual(fleet.store.guarantees);
 
     await locks.acquire('a');
@@ -218,7 +216,7 @@ describe.each([
     expect(await locks.list()).toMatchObject([{ key: 'a' }]);
     expect(await locks.forceRelease('a')).toBe(true);
     expect(await locks.withLock('b', () => locks.current()?.key)).toBe('b');
-    expect(await locks.campaign('c', () => locks.leader('c'))).toMatchObject({ holder: 'one' });
+    expect(await locks.campaign('c', () => locks.inspect('c'))).toMatchObject({ holder: 'one' });
     expect(acquired).toEqual(['a', 'b', 'c']);
   });
 

@@ -560,6 +560,25 @@ describe('at start-up', () => {
     expect(runs).toEqual([]);
   });
 
+  it.each(['SCHEDULER_TYPE', 'SCHEDULE_CRON_OPTIONS'])('a scheduler that has renamed %s is refused', async (key) => {
+    const renamed: MethodDecorator = (_target, _name, { value }: PropertyDescriptor) => {
+      Reflect.defineMetadata(`${key}_V2`, Reflect.getMetadata(key, value), value);
+      Reflect.deleteMetadata(key, value);
+    };
+    jest.spyOn(ScheduleExplorer.prototype, 'lookupSchedulers').mockReturnValue();
+    await expect(instance('a', [jobWith(OnOneInstance(), renamed, cron())])).rejects.toThrow(
+      'every instance would run the job. Use a tested version (4 to 12)',
+    );
+  });
+
+  it('a job does not run if cron cannot tell its scheduled time', async () => {
+    const app = await instance('a', []);
+    const tick = { cronTime: { source: EVERY_MINUTE }, lastDate: () => new Date() };
+    const run = app.get(LockService).runJob('report', { tick }, () => runs.push('a'));
+    await expect(run).rejects.toThrow('cannot be read from this version of cron, so the job was not run');
+    expect(runs).toEqual([]);
+  });
+
   it('a test can mock the registry, the explorer or the method', async () => {
     await instance('a', [Report, { provide: SchedulerRegistry, useValue: {} }], {}, []);
     const imports = [ScheduleModule.forRoot(), LockModule.forRoot(locks.options)];

@@ -63,7 +63,7 @@ describe('@LeaderElection', () => {
     const b = await instance(locks, 'b', Feed);
     await elapse(30);
     expect(b.get(Feed).terms).toEqual([]);
-    expect((await b.get(LockService).leader('feed'))?.holder).toBe('a');
+    expect((await b.get(LockService).inspect('feed'))?.holder).toBe('a');
     const start = performance.now();
     await a.close();
     await until(() => b.get(Feed).terms.length === 1);

@@ -431,9 +431,9 @@ describe('LockModule', () => {
     const app = await compile(LockModule.forRoot({ store: memoryStore({ clock }), clock, ttl: '9s' }));
     const locks = app.get(LockService);
     const seen: unknown[] = [];
-    for (const name of ['acquired', 'released', 'renewalFailed', 'lost'] as const)
+    for (const name of ['released', 'renewalFailed', 'lost'] as const)
       locks.on(name, ({ template }) => seen.push([name, template]));
-    locks.on('handedOff', ({ template, handOffs }) => seen.push(['handedOff', template, handOffs]));
+    locks.on('acquired', ({ template, handedOff }) => seen.push(['acquired', template, handedOff]));
     locks.on('renewed', ({ template, remaining }) => seen.push(['renewed', template, Math.round(remaining / 1_000)]));
     const first = await locks.acquire('k', { template: 'first' });
     const second = locks.acquire('k', { template: 'second' });
@@ -443,10 +443,9 @@ describe('LockModule', () => {
     await lock.extend('20s');
     await lock.release();
     expect(seen).toEqual([
-      ['acquired', 'first'],
+      ['acquired', 'first', false],
       ['released', 'first'],
-      ['handedOff', 'second', 1],
-      ['acquired', 'second'],
+      ['acquired', 'second', true],
       ['renewed', 'second', 9],
       ['renewed', 'second', 20],
       ['released', 'second'],

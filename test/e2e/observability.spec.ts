@@ -5,16 +5,10 @@ import { SpanKind, SpanStatusCode, trace } from '@opentelemetry/api';
 import type { NextFunction, Request, Response } from 'express';
 import type { AddressInfo } from 'node:net';
 import { inspect } from 'node:util';
-import {
-  DistributedLock,
-  LockModule,
-  LockService,
-  type Clock,
-  type LockStore,
-  type LockTelemetry,
-} from '../../lib/index.js';
+import { DistributedLock, LockModule, LockService, type LockStore, type LockTelemetry } from '../../lib/index.js';
 import { openTelemetry } from '../../lib/integrations/opentelemetry/index.js';
 import { LOCK_METRICS } from '../../lib/integrations/opentelemetry/lock-metrics.js';
+import type { Clock } from '../../lib/stores/index.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
 import { manualClock } from '../../lib/testing/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
@@ -348,8 +342,6 @@ describe('openTelemetry()', () => {
     })
       .setLogger(silent)
       .compile();
-    await expect(compile).rejects.toThrow(
-      /telemetry is a function, but must be an object with attach\(\), such as the result of openTelemetry\(\)/,
-    );
+    await expect(compile).rejects.toThrow(/telemetry is a function, but must be the result of openTelemetry\(\)/);
   });
 });

@@ -1,4 +1,4 @@
-import { jitter } from '../../utils/backoff.js';
+import { backoff } from '../../utils/backoff.js';
 import { onAbort } from '../../utils/cancellation.js';
 import { WakeSignal } from '../../utils/wake-signal.js';
 import {
@@ -14,12 +14,11 @@ import type { EngineContext } from './engine-context.js';
 import { Lease } from './lease.js';
 import type { LockRequest } from './lock-request.js';
 import { ownerToken } from './owner-token.js';
-import { checkAcquired, inspected } from './reply-validation.js';
+import { checkAcquired, checkedInspect } from './reply-validation.js';
 
 const MIN_POLL_MS = 1;
-const INITIAL_POLL_MS = 50;
-const INITIAL_BACKOFF_MS = 20;
-const MAX_BACKOFF_MS = 500;
+const POLL_BACKOFF = { initial: 50, max: 500 };
+const RETRY_BACKOFF = { initial: 20, max: 500 };
 /** How long a call with `wait: 0` waits for the store's first connection. */
 const SINGLE_ATTEMPT_CONNECT_MS = 1_000;
 /** A store that has not replied for this long counts as unavailable when a wait ends. */
@@ -36,7 +35,7 @@ export interface AcquirerListener {
   onEnded(lease: Lease | undefined): void;
 }
 
-/** An identity in the store. Retries reuse it, to keep its place in the queue and to find a grant whose reply was lost. */
+/** An identity in the store. Retries reuse it, to keep its position in the queue and to find a grant whose reply was lost. */
 interface Owner {
   readonly token: string;
   /** The ttl of all of this owner's requests. It is fixed, so that their order of arrival does not matter. */
@@ -134,7 +133,7 @@ export class Acquirer {
         else granted = requireValid(lease, ttl);
       } catch (cause) {
         this.#report({ kind: 'unreachable', cause });
-        await this.#wakeSignal.sleep(backoff(INITIAL_BACKOFF_MS, failures++));
+        await this.#wakeSignal.sleep(backoff(failures++, RETRY_BACKOFF));
       }
     }
 
@@ -226,7 +225,7 @@ export class Acquirer {
 
   async #inspect(last: QueueStatus): Promise<QueueStatus> {
     try {
-      const holder = await inspected(this.backend.store, this.key);
+      const holder = await checkedInspect(this.backend.store, this.key);
       if (holder === undefined) return last;
       // The holder may be this acquirer, if the reply to its grant was lost. That is not contention.
       const mayBeOwn =
@@ -288,11 +287,7 @@ function requireValid(lease: Lease, ttl: number): Lease {
 }
 
 function pollDelay({ retryIn, holder }: Extract<AcquireResult, { acquired: false }>, refusals: number): number {
-  const delay = Number.isFinite(retryIn) ? (retryIn as number) : backoff(INITIAL_POLL_MS, refusals);
+  const delay = Number.isFinite(retryIn) ? (retryIn as number) : backoff(refusals, POLL_BACKOFF);
   const { remaining = Infinity } = holder ?? {};
   return Math.max(MIN_POLL_MS, Math.min(delay, remaining > 0 ? remaining : Infinity));
-}
-
-function backoff(first: number, attempts: number): number {
-  return jitter(Math.min(first * 2 ** attempts, MAX_BACKOFF_MS));
 }

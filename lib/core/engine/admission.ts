@@ -6,7 +6,7 @@ import type { Backend } from './backend.js';
 import type { Activity } from './grace-period.js';
 import type { LockCall } from './lock-request.js';
 
-interface Candidate extends Queued<Candidate>, Activity {
+interface QueuedCall extends Queued<QueuedCall>, Activity {
   readonly keys: readonly string[];
   admit(): void;
   interrupt(): void;
@@ -18,7 +18,7 @@ interface Candidate extends Queued<Candidate>, Activity {
  * of their keys could deadlock on the connection pool.
  */
 export class Admission {
-  readonly #queue = new Fifo<Candidate>();
+  readonly #queue = new Fifo<QueuedCall>();
   #free: number;
 
   constructor(
@@ -51,12 +51,12 @@ export class Admission {
       const end = (): void => {
         timer?.cancel();
         for (const unsubscribe of subscriptions) unsubscribe?.();
-        this.#queue.remove(candidate);
+        this.#queue.remove(call);
       };
-      const candidate: Candidate = {
+      const call: QueuedCall = {
         keys,
         isRunningWork: false,
-        interrupt: () => candidate.refuse(new LockShutdownError(keys[0])),
+        interrupt: () => call.refuse(new LockShutdownError(keys[0])),
         admit: () => {
           end();
           this.#free -= weight;
@@ -72,13 +72,11 @@ export class Admission {
         },
       };
       const why = `other multi-key calls occupied the connections for ${Math.round(wait)} ms`;
-      const onTimeout = (): void => candidate.refuse(this.#error(keys, why, true));
-      const subscriptions = [signal, callerGone].map(
-        (each) => each && onAbort(each, () => candidate.refuse(each.reason)),
-      );
+      const onTimeout = (): void => call.refuse(this.#error(keys, why, true));
+      const subscriptions = [signal, callerGone].map((each) => each && onAbort(each, () => call.refuse(each.reason)));
       // This timer keeps the process alive, because a caller is waiting on it.
       const timer = wait === Infinity ? undefined : this.clock.after(wait, onTimeout, true);
-      this.#queue.push(candidate);
+      this.#queue.push(call);
       this.#admitNext();
     });
   }

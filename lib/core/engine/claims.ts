@@ -1,14 +1,13 @@
-import { jitter } from '../../utils/backoff.js';
+import { backoff } from '../../utils/backoff.js';
 import { sleep } from '../../utils/clock.js';
 import { EXCLUSIVE, type AcquireRequest, type StoreHold, type Timer } from '../contract/index.js';
 import { isRetryable, LockShutdownError, LockUnavailableError } from '../errors/index.js';
 import type { Backend } from './backend.js';
 import type { EngineContext } from './engine-context.js';
 import { ownerToken } from './owner-token.js';
-import { checkAcquired, inspected } from './reply-validation.js';
+import { checkAcquired, checkedInspect } from './reply-validation.js';
 
-const INITIAL_BACKOFF_MS = 50;
-const MAX_BACKOFF_MS = 1_000;
+const RETRY_BACKOFF = { initial: 50, max: 1_000 };
 
 export interface ClaimRequest {
   readonly key: string;
@@ -58,7 +57,7 @@ export class Claims {
           });
         }
       }
-      await sleep(clock, jitter(Math.min(INITIAL_BACKOFF_MS * 2 ** failures, MAX_BACKOFF_MS)));
+      await sleep(clock, backoff(failures, RETRY_BACKOFF));
     }
     throw new LockShutdownError(key);
   }
@@ -81,7 +80,7 @@ export class Claims {
     }
     // A refusal does not prove that there is a winner: the competitor may have withdrawn, for example after missing a
     // quorum.
-    const winner = await inspected(store, request.key);
+    const winner = await checkedInspect(store, request.key);
     if (winner === undefined || winner.owner === request.owner) {
       throw new Error('it refused a key that no other owner holds');
     }

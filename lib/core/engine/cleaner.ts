@@ -1,9 +1,9 @@
+import { backoff } from '../../utils/backoff.js';
 import { Fifo, type Queued } from '../../utils/fifo.js';
 import { groupBy } from '../../utils/in-chunks.js';
 import type { Clock, LockStore, StoreGuarantees, Timer } from '../contract/index.js';
 
-const INITIAL_BACKOFF_MS = 50;
-const MAX_BACKOFF_MS = 2_000;
+const RETRY_BACKOFF = { initial: 50, max: 2_000 };
 /** An outage can leave thousands of tasks. Sent at once, they would delay live requests when the store returns. */
 const MAX_IN_FLIGHT = 32;
 /** How long a shutdown waits for the clean-up. */
@@ -19,7 +19,7 @@ interface Task extends Queued<Task> {
   readonly key: string;
   readonly owner: string;
   readonly until: number;
-  backoffMs: number;
+  retries: number;
   /** The timer of the next attempt, or of the expiry while the task is in the backlog. */
   timer?: Timer | undefined;
 }
@@ -52,7 +52,7 @@ export class Cleaner {
   abandon(backend: Cleanable, key: string, owner: string, ttl: number, wasGranted = false): void {
     if (this.#closed) return;
     const until = backend.store.guarantees.expiry === 'session' ? Infinity : this.clock.now() + 2 * ttl;
-    const task: Task = { backend, key, owner, until, backoffMs: INITIAL_BACKOFF_MS };
+    const task: Task = { backend, key, owner, until, retries: 0 };
     this.#tasks.add(task);
     this.#submit(task, !wasGranted);
   }
@@ -112,9 +112,9 @@ export class Cleaner {
   }
 
   #retry(task: Task): void {
-    if (this.clock.now() + task.backoffMs >= task.until) this.#tasks.delete(task);
+    const delay = backoff(task.retries++, RETRY_BACKOFF);
+    if (this.clock.now() + delay >= task.until) this.#tasks.delete(task);
     if (!this.#tasks.has(task)) return;
-    task.timer = this.clock.after(task.backoffMs, () => this.#submit(task));
-    task.backoffMs = Math.min(task.backoffMs * 2, MAX_BACKOFF_MS);
+    task.timer = this.clock.after(delay, () => this.#submit(task));
   }
 }

@@ -1,6 +1,6 @@
 import { Fifo } from '../../utils/fifo.js';
 import type { QueueStatus, Timer } from '../contract/index.js';
-import { LockShutdownError } from '../errors/index.js';
+import { isRetryable, LockShutdownError } from '../errors/index.js';
 import { Acquirer, MAX_SILENCE_MS } from './acquirer.js';
 import type { Backend } from './backend.js';
 import type { EngineContext } from './engine-context.js';
@@ -359,13 +359,13 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
   #refusalOnArrival(waiter: Waiter): Refusal | undefined {
     const { request } = waiter;
     if (request.signal?.aborted) return { kind: 'cancelled', reason: request.signal.reason };
-    if (this.waiters - this.#placesInFront(waiter) >= request.maxWaiters) return this.#queueFull(waiter);
+    if (this.waiters - this.#freePermits(waiter) >= request.maxWaiters) return this.#queueFull(waiter);
     if (waiter.isOverdue || (waiter.isSingleAttempt && this.#isTaken(waiter))) return this.#diagnose(waiter);
     return undefined;
   }
 
   /** The number of waiters that `maxWaiters` does not count, because they may be about to become holders. */
-  #placesInFront({ request }: Waiter): number {
+  #freePermits({ request }: Waiter): number {
     if (this.#exclusiveLease !== undefined) return 0;
     // Free permits are of no use behind an exclusive waiter.
     const limit = Math.min(limitOf(request), limitOf(this.#queue.head?.request ?? request));
@@ -442,7 +442,7 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
 
 /** Whether retrying cannot help, as with a wrong password. */
 function isPermanent(status: QueueStatus): boolean {
-  return status.kind === 'unreachable' && (status.cause as { retryable?: boolean } | null)?.retryable === false;
+  return status.kind === 'unreachable' && !isRetryable(status.cause);
 }
 
 function hasMaxWaiters({ request }: Waiter): boolean {

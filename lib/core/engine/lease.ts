@@ -8,7 +8,7 @@ import {
 } from '../contract/index.js';
 import type { Backend } from './backend.js';
 import type { EngineContext } from './engine-context.js';
-import { checkReleased, isTime, renewed } from './reply-validation.js';
+import { checkedRenew, checkReleased, isTime } from './reply-validation.js';
 
 /** The fraction of the ttl that remains at the first renewal attempt. It leaves time for retries. */
 const RENEW_WHEN_LEFT = 2 / 3;
@@ -275,7 +275,7 @@ export class Lease implements Due {
 
 async function sendRenewals({ store }: Backend, requests: readonly RenewRequest[]): Promise<Renewal[]> {
   try {
-    return (await renewed(store, requests)).map((outcome) => ({ outcome }));
+    return (await checkedRenew(store, requests)).map((outcome) => ({ outcome }));
   } catch (cause) {
     return requests.map(() => ({ outcome: 'unknown', cause }));
   }

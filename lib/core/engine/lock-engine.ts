@@ -36,7 +36,7 @@ import { Caller, limitOf, type BodyCall, type LockCall, type LockRequest } from 
 import { guardedTracer, type LockTelemetrySource, type LockTracer, type StoreName } from './lock-telemetry.js';
 import { LockHandle, type Lock, type LockBody } from './lock.js';
 import { ownerToken } from './owner-token.js';
-import { checkReleased, inspected } from './reply-validation.js';
+import { checkedInspect, checkReleased } from './reply-validation.js';
 import { requireTransfer, transfer } from './transfer.js';
 import { KeyBatch, Waiter } from './waiter.js';
 import { Watchdog } from './watchdog.js';
@@ -294,7 +294,7 @@ export class LockEngine implements LockTelemetrySource {
 
   /** @throws LockUnavailableError if the store fails */
   inspect(backend: Backend, key: string): Promise<StoreInspection | undefined> {
-    return callStore(backend, key, () => inspected(backend.store, key));
+    return callStore(backend, key, () => checkedInspect(backend.store, key));
   }
 
   /**

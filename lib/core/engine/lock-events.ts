@@ -32,11 +32,6 @@ export interface LockEvents {
    * emitted first.
    */
   lost: LockEventSubject & { readonly held: number; readonly error: Error; readonly atRelease: boolean };
-  /**
-   * A caller received a lease from another caller in this process, without a request to the store. Emitted before the
-   * receiver's `acquired` event, with the receiver's template.
-   */
-  handedOff: LockEventSubject & { readonly handOffs: number };
   /** A lease was renewed, automatically or by `extend()`. `remaining` is its new time to expiry. */
   renewed: LockEventSubject & { readonly remaining: number };
   /** The store did not confirm a renewal. It is retried until the lease expires. */
@@ -96,7 +91,6 @@ export const LOCK_EVENT_NAMES: readonly LockEventName[] = [
   'nestedWait',
   'released',
   'lost',
-  'handedOff',
   'renewed',
   'renewalFailed',
   'leaked',

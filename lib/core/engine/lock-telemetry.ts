@@ -1,10 +1,13 @@
 import type { LockEventListener, LockEventName } from './lock-events.js';
 
-/** A telemetry integration for the module's `telemetry` option, such as the result of `openTelemetry()`. */
+/** The value of the module's `telemetry` option. Create it with `openTelemetry()`. */
 export interface LockTelemetry {
+  readonly integration: 'opentelemetry';
   /**
    * Subscribes to the module's locks. Called once, before the stores are opened. An error from this method fails the
    * start-up; errors from its listeners and its tracer are only logged.
+   *
+   * @internal
    */
   attach(source: LockTelemetrySource): void | Promise<void>;
 }

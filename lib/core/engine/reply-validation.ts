@@ -26,7 +26,7 @@ export function checkAcquired(
 }
 
 /** Renews leases and returns one outcome per request, or an empty array if the store has no `renew()`. */
-export async function renewed(store: LockStore, requests: readonly RenewRequest[]): Promise<RenewOutcome[]> {
+export async function checkedRenew(store: LockStore, requests: readonly RenewRequest[]): Promise<RenewOutcome[]> {
   if (store.renew === undefined) return [];
   const outcomes: unknown = await store.renew(requests);
   if (Array.isArray(outcomes) && outcomes.length === requests.length) {
@@ -41,13 +41,13 @@ export function checkReleased(store: LockStore, method: 'release()' | 'forceRele
   throw notUnderstood(store, method, reply);
 }
 
-export async function transferred(store: LockStore, request: TransferRequest): Promise<StoreHold | undefined> {
+export async function checkedTransfer(store: LockStore, request: TransferRequest): Promise<StoreHold | undefined> {
   const hold = await store.transfer?.(request);
   if (hold === undefined || isHold(hold, request, store)) return hold;
   throw notUnderstood(store, 'transfer()', hold);
 }
 
-export async function inspected(store: LockStore, key: string): Promise<StoreInspection | undefined> {
+export async function checkedInspect(store: LockStore, key: string): Promise<StoreInspection | undefined> {
   const found: unknown = await store.inspect(key);
   if (found === undefined || (typeof found === 'object' && found !== null)) return found;
   throw notUnderstood(store, 'inspect()', found);

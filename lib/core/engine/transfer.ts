@@ -3,7 +3,7 @@ import type { StoreHold, TransferRequest } from '../contract/index.js';
 import { LockLostError, LockOptionsError, LockUnavailableError } from '../errors/index.js';
 import type { Backend } from './backend.js';
 import type { EngineContext } from './engine-context.js';
-import { transferred } from './reply-validation.js';
+import { checkedTransfer } from './reply-validation.js';
 
 /** A lock that no process holds: its store, its keys, and the secrets that resume them. */
 export interface DetachedLock {
@@ -71,7 +71,7 @@ export async function transfer(
   let failure: Error;
   try {
     if (!backend.isOpen) await backend.open();
-    const hold = await transferred(backend.store, { key, from, owner, label, ttl });
+    const hold = await checkedTransfer(backend.store, { key, from, owner, label, ttl });
     if (hold !== undefined) return hold;
     failure = new LockLostError(key, 'it has expired, was released, or was already resumed');
   } catch (cause) {

@@ -152,7 +152,6 @@ export class Waiter implements Queued<Waiter>, Activity {
     this.#hold = hold;
     this.caller.acquiredKeys += 1;
     hold.trace = this.#trace?.granted(handedOff);
-    if (handedOff) this.caller.emit('handedOff', () => ({ ...this.#about, handOffs }));
     this.caller.emit('acquired', () => ({ ...this.#about, waited: acquiredAt - this.enqueuedAt, handedOff }));
     this.#resolve(hold);
   }
@@ -247,7 +246,7 @@ export class Waiter implements Queued<Waiter>, Activity {
  * The waiters of one call for consecutive keys, which are requested together so that free keys take one round trip.
  *
  * As soon as one key is blocked, the call gives up all later keys. It therefore holds keys out of order only until the store
- * replies, so calls cannot deadlock. It keeps its place in the queue of the first blocked key, so it cannot starve either.
+ * replies, so calls cannot deadlock. It keeps its position in the queue of the first blocked key, so it cannot starve either.
  */
 export class KeyBatch {
   /** In the order of their keys. A waiter that is withdrawn is removed. */

@@ -1,7 +1,8 @@
 import 'reflect-metadata';
 import { checkKey, checkText, NameTemplate } from '../keys/index.js';
 import { optionError, readOptions, rules, type Duration, type RulesFor } from '../options/index.js';
-import { cronTick, tickAt, type CronJobLike, type Tick } from './tick.js';
+import type { CronJobLike } from './cron-internals.js';
+import { cronTick, tickAt, type Tick } from './tick.js';
 
 /** Options common to both job decorators. On a method that has both, they can be set on either one. */
 export interface JobOptions {

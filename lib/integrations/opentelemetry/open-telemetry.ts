@@ -54,6 +54,7 @@ export function openTelemetry(options: OpenTelemetryOptions = {}): LockTelemetry
   const shape = { place: 'openTelemetry()', example: '{ spans: false }' };
   const { spans, metrics, tracerProvider, meterProvider } = readOptions(shape, RULES, options);
   return {
+    integration: 'opentelemetry',
     attach: async (source: LockTelemetrySource) => {
       const api = await loadApi();
       const describe = describeLocks(source);

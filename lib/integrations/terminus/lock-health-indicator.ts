@@ -66,7 +66,7 @@ export class LockHealthIndicator {
     const { stores, timeout } = this.resolve(options);
     const result = (health: LockHealth) => ({ [key]: health }) as Record<Key, LockHealth>;
     // With locking disabled, the module does not open its stores.
-    if (!this.locks.options().enabled) return result({ status: 'up', stores: {}, enabled: false });
+    if (!this.locks.runtime.defaults.enabled) return result({ status: 'up', stores: {}, enabled: false });
     const found = await Promise.all(
       stores.map(async (store) => [store.name, await this.check(store, timeout)] as const),
     );
@@ -79,7 +79,7 @@ export class LockHealthIndicator {
 
   private resolve(options: LockHealthOptions): { stores: readonly StoreName[]; timeout: number } {
     const { store, timeout } = readOptions(SHAPE, RULES, options);
-    const all = this.locks.stores();
+    const all = this.locks.runtime.engine.stores;
     const stores = store === undefined ? all : all.filter(({ name }) => name === store);
     if (stores.length > 0) return { stores, timeout };
     const known = all.map(({ name }) => `"${name}"`).join(', ');

@@ -1,35 +1,26 @@
-import 'reflect-metadata';
-import { Inject, Logger, type ExecutionContext, type Type } from '@nestjs/common';
-import { isObservable, type Observable } from 'rxjs';
+import { Logger, type ExecutionContext } from '@nestjs/common';
+import type { Observable } from 'rxjs';
 import { LockOptionsError } from '../../core/errors/index.js';
-import {
-  keepParameters,
-  keyResolver,
-  literalKeyWarnings,
-  readsRequest,
-  type KeySource,
-} from '../../core/keys/index.js';
+import { keyResolver, literalKeyWarnings, readsRequest, type KeySource } from '../../core/keys/index.js';
 import {
   checkTemplates,
   durationUnitWarnings,
+  lockRulesExcept,
+  readOptions,
+  rules,
   show,
   type ContendedInfo,
   type LockOptions,
+  type RulesFor,
 } from '../../core/options/index.js';
 import { bindInterceptor, requireScope } from '../interceptors/interceptor-binding.js';
 import { LockScope } from '../interceptors/lock-scope.js';
 import { addLockMetadata, type ReturnShape } from '../lock-metadata.js';
+import { injectService } from '../runtime-ref.js';
 import { BodyProbe } from './body-probe.js';
-import { checkDecoratorOptions, decoratedMethod, refuseBareUse } from './decorator-checks.js';
 import { methodInfo } from './lock-key.decorator.js';
-import {
-  LOCK_RUNTIME,
-  lockedAsyncIterable,
-  lockedObservable,
-  lockedPromise,
-  LockRuntimeRef,
-  type Method,
-} from './locked-method.js';
+import { lockedAsyncIterable, lockedObservable, lockedPromise } from './locked-method.js';
+import { decoratedMethod, keepIdentity, refuseBareUse, returnShape, type Method } from './method-decorator.js';
 
 /** The first argument of a decorated method's `onContended` function. */
 export interface ContendedCall extends ContendedInfo {
@@ -65,7 +56,7 @@ export interface DistributedLockOptions<
    * `emitDecoratorMetadata`. Set it if the method returns an Observable that its signature does not declare, or returns
    * an async iterable without being an async generator. With `'promise'`, any result is returned as it is, after the release.
    */
-  readonly returns?: ReturnShape;
+  readonly returns?: 'promise' | 'observable' | 'asyncIterable';
   /**
    * Whether the returned Observable is a feed that ends only when its subscriber leaves. It then releases the lock as soon as that happens.
    * Otherwise, the lock is held until the work in flight has ended. Default: `true` for a handler with `@Sse()`, otherwise `false`.
@@ -105,6 +96,14 @@ export type LockedMethodDecorator<A extends readonly unknown[], C = 'throw'> = <
   descriptor: TypedPropertyDescriptor<M> &
     (Parameters<M> extends StartingWith<A> ? ([C] extends ['skip'] ? Skippable<M> : unknown) : never),
 ) => void;
+
+const RULES = {
+  ...lockRulesExcept('signal'),
+  condition: rules.optional(rules.func("a function of the method's arguments")),
+  returns: rules.optional(rules.oneOf('promise', 'observable', 'asyncIterable')),
+  endless: rules.optional(rules.bool),
+  abortOnDisconnect: rules.optional(rules.bool),
+} satisfies RulesFor<DistributedLockOptions>;
 
 const logger = new Logger('DistributedLock');
 const LOCKED = { promise: lockedPromise, observable: lockedObservable, asyncIterable: lockedAsyncIterable } as const;
@@ -149,6 +148,7 @@ function lockedBy(key: KeySource, options: object) {
     const use = `@DistributedLock(${typeof key === 'function' ? '…' : show(key)})`;
     const method = decoratedMethod(use, target, name, descriptor);
     const place = `${use} on ${target.constructor.name}.${String(name)}`;
+    readOptions({ place, example: "{ wait: '5s' }" }, RULES, options);
     const {
       condition,
       returns,
@@ -156,7 +156,7 @@ function lockedBy(key: KeySource, options: object) {
       abortOnDisconnect,
       onContended,
       ...rest
-    } = checkDecoratorOptions(options, place);
+    } = options as DistributedLockOptions;
     const info = methodInfo(target, name, method, place);
     const keysOf = keyResolver(key, info);
     const given = {
@@ -203,52 +203,4 @@ function refuseAsync(method: Method, shape: ReturnShape, place: string): void {
   throw new LockOptionsError(
     `${place}: returns is '${shape}', but the method is async and returns a promise. Remove async or the returns option.`,
   );
-}
-
-/**
- * Returns the declared return shape of a method.
- *
- * @throws LockOptionsError for a synchronous generator
- */
-export function returnShape(target: object, name: string | symbol, method: Method, place: string): ReturnShape {
-  const kind = Object.prototype.toString.call(method);
-  if (kind === '[object AsyncGeneratorFunction]') return 'asyncIterable';
-  if (kind === '[object GeneratorFunction]') {
-    throw new LockOptionsError(`${place}: a synchronous generator cannot wait for a lock. Make it an async generator.`);
-  }
-  const declared = Reflect.getMetadata('design:returntype', target, name) as { prototype?: unknown } | undefined;
-  return isObservable(declared?.prototype) ? 'observable' : 'promise';
-}
-
-const wrappedMethods = new WeakMap<object, Method>();
-
-/** Returns a method and the functions that this package's decorators wrapped inside it, outermost first. */
-export function layersOf(method: object): object[] {
-  const inner = wrappedMethods.get(method);
-  return inner ? [method, ...layersOf(inner)] : [method];
-}
-
-/** Copies a method's properties and metadata to its wrapper, so that the order of decorators does not matter. */
-export function keepIdentity(locked: Method, method: Method): Method {
-  keepParameters(locked, method);
-  wrappedMethods.set(locked, method);
-  // Besides the name and the length, these are the marks of other decorators: Sentry would wrap an unmarked method again.
-  for (const property of Reflect.ownKeys(method)) {
-    if (property === 'prototype' || property === 'arguments' || property === 'caller') continue;
-    Object.defineProperty(locked, property, Object.getOwnPropertyDescriptor(method, property) as PropertyDescriptor);
-  }
-  for (const key of Reflect.getOwnMetadataKeys(method) as unknown[]) {
-    Reflect.defineMetadata(key, Reflect.getOwnMetadata(key, method), locked);
-  }
-  return locked;
-}
-
-const injected = new WeakMap<object, Set<symbol>>();
-
-/** Makes Nest inject a service into a property of the class. Repeated calls for the same property have no effect. */
-export function injectService(target: object, service: Type = LockRuntimeRef, { property } = LOCK_RUNTIME): void {
-  const properties = injected.get(target) ?? new Set();
-  if (properties.has(property)) return;
-  injected.set(target, properties.add(property));
-  Inject(service)(target, property);
 }

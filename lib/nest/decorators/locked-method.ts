@@ -1,20 +1,18 @@
 import { AsyncResource } from 'node:async_hooks';
-import { types } from 'node:util';
 import type { ExecutionContext } from '@nestjs/common';
 import { isObservable, Observable, takeWhile } from 'rxjs';
 import type { ResolveKeys } from '../../core/keys/index.js';
 import { optionError, show, type ContendedInfo, type LockOptions } from '../../core/options/index.js';
 import type { LockRuntime } from '../../core/runtime/lock-runtime.js';
 import { LockScope } from '../interceptors/lock-scope.js';
-import { isEndless, type ReturnShape } from '../lock-metadata.js';
-import { injectedRef, RuntimeRef, runtimeSlot } from '../runtime-ref.js';
+import { isEndless } from '../lock-metadata.js';
+import { runtimeRefOf } from '../runtime-ref.js';
 import type { BodyProbe } from './body-probe.js';
 import type { ContendedCall } from './distributed-lock.decorator.js';
-
-export type Method = (this: unknown, ...args: never[]) => unknown;
+import { streamShapeOf, type Method } from './method-decorator.js';
 
 /** One use of `@DistributedLock` on a method. */
-export interface LockedMethod {
+interface LockedMethod {
   readonly id: symbol;
   readonly place: string;
   readonly method: Method;
@@ -31,25 +29,17 @@ export interface LockedMethod {
 }
 
 /** One call of a locked method, with its keys resolved. */
-export interface LockedCall {
+interface LockedCall {
   /** The handler's scope, if this call is the handler itself. The lock is then held until that scope releases it. */
   readonly scope: LockScope | undefined;
   /** @param unsubscribed aborts when the caller no longer awaits the result. A handler's scope reports that by itself */
   withLock(body: () => unknown, unsubscribed?: AbortSignal): Promise<unknown>;
 }
 
-export class LockRuntimeRef extends RuntimeRef<LockRuntime> {
-  protected readonly module = 'LockModule';
-  /** The module's default for the option. */
-  abortOnDisconnect = false;
-}
-
-export const LOCK_RUNTIME = runtimeSlot('LockModule', '{ store }', 'testLocks().options');
-
 const currentRequest = (): unknown => LockScope.current()?.request();
 
 /** Resolves the keys of a call. Returns `undefined` if `condition` exempts the call from locking. */
-export function lockedCall(locked: LockedMethod, self: unknown, args: readonly never[]): LockedCall | undefined {
+function lockedCall(locked: LockedMethod, self: unknown, args: readonly never[]): LockedCall | undefined {
   const { id, place, condition, keysOf, probe } = locked;
   probe.withhold();
   const ref = runtimeRefOf(self, place);
@@ -59,7 +49,7 @@ export function lockedCall(locked: LockedMethod, self: unknown, args: readonly n
 
   const keys = keysOf({ self, args, request: currentRequest });
   const current = LockScope.current();
-  const scope = current?.claim(id) ? current : undefined;
+  const scope = current?.register(id) ? current : undefined;
   return {
     scope,
     async withLock(body, unsubscribed) {
@@ -75,16 +65,11 @@ export function lockedCall(locked: LockedMethod, self: unknown, args: readonly n
           endless: locked.endless || (scope !== undefined && lastsWithClient(context)),
         });
       } catch (error) {
-        scope?.unclaim(id);
+        scope?.unregister(id);
         throw error;
       }
     },
   };
-}
-
-/** @throws LockOptionsError unless Nest has injected a real reference into the object */
-export function runtimeRefOf(self: unknown, place: string): LockRuntimeRef {
-  return injectedRef(self, LOCK_RUNTIME, place) as LockRuntimeRef;
 }
 
 /** Returns the method's options, with the execution context and the arguments bound to an `onContended` function. */
@@ -132,15 +117,6 @@ function bindStream(result: unknown): unknown {
       }),
     );
   });
-}
-
-/**
- * Returns the kind of stream that a result is, if its code runs only when the caller consumes it. Any other object is a value, even if it
- * has a `subscribe()` method or can be iterated, like a `Readable`.
- */
-export function streamShapeOf(result: unknown): Exclude<ReturnShape, 'promise'> | undefined {
-  if (isObservable(result)) return 'observable';
-  return types.isGeneratorObject(result) && Symbol.asyncIterator in result ? 'asyncIterable' : undefined;
 }
 
 /** Returns the result, or throws if it is a stream, which would run after the lock has been released. */

@@ -2,11 +2,11 @@ import { Inject, Logger, Module, type OnModuleInit } from '@nestjs/common';
 import { ApplicationConfig, DiscoveryModule, DiscoveryService, MetadataScanner } from '@nestjs/core';
 import {
   encloseInterceptors,
-  interceptorsOf,
   isBoundByApplication,
   unmetScopeRequirement,
 } from '../interceptors/interceptor-binding.js';
 import { restoreLockMetadata } from '../lock-metadata.js';
+import { interceptorsOf } from '../nest-internals.js';
 import { decoratedClasses } from './decorated-classes.js';
 
 const logger = new Logger('LockModule');

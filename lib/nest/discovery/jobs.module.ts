@@ -3,9 +3,10 @@ import { DiscoveryModule, DiscoveryService, MetadataScanner } from '@nestjs/core
 import { LockOptionsError } from '../../core/errors/index.js';
 import type { Job } from '../../core/jobs/job.js';
 import { optionError } from '../../core/options/index.js';
-import { runtimeRefOf } from '../decorators/locked-method.js';
-import { interceptScheduler, isScheduled, tickOwner, type ScheduledJob } from '../jobs/scheduler.js';
+import { isScheduled } from '../jobs/schedule-internals.js';
+import { interceptScheduler, tickOwner, type ScheduledJob } from '../jobs/scheduler.js';
 import { LockLifecycleModule, Startup, type StartupParticipant } from '../lifecycle.module.js';
+import { runtimeRefOf } from '../runtime-ref.js';
 import { decoratedClasses, type DecoratedClass, type Registration } from './decorated-classes.js';
 
 const logger = new Logger('LockModule');
@@ -110,7 +111,7 @@ export class JobRegistry implements StartupParticipant, OnApplicationBootstrap {
     throw optionError(
       place,
       'the calls of this version of @nestjs/schedule cannot be identified, so every instance would run the job. ' +
-        'Use a version from 3 to 12, or LockService.runJob()',
+        'Use a tested version (4 to 12), or LockService.runJob()',
     );
   }
 

@@ -2,7 +2,7 @@ import { Inject, Injectable, Logger, type OnModuleInit } from '@nestjs/common';
 import { DiscoveryService, MetadataScanner } from '@nestjs/core';
 import type { ResolvedLockOptions } from '../../core/options/index.js';
 import { LockRuntime } from '../../core/runtime/lock-runtime.js';
-import { isScheduled } from '../jobs/scheduler.js';
+import { isScheduled } from '../jobs/schedule-internals.js';
 import { locksOf, type LockMetadata } from '../lock-metadata.js';
 import { decoratedClasses, type DecoratedClass } from './decorated-classes.js';
 

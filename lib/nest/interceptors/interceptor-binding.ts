@@ -3,21 +3,11 @@ import 'reflect-metadata';
 import { UseInterceptors, type CallHandler, type ExecutionContext } from '@nestjs/common';
 import type { Observable } from 'rxjs';
 import { locksOf } from '../lock-metadata.js';
+import { interceptorsOf, isHandler, setInterceptors } from '../nest-internals.js';
 import { LockScope } from './lock-scope.js';
 import { LockInterceptor } from './lock.interceptor.js';
 
-/** The metadata that `@UseInterceptors()` writes. */
-const INTERCEPTORS = '__interceptors__';
 const REQUIRES_SCOPE = Symbol.for('nestjs-distributed-lock:requires-scope');
-
-/** The metadata by which Nest recognizes routes, message handlers, gateway handlers and resolvers. */
-const HANDLER_METADATA = [
-  'path',
-  'microservices:pattern',
-  'websockets:message_mapping',
-  'graphql:resolver_type',
-  'graphql:resolve_property',
-];
 
 /** The interceptor that a decorator binds. Each position has an instance of its own, by which a scope recognizes a retry. */
 class MethodInterceptor extends LockInterceptor {}
@@ -30,11 +20,6 @@ class ClassInterceptor extends MethodInterceptor {
 }
 
 const isBoundByDecorator = (interceptor: unknown): boolean => interceptor instanceof MethodInterceptor;
-
-/** Returns the interceptors of a class or a method. */
-export function interceptorsOf(target: object): unknown[] {
-  return (Reflect.getMetadata(INTERCEPTORS, target) ?? []) as unknown[];
-}
 
 /** Whether an interceptor is a `LockInterceptor` that no decorator of this package has bound. */
 export function isBoundByApplication(interceptor: unknown): boolean {
@@ -66,13 +51,12 @@ export function encloseInterceptors(type: object, methods: readonly object[]): v
   const interleaved = (target: object, Ours: typeof MethodInterceptor): unknown[] =>
     interceptorsOf(target).flatMap((each) => (isBoundByDecorator(each) ? [] : [new Ours(), each]));
   for (const method of locked)
-    Reflect.defineMetadata(INTERCEPTORS, [...interleaved(method, MethodInterceptor), new MethodInterceptor()], method);
-  if (interceptorsOf(type).length > 0) Reflect.defineMetadata(INTERCEPTORS, interleaved(type, ClassInterceptor), type);
+    setInterceptors(method, [...interleaved(method, MethodInterceptor), new MethodInterceptor()]);
+  if (interceptorsOf(type).length > 0) setInterceptors(type, interleaved(type, ClassInterceptor));
 }
 
 /** Returns the location of a method that requires a scope but does not open one, because it is not a handler. */
 export function unmetScopeRequirement(prototype: object, name: string, method: object): string | undefined {
-  const opensScope =
-    interceptorsOf(method).some(isBoundByDecorator) && HANDLER_METADATA.some((key) => Reflect.hasMetadata(key, method));
+  const opensScope = interceptorsOf(method).some(isBoundByDecorator) && isHandler(method);
   return opensScope ? undefined : (Reflect.getMetadata(REQUIRES_SCOPE, prototype, name) as string | undefined);
 }

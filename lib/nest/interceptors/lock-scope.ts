@@ -56,7 +56,7 @@ export class LockScope implements Cancellation, Due {
   /** Whether the subscriber of this scope, or of an outer one, has unsubscribed. */
   #isAbandoned = false;
   #hasWork = false;
-  #claimed: symbol[] | undefined;
+  #locks: symbol[] | undefined;
   #releases: Release[] | undefined;
   #reason: HttpException | undefined;
   /** The abort callbacks of calls that are waiting for one of the handler's locks. */
@@ -130,23 +130,23 @@ export class LockScope implements Cancellation, Due {
   }
 
   /**
-   * Claims a lock for this scope, which then holds it until it closes. Succeeds only for Nest's call of the handler itself.
+   * Registers a lock with this scope, which then holds it until it closes. Succeeds only for Nest's call of the handler itself.
    *
    * @throws the abort reason if an interceptor is still waiting for the handler of an abandoned request. Nothing would report
    *   the end of its work, so the lock could not cover it
    */
-  claim(lock: symbol): boolean {
+  register(lock: symbol): boolean {
     if (this.#isClosed && !this.#isAbandoned) return false;
-    if (this.#claimed?.includes(lock) || !locksOf(this.#handler).some(({ id }) => id === lock)) return false;
+    if (this.#locks?.includes(lock) || !locksOf(this.#handler).some(({ id }) => id === lock)) return false;
     if (this.#isAbandoned && !this.#isClosed && !this.#hasWork) throw this.reason;
-    (this.#claimed ??= []).push(lock);
+    (this.#locks ??= []).push(lock);
     this.#noteWork();
     return true;
   }
 
-  /** Lets the next call claim a lock whose call has failed, because another decorator may retry it. */
-  unclaim(lock: symbol): void {
-    this.#claimed = this.#claimed?.filter((id) => id !== lock);
+  /** Lets the next call register a lock whose call has failed, because another decorator may retry it. */
+  unregister(lock: symbol): void {
+    this.#locks = this.#locks?.filter((id) => id !== lock);
   }
 
   /** Takes over the release of one of the handler's locks. */

@@ -1,10 +1,10 @@
+// What `LockInterceptor` needs to know about each of Nest's transports.
 import { ServerResponse } from 'node:http';
 import { Http2ServerResponse } from 'node:http2';
 import { Logger, type ExecutionContext } from '@nestjs/common';
 import type { LockException } from '../../core/errors/index.js';
 import { SharedListener } from '../../utils/shared-listener.js';
-
-// What `LockInterceptor` needs to know about each of Nest's transports.
+import { isEventHandler } from '../nest-internals.js';
 
 const logger = new Logger('LockInterceptor');
 
@@ -30,7 +30,7 @@ export async function exceptionFor(context: ExecutionContext, exception: LockExc
   if (response?.headersSent === false && exception.retryAfter !== undefined)
     response.setHeader('Retry-After', String(exception.retryAfter));
 
-  if (isEventHandler(context)) {
+  if (context.getType() === 'rpc' && isEventHandler(context.getHandler())) {
     // No client receives the error of an event, and Nest does not log an HttpException.
     logger.error(exception);
     return exception;
@@ -52,14 +52,6 @@ async function exceptionClassOf(transport: string): Promise<(new (error: object)
     // Other libraries use these types without the packages.
   }
   return undefined;
-}
-
-/** Whether the call is for a handler with `@EventPattern()`. */
-function isEventHandler(context: ExecutionContext): boolean {
-  const EVENT = 2;
-  return (
-    context.getType() === 'rpc' && Reflect.getMetadata('microservices:handler_type', context.getHandler()) === EVENT
-  );
 }
 
 /** Whether the transport sends each value of a stream. HTTP and GraphQL wait for the last one. */

@@ -1,9 +1,15 @@
 import { Job, type JobKind, type OnOneInstanceOptions, type WithoutOverlappingOptions } from '../../core/jobs/job.js';
 import { optionError } from '../../core/options/index.js';
 import { BodyProbe } from '../decorators/body-probe.js';
-import { decoratedMethod, refuseBareUse } from '../decorators/decorator-checks.js';
-import { injectService, keepIdentity, returnShape } from '../decorators/distributed-lock.decorator.js';
-import { runtimeRefOf, streamShapeOf, type Method } from '../decorators/locked-method.js';
+import {
+  decoratedMethod,
+  keepIdentity,
+  refuseBareUse,
+  returnShape,
+  streamShapeOf,
+  type Method,
+} from '../decorators/method-decorator.js';
+import { injectService, runtimeRefOf } from '../runtime-ref.js';
 import { takeScheduledTime } from './scheduler.js';
 
 /**

@@ -9,8 +9,8 @@ import {
   IdempotencyRuntimeRef,
 } from '../../../lib/idempotency/idempotency-runtime.js';
 import { LockService } from '../../../lib/lock.service.js';
-import { LOCK_RUNTIME, LockRuntimeRef } from '../../../lib/nest/decorators/locked-method.js';
 import { Candidate, type Participant } from '../../../lib/nest/leaders/leader-elections.js';
+import { LOCK_RUNTIME, LockRuntimeRef } from '../../../lib/nest/runtime-ref.js';
 import type { Environment } from '../environment.js';
 import type { Host } from './host.js';
 import { StoreClient } from './store.client.js';

@@ -1,6 +1,6 @@
 import { AsyncResource } from 'node:async_hooks';
-import type { Clock, LockService, LockStore } from '../../../lib/index.js';
-import type { StoreHold } from '../../../lib/stores/index.js';
+import type { LockService, LockStore } from '../../../lib/index.js';
+import type { Clock, StoreHold } from '../../../lib/stores/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { fakeLockService, manualClock } from '../../../lib/testing/index.js';
 

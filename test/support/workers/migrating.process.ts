@@ -10,7 +10,7 @@ import { redlockStore } from 'nestjs-distributed-lock/redlock';
 import { withTestLocks } from 'nestjs-distributed-lock/testing';
 import { createRequire } from 'node:module';
 import { resolve } from 'node:path';
-import { LOCK_RUNTIME } from '../../../lib/nest/decorators/locked-method.js';
+import { LOCK_RUNTIME } from '../../../lib/nest/runtime-ref.js';
 import { examples, pages, runnable, type Example } from '../documentation.js';
 
 /* eslint-disable @typescript-eslint/no-explicit-any -- Half of these packages have no types, or types of another Nest. */

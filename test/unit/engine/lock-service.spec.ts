@@ -193,10 +193,9 @@ describe('a lost lock', () => {
 
 describe('options', () => {
   it("merges each option with the module's defaults independently", () => {
-    const defaults = { ...DEFAULT_LOCK_OPTIONS, store: 'default' };
-    expect(locks.options()).toEqual(defaults);
-    expect(locks.options({ ttl: '5s' })).toEqual({ ...defaults, ttl: 5000 });
-    expect(locks.options({ renew: false })).toEqual({ ...defaults, renew: false });
+    const { runtime } = locks;
+    expect(runtime.resolve({ ttl: '5s' }, 'test')).toEqual({ ...DEFAULT_LOCK_OPTIONS, store: 'default', ttl: 5000 });
+    expect(runtime.resolve({ renew: false }, 'test')).toEqual({ ...runtime.defaults, renew: false });
   });
 });
 

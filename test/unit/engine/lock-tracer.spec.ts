@@ -1,8 +1,9 @@
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { LockEngine } from '../../../lib/core/engine/lock-engine.js';
+import type { HoldTrace, LockTracer } from '../../../lib/core/engine/lock-telemetry.js';
 import { DEFAULT_LOCK_OPTIONS } from '../../../lib/core/options/index.js';
 import { LockRuntime } from '../../../lib/core/runtime/lock-runtime.js';
-import { LockService, type HoldTrace, type LockStore, type LockTracer } from '../../../lib/index.js';
+import { LockService, type LockStore } from '../../../lib/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 
 let store: LockStore;

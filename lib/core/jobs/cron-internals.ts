@@ -1,0 +1,68 @@
+// `CronJob` does not report for which time it has fired. Its `cronTime` can compute that, with members that are typed but not documented.
+import { hasMethod, optionError } from '../options/index.js';
+
+/** A `CronJob` of the `cron` package, which `@nestjs/schedule` uses. */
+export interface CronJobLike {
+  readonly cronTime: object;
+  lastDate(): Date | null | undefined;
+}
+
+/** Luxon's `DateTime`. */
+interface ZonedTime {
+  toMillis(): number;
+  plus(ms: number): ZonedTime;
+}
+
+interface CronTime {
+  readonly source: string | ZonedTime;
+  sendAt(): ZonedTime;
+  getNextDateFrom(start: ZonedTime): ZonedTime;
+}
+
+const CRON_RESOLUTION_MS = 1_000;
+
+/**
+ * Returns the last scheduled time at or before `now`, in ms since the epoch. `cron` can fire late, but not early: it checks the wall clock
+ * and sets its timer again.
+ *
+ * @throws LockOptionsError for a version of `cron` that lacks the members
+ */
+export function previousCronTime(job: Pick<CronJobLike, 'cronTime'>, now: number): number {
+  const schedule = scheduleOf(job);
+  if (schedule === undefined) {
+    throw optionError(
+      'CronJob',
+      'the scheduled time cannot be read from this version of cron, so the job was not run. Use a tested version (3 or 4), or pass a Date to LockService.runJob()',
+    );
+  }
+  if (typeof schedule.source !== 'string') return schedule.source.toMillis();
+  // Times derived from `upcoming` keep the job's time zone or UTC offset.
+  const upcoming = schedule.sendAt();
+  const nextAfter = (time: number): number =>
+    schedule.getNextDateFrom(upcoming.plus(time - upcoming.toMillis())).toMillis();
+
+  // `cron` only searches forward, so this steps back until it passes a scheduled time.
+  let lookBack = CRON_RESOLUTION_MS;
+  while (nextAfter(now - lookBack) > now) lookBack *= 2;
+  let last = nextAfter(now - lookBack);
+  for (let next = nextAfter(last); last < next && next <= now; next = nextAfter(last)) last = next;
+  return last;
+}
+
+/**
+ * Returns the next scheduled time of a running job, in ms since the epoch, if it is known. `job.nextDate()` would throw for a single
+ * date that has just passed.
+ */
+export function nextCronTime(job: Pick<CronJobLike, 'cronTime'>): number | undefined {
+  const schedule = scheduleOf(job);
+  return (typeof schedule?.source === 'string' ? schedule.sendAt() : schedule?.source)?.toMillis();
+}
+
+function scheduleOf({ cronTime }: Pick<CronJobLike, 'cronTime'>): CronTime | undefined {
+  const { source } = Object(cronTime) as Partial<CronTime>;
+  const isUnderstood =
+    typeof source === 'string'
+      ? hasMethod(cronTime, 'sendAt') && hasMethod(cronTime, 'getNextDateFrom')
+      : hasMethod(source, 'toMillis');
+  return isUnderstood ? (cronTime as CronTime) : undefined;
+}

@@ -1,0 +1,97 @@
+// What the method decorators for locks, jobs and idempotency have in common.
+import 'reflect-metadata';
+import { types } from 'node:util';
+import { isObservable } from 'rxjs';
+import { LockOptionsError } from '../../core/errors/index.js';
+import { keepParameters } from '../../core/keys/index.js';
+import type { ReturnShape } from '../lock-metadata.js';
+
+export type Method = (this: unknown, ...args: never[]) => unknown;
+
+/**
+ * Rejects a decorator written without parentheses. It would receive the class prototype as its first argument, and do
+ * nothing.
+ */
+export function refuseBareUse(use: string, first: unknown): void {
+  if (typeof first !== 'object' || first === null || !Object.hasOwn(first, 'constructor')) return;
+  throw new LockOptionsError(
+    `A method of ${first.constructor.name} has the decorator without parentheses. Write ${use}.`,
+  );
+}
+
+/**
+ * Returns the method that a decorator is applied to.
+ *
+ * @param use the decorator as written in the source
+ * @throws LockOptionsError if the target is not an instance method
+ */
+export function decoratedMethod(
+  use: string,
+  target: object,
+  name: string | symbol | undefined,
+  descriptor: unknown,
+): Method {
+  const fix = 'Put it on a method of a class that Nest creates.';
+  if (typeof name === 'object') {
+    throw new LockOptionsError(
+      `${use} was compiled as a standard decorator. Nest needs "experimentalDecorators": true in tsconfig.json.`,
+    );
+  }
+  if (name === undefined) throw new LockOptionsError(`${use} is on the class ${(target as Method).name}. ${fix}`);
+  const owner = typeof target === 'function' ? (target as Method).name : target.constructor.name;
+  const where = `${use} is on ${owner}.${String(name)}`;
+  if (typeof descriptor === 'number') throw new LockOptionsError(`${where}, on a parameter. ${fix}`);
+  if (typeof target === 'function') throw new LockOptionsError(`${where}, which is static. ${fix}`);
+  if (descriptor === undefined) throw new LockOptionsError(`${where}, which is a property. ${fix}`);
+  const { get, set, value } = descriptor as { get?: unknown; set?: unknown; value?: unknown };
+  if (get !== undefined || set !== undefined) throw new LockOptionsError(`${where}, which is an accessor. ${fix}`);
+  if (typeof value !== 'function') throw new LockOptionsError(`${where}, which is not a method. ${fix}`);
+  return value as Method;
+}
+
+/**
+ * Returns the declared return shape of a method.
+ *
+ * @throws LockOptionsError for a synchronous generator
+ */
+export function returnShape(target: object, name: string | symbol, method: Method, place: string): ReturnShape {
+  const kind = Object.prototype.toString.call(method);
+  if (kind === '[object AsyncGeneratorFunction]') return 'asyncIterable';
+  if (kind === '[object GeneratorFunction]') {
+    throw new LockOptionsError(`${place}: a synchronous generator cannot wait for a lock. Make it an async generator.`);
+  }
+  const declared = Reflect.getMetadata('design:returntype', target, name) as { prototype?: unknown } | undefined;
+  return isObservable(declared?.prototype) ? 'observable' : 'promise';
+}
+
+/**
+ * Returns the kind of stream that a result is, if its code runs only when the caller consumes it. Any other object is a value, even if it
+ * has a `subscribe()` method or can be iterated, like a `Readable`.
+ */
+export function streamShapeOf(result: unknown): Exclude<ReturnShape, 'promise'> | undefined {
+  if (isObservable(result)) return 'observable';
+  return types.isGeneratorObject(result) && Symbol.asyncIterator in result ? 'asyncIterable' : undefined;
+}
+
+const wrappedMethods = new WeakMap<object, Method>();
+
+/** Returns a method and the functions that this package's decorators wrapped inside it, outermost first. */
+export function layersOf(method: object): object[] {
+  const inner = wrappedMethods.get(method);
+  return inner ? [method, ...layersOf(inner)] : [method];
+}
+
+/** Copies a method's properties and metadata to its wrapper, so that the order of decorators does not matter. */
+export function keepIdentity(locked: Method, method: Method): Method {
+  keepParameters(locked, method);
+  wrappedMethods.set(locked, method);
+  // Besides the name and the length, these are the marks of other decorators: Sentry would wrap an unmarked method again.
+  for (const property of Reflect.ownKeys(method)) {
+    if (property === 'prototype' || property === 'arguments' || property === 'caller') continue;
+    Object.defineProperty(locked, property, Object.getOwnPropertyDescriptor(method, property) as PropertyDescriptor);
+  }
+  for (const key of Reflect.getOwnMetadataKeys(method) as unknown[]) {
+    Reflect.defineMetadata(key, Reflect.getOwnMetadata(key, method), locked);
+  }
+  return locked;
+}

@@ -1,0 +1,113 @@
+// What this package knows about `@nestjs/schedule` beyond its public API. It is matched by structure, because the package is optional.
+import 'reflect-metadata';
+import { randomUUID } from 'node:crypto';
+import type { DiscoveryService } from '@nestjs/core';
+import type { CronJobLike } from '../../core/jobs/cron-internals.js';
+import { rules } from '../../core/options/index.js';
+
+const CRON_OPTIONS = 'SCHEDULE_CRON_OPTIONS';
+const TIMER_OPTIONS = { interval: 'SCHEDULE_INTERVAL_OPTIONS', timeout: 'SCHEDULE_TIMEOUT_OPTIONS' } as const;
+const NAME = 'SCHEDULER_NAME';
+const TYPE = 'SCHEDULER_TYPE';
+/** The values of `SchedulerType`. */
+const TYPES: Readonly<Record<number, DeclaredSchedule['type']>> = { 1: 'cron', 2: 'timeout', 3: 'interval' };
+
+export interface CronOptions {
+  readonly cronTime: string | object;
+  readonly name?: string;
+  readonly timeZone?: string;
+  readonly utcOffset?: number;
+}
+
+export interface CronJob extends CronJobLike {
+  /** `cron` 4. */
+  readonly isActive?: boolean;
+  /** `cron` 2 and 3. */
+  readonly running?: boolean;
+}
+
+export interface SchedulerRegistry {
+  doesExist(type: 'cron' | 'interval' | 'timeout', name: string): boolean;
+  getCronJob(name: string): CronJob;
+}
+
+/** The schedule of a method, and its name in the registry. */
+export type DeclaredSchedule =
+  | { readonly type: 'cron'; readonly name: string; readonly options: CronOptions }
+  | { readonly type: 'interval' | 'timeout'; readonly name: string; readonly delay: number };
+
+/** Whether the application has a scheduler. `mocked`: a test has replaced it. */
+export type SchedulerState = 'present' | 'missing' | 'mocked';
+
+interface ScheduleExplorer {
+  lookupSchedulers: (instance: object, name: string) => void;
+}
+
+/**
+ * Whether a method has `@Cron()`, `@Interval()` or `@Timeout()`. The match is loose on purpose: a job whose metadata has been renamed
+ * must fail the start-up, and not count as unscheduled.
+ */
+export function isScheduled(method: object): boolean {
+  return Reflect.getMetadataKeys(method).some((key) => String(key).startsWith('SCHEDULE'));
+}
+
+/**
+ * Copies the metadata of a scheduled method to the function that replaces it. An unnamed schedule gets a random name, as it would from
+ * the scheduler, so that it can be found in the registry.
+ *
+ * @returns the schedule, or `undefined` if the metadata is not understood
+ */
+export function copySchedule(method: object, replacement: object): DeclaredSchedule | undefined {
+  const metadata = (key: unknown): unknown => Reflect.getMetadata(key, method);
+  for (const key of Reflect.getMetadataKeys(method) as unknown[])
+    Reflect.defineMetadata(key, metadata(key), replacement);
+  const type = TYPES[metadata(TYPE) as number];
+  if (type === undefined) return undefined;
+  if (type === 'cron') {
+    const options = metadata(CRON_OPTIONS) as CronOptions | undefined;
+    if (options === undefined) return undefined;
+    const name = options.name || randomUUID();
+    Reflect.defineMetadata(CRON_OPTIONS, { ...options, name }, replacement);
+    return { type, name, options };
+  }
+  const options = metadata(TIMER_OPTIONS[type]) as { readonly timeout: number } | undefined;
+  if (options === undefined) return undefined;
+  const name = (metadata(NAME) as string | undefined) ?? randomUUID();
+  Reflect.defineMetadata(NAME, name, replacement);
+  return { type, name, delay: Math.max(1, options.timeout) };
+}
+
+/**
+ * Lets `replace` choose the function that the scheduler receives for each method. The scheduler has no hook for this, so
+ * `lookupSchedulers()` is replaced on the instance of its explorer. That must precede `onModuleInit`.
+ *
+ * @param replace returns `undefined` to leave the method as it is
+ */
+export function replaceScheduledMethods(
+  discovery: DiscoveryService,
+  replace: (instance: object, name: string, registry: SchedulerRegistry) => object | undefined,
+): SchedulerState {
+  const providersWith = (...methods: string[]) =>
+    discovery
+      .getProviders()
+      .filter(
+        ({ token }) => rules.methodsMissing((Object(token) as { prototype?: unknown }).prototype, methods).length === 0,
+      );
+  const registries = providersWith('addCronJob', 'getCronJob', 'doesExist', 'addTimeout');
+  const explorers = providersWith('explore', 'lookupSchedulers');
+  // A test can provide a registry without a scheduler.
+  if (explorers.length === 0 && !registries.some(({ host }) => host?.name === 'ScheduleModule')) return 'missing';
+
+  for (const { instance, host, token } of explorers) {
+    if (!(instance instanceof (token as new () => unknown))) return 'mocked';
+    const explorer = instance as ScheduleExplorer;
+    // Each ScheduleModule.forRoot() can have an explorer and a registry of its own.
+    const registry = registries.find((provider) => provider.host === host)?.instance as SchedulerRegistry;
+    const lookup = explorer.lookupSchedulers.bind(explorer);
+    explorer.lookupSchedulers = (provider, name) => {
+      const value = replace(provider, name, registry);
+      lookup(value ? (Object.create(provider, { [name]: { value } }) as object) : provider, name);
+    };
+  }
+  return 'present';
+}
