@@ -5,7 +5,7 @@ import type { Page } from 'playwright-core';
 import { LockService } from '../../lib/index.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
 import { barriersOf, TestBrowser } from './browser.js';
-import { InspectedApp, Shop } from './inspected.app.js';
+import { InspectedApp, Shop } from './inspected-app.js';
 
 jest.setTimeout(120_000);
 

@@ -35,9 +35,9 @@ import { DistributedLock, LockService } from '../../lib/index.js';
 import { hasServer } from '../support/servers/available.js';
 import { freePort, RedisServer } from '../support/servers/redis/redis-server.js';
 import { elapse, Gate, nextTurn, until } from '../support/time.js';
-import { listen, platforms, type Platform } from './corners/platforms.js';
-import { clientOf } from './corners/rpc-client.js';
-import { ErrorLog, lockModule } from './corners/support.js';
+import { ErrorLog, lockModule } from './support/application.js';
+import { listen, platforms, type Platform } from './support/platforms.js';
+import { clientOf } from './support/rpc-client.js';
 
 /** An error of the application that resembles one of the package. */
 class OrderError extends Error {

@@ -30,7 +30,7 @@ import { LockScope } from '../../lib/nest/interceptors/lock-scope.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
 import { Gate, nextTurn, until } from '../support/time.js';
-import { gatedStream, Gauge } from './corners/support.js';
+import { gatedStream, Gauge } from './support/application.js';
 
 @Injectable()
 class Never implements CanActivate {

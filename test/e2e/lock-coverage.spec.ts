@@ -35,8 +35,8 @@ import { LockScope } from '../../lib/nest/interceptors/lock-scope.js';
 import { silent } from '../support/fakes/silent-logger.js';
 import { elapse, Gate, until } from '../support/time.js';
 import { useVirtualTime } from '../support/virtual-time.js';
-import { listen, platforms } from './corners/platforms.js';
-import { keysOf, lockModule } from './corners/support.js';
+import { keysOf, lockModule } from './support/application.js';
+import { listen, platforms } from './support/platforms.js';
 
 describe('a handler among interceptors', () => {
   useVirtualTime();

@@ -7,7 +7,7 @@ import { RedisServer } from '../support/servers/redis/redis-server.js';
 import { say } from '../support/workers/say.js';
 import { faultDuration, faultSeed, SeededRandom } from '../support/workers/seeded-random.js';
 import { WorkerProcess } from '../support/workers/worker-process.js';
-import { Clients, planRequests, type Outcomes } from './disconnects.clients.js';
+import { Clients, planRequests, type Outcomes } from './disconnects-clients.js';
 import type { Commands, Config, Report } from './disconnects.worker.js';
 
 const WARM_UP = 2_000;

@@ -2,7 +2,7 @@ import { afterAll, expect, test } from '@jest/globals';
 import { Redis } from 'ioredis';
 import { readFileSync } from 'node:fs';
 import { storeConformance } from '../../../lib/testing/index.js';
-import { KeyValueStore, type KeyValue } from '../../support/fakes/key-value.store.js';
+import { KeyValueStore, type KeyValue } from '../../support/fakes/key-value-store.js';
 import { RedisBackend } from '../../support/servers/redis/redis-backend.js';
 import { REFUSED } from '../../support/servers/refused.js';
 
@@ -66,7 +66,7 @@ storeConformance('a store for a key-value database', {
 });
 
 test("the store contract page shows this store's code", () => {
-  const source = readFileSync('test/support/fakes/key-value.store.ts', 'utf8').replace(
+  const source = readFileSync('test/support/fakes/key-value-store.ts', 'utf8').replace(
     '../../../lib/index.js',
     'nestjs-distributed-lock',
   );

@@ -13,8 +13,8 @@ import { Candidate, type Participant } from '../../../lib/nest/leaders/leader-el
 import { LOCK_RUNTIME, LockRuntimeRef } from '../../../lib/nest/runtime-ref.js';
 import type { Environment } from '../environment.js';
 import type { Host } from './host.js';
-import { StoreClient } from './store.client.js';
-import type { StoreServer } from './store.server.js';
+import { StoreClient } from './store-client.js';
+import type { StoreServer } from './store-server.js';
 
 /** One instance of an application. This is the only part of the simulation that uses more than the public API. */
 export class Process {

@@ -1,7 +1,7 @@
 import { affectsAll, type Environment, type Fault } from '../environment.js';
 import { Host } from './host.js';
 import { Process } from './process.js';
-import { StoreServer } from './store.server.js';
+import { StoreServer } from './store-server.js';
 import type { Timeline } from './timeline.js';
 
 /** The processes and the store of one run. */

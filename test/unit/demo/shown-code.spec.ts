@@ -1,6 +1,6 @@
 import { expect, it } from '@jest/globals';
+import type { ScenarioName } from '../../../tools/demo/src/harness/demo-contract.js';
 import { codeOf, METHODS } from '../../../tools/demo/src/page/shown-code.js';
-import type { ScenarioName } from '../../../tools/demo/src/harness/demo.contract.js';
 
 it.each(Object.keys(METHODS) as ScenarioName[])('finds every method that the page shows for %s', async (scenario) => {
   for (const [protection, methods] of Object.entries(METHODS[scenario])) {

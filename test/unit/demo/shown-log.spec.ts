@@ -1,5 +1,5 @@
 import { expect, it } from '@jest/globals';
-import type { DemoEvent, ScenarioName } from '../../../tools/demo/src/harness/demo.contract.js';
+import type { DemoEvent, ScenarioName } from '../../../tools/demo/src/harness/demo-contract.js';
 import { shownLog } from '../../../tools/demo/src/page/shown-log.js';
 
 const started = (scenario: ScenarioName): DemoEvent => ({ type: 'started', scenario, protection: 'any' });

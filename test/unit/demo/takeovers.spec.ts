@@ -1,5 +1,5 @@
 import { expect, it } from '@jest/globals';
-import type { DemoEvent, InstanceState } from '../../../tools/demo/src/harness/demo.contract.js';
+import type { DemoEvent, InstanceState } from '../../../tools/demo/src/harness/demo-contract.js';
 import { Takeovers } from '../../../tools/demo/src/page/takeovers.js';
 
 const is = (name: string, state: InstanceState): DemoEvent => ({ type: 'instance', name, pid: 1, state });

@@ -3,7 +3,7 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import { Idempotent } from '../../../../lib/idempotency/index.js';
 import { DistributedLock, isLockError } from '../../../../lib/index.js';
 import { memoryRecords } from '../../../../lib/stores/memory/index.js';
-import { recordClient } from '../../model/record.client.js';
+import { recordClient } from '../../model/record-client.js';
 import { findViolation, type Workload } from '../workload.js';
 import { INVARIANTS, type Call, type History } from './invariants.js';
 import { KEYS, MAX_SIZE, plans, type PlannedCall } from './plan.js';

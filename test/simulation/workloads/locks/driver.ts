@@ -2,7 +2,7 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import { HAND_OFF_BITS, leaseDeadline } from '../../../../lib/core/contract/index.js';
 import { isLockError, LockErrorCode, type AcquireOptions, type Lock } from '../../../../lib/index.js';
 import type { Process } from '../../model/process.js';
-import type { Grant } from '../../model/store.server.js';
+import type { Grant } from '../../model/store-server.js';
 import type { World } from '../../model/world.js';
 import { FencedCounter, type Snapshot } from './fenced-counter.js';
 import { BASE_OPTIONS, type CallOptions, type CallPlan, type Plan, type Step } from './plan.js';

@@ -1,9 +1,9 @@
 import { findViolation, type Workload } from '../workload.js';
 import { Driver } from './driver.js';
 import { plans } from './plan.js';
-import { SAFETY_INVARIANTS, STATE_INVARIANTS } from './safety.invariants.js';
-import { SHUTDOWN_INVARIANTS } from './shutdown.invariants.js';
-import { UNDISTURBED_INVARIANTS, WAITING_INVARIANTS } from './waiting.invariants.js';
+import { SAFETY_INVARIANTS, STATE_INVARIANTS } from './safety-invariants.js';
+import { SHUTDOWN_INVARIANTS } from './shutdown-invariants.js';
+import { UNDISTURBED_INVARIANTS, WAITING_INVARIANTS } from './waiting-invariants.js';
 
 /** Calls of `withLock()`, `acquire()`, `tryAcquire()` and `forceRelease()` with random options, on a few keys. */
 export const lockWorkloads = plans.map((plan): Workload => (world) => {

@@ -1,6 +1,6 @@
 import type { Lock } from '../../../../lib/index.js';
 import type { Process } from '../../model/process.js';
-import type { Grant } from '../../model/store.server.js';
+import type { Grant } from '../../model/store-server.js';
 import type { World } from '../../model/world.js';
 import type { FencedCounter } from './fenced-counter.js';
 import type { CallOptions } from './plan.js';

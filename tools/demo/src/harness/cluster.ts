@@ -2,7 +2,7 @@ import cluster, { type Worker } from 'node:cluster';
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
-import type { DemoEvent, Instance, InstanceState } from './demo.contract.js';
+import type { DemoEvent, Instance, InstanceState } from './demo-contract.js';
 import { withWriteLocks } from './sqlite-write-lock.js';
 
 const START_TIMEOUT_MS = 120_000;

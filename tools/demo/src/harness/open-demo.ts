@@ -5,9 +5,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import 'reflect-metadata';
 import { Database, SCHEMA } from '../../../../sample-app/src/database/database.js';
-import { lockOptions } from '../instance/lock.options.js';
+import { lockOptions } from '../instance/lock-options.js';
 import { Cluster } from './cluster.js';
-import type { Demo, DemoEvent, DemoSettings } from './demo.contract.js';
+import type { Demo, DemoEvent, DemoSettings } from './demo-contract.js';
 import { Partner } from './partner.js';
 import { PlayedDemo, type Parts } from './played-demo.js';
 

@@ -2,7 +2,7 @@ import type { Kysely } from 'kysely';
 import type { LockService } from 'nestjs-distributed-lock';
 import type { FinalReply } from './client.js';
 import type { Cluster } from './cluster.js';
-import type { Protection, Scenario } from './demo.contract.js';
+import type { Protection, Scenario } from './demo-contract.js';
 import type { Partner } from './partner.js';
 
 /** A scenario with its implementation. See `scenarios/`. */

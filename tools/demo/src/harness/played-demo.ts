@@ -1,7 +1,7 @@
 import type { LockService } from 'nestjs-distributed-lock';
 import { post } from './client.js';
 import type { Cluster } from './cluster.js';
-import type { Demo, DemoEvent, Instance, Protection, RunResult, Scenario, ScenarioName } from './demo.contract.js';
+import type { Demo, DemoEvent, Instance, Protection, RunResult, Scenario, ScenarioName } from './demo-contract.js';
 import type { Partner } from './partner.js';
 import type { Outcome, Play, Run } from './play.js';
 import { Reporter } from './reporter.js';

@@ -1,7 +1,7 @@
 import type { LockService } from 'nestjs-distributed-lock';
 import { setInterval } from 'node:timers/promises';
 import type { FinalReply } from './client.js';
-import type { DemoEvent } from './demo.contract.js';
+import type { DemoEvent } from './demo-contract.js';
 import type { Watched } from './play.js';
 
 const POLL_INTERVAL_MS = 100;

@@ -8,7 +8,7 @@ import { JobRunRepository } from '../../../../sample-app/src/cluster-cron/job-ru
 import { LockConfigService } from '../../../../sample-app/src/locks/lock-config.service.js';
 import { PartnerService } from '../../../../sample-app/src/points/partner.service.js';
 import { FlawedModule } from './flawed.module.js';
-import { lockOptions } from './lock.options.js';
+import { lockOptions } from './lock-options.js';
 import { reportTimers, TickReportingRepository } from './tick-reporting.repository.js';
 
 const { INSTANCE, LOCKS, PARTNER_URL } = process.env as Record<'INSTANCE' | 'LOCKS' | 'PARTNER_URL', string>;

@@ -11,7 +11,7 @@ import {
   type MessageEvent,
 } from '@nestjs/common';
 import { map, type Observable } from 'rxjs';
-import type { ScenarioName } from '../harness/demo.contract.js';
+import type { ScenarioName } from '../harness/demo-contract.js';
 import { readPitfalls, tryPitfall, type Pitfall, type PitfallResult } from './pitfalls.js';
 import { codeOf } from './shown-code.js';
 import { Stage } from './stage.js';

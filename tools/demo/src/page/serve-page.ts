@@ -5,7 +5,7 @@ import type { Request, Response } from 'express';
 import { once } from 'node:events';
 import { createServer } from 'node:net';
 import 'reflect-metadata';
-import type { PageSettings } from './page.contract.js';
+import type { PageSettings } from './page-contract.js';
 import { PageController } from './page.controller.js';
 import { readPitfalls } from './pitfalls.js';
 import { Stage } from './stage.js';

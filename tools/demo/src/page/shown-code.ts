@@ -1,5 +1,5 @@
 import { readFile } from 'node:fs/promises';
-import type { ScenarioName } from '../harness/demo.contract.js';
+import type { ScenarioName } from '../harness/demo-contract.js';
 
 const SALE = 'sample-app/src/flash-sale/flash-sale.service.ts';
 const STOCK = 'sample-app/src/flash-sale/stock.repository.ts';

@@ -1,4 +1,4 @@
-import type { DemoEvent } from '../harness/demo.contract.js';
+import type { DemoEvent } from '../harness/demo-contract.js';
 import { isAboutJobs } from '../scenarios/cluster-cron.js';
 
 type Log = Extract<DemoEvent, { type: 'log' }>;

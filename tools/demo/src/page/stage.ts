@@ -1,9 +1,9 @@
 import { ConflictException, ServiceUnavailableException } from '@nestjs/common';
 import { LockException } from 'nestjs-distributed-lock';
 import { concat, defer, from, Subject, type Observable } from 'rxjs';
-import type { Demo, DemoEvent, RunResult, ScenarioName } from '../harness/demo.contract.js';
+import type { Demo, DemoEvent, RunResult, ScenarioName } from '../harness/demo-contract.js';
 import { openDemo } from '../harness/open-demo.js';
-import type { PageEvent, PageSettings, PageState } from './page.contract.js';
+import type { PageEvent, PageSettings, PageState } from './page-contract.js';
 import { shownLog } from './shown-log.js';
 import { Takeovers } from './takeovers.js';
 

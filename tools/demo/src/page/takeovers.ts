@@ -1,4 +1,4 @@
-import type { DemoEvent, InstanceState } from '../harness/demo.contract.js';
+import type { DemoEvent, InstanceState } from '../harness/demo-contract.js';
 
 /** Detects when a lock passes from a killed, stopped or paused instance to another. */
 export class Takeovers {

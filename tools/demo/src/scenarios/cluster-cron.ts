@@ -2,7 +2,7 @@ import { sql } from 'kysely';
 import { setTimeout } from 'node:timers/promises';
 import type { JobRun } from '../../../../sample-app/src/cluster-cron/job-run.repository.js';
 import type { Cluster, TickReport } from '../harness/cluster.js';
-import { settings } from '../instance/lock.options.js';
+import { settings } from '../instance/lock-options.js';
 import type { Outcome, Play, Run } from '../harness/play.js';
 
 const TICK_MS = 1_000;

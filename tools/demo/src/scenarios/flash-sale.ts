@@ -2,7 +2,7 @@ import { sql } from 'kysely';
 import { randomUUID } from 'node:crypto';
 import { setTimeout } from 'node:timers/promises';
 import type { FinalReply } from '../harness/client.js';
-import { settings } from '../instance/lock.options.js';
+import { settings } from '../instance/lock-options.js';
 import type { Play, Run } from '../harness/play.js';
 
 const BUCKETS = 10;

@@ -1,7 +1,7 @@
 import { sql } from 'kysely';
 import { randomUUID } from 'node:crypto';
 import type { Outcome as Found } from '../../../../sample-app/src/payment-callback/notice.dto.js';
-import { settings } from '../instance/lock.options.js';
+import { settings } from '../instance/lock-options.js';
 import type { Play, Run } from '../harness/play.js';
 
 /** The route of each strategy, and whether the unique index exists. */

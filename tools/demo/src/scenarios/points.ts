@@ -2,7 +2,7 @@ import { sql } from 'kysely';
 import { randomUUID } from 'node:crypto';
 import type { PartnerCall } from '../harness/partner.js';
 import { within } from '../harness/time-limit.js';
-import { LOCK_TTL_MS, settings } from '../instance/lock.options.js';
+import { LOCK_TTL_MS, settings } from '../instance/lock-options.js';
 import type { Outcome, Play, Run } from '../harness/play.js';
 
 const BALANCE = 1_000;

@@ -22,10 +22,10 @@ import { MessagePattern } from '@nestjs/microservices';
 import { Cron, ScheduleModule, SchedulerRegistry } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
 import type { Observable } from 'rxjs';
-import { DistributedLock, LockInterceptor, LockService } from '../../../lib/index.js';
-import { silent } from '../../support/fakes/silent-logger.js';
-import { listen, platforms } from './platforms.js';
-import { keysOf, lockModule } from './support.js';
+import { DistributedLock, LockInterceptor, LockService } from '../../lib/index.js';
+import { silent } from '../support/fakes/silent-logger.js';
+import { keysOf, lockModule } from './support/application.js';
+import { listen, platforms } from './support/platforms.js';
 
 /** Admits requests that have the role required by the handler. */
 @Injectable()

@@ -3,12 +3,12 @@ import { Controller, Get, Inject, Param, type INestApplication } from '@nestjs/c
 import { MessagePattern, Payload, Transport, type TcpOptions } from '@nestjs/microservices';
 import { Test } from '@nestjs/testing';
 import { firstValueFrom } from 'rxjs';
-import { DistributedLock, LockService } from '../../../lib/index.js';
-import { freePort } from '../../support/servers/redis/redis-server.js';
-import { silent } from '../../support/fakes/silent-logger.js';
-import { listen } from './platforms.js';
-import { clientOf, type Client } from './rpc-client.js';
-import { Gauge, lockModule } from './support.js';
+import { DistributedLock, LockService } from '../../lib/index.js';
+import { silent } from '../support/fakes/silent-logger.js';
+import { freePort } from '../support/servers/redis/redis-server.js';
+import { Gauge, lockModule } from './support/application.js';
+import { listen } from './support/platforms.js';
+import { clientOf, type Client } from './support/rpc-client.js';
 
 @Controller()
 class Orders {

@@ -1,8 +1,8 @@
 import { expect, it } from '@jest/globals';
 import { Test } from '@nestjs/testing';
-import { DistributedLock, type DistributedLockOptions, type LockModuleOptions } from '../../../lib/index.js';
-import { silent } from '../../support/fakes/silent-logger.js';
-import { lockModule } from './support.js';
+import { DistributedLock, type DistributedLockOptions, type LockModuleOptions } from '../../lib/index.js';
+import { silent } from '../support/fakes/silent-logger.js';
+import { lockModule } from './support/application.js';
 
 it.each<[object, RegExp]>([
   [{ abortOnDisconnect: 'yes' }, /LockModule: abortOnDisconnect is 'yes', but must be true or false/],

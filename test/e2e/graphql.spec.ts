@@ -18,9 +18,9 @@ import { FastifyAdapter } from '@nestjs/platform-fastify';
 import { Test } from '@nestjs/testing';
 import { GraphQLError } from 'graphql';
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import { DistributedLock, LockContendedError, LockService, type LockModuleOptions } from '../../../lib/index.js';
-import { ErrorLog, Gauge, keysOf, lockModule } from './support.js';
-import { until } from '../../support/time.js';
+import { DistributedLock, LockContendedError, LockService, type LockModuleOptions } from '../../lib/index.js';
+import { until } from '../support/time.js';
+import { ErrorLog, Gauge, keysOf, lockModule } from './support/application.js';
 
 @ObjectType()
 class Order {

@@ -14,11 +14,11 @@ import {
 import { Test } from '@nestjs/testing';
 import type { EventEmitter } from 'node:events';
 import { map, type Observable } from 'rxjs';
-import { DistributedLock, LockInterceptor, LockService, type LockModuleOptions } from '../../../lib/index.js';
-import { silent } from '../../support/fakes/silent-logger.js';
-import { listen, platforms } from './platforms.js';
-import { gatedStream, keysOf, lockModule } from './support.js';
-import { elapse, Gate, nextTurn, until } from '../../support/time.js';
+import { DistributedLock, LockInterceptor, LockService, type LockModuleOptions } from '../../lib/index.js';
+import { silent } from '../support/fakes/silent-logger.js';
+import { elapse, Gate, nextTurn, until } from '../support/time.js';
+import { gatedStream, keysOf, lockModule } from './support/application.js';
+import { listen, platforms } from './support/platforms.js';
 
 /** Suspends the current request in its guard, body or stream. */
 let gate: Gate;

@@ -3,11 +3,11 @@ import { BullModule, getQueueToken, Processor, WorkerHost } from '@nestjs/bullmq
 import { Inject } from '@nestjs/common';
 import { Test, type TestingModule } from '@nestjs/testing';
 import { DelayedError, QueueEvents, type Job, type Queue } from 'bullmq';
-import { DistributedLock, LockService } from '../../../lib/index.js';
-import { RedisServer } from '../../support/servers/redis/redis-server.js';
-import { silent } from '../../support/fakes/silent-logger.js';
-import { Gauge, keysOf, lockModule } from './support.js';
-import { until } from '../../support/time.js';
+import { DistributedLock, LockService } from '../../lib/index.js';
+import { silent } from '../support/fakes/silent-logger.js';
+import { RedisServer } from '../support/servers/redis/redis-server.js';
+import { until } from '../support/time.js';
+import { Gauge, keysOf, lockModule } from './support/application.js';
 
 @Processor('orders', { concurrency: 5 })
 class Orders extends WorkerHost {

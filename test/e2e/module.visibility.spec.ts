@@ -12,11 +12,11 @@ import {
 } from '@nestjs/common';
 import { LazyModuleLoader, NestFactory } from '@nestjs/core';
 import { Test } from '@nestjs/testing';
-import { DistributedLock, LockModule, LockService, type LockModuleOptions } from '../../../lib/index.js';
-import { memoryStore } from '../../../lib/stores/memory/index.js';
-import { silent } from '../../support/fakes/silent-logger.js';
-import { listen } from './platforms.js';
-import { lockModule } from './support.js';
+import { DistributedLock, LockModule, LockService, type LockModuleOptions } from '../../lib/index.js';
+import { memoryStore } from '../../lib/stores/memory/index.js';
+import { silent } from '../support/fakes/silent-logger.js';
+import { lockModule } from './support/application.js';
+import { listen } from './support/platforms.js';
 
 let app: INestApplication | undefined;
 let url: string;

@@ -15,7 +15,7 @@ import {
 } from '../../../lib/core/contract/index.js';
 import type { Environment } from '../environment.js';
 import type { Host, Traffic } from './host.js';
-import type { StoreServer } from './store.server.js';
+import type { StoreServer } from './store-server.js';
 
 const POLL_INTERVAL_MS = 500;
 const SESSION_TTL_MS = 3_000;

@@ -12,10 +12,10 @@ import {
 } from '@nestjs/common';
 import { REQUEST } from '@nestjs/core';
 import { Test } from '@nestjs/testing';
-import { DistributedLock, LockService, type LockModuleOptions } from '../../../lib/index.js';
-import { silent } from '../../support/fakes/silent-logger.js';
-import { listen } from './platforms.js';
-import { Gauge, keysOf, lockModule } from './support.js';
+import { DistributedLock, LockService, type LockModuleOptions } from '../../lib/index.js';
+import { silent } from '../support/fakes/silent-logger.js';
+import { Gauge, keysOf, lockModule } from './support/application.js';
+import { listen } from './support/platforms.js';
 
 let app: INestApplication;
 let url: string;

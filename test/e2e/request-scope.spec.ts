@@ -13,12 +13,12 @@ import {
   type Type,
 } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
-import { IdempotencyModule, Idempotent } from '../../../lib/idempotency/index.js';
-import { DistributedLock, LockInterceptor, LockModule } from '../../../lib/index.js';
-import { LockScope } from '../../../lib/nest/interceptors/lock-scope.js';
-import { memoryRecords } from '../../../lib/stores/memory/index.js';
-import { listen } from './platforms.js';
-import { ErrorLog, lockModule } from './support.js';
+import { IdempotencyModule, Idempotent } from '../../lib/idempotency/index.js';
+import { DistributedLock, LockInterceptor, LockModule } from '../../lib/index.js';
+import { LockScope } from '../../lib/nest/interceptors/lock-scope.js';
+import { memoryRecords } from '../../lib/stores/memory/index.js';
+import { ErrorLog, lockModule } from './support/application.js';
+import { listen } from './support/platforms.js';
 
 @Injectable()
 class Plain {

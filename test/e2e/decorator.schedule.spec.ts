@@ -2,11 +2,11 @@ import { afterEach, describe, expect, it } from '@jest/globals';
 import { Inject, Injectable, type Type } from '@nestjs/common';
 import { Cron, CronExpression, Interval, ScheduleModule, Timeout } from '@nestjs/schedule';
 import { Test, type TestingModule } from '@nestjs/testing';
-import { DistributedLock, LockService, type LockStore } from '../../../lib/index.js';
-import { memoryStore } from '../../../lib/stores/memory/index.js';
-import { Gauge, lockModule } from './support.js';
-import { elapse, until } from '../../support/time.js';
-import { useVirtualTime } from '../../support/virtual-time.js';
+import { DistributedLock, LockService, type LockStore } from '../../lib/index.js';
+import { memoryStore } from '../../lib/stores/memory/index.js';
+import { elapse, until } from '../support/time.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+import { Gauge, lockModule } from './support/application.js';
 
 useVirtualTime();
 

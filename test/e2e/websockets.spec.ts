@@ -26,9 +26,9 @@ import {
   LockService,
   type LockContendedError,
   type LockModuleOptions,
-} from '../../../lib/index.js';
-import { ErrorLog, Gauge, gatedStream, keysOf, lockModule } from './support.js';
-import { Gate, until } from '../../support/time.js';
+} from '../../lib/index.js';
+import { Gate, until } from '../support/time.js';
+import { ErrorLog, gatedStream, Gauge, keysOf, lockModule } from './support/application.js';
 
 @Injectable()
 @Catch(WsException)

@@ -10,10 +10,10 @@ import {
   type INestApplication,
 } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
-import { DistributedLock, LockModule, LockService } from '../../../lib/index.js';
-import { memoryStore } from '../../../lib/stores/memory/index.js';
-import { listen, platforms } from './platforms.js';
-import { ErrorLog } from './support.js';
+import { DistributedLock, LockModule, LockService } from '../../lib/index.js';
+import { memoryStore } from '../../lib/stores/memory/index.js';
+import { ErrorLog } from './support/application.js';
+import { listen, platforms } from './support/platforms.js';
 
 @Injectable()
 class Orders {

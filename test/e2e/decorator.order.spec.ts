@@ -15,11 +15,11 @@ import {
 } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { of, tap, type Observable } from 'rxjs';
-import { DistributedLock, LockKey, LockService } from '../../../lib/index.js';
-import { silent } from '../../support/fakes/silent-logger.js';
-import { listen } from './platforms.js';
-import { lockModule } from './support.js';
-import { nextTurn } from '../../support/time.js';
+import { DistributedLock, LockKey, LockService } from '../../lib/index.js';
+import { silent } from '../support/fakes/silent-logger.js';
+import { nextTurn } from '../support/time.js';
+import { lockModule } from './support/application.js';
+import { listen } from './support/platforms.js';
 
 /** What happened, in order. */
 const happened: string[] = [];

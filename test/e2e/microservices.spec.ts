@@ -24,13 +24,13 @@ import {
   LockService,
   type LockContendedError,
   type LockModuleOptions,
-} from '../../../lib/index.js';
-import { memoryStore } from '../../../lib/stores/memory/index.js';
-import { freePort, RedisServer } from '../../support/servers/redis/redis-server.js';
-import { clientOf, type Client } from './rpc-client.js';
-import { ErrorLog, Gauge, gatedStream, keysOf, lockModule } from './support.js';
-import { hasServer } from '../../support/servers/available.js';
-import { Gate, nextTurn, until } from '../../support/time.js';
+} from '../../lib/index.js';
+import { memoryStore } from '../../lib/stores/memory/index.js';
+import { hasServer } from '../support/servers/available.js';
+import { freePort, RedisServer } from '../support/servers/redis/redis-server.js';
+import { Gate, nextTurn, until } from '../support/time.js';
+import { ErrorLog, gatedStream, Gauge, keysOf, lockModule } from './support/application.js';
+import { clientOf, type Client } from './support/rpc-client.js';
 
 @Injectable()
 @Catch(RpcException)

@@ -14,10 +14,10 @@ import {
 } from '@nestjs/graphql';
 import { Test } from '@nestjs/testing';
 import { graphql, parse, subscribe, type ExecutionResult } from 'graphql';
-import { DistributedLock, LockService } from '../../../lib/index.js';
-import { silent } from '../../support/fakes/silent-logger.js';
-import { keysOf, lockModule } from './support.js';
-import { nextTurn } from '../../support/time.js';
+import { DistributedLock, LockService } from '../../lib/index.js';
+import { silent } from '../support/fakes/silent-logger.js';
+import { nextTurn } from '../support/time.js';
+import { keysOf, lockModule } from './support/application.js';
 
 @ObjectType()
 class Clock {

@@ -1,4 +1,4 @@
-import type { DemoEvent, Instance, RunResult, Scenario } from '../harness/demo.contract.js';
+import type { DemoEvent, Instance, RunResult, Scenario } from '../harness/demo-contract.js';
 
 /** What the page shows besides the events of a run. */
 export interface PageState {

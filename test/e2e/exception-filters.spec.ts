@@ -33,14 +33,14 @@ import {
   LockLostError,
   LockService,
   type LockModuleOptions,
-} from '../../../lib/index.js';
-import { LockScope } from '../../../lib/nest/interceptors/lock-scope.js';
-import { memoryStore } from '../../../lib/stores/memory/index.js';
-import { freePort } from '../../support/servers/redis/redis-server.js';
-import { until } from '../../support/time.js';
-import { listen, platforms } from './platforms.js';
-import { clientOf } from './rpc-client.js';
-import { ErrorLog, lockModule } from './support.js';
+} from '../../lib/index.js';
+import { LockScope } from '../../lib/nest/interceptors/lock-scope.js';
+import { memoryStore } from '../../lib/stores/memory/index.js';
+import { freePort } from '../support/servers/redis/redis-server.js';
+import { until } from '../support/time.js';
+import { ErrorLog, lockModule } from './support/application.js';
+import { listen, platforms } from './support/platforms.js';
+import { clientOf } from './support/rpc-client.js';
 
 @Injectable()
 class Orders {

@@ -14,11 +14,11 @@ import {
 import { Test } from '@nestjs/testing';
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { catchError, map, of, race, retry, Subject, type Observable } from 'rxjs';
-import { DistributedLock, LockService } from '../../../lib/index.js';
-import { silent } from '../../support/fakes/silent-logger.js';
-import { listen, platforms } from './platforms.js';
-import { lockModule } from './support.js';
-import { Gate, nextTurn, until } from '../../support/time.js';
+import { DistributedLock, LockService } from '../../lib/index.js';
+import { silent } from '../support/fakes/silent-logger.js';
+import { Gate, nextTurn, until } from '../support/time.js';
+import { lockModule } from './support/application.js';
+import { listen, platforms } from './support/platforms.js';
 
 /** Emits when the test decides that the request has timed out. */
 const deadline = new Subject<void>();

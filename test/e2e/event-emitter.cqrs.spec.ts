@@ -16,10 +16,10 @@ import {
 } from '@nestjs/cqrs';
 import { EventEmitter2, EventEmitterModule, OnEvent } from '@nestjs/event-emitter';
 import { Test, type TestingModule } from '@nestjs/testing';
-import { DistributedLock, LockService } from '../../../lib/index.js';
-import { ErrorLog, Gauge, keysOf, lockModule } from './support.js';
-import { until } from '../../support/time.js';
-import { useVirtualTime } from '../../support/virtual-time.js';
+import { DistributedLock, LockService } from '../../lib/index.js';
+import { until } from '../support/time.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+import { ErrorLog, Gauge, keysOf, lockModule } from './support/application.js';
 
 useVirtualTime();
 

@@ -17,7 +17,7 @@ import {
 import { BaseExceptionFilter } from '@nestjs/core';
 import { Test } from '@nestjs/testing';
 import { concat, defer, of, type Observable } from 'rxjs';
-import { LockFencedError } from '../../../lib/fencing/index.js';
+import { LockFencedError } from '../../lib/fencing/index.js';
 import {
   DistributedLock,
   isLockError,
@@ -27,11 +27,11 @@ import {
   LockService,
   LockUnavailableError,
   type LockModuleOptions,
-} from '../../../lib/index.js';
-import { memoryStore } from '../../../lib/stores/memory/index.js';
-import { nextTurn, until } from '../../support/time.js';
-import { listen, platforms } from './platforms.js';
-import { ErrorLog, keysOf, lockModule } from './support.js';
+} from '../../lib/index.js';
+import { memoryStore } from '../../lib/stores/memory/index.js';
+import { nextTurn, until } from '../support/time.js';
+import { ErrorLog, keysOf, lockModule } from './support/application.js';
+import { listen, platforms } from './support/platforms.js';
 
 const missing = new NotFoundException('no such order');
 
