@@ -86,7 +86,7 @@ const server = hasServer('redis') ? await sharedRedis() : undefined;
 const folder = hasServer('sqlite') ? mkdtempSync(join(tmpdir(), 'lock-modes-')) : undefined;
 const stores: Readonly<Record<string, LockStore>> = {
   memory: memoryStore(),
-  ...(server && { redis: redisStore({ url: server.url, commandTimeout: '10s', claimTtl: '10s' }) }),
+  ...(server && { redis: redisStore({ url: server.url, commandTimeout: '10s', reservationTtl: '10s' }) }),
   ...(folder && { sqlite: sqliteStore({ filename: join(folder, 'locks.db'), commandTimeout: '10s' }) }),
 };
 afterAll(async () => {

@@ -109,7 +109,7 @@ it.each<[string, () => Promise<SetUp>, RedisStoreOptions]>([
     prefix,
     commandTimeout: '20s',
     pollInterval: NEVER,
-    claimTtl: NEVER,
+    reservationTtl: NEVER,
     ...options,
   });
   const warnings: string[] = [];

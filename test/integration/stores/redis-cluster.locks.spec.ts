@@ -137,7 +137,7 @@ describe.each(families)('a cluster with %s', (family) => {
 
   it('hands the lock over in order, through messages instead of polls', async () => {
     const stores = await Promise.all(
-      Array.from({ length: 4 }, () => fixture.open({ pollInterval: NEVER, claimTtl: NEVER })),
+      Array.from({ length: 4 }, () => fixture.open({ pollInterval: NEVER, reservationTtl: NEVER })),
     );
     for (let round = 0; round < 2; round += 1) {
       let current = await take(stores[0]!, fixture.key, { ttl: NEVER });
@@ -155,8 +155,8 @@ describe.each(families)('a cluster with %s', (family) => {
   });
 
   it('skips a waiting process that has died', async () => {
-    const claimTtl = 1_500;
-    const options = { claimTtl, pollInterval: '100ms' };
+    const reservationTtl = 1_500;
+    const options = { reservationTtl, pollInterval: '100ms' };
     const [holding, dead, alive] = [
       await fixture.open(options),
       await fixture.open(options),

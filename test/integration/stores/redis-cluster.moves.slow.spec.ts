@@ -58,7 +58,7 @@ describe.each(families)('a changing cluster with %s', (family) => {
   });
 
   it('renews and releases a lock whose slot moves while it is held, and wakes its waiter', async () => {
-    const options = { pollInterval: NEVER, claimTtl: '10s' };
+    const options = { pollInterval: NEVER, reservationTtl: '10s' };
     const [holder, waiter] = [await fixture.engine(options), await fixture.engine(options)];
     const hold = await holder.acquire(fixture.key, { ttl: 3_000 });
     const waiting = waiter.acquire(fixture.key, { wait: 20_000 });

@@ -45,7 +45,7 @@ describe.each(Object.entries(variants))('%s', (name, { family, keyPrefix, option
       client: connected.client,
       prefix: `conformance-${name}`,
       commandTimeout: '2s',
-      claimTtl: '3s',
+      reservationTtl: '3s',
     });
   }
 

@@ -28,7 +28,7 @@ export function redisConformance(backend: RedisBackend, { family, keyPrefix, gro
       client: connected.client,
       prefix: `conformance-${family}`,
       commandTimeout: '2s',
-      claimTtl: '3s',
+      reservationTtl: '3s',
     });
   }
 

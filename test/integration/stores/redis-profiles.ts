@@ -37,7 +37,8 @@ export function lockContract(
     storeConformance('redisStore', {
       ...common,
       groups,
-      createStore: async () => redisStore({ client: await clientOf('locks'), commandTimeout: '2s', claimTtl: '3s' }),
+      createStore: async () =>
+        redisStore({ client: await clientOf('locks'), commandTimeout: '2s', reservationTtl: '3s' }),
       modes: ['exclusive', 'shared', 'permits'],
       guarantees: { ...REDIS_GUARANTEES, fencing },
     });

@@ -36,7 +36,7 @@ function storeOf(user: TestClient, options: object = {}): LockStore {
     client: user.client,
     commandTimeout: '10s',
     pollInterval: NEVER,
-    claimTtl: NEVER,
+    reservationTtl: NEVER,
     ...options,
   });
   cleanUps.push(() => store.close());

@@ -157,11 +157,11 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
   it('does not time out merely because the event loop was blocked', async () => {
     const server = await startServer();
     const { store } = await openWith(family, server.port);
-    const answer = take(store, 'a');
+    const reply = take(store, 'a');
     const until = performance.now() + 1_700;
     await new Promise((resolve) => setImmediate(resolve));
     while (performance.now() < until);
-    expect((await answer).fence).toBeDefined();
+    expect((await reply).fence).toBeDefined();
   });
 
   it('fails to open if it cannot connect in time, and opens on a retry', async () => {
@@ -179,7 +179,7 @@ describe('a waiting process', () => {
   it('keeps its position when it retries after a disconnect', async () => {
     const server = await startServer();
     const proxy = await startProxy(server);
-    const direct = await openUrl(server.url, { claimTtl: NEVER });
+    const direct = await openUrl(server.url, { reservationTtl: NEVER });
     const store = await openUrl(`redis://127.0.0.1:${proxy.port}`, { pollInterval: '200ms' });
     const hold = await take(direct, 'a', { ttl: NEVER });
     const asked = request('a', { wait: true });
@@ -344,7 +344,7 @@ it.each(clientFamilies.map((family) => [family.name, family] as const))(
   'a waiter that pauses after a failed attempt keeps its position: %s',
   async (_, family) => {
     const server = await startServer();
-    const { store: holder } = await openWith(family, server.port, { claimTtl: NEVER });
+    const { store: holder } = await openWith(family, server.port, { reservationTtl: NEVER });
     const { store: paused, user } = await openWith(family, server.port, { pollInterval: 200 });
     const { store: later } = await openWith(family, server.port);
     const hold = await take(holder, 'a', { ttl: NEVER });
@@ -369,7 +369,7 @@ it.each(clientFamilies.map((family) => [family.name, family] as const))(
 it('a waiter that gives up after a failed attempt releases its reservation', async () => {
   const server = await startServer();
   const [family] = clientFamilies;
-  const { store: holder } = await openWith(family!, server.port, { claimTtl: NEVER });
+  const { store: holder } = await openWith(family!, server.port, { reservationTtl: NEVER });
   const { store: paused, user } = await openWith(family!, server.port, { pollInterval: 200 });
   const hold = await take(holder, 'a', { ttl: NEVER });
   const first = request('a', { wait: true });

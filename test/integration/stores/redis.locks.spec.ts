@@ -30,7 +30,7 @@ async function open(options: Partial<RedisStoreOptions> = {}): Promise<LockStore
     url: server.url,
     prefix,
     pollInterval: NEVER,
-    claimTtl: NEVER,
+    reservationTtl: NEVER,
     commandTimeout: '10s',
     ...options,
   });
@@ -266,7 +266,7 @@ describe('the hand-off', () => {
     expect(await waiting.settled.hold!.release()).toBe(true);
   });
 
-  it('advances the queue at the next poll after an unclaimed reservation expires', async () => {
+  it('advances the queue at the next poll after an unconfirmed reservation expires', async () => {
     fresh();
     const [a, b] = await Promise.all([open(), open({ pollInterval: '500ms' })]);
     // A paused process: it is subscribed, but does not react.
@@ -274,8 +274,8 @@ describe('the hand-off', () => {
     const subscriber = new Redis(server.url);
     const channel = newOwner();
     await subscriber.subscribe(`${prefix}:wake:${channel}`);
-    const claimTtl = '1500ms';
-    const releasing = await open({ claimTtl });
+    const reservationTtl = '1500ms';
+    const releasing = await open({ reservationTtl });
     const hold = await take(releasing, key);
     await redis.rpush(`{${prefix}:${key}}:queue`, `${stopped}:${channel}:${Date.now() + 60_000}`);
     const waiter = await queue(b);
@@ -290,7 +290,7 @@ describe('the hand-off', () => {
   it('is delayed by only one poll interval if its message is lost', async () => {
     fresh();
     const a = await open();
-    const b = await open({ pollInterval: '300ms', claimTtl: '5s' });
+    const b = await open({ pollInterval: '300ms', reservationTtl: '5s' });
     const hold = await take(a, key, { ttl: NEVER });
     const waiter = await queue(b);
     // Does what the release script does, but without the message.
@@ -327,7 +327,7 @@ describe('the hand-off', () => {
     expect(waiter.settled.hold).toBeDefined();
   });
 
-  it('never releases a claimed lock, however late the wake-up arrives', async () => {
+  it('never releases a confirmed lock, however late the wake-up arrives', async () => {
     fresh();
     const [a, b] = await Promise.all([open(), open()]);
     const hold = await take(a, key);

@@ -84,7 +84,7 @@ async function startProcess(family?: string, commandTimeout = TIMEOUT, options?:
   const user = family === undefined ? undefined : await connect(family, servers.url, options);
   const source = { ...(user ? { client: user.client } : { url: servers.url }), prefix, commandTimeout };
   const nodes = user ? { clients: [user.client] } : { urls: [servers.url] };
-  const store = await opened(redisStore({ ...source, pollInterval: user ? 1_000 : NEVER, claimTtl: NEVER }));
+  const store = await opened(redisStore({ ...source, pollInterval: user ? 1_000 : NEVER, reservationTtl: NEVER }));
   const redlock = await opened(redlockStore({ ...nodes, prefix, nodeTimeout: TIMEOUT }));
   const records = await opened(redisRecords(source));
   const holds = await Promise.all(MODES.map((mode) => take(store, mode.kind, { mode, ttl: NEVER })));
@@ -293,7 +293,9 @@ describe('a cluster client', () => {
     for (const family of ['ioredis6', 'redis6'] as const) {
       const { client, close } = await clusterClients[family]({ nodes: [{ host: '127.0.0.1', port: node.proxy.port }] });
       cleanUps.push(close);
-      const store = await opened(redisStore({ client, commandTimeout: TIMEOUT, pollInterval: NEVER, claimTtl: NEVER }));
+      const store = await opened(
+        redisStore({ client, commandTimeout: TIMEOUT, pollInterval: NEVER, reservationTtl: NEVER }),
+      );
       holders.push({ store, hold: await take(store, family, { ttl: NEVER }) });
     }
 

@@ -15,7 +15,7 @@ import { RestrictingProxy, type Restrictions } from '../../support/servers/redis
 import { until } from '../../support/time.js';
 
 /** With these settings, a waiter whose notifications seem to work never polls. */
-const PATIENT = { commandTimeout: '20s', pollInterval: NEVER, claimTtl: NEVER } as const;
+const PATIENT = { commandTimeout: '20s', pollInterval: NEVER, reservationTtl: NEVER } as const;
 const WARNING = expect.stringMatching(/^redis at .*Notifications do not arrive, so waiters poll/);
 
 let server: RedisServer;
@@ -215,7 +215,7 @@ describe('notifications that fail', () => {
   it('do not fail a release before they are noticed, and the reservation outlasts a poll interval', async () => {
     const url = await userWith('app');
     const [a, b] = [
-      await opened(redisStore({ url, ...PATIENT, claimTtl: 10 })),
+      await opened(redisStore({ url, ...PATIENT, reservationTtl: 10 })),
       await opened(redisStore({ url, ...PATIENT })),
     ];
     const redlock = await opened(redlockStore({ urls: [url], nodeTimeout: '20s' }));

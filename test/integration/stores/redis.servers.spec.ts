@@ -62,7 +62,7 @@ describe('one address that enforces hash slots', () => {
     const user = await family.connect({ url: node.server.url });
     cleanUps.push(() => user.close());
     const options = { client: user.client, prefix: family.name, ...PATIENT };
-    const store = await opened(redisStore({ ...options, pollInterval: NEVER, claimTtl: NEVER }));
+    const store = await opened(redisStore({ ...options, pollInterval: NEVER, reservationTtl: NEVER }));
     expect(store.guarantees.fencing).toBe('per-key');
 
     const keys = Array.from({ length: 30 }, (_, index) => `key:${index}`);

@@ -13,22 +13,22 @@ redisConformance(backend, { family: 'ioredis6', groups: 'all' });
 test('a lease counts from its request, however late the reply arrives', async () => {
   const store = redisStore({ url: backend.url, commandTimeout: '5s' });
   const ttl = 10_000;
-  const slowly = async <T>(ask: () => Promise<T>): Promise<{ asked: number; answer: T }> => {
+  const slowly = async <T>(ask: () => Promise<T>): Promise<{ asked: number; reply: T }> => {
     const resume = await (backend.hooks().pauseServer as () => Promise<() => void>)();
     const asked = performance.now();
-    const answer = ask();
+    const reply = ask();
     await sleep(400);
     resume();
-    return { asked, answer: await answer };
+    return { asked, reply: await reply };
   };
   try {
     await store.open();
     const won = await slowly(() => take(store, 'slow', { ttl }));
-    expect(won.answer.validUntil).toBeLessThan(won.asked + ttl);
-    const renewed = await slowly(() => store.renew!([{ hold: won.answer, ttl }]));
-    expect(renewed.answer).toEqual(['renewed']);
-    expect(won.answer.validUntil).toBeLessThan(renewed.asked + ttl);
-    expect(won.answer.validUntil).toBeGreaterThan(renewed.asked + ttl / 2);
+    expect(won.reply.validUntil).toBeLessThan(won.asked + ttl);
+    const renewed = await slowly(() => store.renew!([{ hold: won.reply, ttl }]));
+    expect(renewed.reply).toEqual(['renewed']);
+    expect(won.reply.validUntil).toBeLessThan(renewed.asked + ttl);
+    expect(won.reply.validUntil).toBeGreaterThan(renewed.asked + ttl / 2);
   } finally {
     await store.close();
   }

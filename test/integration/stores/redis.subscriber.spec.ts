@@ -13,9 +13,9 @@ it.each(clientFamilies)(
   async (family) => {
     const user = await family.connect({ url: server.url });
     try {
-      const driver = driverOf(user.client, 'shared');
+      const driver = driverOf(user.client, 'borrowed');
       const connect = () => {
-        const subscriber = driver.listener(() => undefined);
+        const subscriber = driver.subscriber(() => undefined);
         subscriber.listen({ ready: () => undefined, failed: () => undefined, ended: () => undefined });
         subscriber.start();
         return subscriber;

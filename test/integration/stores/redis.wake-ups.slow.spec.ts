@@ -149,7 +149,7 @@ describe.each(cases)('%s', (_, make, family) => {
       return other.warnings.some((warning) => warning.includes('arrive again'));
     });
     // The proxy also drops a confirmation that shares a packet with a message.
-    expect(other.warnings[0]).toMatch(/(test message did not arrive|subscription was not confirmed) within/);
+    expect(other.warnings[0]).toMatch(/(test message|SUBSCRIBE) got no reply within/);
   };
   // The behaviour is the same for all versions of a library.
   if (family.name.endsWith('6')) it('detects that messages do not arrive, and reconnects', silent);

@@ -246,19 +246,19 @@ describe('the validity of a lock', () => {
   it('counts from the start of the request, however late the replies arrive', async () => {
     const backend = await fixture.backend(3);
     const store = await fixture.open({ urls: backend.urls, nodeTimeout: '5s' });
-    const slowly = async <T>(ask: () => Promise<T>): Promise<{ asked: number; answer: T }> => {
+    const slowly = async <T>(ask: () => Promise<T>): Promise<{ asked: number; reply: T }> => {
       await each(backend.nodes, ({ server }) => server.pause());
       const asked = performance.now();
-      const answer = ask();
+      const reply = ask();
       await sleep(400);
       await each(backend.nodes, ({ server }) => server.resume());
-      return { asked, answer: await answer };
+      return { asked, reply: await reply };
     };
     const won = await slowly(() => take(store, 'slow'));
-    expect(won.answer.validUntil).toBeLessThan(won.asked + 10_000);
-    const renewed = await slowly(() => store.renew!([{ hold: won.answer, ttl: 10_000 }]));
-    expect(renewed.answer).toEqual(['renewed']);
-    expect(won.answer.validUntil).toBeLessThan(renewed.asked + 10_000);
+    expect(won.reply.validUntil).toBeLessThan(won.asked + 10_000);
+    const renewed = await slowly(() => store.renew!([{ hold: won.reply, ttl: 10_000 }]));
+    expect(renewed.reply).toEqual(['renewed']);
+    expect(won.reply.validUntil).toBeLessThan(renewed.asked + 10_000);
   });
 
   it('has expired when the replies take longer than the ttl, which is reported as unavailable', async () => {

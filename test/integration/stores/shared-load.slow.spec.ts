@@ -281,7 +281,7 @@ if (hasServer('redis')) {
       ['readers', SHARED],
       ['permits', modeOf(3)],
     ])('admits all %s that fit without waiting for the first to join', async (_, mode) => {
-      const options = { ...PATIENT, claimTtl: '10m', pollInterval: '10m' } as const;
+      const options = { ...PATIENT, reservationTtl: '10m', pollInterval: '10m' } as const;
       const stalled = await opened(redisStore({ url: backend().url, ...options }));
       const store = await opened(redisStore({ url: backend().directUrl, ...options }));
       const key = ownerToken();

@@ -28,7 +28,7 @@ class FakeDriver implements RedisDriver, RedisNode {
   status = 'ready';
   readonly sent: string[] = [];
   readonly listeners = new Set<ConnectionListener>();
-  answer: (call: string) => Promise<unknown> = async () => 'done';
+  respond: (call: string) => Promise<unknown> = async () => 'done';
 
   get ready() {
     return this.status === 'ready';
@@ -48,20 +48,20 @@ class FakeDriver implements RedisDriver, RedisNode {
   }
   evalsha() {
     this.sent.push('evalsha');
-    return this.answer('evalsha');
+    return this.respond('evalsha');
   }
   eval() {
     this.sent.push('eval');
-    return this.answer('eval');
+    return this.respond('eval');
   }
   async node() {
     return this;
   }
   command(name: string) {
     this.sent.push(name);
-    return this.answer(name);
+    return this.respond(name);
   }
-  listener(): never {
+  subscriber(): never {
     throw new Error('not here');
   }
   quit = async () => undefined;
@@ -79,7 +79,7 @@ describe('a request', () => {
     const driver = new FakeDriver();
     const connection = new RedisConnection(driver, 100, lockBatch);
     expect(await connection.run(echoScript, [], [])).toMatchObject({ reply: 'done' });
-    driver.answer = (call) => (call === 'evalsha' ? noScript() : Promise.resolve('by source'));
+    driver.respond = (call) => (call === 'evalsha' ? noScript() : Promise.resolve('by source'));
     expect(await connection.run(echoScript, [], [])).toMatchObject({ reply: 'by source' });
     expect(driver.sent).toEqual(['evalsha', 'evalsha', 'eval']);
   });
@@ -87,7 +87,7 @@ describe('a request', () => {
   it('that is no longer wanted leaves the loading of its script to the next one', async () => {
     const driver = new FakeDriver();
     const connection = new RedisConnection(driver, 100, lockBatch);
-    driver.answer = (call) => (call === 'evalsha' ? noScript() : Promise.resolve('by source'));
+    driver.respond = (call) => (call === 'evalsha' ? noScript() : Promise.resolve('by source'));
     const unwanted = () => connection.run(echoScript, [], [], { wanted: () => false });
     await expect(unwanted()).rejects.toThrow('NOSCRIPT');
     expect(await unwanted()).toMatchObject({ reply: 'by source' });
@@ -96,7 +96,7 @@ describe('a request', () => {
 
   it('is not retried after its timeout, when it could overtake newer requests', async () => {
     const driver = new FakeDriver();
-    driver.answer = () => later(200, noScript);
+    driver.respond = () => later(200, noScript);
     await expect(new RedisConnection(driver, 30, lockBatch).run(echoScript, [], [])).rejects.toMatchObject({
       retryable: true,
     });
@@ -106,7 +106,7 @@ describe('a request', () => {
 
   it('rejects if the client throws synchronously', async () => {
     const driver = new FakeDriver();
-    driver.answer = () => {
+    driver.respond = () => {
       throw new Error('the client is closed');
     };
     await expect(new RedisConnection(driver, 60, lockBatch).run(echoScript, [], [])).rejects.toMatchObject({
@@ -163,9 +163,9 @@ describe('a silent node', () => {
   async function setUp(driver = new FakeDriver()) {
     const connection = new RedisConnection(driver, 100, lockBatch);
     let reply!: () => void;
-    driver.answer = () => new Promise<void>((resolve) => (reply = resolve));
+    driver.respond = () => new Promise<void>((resolve) => (reply = resolve));
     await expect(connection.run(echoScript, ['a'], [])).rejects.toThrow(/did not reply/);
-    driver.answer = async () => 'done';
+    driver.respond = async () => 'done';
     return { driver, connection, reply, scripts: () => driver.sent.filter((name) => name === 'evalsha').length };
   }
 
@@ -186,9 +186,9 @@ describe('a silent node', () => {
   it('is used again if the client has dropped the request without settling it', async () => {
     const driver = new FakeDriver();
     const connection = new RedisConnection(driver, 100, lockBatch);
-    driver.answer = () => new Promise(() => undefined);
+    driver.respond = () => new Promise(() => undefined);
     const dropped = connection.run(echoScript, [], []);
-    driver.answer = async () => 'done';
+    driver.respond = async () => 'done';
     await expect(dropped).rejects.toThrow(/did not reply/);
     expect(await connection.run(echoScript, [], [])).toMatchObject({ reply: 'done' });
   });
@@ -202,10 +202,10 @@ describe('a silent node', () => {
   it('is probed if the client times out its requests itself', async () => {
     const driver = new FakeDriver();
     const connection = new RedisConnection(driver, 1_000, lockBatch);
-    driver.answer = () => later(50, () => Promise.reject(new Error('Command timed out')));
+    driver.respond = () => later(50, () => Promise.reject(new Error('Command timed out')));
     await expect(connection.run(echoScript, [], [])).rejects.toThrow(/Command timed out/);
     await expect(connection.run(echoScript, [], [])).rejects.toThrow(/has not replied/);
-    driver.answer = async () => 'done';
+    driver.respond = async () => 'done';
     expect(await connection.run(echoScript, [], [])).toMatchObject({ reply: 'done' });
   });
 });
@@ -218,7 +218,7 @@ describe('replica confirmation', () => {
 
   it('sends WAIT on the connection that ran the script', async () => {
     const driver = new FakeDriver();
-    driver.answer = async (call) => (call === 'WAIT' ? 2 : 'id=7 addr=a:1 laddr=b:2 age=1');
+    driver.respond = async (call) => (call === 'WAIT' ? 2 : 'id=7 addr=a:1 laddr=b:2 age=1');
     expect(await connectionOf(driver).run(echoScript, ['key'], [], confirms)).toHaveProperty('reply');
     expect(driver.sent).toEqual(['CLIENT', 'evalsha', 'WAIT', 'CLIENT']);
   });
@@ -231,7 +231,7 @@ describe('replica confirmation', () => {
 
   it('fails if too few replicas confirm', async () => {
     const driver = new FakeDriver();
-    driver.answer = async (call) => (call === 'WAIT' ? 1 : 'id=7 addr=a:1 laddr=b:2');
+    driver.respond = async (call) => (call === 'WAIT' ? 1 : 'id=7 addr=a:1 laddr=b:2');
     await expect(connectionOf(driver).run(echoScript, ['key'], [], confirms)).rejects.toMatchObject({
       message: 'redis at host:1: 1 of 2 replicas confirmed the lock within 50 ms (waitReplicas)',
       retryable: true,
@@ -241,7 +241,7 @@ describe('replica confirmation', () => {
   it('shares one WAIT among the writes made during the previous one', async () => {
     const driver = new FakeDriver();
     const confirm: (() => void)[] = [];
-    driver.answer = async (call) => {
+    driver.respond = async (call) => {
       if (call !== 'WAIT') return 'id=7 addr=a:1 laddr=b:2';
       await new Promise<void>((resolve) => confirm.push(resolve));
       return 2;
@@ -270,7 +270,7 @@ describe('replica confirmation', () => {
   it('fails if the connection changed after the write', async () => {
     const driver = new FakeDriver();
     let connection = 7;
-    driver.answer = async (call) => (call === 'WAIT' ? 2 : `id=${connection++} addr=a:1 laddr=b:2`);
+    driver.respond = async (call) => (call === 'WAIT' ? 2 : `id=${connection++} addr=a:1 laddr=b:2`);
     await expect(connectionOf(driver).run(echoScript, ['key'], [], confirms)).rejects.toThrow(
       /the connection was lost before replicas confirmed/,
     );
@@ -281,8 +281,8 @@ describe('a client that resends failed commands', () => {
   it('must settle timed-out requests before a clean-up counts as done', async () => {
     const driver = new FakeDriver();
     driver.ordered = false;
-    let answer: (() => void) | undefined;
-    driver.answer = () => new Promise<void>((resolve) => (answer ??= resolve));
+    let respond: (() => void) | undefined;
+    driver.respond = () => new Promise<void>((resolve) => (respond ??= resolve));
     const connection = new RedisConnection(driver, 500, lockBatch);
     await connection.settled('key');
     await expect(connection.run(echoScript, ['key'], [])).rejects.toThrow(/did not reply/);
@@ -291,7 +291,7 @@ describe('a client that resends failed commands', () => {
     const wait = connection.settled('key').then(() => (settled = true));
     await elapse(5);
     expect(settled).toBe(false);
-    answer?.();
+    respond?.();
     await wait;
     await expect(connection.settled('key')).resolves.toBeUndefined();
   });
@@ -299,7 +299,7 @@ describe('a client that resends failed commands', () => {
   it('is waited for only until a timeout', async () => {
     const driver = new FakeDriver();
     driver.ordered = false;
-    driver.answer = () => new Promise(() => undefined);
+    driver.respond = () => new Promise(() => undefined);
     const connection = new RedisConnection(driver, 20, lockBatch);
     await expect(connection.run(echoScript, ['key'], [])).rejects.toThrow(/did not reply/);
     await expect(connection.settled('key')).rejects.toThrow(/an earlier request may still be executed/);
@@ -313,10 +313,10 @@ it('a key is released again if a timed-out attempt may have reacquired it', asyn
   const locks = new RedisLocks(connection, new RedisKeys('lock', driver), () => '');
   const call = { key: 'k', owner: newOwner(), label: '', ttl: 10_000, wait: true };
   let resend!: () => void;
-  driver.answer = (name) =>
+  driver.respond = (name) =>
     new Promise((resolve) => (name === 'PING' ? resolve('PONG') : (resend = () => resolve([1, '1']))));
   await expect(locks.acquire(call)).rejects.toThrow('did not reply');
-  driver.answer = () => Promise.resolve(1);
+  driver.respond = () => Promise.resolve(1);
   await expect(locks.release('k', call.owner)).resolves.toBe(true);
   const sent = driver.sent.length;
   resend();
@@ -324,16 +324,16 @@ it('a key is released again if a timed-out attempt may have reacquired it', asyn
   expect(driver.sent.slice(sent)).toEqual(['evalsha']);
 });
 
-it.each<[string, FakeDriver['answer']]>([
-  ['an answer', () => Promise.resolve(1)],
-  ['an answer that is not understood', () => Promise.resolve('OK')],
+it.each<[string, FakeDriver['respond']]>([
+  ['a reply', () => Promise.resolve(1)],
+  ['a reply that is not understood', () => Promise.resolve('OK')],
   ['an error', () => Promise.reject(new Error('ERR'))],
   ['a script that was not known', (call) => (call === 'evalsha' ? noScript() : Promise.resolve(1))],
-  ['no answer', () => new Promise(() => undefined)],
-])('a lone call is sent immediately and the next is batched, even after %s', async (_, answer) => {
+  ['no reply', () => new Promise(() => undefined)],
+])('a lone call is sent immediately and the next is batched, even after %s', async (_, respond) => {
   const driver = new FakeDriver();
   const locks = new RedisLocks(new RedisConnection(driver, 20, lockBatch), new RedisKeys('lock', driver), () => '');
-  driver.answer = answer;
+  driver.respond = respond;
   await locks.release('a', newOwner()).catch(() => undefined);
   driver.listeners.forEach((listener) => listener.ready());
   driver.sent.length = 0;
@@ -370,9 +370,9 @@ it(
   inRealTime(async () => {
     const driver = new FakeDriver();
     const locks = new RedisLocks(new RedisConnection(driver, 300, lockBatch), new RedisKeys('lock', driver), () => '');
-    driver.answer = () => Promise.resolve(1);
+    driver.respond = () => Promise.resolve(1);
     const released = [locks.release('a', newOwner()), locks.release('b', newOwner())];
-    driver.answer = () => later(30, () => [1]);
+    driver.respond = () => later(30, () => [1]);
     Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 400);
     expect(await Promise.all(released)).toEqual([true, true]);
   }),

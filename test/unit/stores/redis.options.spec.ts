@@ -29,7 +29,7 @@ describe('the options of redisStore', () => {
       prefix: 'lock',
       commandTimeout: 1_000,
       pollInterval: 1_000,
-      claimTtl: 1_000,
+      reservationTtl: 1_000,
       connectTimeout: 5_000,
     });
   });
@@ -48,7 +48,7 @@ describe('the options of redisStore', () => {
     [{ url, prefix: 7 }, /prefix is 7/],
     [{ url, commandTimeout: 0 }, /commandTimeout is 0/],
     [{ url, pollInterval: Infinity }, /pollInterval is Infinity/],
-    [{ url, claimTtl: 'soon' }, /claimTtl is 'soon'/],
+    [{ url, reservationTtl: 'soon' }, /reservationTtl is 'soon'/],
     [{ url, connectTimeout: NaN }, /connectTimeout is NaN/],
     [{ url: 7 }, /url is 7/],
     [{ url: 'localhost:6379' }, /must begin with 'redis:\/\/'/],
@@ -89,7 +89,7 @@ describe('the options of redisStore', () => {
 
   it('refuse an unsupported client, and say what it is', () => {
     expect(refusal({ client: createCluster5({ rootNodes: [{ url }] }) as never }).message).toMatch(
-      /client is a cluster of redis 5, which/,
+      /client is a cluster of redis 6.1 or older, but/,
     );
     expect(refusal({ client: createClientPool() }).message).toMatch(/client is a client of redis 4 or older, a pool/);
   });
@@ -124,7 +124,7 @@ describe('a client created by the store', () => {
 });
 
 it('warns of a socketTimeout after which node-redis does not reconnect', () => {
-  const warningOf = (socket: object) => driverOf(createClient({ socket }), 'shared').warning;
+  const warningOf = (socket: object) => driverOf(createClient({ socket }), 'borrowed').warning;
   expect(warningOf({ socketTimeout: 5_000 })).toMatch(/after 5000 ms without traffic it closes permanently/);
   expect(warningOf({ socketTimeout: 5_000, reconnectStrategy: 100 })).toBeUndefined();
   expect(warningOf({})).toBeUndefined();
@@ -150,11 +150,11 @@ describe('multi-node clients', () => {
   it('cause a warning if they are slow to leave a demoted master', () => {
     const warning = (failoverDetector?: boolean) => {
       const sentinel = { sentinels: [{ host: 'localhost', port: 1 }], name: 'main', lazyConnect: true };
-      return driverOf(new Redis(failoverDetector ? { ...sentinel, failoverDetector } : sentinel), 'shared').warning;
+      return driverOf(new Redis(failoverDetector ? { ...sentinel, failoverDetector } : sentinel), 'borrowed').warning;
     };
     expect(warning()).toMatch(/has no failoverDetector: .* Set failoverDetector: true/);
     expect(warning(true)).toBeUndefined();
-    expect(driverOf(new Redis({ lazyConnect: true }), 'shared').warning).toBeUndefined();
+    expect(driverOf(new Redis({ lazyConnect: true }), 'borrowed').warning).toBeUndefined();
   });
 
   it('cannot combine a keyPrefix with waitReplicas in a cluster', () => {

@@ -1,15 +1,23 @@
 import { LockStoreError } from '../../../core/errors/index.js';
-import { OWN_CONNECTION_OPTIONS, retryStrategy } from './client-options.js';
+import { attempt } from '../../../utils/attempt.js';
 import {
-  followCredentials,
   IoredisConnection,
   IoredisDriver,
-  IoredisListener,
+  IoredisSubscriber,
+  OWN_CONNECTION_OPTIONS,
   withFailureReason,
   type Address,
 } from './ioredis-driver.js';
+import { followCredentials, masterAddress, refreshSlotMap, requireSlotMap } from './ioredis-internals.js';
 import { slotOf, type IoredisClient, type IoredisCluster } from './redis-client.js';
-import type { ConnectionListener, ListeningConnection, Receive, RedisDriver, RedisNode } from './redis-driver.js';
+import {
+  reconnectDelay,
+  type ConnectionListener,
+  type Receive,
+  type RedisDriver,
+  type RedisNode,
+  type Subscriber,
+} from './redis-driver.js';
 
 interface Credentials {
   readonly username?: string | null;
@@ -31,7 +39,7 @@ export class IoredisClusterDriver extends IoredisConnection<IoredisCluster> impl
     const own = template.duplicate([], {
       lazyConnect: true,
       enableOfflineQueue: false,
-      clusterRetryStrategy: retryStrategy,
+      clusterRetryStrategy: reconnectDelay,
       // Limits redirections, so that a command does not run long after its caller has timed out.
       maxRedirections: 6,
       redisOptions: { ...redisOptions, ...OWN_CONNECTION_OPTIONS },
@@ -57,15 +65,18 @@ export class IoredisClusterDriver extends IoredisConnection<IoredisCluster> impl
   }
 
   node(key: string): Promise<RedisNode> {
-    const address = this.nodeAddress(key);
-    const client = this.client.nodes('master').find((node) => addressOf(node) === address);
-    if (client) return Promise.resolve(new IoredisDriver(client, false));
-    this.relocate();
-    return Promise.reject(new LockStoreError(`redis at ${this.address}: no node is known for slot ${slotOf(key)}`));
+    return attempt(() => {
+      const address = this.nodeAddress(key);
+      const client = this.client.nodes('master').find((node) => addressOf(node) === address);
+      if (client) return Promise.resolve(new IoredisDriver(client, false));
+      requireSlotMap(this.client);
+      this.relocate();
+      throw new LockStoreError(`redis at ${this.address}: no node is known for slot ${slotOf(key)}`);
+    });
   }
 
   nodeAddress(key: string): string | undefined {
-    return this.client.slots[slotOf((this.keyPrefix ?? '') + key)]?.[0];
+    return masterAddress(this.client, slotOf(this.keyPrefix + key));
   }
 
   masters(): Promise<RedisNode[]> {
@@ -73,21 +84,21 @@ export class IoredisClusterDriver extends IoredisConnection<IoredisCluster> impl
   }
 
   relocate(): void {
-    this.client.refreshSlotsCache();
+    refreshSlotMap(this.client);
   }
 
   /**
    * Subscribes at a random node, because every node receives all published messages. A subscribed `Cluster` is not
    * used: while no node is reachable, it reconnects thousands of times a second.
    */
-  listener(receive: Receive): ListeningConnection {
+  subscriber(receive: Receive): Subscriber {
     const nodes = this.client.nodes('master');
     const node = nodes[Math.floor(Math.random() * nodes.length)];
-    return node ? new ClusterListener(this.client, node, receive) : NO_NODE;
+    return node ? new IoredisClusterSubscriber(this.client, node, receive) : NO_NODE;
   }
 }
 
-class ClusterListener extends IoredisListener {
+class IoredisClusterSubscriber extends IoredisSubscriber {
   // A node that has left the cluster may keep running, but receives no more messages.
   readonly #onNodeRemoved = (node: unknown): void => {
     if (addressOf(node as IoredisClient) === addressOf(this.client)) this.client.disconnect();
@@ -115,7 +126,7 @@ class ClusterListener extends IoredisListener {
 }
 
 /** A placeholder that ends immediately, so that the subscriber retries after a backoff. */
-const NO_NODE: ListeningConnection = {
+const NO_NODE: Subscriber = {
   ready: false,
   ended: false,
   start: () => undefined,

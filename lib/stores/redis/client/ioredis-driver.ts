@@ -1,30 +1,54 @@
 import { once } from 'node:events';
 import { connect } from 'node:net';
-import { retryStrategy, SUBSCRIBER_OPTIONS } from './client-options.js';
-import { listenTo, type IoredisClient, type Subscribable } from './redis-client.js';
-import type {
-  ConnectionListener,
-  Endpoint,
-  ListeningConnection,
-  Receive,
-  Recovery,
-  RedisDriver,
-  RedisNode,
+import { followCredentials } from './ioredis-internals.js';
+import type { IoredisClient, Subscribable } from './redis-client.js';
+import {
+  listenTo,
+  reconnectDelay,
+  type ConnectionListener,
+  type Endpoint,
+  type Receive,
+  type RecoveryAdvice,
+  type RedisDriver,
+  type RedisNode,
+  type Subscriber,
 } from './redis-driver.js';
 import { isVague } from './redis-errors.js';
+
+// A reachable server accepts a connection well within this time.
+const PROBE_TIMEOUT_MS = 200;
+
+const RECOVERY_ADVICE: RecoveryAdvice = {
+  demoted: "give the client reconnectOnError: ({ message }) => message.includes('READONLY'), or give the store a url",
+  silent: 'give the client a socketTimeout, or give the store a url',
+};
+
+/** The ioredis options for connections that the store opens itself. */
+export const OWN_CONNECTION_OPTIONS = {
+  // Some connections are idle for a long time, so only TCP keep-alive detects that the peer is gone.
+  keepAlive: 10_000,
+  // After disconnect(), a timer of ioredis keeps the process alive for this long.
+  disconnectTimeout: 200,
+  // By the time of a reconnect, the callers of those commands have timed out.
+  autoResendUnfulfilledCommands: false,
+} as const;
+
+/** The ioredis options that a subscriber has in addition. It has no request timeouts. */
+const SUBSCRIBER_OPTIONS = {
+  // The automatic resubscription of ioredis causes an unhandled rejection if the connection closes in the meantime.
+  autoResubscribe: false,
+  // The test message proves readiness. Without permission for INFO, the check would log a warning at each reconnect.
+  enableReadyCheck: false,
+  enableOfflineQueue: true,
+  maxRetriesPerRequest: null,
+  socketTimeout: undefined,
+  commandTimeout: undefined,
+} as const;
 
 export interface Address {
   readonly host?: string;
   readonly port?: number;
 }
-
-// A reachable server accepts a connection well within this time.
-const PROBE_TIMEOUT_MS = 200;
-
-const RECOVERY: Recovery = {
-  demoted: "give the client reconnectOnError: ({ message }) => message.includes('READONLY'), or give the store a url",
-  silent: 'give the client a socketTimeout, or give the store a url',
-};
 
 interface IoredisOptions {
   readonly host?: string;
@@ -39,21 +63,6 @@ interface IoredisOptions {
 
 interface NestedArguments {
   evalsha(sha: string, numberOfKeys: number, keys: readonly string[], args: readonly string[]): Promise<unknown>;
-}
-
-/**
- * Makes a duplicate use the current credentials in `source()` whenever it connects. ioredis has no credentials
- * provider, so an application with short-lived tokens changes the options of its client, which `duplicate()` copies once.
- */
-export function followCredentials<C extends Pick<IoredisClient, 'options'>>(
-  duplicate: C,
-  source: () => object | undefined,
-): C {
-  for (const name of ['username', 'password']) {
-    const get = (): unknown => Reflect.get(source() ?? {}, name);
-    Object.defineProperty(duplicate.options, name, { get, enumerable: true, configurable: true });
-  }
-  return duplicate;
 }
 
 /** The common part of the drivers for an ioredis `Redis` and `Cluster`. */
@@ -87,8 +96,8 @@ export class IoredisConnection<C extends Omit<IoredisClient, 'duplicate'>> {
     return listenTo(this.client, listener);
   }
 
-  get keyPrefix(): string | undefined {
-    return (this.client.options as IoredisOptions).keyPrefix;
+  get keyPrefix(): string {
+    return (this.client.options as IoredisOptions).keyPrefix ?? '';
   }
 
   evalsha(sha: string, keys: readonly string[], args: readonly string[]): Promise<unknown> {
@@ -113,7 +122,7 @@ export class IoredisDriver extends IoredisConnection<IoredisClient> implements R
   readonly clustered = false;
   readonly ordered = true;
   readonly advice = 'its client was closed, or its retryStrategy gave up';
-  readonly recovery = this.owned ? undefined : RECOVERY;
+  readonly recovery = this.owned ? undefined : RECOVERY_ADVICE;
 
   get address(): string {
     const { host, port, path, name, sentinels, tls } = this.client.options as IoredisOptions;
@@ -153,16 +162,15 @@ export class IoredisDriver extends IoredisConnection<IoredisClient> implements R
     return this.client.call(name, ...args);
   }
 
-  listener(receive: Receive): ListeningConnection {
-    return new IoredisListener(this.client, receive, retryStrategy);
+  subscriber(receive: Receive): Subscriber {
+    return new IoredisSubscriber(this.client, receive, reconnectDelay);
   }
 }
 
 /** A dedicated pub/sub connection. */
-export class IoredisListener extends IoredisConnection<Subscribable<IoredisClient>> implements ListeningConnection {
-  constructor(node: IoredisClient, receive: Receive, retry: typeof retryStrategy | null) {
-    super(node.duplicate({ ...SUBSCRIBER_OPTIONS, retryStrategy: retry }) as Subscribable<IoredisClient>, true);
-    followCredentials(this.client, () => node.options);
+export class IoredisSubscriber extends IoredisConnection<Subscribable<IoredisClient>> implements Subscriber {
+  constructor(node: IoredisClient, receive: Receive, retry: typeof reconnectDelay | null) {
+    super(duplicate(node, { ...SUBSCRIBER_OPTIONS, retryStrategy: retry }) as Subscribable<IoredisClient>, true);
     this.client.on('message', (channel, message) => receive(String(channel), String(message)));
   }
 
@@ -173,6 +181,12 @@ export class IoredisListener extends IoredisConnection<Subscribable<IoredisClien
   unsubscribe(channel: string): Promise<unknown> {
     return this.client.unsubscribe(channel);
   }
+}
+
+/** Creates an unconnected client with the same address and credentials that always reconnects. */
+export function duplicate(client: IoredisClient, override?: object): IoredisClient {
+  const options = { ...OWN_CONNECTION_OPTIONS, lazyConnect: true, retryStrategy: reconnectDelay, ...override };
+  return followCredentials(client.duplicate(options) as IoredisClient, () => client.options);
 }
 
 /**

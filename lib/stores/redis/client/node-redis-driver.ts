@@ -1,16 +1,26 @@
-import { retryStrategy } from './client-options.js';
-import { listenTo, type NodeRedisClient, type NodeRedisGroup, type Subscribable } from './redis-client.js';
-import type {
-  ConnectionListener,
-  Endpoint,
-  ListeningConnection,
-  Receive,
-  Recovery,
-  RedisDriver,
-  RedisNode,
+import type { NodeRedisClient, NodeRedisGroup, Subscribable } from './redis-client.js';
+import {
+  listenTo,
+  reconnectDelay,
+  type ConnectionListener,
+  type Endpoint,
+  type Receive,
+  type RecoveryAdvice,
+  type RedisDriver,
+  type RedisNode,
+  type Subscriber,
 } from './redis-driver.js';
 
+const NO_MAPPING = {};
+
+const RECOVERY_ADVICE: RecoveryAdvice = {
+  demoted: 'give the store a url instead of a client, because node-redis cannot reconnect on an error',
+  silent: 'give the client pingInterval, socket.socketTimeout and socket.reconnectStrategy, or give the store a url',
+};
+
 interface NodeRedisOptions {
+  /** It exists from node-redis 6.1 on. */
+  readonly keyPrefix?: string | Buffer;
   readonly socket?: {
     readonly host?: string;
     readonly port?: number;
@@ -24,49 +34,14 @@ interface NodeRedisOptions {
 type MessageListener = (message: string, channel: string) => void;
 
 /** A node-redis client with its pub/sub methods. */
-export type Listening<C = NodeRedisClient> = Subscribable<C, [MessageListener]>;
-
-const NO_MAPPING = {};
-
-const RECOVERY: Recovery = {
-  demoted: 'give the store a url instead of a client, because node-redis cannot reconnect on an error',
-  silent: 'give the client pingInterval, socket.socketTimeout and socket.reconnectStrategy, or give the store a url',
-};
-
-/** Returns a view of the client that ignores the user's type mapping. */
-export function withDefaultTypes<C extends NodeRedisClient | NodeRedisGroup>(client: C): C {
-  return client.withTypeMapping(NO_MAPPING) as C;
-}
-
-/** Returns the client's `keyPrefix` option, which exists from node-redis 6 on. */
-export function prefixOf(client: object): string | undefined {
-  const { _keyPrefix } = client as { readonly _keyPrefix?: string | Buffer };
-  return _keyPrefix?.toString();
-}
-
-/** Creates a client with the same address and credentials that always reconnects. */
-export function duplicate(client: NodeRedisClient): NodeRedisClient {
-  return client.duplicate({
-    disableOfflineQueue: false,
-    commandOptions: undefined,
-    clientSideCache: undefined,
-    emitInvalidate: undefined,
-    socket: {
-      ...(client.options as NodeRedisOptions | undefined)?.socket,
-      keepAlive: true,
-      keepAliveInitialDelay: 10_000,
-      socketTimeout: undefined,
-      reconnectStrategy: (attempt: number) => retryStrategy(attempt + 1),
-    },
-  }) as NodeRedisClient;
-}
+export type NodeRedisSubscribable<C = NodeRedisClient> = Subscribable<C, [MessageListener]>;
 
 export class NodeRedisDriver implements RedisDriver, RedisNode {
   readonly clustered = false;
   readonly ordered = true;
   readonly advice =
     'call `await client.connect()` first; after `close()` or a reconnectStrategy of `false` it stays closed';
-  readonly recovery: Recovery | undefined;
+  readonly recovery: RecoveryAdvice | undefined;
 
   readonly #commands: NodeRedisClient;
   #isOpeningSocket = false;
@@ -77,7 +52,7 @@ export class NodeRedisDriver implements RedisDriver, RedisNode {
     readonly owned: boolean,
   ) {
     this.#commands = withDefaultTypes(client);
-    this.recovery = owned ? undefined : RECOVERY;
+    this.recovery = owned ? undefined : RECOVERY_ADVICE;
     if (!owned) return;
     const onSocketSettled = (): void => {
       this.#isOpeningSocket = false;
@@ -91,19 +66,18 @@ export class NodeRedisDriver implements RedisDriver, RedisNode {
   }
 
   get address(): string {
-    const { host, port, path, tls } = (this.client.options as NodeRedisOptions | undefined)?.socket ?? {};
+    const { host, port, path, tls } = this.#options.socket ?? {};
     return path ?? `${host ?? 'localhost'}:${port ?? 6379}${tls ? ' (TLS)' : ''}`;
   }
 
   get endpoint(): Endpoint | undefined {
-    const socket = (this.client.options as NodeRedisOptions | undefined)?.socket;
-    const { host = 'localhost', port = 6379, path, tls } = socket ?? {};
+    const { host = 'localhost', port = 6379, path, tls } = this.#options.socket ?? {};
     if (tls) return undefined;
     return path ? { path } : { host, port };
   }
 
   get warning(): string | undefined {
-    const { socketTimeout, reconnectStrategy } = (this.client.options as NodeRedisOptions | undefined)?.socket ?? {};
+    const { socketTimeout, reconnectStrategy } = this.#options.socket ?? {};
     if (this.owned || !socketTimeout || reconnectStrategy !== undefined) return undefined;
     return (
       `the node-redis client has a socketTimeout: after ${socketTimeout} ms without traffic it closes permanently, and no lock can be ` +
@@ -111,8 +85,8 @@ export class NodeRedisDriver implements RedisDriver, RedisNode {
     );
   }
 
-  get keyPrefix(): string | undefined {
-    return prefixOf(this.client);
+  get keyPrefix(): string {
+    return this.#options.keyPrefix?.toString() ?? '';
   }
 
   get status(): string {
@@ -159,8 +133,8 @@ export class NodeRedisDriver implements RedisDriver, RedisNode {
     return this.client.sendCommand([...args], { typeMapping: NO_MAPPING });
   }
 
-  listener(receive: Receive): ListeningConnection {
-    return new NodeRedisListener(duplicate(this.client) as Listening, receive);
+  subscriber(receive: Receive): Subscriber {
+    return new NodeRedisSubscriber(duplicate(this.client) as NodeRedisSubscribable, receive);
   }
 
   async quit(): Promise<void> {
@@ -176,27 +150,53 @@ export class NodeRedisDriver implements RedisDriver, RedisNode {
     // Before version 6, destroy() throws if the client is already closed.
     if (this.client.isOpen) this.client.destroy();
   }
+
+  get #options(): NodeRedisOptions {
+    return this.client.options ?? {};
+  }
 }
 
 /** A dedicated pub/sub connection. */
-class NodeRedisListener extends NodeRedisDriver implements ListeningConnection {
+class NodeRedisSubscriber extends NodeRedisDriver implements Subscriber {
   // One shared function, because node-redis keeps a set of listeners per channel and would otherwise deliver
   // duplicates.
-  readonly #listener: MessageListener;
+  readonly #onMessage: MessageListener;
 
   constructor(
-    private readonly listening: Listening,
+    private readonly subscribable: NodeRedisSubscribable,
     receive: Receive,
   ) {
-    super(listening, true);
-    this.#listener = (message, channel) => receive(channel, message);
+    super(subscribable, true);
+    this.#onMessage = (message, channel) => receive(channel, message);
   }
 
   subscribe(channel: string): Promise<unknown> {
-    return this.listening.subscribe(channel, this.#listener);
+    return this.subscribable.subscribe(channel, this.#onMessage);
   }
 
   unsubscribe(channel: string): Promise<unknown> {
-    return this.listening.unsubscribe(channel);
+    return this.subscribable.unsubscribe(channel);
   }
+}
+
+/** Returns a view of the client that ignores the user's type mapping. */
+export function withDefaultTypes<C extends NodeRedisClient | NodeRedisGroup>(client: C): C {
+  return client.withTypeMapping(NO_MAPPING) as C;
+}
+
+/** Creates an unconnected client with the same address and credentials that always reconnects. */
+export function duplicate(client: NodeRedisClient): NodeRedisClient {
+  return client.duplicate({
+    disableOfflineQueue: false,
+    commandOptions: undefined,
+    clientSideCache: undefined,
+    emitInvalidate: undefined,
+    socket: {
+      ...(client.options as NodeRedisOptions | undefined)?.socket,
+      keepAlive: true,
+      keepAliveInitialDelay: 10_000,
+      socketTimeout: undefined,
+      reconnectStrategy: (attempt: number) => reconnectDelay(attempt + 1),
+    },
+  }) as NodeRedisClient;
 }

@@ -1,10 +1,18 @@
 import { EventEmitter } from 'node:events';
 import { systemClock, type Timer } from '../../../core/contract/index.js';
 import { bounded } from '../../common/deadline.js';
-import { retryStrategy } from './client-options.js';
-import { NodeRedisDriver, prefixOf, withDefaultTypes, type Listening } from './node-redis-driver.js';
-import { isNodeRedisCluster, listenTo, slotOf, type NodeRedisGroup } from './redis-client.js';
-import type { ConnectionListener, ListeningConnection, Receive, RedisDriver, RedisNode } from './redis-driver.js';
+import { NodeRedisDriver, withDefaultTypes, type NodeRedisSubscribable } from './node-redis-driver.js';
+import { keyPrefixOfGroup } from './node-redis-internals.js';
+import { isNodeRedisCluster, slotOf, type NodeRedisGroup } from './redis-client.js';
+import {
+  listenTo,
+  reconnectDelay,
+  type ConnectionListener,
+  type Receive,
+  type RedisDriver,
+  type RedisNode,
+  type Subscriber,
+} from './redis-driver.js';
 
 const CONNECT_TIMEOUT_MS = 10_000;
 
@@ -21,9 +29,9 @@ export class NodeRedisGroupDriver implements RedisDriver, RedisNode {
   readonly ordered = false;
   readonly advice = 'it was closed';
   readonly #events = new EventEmitter();
-  #client: Listening<NodeRedisGroup>;
-  #connecting = false;
-  #destroyed = false;
+  #client: NodeRedisSubscribable<NodeRedisGroup>;
+  #isConnecting = false;
+  #isDestroyed = false;
   #retryTimer: Timer | undefined;
 
   constructor(
@@ -32,7 +40,7 @@ export class NodeRedisGroupDriver implements RedisDriver, RedisNode {
   ) {
     this.clustered = isNodeRedisCluster(template);
     this.#events.setMaxListeners(0);
-    this.#client = this.#make();
+    this.#client = this.#createClient();
   }
 
   get address(): string {
@@ -40,24 +48,24 @@ export class NodeRedisGroupDriver implements RedisDriver, RedisNode {
   }
 
   get keyPrefix(): string | undefined {
-    return prefixOf(this.template);
+    return keyPrefixOfGroup(this.template);
   }
 
   get status(): string {
     if (this.ready) return 'ready';
-    return this.#destroyed ? 'closed' : 'connecting';
+    return this.#isDestroyed ? 'closed' : 'connecting';
   }
 
   get ready(): boolean {
-    return !this.#destroyed && !this.#connecting && this.#client.isOpen && this.#client.isReady;
+    return !this.#isDestroyed && !this.#isConnecting && this.#client.isOpen && this.#client.isReady;
   }
 
   get ended(): boolean {
-    return this.#destroyed;
+    return this.#isDestroyed;
   }
 
   start(): void {
-    if (!this.#connecting && !this.#destroyed && !this.#client.isOpen) void this.#connect(1);
+    if (!this.#isConnecting && !this.#isDestroyed && !this.#client.isOpen) void this.#connect(1);
   }
 
   listen(listener: ConnectionListener): () => void {
@@ -102,9 +110,9 @@ export class NodeRedisGroupDriver implements RedisDriver, RedisNode {
    * Gives each subscriber a client of its own. The pub/sub connection of a client cannot be replaced, and would stay deaf
    * if it missed a failover or the network dropped it.
    */
-  listener(receive: Receive): ListeningConnection {
+  subscriber(receive: Receive): Subscriber {
     const own = new NodeRedisGroupDriver(this.template, true);
-    const listener = (message: string, channel: string): void => receive(channel, message);
+    const onMessage = (message: string, channel: string): void => receive(channel, message);
     return {
       get ready() {
         return own.ready;
@@ -112,7 +120,7 @@ export class NodeRedisGroupDriver implements RedisDriver, RedisNode {
       ended: false,
       start: () => own.start(),
       listen: (events) => own.listen(events),
-      subscribe: (channel) => own.#client.subscribe(channel, listener),
+      subscribe: (channel) => own.#client.subscribe(channel, onMessage),
       unsubscribe: (channel) => own.#client.unsubscribe(channel),
       destroy: () => own.destroy(),
     };
@@ -123,16 +131,18 @@ export class NodeRedisGroupDriver implements RedisDriver, RedisNode {
   }
 
   destroy(): void {
-    if (this.#destroyed) return;
-    this.#destroyed = true;
+    if (this.#isDestroyed) return;
+    this.#isDestroyed = true;
     this.#retryTimer?.cancel();
     this.#events.emit('end');
-    end(this.#client);
+    discard(this.#client);
   }
 
-  #make(): Listening<NodeRedisGroup> {
+  #createClient(): NodeRedisSubscribable<NodeRedisGroup> {
     const cluster = this.isSubscriber ? { minimizeConnections: true } : {};
-    const client = this.template.duplicate(this.clustered ? cluster : SENTINEL) as Listening<NodeRedisGroup>;
+    const client = this.template.duplicate(
+      this.clustered ? cluster : SENTINEL,
+    ) as NodeRedisSubscribable<NodeRedisGroup>;
     // The only connection of a cluster's subscriber has failed. The next subscriber picks another node.
     if (this.isSubscriber) client.on('node-error', () => this.#events.emit('end'));
     client.on('ready', () => this.#emit(client, 'ready'));
@@ -140,7 +150,7 @@ export class NodeRedisGroupDriver implements RedisDriver, RedisNode {
     return client;
   }
 
-  #emit(client: Listening<NodeRedisGroup>, event: 'ready' | 'error', error?: unknown): void {
+  #emit(client: NodeRedisSubscribable<NodeRedisGroup>, event: 'ready' | 'error', error?: unknown): void {
     if (client !== this.#client) return;
     if (event === 'ready' || this.#events.listenerCount('error') > 0) this.#events.emit(event, error);
   }
@@ -151,14 +161,14 @@ export class NodeRedisGroupDriver implements RedisDriver, RedisNode {
    */
   async #connect(attempt: number): Promise<void> {
     const client = this.#client;
-    this.#connecting = true;
+    this.#isConnecting = true;
     try {
       await bounded(() => client.connect(), {
         timeout: CONNECT_TIMEOUT_MS,
         late: (pending) => {
           // Otherwise, a connection that succeeds after the timeout would leak.
           pending.then(
-            () => end(client),
+            () => discard(client),
             () => undefined,
           );
           return new Error(`the client did not connect within ${CONNECT_TIMEOUT_MS} ms`);
@@ -166,22 +176,22 @@ export class NodeRedisGroupDriver implements RedisDriver, RedisNode {
       });
     } catch (error) {
       this.#emit(client, 'error', error);
-      end(client);
-      if (this.#destroyed) return;
-      this.#client = this.#make();
-      this.#retryTimer = systemClock.after(retryStrategy(attempt), () => void this.#connect(attempt + 1));
+      discard(client);
+      if (this.#isDestroyed) return;
+      this.#client = this.#createClient();
+      this.#retryTimer = systemClock.after(reconnectDelay(attempt), () => void this.#connect(attempt + 1));
       return;
     }
-    if (this.#destroyed) {
-      end(client);
+    if (this.#isDestroyed) {
+      discard(client);
       return;
     }
-    this.#connecting = false;
+    this.#isConnecting = false;
     this.#events.emit('ready');
   }
 }
 
-function end(client: Listening<NodeRedisGroup>): void {
+function discard(client: NodeRedisSubscribable<NodeRedisGroup>): void {
   try {
     Promise.resolve(client.destroy()).catch(() => undefined);
   } catch {

@@ -1,13 +1,13 @@
 import { systemClock, type Timer } from '../../../core/contract/index.js';
 import { within } from '../../common/deadline.js';
-import { retryStrategy } from './client-options.js';
-import type {
-  ConnectionListener,
-  Endpoint,
-  ListeningConnection,
-  Receive,
-  RedisDriver,
-  RedisNode,
+import {
+  reconnectDelay,
+  type ConnectionListener,
+  type Endpoint,
+  type Receive,
+  type RedisDriver,
+  type RedisNode,
+  type Subscriber,
 } from './redis-driver.js';
 import { isMoved, isReadOnly, isTimeout } from './redis-errors.js';
 import { Readiness } from './redis-readiness.js';
@@ -135,8 +135,8 @@ export class RecoveringDriver implements RedisDriver {
     this.#current.relocate?.(key);
   }
 
-  listener(receive: Receive): ListeningConnection {
-    return this.#current.listener(receive);
+  subscriber(receive: Receive): Subscriber {
+    return this.#current.subscriber(receive);
   }
 
   reportTimeout(): void {
@@ -194,7 +194,7 @@ export class RecoveringDriver implements RedisDriver {
       if (this.#isDestroyed || !isNeeded()) {
         if (candidate) discard(candidate);
       } else if (candidate) this.#switchTo(candidate);
-      else this.#replace(retryStrategy(attempt), isNeeded, attempt + 1);
+      else this.#replace(reconnectDelay(attempt), isNeeded, attempt + 1);
       this.#endAttempt(this.#current !== old);
     };
     this.#retryTimer = systemClock.after(delay, () => void tryOnce());

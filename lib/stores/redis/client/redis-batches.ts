@@ -15,7 +15,7 @@ export interface BatchScript extends RedisScript {
 }
 
 /** Lua that a store adds to its batch script. */
-export interface BatchParts {
+interface BatchParts {
   /** Runs before the first call. */
   readonly before?: string;
   /** Returns the source that is embedded for a member. Default: all of it. */

@@ -1,9 +1,5 @@
 import keySlot from 'cluster-key-slot';
 import { hasMethod, show } from '../../../core/options/index.js';
-import type { ConnectionListener } from './redis-driver.js';
-
-/** Returns the cluster hash slot of a key. */
-export const slotOf: (key: string) => number = keySlot;
 
 /** The members of an ioredis (5 or 6) or iovalkey client that the store uses. */
 export interface IoredisClient {
@@ -23,11 +19,8 @@ export interface IoredisClient {
 
 /** The members of an ioredis (5 or 6) or iovalkey `Cluster` that the store uses. */
 export interface IoredisCluster extends Omit<IoredisClient, 'duplicate'> {
-  /** The `host:port` addresses of the nodes that serve each slot, master first. */
-  readonly slots: readonly (readonly string[])[];
   nodes(role: 'master'): IoredisClient[];
   duplicate(nodes?: never[], override?: object): unknown;
-  refreshSlotsCache(): void;
 }
 
 /** The members of a node-redis client (`redis` 5 or later) that the store uses. */
@@ -49,7 +42,7 @@ export interface NodeRedisClient {
 }
 
 /**
- * The members of a node-redis `createSentinel()` or `createCluster()` client (`redis` 6 or later) that the store uses.
+ * The members of a node-redis Sentinel client (`redis` 6 or later) or Cluster client (6.2 or later) that the store uses.
  */
 export interface NodeRedisGroup extends Omit<NodeRedisClient, 'options' | 'sendCommand'> {
   sendCommand(...args: unknown[]): Promise<unknown>;
@@ -73,32 +66,23 @@ export type RedisClient = IoredisClient | NodeRedisClient;
 /** An ioredis `Cluster`, or a node-redis Cluster or Sentinel client. */
 export type RedisGroup = IoredisCluster | NodeRedisGroup;
 
-/** Adds a connection listener to a client of either library. Returns a function that removes it. */
-export function listenTo(
-  client: Pick<RedisClient, 'on' | 'off'>,
-  { ready, ended, failed }: ConnectionListener,
-): () => void {
-  const listeners = Object.entries({ ready, end: ended, error: failed });
-  for (const [event, listener] of listeners) client.on(event, listener);
-  return () => {
-    for (const [event, listener] of listeners) client.off(event, listener);
-  };
-}
-
 export const ACCEPTED_CLIENTS =
   'a `Redis` of ioredis 5 or 6 or of iovalkey, or the client that `createClient()` of redis 5 or later returns';
 
 export const ACCEPTED_GROUPS =
-  `${ACCEPTED_CLIENTS}; or, for several nodes, a \`Cluster\` of ioredis 5 or 6 or of iovalkey, or what \`createSentinel()\` or ` +
-  '`createCluster()` of redis 6 or later return';
+  `${ACCEPTED_CLIENTS}; or, for several nodes, a \`Cluster\` of ioredis 5 or 6 or of iovalkey, or what \`createSentinel()\` of redis 6 or later or ` +
+  '`createCluster()` of redis 6.2 or later returns';
+
+/** Returns the cluster hash slot of a key. */
+export const slotOf: (key: string) => number = keySlot;
 
 export function isIoredisCluster(client: unknown): client is IoredisCluster {
-  return has(client, 'nodes', 'evalsha', 'refreshSlotsCache', 'duplicate');
+  return has(client, 'nodes', 'evalsha', 'duplicate');
 }
 
 /**
- * Rejects node-redis 5, whose multi-node clients do not report readiness and whose cluster client does not follow a
- * failover.
+ * Rejects the older clients that do not report readiness. The cluster client of node-redis 5 does not follow a failover
+ * either.
  */
 export function isNodeRedisGroup(client: unknown): client is NodeRedisGroup {
   return isGroupWith(client, 'getMasterNode') || isNodeRedisCluster(client);
@@ -137,7 +121,7 @@ export function clientProblem(client: unknown): string | undefined {
 /** Like {@link clientProblem}, but also accepts Cluster and Sentinel clients. */
 export function groupProblem(client: unknown): string | undefined {
   if (isIoredisCluster(client) || isNodeRedisGroup(client)) return undefined;
-  if (has(client, 'evalSha', 'getSlotRandomNode')) return 'a cluster of redis 5, which does not find a new master';
+  if (has(client, 'evalSha', 'getSlotRandomNode')) return 'a cluster of redis 6.1 or older';
   return clientProblem(client);
 }
 

@@ -121,12 +121,13 @@ export class RedisConnection {
 
   /**
    * Scans all masters for names that start with `start`. The names include the client's `keyPrefix`, and may be
-   * repeated.
+   * repeated. If that prefix is unknown, any prefix matches.
    */
   async *scan(start: string): AsyncGenerator<string[]> {
     await this.ready(undefined);
-    const { keyPrefix = '' } = this.driver;
-    const pattern = `${(keyPrefix + start).replace(/[*?[\]\\]/g, '\\$&')}*`;
+    const { keyPrefix } = this.driver;
+    const escaped = ((keyPrefix ?? '') + start).replace(/[*?[\]\\]/g, '\\$&');
+    const pattern = keyPrefix === undefined ? `*${escaped}*` : `${escaped}*`;
     for (const node of await this.request(() => this.driver.masters())) {
       let cursor = '0';
       do {

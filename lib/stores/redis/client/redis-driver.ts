@@ -1,3 +1,5 @@
+import type { RedisClient } from './redis-client.js';
+
 /** Receives the state changes of a connection. */
 export interface ConnectionListener {
   readonly ready: () => void;
@@ -26,7 +28,7 @@ export type Endpoint = { readonly host: string; readonly port: number } | { read
 export type Receive = (channel: string, message: string) => void;
 
 /** A dedicated pub/sub connection. */
-export interface ListeningConnection extends Connection {
+export interface Subscriber extends Connection {
   subscribe(channel: string): Promise<unknown>;
   unsubscribe(channel: string): Promise<unknown>;
 }
@@ -40,7 +42,7 @@ export interface RedisNode {
 }
 
 /** The settings with which the user's client leaves a connection that is open but unusable, for messages. */
-export interface Recovery {
+export interface RecoveryAdvice {
   readonly demoted: string;
   readonly silent: string;
 }
@@ -68,7 +70,7 @@ export interface RedisDriver extends Connection, Pick<RedisNode, 'evalsha' | 'ev
   /** How to fix a connection that has ended, for messages. */
   readonly advice: string;
   /** Absent if the store owns the connection, and replaces it by itself. */
-  readonly recovery?: Recovery | undefined;
+  readonly recovery?: RecoveryAdvice | undefined;
 
   /** A client setting that can cause locks to be lost, and how to fix it. */
   readonly warning?: string | undefined;
@@ -79,7 +81,7 @@ export interface RedisDriver extends Connection, Pick<RedisNode, 'evalsha' | 'ev
   nodeAddress?(key: string): string | undefined;
   /** Returns all master nodes. */
   masters(): Promise<RedisNode[]>;
-  /** The prefix that the client adds to every key. */
+  /** The prefix that the client adds to every key, or `undefined` if it cannot be read. */
   readonly keyPrefix?: string | undefined;
   /** Refreshes the slot map after a node has redirected a request for `key`. */
   relocate?(key: string): void;
@@ -92,7 +94,27 @@ export interface RedisDriver extends Connection, Pick<RedisNode, 'evalsha' | 'ev
   /** Called when requests have moved to a new connection, which may lead to another server. */
   onReplaced?: (() => void) | undefined;
   /** Creates a dedicated pub/sub connection with the same credentials. */
-  listener(receive: Receive): ListeningConnection;
+  subscriber(receive: Receive): Subscriber;
   /** Closes the connection after all pending replies. Called only on clients that the store owns. */
   quit(): Promise<unknown>;
+}
+
+/**
+ * Returns the delay in ms before a reconnection attempt, counted from 1. The store's own clients never stop reconnecting.
+ * The delay grows linearly, so that a server that is back after a few seconds is found before the leases expire.
+ */
+export function reconnectDelay(attempt: number): number {
+  return Math.min(attempt * 100, 2_000);
+}
+
+/** Adds a connection listener to a client of either library. Returns a function that removes it. */
+export function listenTo(
+  client: Pick<RedisClient, 'on' | 'off'>,
+  { ready, ended, failed }: ConnectionListener,
+): () => void {
+  const listeners = Object.entries({ ready, end: ended, error: failed });
+  for (const [event, listener] of listeners) client.on(event, listener);
+  return () => {
+    for (const [event, listener] of listeners) client.off(event, listener);
+  };
 }

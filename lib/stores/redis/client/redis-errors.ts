@@ -1,5 +1,5 @@
 import { LockStoreError } from '../../../core/errors/index.js';
-import type { Recovery, RedisDriver } from './redis-driver.js';
+import type { RecoveryAdvice, RedisDriver } from './redis-driver.js';
 import type { RedisScript } from './redis-script.js';
 
 // The proxy of Alibaba Cloud inspects the source of each script.
@@ -38,28 +38,37 @@ export function isNoScript(error: unknown): boolean {
 
 /** Whether the server is a replica. Before Redis 7, the code of an error in a script is not at the start. */
 export function isReadOnly(error: unknown): boolean {
-  return /\b(READONLY|MASTERDOWN)\b/.test(textOf(error));
+  return /\b(READONLY|MASTERDOWN)\b/.test(messageOf(error));
 }
 
 export function isWrongType(error: unknown): boolean {
-  return /\bWRONGTYPE\b/.test(textOf(error));
+  return /\bWRONGTYPE\b/.test(messageOf(error));
+}
+
+/** Whether the client library gave up on a command because of its own timeout setting. */
+export function isTimeout(error: unknown): boolean {
+  return (
+    error instanceof Error &&
+    !(error instanceof LockStoreError) &&
+    /timed out|timeout/i.test(`${error.constructor.name} ${error.message}`)
+  );
 }
 
 export function isPermanent(error: unknown): boolean {
-  const message = textOf(error);
+  const message = messageOf(error);
   return PERMANENT.some((pattern) => pattern.test(message));
 }
 
 /** Whether an error reports a missing connection without giving the reason. */
 export function isVague(error: unknown): boolean {
   return /^(All sentinels are unreachable|Connection is closed|Failed to refresh slots cache(\.?$|: Connection is closed)|All the root nodes are unavailable)/.test(
-    textOf(error),
+    messageOf(error),
   );
 }
 
 /** Whether a cluster node reports that the slot has moved or is migrating. */
 export function isMoved(error: unknown): boolean {
-  return /^(MOVED|ASK|TRYAGAIN)\b/.test(textOf(error));
+  return /^(MOVED|ASK|TRYAGAIN)\b/.test(messageOf(error));
 }
 
 /** Converts an error of a client library to a {@link LockStoreError}. */
@@ -70,15 +79,15 @@ export function toLockError(
     script,
     recovery,
     retryable = !isPermanent(error),
-  }: { script?: RedisScript | undefined; recovery?: Recovery | undefined; retryable?: boolean | undefined } = {},
+  }: { script?: RedisScript | undefined; recovery?: RecoveryAdvice | undefined; retryable?: boolean | undefined } = {},
 ): LockStoreError {
   if (error instanceof LockStoreError) return error;
-  const text = textOf(error);
+  const text = messageOf(error);
   const command = script ? commandOf(text, script) : '';
   const advice = ADVICE.find(([pattern]) => pattern.test(text))?.[1] ?? '';
   const fix = recovery && isReadOnly(error) ? `. To follow a failover, ${recovery.demoted}` : '';
   return new LockStoreError(`redis at ${address}: ${text}${command}${advice}${fix}`, {
-    cause: clean(error),
+    cause: sanitized(error),
     retryable,
   });
 }
@@ -93,9 +102,9 @@ export function silenceError({ address, recovery }: RedisDriver, problem: string
  * Returns a copy that is safe to log. The client's error carries the failed command, which for AUTH includes the
  * password.
  */
-export function clean(error: unknown): Error | undefined {
+export function sanitized(error: unknown): Error | undefined {
   if (error === undefined) return undefined;
-  const copy: Error & { code?: unknown } = new Error(textOf(error));
+  const copy: Error & { code?: unknown } = new Error(messageOf(error));
   if (error instanceof Error) copy.name = error.name;
   const { code } = Object(error) as { code?: unknown };
   if (typeof code === 'string' || typeof code === 'number') copy.code = code;
@@ -109,23 +118,14 @@ function commandOf(message: string, { name, source }: RedisScript): string {
   return command ? ` (${command} in the ${name} script)` : '';
 }
 
-function textOf(error: unknown): string {
+function messageOf(error: unknown): string {
   if (!(error instanceof Error)) return typeof error === 'string' ? error : 'unknown error';
   // A host with several addresses gives an AggregateError, which has no message of its own.
   const own =
-    error.message || (error instanceof AggregateError ? error.errors.map(textOf).join('; ') : '') || error.name;
+    error.message || (error instanceof AggregateError ? error.errors.map(messageOf).join('; ') : '') || error.name;
   // An ioredis cluster keeps the node's error in a separate property.
   const { lastNodeError } = error as { lastNodeError?: unknown };
   const text = lastNodeError instanceof Error ? `${own.replace(/\.$/, '')}: ${lastNodeError.message}` : own;
   // The error for an unknown command repeats its arguments, which may be secret.
   return text.replace(/,? with args beginning with:[^]*$/, '');
-}
-
-/** Whether the client library gave up on a command because of its own timeout setting. */
-export function isTimeout(error: unknown): boolean {
-  return (
-    error instanceof Error &&
-    !(error instanceof LockStoreError) &&
-    /timed out|timeout/i.test(`${error.constructor.name} ${error.message}`)
-  );
 }

@@ -3,14 +3,20 @@ import { LockStoreError } from '../../../core/errors/index.js';
 import { unlessAborted } from '../../../utils/cancellation.js';
 import { bounded } from '../../common/deadline.js';
 import type { RedisDriver } from './redis-driver.js';
-import { clean, isTimeout, isVague, silenceError, toLockError } from './redis-errors.js';
+import { isTimeout, isVague, sanitized, silenceError, toLockError } from './redis-errors.js';
+
+/** After this time without a connection, the wait is reported even if the client has emitted no error. */
+const SILENCE_REPORT_DELAY_MS = 250;
+
+/** The pause before a silent node is probed again, after the client has given up on the previous PING. */
+const PROBE_DELAY_MS = 100;
 
 interface Waiter extends Pick<ReadinessWait, 'key' | 'onRetry'> {
   resolve(): void;
   reject(error: unknown): void;
 }
 
-export interface ReadinessWait {
+interface ReadinessWait {
   /** Selects the node of a cluster. */
   readonly key?: string | undefined;
   /** The maximum wait, in ms. */
@@ -21,12 +27,6 @@ export interface ReadinessWait {
   /** Called with each failure that the client retries. */
   readonly onRetry?: ((cause: unknown) => void) | undefined;
 }
-
-/** After this time without a connection, the wait is reported even if the client has emitted no error. */
-const SILENCE_REPORT_DELAY_MS = 250;
-
-/** The pause before a silent node is probed again, after the client has given up on the previous PING. */
-const PROBE_DELAY_MS = 100;
 
 /**
  * Waits until a request can be sent, so that it never enters a queue of the client, where it cannot be cancelled. That
@@ -43,6 +43,11 @@ export class Readiness {
   #isClosed = false;
 
   constructor(private readonly driver: RedisDriver) {}
+
+  /** The reason why the client is unusable, or `undefined` if it is ready. */
+  get unavailability(): LockStoreError | undefined {
+    return this.driver.ready ? undefined : this.#unreachableError();
+  }
 
   isReady(key?: string): boolean {
     return this.driver.ready && !this.#isSilent(key);
@@ -76,7 +81,7 @@ export class Readiness {
     signal?.throwIfAborted();
     if (this.isReady(key)) return;
     this.driver.start();
-    if (this.driver.ended && !waitIfClosed) throw this.#closed();
+    if (this.driver.ended && !waitIfClosed) throw this.#endedError();
 
     let waiter: Waiter | undefined;
     const ready = new Promise<void>((resolve, reject) => {
@@ -144,7 +149,7 @@ export class Readiness {
         this.#silent.clear();
         this.#wake();
       },
-      ended: () => this.#each((each) => each.reject(this.#closed())),
+      ended: () => this.#each((each) => each.reject(this.#endedError())),
       failed: (error) => {
         // Keep the earlier, more specific error.
         if (this.#lastError !== undefined && isVague(error)) return;
@@ -166,14 +171,9 @@ export class Readiness {
     for (const waiter of [...this.#waiters]) settle(waiter);
   }
 
-  /** The reason why the client is unusable, or `undefined` if it is ready. */
-  get unavailability(): LockStoreError | undefined {
-    return this.driver.ready ? undefined : this.#unreachableError();
-  }
-
   #unreachableError(): LockStoreError {
-    if (this.driver.ended) return this.#closed();
-    const cause = clean(this.#lastError);
+    if (this.driver.ended) return this.#endedError();
+    const cause = sanitized(this.#lastError);
     const why = cause === undefined ? '' : `: ${cause.message}`;
     const silent = cause === undefined || /time-?d?\s?out|ETIMEDOUT/i.test(cause.message);
     const waited = silent ? `; ${this.#silenceHint}` : '';
@@ -190,10 +190,10 @@ export class Readiness {
       : 'waited for the first reply. If the port accepts connections, it may require TLS (try rediss://), or may not be a Redis port';
   }
 
-  #closed(): LockStoreError {
+  #endedError(): LockStoreError {
     return new LockStoreError(
       `redis at ${this.driver.address} is not connected (status ${this.driver.status}): ${this.driver.advice}`,
-      { cause: clean(this.#lastError) },
+      { cause: sanitized(this.#lastError) },
     );
   }
 }

@@ -22,40 +22,9 @@ export function script<T>(name: string, read: RedisScript<T>['read'], ...parts: 
 }
 
 /** Rounds a duration up, because Redis accepts only whole milliseconds. */
-export function whole(ms: number): string {
+export function wholeMs(ms: number): string {
   return String(Math.ceil(ms));
 }
-
-/**
- * Extends leases, or Redlock votes. Never creates one.
- *
- * KEYS: the locks
- * ARGV: the owner and the ttl in ms of each lock
- * Returns: for each lock, 1 if it was extended, or 0 if the owner does not hold it.
- */
-export const renewScript = script(
-  'renew',
-  flagsOf,
-  `
-local outcomes = {}
-for i, lock in ipairs(KEYS) do
-  local value = redis.pcall('GET', lock)
-  if type(value) == 'table' then
-    -- A key that was overwritten with another type loses only its own lock, not the whole batch.
-    if not string.find(value.err, 'WRONGTYPE', 1, true) then
-      return value
-    end
-    value = false
-  end
-  if value and string.sub(value, 1, 32) == ARGV[2 * i - 1] then
-    outcomes[i] = redis.call('PEXPIRE', lock, ARGV[2 * i])
-  else
-    outcomes[i] = 0
-  end
-end
-return outcomes
-`,
-);
 
 // Reply parsers. They accept numbers as strings and strings as buffers, as some client options produce them, and reject
 // anything else.
@@ -124,6 +93,8 @@ function digitsOf(reply: unknown): string {
   throw new Error(`${show(digits)} is not an integer`);
 }
 
+// The Lua that both stores use.
+
 const OUTBOX = 'outbox';
 
 /**
@@ -178,3 +149,37 @@ export function drainOutbox(reply: unknown, publish: (channel: string, message: 
  * Returns: the number of subscribers.
  */
 export const publishScript = script('publish', integerOf, `return redis.call('PUBLISH', ARGV[1], ARGV[2])`);
+
+/** Keeps each call short, because a script blocks the server while it runs. */
+export const RENEWALS_PER_SCRIPT = 100;
+
+/**
+ * Extends leases, or Redlock votes. Never creates one.
+ *
+ * KEYS: the locks
+ * ARGV: the owner and the ttl in ms of each lock
+ * Returns: for each lock, 1 if it was extended, or 0 if the owner does not hold it.
+ */
+export const renewScript = script(
+  'renew',
+  flagsOf,
+  `
+local outcomes = {}
+for i, lock in ipairs(KEYS) do
+  local value = redis.pcall('GET', lock)
+  if type(value) == 'table' then
+    -- A key that was overwritten with another type loses only its own lock, not the whole batch.
+    if not string.find(value.err, 'WRONGTYPE', 1, true) then
+      return value
+    end
+    value = false
+  end
+  if value and string.sub(value, 1, 32) == ARGV[2 * i - 1] then
+    outcomes[i] = redis.call('PEXPIRE', lock, ARGV[2 * i])
+  else
+    outcomes[i] = 0
+  end
+end
+return outcomes
+`,
+);

@@ -1,8 +1,8 @@
 import { systemClock, type Timer } from '../../../core/contract/index.js';
-import { bounded } from '../../common/deadline.js';
-import { retryStrategy } from './client-options.js';
+import { backoff } from '../../../utils/backoff.js';
+import { within } from '../../common/deadline.js';
 import type { RedisConnection } from './redis-connection.js';
-import type { ListeningConnection } from './redis-driver.js';
+import { reconnectDelay, type Subscriber } from './redis-driver.js';
 import { isPermanent, toLockError } from './redis-errors.js';
 import { publishScript } from './redis-script.js';
 
@@ -11,12 +11,12 @@ const ECHO = '';
 /** Client libraries have no timeout for the replies to their handshake. */
 const HANDSHAKE_TIMEOUT_MS = 5_000;
 /** A server that refuses pub/sub may do so for good, so new connections become rare. */
-const MAX_RETRY_DELAY_MS = 10_000;
+const REFUSED_BACKOFF = { initial: 100, max: 10_000 };
 /** The range of the poll interval while no notifications arrive. */
 const MIN_POLL_MS = 10;
 const MAX_POLL_MS = 250;
 
-export interface SubscriptionSettings {
+interface SubscriptionSettings {
   /** The time within which a confirmation or the test message must arrive, in ms. */
   readonly timeout: number;
   /** The poll interval of waiters that are notified, in ms. */
@@ -34,18 +34,6 @@ export interface ChannelListener {
 }
 
 /**
- * Returns the poll interval of a waiter, in ms. Without notifications, it starts short and grows with `waited`, the
- * time without progress.
- */
-export function pollIntervalOf(
-  { pollInterval }: { readonly pollInterval: number },
-  isLive: boolean,
-  waited: number,
-): number {
-  return isLive ? pollInterval : Math.min(Math.max(waited / 4, MIN_POLL_MS), MAX_POLL_MS, pollInterval);
-}
-
-/**
  * Manages the pub/sub connection of a process and its channels. The channels are tracked here because a disconnected
  * client would queue one command for every change.
  *
@@ -58,33 +46,33 @@ export class Subscriptions {
   readonly #listeners = new Map<string, ChannelListener>();
   /** The channels that were sent since the client last connected, and whether the server has confirmed each. */
   #sent = new Map<string, boolean>();
-  #connection: ListeningConnection;
+  #subscriber: Subscriber;
   /** Set while the connection is closed and awaits its replacement. */
   #reopenTimer: Timer | undefined;
-  #attempt = 0;
+  #retries = 0;
   #isLive = false;
   #hasWarned = false;
   #isDestroyed = false;
   #testedAt = -Infinity;
   /** The connection that is being tested. */
-  #testing: ListeningConnection | undefined;
+  #testing: Subscriber | undefined;
   /** When {@link verify} first found the connection not ready. */
   #unreadySince: number | undefined;
   #onEcho: (() => void) | undefined;
   #onTested: (() => void) | undefined;
 
   constructor(
-    private readonly server: RedisConnection,
+    private readonly connection: RedisConnection,
     private readonly settings: SubscriptionSettings,
   ) {
-    this.#connection = this.#createConnection();
+    this.#subscriber = this.#createSubscriber();
     // This connection has probably failed in the same way.
-    server.driver.onReplaced = () => this.#reopen();
+    connection.driver.onReplaced = () => this.#reopen();
   }
 
   /** Whether the latest test has shown that notifications arrive, and the connection has not been lost since. */
   get isLive(): boolean {
-    return this.#isLive && !this.#isClosed && this.#connection.ready;
+    return this.#isLive && !this.#isClosed && this.#subscriber.ready;
   }
 
   /** Subscribes at start-up. Resolves when it is known whether notifications arrive. */
@@ -92,7 +80,7 @@ export class Subscriptions {
     const tested = new Promise<void>((resolve) => (this.#onTested = resolve));
     this.subscribe(channel, listener);
     if (this.#isLive || this.#isClosed) return;
-    await withTimeout(() => tested, HANDSHAKE_TIMEOUT_MS, 'a subscription was not ready').catch((error: unknown) =>
+    await this.#within(tested, HANDSHAKE_TIMEOUT_MS, 'the pub/sub handshake').catch((error: unknown) =>
       this.#fail(error),
     );
   }
@@ -101,20 +89,20 @@ export class Subscriptions {
   subscribe(channel: string, listener: ChannelListener): void {
     this.#listeners.set(channel, listener);
     if (this.#isClosed) return;
-    if (this.#connection.ready) void this.#send([channel]);
-    else this.#connection.start();
+    if (this.#subscriber.ready) void this.#send([channel]);
+    else this.#subscriber.start();
   }
 
   unsubscribe(channel: string): void {
     this.#listeners.delete(channel);
-    if (this.#connection.ready && this.#sent.delete(channel)) this.#sendUnsubscribe(channel);
+    if (this.#subscriber.ready && this.#sent.delete(channel)) this.#sendUnsubscribe(channel);
   }
 
   /** Checks that notifications still arrive, at most once per poll interval. Called while a caller is waiting. */
   verify(): void {
     if (this.#isClosed) return;
     const now = systemClock.now();
-    if (this.#connection.ready) {
+    if (this.#subscriber.ready) {
       if (!this.#isLive || now >= this.#testedAt + this.settings.pollInterval) void this.#test();
     } else if (this.#listeners.size > 0 && now > (this.#unreadySince ??= now) + HANDSHAKE_TIMEOUT_MS) {
       this.#fail(new Error(`a subscription was not ready within ${HANDSHAKE_TIMEOUT_MS} ms`));
@@ -125,7 +113,7 @@ export class Subscriptions {
     this.#isDestroyed = true;
     this.#reopenTimer?.cancel();
     this.#listeners.clear();
-    this.#connection.destroy();
+    this.#subscriber.destroy();
     this.#onTested?.();
   }
 
@@ -133,31 +121,31 @@ export class Subscriptions {
     return this.#isDestroyed || this.#reopenTimer !== undefined;
   }
 
-  #isCurrent(connection: ListeningConnection): boolean {
-    return connection === this.#connection && !this.#isClosed;
+  #isCurrent(subscriber: Subscriber): boolean {
+    return subscriber === this.#subscriber && !this.#isClosed;
   }
 
-  #createConnection(): ListeningConnection {
-    const connection = this.server.driver.listener((channel, message) => {
+  #createSubscriber(): Subscriber {
+    const subscriber = this.connection.driver.subscriber((channel, message) => {
       if (message === ECHO) this.#onEcho?.();
       else this.#listeners.get(channel)?.onMessage(message);
     });
-    connection.listen({
+    subscriber.listen({
       ready: () => {
-        if (this.#isCurrent(connection)) this.#restore();
+        if (this.#isCurrent(subscriber)) this.#restore();
       },
       // The client reconnects by itself, and polling bridges the gap.
       failed: (error) => {
-        if (!this.#isCurrent(connection)) return;
+        if (!this.#isCurrent(subscriber)) return;
         // A wrong password is reported only by this event, and some clients keep retrying with it.
         if (isPermanent(error) || !this.#isLive) this.#fail(error);
         else this.onFailure?.(error);
       },
       ended: () => {
-        if (this.#isCurrent(connection)) this.#fail(this.#isLive ? undefined : new Error('the connection was closed'));
+        if (this.#isCurrent(subscriber)) this.#fail(this.#isLive ? undefined : new Error('the connection was closed'));
       },
     });
-    return connection;
+    return subscriber;
   }
 
   #restore(): void {
@@ -168,54 +156,54 @@ export class Subscriptions {
   }
 
   async #send(channels: readonly string[]): Promise<void> {
-    const [connection, sent] = [this.#connection, this.#sent];
+    const [subscriber, sent] = [this.#subscriber, this.#sent];
     for (const channel of channels) sent.set(channel, false);
-    const send = () => Promise.all(channels.map((channel) => connection.subscribe(channel)));
     try {
-      await withTimeout(send, this.settings.timeout, 'a subscription was not confirmed');
+      const confirmed = Promise.all(channels.map((channel) => subscriber.subscribe(channel)));
+      await this.#within(confirmed, this.settings.timeout, 'SUBSCRIBE');
     } catch (error) {
       // A connection that has worked reconnects by itself after a drop.
-      const hasDropped = this.#isLive && (sent !== this.#sent || !connection.ready);
-      if (this.#isCurrent(connection) && !hasDropped) this.#fail(error);
+      const hasDropped = this.#isLive && (sent !== this.#sent || !subscriber.ready);
+      if (this.#isCurrent(subscriber) && !hasDropped) this.#fail(error);
       return;
     }
-    if (!this.#isCurrent(connection) || sent !== this.#sent) return;
+    if (!this.#isCurrent(subscriber) || sent !== this.#sent) return;
     this.#unreadySince = undefined;
     for (const channel of channels.filter((each) => sent.has(each))) {
       sent.set(channel, true);
       this.#listeners.get(channel)?.onSubscribed?.();
     }
-    if (this.#isLive) this.#attempt = 0;
+    if (this.#isLive) this.#retries = 0;
     else await this.#test();
   }
 
   #sendUnsubscribe(channel: string): void {
     // Messages for a channel without a listener are ignored.
-    this.#connection.unsubscribe(channel).catch(() => undefined);
+    this.#subscriber.unsubscribe(channel).catch(() => undefined);
   }
 
   /** Publishes a test message in the way that notifications are published, and waits for it. */
   async #test(): Promise<void> {
-    const [connection, sent] = [this.#connection, this.#sent];
+    const [subscriber, sent] = [this.#subscriber, this.#sent];
     const channel = this.#confirmedChannel();
-    if (channel === undefined || this.#testing === connection) return;
-    this.#testing = connection;
+    if (channel === undefined || this.#testing === subscriber) return;
+    this.#testing = subscriber;
     const echo = new Promise<void>((resolve) => (this.#onEcho = resolve));
     let isPublished = false;
     try {
       await this.#publishEcho(channel);
       isPublished = sent.has(channel);
-      await withTimeout(() => echo, this.settings.timeout, 'a pub/sub test message did not arrive');
-      if (this.#isCurrent(connection)) this.#succeed();
+      await this.#within(echo, this.settings.timeout, 'a pub/sub test message');
+      if (this.#isCurrent(subscriber)) this.#succeed();
     } catch (error) {
       // The test proves nothing if the subscription ended in the meantime.
-      if (!this.#isCurrent(connection) || sent !== this.#sent || !(isPublished || sent.has(channel))) return;
+      if (!this.#isCurrent(subscriber) || sent !== this.#sent || !(isPublished || sent.has(channel))) return;
       // A failover or an outage causes this too, so it is reported only if it happens again on a new connection.
       const isDoubtful = this.#isLive && !isPublished;
       this.#isLive = false;
       this.#fail(isDoubtful ? undefined : error);
     } finally {
-      if (this.#testing === connection) this.#testing = undefined;
+      if (this.#testing === subscriber) this.#testing = undefined;
       this.#testedAt = systemClock.now();
     }
   }
@@ -226,23 +214,27 @@ export class Subscriptions {
   }
 
   async #publishEcho(channel: string): Promise<void> {
-    const { server, settings } = this;
+    const { connection, settings } = this;
     const { key, timeout } = settings;
-    const published = server.run(publishScript, [key], [channel, ECHO], { timeout });
-    if (server.driver.clustered) {
+    const published = connection.run(publishScript, [key], [channel, ECHO], { timeout });
+    if (connection.driver.clustered) {
       // The count covers only one node.
-      await published.catch(() => server.publish(channel, ECHO, channel, timeout));
+      await published.catch(() => connection.publish(channel, ECHO, channel, timeout));
       return;
     }
     // The scripts would treat this process as dead. For example, a primary does not count a subscriber on its replica.
     if ((await published).reply === 0) throw new Error('PUBLISH does not reach the subscriber');
   }
 
+  #within(reply: Promise<unknown>, timeout: number, what: string): Promise<unknown> {
+    return within(reply, timeout, `redis at ${this.connection.address}: ${what}`);
+  }
+
   #succeed(): void {
     this.#isLive = true;
-    this.#attempt = 0;
+    this.#retries = 0;
     this.#onTested?.();
-    if (this.#hasWarned) this.settings.warn(`redis at ${this.server.address}: notifications arrive again.`);
+    if (this.#hasWarned) this.settings.warn(`redis at ${this.connection.address}: notifications arrive again.`);
     this.#hasWarned = false;
   }
 
@@ -255,40 +247,45 @@ export class Subscriptions {
     if (this.#isClosed) return;
     if (cause !== undefined) this.#isLive = false;
     // Requests report an outage.
-    if (cause !== undefined && !this.#hasWarned && this.server.readiness.isReady()) {
+    if (cause !== undefined && !this.#hasWarned && this.connection.readiness.isReady()) {
       this.#hasWarned = true;
       this.settings.warn(
-        `${toLockError(cause, this.server.address).message.replace(/\.$/, '')}. Notifications do not arrive, so waiters poll, ` +
+        `${toLockError(cause, this.connection.address).message.replace(/\.$/, '')}. Notifications do not arrive, so waiters poll, ` +
           'which is slower. For notifications, the Redis user needs PUBLISH, SUBSCRIBE and the channels of the prefix.',
       );
     }
-    this.#attempt += 1;
-    const delay = this.#hasWarned
-      ? Math.min(50 * 2 ** this.#attempt, MAX_RETRY_DELAY_MS)
-      : retryStrategy(this.#attempt);
+    const delay = this.#hasWarned ? backoff(this.#retries, REFUSED_BACKOFF) : reconnectDelay(this.#retries + 1);
+    this.#retries += 1;
     this.#reopenTimer = systemClock.after(delay, () => this.#reopen());
     // Deferred, because this may run in an event of the client, which still uses its socket.
-    const connection = this.#connection;
-    queueMicrotask(() => connection.destroy());
+    const subscriber = this.#subscriber;
+    queueMicrotask(() => subscriber.destroy());
     this.onFailure?.(cause);
     this.#onTested?.();
   }
 
   #reopen(): void {
     if (this.#isDestroyed) return;
-    const old = this.#isClosed ? undefined : this.#connection;
+    const old = this.#isClosed ? undefined : this.#subscriber;
     this.#reopenTimer?.cancel();
     this.#reopenTimer = undefined;
     this.#unreadySince = undefined;
     this.#sent = new Map();
-    this.#connection = this.#createConnection();
+    this.#subscriber = this.#createSubscriber();
     old?.destroy();
     // Otherwise, the next subscription connects.
-    if (this.#listeners.size > 0) this.#connection.start();
+    if (this.#listeners.size > 0) this.#subscriber.start();
   }
 }
 
-/** Rejects with "`problem` within N ms" if `call` has not settled in time. */
-function withTimeout<T>(call: () => Promise<T>, timeout: number, problem: string): Promise<T> {
-  return bounded(call, { timeout, late: () => new Error(`${problem} within ${timeout} ms`) });
+/**
+ * Returns the poll interval of a waiter, in ms. Without notifications, it starts short and grows with `waited`, the
+ * time without progress.
+ */
+export function pollIntervalOf(
+  { pollInterval }: { readonly pollInterval: number },
+  isLive: boolean,
+  waited: number,
+): number {
+  return isLive ? pollInterval : Math.min(Math.max(waited / 4, MIN_POLL_MS), MAX_POLL_MS, pollInterval);
 }

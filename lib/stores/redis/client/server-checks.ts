@@ -8,6 +8,12 @@ import type { Endpoint, RedisDriver } from './redis-driver.js';
 import { isPermanent, toLockError } from './redis-errors.js';
 import { flagOf, script } from './redis-script.js';
 
+/** The lifetime of the keys that start-up checks write. */
+export const PROBE_TTL_MS = 5_000;
+/** If other nodes have half of the slots, this many keys miss them with a probability of 2^-64. */
+const SAMPLED_KEYS = 64;
+const PROXY_CHECK_TIMEOUT_MS = 500;
+
 /**
  * Touches keys that do not exist, with a command that the ACL of every store permits. A proxy may route a script by its
  * first key without checking the others, so that only the node behind it refuses them.
@@ -17,17 +23,39 @@ export const slotsScript = script(
   flagOf,
   `
 for _, key in ipairs(KEYS) do
-  redis.call('PEXPIRE', key, 5000)
+  redis.call('PEXPIRE', key, ${PROBE_TTL_MS})
 end
 return 1`,
 );
 
 /** Returns whether a probe key exists. It uses PEXPIRE, which the ACL of every store permits. */
-const existsScript = script('exists', flagOf, `return redis.call('PEXPIRE', KEYS[1], 5000)`);
+const existsScript = script('exists', flagOf, `return redis.call('PEXPIRE', KEYS[1], ${PROBE_TTL_MS})`);
 
-/** If other nodes have half of the slots, this many keys miss them with a probability of 2^-64. */
-const SAMPLED_KEYS = 64;
-const PROXY_CHECK_TIMEOUT_MS = 500;
+/**
+ * Waits for the first connection, and then runs a store's start-up checks. Fails with the reason if the server is twemproxy.
+ * It closes the connection at each command that it does not know, which a client cannot tell from an outage.
+ */
+export function connectAndCheck<T>(
+  { driver, readiness }: RedisConnection,
+  { timeout, onRetry }: { readonly timeout: number; readonly onRetry: (cause: unknown) => void },
+  check: () => Promise<T>,
+): Promise<T> {
+  return new Promise((resolve, reject) => {
+    const checkForProxy = (): Promise<void> => refuseTwemproxy(driver).catch(reject);
+    let firstCheck: Promise<void> | undefined;
+    const report = (cause: unknown): void => {
+      firstCheck ??= checkForProxy();
+      onRetry(cause);
+    };
+    readiness
+      .wait({ timeout, waitIfClosed: true, onRetry: report })
+      .then(check)
+      .then(resolve, async (error: unknown) => {
+        if (!isPermanent(error)) await checkForProxy();
+        reject(error);
+      });
+  });
+}
 
 /**
  * Finds out whether the server behind a plain client refuses scripts whose keys are in different hash slots, and marks the driver as
@@ -97,23 +125,6 @@ export async function requireSameDatabase(
       'Set the database in the client options (db in ioredis, database in node-redis) instead of calling select().',
     { retryable: false },
   );
-}
-
-/**
- * Runs the start-up of a connection, and fails with the reason if the server is twemproxy. It closes the connection at
- * each command that it does not know, which a client cannot tell from an outage.
- *
- * @param start must call `onRetry` when a connection attempt fails and is retried
- */
-export function refusingProxies<T>(driver: RedisDriver, start: (onRetry: () => void) => Promise<T>): Promise<T> {
-  return new Promise((resolve, reject) => {
-    let firstCheck: Promise<void> | undefined;
-    const check = (): Promise<void> => refuseTwemproxy(driver).catch(reject);
-    start(() => void (firstCheck ??= check())).then(resolve, async (error: unknown) => {
-      if (!isPermanent(error)) await check();
-      reject(error);
-    });
-  });
 }
 
 /**

@@ -4,7 +4,7 @@ import { ACCEPTED_CLIENTS, clientProblem, type RedisClient } from '../client/red
 /** An instance of the `redlock` package in version 4 (`servers`), or of version 5 or `@sesamecare-oss/redlock` (`clients`). */
 export type RedlockInstance = { readonly servers: readonly object[] } | { readonly clients: ReadonlySet<object> };
 
-/** The properties that the store reads, across the three packages. */
+/** The undocumented properties that the store reads, across the three packages. */
 interface InstanceProperties {
   readonly servers?: unknown;
   readonly clients?: unknown;

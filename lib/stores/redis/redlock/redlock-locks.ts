@@ -8,9 +8,15 @@ import {
   type TransferRequest,
 } from '../../../core/contract/index.js';
 import { LockStoreError } from '../../../core/errors/index.js';
+import { sleep } from '../../../utils/clock.js';
 import { NodeFailure, type RedlockNode, type VoteCall } from './redlock-node.js';
 import { broadcast, contention, holderSeen, noQuorum, type NodeCall, type QuorumCall } from './redlock-quorum.js';
 import type { VoteReply, WithdrawReply } from './redlock-scripts.js';
+
+/** The leader of a split vote doubles its pause between rounds up to this, and up to half of `nodeTimeout`, while the others withdraw. */
+const MAX_SPLIT_PAUSE_MS = 256;
+
+const NO_VOTE: WithdrawReply = { had: false, listeners: 0 };
 
 /** A lock granted by a majority of the nodes. */
 export interface QuorumGrant {
@@ -23,12 +29,17 @@ export interface QuorumGrant {
 
 export type Outcome = QuorumGrant | { readonly won: false; readonly holder: HolderInfo; readonly split: boolean };
 
-/** The leader of a split vote doubles its pause between rounds up to this, and up to half of `nodeTimeout`, while the others withdraw. */
-const MAX_SPLIT_PAUSE_MS = 256;
+/** A lease that is being renewed. */
+export interface Renewal extends VoteCall {
+  /** The round of its votes. */
+  readonly round: number;
+}
 
-const NO_VOTE: WithdrawReply = { had: false, listeners: 0 };
-
-const had = (withdrawal: WithdrawReply): boolean => withdrawal.had;
+interface Holder {
+  /** The nodes that may have a retaken vote that does not count yet. */
+  readonly unconfirmed: Set<RedlockNode>;
+  isRetaking: boolean;
+}
 
 /**
  * The Redlock algorithm. Each operation is sent to all nodes in parallel, and decided by a majority of the replies.
@@ -47,9 +58,9 @@ export class RedlockLocks {
 
   constructor(
     private readonly nodes: readonly RedlockNode[],
-    private readonly nodeTimeoutMs: number,
+    private readonly nodeTimeout: number,
   ) {
-    this.#retakes = new Retakes(nodes, nodeTimeoutMs);
+    this.#retakes = new Retakes(nodes, nodeTimeout);
   }
 
   /**
@@ -71,9 +82,10 @@ export class RedlockLocks {
       const validUntil = leaseDeadline(start, ttl);
       if (won && validUntil > systemClock.now()) return { won, round, validUntil, quorums };
       const { holder, split, leads } = contention(quorum, owner);
+      // No jitter, because a split has only one leader, and the limit of the delay also limits its rounds.
       const delay = 2 ** quorums.length;
-      if (!won && quorum.hasQuorum && leads && delay <= Math.min(MAX_SPLIT_PAUSE_MS, this.nodeTimeoutMs / 2)) {
-        await pause(delay);
+      if (!won && quorum.hasQuorum && leads && delay <= Math.min(MAX_SPLIT_PAUSE_MS, this.nodeTimeout / 2)) {
+        await sleep(systemClock, delay, { keepAlive: false });
         continue;
       }
       await this.#withdraw(key, owner, round, () => true, quorums);
@@ -192,7 +204,7 @@ export class RedlockLocks {
   }
 
   #elect(call: AcquireRequest, round: number): Promise<QuorumCall<VoteReply>> {
-    const timeout = Math.min(this.nodeTimeoutMs, call.ttl);
+    const timeout = Math.min(this.nodeTimeout, call.ttl);
     return broadcast(this.nodes, {
       request: (node, _, wanted) => node.vote(call, round, timeout, () => wanted() && !call.signal.aborted),
       decided: (quorum) => {
@@ -226,34 +238,6 @@ export class RedlockLocks {
   }
 }
 
-/** Returns whether a node may have, or may still grant, a vote for the owner. A later reply overrides earlier outcomes. */
-function mayHaveVoted(quorums: readonly QuorumCall<VoteReply>[], index: number): boolean {
-  let may = false;
-  for (const { votes } of quorums) {
-    const vote = votes[index];
-    if (vote === undefined) may = true;
-    else if (vote instanceof NodeFailure) may ||= vote.sent;
-    else may = vote.reply.granted;
-  }
-  return may;
-}
-
-export function pause(ms: number): Promise<void> {
-  return new Promise((resolve) => void systemClock.after(ms, resolve));
-}
-
-/** A lease that is being renewed. */
-export interface Renewal extends VoteCall {
-  /** The round of its votes. */
-  readonly round: number;
-}
-
-interface Holder {
-  /** The nodes that may have a retaken vote that does not count yet. */
-  readonly unconfirmed: Set<RedlockNode>;
-  isRetaking: boolean;
-}
-
 /**
  * Restores the votes that holders lack, so that a lock survives when the nodes lose their data one at a time.
  *
@@ -261,13 +245,13 @@ interface Holder {
  * have been seen to be a majority *after* it was granted. The votes that count have thus been a majority without
  * interruption, and an ended lock is never revived.
  */
-export class Retakes {
+class Retakes {
   /** By owner, the holders that are being renewed or have an unconfirmed vote. */
   readonly #holders = new Map<string, Holder>();
 
   constructor(
     private readonly nodes: readonly RedlockNode[],
-    private readonly nodeTimeoutMs: number,
+    private readonly nodeTimeout: number,
   ) {}
 
   /** Whether the owner's vote on a node counts towards its majority. */
@@ -306,7 +290,7 @@ export class Retakes {
     const isHeld = (): boolean => this.#holders.get(owner) === holder;
     if (!isHeld()) return;
     unconfirmed.add(node);
-    const { granted } = await node.vote(renewal, round, this.nodeTimeoutMs, isHeld);
+    const { granted } = await node.vote(renewal, round, this.nodeTimeout, isHeld);
     if (!granted) return;
     const quorum = await broadcast(this.nodes, {
       request: async (other) => !unconfirmed.has(other) && (await other.inspect(key))?.owner === owner,
@@ -314,4 +298,20 @@ export class Retakes {
     });
     if (quorum.majorityMatches(Boolean)) unconfirmed.delete(node);
   }
+}
+
+/** Returns whether a node may have, or may still grant, a vote for the owner. A later reply overrides earlier outcomes. */
+function mayHaveVoted(quorums: readonly QuorumCall<VoteReply>[], index: number): boolean {
+  let may = false;
+  for (const { votes } of quorums) {
+    const vote = votes[index];
+    if (vote === undefined) may = true;
+    else if (vote instanceof NodeFailure) may ||= vote.sent;
+    else may = vote.reply.granted;
+  }
+  return may;
+}
+
+function had(withdrawal: WithdrawReply): boolean {
+  return withdrawal.had;
 }

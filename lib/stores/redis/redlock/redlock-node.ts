@@ -7,9 +7,16 @@ import { closeDriver } from '../client/driver-factory.js';
 import { RedisConnection, type CallOptions } from '../client/redis-connection.js';
 import type { RedisDriver } from '../client/redis-driver.js';
 import { toLockError } from '../client/redis-errors.js';
-import { clusteredArgument, renewScript, whole, type RedisScript } from '../client/redis-script.js';
+import { clusteredArgument, renewScript, wholeMs, type RedisScript } from '../client/redis-script.js';
 import { Subscriptions } from '../client/redis-subscriptions.js';
-import { detectHashSlots, refuseTwemproxy, refusingProxies, slotsScript } from '../client/server-checks.js';
+import {
+  connectAndCheck,
+  detectHashSlots,
+  PROBE_TTL_MS,
+  refuseTwemproxy,
+  slotsScript,
+} from '../client/server-checks.js';
+import type { RedlockKeys } from './redlock-keys.js';
 import { PLACE } from './redlock-options.js';
 import {
   databaseScript,
@@ -19,11 +26,45 @@ import {
   voteBatch,
   voteScript,
   withdrawScript,
-  type RedlockNames,
   type SeenVote,
   type VoteReply,
   type WithdrawReply,
 } from './redlock-scripts.js';
+
+const MIN_CHECK_INTERVAL_MS = 500;
+const MIN_ECHO_TIMEOUT_MS = 500;
+/** Beyond this number, the oldest withdrawals are dropped, and their votes expire with their ttl. */
+const MAX_PENDING_WITHDRAWALS = 10_000;
+const WITHDRAWAL_BATCH_SIZE = 100;
+const WITHDRAWAL_RETRY_DELAY_MS = 250;
+
+export interface VoteCall extends Lease {
+  readonly label: string;
+}
+
+interface NodeSettings {
+  readonly keys: RedlockKeys;
+  /** The database that the client must be in, if any. */
+  readonly database: number | undefined;
+  /** The timeout of one request, in ms. */
+  readonly nodeTimeout: number;
+  readonly pollInterval: number;
+  readonly warn: (warning: string) => void;
+  /** The nodes by their Redis `run_id`, shared between them to detect a server that is listed twice. */
+  readonly seen: Map<string, RedlockNode>;
+}
+
+interface RunOptions extends CallOptions {
+  /** Whether the request is part of the start-up check. */
+  readonly probing?: boolean;
+}
+
+/** A vote that a node may have granted, and that must be deleted from it. */
+interface Withdrawal {
+  readonly key: string;
+  readonly owner: string;
+  readonly round: number;
+}
 
 /** The reason why a request to one node has no usable reply. */
 export class NodeFailure extends Error {
@@ -43,34 +84,9 @@ export class NodeFailure extends Error {
   }
 }
 
-export interface VoteCall extends Lease {
-  readonly label: string;
-}
-
-export interface NodeSettings {
-  readonly names: RedlockNames;
-  /** The database that the client must be in, if any. */
-  readonly database: number | undefined;
-  /** The timeout of one request, in ms. */
-  readonly nodeTimeout: number;
-  readonly pollInterval: number;
-  readonly warn: (warning: string) => void;
-  /** The nodes by their Redis `run_id`, shared between them to detect a server that is listed twice. */
-  readonly seen: Map<string, RedlockNode>;
-}
-
-interface RunOptions extends CallOptions {
-  /** Whether the request is part of the start-up check. */
-  readonly probing?: boolean;
-}
-
-const MIN_CHECK_INTERVAL_MS = 500;
-const MIN_ECHO_TIMEOUT_MS = 500;
-const PROBE_TTL_MS = '5000';
-
 /** One independent Redis server: its lock operations, its start-up check, and the withdrawals that it has yet to confirm. */
 export class RedlockNode {
-  readonly subscriber: Subscriptions;
+  readonly subscriptions: Subscriptions;
   readonly #connection: RedisConnection;
   readonly #pending = new PendingWithdrawals(({ key, owner, round }) => this.#withdraw(key, owner, round));
   /** The reason why the node may not vote; `undefined` once it has passed its start-up check. */
@@ -83,9 +99,9 @@ export class RedlockNode {
   ) {
     this.#connection = new RedisConnection(driver, settings.nodeTimeout, voteBatch);
     this.#problem = this.#error('has not been reached yet');
-    const { nodeTimeout, pollInterval, names, warn } = settings;
+    const { nodeTimeout, pollInterval, keys, warn } = settings;
     const timeout = Math.max(nodeTimeout, MIN_ECHO_TIMEOUT_MS);
-    this.subscriber = new Subscriptions(this.#connection, { timeout, pollInterval, key: names.lock('probe'), warn });
+    this.subscriptions = new Subscriptions(this.#connection, { timeout, pollInterval, key: keys.lock('probe'), warn });
   }
 
   get address(): string {
@@ -93,26 +109,21 @@ export class RedlockNode {
   }
 
   /** Whether the node has passed its start-up check and is responsive. */
-  get up(): boolean {
+  get isUp(): boolean {
     return !this.#problem && this.#connection.readiness.isReady();
   }
 
   /** The reason why the node has not finished its start-up. */
-  get delay(): LockStoreError {
+  get startUpProblem(): LockStoreError {
     return this.#connection.readiness.unavailability ?? this.#error('was not ready in time');
   }
 
   /** Connects, and runs the start-up check that the node must pass before it votes. */
   async start(timeout: number, onRetry: (cause: unknown) => void): Promise<void> {
     const deadline = systemClock.now() + timeout;
-    await refusingProxies(this.driver, async (checkForProxy) => {
-      const report = (cause: unknown): void => {
-        checkForProxy();
-        onRetry(cause);
-      };
-      await this.#connection.readiness.wait({ timeout, waitIfClosed: true, onRetry: report });
-      await this.#check(Math.max(1, deadline - systemClock.now()));
-    });
+    await connectAndCheck(this.#connection, { timeout, onRetry }, () =>
+      this.#check(Math.max(1, deadline - systemClock.now())),
+    );
   }
 
   /** Requests the node's vote within `timeout` ms. The request is dropped if `wanted` returns `false` by the time it can be sent. */
@@ -122,7 +133,7 @@ export class RedlockNode {
     timeout: number,
     wanted: () => boolean,
   ): Promise<VoteReply> {
-    const args = [owner, String(round), this.settings.names.value(owner, round, label), whole(ttl)];
+    const args = [owner, String(round), this.settings.keys.value(owner, round, label), wholeMs(ttl)];
     return this.#run(voteScript, [key], args, { timeout, wanted });
   }
 
@@ -141,13 +152,13 @@ export class RedlockNode {
     // The keys share no hash tag, so a server that enforces hash slots needs one script call for each.
     if (this.driver.clustered && leases.length > 1) return inChunks(leases, 1, (lease) => this.renew(lease));
     const keys = leases.map(({ key }) => key);
-    const args = leases.flatMap(({ owner, ttl }) => [owner, whole(ttl)]);
+    const args = leases.flatMap(({ owner, ttl }) => [owner, wholeMs(ttl)]);
     return this.#run(renewScript, keys, args);
   }
 
   /** Returns whether `from` had the vote. */
   transfer({ key, from, owner, label, ttl }: TransferRequest, round: number): Promise<boolean> {
-    return this.#run(transferScript, [key], [from, this.settings.names.value(owner, round, label), whole(ttl)]);
+    return this.#run(transferScript, [key], [from, this.settings.keys.value(owner, round, label), wholeMs(ttl)]);
   }
 
   inspect(key: string): Promise<SeenVote | undefined> {
@@ -162,7 +173,7 @@ export class RedlockNode {
   close(reason: LockStoreError): void {
     this.#pending.close();
     this.#connection.close(reason);
-    this.subscriber.destroy();
+    this.subscriptions.destroy();
   }
 
   /** Closes the connection if the store created it. */
@@ -186,11 +197,11 @@ export class RedlockNode {
    * detected at start-up.
    */
   async #selfTest(timeout: number): Promise<void> {
-    const { names, database, seen } = this.settings;
+    const { keys, database, seen } = this.settings;
     const probing = { timeout, probing: true };
     await detectHashSlots(
       this.driver,
-      (keys) => this.#run(slotsScript, keys, [], probing),
+      (probes) => this.#run(slotsScript, probes, [], probing),
       'Each node of Redlock must be an independent server. For a cluster, use redisStore() with a cluster client.',
     );
     // A proxy may not report a run ID.
@@ -204,19 +215,19 @@ export class RedlockNode {
     if (runId !== undefined) seen.set(runId, this);
     const owner = randomBytes(16).toString('hex');
     const key = `probe:${owner}`;
-    await this.#run(voteScript, [key], [owner, '0', owner, PROBE_TTL_MS], probing);
+    await this.#run(voteScript, [key], [owner, '0', owner, wholeMs(PROBE_TTL_MS)], probing);
     if (database !== undefined && !(await this.#run(databaseScript, [key], [String(database)], probing))) {
       throw new LockOptionsError(
         `${PLACE}: redlock locks in database ${database} (its db setting), but its client for ${this.address} uses another, so the ` +
           `store would not see its locks. Pass { clients, prefix: '' } instead, with clients for database ${database}.`,
       );
     }
-    await this.#run(renewScript, [key], [owner, PROBE_TTL_MS], probing);
+    await this.#run(renewScript, [key], [owner, wholeMs(PROBE_TTL_MS)], probing);
     await this.#run(inspectScript, [key], [], probing);
     await this.#withdraw(key, owner, 0, probing);
-    await this.subscriber.open(names.channel(key), { onMessage: () => undefined });
-    this.subscriber.unsubscribe(names.channel(key));
-    if (!this.subscriber.isLive) await refuseTwemproxy(this.driver);
+    await this.subscriptions.open(keys.channel(key), { onMessage: () => undefined });
+    this.subscriptions.unsubscribe(keys.channel(key));
+    if (!this.subscriptions.isLive) await refuseTwemproxy(this.driver);
   }
 
   /** Throws if the node has not passed its start-up check, and repeats that check in the background. */
@@ -229,7 +240,7 @@ export class RedlockNode {
   }
 
   #withdraw(key: string, owner: string, round: number, options?: RunOptions): Promise<WithdrawReply> {
-    const args = [owner, String(round), this.settings.names.channel(key), clusteredArgument(this.driver)];
+    const args = [owner, String(round), this.settings.keys.channel(key), clusteredArgument(this.driver)];
     return this.#run(withdrawScript, [key], args, options);
   }
 
@@ -241,7 +252,7 @@ export class RedlockNode {
   ): Promise<T> {
     if (!probing) this.#requireChecked();
     if (!this.#connection.readiness.isReady()) await this.#connect(options);
-    const names = keys.map((key) => this.settings.names.lock(key));
+    const names = keys.map((key) => this.settings.keys.lock(key));
     try {
       return (await this.#connection.run(script, names, args, options)).reply;
     } catch (error) {
@@ -266,24 +277,12 @@ export class RedlockNode {
   }
 }
 
-/** A vote that a node may have granted, and that must be deleted from it. */
-export interface Withdrawal {
-  readonly key: string;
-  readonly owner: string;
-  readonly round: number;
-}
-
-/** Beyond this number, the oldest withdrawals are dropped, and their votes expire with their ttl. */
-const MAX_PENDING = 10_000;
-const BATCH_SIZE = 100;
-const RETRY_DELAY_MS = 250;
-
 /** Retries the withdrawals that one node has not confirmed, until it confirms them. */
 export class PendingWithdrawals {
   readonly #pending = new Map<string, Withdrawal>();
-  #flushing = false;
+  #isFlushing = false;
   #retry: Timer | undefined;
-  #closed = false;
+  #isClosed = false;
 
   constructor(private readonly withdraw: (withdrawal: Withdrawal) => Promise<unknown>) {}
 
@@ -292,32 +291,32 @@ export class PendingWithdrawals {
   }
 
   enqueue(withdrawal: Withdrawal): void {
-    if (this.#closed) return;
+    if (this.#isClosed) return;
     this.#pending.delete(withdrawal.owner);
     this.#pending.set(withdrawal.owner, withdrawal);
     const [oldest] = this.#pending.keys();
-    if (this.#pending.size > MAX_PENDING && oldest !== undefined) this.#pending.delete(oldest);
+    if (this.#pending.size > MAX_PENDING_WITHDRAWALS && oldest !== undefined) this.#pending.delete(oldest);
     this.#retryLater();
   }
 
   /** Sends all pending withdrawals in batches, and schedules a retry if one fails. */
   async flush(): Promise<void> {
-    if (this.#flushing) return;
-    this.#flushing = true;
+    if (this.#isFlushing) return;
+    this.#isFlushing = true;
     try {
       while (this.#pending.size > 0) {
-        const oldest = [...this.#pending.values()].slice(0, BATCH_SIZE);
+        const oldest = [...this.#pending.values()].slice(0, WITHDRAWAL_BATCH_SIZE);
         await Promise.all(oldest.map((each) => this.#send(each)));
       }
     } catch {
       this.#retryLater();
     } finally {
-      this.#flushing = false;
+      this.#isFlushing = false;
     }
   }
 
   close(): void {
-    this.#closed = true;
+    this.#isClosed = true;
     this.#retry?.cancel();
     this.#pending.clear();
   }
@@ -329,8 +328,8 @@ export class PendingWithdrawals {
   }
 
   #retryLater(): void {
-    if (this.#closed) return;
-    this.#retry ??= systemClock.after(RETRY_DELAY_MS, () => {
+    if (this.#isClosed) return;
+    this.#retry ??= systemClock.after(WITHDRAWAL_RETRY_DELAY_MS, () => {
       this.#retry = undefined;
       void this.flush();
     });

@@ -3,6 +3,24 @@ import { LockStoreError } from '../../../core/errors/index.js';
 import { NodeFailure, type RedlockNode } from './redlock-node.js';
 import type { SeenVote, VoteReply } from './redlock-scripts.js';
 
+export interface NodeCall<T> {
+  /** Sends the request to one node. `wanted` returns `false` once the outcome is decided, for requests that wait for a connection. */
+  readonly request: (node: RedlockNode, index: number, wanted: () => boolean) => Promise<T>;
+  /** Returns whether the replies so far decide the outcome, so that the remaining nodes need not be awaited. */
+  readonly decided: (quorum: QuorumCall<T>) => boolean;
+  /** Whether to wait for every responsive node even after the outcome is decided. Default `false`. */
+  readonly awaitAll?: boolean;
+}
+
+/** The reason why an owner did not get a majority of the votes. */
+export interface Contention {
+  readonly holder: HolderInfo;
+  /** Whether no owner is known to have a majority, as when concurrent owners each get some of the votes. */
+  readonly split: boolean;
+  /** Whether this owner leads a split vote, and so retries. The other owners reach the same conclusion and withdraw. */
+  readonly leads: boolean;
+}
+
 /** The replies and failures received so far for one request to all nodes. */
 export class QuorumCall<T> {
   /** The outcome for each node, by its index; `undefined` while the request is in flight. */
@@ -52,20 +70,11 @@ export class QuorumCall<T> {
   }
 }
 
-export interface NodeCall<T> {
-  /** Sends the request to one node. `wanted` returns `false` once the outcome is decided, for requests that wait for a connection. */
-  readonly request: (node: RedlockNode, index: number, wanted: () => boolean) => Promise<T>;
-  /** Returns whether the replies so far decide the outcome, so that the remaining nodes need not be awaited. */
-  readonly decided: (quorum: QuorumCall<T>) => boolean;
-  /** Whether to wait for every responsive node even after the outcome is decided. Default `false`. */
-  readonly awaitAll?: boolean;
-}
-
 /** Sends a request to all nodes in parallel. Never rejects: a node's failure is recorded in the result. */
 export function broadcast<T>(nodes: readonly RedlockNode[], call: NodeCall<T>): Promise<QuorumCall<T>> {
   const { request, decided, awaitAll = false } = call;
   const quorum = new QuorumCall<T>(nodes.length);
-  const expected = new Set(awaitAll ? nodes.filter(({ up }) => up) : []);
+  const expected = new Set(awaitAll ? nodes.filter(({ isUp }) => isUp) : []);
   return new Promise((resolve) => {
     let isSettled = false;
     const wanted = (): boolean => !isSettled;
@@ -83,15 +92,6 @@ export function broadcast<T>(nodes: readonly RedlockNode[], call: NodeCall<T>): 
       );
     });
   });
-}
-
-/** The reason why an owner did not get a majority of the votes. */
-export interface Contention {
-  readonly holder: HolderInfo;
-  /** Whether no owner is known to have a majority, as when concurrent owners each get some of the votes. */
-  readonly split: boolean;
-  /** Whether this owner leads a split vote, and so retries. The other owners reach the same conclusion and withdraw. */
-  readonly leads: boolean;
 }
 
 /** Analyzes the replies to a vote request that did not win a majority. */

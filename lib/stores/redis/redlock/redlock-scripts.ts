@@ -1,33 +1,6 @@
 import { batchOf } from '../client/redis-batches.js';
 import { flagOf, integerOf, listOf, publishing, script, textOf } from '../client/redis-script.js';
 
-/** Builds the Redis keys, channels and vote values for one prefix. */
-export class RedlockNames {
-  readonly #prefix: string;
-  /** Whether the prefix is empty. Keys then match those of the `redlock` package, and values carry no label. */
-  readonly plain: boolean;
-
-  constructor(prefix: string) {
-    this.plain = prefix === '';
-    this.#prefix = this.plain ? '' : `${prefix}:`;
-  }
-
-  lock(key: string): string {
-    return this.#prefix + key;
-  }
-
-  /** Returns the channel on which releases of the key are published. Clients do not add their `keyPrefix` to channels. */
-  channel(key: string): string {
-    return `${this.#prefix}released:${key}`;
-  }
-
-  /** Returns the stored value of a vote: `owner:round:label`, `owner:round` without a label, or `owner` if the round is also 0. */
-  value(owner: string, round: number, label: string): string {
-    if (!this.plain && label !== '') return `${owner}:${round}:${label}`;
-    return round === 0 ? owner : `${owner}:${round}`;
-  }
-}
-
 /** One node's reply to a vote request. */
 export type VoteReply = { readonly granted: true } | { readonly granted: false; readonly seen: SeenVote };
 

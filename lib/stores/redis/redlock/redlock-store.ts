@@ -11,7 +11,9 @@ import {
   type TransferRequest,
 } from '../../../core/contract/index.js';
 import { LockStoreError } from '../../../core/errors/index.js';
+import { backoff } from '../../../utils/backoff.js';
 import { unlessAborted } from '../../../utils/cancellation.js';
+import { sleep } from '../../../utils/clock.js';
 import { inChunks } from '../../../utils/in-chunks.js';
 import { within } from '../../common/deadline.js';
 import { LeaseHold, type Releaser } from '../../common/lease-hold.js';
@@ -19,12 +21,13 @@ import type { Opening } from '../../common/lifecycle.js';
 import { toAcquireResult, untilNextPoll, waitLoop, type Refusal } from '../../common/wait-loop.js';
 import { ClientStore, type ClientResources } from '../client/client-store.js';
 import { driverFor } from '../client/driver-factory.js';
+import { RENEWALS_PER_SCRIPT } from '../client/redis-script.js';
 import { pollIntervalOf } from '../client/redis-subscriptions.js';
-import { pause, RedlockLocks, type QuorumGrant } from './redlock-locks.js';
+import { RedlockKeys } from './redlock-keys.js';
+import { RedlockLocks, type QuorumGrant } from './redlock-locks.js';
 import { RedlockNode, type VoteCall } from './redlock-node.js';
 import { PLACE, type RedlockSettings } from './redlock-options.js';
 import { broadcast, noQuorum } from './redlock-quorum.js';
-import { RedlockNames } from './redlock-scripts.js';
 import { RedlockWakeUps } from './redlock-wake-ups.js';
 
 const GUARANTEES: StoreGuarantees = Object.freeze({
@@ -37,14 +40,17 @@ const GUARANTEES: StoreGuarantees = Object.freeze({
   wakeUp: 'push',
 });
 
-// Redis serves no other client while a script runs, so batches are kept small.
-const RENEWALS_PER_SCRIPT = 100;
 /** The delay before a waiter's first retry. It shrinks by 1 ms with each retry, which favors those that have waited longer. */
 const NEW_WAITER_DELAY_MS = 3;
-/** The base of the exponential backoff after a split vote. */
-const INITIAL_BACKOFF_MS = 5;
+/** The backoff after a split vote. The next poll limits it. */
+const SPLIT_BACKOFF = { initial: 10, max: Infinity };
 /** The minimum time for which a process yields after a release, so that other waiters can be notified and request their votes. */
 const MIN_YIELD_MS = 5;
+
+/** How long start-up waits for the remaining nodes once a majority is ready. */
+const SLOW_NODE_GRACE_MS = 500;
+const SINGLE_NODE_WARNING =
+  'redlockStore has a single node, so it tolerates no failure. Switch to redisStore once no instance locks with the redlock package.';
 
 class RedlockHold extends LeaseHold {
   readonly label: string;
@@ -77,7 +83,7 @@ export class RedlockStore extends ClientStore<RedlockResources> implements LockS
     let firstRefusedAt: number | undefined;
     const attempt = async (): Promise<StoreHold | Refusal> => {
       const delay = NEW_WAITER_DELAY_MS + 1 - attempts;
-      if (attempts > 0 && delay > 0) await pause(delay);
+      if (attempts > 0 && delay > 0) await sleep(systemClock, delay, { keepAlive: false });
       attempts += 1;
       const outcome = await resources.locks.acquire(request);
       if (outcome.won) return this.#holdOf(resources, request, outcome);
@@ -87,9 +93,9 @@ export class RedlockStore extends ClientStore<RedlockResources> implements LockS
       const now = systemClock.now();
       const interval = pollIntervalOf(this.settings, resources.wakeUps.isLive, now - (firstRefusedAt ??= now));
       const nextPoll = untilNextPoll(interval, holder.remaining);
-      // After a split vote the key is probably free, so retry soon, with jitter to avoid another split.
-      const backoff = splits > 0 ? INITIAL_BACKOFF_MS * 2 ** splits * Math.random() : Infinity;
-      return { holder, retryIn: Math.min(nextPoll, backoff) };
+      // After a split vote the key is probably free, so retry soon. Only full jitter spreads the owners enough to avoid another split.
+      const nextVote = splits > 0 ? Math.random() * backoff(splits - 1, SPLIT_BACKOFF) : Infinity;
+      return { holder, retryIn: Math.min(nextPoll, nextVote) };
     };
     const first = await attempt();
     return request.wait && 'retryIn' in first
@@ -144,7 +150,7 @@ export class RedlockStore extends ClientStore<RedlockResources> implements LockS
         ({ listeners }) => listeners - own,
         () => 0,
       );
-      if (others > 0) await pause(MIN_YIELD_MS + 2 * (systemClock.now() - start));
+      if (others > 0) await sleep(systemClock, MIN_YIELD_MS + 2 * (systemClock.now() - start), { keepAlive: false });
       if (this.#turns.get(key) === turn) this.#turns.delete(key);
     };
     const turn = yieldToWaiters();
@@ -152,11 +158,6 @@ export class RedlockStore extends ClientStore<RedlockResources> implements LockS
     return (await released).had;
   }
 }
-
-/** How long start-up waits for the remaining nodes once a majority is ready. */
-const SLOW_NODE_GRACE_MS = 500;
-const SINGLE_NODE_WARNING =
-  'redlockStore has a single node, so it tolerates no failure. Switch to redisStore once no instance locks with the redlock package.';
 
 /** The nodes and subscriptions of an open store. */
 class RedlockResources implements ClientResources {
@@ -168,11 +169,11 @@ class RedlockResources implements ClientResources {
   private constructor(
     private readonly nodes: readonly RedlockNode[],
     private readonly settings: RedlockSettings,
-    names: RedlockNames,
+    keys: RedlockKeys,
   ) {
     this.locks = new RedlockLocks(nodes, settings.nodeTimeout);
-    const subscribers = nodes.map(({ subscriber }) => subscriber);
-    this.wakeUps = new RedlockWakeUps(subscribers, Math.floor(nodes.length / 2) + 1, (key) => names.channel(key));
+    const subscriptions = nodes.map((node) => node.subscriptions);
+    this.wakeUps = new RedlockWakeUps(subscriptions, Math.floor(nodes.length / 2) + 1, (key) => keys.channel(key));
   }
 
   /** Connects to a majority of the nodes and runs their start-up checks. On failure, it closes every connection that it opened. */
@@ -182,12 +183,12 @@ class RedlockResources implements ClientResources {
     warn: (warning: string) => void,
   ): Promise<RedlockResources> {
     const { sources, prefix, database, nodeTimeout, pollInterval, connectTimeout } = settings;
-    const names = new RedlockNames(prefix);
+    const keys = new RedlockKeys(prefix);
     const clientSettings = { place: PLACE, connectTimeout };
-    const drivers = await Promise.all(sources.map((source) => driverFor(source, 'shared', clientSettings)));
-    const nodeSettings = { names, database, nodeTimeout, pollInterval, warn, seen: new Map<string, RedlockNode>() };
+    const drivers = await Promise.all(sources.map((source) => driverFor(source, 'borrowed', clientSettings)));
+    const nodeSettings = { keys, database, nodeTimeout, pollInterval, warn, seen: new Map<string, RedlockNode>() };
     const nodes = drivers.map((driver) => new RedlockNode(driver, nodeSettings));
-    const resources = new RedlockResources(nodes, settings, names);
+    const resources = new RedlockResources(nodes, settings, keys);
     try {
       await unlessAborted(resources.#connect(onRetry), signal);
       return resources;
@@ -224,7 +225,7 @@ class RedlockResources implements ClientResources {
       this.warnings = this.nodes.flatMap((node, index) => {
         const vote = quorum.votes[index];
         if (vote && 'reply' in vote) return [];
-        const { message } = vote?.cause ?? node.delay;
+        const { message } = vote?.cause ?? node.startUpProblem;
         return (
           `a node cannot vote: ${message}. ${quorum.replies.length} of ${this.nodes.length} nodes are available, of which ` +
           `${spare === 0 ? 'none' : spare} may fail. Later lock requests check the node again.`

@@ -8,6 +8,79 @@ const LINGER_MS = 1_000;
 /** How long to wait for the release messages of the remaining nodes once a majority has sent theirs. */
 const GRACE_MS = 2;
 
+/**
+ * Wakes the waiters for a key once a majority of the nodes has published its release. Each key has its own channel, so a process only
+ * receives messages for the keys that it waits for.
+ */
+export class RedlockWakeUps implements Waiters {
+  readonly #topics = new Map<string, Topic>();
+
+  constructor(
+    private readonly subscriptions: readonly Subscriptions[],
+    private readonly majority: number,
+    private readonly channelOf: (key: string) => string,
+  ) {}
+
+  add({ key }: AcquireRequest, wakeSignal: WakeSignal): void {
+    const topic = this.#topics.get(key) ?? this.#open(key);
+    topic.linger?.cancel();
+    topic.wakeSignals.add(wakeSignal);
+  }
+
+  delete({ key }: AcquireRequest, wakeSignal: WakeSignal): void {
+    const topic = this.#topics.get(key);
+    topic?.wakeSignals.delete(wakeSignal);
+    if (topic?.wakeSignals.size === 0) topic.linger = systemClock.after(LINGER_MS, () => this.#close(key, topic));
+  }
+
+  /** Checks that messages still arrive from each node. Called while a caller is waiting. */
+  verify(): void {
+    for (const each of this.subscriptions) each.verify();
+  }
+
+  /** Whether the messages of a majority of the nodes arrive. */
+  get isLive(): boolean {
+    return this.subscriptions.filter(({ isLive }) => isLive).length >= this.majority;
+  }
+
+  /** Returns whether this process is subscribed to the key's releases. */
+  listensFor(key: string): boolean {
+    return this.#topics.has(key);
+  }
+
+  /** Rejects all waiters with `reason`. */
+  close(reason: unknown): void {
+    for (const topic of this.#topics.values()) {
+      topic.end();
+      topic.linger?.cancel();
+      for (const wakeSignal of topic.wakeSignals) wakeSignal.fail(reason);
+    }
+    this.#topics.clear();
+  }
+
+  #open(key: string): Topic {
+    const topic = new Topic(this.subscriptions.length, this.majority);
+    this.#topics.set(key, topic);
+    let confirmed = 0;
+    const onSubscribed = (): void => {
+      confirmed += 1;
+      // The key may have been released before the subscriptions took effect.
+      if (confirmed === this.majority) topic.notify();
+    };
+    this.subscriptions.forEach((each, node) =>
+      each.subscribe(this.channelOf(key), { onMessage: (owner) => topic.released(node, owner), onSubscribed }),
+    );
+    return topic;
+  }
+
+  #close(key: string, topic: Topic): void {
+    topic.end();
+    if (topic.wakeSignals.size > 0 || this.#topics.get(key) !== topic) return;
+    this.#topics.delete(key);
+    for (const each of this.subscriptions) each.unsubscribe(this.channelOf(key));
+  }
+}
+
 /** This process's waiters for one key. */
 class Topic {
   readonly wakeSignals = new Set<WakeSignal>();
@@ -38,78 +111,5 @@ class Topic {
   end(): void {
     this.#grace?.cancel();
     this.#grace = undefined;
-  }
-}
-
-/**
- * Wakes the waiters for a key once a majority of the nodes has published its release. Each key has its own channel, so a process only
- * receives messages for the keys that it waits for.
- */
-export class RedlockWakeUps implements Waiters {
-  readonly #topics = new Map<string, Topic>();
-
-  constructor(
-    private readonly subscribers: readonly Subscriptions[],
-    private readonly majority: number,
-    private readonly channelOf: (key: string) => string,
-  ) {}
-
-  add({ key }: AcquireRequest, wakeSignal: WakeSignal): void {
-    const topic = this.#topics.get(key) ?? this.#open(key);
-    topic.linger?.cancel();
-    topic.wakeSignals.add(wakeSignal);
-  }
-
-  delete({ key }: AcquireRequest, wakeSignal: WakeSignal): void {
-    const topic = this.#topics.get(key);
-    topic?.wakeSignals.delete(wakeSignal);
-    if (topic?.wakeSignals.size === 0) topic.linger = systemClock.after(LINGER_MS, () => this.#close(key, topic));
-  }
-
-  /** Checks that messages still arrive from each node. Called while a caller is waiting. */
-  verify(): void {
-    for (const subscriber of this.subscribers) subscriber.verify();
-  }
-
-  /** Whether the messages of a majority of the nodes arrive. */
-  get isLive(): boolean {
-    return this.subscribers.filter(({ isLive }) => isLive).length >= this.majority;
-  }
-
-  /** Returns whether this process is subscribed to the key's releases. */
-  listensFor(key: string): boolean {
-    return this.#topics.has(key);
-  }
-
-  /** Rejects all waiters with `reason`. */
-  close(reason: unknown): void {
-    for (const topic of this.#topics.values()) {
-      topic.end();
-      topic.linger?.cancel();
-      for (const wakeSignal of topic.wakeSignals) wakeSignal.fail(reason);
-    }
-    this.#topics.clear();
-  }
-
-  #open(key: string): Topic {
-    const topic = new Topic(this.subscribers.length, this.majority);
-    this.#topics.set(key, topic);
-    let confirmed = 0;
-    const onSubscribed = (): void => {
-      confirmed += 1;
-      // The key may have been released before the subscriptions took effect.
-      if (confirmed === this.majority) topic.notify();
-    };
-    this.subscribers.forEach((subscriber, node) =>
-      subscriber.subscribe(this.channelOf(key), { onMessage: (owner) => topic.released(node, owner), onSubscribed }),
-    );
-    return topic;
-  }
-
-  #close(key: string, topic: Topic): void {
-    topic.end();
-    if (topic.wakeSignals.size > 0 || this.#topics.get(key) !== topic) return;
-    this.#topics.delete(key);
-    for (const subscriber of this.subscribers) subscriber.unsubscribe(this.channelOf(key));
   }
 }

@@ -11,6 +11,7 @@ export type {
   RedisGroup,
 } from '../client/redis-client.js';
 export type { RedisStoreOptions } from './redis-options.js';
+export { redisRecords, type RedisRecordsOptions } from './redis-records.js';
 
 /**
  * Creates a store that keeps locks in Redis (6.0 or later) or Valkey: a single node, Sentinel, or Cluster.
@@ -35,4 +36,3 @@ export type { RedisStoreOptions } from './redis-options.js';
 export function redisStore(options: RedisStoreOptions): LockStore {
   return duplicable(() => new RedisStore(readRedisOptions(options)));
 }
-export { redisRecords, type RedisRecordsOptions } from './redis-records.js';

@@ -1,30 +1,6 @@
 import { slotOf } from '../client/redis-client.js';
 
 /**
- * Names one fence counter per cluster slot. All keys of a script must be in one slot, and a slot cannot be chosen
- * directly, so candidate names are hashed until one falls into the wanted slot. The other candidates are cached for
- * their own slots.
- */
-class FenceCounters {
-  readonly #names = new Map<number, string>();
-  #tried = 0;
-
-  constructor(private readonly prefix: string) {}
-
-  forSlot(slot: number): string {
-    for (;;) {
-      const found = this.#names.get(slot);
-      if (found !== undefined) return found;
-      const name = `{${this.prefix}#${this.#tried}}:fence`;
-      this.#tried += 1;
-      const other = slotOf(name);
-      // The first match wins, so that every process picks the same name.
-      if (!this.#names.has(other)) this.#names.set(other, name);
-    }
-  }
-}
-
-/**
  * Builds the Redis key names under one prefix.
  *
  * A lock and its queue share a hash tag, so that they are in the same cluster slot. Names cannot collide: a lock ends
@@ -83,5 +59,29 @@ export class RedisKeys {
   /** Returns the key's group. Keys of the same group may be passed to one script. */
   group(key: string): number {
     return this.#counters ? slotOf(this.lock(key)) : 0;
+  }
+}
+
+/**
+ * Names one fence counter per cluster slot. All keys of a script must be in one slot, and a slot cannot be chosen
+ * directly, so candidate names are hashed until one falls into the wanted slot. The other candidates are cached for
+ * their own slots.
+ */
+class FenceCounters {
+  readonly #names = new Map<number, string>();
+  #tried = 0;
+
+  constructor(private readonly prefix: string) {}
+
+  forSlot(slot: number): string {
+    for (;;) {
+      const found = this.#names.get(slot);
+      if (found !== undefined) return found;
+      const name = `{${this.prefix}#${this.#tried}}:fence`;
+      this.#tried += 1;
+      const other = slotOf(name);
+      // The first match wins, so that every process picks the same name.
+      if (!this.#names.has(other)) this.#names.set(other, name);
+    }
   }
 }

@@ -9,7 +9,7 @@ import {
 import type { Lease, Releaser } from '../../common/lease-hold.js';
 import type { CallOptions, RedisConnection, TimedReply } from '../client/redis-connection.js';
 import { isWrongType } from '../client/redis-errors.js';
-import { renewScript, whole, type RedisScript } from '../client/redis-script.js';
+import { renewScript, wholeMs, type RedisScript } from '../client/redis-script.js';
 import type { RedisKeys } from './redis-keys.js';
 import type { ReplicaConfirmations } from './redis-replicas.js';
 import {
@@ -25,20 +25,14 @@ import {
   type AcquireReply,
 } from './redis-scripts.js';
 
-export interface AcquireCall extends Lease {
+const NOBODY = '0'.repeat(32);
+
+interface AcquireCall extends Lease {
   readonly label: string;
   /** Whether to queue when somebody else holds the key. */
   readonly wait: boolean;
   /** The lock mode. Default: exclusive. */
   readonly mode?: LockMode;
-}
-
-const NOBODY = '0'.repeat(32);
-
-/** A key that was overwritten with another type is not a lock, and must not hide the others. */
-function skipWrongType(error: unknown): undefined {
-  if (isWrongType(error)) return undefined;
-  throw error;
 }
 
 /** Typed wrappers around the lock scripts. */
@@ -68,10 +62,17 @@ export class RedisLocks implements Releaser {
     const names = [keys.lock(key), keys.queue(key), keys.fence(key)];
     if (limit > 1) {
       this.#shares = true;
-      const args = [owner, whole(ttl), label, this.queue(), wait ? '1' : '', limit === Infinity ? '0' : String(limit)];
+      const args = [
+        owner,
+        wholeMs(ttl),
+        label,
+        this.queue(),
+        wait ? '1' : '',
+        limit === Infinity ? '0' : String(limit),
+      ];
       return this.#write(joinScript, [...names, keys.holders(key)], args, isGranted, options);
     }
-    const args = [this.#caller(owner), whole(ttl), label];
+    const args = [this.#caller(owner), wholeMs(ttl), label];
     return this.#write(acquireScript, names, wait ? args : [...args, 'once'], isGranted, options);
   }
 
@@ -95,7 +96,7 @@ export class RedisLocks implements Releaser {
     return (await this.connection.run(leaveScript, keys, args)).reply;
   }
 
-  /** Releases a reservation, unless its owner has claimed the lock in the meantime. */
+  /** Releases a reservation, unless its owner has confirmed the lock in the meantime. */
   async decline(key: string, owner: string): Promise<void> {
     await this.#release(key, owner, `${owner}:0:`);
     if (this.#shares) await this.leave(key, owner, true);
@@ -111,7 +112,7 @@ export class RedisLocks implements Releaser {
     return this.#write(
       renewScript,
       calls.map(({ key }) => this.keys.lock(key)),
-      calls.flatMap(({ owner, ttl }) => [owner, whole(ttl)]),
+      calls.flatMap(({ owner, ttl }) => [owner, wholeMs(ttl)]),
       () => true,
     );
   }
@@ -121,7 +122,7 @@ export class RedisLocks implements Releaser {
     return this.#write(
       renewSharedScript,
       calls.flatMap(({ key }) => [this.keys.lock(key), this.keys.holders(key)]),
-      calls.flatMap(({ owner, ttl }) => [owner, whole(ttl)]),
+      calls.flatMap(({ owner, ttl }) => [owner, wholeMs(ttl)]),
       () => true,
     );
   }
@@ -129,12 +130,12 @@ export class RedisLocks implements Releaser {
   /** Returns the new owner's fencing token, or `undefined` if `from` does not hold the key. */
   transfer({ key, from, owner, ttl, label }: TransferRequest): Promise<TimedReply<bigint | undefined>> {
     const keys = [this.keys.lock(key), this.keys.fence(key)];
-    return this.#write(transferScript, keys, [from, owner, whole(ttl), label], (fence) => fence !== undefined);
+    return this.#write(transferScript, keys, [from, owner, wholeMs(ttl), label], (fence) => fence !== undefined);
   }
 
   async inspect(key: string): Promise<StoreInspection | undefined> {
     const { reply } = await this.connection.run(inspectScript, this.#lockAndQueue(key), []);
-    if (reply !== 'several') return reply;
+    if (reply !== 'shared') return reply;
     return (await this.connection.run(inspectSharedScript, [this.keys.holders(key), this.keys.queue(key)], [])).reply;
   }
 
@@ -161,7 +162,7 @@ export class RedisLocks implements Releaser {
 
   async forceRelease(key: string): Promise<boolean> {
     const { reply } = await this.connection.run(releaseScript, this.#lockAndQueue(key), [this.#caller(NOBODY), '']);
-    return reply === 'several' ? this.leave(key, '') : reply;
+    return reply === 'shared' ? this.leave(key, '') : reply;
   }
 
   /**
@@ -202,4 +203,10 @@ export class RedisLocks implements Releaser {
   #lockAndQueue(key: string): string[] {
     return [this.keys.lock(key), this.keys.queue(key)];
   }
+}
+
+/** A key that was overwritten with another type is not a lock, and must not hide the others. */
+function skipWrongType(error: unknown): undefined {
+  if (isWrongType(error)) return undefined;
+  throw error;
 }

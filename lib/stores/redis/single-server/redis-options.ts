@@ -10,6 +10,7 @@ import {
   type Values,
 } from '../../../core/options/index.js';
 import { REDIS_URL, type ClientSource } from '../client/driver-factory.js';
+import { keyPrefixOfGroup } from '../client/node-redis-internals.js';
 import {
   ACCEPTED_GROUPS,
   groupProblem,
@@ -23,8 +24,8 @@ import type { WaitReplicas } from './redis-replicas.js';
 /** The options of {@link redisStore}. Exactly one of `client` and `url` is required. */
 export interface RedisStoreOptions {
   /**
-   * An existing client: ioredis 5 or 6, iovalkey, or node-redis (`redis`) 5 or later. An ioredis `Cluster` and the
-   * `createSentinel()` and `createCluster()` clients of node-redis 6 are also accepted.
+   * An existing client: ioredis 5 or 6, iovalkey, or node-redis (`redis`) 5 or later. An ioredis `Cluster`,
+   * `createSentinel()` of node-redis 6 and `createCluster()` of node-redis 6.2 or later are also accepted.
    *
    * The store sends its requests on this client, and never closes or replaces it, or changes its options. It opens a
    * `duplicate()` for pub/sub. With `waitReplicas`, a Cluster or a node-redis Sentinel client, requests use a duplicate
@@ -51,8 +52,8 @@ export interface RedisStoreOptions {
    * @default '1s'
    */
   readonly pollInterval?: Duration | undefined;
-  /** How long a lock stays reserved for a waiter that has been woken but has not claimed it yet. @default '1s' */
-  readonly claimTtl?: Duration | undefined;
+  /** How long a lock stays reserved for a waiter that has been woken but has not confirmed it yet. @default '1s' */
+  readonly reservationTtl?: Duration | undefined;
   /** The timeout of the first connection. @default '5s' */
   readonly connectTimeout?: Duration | undefined;
   /**
@@ -85,7 +86,7 @@ const RULES = {
   prefix: rules.withDefault('lock', rules.text('a non-empty string without braces or spaces', /^[^{}\s\p{Cs}]+$/u)),
   commandTimeout: rules.durationOr(1_000),
   pollInterval: rules.durationOr(1_000),
-  claimTtl: rules.durationOr(1_000),
+  reservationTtl: rules.durationOr(1_000),
   connectTimeout: rules.durationOr(5_000),
   waitReplicas: (value, name, place) => (value === undefined || value === false ? value : replicas(value, name, place)),
 } satisfies RulesFor<RedisStoreOptions>;
@@ -110,9 +111,15 @@ export function readRedisOptions(given: RedisStoreOptions, place: string = SHAPE
 }
 
 function refuseKeyPrefix(client: object | undefined): void {
-  if (!isIoredisCluster(client) && !isNodeRedisCluster(client)) return;
-  const { options, _keyPrefix } = client as { options?: { keyPrefix?: unknown }; _keyPrefix?: unknown };
-  const keyPrefix = options?.keyPrefix ?? _keyPrefix;
+  let keyPrefix: unknown = '';
+  if (isIoredisCluster(client)) keyPrefix = (client.options as { keyPrefix?: unknown }).keyPrefix ?? '';
+  else if (isNodeRedisCluster(client)) keyPrefix = keyPrefixOfGroup(client);
+  if (keyPrefix === undefined) {
+    throw optionError(
+      SHAPE.place,
+      'waitReplicas needs the keyPrefix of a cluster client, which cannot be read in this version of node-redis. Use the tested version, 6.3',
+    );
+  }
   if (!keyPrefix) return;
   throw optionError(
     SHAPE.place,

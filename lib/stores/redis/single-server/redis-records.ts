@@ -13,14 +13,15 @@ import {
   publishing,
   script,
   textOf,
-  whole,
+  wholeMs,
   type RedisScript,
 } from '../client/redis-script.js';
 import type { Subscriptions } from '../client/redis-subscriptions.js';
+import { PROBE_TTL_MS } from '../client/server-checks.js';
 import { readRedisOptions, type RedisSettings, type RedisStoreOptions } from './redis-options.js';
-import { RedisLink, warningsOf } from './redis-server.js';
+import { RedisServer } from './redis-server.js';
 
-/** The options of {@link redisRecords}. They are those of `redisStore()`, but `prefix` defaults to `'idempotency'`. */
+/** The options of {@server redisRecords}. They are those of `redisStore()`, but `prefix` defaults to `'idempotency'`. */
 export type RedisRecordsOptions = Pick<
   RedisStoreOptions,
   'client' | 'url' | 'options' | 'prefix' | 'commandTimeout' | 'connectTimeout'
@@ -33,7 +34,7 @@ export type RedisRecordsOptions = Pick<
  * KEYS: 1 record · ARGV: 1 owner · 2 fingerprint · 3 ttl in ms
  * Returns: {0, '', ''} acquired · {1, fingerprint, ''} in flight · {2, fingerprint, response} completed.
  */
-const acquire = script(
+const acquireScript = script(
   'acquire record',
   (reply): RecordState => {
     const [state, fingerprint, response] = listOf(reply, 3);
@@ -73,7 +74,7 @@ return {0, '', ''}
  * KEYS: 1 record · ARGV: 1 owner · 2 ttl in ms · 3 channel · 4 key to publish · 5 clustered · 6 response
  * Returns: 1 if the owner held the lease, otherwise 0.
  */
-const change = (name: string, ...what: string[]) =>
+const changeScript = (name: string, ...what: string[]) =>
   script(
     name,
     flagOf,
@@ -90,102 +91,16 @@ const announce = `
 if found[2] then
   publish(ARGV[3], ARGV[4], ARGV[5])
 end`;
-const extend = change('extend record', `redis.call('PEXPIRE', KEYS[1], ARGV[2])`);
-const release = change('release record', `redis.call('DEL', KEYS[1])`, announce);
-const complete = change(
+const extendScript = changeScript('extend record', `redis.call('PEXPIRE', KEYS[1], ARGV[2])`);
+const releaseScript = changeScript('release record', `redis.call('DEL', KEYS[1])`, announce);
+const completeScript = changeScript(
   'complete record',
   `redis.call('HDEL', KEYS[1], 'owner', 'awaited')`,
   `redis.call('HSET', KEYS[1], 'response', ARGV[6])`,
   `redis.call('PEXPIRE', KEYS[1], ARGV[2])`,
   announce,
 );
-const recordBatch = batchOf([acquire, extend, release, complete]);
-
-const PROBE_TTL_MS = 5_000;
-
-class RedisRecords implements RecordStore {
-  readonly name = 'redis';
-  onWarning: ((warning: string) => void) | undefined;
-  readonly #channel: string;
-  readonly #lifecycle: Lifecycle<{ readonly link: RedisLink; readonly recordEvents: RedisRecordEvents }>;
-
-  constructor(settings: RedisSettings) {
-    this.#channel = `${settings.prefix}:record`;
-    const user = {
-      batch: recordBatch,
-      probeName: `${this.#channel}:probe`,
-      warn: (warning: string) => this.onWarning?.(warning),
-    };
-    this.#lifecycle = new Lifecycle({
-      name: this.name,
-      open: (opening) =>
-        RedisLink.open(settings, user, opening, async (link) => {
-          await link.detectHashSlots((key) => `${this.#channel}:${key}`);
-          await this.#probe(link);
-          const about = { isFailoverAcknowledged: true, what: 'records' } as const;
-          for (const warning of await warningsOf(link.connection, user.probeName, about)) user.warn(warning);
-          return { link, recordEvents: new RedisRecordEvents(link.subscriber, this.#channel) };
-        }),
-      close: ({ link }) => link.close(),
-    });
-  }
-
-  open(): Promise<void> {
-    return this.#lifecycle.open();
-  }
-
-  acquire(
-    key: string,
-    owner: string,
-    fingerprint: string,
-    lockTtl: number,
-    signal?: AbortSignal,
-  ): Promise<RecordState> {
-    const args = [owner, fingerprint, whole(lockTtl)];
-    return trackingUnsent((onSend) => this.#run(acquire, key, args, { caller: { signal }, onSend }));
-  }
-
-  async complete(key: string, owner: string, response: unknown, ttl: number): Promise<boolean> {
-    return this.#run(complete, key, [owner, whole(ttl), ...this.#announcement(key), JSON.stringify(response)]);
-  }
-
-  async release(key: string, owner: string): Promise<boolean> {
-    return this.#run(release, key, [owner, '', ...this.#announcement(key)]);
-  }
-
-  extend(key: string, owner: string, lockTtl: number): Promise<boolean> {
-    return this.#run(extend, key, [owner, whole(lockTtl)]);
-  }
-
-  watch(key: string, notify: () => void): RecordWatch {
-    return this.#lifecycle.get().recordEvents.watch(key, notify);
-  }
-
-  close(): Promise<void> {
-    return this.#lifecycle.close();
-  }
-
-  #announcement(key: string): string[] {
-    return [this.#channel, key, clusteredArgument(this.#lifecycle.get().link.driver)];
-  }
-
-  /** Releases a record and completes another, so that a replica or a missing permission is found at start-up. */
-  async #probe(link: RedisLink): Promise<void> {
-    const owner = randomBytes(16).toString('hex');
-    const name = `${this.#channel}:probe:${owner}`;
-    await link.connection.run(acquire, [name], [owner, '', whole(PROBE_TTL_MS)]);
-    await link.requireSameDatabase(name);
-    await link.connection.run(release, [name], [owner]);
-    await link.connection.run(acquire, [name], [owner, '', whole(PROBE_TTL_MS)]);
-    // An expiry of 0 deletes the record.
-    await link.connection.run(complete, [name], [owner, '0', '', '', '', 'null']);
-  }
-
-  async #run<T>(what: RedisScript<T>, key: string, args: string[], options?: CallOptions): Promise<T> {
-    const { connection } = this.#lifecycle.get().link;
-    return (await connection.run(what, [`${this.#channel}:${key}`], args, options)).reply;
-  }
-}
+const recordBatch = batchOf([acquireScript, extendScript, releaseScript, completeScript]);
 
 /**
  * Creates a store for idempotency records in Redis. Each record is one key, so every operation takes one round trip in
@@ -200,6 +115,90 @@ export function redisRecords(options: RedisRecordsOptions): RecordStore {
   return duplicable(() => new RedisRecords(readRedisOptions({ prefix: 'idempotency', ...options }, 'redisRecords')));
 }
 
+class RedisRecords implements RecordStore {
+  readonly name = 'redis';
+  onWarning: ((warning: string) => void) | undefined;
+  readonly #channel: string;
+  readonly #lifecycle: Lifecycle<{ readonly server: RedisServer; readonly recordEvents: RedisRecordEvents }>;
+
+  constructor(settings: RedisSettings) {
+    this.#channel = `${settings.prefix}:record`;
+    const profile = {
+      keeps: 'records' as const,
+      batch: recordBatch,
+      probeName: `${this.#channel}:probe`,
+      warn: (warning: string) => this.onWarning?.(warning),
+    };
+    this.#lifecycle = new Lifecycle({
+      name: this.name,
+      open: (opening) =>
+        RedisServer.open(settings, profile, opening, async (server) => {
+          await server.detectHashSlots((key) => `${this.#channel}:${key}`);
+          await this.#probe(server);
+          for (const warning of await server.warnings()) profile.warn(warning);
+          return { server, recordEvents: new RedisRecordEvents(server.subscriptions, this.#channel) };
+        }),
+      close: ({ server }) => server.close(),
+    });
+  }
+
+  open(): Promise<void> {
+    return this.#lifecycle.open();
+  }
+
+  acquire(
+    key: string,
+    owner: string,
+    fingerprint: string,
+    lockTtl: number,
+    signal?: AbortSignal,
+  ): Promise<RecordState> {
+    const args = [owner, fingerprint, wholeMs(lockTtl)];
+    return trackingUnsent((onSend) => this.#run(acquireScript, key, args, { caller: { signal }, onSend }));
+  }
+
+  async complete(key: string, owner: string, response: unknown, ttl: number): Promise<boolean> {
+    return this.#run(completeScript, key, [owner, wholeMs(ttl), ...this.#announcement(key), JSON.stringify(response)]);
+  }
+
+  async release(key: string, owner: string): Promise<boolean> {
+    return this.#run(releaseScript, key, [owner, '', ...this.#announcement(key)]);
+  }
+
+  extend(key: string, owner: string, lockTtl: number): Promise<boolean> {
+    return this.#run(extendScript, key, [owner, wholeMs(lockTtl)]);
+  }
+
+  watch(key: string, notify: () => void): RecordWatch {
+    return this.#lifecycle.get().recordEvents.watch(key, notify);
+  }
+
+  close(): Promise<void> {
+    return this.#lifecycle.close();
+  }
+
+  #announcement(key: string): string[] {
+    return [this.#channel, key, clusteredArgument(this.#lifecycle.get().server.driver)];
+  }
+
+  /** Releases a record and completes another, so that a replica or a missing permission is found at start-up. */
+  async #probe(server: RedisServer): Promise<void> {
+    const owner = randomBytes(16).toString('hex');
+    const name = `${this.#channel}:probe:${owner}`;
+    await server.connection.run(acquireScript, [name], [owner, '', wholeMs(PROBE_TTL_MS)]);
+    await server.requireSameDatabase(name);
+    await server.connection.run(releaseScript, [name], [owner]);
+    await server.connection.run(acquireScript, [name], [owner, '', wholeMs(PROBE_TTL_MS)]);
+    // An expiry of 0 deletes the record.
+    await server.connection.run(completeScript, [name], [owner, '0', '', '', '', 'null']);
+  }
+
+  async #run<T>(what: RedisScript<T>, key: string, args: string[], options?: CallOptions): Promise<T> {
+    const { connection } = this.#lifecycle.get().server;
+    return (await connection.run(what, [`${this.#channel}:${key}`], args, options)).reply;
+  }
+}
+
 /**
  * Notifies waiters when a record is completed or released. All keys share one channel, which is subscribed at the first
  * wait.
@@ -209,19 +208,20 @@ class RedisRecordEvents {
   #isSubscribed = false;
 
   constructor(
-    private readonly subscriber: Subscriptions,
+    private readonly subscriptions: Subscriptions,
     private readonly channel: string,
   ) {}
 
   watch(key: string, notify: () => void): RecordWatch {
-    const { subscriber } = this;
-    if (!this.#isSubscribed) subscriber.subscribe(this.channel, { onMessage: (each) => this.#listeners.notify(each) });
+    const { subscriptions } = this;
+    if (!this.#isSubscribed)
+      subscriptions.subscribe(this.channel, { onMessage: (each) => this.#listeners.notify(each) });
     this.#isSubscribed = true;
     return {
       stop: this.#listeners.add(key, notify),
       get live() {
-        subscriber.verify();
-        return subscriber.isLive;
+        subscriptions.verify();
+        return subscriptions.isLive;
       },
     };
   }

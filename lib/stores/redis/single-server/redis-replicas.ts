@@ -27,7 +27,7 @@ export class ReplicaConfirmations {
 
   constructor(
     private readonly settings: WaitReplicas,
-    private readonly server: RedisConnection,
+    private readonly connection: RedisConnection,
   ) {}
 
   /** Runs a script, and waits for the replicas if `hasWritten` says so. */
@@ -38,17 +38,17 @@ export class ReplicaConfirmations {
     hasWritten: (reply: T) => boolean,
     options?: CallOptions,
   ): Promise<TimedReply<T>> {
-    const { server } = this;
+    const { connection } = this;
     const [key = ''] = keys;
-    await server.ready(key, options);
+    await connection.ready(key, options);
     // The script and WAIT go directly to one node, bypassing cluster routing.
-    const node = await server.request(() => server.driver.node(key), key);
-    const before = server.request(() => this.#identityOf(node), key);
+    const node = await connection.request(() => connection.driver.node(key), key);
+    const before = connection.request(() => this.#identityOf(node), key);
     before.catch(() => undefined);
-    const result = await server.run(script, keys, args, { ...options, node });
+    const result = await connection.run(script, keys, args, { ...options, node });
     // Twice the timeout, because this WAIT may be queued behind one that is in flight.
-    const timeout = 2 * this.settings.timeout + server.timeout;
-    if (hasWritten(result.reply)) await server.request(() => this.#confirm(node, before), key, timeout);
+    const timeout = 2 * this.settings.timeout + connection.timeout;
+    if (hasWritten(result.reply)) await connection.request(() => this.#confirm(node, before), key, timeout);
     return result;
   }
 
@@ -62,7 +62,7 @@ export class ReplicaConfirmations {
     const acknowledged = await this.#enqueue(node, await before);
     if (acknowledged >= count) return;
     throw new LockStoreError(
-      `redis at ${this.server.address}: ${acknowledged} of ${count} replicas confirmed the lock within ${timeout} ms (waitReplicas)`,
+      `redis at ${this.connection.address}: ${acknowledged} of ${count} replicas confirmed the lock within ${timeout} ms (waitReplicas)`,
     );
   }
 
@@ -84,29 +84,29 @@ export class ReplicaConfirmations {
     return `${integerOf(id)} ${/^run_id:\w+/m.exec(textOf(info))?.[0] ?? ''}`;
   }
 
-  #enqueue(node: RedisNode, connection: string): Promise<number> {
+  #enqueue(node: RedisNode, identity: string): Promise<number> {
     const start = (): Promise<number> => {
-      this.#next.delete(connection);
-      const reply = this.#wait(node, connection).finally(() => this.#inFlight.delete(connection));
-      this.#inFlight.set(connection, reply);
+      this.#next.delete(identity);
+      const reply = this.#wait(node, identity).finally(() => this.#inFlight.delete(identity));
+      this.#inFlight.set(identity, reply);
       return reply;
     };
-    const inFlight = this.#inFlight.get(connection);
-    if (inFlight === undefined) return this.#next.get(connection) ?? start();
-    const next = this.#next.get(connection) ?? inFlight.then(start, start);
-    this.#next.set(connection, next);
+    const inFlight = this.#inFlight.get(identity);
+    if (inFlight === undefined) return this.#next.get(identity) ?? start();
+    const next = this.#next.get(identity) ?? inFlight.then(start, start);
+    this.#next.set(identity, next);
     return next;
   }
 
-  async #wait(node: RedisNode, connection: string): Promise<number> {
+  async #wait(node: RedisNode, identity: string): Promise<number> {
     const { count, timeout } = this.settings;
     const [acknowledged, after] = await Promise.all([
       node.command('WAIT', String(count), String(Math.ceil(timeout))),
       this.#identityOf(node),
     ]);
-    if (after === connection) return integerOf(acknowledged);
+    if (after === identity) return integerOf(acknowledged);
     throw new LockStoreError(
-      `redis at ${this.server.address}: the connection was lost before replicas confirmed the lock`,
+      `redis at ${this.connection.address}: the connection was lost before replicas confirmed the lock`,
     );
   }
 }

@@ -9,8 +9,34 @@ import {
   publishing,
   script,
   textOf,
-  whole,
+  wholeMs,
 } from '../client/redis-script.js';
+
+/** The channel ID of a waiter that polls, because notifications do not reach its process. */
+export const NO_CHANNEL = '0'.repeat(32);
+
+/**
+ * The settings that only a contended key needs. They are sent as one argument, which keeps the uncontended path cheap.
+ */
+interface QueueSettings {
+  /** The ID of this process's wake-up channel, or {@link NO_CHANNEL}. */
+  readonly channelId: string;
+  /** The lifetime of a reservation, in ms. */
+  readonly reservationTtl: number;
+  /** The time after which a waiter's entry expires if it does not poll, in ms. */
+  readonly queueTtl: number;
+  /** Whether the server enforces hash slots. */
+  readonly clustered: boolean;
+  /** The prefix of the wake-up channels. */
+  readonly wake: string;
+}
+
+export function queueArgument(settings: QueueSettings): string {
+  const { channelId, reservationTtl, queueTtl, wake } = settings;
+  return [channelId, wholeMs(reservationTtl), wholeMs(queueTtl), clusteredArgument(settings), wake].join(':');
+}
+
+// Lua functions that the scripts share.
 
 /**
  * server_time() returns the server's clock as TIME does: {seconds, µs}, as strings. now_ms() returns it in ms.
@@ -18,7 +44,7 @@ import {
  * ElastiCache Serverless has refused TIME in scripts. The clock is then read with a resolution of 1 ms, as the
  * difference between the expiry of a key and its remaining time. That needs Redis 7.
  */
-export const serverTime = `
+const serverTime = `
 local function server_time()
   local time = redis.pcall('TIME')
   if not time.err then
@@ -50,36 +76,12 @@ local function now_ms()
 end
 `;
 
-/** The channel ID of a waiter that polls, because notifications do not reach its process. */
-export const NO_CHANNEL = '0'.repeat(32);
-
-/**
- * The settings that only a contended key needs. They are sent as one argument, which keeps the uncontended path cheap.
- */
-export interface QueueSettings {
-  /** The ID of this process's wake-up channel, or {@link NO_CHANNEL}. */
-  readonly channelId: string;
-  /** The lifetime of a reservation, in ms. */
-  readonly claimTtl: number;
-  /** The time after which a waiter's entry expires if it does not poll, in ms. */
-  readonly queueTtl: number;
-  /** Whether the server enforces hash slots. */
-  readonly clustered: boolean;
-  /** The prefix of the wake-up channels. */
-  readonly wake: string;
-}
-
-export function queueArgument(settings: QueueSettings): string {
-  const { channelId, claimTtl, queueTtl, wake } = settings;
-  return [channelId, whole(claimTtl), whole(queueTtl), clusteredArgument(settings), wake].join(':');
-}
-
 /**
  * Needs `serverTime`. A script that calls grant_next() must return its reply through with_outbox().
  *
- * settings_of(text): channel id, claim ttl, queue ttl, clustered, prefix of the wake-up channels
+ * settings_of(text): channel id, reservation ttl, queue ttl, clustered, prefix of the wake-up channels
  *
- * An entry is `owner:channel id:expiry in ms`. That of a shared lock or a permit continues with `:limit:claim expiry`.
+ * An entry is `owner:channel id:expiry in ms`. That of a shared lock or a permit continues with `:limit:reservation expiry`.
  *
  * enqueue(queue, settings, me, suffix): appends a waiter, or renews its entry. Returns the number of entries ahead of it.
  *
@@ -90,13 +92,13 @@ export function queueArgument(settings: QueueSettings): string {
  * Admits as many waiters from the front of the queue as can hold the key together. The lock must be free, in the
  * process of being released by the caller, or held by `holders` owners whose smallest limit is `least`. Limit 0 means
  * unlimited.
- * - An exclusive waiter, `owner:channel id`, is popped and woken. The lock is reserved for it for the claim ttl.
- * - A shared waiter, `owner:channel id:limit:claimed until`, is woken and stays in the queue until its own script call
- *   joins the holders. Until its claim expires it counts as a holder, so those behind it need not wait for it to join.
+ * - An exclusive waiter, `owner:channel id`, is popped and woken. The lock is reserved for it for the reservation ttl.
+ * - A shared waiter, `owner:channel id:limit:reserved until`, is woken and stays in the queue until its own script call
+ *   joins the holders. Until its reservation expires it counts as a holder, so those behind it need not wait for it to join.
  * - `me`, if given, is admitted if it fits at its position, or at the end if it is not queued. The caller then takes
  *   the lock.
  * - A waiter whose process is no longer subscribed (PUBLISH reaches nobody) is dropped. That is unknown in a cluster,
- *   for a waiter that polls, and if PUBLISH is refused. A dead waiter then delays the queue until its claim expires,
+ *   for a waiter that polls, and if PUBLISH is refused. A dead waiter then delays the queue until its reservation expires,
  *   unless its entry has expired.
  *
  * An unsubscribed waiter that does not fit may only have lost its connection. It keeps its position, but others may
@@ -104,7 +106,7 @@ export function queueArgument(settings: QueueSettings): string {
  *
  * Returns `me` if it is admitted, otherwise the first admitted owner, otherwise nil.
  */
-export const grantNext = `${publishing}
+const queueHelpers = `${publishing}
 local function settings_of(text)
   return string.match(text, '^(%x+):(%d+):(%d+):(%d):(.*)$')
 end
@@ -156,8 +158,8 @@ end
 local function grant_next(lock, queue, settings, me, holders, least, my_limit)
   local count = holders or 0
   least, my_limit = least or 0, my_limit or 1
-  local my_channel_id, claim_ttl, queue_ttl, clustered, wake = settings_of(settings)
-  local granted, blocked, now, reserved_to
+  local my_channel_id, reservation_ttl, queue_ttl, clustered, wake = settings_of(settings)
+  local granted, blocked, now, last_reserved
   local kept = {}
 
   local function admit(limit)
@@ -175,8 +177,8 @@ local function grant_next(lock, queue, settings, me, holders, least, my_limit)
     local receivers = publish(wake .. channel_id, message, clustered)
     -- The outbox is likely to be delivered, unless this process has no notifications either.
     if not receivers and (clustered == '0' or my_channel_id == '${NO_CHANNEL}') then
-      -- The waiter expects a message, so its claim must outlast a poll interval, which is a fifth of the queue ttl.
-      claim_ttl = math.max(claim_ttl, math.ceil(queue_ttl / 3))
+      -- The waiter expects a message, so its reservation must outlast a poll interval, which is a fifth of the queue ttl.
+      reservation_ttl = math.max(reservation_ttl, math.ceil(queue_ttl / 3))
     end
     -- In a cluster, the count covers only one node.
     return clustered == '1' or receivers ~= 0
@@ -187,10 +189,10 @@ local function grant_next(lock, queue, settings, me, holders, least, my_limit)
   local entry = has_waiters and redis.call('LPOP', queue)
   while entry do
     local owner, channel_id = string.sub(entry, 1, 32), string.sub(entry, 34, 65)
-    local limit_text, claim_text = string.match(entry, '^%x+:%x+:%d+:(%d+):(%d+)$')
-    local limit, claimed_to = tonumber(limit_text or 1), tonumber(claim_text or 0)
+    local limit_text, reserved_text = string.match(entry, '^%x+:%x+:%d+:(%d+):(%d+)$')
+    local limit, reserved_until = tonumber(limit_text or 1), tonumber(reserved_text or 0)
     now = now or now_ms()
-    if owner ~= me and math.max(expiry_of(entry), claimed_to) <= now then
+    if owner ~= me and math.max(expiry_of(entry), reserved_until) <= now then
       -- Its process has stopped polling.
     elseif not has_room(count, least, limit) then
       kept[#kept + 1] = entry
@@ -199,19 +201,19 @@ local function grant_next(lock, queue, settings, me, holders, least, my_limit)
     elseif owner == me then
       granted = me
       admit(limit)
-      -- The waiters that fit behind a claim were woken together with it.
-      blocked = limit == 1 or claimed_to > now
-    elseif claimed_to == 0 or claimed_to > now then
-      if claimed_to > 0 or notify(channel_id, owner .. ':' .. lock) then
+      -- The waiters that fit behind a reservation were woken together with it.
+      blocked = limit == 1 or reserved_until > now
+    elseif reserved_until == 0 or reserved_until > now then
+      if reserved_until > 0 or notify(channel_id, owner .. ':' .. lock) then
         granted = granted or owner
         admit(limit)
         if limit == 1 then
-          redis.call('SET', lock, owner .. ':0:', 'PX', claim_ttl)
+          redis.call('SET', lock, owner .. ':0:', 'PX', reservation_ttl)
           blocked = true
         else
-          claimed_to = claimed_to > 0 and claimed_to or now + claim_ttl
-          reserved_to = math.max(reserved_to or 0, claimed_to)
-          kept[#kept + 1] = string.format('%s:%s:%.0f', string.sub(entry, 1, 79), limit_text, claimed_to)
+          reserved_until = reserved_until > 0 and reserved_until or now + reservation_ttl
+          last_reserved = math.max(last_reserved or 0, reserved_until)
+          kept[#kept + 1] = string.format('%s:%s:%.0f', string.sub(entry, 1, 79), limit_text, reserved_until)
         end
       end
     end
@@ -225,8 +227,8 @@ local function grant_next(lock, queue, settings, me, holders, least, my_limit)
   if #kept > 0 and redis.call('PTTL', queue) < 0 then
     redis.call('PEXPIRE', queue, queue_ttl)
   end
-  if reserved_to and not holders then
-    redis.call('SET', lock, '*', 'PX', reserved_to - now)
+  if last_reserved and not holders then
+    redis.call('SET', lock, '*', 'PX', last_reserved - now)
   end
   if me and not blocked and has_room(count, least, my_limit) then
     return me
@@ -236,7 +238,7 @@ end
 `;
 
 /**
- * Generates a fencing token with a hybrid clock: the server's time in µs, or the last token plus one if that is larger.
+ * Issues a fencing token with a hybrid clock: the server's time in µs, or the last token plus one if that is larger.
  * Tokens always increase while the counter exists, and do not restart at 1 after a data loss. All keys depend on the
  * counter, so an invalid value is treated as a lost counter instead of an error.
  *
@@ -260,195 +262,6 @@ local function next_fence(counter)
   return text, fence
 end
 `;
-
-/** Tokens are timestamps in µs. A smaller number, such as `1` or `0`, must be the reply to another command. */
-const MIN_FENCE = 1_000_000;
-
-function fenceOf(reply: unknown): bigint {
-  const fence = integerOf(reply);
-  if (fence >= MIN_FENCE) return BigInt(fence);
-  throw new Error(`${fence} is not a fencing token`);
-}
-
-export function acquireReply(reply: unknown): AcquireReply {
-  if (!Array.isArray(reply)) return fenceOf(reply);
-  const [won, second, third, ahead = 0] = listOf(reply, 3);
-  if (flagOf(won)) throw new Error('a refusal must begin with 0');
-  const [remaining, label] = [integerOf(second), textOf(third)];
-  return { holder: { ...(label ? { label } : {}), ...(remaining >= 0 ? { remaining } : {}) }, ahead: integerOf(ahead) };
-}
-
-/** The fencing token if the lock was granted, otherwise the current holder and the number of earlier waiters. */
-export type AcquireReply = bigint | { readonly holder: HolderInfo; readonly ahead: number };
-
-export const isGranted = (reply: AcquireReply): reply is bigint => typeof reply === 'bigint';
-
-/**
- * Takes the lock, claims a reservation, recovers an earlier grant whose reply was lost, or joins the queue.
- *
- * KEYS: 1 lock · 2 queue · 3 fence counter
- * ARGV: 1 `owner:queue settings` · 2 ttl in ms · 3 label · 4 present only if the caller does not wait
- * Returns: the fencing token if granted (a number, which is the cheapest reply to parse); otherwise {0, the holder's
- * remaining ms, the holder's label, the number of earlier waiters if the caller waits}.
- */
-const acquireBody = `
-local me = string.sub(ARGV[1], 1, 32)
--- A caller that does not wait reads first, so that a refusal writes nothing.
-local taken = ARGV[4] and redis.call('GET', KEYS[1])
-if not taken and redis.call('LLEN', KEYS[2]) == 0 then
-  local text, fence = next_fence(KEYS[3])
-  if redis.call('SET', KEYS[1], me .. ':' .. text .. ':' .. ARGV[3], 'NX', 'PX', ARGV[2]) then
-    return fence
-  end
-end
-${grantNext}
-local settings = string.sub(ARGV[1], 34)
-local value = taken or redis.call('GET', KEYS[1])
-local owner = value and string.sub(value, 1, 32) or grant_next(KEYS[1], KEYS[2], settings, me)
-if not owner or owner == me then
-  local fence = value and string.match(value, '^%x+:([1-9]%d*):') or next_fence(KEYS[3])
-  redis.call('SET', KEYS[1], me .. ':' .. fence .. ':' .. ARGV[3], 'PX', ARGV[2])
-  return with_outbox(tonumber(fence))
-end
-
-local ahead = not ARGV[4] and enqueue(KEYS[2], settings, me, '') or nil
-return with_outbox({0, redis.call('PTTL', KEYS[1]), value and string.match(value, '^%x+:%d+:(.*)$') or '', ahead})
-`;
-export const acquireScript = script('acquire', acquireReply, serverTime, nextFence, acquireBody);
-
-/**
- * Leaves the queue. If the owner holds the lock, passes it to the next waiter or deletes it.
- *
- * KEYS: 1 lock · 2 queue
- * ARGV: 1 `owner:queue settings` · 2 the required prefix of the lock's value. Default: `owner:`. Use `owner:0:` to
- * release only a reservation, or '' to release any owner's lock.
- * Returns: 1 if the owner held the lock, 2 if it is held in a shared mode, otherwise 0.
- */
-export const releaseScript = script(
-  'release',
-  (reply): boolean | 'several' => (integerOf(reply) === 2 ? 'several' : flagOf(reply)),
-  `
-local value = redis.call('GET', KEYS[1])
-local expected = ARGV[2] or string.sub(ARGV[1], 1, 33)
-local mine = value and string.sub(value, 1, #expected) == expected
-local queued = redis.call('LLEN', KEYS[2]) > 0
-if mine and not queued and value ~= '*' then
-  redis.call('DEL', KEYS[1])
-  return 1
-end
-`,
-  serverTime,
-  grantNext,
-  `
-local settings = string.sub(ARGV[1], 34)
-if queued then
-  dequeue(KEYS[2], string.sub(ARGV[1], 1, 32))
-end
-if value == '*' then
-  return 2
-end
-if value and not mine then
-  return 0
-end
-local granted = queued and grant_next(KEYS[1], KEYS[2], settings)
-if mine and not granted then
-  redis.call('DEL', KEYS[1])
-end
-return with_outbox(mine and 1 or 0)
-`,
-);
-
-/** Runs acquisitions and releases. Only the first fencing token is read from the server's clock; later ones increment it. */
-export const lockBatch = batchOf([acquireScript, releaseScript], {
-  before: `${serverTime}${nextFence}
-local draw_fence, counter, first, last = next_fence
-next_fence = function(key)
-  if last then
-    last = last + 1
-  else
-    counter, first = key, select(2, draw_fence(key))
-    last = first
-  end
-  return string.format('%.0f', last), last
-end`,
-  sourceOf: (member) => (member === acquireScript ? acquireBody : member.source),
-  after: `
-if last ~= first then
-  redis.call('SET', counter, string.format('%.0f', last))
-end`,
-});
-
-/**
- * Gives the lock to a new owner, if the expected owner has it.
- *
- * KEYS: 1 lock · 2 fence counter
- * ARGV: 1 expected owner · 2 new owner · 3 ttl in ms · 4 label
- * Returns: the new fencing token; nil if the expected owner does not hold the lock.
- */
-export const transferScript = script(
-  'transfer',
-  (reply) => (reply === null ? undefined : fenceOf(reply)),
-  serverTime,
-  nextFence,
-  `
-local value = redis.call('GET', KEYS[1])
-if not value or string.sub(value, 1, 33) ~= ARGV[1] .. ':' then
-  return nil
-end
--- At maxmemory, Redis refuses SET only as the first write of a script.
-redis.call('PEXPIRE', KEYS[1], ARGV[3])
-local text, fence = next_fence(KEYS[2])
-redis.call('SET', KEYS[1], ARGV[2] .. ':' .. text .. ':' .. ARGV[4], 'PX', ARGV[3])
-return fence
-`,
-);
-
-const VALUE = /^([0-9a-f]{32}):(\d+):(.*)$/s;
-
-function inspectReply(reply: unknown): StoreInspection | 'several' | undefined {
-  if (reply === null) return undefined;
-  const [value, second, waiters, seconds, micros] = listOf(reply, 5);
-  if (textOf(value) === '*') return 'several';
-  const remaining = integerOf(second);
-  const common = { remaining: remaining >= 0 ? remaining : undefined, waiters: integerOf(waiters) };
-  const parsed = VALUE.exec(textOf(value));
-  // The key was overwritten with a foreign value.
-  if (!parsed) return { owner: textOf(value), ...common };
-  const [, owner = '', fence = '0', label = ''] = parsed;
-  // The lock is reserved, but its owner has not claimed it yet.
-  if (fence === '0') return { owner, ...common };
-  const now = integerOf(seconds) * 1_000_000 + integerOf(micros);
-  return {
-    owner,
-    label: label || undefined,
-    // A token is the time of its grant, unless the server's clock has been set back.
-    age: Math.max(0, (now - Number(fence)) / 1_000),
-    fence: BigInt(fence),
-    ...common,
-  };
-}
-
-/**
- * Reads the holder of a lock. It does not write.
- *
- * KEYS: 1 lock · 2 queue
- * Returns: {value, remaining ms, queue length, server time in seconds, µs}, or nil if the lock is free.
- */
-export const inspectScript = script(
-  'inspect',
-  inspectReply,
-  serverTime,
-  `
-local value = redis.call('GET', KEYS[1])
-if not value then
-  return nil
-end
-local remaining = redis.call('PTTL', KEYS[1])
-local waiters = redis.call('LLEN', KEYS[2])
-local time = server_time()
-return {value, remaining, waiters, time[1], time[2]}
-`,
-);
 
 /**
  * Lua helpers for shared locks and permits, which follow the admission rule of `LockMode`. The lock's value is `*`,
@@ -495,6 +308,199 @@ local function keep(lock, hash, now, last)
 end
 `;
 
+// Exclusive locks.
+
+/** Tokens are timestamps in µs. A smaller number, such as `1` or `0`, must be the reply to another command. */
+const MIN_FENCE = 1_000_000;
+
+function fenceOf(reply: unknown): bigint {
+  const fence = integerOf(reply);
+  if (fence >= MIN_FENCE) return BigInt(fence);
+  throw new Error(`${fence} is not a fencing token`);
+}
+
+export function acquireReply(reply: unknown): AcquireReply {
+  if (!Array.isArray(reply)) return fenceOf(reply);
+  const [won, second, third, ahead = 0] = listOf(reply, 3);
+  if (flagOf(won)) throw new Error('a refusal must begin with 0');
+  const [remaining, label] = [integerOf(second), textOf(third)];
+  return { holder: { ...(label ? { label } : {}), ...(remaining >= 0 ? { remaining } : {}) }, ahead: integerOf(ahead) };
+}
+
+/** The fencing token if the lock was granted, otherwise the current holder and the number of earlier waiters. */
+export type AcquireReply = bigint | { readonly holder: HolderInfo; readonly ahead: number };
+
+export const isGranted = (reply: AcquireReply): reply is bigint => typeof reply === 'bigint';
+
+/**
+ * Takes the lock, confirms a reservation, recovers an earlier grant whose reply was lost, or joins the queue.
+ *
+ * KEYS: 1 lock · 2 queue · 3 fence counter
+ * ARGV: 1 `owner:queue settings` · 2 ttl in ms · 3 label · 4 present only if the caller does not wait
+ * Returns: the fencing token if granted (a number, which is the cheapest reply to parse); otherwise {0, the holder's
+ * remaining ms, the holder's label, the number of earlier waiters if the caller waits}.
+ */
+const acquireBody = `
+local me = string.sub(ARGV[1], 1, 32)
+-- A caller that does not wait reads first, so that a refusal writes nothing.
+local taken = ARGV[4] and redis.call('GET', KEYS[1])
+if not taken and redis.call('LLEN', KEYS[2]) == 0 then
+  local text, fence = next_fence(KEYS[3])
+  if redis.call('SET', KEYS[1], me .. ':' .. text .. ':' .. ARGV[3], 'NX', 'PX', ARGV[2]) then
+    return fence
+  end
+end
+${queueHelpers}
+local settings = string.sub(ARGV[1], 34)
+local value = taken or redis.call('GET', KEYS[1])
+local owner = value and string.sub(value, 1, 32) or grant_next(KEYS[1], KEYS[2], settings, me)
+if not owner or owner == me then
+  local fence = value and string.match(value, '^%x+:([1-9]%d*):') or next_fence(KEYS[3])
+  redis.call('SET', KEYS[1], me .. ':' .. fence .. ':' .. ARGV[3], 'PX', ARGV[2])
+  return with_outbox(tonumber(fence))
+end
+
+local ahead = not ARGV[4] and enqueue(KEYS[2], settings, me, '') or nil
+return with_outbox({0, redis.call('PTTL', KEYS[1]), value and string.match(value, '^%x+:%d+:(.*)$') or '', ahead})
+`;
+export const acquireScript = script('acquire', acquireReply, serverTime, nextFence, acquireBody);
+
+/**
+ * Leaves the queue. If the owner holds the lock, passes it to the next waiter or deletes it.
+ *
+ * KEYS: 1 lock · 2 queue
+ * ARGV: 1 `owner:queue settings` · 2 the required prefix of the lock's value. Default: `owner:`. Use `owner:0:` to
+ * release only a reservation, or '' to release any owner's lock.
+ * Returns: 1 if the owner held the lock, 2 if it is held in a shared mode, otherwise 0.
+ */
+export const releaseScript = script(
+  'release',
+  (reply): boolean | 'shared' => (integerOf(reply) === 2 ? 'shared' : flagOf(reply)),
+  `
+local value = redis.call('GET', KEYS[1])
+local expected = ARGV[2] or string.sub(ARGV[1], 1, 33)
+local mine = value and string.sub(value, 1, #expected) == expected
+local queued = redis.call('LLEN', KEYS[2]) > 0
+if mine and not queued and value ~= '*' then
+  redis.call('DEL', KEYS[1])
+  return 1
+end
+`,
+  serverTime,
+  queueHelpers,
+  `
+local settings = string.sub(ARGV[1], 34)
+if queued then
+  dequeue(KEYS[2], string.sub(ARGV[1], 1, 32))
+end
+if value == '*' then
+  return 2
+end
+if value and not mine then
+  return 0
+end
+local granted = queued and grant_next(KEYS[1], KEYS[2], settings)
+if mine and not granted then
+  redis.call('DEL', KEYS[1])
+end
+return with_outbox(mine and 1 or 0)
+`,
+);
+
+/** Runs acquisitions and releases. Only the first fencing token is read from the server's clock; later ones increment it. */
+export const lockBatch = batchOf([acquireScript, releaseScript], {
+  before: `${serverTime}${nextFence}
+local read_fence, counter, first, last = next_fence
+next_fence = function(key)
+  if last then
+    last = last + 1
+  else
+    counter, first = key, select(2, read_fence(key))
+    last = first
+  end
+  return string.format('%.0f', last), last
+end`,
+  sourceOf: (member) => (member === acquireScript ? acquireBody : member.source),
+  after: `
+if last ~= first then
+  redis.call('SET', counter, string.format('%.0f', last))
+end`,
+});
+
+/**
+ * Gives the lock to a new owner, if the expected owner has it.
+ *
+ * KEYS: 1 lock · 2 fence counter
+ * ARGV: 1 expected owner · 2 new owner · 3 ttl in ms · 4 label
+ * Returns: the new fencing token; nil if the expected owner does not hold the lock.
+ */
+export const transferScript = script(
+  'transfer',
+  (reply) => (reply === null ? undefined : fenceOf(reply)),
+  serverTime,
+  nextFence,
+  `
+local value = redis.call('GET', KEYS[1])
+if not value or string.sub(value, 1, 33) ~= ARGV[1] .. ':' then
+  return nil
+end
+-- At maxmemory, Redis refuses SET only as the first write of a script.
+redis.call('PEXPIRE', KEYS[1], ARGV[3])
+local text, fence = next_fence(KEYS[2])
+redis.call('SET', KEYS[1], ARGV[2] .. ':' .. text .. ':' .. ARGV[4], 'PX', ARGV[3])
+return fence
+`,
+);
+
+const VALUE = /^([0-9a-f]{32}):(\d+):(.*)$/s;
+
+function inspectReply(reply: unknown): StoreInspection | 'shared' | undefined {
+  if (reply === null) return undefined;
+  const [value, second, waiters, seconds, micros] = listOf(reply, 5);
+  if (textOf(value) === '*') return 'shared';
+  const remaining = integerOf(second);
+  const common = { remaining: remaining >= 0 ? remaining : undefined, waiters: integerOf(waiters) };
+  const parsed = VALUE.exec(textOf(value));
+  // The key was overwritten with a foreign value.
+  if (!parsed) return { owner: textOf(value), ...common };
+  const [, owner = '', fence = '0', label = ''] = parsed;
+  // The lock is reserved, but its owner has not confirmed it yet.
+  if (fence === '0') return { owner, ...common };
+  const now = integerOf(seconds) * 1_000_000 + integerOf(micros);
+  return {
+    owner,
+    label: label || undefined,
+    // A token is the time of its grant, unless the server's clock has been set back.
+    age: Math.max(0, (now - Number(fence)) / 1_000),
+    fence: BigInt(fence),
+    ...common,
+  };
+}
+
+/**
+ * Reads the holder of a lock. It does not write.
+ *
+ * KEYS: 1 lock · 2 queue
+ * Returns: {value, remaining ms, queue length, server time in seconds, µs}, or nil if the lock is free.
+ */
+export const inspectScript = script(
+  'inspect',
+  inspectReply,
+  serverTime,
+  `
+local value = redis.call('GET', KEYS[1])
+if not value then
+  return nil
+end
+local remaining = redis.call('PTTL', KEYS[1])
+local waiters = redis.call('LLEN', KEYS[2])
+local time = server_time()
+return {value, remaining, waiters, time[1], time[2]}
+`,
+);
+
+// Shared locks and permits.
+
 /**
  * Joins the holders, recovers an earlier grant whose reply was lost, or joins the queue.
  *
@@ -506,7 +512,7 @@ export const joinScript = script(
   'join',
   acquireReply,
   serverTime,
-  grantNext,
+  queueHelpers,
   nextFence,
   holderHelpers,
   `
@@ -547,7 +553,7 @@ export const leaveScript = script(
   'leave',
   flagOf,
   serverTime,
-  grantNext,
+  queueHelpers,
   holderHelpers,
   `
 local me, now = ARGV[1], now_ms()

@@ -7,61 +7,63 @@ import { RedisConnection } from '../client/redis-connection.js';
 import type { RedisDriver } from '../client/redis-driver.js';
 import { Subscriptions } from '../client/redis-subscriptions.js';
 import {
+  connectAndCheck,
   detectHashSlots,
   refuseTwemproxy,
-  refusingProxies,
   requireSameDatabase,
   slotsScript,
 } from '../client/server-checks.js';
 import type { RedisSettings } from './redis-options.js';
 
-/** What a link needs from its store. */
-export interface LinkUser {
+/** What the lock store and the record store do differently. */
+interface StoreProfile {
+  /** What the store keeps, for messages. */
+  readonly keeps: 'locks' | 'records';
   readonly batch: BatchScript;
   /** The name of a key that the store's Redis user may access. */
   readonly probeName: string;
   readonly warn: (warning: string) => void;
 }
 
-/** The two connections of an open store: one for requests and one for pub/sub. */
-export class RedisLink {
+/** The server of an open store, or its cluster: a connection for requests, one for pub/sub, and the start-up checks. */
+export class RedisServer {
   /** The pub/sub connection. It connects at the first subscription. */
-  readonly subscriber: Subscriptions;
+  readonly subscriptions: Subscriptions;
 
   private constructor(
     readonly driver: RedisDriver,
     readonly connection: RedisConnection,
     private readonly settings: RedisSettings,
-    { probeName, warn }: LinkUser,
+    private readonly profile: StoreProfile,
   ) {
     const { commandTimeout: timeout, pollInterval } = settings;
-    this.subscriber = new Subscriptions(connection, { timeout, pollInterval, key: probeName, warn });
+    this.subscriptions = new Subscriptions(connection, {
+      timeout,
+      pollInterval,
+      key: profile.probeName,
+      warn: profile.warn,
+    });
   }
 
   /** Connects, and returns the result of `setUp`. Closes the connections if either step fails or is aborted. */
   static async open<T>(
     settings: RedisSettings,
-    user: LinkUser,
+    profile: StoreProfile,
     { signal, onRetry }: Opening,
-    setUp: (link: RedisLink) => T | Promise<T>,
+    setUp: (server: RedisServer) => Promise<T>,
   ): Promise<T> {
     const { source, connectTimeout, waitReplicas } = settings;
-    const driver = await driverFor(source, waitReplicas ? 'apart' : 'shared', settings);
-    const connection = new RedisConnection(driver, settings.commandTimeout, user.batch);
-    let link: RedisLink | undefined;
-    const connected = async (checkForProxy: () => void): Promise<T> => {
-      const report = (cause: unknown): void => {
-        checkForProxy();
-        onRetry(cause);
-      };
-      await connection.readiness.wait({ timeout: connectTimeout, waitIfClosed: true, onRetry: report });
-      link = new RedisLink(driver, connection, settings, user);
-      return setUp(link);
-    };
+    const driver = await driverFor(source, waitReplicas ? 'duplicate' : 'borrowed', settings);
+    const connection = new RedisConnection(driver, settings.commandTimeout, profile.batch);
+    let server: RedisServer | undefined;
     try {
-      return await unlessAborted(refusingProxies(driver, connected), signal);
+      const opened = connectAndCheck(connection, { timeout: connectTimeout, onRetry }, () => {
+        server = new RedisServer(driver, connection, settings, profile);
+        return setUp(server);
+      });
+      return await unlessAborted(opened, signal);
     } catch (error) {
-      link?.subscriber.destroy();
+      server?.subscriptions.destroy();
       connection.close(closedError('redis'));
       if (driver.owned) driver.destroy();
       throw error;
@@ -84,55 +86,49 @@ export class RedisLink {
       await requireSameDatabase(source.client, this.connection, name, connectTimeout);
   }
 
+  /**
+   * Returns warnings about server settings that can cause locks or records to be lost. Empty if the user may not run
+   * INFO.
+   *
+   * @throws LockStoreError if INFO fails because the server is twemproxy
+   */
+  async warnings(): Promise<string[]> {
+    const { connection } = this;
+    const { keeps, probeName } = this.profile;
+    let info: string;
+    try {
+      const sections = ['memory', 'replication'].map((section) =>
+        connection.onNode(probeName, (node) => node.command('INFO', section)),
+      );
+      info = (await Promise.all(sections)).map(String).join('\n');
+    } catch {
+      await refuseTwemproxy(connection.driver);
+      // INFO is optional, so an ACL without +info is not an error.
+      return [];
+    }
+    const field = (name: string): string => new RegExp(`^${name}:(.*?)\\r?$`, 'm').exec(info)?.[1] ?? '';
+    const warnings: string[] = [];
+    const policy = field('maxmemory_policy');
+    if (Number(field('maxmemory')) > 0 && policy !== '' && policy !== 'noeviction') {
+      warnings.push(
+        `redis at ${connection.address} has the maxmemory-policy ${policy}, which evicts ${keeps} when memory is full, so ` +
+          `${keeps === 'locks' ? 'a held lock can be granted again' : 'a completed call can run again'}. Set noeviction, or keep ${keeps} on a dedicated Redis server.`,
+      );
+    }
+    const replicas = Number(field('connected_slaves'));
+    if (replicas > 0 && keeps === 'locks' && !this.settings.isFailoverAcknowledged) {
+      warnings.push(
+        `redis at ${connection.address} has ${replicas} ${replicas === 1 ? 'replica' : 'replicas'} and replicates asynchronously, so a failover ` +
+          'may lose a granted lock. Set waitReplicas: { count: 1 } to have a replica confirm each lock, or waitReplicas: false to accept ' +
+          'this risk.',
+      );
+    }
+    return warnings;
+  }
+
   async close(): Promise<void> {
-    this.subscriber.destroy();
+    this.subscriptions.destroy();
     this.connection.close(closedError('redis'));
     await closeDriver(this.driver, this.settings.commandTimeout);
   }
-}
-
-/**
- * Returns warnings about server settings that can cause locks or records to be lost. Empty if the user may not run
- * INFO.
- *
- * @param key selects the cluster node
- * @throws LockStoreError if INFO fails because the server is twemproxy
- */
-export async function warningsOf(
-  connection: RedisConnection,
-  key: string,
-  {
-    isFailoverAcknowledged,
-    what = 'locks',
-  }: { readonly isFailoverAcknowledged: boolean; readonly what?: 'locks' | 'records' },
-): Promise<string[]> {
-  let info: string;
-  try {
-    const sections = ['memory', 'replication'].map((section) =>
-      connection.onNode(key, (node) => node.command('INFO', section)),
-    );
-    info = (await Promise.all(sections)).map(String).join('\n');
-  } catch {
-    await refuseTwemproxy(connection.driver);
-    // INFO is optional, so an ACL without +info is not an error.
-    return [];
-  }
-  const field = (name: string): string => new RegExp(`^${name}:(.*?)\\r?$`, 'm').exec(info)?.[1] ?? '';
-  const warnings: string[] = [];
-  const policy = field('maxmemory_policy');
-  if (Number(field('maxmemory')) > 0 && policy !== '' && policy !== 'noeviction') {
-    warnings.push(
-      `redis at ${connection.address} has the maxmemory-policy ${policy}, which evicts ${what} when memory is full, so ` +
-        `${what === 'locks' ? 'a held lock can be granted again' : 'a completed call can run again'}. Set noeviction, or keep ${what} on a dedicated Redis server.`,
-    );
-  }
-  const replicas = Number(field('connected_slaves'));
-  if (replicas > 0 && !isFailoverAcknowledged) {
-    warnings.push(
-      `redis at ${connection.address} has ${replicas} ${replicas === 1 ? 'replica' : 'replicas'} and replicates asynchronously, so a failover ` +
-        'may lose a granted lock. Set waitReplicas: { count: 1 } to have a replica confirm each lock, or waitReplicas: false to accept ' +
-        'this risk.',
-    );
-  }
-  return warnings;
 }

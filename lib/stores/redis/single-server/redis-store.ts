@@ -20,16 +20,18 @@ import { trackingUnsent } from '../../common/store-errors.js';
 import { toAcquireResult, untilNextPoll, waitLoop, type Refusal } from '../../common/wait-loop.js';
 import { ClientStore, type ClientResources } from '../client/client-store.js';
 import { isIoredisCluster, isNodeRedisCluster } from '../client/redis-client.js';
+import { RENEWALS_PER_SCRIPT } from '../client/redis-script.js';
 import { pollIntervalOf, type Subscriptions } from '../client/redis-subscriptions.js';
+import { PROBE_TTL_MS } from '../client/server-checks.js';
 import { RedisKeys } from './redis-keys.js';
 import { RedisLocks } from './redis-locks.js';
 import type { RedisSettings } from './redis-options.js';
 import { ReplicaConfirmations } from './redis-replicas.js';
 import { isGranted, lockBatch, NO_CHANNEL, queueArgument } from './redis-scripts.js';
-import { RedisLink, warningsOf } from './redis-server.js';
+import { RedisServer } from './redis-server.js';
 import { RedisWakeUps } from './redis-wake-ups.js';
 
-const ONE_NODE: StoreGuarantees = Object.freeze({
+const GUARANTEES: StoreGuarantees = Object.freeze({
   ownership: true,
   fencing: 'global',
   survivesFailover: false,
@@ -40,16 +42,16 @@ const ONE_NODE: StoreGuarantees = Object.freeze({
 });
 
 // A cluster has one fence counter per slot, so tokens of different keys are not comparable.
-const CLUSTER: StoreGuarantees = Object.freeze({ ...ONE_NODE, fencing: 'per-key' });
-
-// Keeps each call short, because a script blocks the server while it runs.
-const RENEWALS_PER_SCRIPT = 100;
+const CLUSTER_GUARANTEES: StoreGuarantees = Object.freeze({ ...GUARANTEES, fencing: 'per-key' });
 
 // Without notifications, a waiter must find its reservation before that expires.
-const POLLS_PER_CLAIM = 4;
+const POLLS_PER_RESERVATION = 4;
 
 // Without notifications, the front of a moving queue polls most often, because the key is idle until it does.
 const EXPECTED_TURN_MS = 40;
+
+// A queue expires after this many poll intervals without a poll.
+const QUEUE_TTL_IN_POLLS = 5;
 
 /** @see redisStore */
 export class RedisStore extends ClientStore<RedisResources> implements LockStore {
@@ -65,27 +67,27 @@ export class RedisStore extends ClientStore<RedisResources> implements LockStore
     const clustered =
       this.lifecycle.current?.clustered ??
       ('client' in source && (isIoredisCluster(source.client) || isNodeRedisCluster(source.client)));
-    return clustered ? CLUSTER : ONE_NODE;
+    return clustered ? CLUSTER_GUARANTEES : GUARANTEES;
   }
 
   async acquire(request: AcquireRequest): Promise<AcquireResult> {
-    const { locks, wakeUps, subscriber } = this.lifecycle.get();
+    const { locks, wakeUps, subscriptions } = this.lifecycle.get();
     const { key, owner, ttl, mode, wait } = request;
     let position: { readonly ahead: number; readonly since: number } | undefined;
     const attempt = async (onSend: () => void): Promise<StoreHold | Refusal> => {
       // Read now, because it decides whether the queue entry names a channel.
-      const { isLive } = subscriber;
+      const { isLive } = subscriptions;
       const { reply, start } = await locks.acquire(request, { caller: request, onSend });
       if (isGranted(reply)) {
         const validUntil = leaseDeadline(start, ttl);
         if (mode.limit > 1) return new SharedHold(key, owner, reply, validUntil, locks.shared);
         return new LeaseHold(key, owner, reply, validUntil, locks);
       }
-      if (wait) subscriber.verify();
+      if (wait) subscriptions.verify();
       const { holder, ahead } = reply;
       if (position?.ahead !== ahead) position = { ahead, since: start };
       let interval = pollIntervalOf(this.settings, isLive, Math.max(start - position.since, ahead * EXPECTED_TURN_MS));
-      if (!isLive) interval = Math.min(interval, this.settings.claimTtl / POLLS_PER_CLAIM);
+      if (!isLive) interval = Math.min(interval, this.settings.reservationTtl / POLLS_PER_RESERVATION);
       return { holder, retryIn: untilNextPoll(interval, holder.remaining) };
     };
     // The waiter is registered before its first attempt, because a wake-up arrives on another connection and may
@@ -127,56 +129,51 @@ export class RedisStore extends ClientStore<RedisResources> implements LockStore
   }
 }
 
-// A queue expires after this many poll intervals without a poll.
-const QUEUE_TTL_IN_POLLS = 5;
-
-const PROBE_TTL_MS = 5_000;
-
-/** The resources that exist between a successful `open()` and `close()`. */
-export class RedisResources implements ClientResources {
+/** The server and subscriptions of an open store. */
+class RedisResources implements ClientResources {
   readonly locks: RedisLocks;
   readonly wakeUps: RedisWakeUps;
-  readonly subscriber: Subscriptions;
+  readonly subscriptions: Subscriptions;
   warnings: readonly string[] = [];
   /** The queue settings of a waiter that is notified. */
   readonly #notified: string;
 
   private constructor(
-    private readonly link: RedisLink,
+    private readonly server: RedisServer,
     private readonly settings: RedisSettings,
     private readonly keys: RedisKeys,
   ) {
-    const { connection, driver, subscriber } = link;
-    this.subscriber = subscriber;
+    const { connection, driver, subscriptions } = server;
+    this.subscriptions = subscriptions;
     const decline = (lock: string, owner: string): void => {
       const key = keys.keyOf(lock);
       // If this fails, the reservation expires.
       if (key !== undefined) this.locks.decline(key, owner).catch(() => undefined);
     };
-    this.wakeUps = new RedisWakeUps(subscriber, decline, (cause) => connection.readiness.recordError(cause));
+    this.wakeUps = new RedisWakeUps(subscriptions, decline, (cause) => connection.readiness.recordError(cause));
     const queueTtl = QUEUE_TTL_IN_POLLS * settings.pollInterval;
-    const queue = { queueTtl, claimTtl: settings.claimTtl, clustered: driver.clustered, wake: keys.wake };
+    const queue = { queueTtl, reservationTtl: settings.reservationTtl, clustered: driver.clustered, wake: keys.wake };
     this.#notified = queueArgument({ ...queue, channelId: this.wakeUps.channelId });
     const polling = queueArgument({ ...queue, channelId: NO_CHANNEL });
     const replicas = settings.waitReplicas && new ReplicaConfirmations(settings.waitReplicas, connection);
-    this.locks = new RedisLocks(connection, keys, () => (subscriber.isLive ? this.#notified : polling), replicas);
+    this.locks = new RedisLocks(connection, keys, () => (subscriptions.isLive ? this.#notified : polling), replicas);
   }
 
   get address(): string {
-    return this.link.driver.address;
+    return this.server.driver.address;
   }
 
   get clustered(): boolean {
-    return this.link.driver.clustered;
+    return this.server.driver.clustered;
   }
 
   /** Connects, probes the server and subscribes. Closes the connections if that fails. */
   static open(settings: RedisSettings, opening: Opening, warn: (warning: string) => void): Promise<RedisResources> {
     const names = new RedisKeys(settings.prefix, { clustered: false });
-    const user = { batch: lockBatch, probeName: names.lock('probe'), warn };
-    return RedisLink.open(settings, user, opening, async (link) => {
-      await link.detectHashSlots((key) => names.lock(key));
-      const resources = new RedisResources(link, settings, new RedisKeys(settings.prefix, link.driver));
+    const profile = { keeps: 'locks', batch: lockBatch, probeName: names.lock('probe'), warn } as const;
+    return RedisServer.open(settings, profile, opening, async (server) => {
+      await server.detectHashSlots((key) => names.lock(key));
+      const resources = new RedisResources(server, settings, new RedisKeys(settings.prefix, server.driver));
       await resources.#probe();
       await resources.wakeUps.subscribe(resources.keys.wake);
       return resources;
@@ -185,18 +182,18 @@ export class RedisResources implements ClientResources {
 
   async #probe(): Promise<void> {
     const { keys, settings } = this;
-    const { connection, driver } = this.link;
+    const { connection, driver } = this.server;
     const notifiedLocks = new RedisLocks(connection, keys, () => this.#notified);
-    await probe(this.locks, notifiedLocks, (key) => this.link.requireSameDatabase(keys.lock(key)));
+    await probe(this.locks, notifiedLocks, (key) => this.server.requireSameDatabase(keys.lock(key)));
     // With `waitReplicas` the warning does not apply, because no replica confirms the locks of a demoted master.
     const warning = settings.waitReplicas ? undefined : driver.warning;
-    const found = await warningsOf(connection, keys.lock('probe'), settings);
+    const found = await this.server.warnings();
     this.warnings = warning === undefined ? found : [warning, ...found];
   }
 
   async close(reason: unknown): Promise<void> {
     this.wakeUps.close(reason);
-    await this.link.close();
+    await this.server.close();
   }
 }
 

@@ -27,14 +27,14 @@ export class RedisWakeUps implements Waiters {
   readonly #waits = new KeyMap<Wait>();
 
   constructor(
-    private readonly subscriber: Subscriptions,
+    private readonly subscriptions: Subscriptions,
     /** Called with a reservation whose owner is no longer waiting. */
-    private readonly onUnclaimed: (lock: string, owner: string) => void,
-    /** Called when the subscriber fails. Returns the error of the request connection if that is down too. */
+    private readonly onUnwanted: (lock: string, owner: string) => void,
+    /** Called when the pub/sub connection fails. Returns the error of the request connection if that is down too. */
     onFailure: (cause: unknown) => unknown,
   ) {
     // Make all waiters retry immediately, so that an outage is not mistaken for contention.
-    subscriber.onFailure = (problem) => {
+    subscriptions.onFailure = (problem) => {
       const cause = onFailure(problem);
       for (const { wakeSignal, waiter } of this.#waits.values()) {
         if (cause !== undefined) waiter.onStatus({ kind: 'unreachable', cause });
@@ -45,7 +45,7 @@ export class RedisWakeUps implements Waiters {
 
   /** Subscribes to this process's channel. Resolves when it is known whether wake-ups arrive. */
   subscribe(prefix: string): Promise<void> {
-    return this.subscriber.open(prefix + this.channelId, {
+    return this.subscriptions.open(prefix + this.channelId, {
       onMessage: (message) => this.#receive(message),
       // A waiter whose turn came while this process was unsubscribed has been dropped from the queue, and must rejoin it.
       onSubscribed: () => {
@@ -79,6 +79,6 @@ export class RedisWakeUps implements Waiters {
     const owner = message.slice(0, OWNER_LENGTH);
     const wait = this.#waits.get(owner);
     if (wait) wait.wakeSignal.notify();
-    else this.onUnclaimed(message.slice(OWNER_LENGTH + 1), owner);
+    else this.onUnwanted(message.slice(OWNER_LENGTH + 1), owner);
   }
 }

@@ -44,7 +44,7 @@ export class RedisClusterFixture {
       nodes: [...nodes.slice(first), ...nodes.slice(0, first)],
     });
     this.#cleanUps.push(close);
-    return redisStore({ client, prefix: this.prefix, commandTimeout: '5s', claimTtl: '5s', ...options });
+    return redisStore({ client, prefix: this.prefix, commandTimeout: '5s', reservationTtl: '5s', ...options });
   }
 
   async open(options?: Partial<RedisStoreOptions>): Promise<LockStore> {

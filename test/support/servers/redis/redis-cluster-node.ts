@@ -93,7 +93,7 @@ export class RedisClusterNode {
   /** Waits until this replica has everything that its master had when this was called. */
   async catchUp(master: RedisClusterNode): Promise<void> {
     const { master_repl_offset: target } = await master.info('replication');
-    let state = 'no answer';
+    let state = 'no reply';
     await waitFor(
       () => `a replica to catch up with ${target}: ${state}`,
       async () => {
@@ -112,7 +112,7 @@ export class RedisClusterNode {
   }
 }
 
-/** Asks until there is an answer. One that fails is asked again. */
+/** Asks until there is a reply. One that fails is asked again. */
 export async function waitFor<T>(
   what: string | (() => string),
   ask: () => Promise<T | undefined>,
@@ -121,8 +121,8 @@ export async function waitFor<T>(
   const end = performance.now() + limit;
   for (;;) {
     let failure: unknown;
-    const answer = await ask().catch((error: unknown) => void (failure = error));
-    if (answer !== undefined) return answer;
+    const reply = await ask().catch((error: unknown) => void (failure = error));
+    if (reply !== undefined) return reply;
     if (performance.now() > end) {
       throw new Error(`waited ${limit} ms in vain for ${typeof what === 'string' ? what : what()}`, { cause: failure });
     }

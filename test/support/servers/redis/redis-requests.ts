@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import type { AcquireRequest, LockStore, QueueStatus, StoreHold } from '../../../../lib/core/contract/index.js';
 
-/** In ms: longer than any test. With this ttl, poll interval and claim ttl, only a message can wake a waiter. */
+/** In ms: longer than any test. With this ttl, poll interval and reservation ttl, only a message can wake a waiter. */
 export const NEVER = 600_000;
 
 export function newOwner(): string {

@@ -25,7 +25,7 @@ export interface PackageOptions {
   /** How often it tries again, and after how many ms. Default: never. */
   readonly retryCount?: number;
   readonly retryDelay?: number;
-  /** ms within which each node's answer is bounded: the package would wait for ever. */
+  /** ms within which each node's reply is bounded: the package would wait for ever. */
   readonly bound?: number;
 }
 
@@ -43,9 +43,9 @@ export function packageRedlock(clients: readonly Redis[], options: PackageOption
   return redlock;
 }
 
-/** A node that answers within `bound` ms, whatever its server does. */
+/** A node that replies within `bound` ms, whatever its server does. */
 function guarded(client: Redis, bound: number): PackageClient {
-  const answer = (call: () => Promise<unknown>, callback: Callback): void => {
+  const reply = (call: () => Promise<unknown>, callback: Callback): void => {
     let over = false;
     const settle = (error: Error | null, reply?: unknown): void => {
       if (over) return;
@@ -53,15 +53,15 @@ function guarded(client: Redis, bound: number): PackageClient {
       clearTimeout(timer);
       callback(error, reply);
     };
-    const timer = setTimeout(() => settle(new Error(`no answer within ${bound} ms`)), bound);
+    const timer = setTimeout(() => settle(new Error(`no reply within ${bound} ms`)), bound);
     call().then(
       (reply) => settle(null, reply),
       (error: unknown) => settle(error as Error),
     );
   };
   return {
-    evalsha: (hash, args, callback) => answer(() => client.call('EVALSHA', hash, ...texts(args)), callback),
-    eval: (args, callback) => answer(() => client.call('EVAL', ...texts(args)), callback),
+    evalsha: (hash, args, callback) => reply(() => client.call('EVALSHA', hash, ...texts(args)), callback),
+    eval: (args, callback) => reply(() => client.call('EVAL', ...texts(args)), callback),
   };
 }
 

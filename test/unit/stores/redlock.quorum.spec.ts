@@ -1,16 +1,8 @@
 import { describe, expect, it } from '@jest/globals';
 import { LockStoreError } from '../../../lib/core/errors/index.js';
-import { NodeFailure, PendingWithdrawals } from '../../../lib/stores/redis/redlock/redlock-node.js';
+import { NodeFailure } from '../../../lib/stores/redis/redlock/redlock-node.js';
 import { contention, holderSeen, noQuorum, QuorumCall } from '../../../lib/stores/redis/redlock/redlock-quorum.js';
-import {
-  identityScript,
-  inspectScript,
-  RedlockNames,
-  voteScript,
-  type SeenVote,
-  type VoteReply,
-} from '../../../lib/stores/redis/redlock/redlock-scripts.js';
-import { until } from '../../support/time.js';
+import type { SeenVote, VoteReply } from '../../../lib/stores/redis/redlock/redlock-scripts.js';
 
 const me = 'a'.repeat(32);
 const failed = (retryable = true) => new NodeFailure(new LockStoreError('away', { retryable }), true);
@@ -77,65 +69,5 @@ describe('an outage', () => {
     expect(noQuorum(quorumOf(granted, failed(), failed(false))).retryable).toBe(true);
     expect(noQuorum(quorumOf(granted, failed(false), failed(false))).retryable).toBe(false);
     expect(noQuorum(quorumOf(granted, failed(), failed())).message).toBe('no quorum: 2 of 3 nodes did not reply; away');
-  });
-});
-
-describe('names and values', () => {
-  it('match those of the redlock package when the prefix is empty', () => {
-    const names = new RedlockNames('');
-    expect([names.lock('a:b'), names.value(me, 0, 'host'), names.value(me, 2, 'host')]).toEqual(['a:b', me, `${me}:2`]);
-  });
-
-  it('include the prefix and the label when there is a prefix', () => {
-    const names = new RedlockNames('lock');
-    expect([names.lock('a:b'), names.value(me, 0, 'h:1'), names.value(me, 0, '')]).toEqual([
-      'lock:a:b',
-      `${me}:0:h:1`,
-      me,
-    ]);
-  });
-
-  it('are parsed from strings, buffers and values of other libraries', () => {
-    const read = (value: unknown) => inspectScript.read([value, '12'], 1);
-    expect(read(me)).toEqual({ owner: me, label: undefined, remaining: 12 });
-    expect(read(`${me}:3`)).toEqual({ owner: me, label: undefined, remaining: 12 });
-    expect(read(Buffer.from(`${me}:3:h:1`))).toEqual({ owner: me, label: 'h:1', remaining: 12 });
-    expect(read('anything: at all')).toEqual({ owner: 'anything: at all', label: undefined, remaining: 12 });
-    expect(inspectScript.read(null, 1)).toBeUndefined();
-    expect(voteScript.read([0, -1, me], 1)).toEqual({
-      granted: false,
-      seen: { owner: me, label: undefined, remaining: Infinity },
-    });
-    expect(voteScript.read(['1'], 1)).toEqual({ granted: true });
-    expect(identityScript.read('redis_version:7.0.15\r\nrun_id:abc123\r\ntcp_port:1\r\n', 0)).toBe('abc123');
-  });
-});
-
-describe('pending withdrawals', () => {
-  const withdrawal = (owner: string, round = 0) => ({ key: 'k', owner, round });
-
-  it('are deduplicated by owner, and retried until the node confirms them', async () => {
-    const sent: string[] = [];
-    let away = true;
-    const pending = new PendingWithdrawals(async ({ owner }) => {
-      if (away) throw new Error('away');
-      sent.push(owner);
-    });
-    for (const owner of ['a', 'b', 'a']) pending.enqueue(withdrawal(owner));
-    expect(pending.size).toBe(2);
-    await pending.flush();
-    expect(sent).toEqual([]);
-    away = false;
-    await until(() => pending.size === 0);
-    expect(sent.sort()).toEqual(['a', 'b']);
-    pending.close();
-  });
-
-  it('are limited to 10,000', () => {
-    const pending = new PendingWithdrawals(async () => undefined);
-    for (let index = 0; index < 12_000; index += 1) pending.enqueue(withdrawal(`owner ${index}`));
-    expect(pending.size).toBe(10_000);
-    pending.close();
-    expect(pending.size).toBe(0);
   });
 });

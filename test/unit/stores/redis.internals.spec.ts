@@ -1,0 +1,68 @@
+import { describe, expect, it, jest } from '@jest/globals';
+import { Cluster } from 'ioredis';
+import { createCluster, createSentinel } from 'redis';
+import { driverOf } from '../../../lib/stores/redis/client/driver-factory.js';
+import { RedisConnection } from '../../../lib/stores/redis/client/redis-connection.js';
+import type { RedisDriver } from '../../../lib/stores/redis/client/redis-driver.js';
+import { redisStore, type RedisGroup } from '../../../lib/stores/redis/single-server/index.js';
+import { lockBatch } from '../../../lib/stores/redis/single-server/redis-scripts.js';
+
+const node = { host: 'localhost', port: 1 };
+const waitReplicas = { count: 1 };
+
+/** Returns a view of `client` and its duplicates that lacks some members. */
+function without<C extends RedisGroup>(client: C, ...members: (string | symbol)[]): C {
+  return new Proxy(client, {
+    has: (target, name) => !members.includes(name) && name in target,
+    get: (target, name) => {
+      if (name === 'duplicate') return () => without(client, ...members);
+      return members.includes(name) ? undefined : Reflect.get(target, name);
+    },
+  });
+}
+
+describe('an ioredis Cluster without its private members', () => {
+  const client = without(new Cluster([node], { lazyConnect: true }), 'slots', 'refreshSlotsCache');
+
+  it('is still treated as a cluster', () => {
+    expect(redisStore({ client }).guarantees.fencing).toBe('per-key');
+    const driver = driverOf(client, 'duplicate');
+    expect(driver.nodeAddress?.('key')).toBeUndefined();
+    expect(() => driver.relocate?.('key')).not.toThrow();
+  });
+
+  it('refuses requests to a single node, and names the tested versions', async () => {
+    await expect(driverOf(client, 'duplicate').node('key')).rejects.toMatchObject({
+      message: expect.stringMatching(/waitReplicas needs.*ioredis 5 or 6/),
+      retryable: false,
+    });
+  });
+});
+
+describe('the keyPrefix of a node-redis Cluster or Sentinel client', () => {
+  const cluster = (options = {}) => createCluster({ rootNodes: [{ socket: node }], ...options });
+  const sentinel = (options = {}) => createSentinel({ name: 'main', sentinelRootNodes: [node], ...options });
+
+  it.each([cluster, sentinel])('is read from the installed version', (create) => {
+    expect(driverOf(create({ keyPrefix: 'app:' }), 'duplicate').keyPrefix).toBe('app:');
+    expect(driverOf(create(), 'duplicate').keyPrefix).toBe('');
+  });
+
+  it('must be known and empty for waitReplicas, and for nothing else', () => {
+    expect(() => redisStore({ client: cluster(), waitReplicas })).not.toThrow();
+    expect(() => redisStore({ client: cluster({ keyPrefix: 'app:' }), waitReplicas })).toThrow(/keyPrefix 'app:'/);
+    const client = without(cluster(), '_keyPrefix');
+    expect(() => redisStore({ client, waitReplicas })).toThrow(/cannot be read.*tested version/);
+    expect(() => redisStore({ client })).not.toThrow();
+  });
+
+  it.each([
+    ['app:', 'app:{lock:*'],
+    [undefined, '*{lock:*'],
+  ])('%p makes a scan match %p', async (keyPrefix, pattern) => {
+    const command = jest.fn(async (..._: string[]) => ['0', []]);
+    const driver = { keyPrefix, ready: true, masters: async () => [{ command }] } as unknown as RedisDriver;
+    await new RedisConnection(driver, 100, lockBatch).scan('{lock:').next();
+    expect(command.mock.calls[0]).toContain(pattern);
+  });
+});
