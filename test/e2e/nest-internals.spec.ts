@@ -56,7 +56,8 @@ it('without its interceptor, a handler still runs under its lock', async () => {
   const app = await module.createNestApplication().init();
   try {
     await request(app.getHttpServer()).get('/').expect(200, { held: true });
-    await app.get(LockService).withLock('orders', () => request(app.getHttpServer()).get('/').expect(423));
+    await using _held = await app.get(LockService).acquire('orders');
+    await request(app.getHttpServer()).get('/').expect(423);
   } finally {
     await app.close();
   }

@@ -82,13 +82,10 @@ describe('the public API', () => {
       'guarantees',
       'inspect',
       'instance',
-      'leader',
       'list',
       'on',
-      'options',
       'resume',
       'runJob',
-      'stores',
       'tryAcquire',
       'withLock',
     ]);
