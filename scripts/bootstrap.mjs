@@ -59,7 +59,7 @@ function isBuilt() {
   const sources = readdirSync('lib', { recursive: true }).map((name) => join('lib', name));
   // The build writes this file last.
   const built = modified('dist/cjs/package.json');
-  return ['package.json', 'lib', ...configs, ...sources].every((file) => modified(file) <= built);
+  return ['package.json', 'scripts/build.mjs', 'lib', ...configs, ...sources].every((file) => modified(file) <= built);
 }
 
 function buildBetterSqlite3() {

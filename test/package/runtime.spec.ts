@@ -61,6 +61,7 @@ describe.each(COVERING_PAIRS)('Nest $nest on Node $node', (pair) => {
     ['every subpath can be imported without optional peers', ['import-all.mjs', EXPORTS]],
     ['every subpath can be required without optional peers', ['require-all.cjs', EXPORTS]],
     ['import and require return the same classes', ['one-class.mjs', EXPORTS]],
+    ['both builds keep the names and the metadata of classes', ['class-names.mjs', EXPORTS]],
     ['each build recognises the errors of the other', ['two-builds.mjs', '--by-path']],
     ['stack traces point to the sources', ['--enable-source-maps', 'source-maps.mjs']],
     ['the command line runs', ['command-line.mjs']],

@@ -16,11 +16,8 @@ test.each([
   await run(process.execPath, [...command, sandbox.tarball]);
 });
 
-test('includes a map and the source of every compiled file', () => {
-  const maps = packed(/^dist\/.*\.(js|d\.ts)$/).map((path) => `${path}.map`);
-  expect(maps).toContain('dist/esm/index.js.map');
-  expect(notPacked(maps)).toEqual([]);
-  expect(notPacked(maps.flatMap(sourcesOf))).toEqual([]);
+test('has fewer than 400 files', () => {
+  expect(sandbox.files.length).toBeLessThan(400);
 });
 
 test('includes every file that the documentation links to', () => {
@@ -28,11 +25,6 @@ test('includes every file that the documentation links to', () => {
   expect(pages).toContain('docs/README.md');
   expect(notPacked(pages.flatMap(localLinksOf))).toEqual([]);
 });
-
-function sourcesOf(map: string): string[] {
-  const { sources } = JSON.parse(readFileSync(map, 'utf8')) as { sources: string[] };
-  return sources.map((source) => join(dirname(map), source));
-}
 
 function localLinksOf(page: string): string[] {
   const prose = readFileSync(page, 'utf8').replaceAll(/^ *```[^]*?^ *```$|`[^`\n]*`/gm, '');

@@ -10,13 +10,16 @@ const sandbox = useSandbox();
 const MAIN_ENTRY = `
 import { LockModule, LockService } from 'nestjs-distributed-lock';
 export const run = (locks: LockService): Promise<number> => locks.withLock('order:1', () => 1);
+// The application's own declarations must be able to name an inferred type.
+export const acquire = (locks: LockService) => locks.acquire('order:1');
 // @ts-expect-error a number is not a key, unless the types resolve to any
 export const wrong = (locks: LockService) => locks.withLock(1, () => 1);
 `;
 
 const ALL_SUBPATHS = `${MAIN_ENTRY}
 import { memoryStore } from 'nestjs-distributed-lock/memory';
-export const imported = LockModule.forRoot({ store: memoryStore() });
+export const store = memoryStore();
+export const imported = LockModule.forRoot({ store });
 ${SUBPATHS.map((path, index) => `export * as subpath${index} from '${path}';`).join('\n')}
 `;
 
@@ -63,6 +66,7 @@ async function compile(nest: NestMajor, { typescript, file, ...resolution }: Set
     types: ['node'],
     strict: true,
     noEmit: true,
+    declaration: true,
     // Otherwise the library's own declarations are not checked.
     skipLibCheck: false,
     skipDefaultLibCheck: true,

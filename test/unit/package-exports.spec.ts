@@ -4,26 +4,24 @@ import { ENTRY_POINTS } from '../../scripts/entry-points.mjs';
 
 const manifest = JSON.parse(readFileSync('package.json', 'utf8')) as { exports: object; typesVersions: object };
 
-const subpaths = ENTRY_POINTS.filter(({ name }) => name !== 'index').map(({ name, source }) => ({ name, file: source.slice('lib/'.length, -'.ts'.length) }));
+const subpaths = ENTRY_POINTS.map(({ name }) => name).filter((name) => name !== 'index');
 
-function conditions(file: string) {
-  const build = (format: string) => ({
-    types: `./dist/${format}/${file}.d.ts`,
-    default: `./dist/${format}/${file}.js`,
-  });
-  return { 'module-sync': build('esm'), import: build('esm'), require: build('cjs') };
-}
+const conditions = (name: string) => ({
+  'module-sync': `./dist/esm/${name}.js`,
+  import: `./dist/esm/${name}.js`,
+  require: `./dist/cjs/${name}.js`,
+});
 
-test('package.json exports every store, integration and feature in both formats', () => {
+test('package.json exports every entry point in both formats', () => {
   expect(manifest.exports).toEqual({
     '.': conditions('index'),
-    ...Object.fromEntries(subpaths.map(({ name, file }) => [`./${name}`, conditions(file)])),
+    ...Object.fromEntries(subpaths.map((name) => [`./${name}`, conditions(name)])),
     './package.json': './package.json',
   });
 });
 
 test('package.json maps the same subpaths for compilers that ignore exports', () => {
   expect(manifest.typesVersions).toEqual({
-    '*': Object.fromEntries(subpaths.map(({ name, file }) => [name, [`./dist/cjs/${file}.d.ts`]])),
+    '*': Object.fromEntries(subpaths.map((name) => [name, [`./dist/cjs/${name}.d.ts`]])),
   });
 });

@@ -1,9 +1,10 @@
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Application, Converter } from 'typedoc';
+import { ENTRY_POINTS } from '../../scripts/entry-points.mjs';
 import { root } from '../shared/root.mjs';
 
-const { name: packageName, exports: subpaths } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
+const { name: packageName } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
 
 /** Its page is named after what is imported, as those of the subpaths are. */
 const mainPage = packageName;
@@ -27,7 +28,7 @@ export async function writeApiReference(folder) {
  * @throws Error when an exported type refers to one that is not exported, or a link is broken
  */
 export async function readApi(folder = 'nowhere') {
-  const pages = entryPoints();
+  const pages = ENTRY_POINTS.map(({ name, source }) => ({ page: name === 'index' ? mainPage : name, file: source }));
   const app = await Application.bootstrapWithPlugins({
     options: join(root, 'tools/site/typedoc.json'),
     out: folder,
@@ -49,15 +50,6 @@ export async function readApi(folder = 'nowhere') {
     );
   }
   return { app, project, pages };
-}
-
-function entryPoints() {
-  return Object.entries(subpaths)
-    .filter(([, conditions]) => typeof conditions === 'object')
-    .map(([subpath, conditions]) => ({
-      page: subpath === '.' ? mainPage : subpath.slice(2),
-      file: conditions.import.types.replace('./dist/esm/', 'lib/').replace(/\.d\.ts$/, '.ts'),
-    }));
 }
 
 // A module is called after its file, or after the folder whose index it is: `lib/stores/redis`.

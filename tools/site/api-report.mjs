@@ -1,18 +1,16 @@
 // Updates the public API reports in etc/ from the declarations in dist. With --check, fails if a report is out of date.
 import { CompilerState, Extractor, ExtractorConfig } from '@microsoft/api-extractor';
-import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
+import { ENTRY_POINTS } from '../../scripts/entry-points.mjs';
 import { readApi } from './api-reference.mjs';
 
 const { check } = parseArgs({ options: { check: { type: 'boolean' } } }).values;
 const root = fileURLToPath(new URL('../..', import.meta.url));
 const manifest = join(root, 'package.json');
 
-const entries = Object.entries(JSON.parse(readFileSync(manifest, 'utf8')).exports)
-  .filter(([subpath]) => subpath !== './package.json')
-  .map(([subpath, conditions]) => ({ name: subpath.slice(2) || 'index', file: join(root, conditions.import.types) }));
+const entries = ENTRY_POINTS.map(({ name }) => ({ name, file: join(root, `dist/esm/${name}.d.ts`) }));
 const files = entries.map(({ file }) => file);
 const compilerOptions = { target: 'esnext', module: 'nodenext', types: ['node'], strict: true, skipLibCheck: true };
 

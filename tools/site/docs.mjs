@@ -1,6 +1,7 @@
 // Updates the generated tables in the documentation, and builds the documentation site.
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { tsImport } from 'tsx/esm/api';
 import * as vitepress from 'vitepress';
 import { writeApiReference } from './api-reference.mjs';
 import { guaranteesTable, withGuarantees } from './guarantees-table.mjs';
@@ -23,7 +24,7 @@ for (const [language, name] of Object.entries({ en: 'README.md', zh: 'README.zh-
 }
 
 // The package does not export this list.
-const { LOCK_METRICS } = await import('../../dist/esm/integrations/opentelemetry/lock-metrics.js');
+const { LOCK_METRICS } = await tsImport('../../lib/integrations/opentelemetry/lock-metrics.ts', import.meta.url);
 const observability = join(root, 'docs/guides/observability.md');
 writeFileSync(observability, withMetrics(readFileSync(observability, 'utf8'), metricsTable(LOCK_METRICS)));
 
