@@ -55,7 +55,12 @@ export default {
       to: { path: lib(...STORES), pathNot: lib(store) },
     })),
     layer('fencing-knows-no-engine', lib('fencing'), [...FOUNDATION, 'sql', 'fencing']),
-    layer('transaction-knows-no-engine', lib('transaction'), [...FOUNDATION, 'sql', 'transaction']),
+    layer('transaction-knows-no-engine', lib('transaction'), [
+      ...FOUNDATION,
+      'sql',
+      'transaction',
+      'stores/common/deadline',
+    ]),
     layer('main-entry-loads-no-subpath', '^lib/[^/]+$', ['utils', 'core', 'nest', 'lock[^/]+']),
     {
       name: 'nest-only-at-the-surface',

@@ -1,5 +1,4 @@
 import { hasMethod, optionError, show, type Rule } from '../core/options/index.js';
-import type { SqlDialect } from './dialect.js';
 import {
   recognize,
   type Client,
@@ -7,6 +6,7 @@ import {
   type PoolOwner,
   type SqlAdapter,
   type SqlClient,
+  type SqlDialect,
   type Transaction,
 } from './libraries.js';
 

@@ -3,9 +3,12 @@
  * recognized and typed by shape.
  */
 import { promisify } from 'node:util';
+import { LockOptionsError } from '../core/errors/index.js';
 import { hasMethod, isObject, methodsMissing } from '../core/options/index.js';
-import type { SqlDialect } from './dialect.js';
 import { MYSQL_PLAIN, PG_PLAIN } from './plain-results.js';
+
+/** The SQL dialect of a database. `'mysql'` includes MariaDB. */
+export type SqlDialect = 'postgres' | 'mysql' | 'sqlite';
 
 /**
  * Connects `lockInTransaction()`, `onceInTransaction()` and `fencedRow()` to a library that is not supported directly. Both methods must use
@@ -90,10 +93,17 @@ export interface Client {
   readonly connections?: (instead: string) => Connections | Refusal;
 }
 
+/** The libraries that are refused if a private member is missing. ARCHITECTURE.md lists the members. */
+const TESTED_VERSIONS = { Prisma: '7', Drizzle: '0.45', Knex: '3', Sequelize: '6' };
+
 // Drivers come last, because ORMs have methods of the same names.
 const LIBRARIES = [typeorm, prisma, drizzle, knex, kysely, mikroOrm, sequelize, adapter, mysql2, pg, sqlite];
 
-/** Returns `undefined` for a value that belongs to no supported library. */
+/**
+ * Returns `undefined` for a value that belongs to no supported library.
+ *
+ * @throws LockOptionsError if it lacks a private member that the package needs
+ */
 export function recognize(value: unknown): Client | undefined {
   for (const library of LIBRARIES) {
     const client = library(value);
@@ -109,6 +119,13 @@ const callbackOf = (parameter: string, call: string): string =>
 const hidesSettings = (instead: string): Refusal => `, which does not reveal its connection settings. Pass ${instead}`;
 const computesSettings = (where: string, instead: string): Refusal =>
   ` whose connection settings depend on ${where}, so that the store cannot copy them. Pass ${instead}`;
+
+function unknownVersion(library: keyof typeof TESTED_VERSIONS): LockOptionsError {
+  return new LockOptionsError(
+    `This version of ${library} lacks a private member that the package needs. Use ${library} ${TESTED_VERSIONS[library]}, with which it is tested. ` +
+      'Or pass an adapter { dialect, query, execute } instead, and connection settings to a store.',
+  );
+}
 
 function has<T>(value: unknown, ...methods: (keyof T & string)[]): value is T {
   return methodsMissing(value, methods).length === 0;
@@ -316,6 +333,7 @@ interface Prisma {
 
 function prisma(db: unknown): Client | undefined {
   if (!has<Prisma>(db, '$queryRawUnsafe', '$executeRawUnsafe')) return undefined;
+  if (db._activeProvider === undefined) throw unknownVersion('Prisma');
   return {
     name: 'a Prisma client',
     database: db._activeProvider,
@@ -338,8 +356,9 @@ function prisma(db: unknown): Client | undefined {
 
 // Drizzle
 
-/** The brand of Drizzle's classes. */
-const ENTITY_KIND = Symbol.for('drizzle:entityKind');
+/** Reads the brand of Drizzle's classes. */
+const entityKindOf = (value: object | undefined): string | undefined =>
+  Reflect.get(value?.constructor ?? {}, Symbol.for('drizzle:entityKind')) as string | undefined;
 
 const DRIZZLE_DATABASES: Partial<Record<string, SqlDialect>> = {
   PgDialect: 'postgres',
@@ -349,7 +368,7 @@ const DRIZZLE_DATABASES: Partial<Record<string, SqlDialect>> = {
 };
 
 interface Drizzle extends Record<'execute' | 'all' | 'run' | 'transaction', (query: object) => unknown> {
-  readonly dialect?: { readonly constructor?: { readonly [ENTITY_KIND]?: string } };
+  readonly dialect?: object;
   readonly $client?: unknown;
   /** Set by `withReplicas()`. */
   readonly $primary?: unknown;
@@ -359,8 +378,11 @@ function drizzle(db: unknown): Client | undefined {
   if (!has<Drizzle>(db, 'transaction')) return undefined;
   if (db.$primary) return drizzle(db.$primary);
   const { dialect } = db;
-  const kind = dialect?.constructor?.[ENTITY_KIND];
-  if (dialect === undefined || kind === undefined) return undefined;
+  const kind = entityKindOf(dialect);
+  if (dialect === undefined || kind === undefined) {
+    if (entityKindOf(db) === undefined) return undefined;
+    throw unknownVersion('Drizzle');
+  }
   const database = DRIZZLE_DATABASES[kind] ?? kind;
   const isTransaction = hasMethod(db, 'rollback');
   // An SQLWrapper whose statement is already compiled. Drizzle's `sql` template would need the package to be loaded.
@@ -409,6 +431,7 @@ interface Knex {
 function knex(db: unknown): Client | undefined {
   if (!has<Knex>(db, 'raw', 'queryBuilder')) return undefined;
   const { client } = db;
+  if (!isObject(client) || !isObject(client.config)) throw unknownVersion('Knex');
   return {
     name: db.isTransaction ? 'a Knex transaction' : 'a Knex instance',
     database: client.dialect,
@@ -625,7 +648,12 @@ const SEQUELIZE_PG_OPTIONS = ['ssl', 'stream', 'options', 'application_name', 'c
 function sequelize(db: unknown): Client | undefined {
   const transaction = has<SequelizeTransaction>(db, 'afterCommit') ? db : undefined;
   const instance = transaction ? transaction.sequelize : db;
-  if (!has<Sequelize>(instance, 'query', 'getDialect')) return undefined;
+  if (!has<Sequelize>(instance, 'query', 'getDialect')) {
+    // An adapter may have afterCommit() too.
+    if (transaction === undefined || hasMethod(db, 'query')) return undefined;
+    throw unknownVersion('Sequelize');
+  }
+  if (!isObject(instance.options) || !isObject(instance.config)) throw unknownVersion('Sequelize');
   // Sequelize then sends two statements at once, which cannot have parameters.
   const searchPath = searchPathOf(instance);
   const run = (type: string, { sql, values }: Statement) =>
@@ -679,4 +707,64 @@ function sequelizeConnections(instance: Sequelize, instead: string): Connections
     settings: dialect === 'mariadb' ? forMysql2(settings) : settings,
     onConnect: searchPath || instance.hasHook('afterConnect') ? onConnect : undefined,
   };
+}
+
+// The errors of all libraries
+
+/** The error codes that the server reported. */
+interface ServerError {
+  /** PostgreSQL's SQLSTATE. */
+  readonly state: string | undefined;
+  /** The error number of MySQL or MariaDB. */
+  readonly errno: number | undefined;
+}
+
+// The properties in which libraries wrap the driver's error: TypeORM, MikroORM and Drizzle, Objection, Sequelize,
+// Prisma and its driver adapters.
+const WRAPPERS = ['driverError', 'cause', 'previous', 'nativeError', 'original', 'meta', 'driverAdapterError'];
+const MAX_DEPTH = 5;
+
+/** Yields the fields of an error, and then of the errors that it wraps. */
+function* unwrapped(error: unknown, depth = 0): Generator<Readonly<Record<string, unknown>>> {
+  if (!isObject(error) || depth > MAX_DEPTH) return;
+  yield error;
+  for (const name of WRAPPERS) yield* unwrapped(error[name], depth + 1);
+}
+
+/** Finds the server's error code in an error, or in the errors that it wraps. */
+export function serverError(error: unknown): ServerError {
+  for (const { originalCode, code, errno } of unwrapped(error)) {
+    // Prisma's adapters move the code to `originalCode` for errors that they classify, such as deadlocks.
+    const codes = [originalCode, code, errno];
+    const found = { state: codes.find(isState), errno: codes.map(numberOf).find((number) => number !== undefined) };
+    if (found.state !== undefined || found.errno !== undefined) return found;
+  }
+  return { state: undefined, errno: undefined };
+}
+
+/** Whether SQLite has reported `message`. Its drivers have no error codes in common. */
+export function sqliteSays(error: unknown, message: string): boolean {
+  return [...unwrapped(error)].some((each) => String(each['originalMessage'] ?? each['message']).includes(message));
+}
+
+// A SQLSTATE has five characters, but so do Prisma's codes (P2010) and some system errors (EPIPE).
+function isState(code: unknown): code is string {
+  return typeof code === 'string' && /^[0-9A-Z]{5}$/.test(code) && !/^(P2|E)/.test(code);
+}
+
+// System errors have negative numbers. Prisma reports MySQL's numbers as strings.
+function numberOf(code: unknown): number | undefined {
+  const number = typeof code === 'string' && /^\d{4}$/.test(code) ? Number(code) : code;
+  return typeof number === 'number' && number > 0 ? number : undefined;
+}
+
+// Only Prisma has a code for an ended transaction. Knex, Kysely, TypeORM and Sequelize are recognized by their messages.
+const TRANSACTION_API = 'P2028';
+const ENDED =
+  /^(Transaction query already complete|Transaction is already (committed|rolled back)|Query runner already released|(commit|rollback) has been called on this transaction)/;
+
+/** Whether a library rejected a statement, without sending it, because its transaction has ended. */
+export function saysTransactionEnded(error: unknown): boolean {
+  if (!(error instanceof Error)) return false;
+  return (error as { code?: unknown }).code === TRANSACTION_API || ENDED.test(error.message);
 }

@@ -8,7 +8,7 @@ export interface LockTables {
   readonly waiter: string;
   /** The sequence or table that generates or orders fencing tokens. */
   readonly fence: string;
-  /** The function that draws fencing tokens on PostgreSQL. */
+  /** The function that issues fencing tokens on PostgreSQL. */
   readonly nextToken: string;
   /** SQLite: the table that stores the origin of the host clock. */
   readonly clock: string;

@@ -2,10 +2,10 @@ import { isLockError, LockErrorCode, type LockError } from '../core/errors/index
 import { checkKey } from '../core/keys/index.js';
 import { optionError } from '../core/options/index.js';
 import { transactionOf, type SqlClient, type TransactionExecutor } from '../sql/executor.js';
+import { saysTransactionEnded } from '../sql/libraries.js';
 import { mysqlDialect } from './mysql-dialect.js';
 import { postgresDialect } from './postgres-dialect.js';
-import { explainTableError } from './table-check.js';
-import { ended, saysTransactionEnded, toLockError } from './transaction-errors.js';
+import { ended, explainTableError, unavailable } from './transaction-errors.js';
 import { RELEASE_SAVEPOINT, TransactionLock, type LockingDialect } from './transaction-lock.js';
 import {
   readTransactionOptions,
@@ -76,7 +76,7 @@ export function lockInSession(
 ): Promise<bigint | undefined> {
   const lock = new TransactionLock(session, key, settings);
   const dialect = session.dialect === 'postgres' ? postgresDialect : mysqlDialect;
-  return afterOthers(session.connection, () => take(lock, dialect));
+  return afterOthers(session.connection, () => acquire(lock, dialect));
 }
 
 /** Serializes the calls on one connection. Savepoints nest, so concurrent calls could roll back each other's locks. */
@@ -89,18 +89,18 @@ function afterOthers<T>(connection: object, work: () => Promise<T>): Promise<T> 
 }
 
 /** Acquires the lock inside a savepoint, so that a failure can be undone without affecting the caller's transaction. */
-async function take(lock: TransactionLock, dialect: LockingDialect): Promise<bigint | undefined> {
+async function acquire(lock: TransactionLock, dialect: LockingDialect): Promise<bigint | undefined> {
   const { key } = lock;
   try {
     for (const text of dialect.begin) await lock.execute(text);
   } catch (error) {
     if (isForCaller(error)) throw error;
     if (saysTransactionEnded(error)) throw ended(lock.settings.place, error);
-    throw dialect.beginError(error, lock) ?? toLockError(error, key, dialect);
+    throw dialect.beginError(error, lock) ?? unavailable(error, key, dialect.permanent);
   }
   try {
-    if (!(await dialect.take(lock))) throw lock.contended();
-    const token = lock.settings.fencing ? await dialect.drawToken(lock) : undefined;
+    if (!(await dialect.acquire(lock))) throw lock.contended();
+    const token = lock.settings.fencing ? await dialect.nextToken(lock) : undefined;
     await lock.execute(RELEASE_SAVEPOINT);
     return token;
   } catch (error) {
@@ -108,9 +108,9 @@ async function take(lock: TransactionLock, dialect: LockingDialect): Promise<big
     // LockContendedError promises a usable transaction, so it is thrown only if the savepoint was rolled back.
     if (isForCaller(error) && (undone === undefined || error.code !== LockErrorCode.Contended)) throw error;
     throw (
-      (await dialect.failureOf(error, lock, undone)) ??
+      (await dialect.acquireError(error, lock, undone)) ??
       explainTableError(error, lock.settings) ??
-      toLockError(error, key, dialect)
+      unavailable(error, key, dialect.permanent)
     );
   }
 }

@@ -1,16 +1,10 @@
 import { randomBytes } from 'node:crypto';
 import { LockUnavailableError, type LockError } from '../core/errors/index.js';
 import { optionError } from '../core/options/index.js';
+import { saysTransactionEnded, serverError } from '../sql/libraries.js';
 import { IS_READ_ONLY, TOKEN_ROWS } from '../sql/mysql-fragments.js';
 import { readBigint, readBoolean, readNumber, readText } from '../sql/read-value.js';
-import { checkTables } from './table-check.js';
-import {
-  deadlock,
-  LockTransactionError,
-  notInTransaction,
-  saysTransactionEnded,
-  serverError,
-} from './transaction-errors.js';
+import { deadlock, LockTransactionError, notInTransaction } from './transaction-errors.js';
 import { SET_SAVEPOINT, UNDO_TO_SAVEPOINT, type LockingDialect, type TransactionLock } from './transaction-lock.js';
 
 // https://dev.mysql.com/doc/mysql-errors/8.0/en/server-error-reference.html and https://mariadb.com/kb/en/mariadb-error-codes/
@@ -45,31 +39,31 @@ export const mysqlDialect: LockingDialect = {
     );
   },
 
-  async take(lock: TransactionLock): Promise<boolean> {
+  async acquire(lock: TransactionLock): Promise<boolean> {
     const session = await readSession(lock);
-    await runBounded(lock, session, takeRow(lock));
+    await runBounded(lock, session, lockRowStatement(lock));
     // Only after the row is locked, so that the query cannot start the transaction's snapshot too early.
-    await checkTables(lock, session.database);
+    await lock.checkTables(session.database);
     return true;
   },
 
   /**
-   * Draws from the table's counter while the lock is held. The row has a random key, so that no other transaction waits
+   * Takes the token from the table's counter while the lock is held. The row has a random key, so that no other transaction waits
    * for it.
    */
-  async drawToken(lock: TransactionLock): Promise<bigint> {
+  async nextToken(lock: TransactionLock): Promise<bigint> {
     const table = `\`${lock.settings.tables.fence}\``;
     const id = `X'${randomBytes(16).toString('hex')}'`;
     await lock.execute(
       `REPLACE INTO ${table} (id, fence) VALUES (${id}, ${TOKEN_ROWS.floor}), (${id}, ${TOKEN_ROWS.next})`,
     );
     const { token } = await lock.one('SELECT CAST(LAST_INSERT_ID() AS CHAR) AS token');
-    const drawn = readBigint(token, 'token');
+    const issued = readBigint(token, 'token');
     await lock.execute(`DELETE FROM ${table} WHERE id = ${id}`);
-    return drawn;
+    return issued;
   },
 
-  async failureOf(error: unknown, lock: TransactionLock, undone): Promise<LockError | undefined> {
+  async acquireError(error: unknown, lock: TransactionLock, undone): Promise<LockError | undefined> {
     const { key } = lock;
     // Sequelize ends its transaction after a deadlock, and refuses further statements.
     const rolledBack =
@@ -134,7 +128,7 @@ async function readSession(lock: TransactionLock) {
  * inserts. `INSERT IGNORE` would take only a shared lock on an existing row, whereas `ON DUPLICATE KEY UPDATE` takes an
  * exclusive one.
  */
-function takeRow({ settings, hash, text }: TransactionLock): string {
+function lockRowStatement({ settings, hash, text }: TransactionLock): string {
   return (
     `INSERT INTO \`${settings.tables.lock}\` (key_hash, lock_key) ` +
     `VALUES (X'${hash}', CONVERT(X'${text}' USING utf8mb4)) ` +

@@ -1,4 +1,11 @@
-import { detailOf, isLockError, LockUnavailableError } from '../core/errors/index.js';
+import { deserialize, serialize } from 'node:v8';
+import {
+  detailOf,
+  IdempotencyNotReplayableError,
+  isLockError,
+  LockContendedError,
+  LockUnavailableError,
+} from '../core/errors/index.js';
 import { checkKey } from '../core/keys/index.js';
 import {
   optionError,
@@ -8,36 +15,26 @@ import {
   show,
   type Duration,
 } from '../core/options/index.js';
-import { checkCodec, type ResultCodec } from '../core/options/plain-data.js';
-import { transactionOf, type SqlClient } from '../sql/executor.js';
+import { checkCodec, findNonData, fromData, toData, type ResultCodec } from '../core/options/plain-data.js';
+import { transactionOf, type Executor, type SqlClient, type TransactionExecutor } from '../sql/executor.js';
 import { keyHash, readableKey } from '../sql/key-hash.js';
+import { saysTransactionEnded, serverError, sqliteSays } from '../sql/libraries.js';
 import { readText } from '../sql/read-value.js';
 import { DEFAULT_TABLES, lockTables } from '../sql/table-names.js';
 import type { Row } from '../sql/tables/declaration.js';
 import { mysqlDdl } from '../sql/tables/mysql-ddl.js';
 import { postgresDdl } from '../sql/tables/postgres-ddl.js';
+import { AsyncContext } from '../utils/async-context.js';
 import { lockInSession } from './lock-in-transaction.js';
-import { sqliteRecord } from './once-in-sqlite.js';
-import { PLACE, runOnce, type OnceRecord, type OnceResult } from './once-record.js';
-import { explainTableError } from './table-check.js';
-import { LockTransactionError, serverError } from './transaction-errors.js';
+import { ended, explainTableError, LockTransactionError, notInTransaction } from './transaction-errors.js';
 import { firstRow, TransactionLock } from './transaction-lock.js';
-import { readTransactionOptions, type TransactionLockOptions } from './transaction-options.js';
+import {
+  readTransactionOptions,
+  type TransactionLockOptions,
+  type TransactionLockSettings,
+} from './transaction-options.js';
 
-/** The options of `onceInTransaction()`. */
-export interface OnceOptions<T = unknown>
-  extends ResultCodec<T>, Pick<TransactionLockOptions, 'schema' | 'wait' | 'commandTimeout'> {
-  /** How long the record is valid. After that, the callback runs again for the same key. @default '30d' */
-  readonly retain?: Duration;
-  /**
-   * The record table, which must exist: see the feature `'once'` of `postgresSchema()`, `mysqlSchema()` and
-   * `sqliteSchema()`.
-   *
-   * @default 'distributed_lock_once'
-   */
-  readonly table?: string;
-}
-
+const PLACE = 'onceInTransaction()';
 const EXAMPLE = "{ retain: '90d' }";
 const OPTION_NAMES: readonly string[] = [
   'retain',
@@ -49,6 +46,76 @@ const OPTION_NAMES: readonly string[] = [
   'deserialize',
 ];
 const SERIALIZATION_FAILURE = '40001';
+
+/** Stored instead of a result. It is not base64, so no result can equal it. */
+const NOT_REPLAYABLE = '-';
+
+/** The options of `onceInTransaction()`. */
+export interface OnceOptions<T = unknown>
+  extends ResultCodec<T>, Pick<TransactionLockOptions, 'schema' | 'wait' | 'commandTimeout'> {
+  /**
+   * How long the record is valid. After that, the callback runs again for the same key. The default is longer than that
+   * of `@Idempotent()`, whose records may take memory in Redis. @default '30d'
+   */
+  readonly retain?: Duration;
+  /**
+   * The record table, which must exist: see the feature `'once'` of `postgresSchema()`, `mysqlSchema()` and
+   * `sqliteSchema()`.
+   *
+   * @default 'distributed_lock_once'
+   */
+  readonly table?: string;
+}
+
+/** The values that are stored without `serialize`. */
+export type PlainData =
+  | string
+  | number
+  | bigint
+  | boolean
+  | null
+  | undefined
+  | Date
+  | RegExp
+  | ArrayBuffer
+  | ArrayBufferView
+  | readonly PlainData[]
+  | ReadonlySet<PlainData>
+  | ReadonlyMap<PlainData, PlainData>
+  | { readonly [name: string]: PlainData };
+
+/**
+ * The result of `onceInTransaction()`: whether this call ran the callback, and what the callback returned. A repeated call receives
+ * `undefined` in place of a result that is not plain data. TypeScript cannot distinguish an interface from a class, so the type includes
+ * `undefined` for both.
+ */
+export type OnceResult<T, Replayed = T extends PlainData ? T : T | undefined> =
+  { readonly first: true; readonly result: T } | { readonly first: false; readonly result: Replayed };
+
+/** The row of one key, as one transaction sees it. */
+interface OnceRecord {
+  /** Identifies the transaction. */
+  readonly transaction: string;
+  readonly table: string;
+  /** Locks the row, and returns its stored result, if any. */
+  read(): Promise<string | undefined>;
+  write(stored: string): Promise<unknown>;
+}
+
+/** The row that a call needs. */
+interface RecordRequest {
+  readonly key: string;
+  /** The quoted name. */
+  readonly table: string;
+  /** In ms. */
+  readonly retain: number;
+}
+
+/** The last unfinished call, by transaction and enclosing calls. */
+const lastCalls = new Map<string, Promise<unknown>>();
+const enclosingCalls = new AsyncContext<
+  readonly { readonly transaction: string; readonly row: string; running: boolean }[]
+>();
 
 /**
  * Runs the callback `body` once per key, within the caller's open transaction. Its writes and the record of the call
@@ -91,72 +158,87 @@ export async function onceInTransaction<T>(
   const { retain = '30d', table = DEFAULT_TABLES.once, serialize, deserialize, ...lock } = options;
   const codec = { serialize, deserialize };
   checkCodec(codec, PLACE);
-  const lifetime = Math.ceil(parseDuration(retain, { min: 1 }, 'retain', PLACE));
+  const retainMs = Math.ceil(parseDuration(retain, { min: 1 }, 'retain', PLACE));
   const session = transactionOf(tx, PLACE);
   const { dialect } = session;
   const lockSettings = readTransactionOptions(lock, session, PLACE);
   const tables = lockTables(table, 'table', PLACE);
   const settings = { ...lockSettings, set: { ...lockSettings.set, feature: 'once', tables } } as const;
   // SQLite quotes names as PostgreSQL does.
-  const name = (dialect === 'mysql' ? mysqlDdl : postgresDdl).quote(settings, tables.lock);
-  const run = (record: OnceRecord) => {
-    const read = () =>
-      record.read().catch((error: unknown) => {
-        throw isLockError(error) ? error : (explainTableError(error, settings) ?? error);
-      });
-    return runOnce({ ...record, read }, key, body, codec);
+  const request = {
+    key,
+    table: (dialect === 'mysql' ? mysqlDdl : postgresDdl).quote(settings, tables.lock),
+    retain: retainMs,
   };
-  if (dialect === 'sqlite') return run(sqliteRecord(tx, { key, table: name, lifetime }));
-  const takeLock = () => lockInSession(session, `once:${key}`, settings);
-  const sql = dialect === 'postgres' ? POSTGRES : MYSQL;
-  const id = keyHash(key).toString('hex');
-  const statements = new TransactionLock(session, key, settings);
-  const identity = await statements.one(sql.identify).catch(async (error: unknown) => {
-    // Taking the lock explains what is wrong with a transaction, and a driver's error does not.
-    if (!isLockError(error)) await takeLock();
-    throw error;
-  });
-  return run({
-    transaction: `${dialect}:${readColumn(identity, 'id', key)}`,
-    table: name,
-    async read() {
-      await takeLock();
-      await reserve(() => session.execute(sql.reserve(name, id, hex(readableKey(key)))), key);
-      const row = firstRow(await session.query(sql.read(name, id)), PLACE);
-      return row && readColumn(row, 'result', key);
-    },
-    write: (stored) => session.execute(sql.write(name, id, stored, lifetime)),
-  });
+  const record = dialect === 'sqlite' ? sqliteRecord(tx, request) : await serverRecord(session, settings, request);
+  const read = () =>
+    record.read().catch((error: unknown) => {
+      throw isLockError(error) ? error : (explainTableError(error, settings) ?? error);
+    });
+  return runOnce({ ...record, read }, key, body, codec);
 }
 
 /**
- * Inserts the row in order to lock it. A serialization failure means that another transaction committed the row after
- * this one's snapshot, so the callback has already run and must not run again.
+ * Runs the callback or replays its record. Calls in one transaction are serialized: database locks do not separate
+ * them, and the savepoint of one could undo the writes of another. A failure also rejects the queued calls, which would
+ * run after the rollback.
  */
-async function reserve(insert: () => Promise<unknown>, key: string): Promise<void> {
+async function runOnce<T>(
+  record: OnceRecord,
+  key: string,
+  body: () => T | Promise<T>,
+  codec: ResultCodec<T>,
+): Promise<OnceResult<T, unknown>> {
+  const self = { transaction: record.transaction, row: `${record.table}:${key}`, running: true };
+  const enclosing = (enclosingCalls.get() ?? []).filter(({ running }) => running);
+  const rows = enclosing.filter(({ transaction }) => transaction === self.transaction).map(({ row }) => row);
+  if (rows.includes(self.row)) {
+    throw optionError(PLACE, `the body for "${key}" uses the same key again. Give the inner call its own key`);
+  }
+  const queue = JSON.stringify([self.transaction, rows]);
+  const call = Promise.resolve(lastCalls.get(queue)).then(() =>
+    enclosingCalls.run([...enclosing, self], () => replayOrRun(record, key, body, codec)),
+  );
+  lastCalls.set(queue, call);
   try {
-    await insert();
-  } catch (error) {
-    if (serverError(error).state !== SERIALIZATION_FAILURE) throw error;
-    throw new LockTransactionError(
-      `"${key}" was completed by another transaction after the snapshot of this one. Roll back, and run the transaction again.`,
-      'conflict',
-      'aborted',
-      { key, cause: error },
-    );
+    return await call;
+  } finally {
+    self.running = false;
+    if (lastCalls.get(queue) === call) lastCalls.delete(queue);
   }
 }
 
-/** @throws LockUnavailableError if the reply is not understood */
-function readColumn(row: Row, column: string, key: string): string {
+async function replayOrRun<T>(
+  record: OnceRecord,
+  key: string,
+  body: () => T | Promise<T>,
+  codec: ResultCodec<T>,
+): Promise<OnceResult<T, unknown>> {
+  const found = await record.read();
+  if (found !== undefined) return replay(found, key, codec);
+  const result = await body();
+  let stored = NOT_REPLAYABLE;
   try {
-    return readText(row[column], column);
-  } catch (cause) {
-    throw new LockUnavailableError(`The record of "${key}" could not be read: ${detailOf(cause)}`, { key, cause });
+    const data = codec.serialize ? await toData(result, codec, PLACE) : plainOrUndefined(result);
+    stored = serialize(data).toString('base64');
+  } finally {
+    // Also after an error, because the caller may catch it and commit the effect.
+    await record.write(stored);
   }
+  return { first: true, result };
 }
 
-const hex = (text: string): string => Buffer.from(text, 'utf8').toString('hex');
+/** Drivers and ORMs return class instances, which most callers ignore. */
+function plainOrUndefined(result: unknown): unknown {
+  return findNonData(result, 'result') === undefined ? result : undefined;
+}
+
+async function replay<T>(stored: string, key: string, codec: ResultCodec<T>): Promise<OnceResult<T, unknown>> {
+  if (stored === NOT_REPLAYABLE) throw new IdempotencyNotReplayableError(key, 'its result could not be serialized');
+  return { first: false, result: await fromData(deserialize(Buffer.from(stored, 'base64')), codec) };
+}
+
+// PostgreSQL and MySQL
 
 /**
  * The statements of a record table. A row with an empty result belongs to an unfinished call, and counts as missing.
@@ -194,3 +276,109 @@ const MYSQL: RecordStatements = {
   write: (table, id, result, ms) =>
     `UPDATE ${table} SET result = '${result}', expires_at = UTC_TIMESTAMP(6) + INTERVAL ${ms} * 1000 MICROSECOND WHERE id = X'${id}'`,
 };
+
+/** Returns the record of a key. Reading it takes a transaction lock. */
+async function serverRecord(
+  session: TransactionExecutor,
+  settings: TransactionLockSettings,
+  { key, table, retain }: RecordRequest,
+): Promise<OnceRecord> {
+  const lock = () => lockInSession(session, `once:${key}`, settings);
+  const sql = session.dialect === 'postgres' ? POSTGRES : MYSQL;
+  const id = keyHash(key).toString('hex');
+  const identity = await new TransactionLock(session, key, settings).one(sql.identify).catch(async (error: unknown) => {
+    // Taking the lock explains what is wrong with a transaction, and a driver's error does not.
+    if (!isLockError(error)) await lock();
+    throw error;
+  });
+  return {
+    transaction: `${session.dialect}:${readColumn(identity, 'id', key)}`,
+    table,
+    async read() {
+      await lock();
+      await reserve(() => session.execute(sql.reserve(table, id, Buffer.from(readableKey(key)).toString('hex'))), key);
+      const row = firstRow(await session.query(sql.read(table, id)), PLACE);
+      return row && readColumn(row, 'result', key);
+    },
+    write: (stored) => session.execute(sql.write(table, id, stored, retain)),
+  };
+}
+
+/**
+ * Inserts the row in order to lock it. A serialization failure means that another transaction committed the row after
+ * this one's snapshot, so the callback has already run and must not run again.
+ */
+async function reserve(insert: () => Promise<unknown>, key: string): Promise<void> {
+  try {
+    await insert();
+  } catch (error) {
+    if (serverError(error).state !== SERIALIZATION_FAILURE) throw error;
+    throw new LockTransactionError(
+      `"${key}" was completed by another transaction after the snapshot of this one. Roll back, and run the transaction again.`,
+      'conflict',
+      'aborted',
+      { key, cause: error },
+    );
+  }
+}
+
+/** @throws LockUnavailableError if the reply is not understood */
+function readColumn(row: Row, column: string, key: string): string {
+  try {
+    return readText(row[column], column);
+  } catch (cause) {
+    throw new LockUnavailableError(`The record of "${key}" could not be read: ${detailOf(cause)}`, { key, cause });
+  }
+}
+
+// SQLite
+
+const connectionIds = new WeakMap<object, number>();
+let nextConnectionId = 0;
+
+/** Returns the record of a key. Inserting its row locks the file until the transaction ends. */
+function sqliteRecord(tx: SqlClient, { key, table, retain }: RecordRequest): OnceRecord {
+  const session = transactionOf(tx, PLACE);
+  const id = connectionIds.get(session.connection) ?? nextConnectionId++;
+  connectionIds.set(session.connection, id);
+  return {
+    transaction: `sqlite:${id}`,
+    table,
+    async read() {
+      // Checked again, because a synchronous transaction callback has committed by now.
+      if (!transactionOf(tx, PLACE).isKnownOpen) await requireTransaction(session, key);
+      const start = performance.now();
+      try {
+        await session.execute(
+          `INSERT INTO ${table} (key, result, expires_at) VALUES (?, '', 0) ON CONFLICT DO NOTHING`,
+          [key],
+        );
+      } catch (error) {
+        if (saysTransactionEnded(error)) throw ended(PLACE, error);
+        if (!sqliteSays(error, 'is locked')) throw error;
+        throw new LockContendedError({ key, waited: performance.now() - start });
+      }
+      const sql = `SELECT result FROM ${table} WHERE key = ? AND result <> '' AND expires_at > ?`;
+      const row = firstRow(await session.query(sql, [key, Date.now()]), PLACE);
+      return row && readText(row['result'], 'result');
+    },
+    write: (stored) =>
+      session.execute(`UPDATE ${table} SET result = ?, expires_at = ? WHERE key = ?`, [
+        stored,
+        Date.now() + retain,
+        key,
+      ]),
+  };
+}
+
+/** SQLite has no query for the state of a connection, but refuses `BEGIN` within a transaction. */
+async function requireTransaction(session: Executor, key: string): Promise<void> {
+  try {
+    await session.execute('BEGIN');
+  } catch (error) {
+    if (sqliteSays(error, 'within a transaction')) return;
+    throw error;
+  }
+  await session.execute('COMMIT');
+  throw notInTransaction(PLACE, key, 'BEGIN IMMEDIATE', undefined);
+}

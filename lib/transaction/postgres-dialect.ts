@@ -1,12 +1,12 @@
 import { LockUnavailableError, type LockError } from '../core/errors/index.js';
 import { keyHash } from '../sql/key-hash.js';
+import { serverError } from '../sql/libraries.js';
 import { IS_READ_ONLY, nextToken, READ_ONLY } from '../sql/postgres-fragments.js';
 import { readBigint, readBoolean, readText } from '../sql/read-value.js';
 import type { Row } from '../sql/tables/declaration.js';
 import { postgresDdl } from '../sql/tables/postgres-ddl.js';
 import { MAX_TIMEOUT_MS } from '../utils/clock.js';
-import { checkTables } from './table-check.js';
-import { deadlock, LockTransactionError, notInTransaction, serverError } from './transaction-errors.js';
+import { deadlock, LockTransactionError, notInTransaction } from './transaction-errors.js';
 import { SET_SAVEPOINT, type LockingDialect, type TransactionLock } from './transaction-lock.js';
 
 // https://www.postgresql.org/docs/current/errcodes-appendix.html
@@ -39,15 +39,15 @@ export const postgresDialect: LockingDialect = {
     );
   },
 
-  async take(lock: TransactionLock): Promise<boolean> {
-    await checkTables(lock);
-    return lock.settings.mode === 'advisory' ? takeAdvisory(lock) : takeRow(lock);
+  async acquire(lock: TransactionLock): Promise<boolean> {
+    await lock.checkTables();
+    return lock.settings.mode === 'advisory' ? lockAdvisory(lock) : lockRow(lock);
   },
 
   /**
-   * Draws from a sequence while the lock is held, so tokens follow the order of holders. A rollback does not reset it.
+   * Takes the token from a sequence while the lock is held, so tokens follow the order of holders. A rollback does not reset it.
    */
-  async drawToken(lock: TransactionLock): Promise<bigint> {
+  async nextToken(lock: TransactionLock): Promise<bigint> {
     const { tables, schema } = lock.settings;
     const names = {
       fence: postgresDdl.quote({ schema }, tables.fence),
@@ -57,7 +57,7 @@ export const postgresDialect: LockingDialect = {
     return readBigint(token, 'token');
   },
 
-  async failureOf(error: unknown, lock: TransactionLock, undone): Promise<LockError | undefined> {
+  async acquireError(error: unknown, lock: TransactionLock, undone): Promise<LockError | undefined> {
     const { key } = lock;
     if (undone !== undefined) return undefined;
     switch (serverError(error).state) {
@@ -90,7 +90,7 @@ export const postgresDialect: LockingDialect = {
  * Takes an advisory lock on two 32-bit integers from the key's SHA-256. PostgreSQL keeps such pairs separate from the
  * single 64-bit keys that session-level locks usually use.
  */
-async function takeAdvisory(lock: TransactionLock): Promise<boolean> {
+async function lockAdvisory(lock: TransactionLock): Promise<boolean> {
   const hash = keyHash(lock.key);
   const pair = `${hash.readInt32BE(0)}, ${hash.readInt32BE(4)}`;
   if (lock.settings.wait === 0) {
@@ -125,7 +125,7 @@ function refuseReadOnly(row: Row, { key }: TransactionLock): void {
  * Locks the key's row, or inserts it if it is missing. An uncommitted insert also excludes others: their inserts wait
  * for this transaction, and then lock the row if it committed, or insert their own if it rolled back.
  */
-async function takeRow(lock: TransactionLock): Promise<boolean> {
+async function lockRow(lock: TransactionLock): Promise<boolean> {
   const { settings, text } = lock;
   const table = postgresDdl.quote(settings, settings.tables.lock);
   const hash = `decode('${lock.hash}', 'hex')`;

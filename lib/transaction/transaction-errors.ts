@@ -1,5 +1,10 @@
 import { detailOf, LockUnavailableError, type LockOptionsError } from '../core/errors/index.js';
-import { isObject, optionError } from '../core/options/index.js';
+import { optionError } from '../core/options/index.js';
+import { serverError, sqliteSays } from '../sql/libraries.js';
+import { mysqlDdl } from '../sql/tables/mysql-ddl.js';
+import { postgresDdl } from '../sql/tables/postgres-ddl.js';
+import { sqliteFault } from '../sql/tables/sqlite-ddl.js';
+import { tableError, type TableUser } from '../sql/tables/table-errors.js';
 
 /**
  * The reason why the lock was not acquired.
@@ -70,11 +75,8 @@ export function ended(place: string, cause: unknown): LockOptionsError {
   );
 }
 
-export function toLockError(
-  cause: unknown,
-  key: string,
-  { permanent }: { readonly permanent: readonly unknown[] },
-): LockUnavailableError {
+/** Reports a failed statement as an outage. @param permanent the error codes for which a retry cannot help */
+export function unavailable(cause: unknown, key: string, permanent: readonly unknown[]): LockUnavailableError {
   const { state, errno } = serverError(cause);
   const retryable = !permanent.includes(state) && !permanent.includes(errno);
   return new LockUnavailableError(`"${key}" could not be locked: ${detailOf(cause)}.`, {
@@ -84,60 +86,12 @@ export function toLockError(
   });
 }
 
-/** The error codes that the server reported. */
-export interface ServerError {
-  /** PostgreSQL's SQLSTATE. */
-  readonly state: string | undefined;
-  /** The error number of MySQL or MariaDB. */
-  readonly errno: number | undefined;
-}
-
-// The properties in which libraries wrap the driver's error: TypeORM, MikroORM and Drizzle, Objection, Sequelize,
-// Prisma and its driver adapters.
-const WRAPPERS = ['driverError', 'cause', 'previous', 'nativeError', 'original', 'meta', 'driverAdapterError'];
-const MAX_DEPTH = 5;
-
-/** Yields the fields of an error, and then of the errors that it wraps. */
-function* unwrapped(error: unknown, depth = 0): Generator<Readonly<Record<string, unknown>>> {
-  if (!isObject(error) || depth > MAX_DEPTH) return;
-  yield error;
-  for (const name of WRAPPERS) yield* unwrapped(error[name], depth + 1);
-}
-
-/** Finds the server's error code in an error, or in the errors that it wraps. */
-export function serverError(error: unknown): ServerError {
-  for (const { originalCode, code, errno } of unwrapped(error)) {
-    // Prisma's adapters move the code to `originalCode` for errors that they classify, such as deadlocks.
-    const codes = [originalCode, code, errno];
-    const found = { state: codes.find(isState), errno: codes.map(numberOf).find((number) => number !== undefined) };
-    if (found.state !== undefined || found.errno !== undefined) return found;
-  }
-  return { state: undefined, errno: undefined };
-}
-
-/** Whether SQLite has reported `message`. Its drivers have no error codes in common. */
-export function sqliteSays(error: unknown, message: string): boolean {
-  return [...unwrapped(error)].some((each) => String(each['originalMessage'] ?? each['message']).includes(message));
-}
-
-// A SQLSTATE has five characters, but so do Prisma's codes (P2010) and some system errors (EPIPE).
-function isState(code: unknown): code is string {
-  return typeof code === 'string' && /^[0-9A-Z]{5}$/.test(code) && !/^(P2|E)/.test(code);
-}
-
-// System errors have negative numbers. Prisma reports MySQL's numbers as strings.
-function numberOf(code: unknown): number | undefined {
-  const number = typeof code === 'string' && /^\d{4}$/.test(code) ? Number(code) : code;
-  return typeof number === 'number' && number > 0 ? number : undefined;
-}
-
-// Only Prisma has a code for an ended transaction. Knex, Kysely, TypeORM and Sequelize are recognized by their messages.
-const TRANSACTION_API = 'P2028';
-const ENDED =
-  /^(Transaction query already complete|Transaction is already (committed|rolled back)|Query runner already released|(commit|rollback) has been called on this transaction)/;
-
-/** Whether a library rejected a statement, without sending it, because its transaction has ended. */
-export function saysTransactionEnded(error: unknown): boolean {
-  if (!(error instanceof Error)) return false;
-  return (error as { code?: unknown }).code === TRANSACTION_API || ENDED.test(error.message);
+/** Explains an error that is due to a missing table, privilege or column. Returns `undefined` for any other. */
+export function explainTableError(error: unknown, user: TableUser): LockOptionsError | undefined {
+  const { state, errno } = serverError(error);
+  const fault =
+    user.set.dialect === 'sqlite'
+      ? sqliteFault((text) => sqliteSays(error, text))
+      : (postgresDdl.faults[String(state)] ?? mysqlDdl.faults[String(errno)]);
+  return fault && tableError(user, fault, `cannot use its tables: ${detailOf(error)}`, error);
 }

@@ -4,6 +4,10 @@ import { isObject, optionError } from '../core/options/index.js';
 import type { TransactionExecutor } from '../sql/executor.js';
 import { keyHash, readableKey } from '../sql/key-hash.js';
 import type { Row } from '../sql/tables/declaration.js';
+import { findObject } from '../sql/tables/ensure-tables.js';
+import { mysqlDdl } from '../sql/tables/mysql-ddl.js';
+import { postgresDdl } from '../sql/tables/postgres-ddl.js';
+import { bounded } from '../stores/common/deadline.js';
 import type { TransactionLockSettings } from './transaction-options.js';
 
 /** The server-specific parts of a transaction lock. */
@@ -15,15 +19,15 @@ export interface LockingDialect {
   /** Explains why the savepoint could not be set, or returns `undefined` to report the server's error. */
   beginError(error: unknown, lock: TransactionLock): LockError | undefined;
   /** Acquires the lock, and returns whether that succeeded within the wait. */
-  take(lock: TransactionLock): Promise<boolean>;
-  /** Draws a fencing token, while the lock is held. */
-  drawToken(lock: TransactionLock): Promise<bigint>;
+  acquire(lock: TransactionLock): Promise<boolean>;
+  /** Issues a fencing token, while the lock is held. */
+  nextToken(lock: TransactionLock): Promise<bigint>;
   /** Explains why the acquisition failed, or returns `undefined` to report the server's error. */
-  failureOf(error: unknown, lock: TransactionLock, undone: Undone): Promise<LockError | undefined>;
+  acquireError(error: unknown, lock: TransactionLock, undone: Undone): Promise<LockError | undefined>;
 }
 
 /** The failure of the rollback to the savepoint, or `undefined` if it succeeded. */
-export type Undone = { readonly failure: unknown } | undefined;
+type Undone = { readonly failure: unknown } | undefined;
 
 // The suffix avoids the caller's savepoint names, because MySQL replaces a savepoint of the same name. One name is
 // enough, since calls on a connection are serialized.
@@ -32,6 +36,9 @@ const NAME = 'nestjs_distributed_lock_7c41e09ab25d';
 export const SET_SAVEPOINT = `SAVEPOINT ${NAME}`;
 export const UNDO_TO_SAVEPOINT = `ROLLBACK TO SAVEPOINT ${NAME}`;
 export const RELEASE_SAVEPOINT = `RELEASE SAVEPOINT ${NAME}`;
+
+/** The tables that have passed {@link TransactionLock.checkTables}, by pool. */
+const checked = new WeakMap<object, Set<string>>();
 
 /** The state of one `lockInTransaction()` call: its key, its remaining wait, and the session for its statements. */
 export class TransactionLock {
@@ -83,6 +90,35 @@ export class TransactionLock {
     throw optionError(this.settings.place, 'tx returned no rows for a SELECT. It must return the rows from the server');
   }
 
+  /**
+   * Rejects tables that cannot exclude callers: those with another engine than InnoDB, or with row-level security. It
+   * checks once per pool and table.
+   *
+   * It creates none. On MySQL, DDL would commit the caller's transaction. Elsewhere, the table would be invisible to
+   * others until the commit, and vanish with a rollback.
+   *
+   * @param database the selected database, which can differ between the connections of a pool
+   * @throws LockOptionsError naming the table and the fix
+   */
+  async checkTables(database = ''): Promise<void> {
+    const { settings, session } = this;
+    const { set, tables, mode, fencing } = settings;
+    const isMysql = set.dialect === 'mysql';
+    const names = [
+      ...(mode === 'row' ? [tables.lock] : []),
+      ...(fencing && isMysql ? [tables.fence] : []),
+      ...(set.feature === 'once' ? [set.tables.lock] : []),
+    ];
+    for (const name of names) {
+      const known = checked.get(session.origin) ?? new Set();
+      const id = `${set.schema ?? database}.${name}`;
+      if (known.has(id)) continue;
+      const query = async (text: string) => [await this.one(text)];
+      if (await findObject(isMysql ? mysqlDdl : postgresDdl, query, settings, { kind: 'TABLE', name }))
+        checked.set(session.origin, known.add(id));
+    }
+  }
+
   /** Rolls the transaction back to the savepoint of this call. */
   async undo(): Promise<Undone> {
     if (this.#timedOut) return { failure: undefined };
@@ -98,19 +134,15 @@ export class TransactionLock {
   /** Rejects if there is no reply within `wait` plus `commandTimeout`. */
   #bounded(reply: Promise<unknown>, wait: number): Promise<unknown> {
     const timeout = wait + this.settings.commandTimeout;
-    return new Promise((resolve, reject) => {
-      const timer = systemClock.after(timeout, () => {
-        this.#timedOut = true;
-        reject(
-          new LockUnavailableError(
-            `"${this.key}": the database did not reply within ${Math.round(timeout)} ms. ` +
-              'The state of the transaction is unknown: roll it back, or discard its connection.',
-            { key: this.key },
-          ),
-        );
-      });
-      reply.then(resolve, reject).finally(() => timer.cancel());
-    });
+    const late = (): LockUnavailableError => {
+      this.#timedOut = true;
+      return new LockUnavailableError(
+        `"${this.key}": the database did not reply within ${Math.round(timeout)} ms. ` +
+          'The state of the transaction is unknown: roll it back, or discard its connection.',
+        { key: this.key },
+      );
+    };
+    return bounded(() => reply, { timeout, late });
   }
 }
 

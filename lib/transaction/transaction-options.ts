@@ -37,7 +37,7 @@ export interface TransactionLockOptions {
    */
   readonly mode?: TransactionLockMode;
   /**
-   * Whether to draw a fencing token. In either mode, this needs the objects that `postgresSchema()` or `mysqlSchema()`
+   * Whether to issue a fencing token. In either mode, this needs the objects that `postgresSchema()` or `mysqlSchema()`
    * creates for the feature `'transaction'`.
    *
    * @default false

@@ -1,4 +1,4 @@
-import type { SqlDialect } from '../dialect.js';
+import type { SqlDialect } from '../libraries.js';
 import type { LockTables } from '../table-names.js';
 
 /**
@@ -35,7 +35,7 @@ export interface Table {
   readonly privileges?: readonly string[];
 }
 
-/** A table, or one of the two objects from which PostgreSQL draws fencing tokens. */
+/** A table, or one of the two objects with which PostgreSQL issues fencing tokens. */
 export type SqlObject = Table | { readonly kind: 'SEQUENCE' | 'FUNCTION'; readonly name: string };
 
 export const READ_WRITE = ['SELECT', 'INSERT', 'UPDATE', 'DELETE'] as const;

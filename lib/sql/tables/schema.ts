@@ -1,5 +1,5 @@
 import { optionError, readOptions, rules } from '../../core/options/index.js';
-import type { SqlDialect } from '../dialect.js';
+import type { SqlDialect } from '../libraries.js';
 import { DEFAULT_TABLES, lockTables, schemaName } from '../table-names.js';
 import type { Ddl, SchemaFeature } from './declaration.js';
 import { mysqlDdl } from './mysql-ddl.js';

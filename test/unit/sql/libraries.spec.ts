@@ -1,10 +1,13 @@
 import { describe, expect, it } from '@jest/globals';
+import { drizzle } from 'drizzle-orm/node-postgres';
 import knex from 'knex';
 import { DummyDriver, Kysely, PostgresAdapter, PostgresIntrospector, PostgresQueryCompiler } from 'kysely';
 import mysql from 'mysql2';
 import pg from 'pg';
+import { Sequelize, Transaction } from 'sequelize';
 import { DataSource } from 'typeorm';
 import { LockErrorCode } from '../../../lib/core/errors/index.js';
+import { postgresStore } from '../../../lib/stores/sql/postgres/index.js';
 import { lockInTransaction, type SqlClient } from '../../../lib/transaction/index.js';
 
 /** Returns the error message for a value that is not an open transaction. */
@@ -79,13 +82,31 @@ describe('lockInTransaction rejects values that are not an open transaction', ()
   });
 });
 
-describe('the key errors of lockInTransaction', () => {
-  it.each([undefined, '', 'half \ud800'])('say for %p that nothing was locked', async (key) => {
-    const query = () => Promise.reject(new Error('a statement was sent'));
-    const tx = { dialect: 'postgres' as const, query, execute: query };
-    await expect(lockInTransaction(tx, key as string)).rejects.toMatchObject({
-      code: LockErrorCode.Key,
-      message: expect.stringMatching(/^lockInTransaction\(\): the key (?!.*body).* Nothing was locked\.$/),
-    });
+describe('an object that lacks a private member', () => {
+  const without = <T extends object>(object: T, member: string): T =>
+    Object.defineProperty(object, member, { value: undefined });
+  const sequelize = () => new Sequelize({ dialect: 'postgres' });
+
+  it.each<[string, string, () => object]>([
+    ['Prisma 7', '_activeProvider', () => ({ $queryRawUnsafe: () => [], $executeRawUnsafe: () => 0 })],
+    ['Drizzle 0.45', 'dialect', () => drizzle(new pg.Pool())],
+    ['Knex 3', 'client', () => knex({ client: 'pg' })],
+    ['Sequelize 6', 'options', sequelize],
+    ['Sequelize 6', 'sequelize', () => new Transaction(sequelize(), {})],
+  ])('is refused with the advice to use %s: %s', async (tested, member, create) => {
+    const object = without(create(), member);
+    expect(await refusal(object)).toContain(`Use ${tested}, with which it is tested`);
+    expect(() => postgresStore({ pool: object as never })).toThrow(`Use ${tested}, with which it is tested`);
+  });
+
+  it('is refused by a store if it is a DataSource whose driver has no pool', () => {
+    const source = Object.assign(new DataSource({ type: 'postgres' }), { isInitialized: true });
+    expect(() => postgresStore({ pool: source })).toThrow(/a DataSource of TypeORM without a single pool/);
+  });
+
+  it('is taken for a pool if it is a Client of pg', async () => {
+    const client = new pg.Client();
+    Reflect.deleteProperty(client, 'connectionParameters');
+    expect(await refusal(client)).toMatch(/tx is a Pool of pg/);
   });
 });

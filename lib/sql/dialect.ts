@@ -1,2 +1,0 @@
-/** The SQL dialect of a database. `'mysql'` includes MariaDB. */
-export type SqlDialect = 'postgres' | 'mysql' | 'sqlite';
