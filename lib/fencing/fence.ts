@@ -19,7 +19,7 @@ export function tokenOf(fenced: Fenced, place: string): bigint {
 export function fencedError(resource: string, token: bigint, stored: bigint): LockFencedError {
   const reason =
     stored > token
-      ? `a later holder has claimed it with ${stored}. Acquire the lock again and start over from claim()`
-      : 'it is not claimed with that token. Read it with claim() before writing, under the same lock';
+      ? `a later holder has read it with ${stored}. Acquire the lock again and start over from read()`
+      : 'it was not read with that token. Call read() before writing, under the same lock';
   return new LockFencedError(`${resource} refused the fencing token ${token}: ${reason}.`, token);
 }

@@ -12,7 +12,7 @@ const DECIMAL = /^[1-9]\d{0,18}$/;
 export type HeadersLike =
   { get(name: string): string | null } | Readonly<Record<string, string | readonly string[] | undefined>>;
 
-/** The lock that a remote caller claims to hold. */
+/** The lock of a remote caller, as its headers describe it. */
 export interface RemoteFence {
   readonly key: string;
   readonly fencingToken: bigint;
@@ -20,7 +20,7 @@ export interface RemoteFence {
 
 /**
  * Returns the headers that pass a lock's token and percent-encoded key to another service. Send them with the request that
- * reads, which claims the resource, and with the request that writes.
+ * reads, and with the request that writes.
  *
  * @throws LockOptionsError when the lock's store has no fencing tokens
  */
@@ -30,7 +30,7 @@ export function fencingHeaders(lock: RemoteFence): { readonly [TOKEN]: string; r
 
 /**
  * Parses the headers of {@link fencingHeaders}. Pass the result to `fencedRow()` or `fencedKey()` in place of a lock.
- * Call `claim()` in the handler that reads. A handler that stores a value computed by the caller must not claim: that
+ * Call `read()` in the handler that reads. A handler that stores a value computed by the caller must not call it: that
  * would accept a value from an unprotected read. Use it for trusted callers only, since a request can carry any token.
  *
  * @throws FencingHeaderError (HTTP 400) when a header is missing, repeated, or is malformed

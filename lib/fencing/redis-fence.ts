@@ -10,8 +10,8 @@ export type FenceClient =
 
 /** The options of {@link fencedKey}. */
 export interface FencedKeyOptions {
-  /** How long a claim lasts after the last `claim()` or `write()`. A write after that is refused. @default '1d' */
-  readonly keepFor?: Duration | undefined;
+  /** How long the token is kept after the last `read()` or `write()`. A write after that is refused. @default '24h' */
+  readonly retain?: Duration | undefined;
 }
 
 /**
@@ -20,20 +20,20 @@ export interface FencedKeyOptions {
  */
 export interface FencedKey {
   /**
-   * Atomically stores the holder's token and runs a read command, such as `claim('HGET', 'count')`. From then on, earlier
+   * Atomically stores the holder's token and runs a read command, such as `read('HGET', 'count')`. From then on, earlier
    * holders cannot write the key. The key need not exist. Compute the write from this reply, never from an earlier read.
    *
    * @returns the reply of the command
-   * @throws LockFencedError when a later holder has claimed the key
+   * @throws LockFencedError when a later holder has read the key
    * @throws LockOptionsError when the command is not a known read command
    * @throws LockUnavailableError when the reply is not understood
    */
-  claim(command: string, ...args: (string | number)[]): Promise<unknown>;
+  read(command: string, ...args: (string | number)[]): Promise<unknown>;
   /**
-   * Runs a command, such as `write('HSET', 'count', 7)`, if the key is still claimed with the holder's token.
+   * Runs a command, such as `write('HSET', 'count', 7)`, if the stored token is still the holder's.
    *
    * @returns the reply of the command
-   * @throws LockFencedError when a later holder has claimed the key, or the claim is missing or has expired; nothing was written
+   * @throws LockFencedError when a later holder has read the key, or the token is missing or has expired; nothing was written
    * @throws LockUnavailableError when the reply is not understood; the command may have run
    */
   write(command: string, ...args: (string | number)[]): Promise<unknown>;
@@ -41,7 +41,7 @@ export interface FencedKey {
 
 const PLACE = 'fencedKey()';
 
-// A claim that could write would accept a value that was computed from an unclaimed read.
+// If read() could write, it would accept a value that was computed from an unfenced read.
 const READ_COMMANDS = [
   'EXISTS GET GETBIT GETRANGE STRLEN JSON.GET',
   'HEXISTS HGET HGETALL HKEYS HLEN HMGET HVALS',
@@ -49,27 +49,27 @@ const READ_COMMANDS = [
   'ZCARD ZCOUNT ZRANGE ZRANK ZSCORE XLEN XRANGE XREVRANGE',
 ].flatMap((group) => group.split(' '));
 
-// Runs a command if the stored token allows it. The command runs first, so that one that fails claims nothing.
+// Runs a command if the stored token allows it. The command runs first, so that one that fails stores no token.
 // Tokens are compared as strings, because Lua's numbers have 53 bits.
-// KEYS: the data, its token. ARGV: 'claim' or 'write', token, keepFor in ms, command, arguments.
+// KEYS: the data, its token. ARGV: 'read' or 'write', token, retain in ms, command, arguments.
 // Returns {1, reply} or {0, stored token}.
 const SCRIPT = `
 local token, stored = ARGV[2], redis.call('GET', KEYS[2]) or '0'
 local newer = #token > #stored or (#token == #stored and token > stored)
-if token ~= stored and not (ARGV[1] == 'claim' and newer) then return {0, stored} end
+if token ~= stored and not (ARGV[1] == 'read' and newer) then return {0, stored} end
 local reply = redis.call(ARGV[4], KEYS[1], unpack(ARGV, 5))
 redis.call('SET', KEYS[2], token, 'PX', ARGV[3])
 return {1, reply}`;
 
 /**
- * Protects a read-modify-write of one Redis key against holders that have lost their lock: read with `claim()`, then
- * write with `write()`. The claim is stored in `{key}:claim`, or in `key.claim` if the key has a hash tag. On a cluster,
+ * Protects a read-modify-write of one Redis key against holders that have lost their lock: call `read()`, then
+ * `write()`. The token is stored in `{key}:claim`, or in `key.claim` if the key has a hash tag. On a cluster,
  * the key needs a hash tag if it contains `}` or the client has a `keyPrefix`.
  *
  * @example
  * ```ts
  * const stock = fencedKey(redis, lock, 'stock:42');
- * const count = Number(await stock.claim('GET'));
+ * const count = Number(await stock.read('GET'));
  * await stock.write('SET', count - 1);
  * ```
  * @throws LockOptionsError when an argument is invalid, or the lock's store has no fencing tokens
@@ -78,10 +78,10 @@ export function fencedKey(
   client: FenceClient,
   lock: Fenced,
   key: string,
-  { keepFor = '1d' }: FencedKeyOptions = {},
+  { retain = '24h' }: FencedKeyOptions = {},
 ): FencedKey {
   const token = tokenOf(lock, PLACE);
-  const keepForMs = Math.ceil(parseDuration(keepFor, { min: 1 }, 'keepFor', PLACE));
+  const retainMs = Math.ceil(parseDuration(retain, { min: 1 }, 'retain', PLACE));
   if (methodsMissing(client, ['eval']).length > 0) {
     throw optionError(PLACE, `client is ${show(client)}, but must be a client of ioredis, iovalkey or node-redis`);
   }
@@ -91,8 +91,8 @@ export function fencedKey(
 
   async function run(operation: keyof FencedKey, command: string, args: (string | number)[]): Promise<unknown> {
     checkCommand(operation, command, args);
-    const argv = [operation, token, keepForMs, command, ...args].map(String);
-    const result = await evaluate(client, [key, claimKey(key)], argv);
+    const argv = [operation, token, retainMs, command, ...args].map(String);
+    const result = await evaluate(client, [key, tokenKey(key)], argv);
     const [accepted, reply] = (Array.isArray(result) ? result : []) as unknown[];
     if (String(accepted) === '1') return reply;
     if (String(accepted) === '0' && /^\d+$/.test(String(reply))) {
@@ -105,7 +105,7 @@ export function fencedKey(
   }
 
   return {
-    claim: (command, ...args) => run('claim', command, args),
+    read: (command, ...args) => run('read', command, args),
     write: (command, ...args) => run('write', command, args),
   };
 }
@@ -117,11 +117,11 @@ function checkCommand(operation: keyof FencedKey, command: unknown, args: readon
       `the command of ${operation}() is ${show(command)}, but must be a name such as 'GET' or 'SET'`,
     );
   }
-  if (operation === 'claim' && !READ_COMMANDS.includes(command.toUpperCase())) {
+  if (operation === 'read' && !READ_COMMANDS.includes(command.toUpperCase())) {
     throw optionError(
       PLACE,
-      `the command of claim() is ${show(command)}, but must be one of ${READ_COMMANDS.join(', ')}. ` +
-        "For another read, call claim('EXISTS') first, then read from the primary",
+      `the command of read() is ${show(command)}, but must be one of ${READ_COMMANDS.join(', ')}. ` +
+        "For another read, call read('EXISTS') first, then run it on the primary",
     );
   }
   for (const arg of args) {
@@ -131,10 +131,10 @@ function checkCommand(operation: keyof FencedKey, command: unknown, args: readon
 }
 
 /** Names a key in the cluster slot of `key`, whether that has a hash tag or is hashed as a whole. */
-function claimKey(key: string): string {
+function tokenKey(key: string): string {
   const open = key.indexOf('{');
   const tagged = open >= 0 && key.indexOf('}', open + 1) > open + 1;
-  // Different suffixes keep the claims of `k` and `{k}` apart.
+  // Different suffixes keep the tokens of `k` and `{k}` apart.
   return tagged ? `${key}.claim` : `{${key}}:claim`;
 }
 

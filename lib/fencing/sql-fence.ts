@@ -11,7 +11,7 @@ export interface FencedRowOptions {
   readonly table: string;
   /** The primary key or another unique key of the row, such as `{ id: 42 }`. */
   readonly where: Readonly<Record<string, string | number | bigint | Date | Uint8Array>>;
-  /** The `BIGINT` column that stores the token; NULL or 0 until the first claim. @default 'fence' */
+  /** The `BIGINT` column that stores the token; NULL or 0 until the first `read()`. @default 'fence' */
   readonly fenceColumn?: string | undefined;
 }
 
@@ -25,15 +25,15 @@ export interface FencedRow<Row extends object = Record<string, unknown>> {
    * Compute the update from this result, never from an earlier read.
    *
    * @returns the columns as the driver parses them, or `undefined` if the row does not exist
-   * @throws LockFencedError when a later holder has claimed the row
+   * @throws LockFencedError when a later holder has read the row
    * @throws LockOptionsError when `where` matches several rows, or the fence column cannot store the token
    * @throws LockUnavailableError when the driver's result is not understood
    */
-  claim<Column extends keyof Row & string>(columns: readonly Column[]): Promise<Pick<Row, Column> | undefined>;
+  read<Column extends keyof Row & string>(columns: readonly Column[]): Promise<Pick<Row, Column> | undefined>;
   /**
-   * Writes `values` if the row is still claimed with the holder's token. One claim allows any number of updates.
+   * Writes `values` if the row still has the holder's token. One `read()` allows any number of updates.
    *
-   * @throws LockFencedError when the row was claimed by a later holder, was not claimed, or does not exist; nothing was written
+   * @throws LockFencedError when the row was read by a later holder, was not read with this token, or does not exist; nothing was written
    * @throws LockOptionsError when `values` is empty, or contains `undefined`, an array or the fence column
    * @throws LockUnavailableError when the driver's result is not understood; the row may have been written
    */
@@ -41,13 +41,13 @@ export interface FencedRow<Row extends object = Record<string, unknown>> {
 }
 
 /**
- * Protects a read-modify-write of one row against holders that have lost their lock: read with `claim()`, then write
- * with `update()`. The claim is stored in the row, so the two may use different connections, transactions or processes.
+ * Protects a read-modify-write of one row against holders that have lost their lock: call `read()`, then
+ * `update()`. The token is stored in the row, so the two may use different connections, transactions or processes.
  *
  * @example
  * ```ts
  * const account = fencedRow<Account>(dataSource, lock, { table: 'account', where: { id } });
- * const row = await account.claim(['balance']);
+ * const row = await account.read(['balance']);
  * if (row) await account.update({ balance: row.balance + 10 });
  * ```
  * @throws LockOptionsError when an argument is invalid, or the lock's store has no fencing tokens
@@ -95,11 +95,11 @@ class SqlFence<Row extends object> implements FencedRow<Row> {
     this.key = this.columnValues(where, 'where', isScalar);
   }
 
-  async claim<Column extends keyof Row & string>(columns: readonly Column[]): Promise<Pick<Row, Column> | undefined> {
+  async read<Column extends keyof Row & string>(columns: readonly Column[]): Promise<Pick<Row, Column> | undefined> {
     if (!Array.isArray(columns)) {
-      throw optionError(PLACE, `claim() got ${show(columns)}, but needs the columns to read, such as ['balance']`);
+      throw optionError(PLACE, `read() got ${show(columns)}, but needs the columns to read, such as ['balance']`);
     }
-    const quoted = columns.map((column) => this.quote(column, 'a column of claim()'));
+    const quoted = columns.map((column) => this.quote(column, 'a column of read()'));
     const { table, fence, token } = this;
     const stamped = await this.execute(
       (bind) =>
@@ -107,13 +107,13 @@ class SqlFence<Row extends object> implements FencedRow<Row> {
         `WHERE ${this.bindKey(bind)} AND (${fence} IS NULL OR ${fence} <= ${this.bindToken(bind)})`,
     );
     // No transaction is needed: a holder that gets in between the statements leaves its token, which is read with the data.
-    const found = await this.read(quoted);
+    const found = await this.select(quoted);
     if (!found) return undefined;
     if (found.token === token) {
       return Object.fromEntries(columns.map((column, index) => [column, found.values[index]])) as Pick<Row, Column>;
     }
     if (found.token > token) throw fencedError(this.description, token, found.token);
-    // The row was inserted after the UPDATE, so it did not exist at the time of the claim.
+    // The row was inserted after the UPDATE, so it did not exist at the time of the read.
     if (!stamped) return undefined;
     throw optionError(
       PLACE,
@@ -135,29 +135,29 @@ class SqlFence<Row extends object> implements FencedRow<Row> {
       `WHERE ${this.bindKey(bind)} AND ${this.fence} = ${this.bindToken(bind)}`;
 
     if (await this.execute(statement)) return;
-    await this.assertClaimed();
+    await this.assertToken();
     if (this.db.dialect !== 'mysql') {
       throw new LockFencedError(
-        `${this.description} is claimed but was not updated. Await claim() before update(), and check the table's triggers and policies.`,
+        `${this.description} has the token but was not updated. Await read() before update(), and check the table's triggers and policies.`,
         this.token,
       );
     }
-    // Without the FOUND_ROWS flag, MySQL does not count a row that already has the values. But the claim may also have
-    // arrived after the UPDATE. Only an UPDATE with the claim in place both before and after it has certainly matched.
-    if (!(await this.execute(statement))) await this.assertClaimed();
+    // Without the FOUND_ROWS flag, MySQL does not count a row that already has the values. But the token may also have
+    // arrived after the UPDATE. Only an UPDATE with the token in place both before and after it has certainly matched.
+    if (!(await this.execute(statement))) await this.assertToken();
   }
 
   private get description(): string {
     return `The row of ${this.table} with ${equalities(this.key, show).join(', ')}`;
   }
 
-  private async assertClaimed(): Promise<void> {
-    const found = await this.read([]);
+  private async assertToken(): Promise<void> {
+    const found = await this.select([]);
     if (!found) throw new LockFencedError(`${this.description} does not exist. Nothing was written.`, this.token);
     if (found.token !== this.token) throw fencedError(this.description, this.token, found.token);
   }
 
-  private async read(quotedColumns: readonly string[]): Promise<{ token: bigint; values: unknown[] } | undefined> {
+  private async select(quotedColumns: readonly string[]): Promise<{ token: bigint; values: unknown[] } | undefined> {
     const { text, currentRead } = SYNTAX[this.db.dialect];
     // The aliases are safe from hooks that convert the names in a result to camel case.
     const aliased = quotedColumns.map((column, index) => `${column} AS c${index}`);
@@ -214,7 +214,7 @@ class SqlFence<Row extends object> implements FencedRow<Row> {
     return entries.map(([name, value]) => {
       const column = this.quote(name, `a column of ${what}`);
       if (column.toLowerCase() === this.fence.toLowerCase()) {
-        throw optionError(PLACE, `${what}.${name} is the fence column, which claim() maintains. Leave it out`);
+        throw optionError(PLACE, `${what}.${name} is the fence column, which read() maintains. Leave it out`);
       }
       if (!isValid(value)) {
         throw optionError(

@@ -63,8 +63,8 @@ describe.each(['ioredis6', 'redis6'])('%s: a failover to a replica that has not 
       const { stale, holder } = await heldTwice(family);
       expect([stale.held, holder.held]).toEqual([true, true]);
       expect(holder.fencingToken).toBeGreaterThan(stale.fencingToken);
-      await data(stale).claim('GET');
-      await data(holder).claim('GET');
+      await data(stale).read('GET');
+      await data(holder).read('GET');
       await expect(data(stale).write('SET', 'the first')).rejects.toMatchObject({ code: LockErrorCode.Fenced });
       await data(holder).write('SET', 'the second');
       expect(await user.send('GET', key)).toBe('the second');

@@ -167,7 +167,7 @@ export class LockShutdownError extends LockException {
 }
 
 /**
- * The resource rejected the fencing token, usually because a later holder has claimed the resource. Nothing was
+ * The resource rejected the fencing token, usually because a later holder has read the resource. Nothing was
  * written. HTTP status 409.
  */
 export class LockFencedError extends LockException {

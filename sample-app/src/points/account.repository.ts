@@ -35,14 +35,14 @@ export class AccountRepository {
   }
 
   /** Reads the points and stores the lock's token in the row, which shuts out earlier holders. */
-  async claimPoints(id: string, lock: Lock): Promise<number> {
+  async readPointsFenced(id: string, lock: Lock): Promise<number> {
     const account = fencedRow<{ points: number }>(this.db, lock, { table: 'account', where: { id } });
-    const row = await account.claim(['points']);
+    const row = await account.read(['points']);
     if (!row) throw new NotFoundException(`Account ${id} does not exist`);
     return row.points;
   }
 
-  /** Exchanges the points for a voucher. Fails with HTTP 409 if a later holder has claimed the account. */
+  /** Exchanges the points for a voucher. Fails with HTTP 409 if a later holder has read the account. */
   async exchange(id: string, points: number, lock: Lock): Promise<void> {
     await this.db.transaction().execute(async (tx) => {
       await fencedRow(tx, lock, { table: 'account', where: { id } }).update({ points: 0 });

@@ -19,7 +19,7 @@ export class SettlementService {
   @DistributedLock('account:<account>')
   async settle(account: string): Promise<void> {
     const lock = this.locks.current()!;
-    const points = await this.accounts.claimPoints(account, lock);
+    const points = await this.accounts.readPointsFenced(account, lock);
     if (points <= 0) return;
     await this.partner.prepareVoucher(account, points);
     await this.accounts.exchange(account, points, lock);

@@ -19,7 +19,7 @@ export class Counters {
     const fenced = lock.guarantees.fencing === 'none' ? undefined : fencedKey(this.#redis, lock, 'fenced');
     const [unfencedValue, fencedValue] = await Promise.all([
       this.#redis.lindex('unfenced', -1),
-      fenced?.claim('LINDEX', -1).catch(ignoreFenced),
+      fenced?.read('LINDEX', -1).catch(ignoreFenced),
     ]);
     await work();
     await Promise.all([

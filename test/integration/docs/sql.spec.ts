@@ -151,14 +151,14 @@ for (const dialect of dialects) {
 }
 
 if (hasServer('postgres')) {
-  it('the fencing statements of docs/safety.md accept a write only from the last holder to claim', async () => {
+  it('the fencing statements of docs/safety.md accept a write only from the last holder to read', async () => {
     const block = sqlBlocks.find(({ file }) => file === 'docs/safety.md')!;
-    const [claim, write] = statements(block.code) as [string, string];
+    const [read, write] = statements(block.code) as [string, string];
     await databases.postgres('TRUNCATE account; INSERT INTO account (id, balance) VALUES (1, 100)');
-    expect(await databases.postgres(claim, [1, 41])).toMatchObject({ rows: [{ balance: 100 }] });
+    expect(await databases.postgres(read, [1, 41])).toMatchObject({ rows: [{ balance: 100 }] });
     expect(await databases.postgres(write, [1, 42, 110])).toMatchObject({ rowCount: 0 });
-    expect(await databases.postgres(claim, [1, 42])).toMatchObject({ rows: [{ balance: 100 }] });
-    expect(await databases.postgres(claim, [1, 41])).toMatchObject({ rowCount: 0 });
+    expect(await databases.postgres(read, [1, 42])).toMatchObject({ rows: [{ balance: 100 }] });
+    expect(await databases.postgres(read, [1, 41])).toMatchObject({ rowCount: 0 });
     expect(await databases.postgres(write, [1, 41, 110])).toMatchObject({ rowCount: 0 });
     expect(await databases.postgres(write, [1, 42, 110])).toMatchObject({ rowCount: 1 });
   });
@@ -194,7 +194,7 @@ if (hasServer('postgres')) {
 
       it('fails when a later holder has read the row but not yet written', async () => {
         const later = fencing.fencedRow(dataSource, 2n ** 62n, { table: 'account', where: { id: 1 } });
-        await expect(readme(() => later.claim(['balance']).then(() => 7))).rejects.toMatchObject({
+        await expect(readme(() => later.read(['balance']).then(() => 7))).rejects.toMatchObject({
           code: LockErrorCode.Fenced,
         });
         expect(await rows('SELECT balance FROM account')).toEqual([{ balance: 100 }]);

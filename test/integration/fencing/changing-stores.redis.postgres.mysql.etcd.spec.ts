@@ -42,7 +42,7 @@ class OneStore {
   @DistributedLock('account:1')
   async deposit(): Promise<void> {
     const account = fencedRow<{ balance: number }>(db, this.locks.current()!, { table: 'account', where: { id: 1 } });
-    const row = await account.claim(['balance']);
+    const row = await account.read(['balance']);
     await account.update({ balance: row!.balance + 1 });
   }
 }

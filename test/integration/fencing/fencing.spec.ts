@@ -79,7 +79,7 @@ async function lostUpdates(bank: Bank, deposit: Deposit): Promise<string[]> {
   return lost.sort();
 }
 /** Both read, then A writes before B. */
-const LOST_WITHOUT_CLAIM = ['ABAB', 'BAAB'];
+const LOST_WITHOUT_FENCED_READ = ['ABAB', 'BAAB'];
 
 const executor = (db: SqlClient): Executor => executorOf(db, 'test');
 
@@ -93,7 +93,7 @@ function stepwise(db: SqlClient, step: Step): SqlAdapter {
 }
 
 async function depositInRow(db: SqlClient, token: bigint, amount: number): Promise<void> {
-  const row = await account(db, token).claim(['balance']);
+  const row = await account(db, token).read(['balance']);
   await account(db, token).update({ balance: row!.balance + amount });
 }
 
@@ -191,54 +191,54 @@ describe.each<Client>([
       const sql = `UPDATE account SET balance = ${balance + amount}, fence = ${token} WHERE fence IS NULL OR fence <= ${token}`;
       if (!(await step(() => execute(sql)))) throw new LockFencedError('refused', token);
     };
-    expect(await lostUpdates(bank, deposit)).toEqual(LOST_WITHOUT_CLAIM);
+    expect(await lostUpdates(bank, deposit)).toEqual(LOST_WITHOUT_FENCED_READ);
   });
 
-  it('lets a holder repeat its claim and its update', async () => {
+  it('lets a holder repeat its read and its update', async () => {
     const row = account(db, OLD);
-    await row.claim(['balance']);
+    await row.read(['balance']);
     await row.update({ balance: 7 });
     await row.update({ balance: 7 });
-    expect(await row.claim(['balance'])).toEqual({ balance: 7 });
+    expect(await row.read(['balance'])).toEqual({ balance: 7 });
   });
 
-  it('refuses an update without a claim, even with the largest token', async () => {
-    await expect(account(db, NEW).update({ balance: 7 })).rejects.toMatchObject(refusal(/not claimed/));
-    await account(db, OLD).claim([]);
-    await expect(account(db, NEW).update({ balance: 7 })).rejects.toMatchObject(refusal(/not claimed/));
+  it('refuses an update without a read, even with the largest token', async () => {
+    await expect(account(db, NEW).update({ balance: 7 })).rejects.toMatchObject(refusal(/not read with/));
+    await account(db, OLD).read([]);
+    await expect(account(db, NEW).update({ balance: 7 })).rejects.toMatchObject(refusal(/not read with/));
     expect(await bank.balance()).toBe(100);
   });
 
-  it('refuses the claim of a stale holder, and its update even if that changes nothing', async () => {
-    await account(db, NEW).claim([]);
-    await expect(account(db, OLD).claim([])).rejects.toMatchObject(refusal(/later holder/));
+  it('refuses the read of a stale holder, and its update even if that changes nothing', async () => {
+    await account(db, NEW).read([]);
+    await expect(account(db, OLD).read([])).rejects.toMatchObject(refusal(/later holder/));
     await expect(account(db, OLD).update({ balance: 100 })).rejects.toMatchObject(refusal(/later holder/));
   });
 
-  it('reports the true outcome of an update that races its own claim', () =>
+  it('reports the true outcome of an update that races its own read', () =>
     everyInterleaving(async (run) => {
       await bank.reset();
       const { A } = await run(
         (step) => account(stepwise(db, step), OLD).update({ balance: 7 }),
-        (step) => account(stepwise(other, step), OLD).claim([]),
+        (step) => account(stepwise(other, step), OLD).read([]),
       );
       expect(await bank.balance()).toBe(A.status === 'fulfilled' ? 7 : 100);
     }));
 
-  it('reports a missing row, and does not carry a claim over to a re-created row', async () => {
-    expect(await account(db, OLD, 2).claim(['balance'])).toBeUndefined();
+  it('reports a missing row, and does not carry a token over to a re-created row', async () => {
+    expect(await account(db, OLD, 2).read(['balance'])).toBeUndefined();
     await expect(account(db, OLD, 2).update({ balance: 7 })).rejects.toMatchObject(refusal(/does not exist/));
-    await account(db, OLD).claim([]);
+    await account(db, OLD).read([]);
     await bank.reset();
-    await expect(account(db, OLD).update({ balance: 7 })).rejects.toMatchObject(refusal(/not claimed/));
+    await expect(account(db, OLD).update({ balance: 7 })).rejects.toMatchObject(refusal(/not read with/));
   });
 
   it('accepts a composite key, but neither an ambiguous key nor an unknown column', async () => {
     await execute('INSERT INTO account VALUES (2, 100, 0)');
     const row = (where: Record<string, number>) => fencedRow(db, OLD, { table: 'account', where });
-    expect(await row({ balance: 100, id: 2 }).claim(['id'])).toEqual({ id: 2 });
-    await expect(row({ balance: 100 }).claim([])).rejects.toThrow(/several rows/);
-    await expect(row({ id: 1 }).claim(['typo'])).rejects.toMatchObject({ message: expect.stringContaining('typo') });
+    expect(await row({ balance: 100, id: 2 }).read(['id'])).toEqual({ id: 2 });
+    await expect(row({ balance: 100 }).read([])).rejects.toThrow(/several rows/);
+    await expect(row({ id: 1 }).read(['typo'])).rejects.toMatchObject({ message: expect.stringContaining('typo') });
   });
 });
 
@@ -299,25 +299,25 @@ for (const { name, connect, session, waiting } of servers.filter(({ available })
         await until(async () => ((await observer.query(waiting)) as unknown[]).length > 0);
       }
 
-      it('refuses a stale update whose snapshot still shows its own claim', async () => {
-        await account(a, OLD).claim([]);
+      it('refuses a stale update whose snapshot still shows its own token', async () => {
+        await account(a, OLD).read([]);
         await begin(a);
-        await account(b, NEW).claim([]);
+        await account(b, NEW).read([]);
         expect(await commit(a, account(a, OLD).update({ balance: 101 }))).toBe(false);
         expect(await bank.balance()).toBe(100);
       });
 
-      it('does not claim a balance from an outdated snapshot', async () => {
+      it('does not read a balance from an outdated snapshot', async () => {
         await begin(b);
         await depositInRow(a, OLD, 1);
         const committed = await commit(b, depositInRow(b, NEW, 10));
         expect(await bank.balance()).toBe(committed ? 111 : 101);
       });
 
-      it('refuses a stale update that waited for an uncommitted claim', async () => {
-        await account(a, OLD).claim([]);
+      it('refuses a stale update that waited for an uncommitted read', async () => {
+        await account(a, OLD).read([]);
         await Promise.all([begin(a), begin(b)]);
-        await account(b, NEW).claim([]);
+        await account(b, NEW).read([]);
         const committed = await Promise.all([
           commit(a, account(a, OLD).update({ balance: 101 })),
           commit(b, untilBlocked()),
@@ -326,7 +326,7 @@ for (const { name, connect, session, waiting } of servers.filter(({ available })
         expect(await bank.balance()).toBe(100);
       });
 
-      it('keeps an uncommitted update for which a claim had to wait', async () => {
+      it('keeps an uncommitted update for which a read had to wait', async () => {
         await Promise.all([begin(a), begin(b)]);
         await depositInRow(a, OLD, 1);
         const [committed] = await Promise.all([commit(b, depositInRow(b, NEW, 10)), commit(a, untilBlocked())]);
@@ -367,13 +367,13 @@ if (hasServer('postgres')) {
       () => runnable(plainColumn(fenceColumnExample()), { Column, Entity, PrimaryColumn }),
       OLD,
     ],
-  ])('%s the latest claim when TypeORM saves a stale entity', async (_, load, token) => {
+  ])('%s the latest token when TypeORM saves a stale entity', async (_, load, token) => {
     const Account = await (load() as () => Promise<new () => { id: number; balance: number }>)();
     const source = await typeorm({ type: 'postgres', url: postgresUrl, entities: [Account] });
     await sqlBank(executor(source)).reset();
-    await account(source, OLD).claim([]);
+    await account(source, OLD).read([]);
     const stale = await source.manager.findOneByOrFail(Account, { id: 1 });
-    await account(source, NEW).claim([]);
+    await account(source, NEW).read([]);
     await source.manager.save(stale);
     expect(await source.query('SELECT fence FROM account')).toEqual([{ fence: String(token) }]);
   });
@@ -382,7 +382,7 @@ if (hasServer('postgres')) {
     const db = await pgClient();
     await db.query('CREATE TABLE "order" ("user" int, data jsonb, "lockToken" bigint); INSERT INTO "order" VALUES (1)');
     const order = fencedRow(db, OLD, { table: 'public.order', where: { user: 1 }, fenceColumn: 'lockToken' });
-    await order.claim(['data']);
+    await order.read(['data']);
     await order.update({ data: { paid: true } });
     expect((await db.query('TABLE "order"')).rows).toEqual([{ user: 1, data: { paid: true }, lockToken: String(OLD) }]);
   });
@@ -392,7 +392,7 @@ if (hasServer('mysql')) {
   it(`fencedRow() detects a fence column that ${SERVER_NAME} silently truncates`, async () => {
     const db = await mysqlConnection({ multipleStatements: true });
     await db.query("SET sql_mode = ''; CREATE TABLE narrow (id INT, fence INT); INSERT INTO narrow VALUES (1, 0)");
-    await expect(fencedRow(db, OLD, { table: 'narrow', where: { id: 1 } }).claim([])).rejects.toThrow(
+    await expect(fencedRow(db, OLD, { table: 'narrow', where: { id: 1 } }).read([])).rejects.toThrow(
       /must be a BIGINT/,
     );
   });
@@ -417,17 +417,17 @@ if (hasServer('redis')) {
       it('loses no update in any interleaving of two holders', async () => {
         const deposit: Deposit = async (token, amount, step) => {
           const key = fencedKey(client, token, 'balance');
-          const balance = Number(await step(() => key.claim('GET')));
+          const balance = Number(await step(() => key.read('GET')));
           await step(() => key.write('SET', balance + amount));
         };
         expect(await lostUpdates(bank, deposit)).toEqual([]);
       });
 
-      it('claims a missing key, and orders tokens of different lengths', async () => {
-        expect(await fencedKey(client, 9n, 'new').claim('GET')).toBeNull();
-        await fencedKey(client, 10n, 'new').claim('GET');
-        await expect(fencedKey(client, 9n, 'new').claim('GET')).rejects.toMatchObject(refusal(/later holder/));
-        await expect(fencedKey(client, 11n, 'new').write('SET', 1)).rejects.toMatchObject(refusal(/not claimed/));
+      it('reads a missing key, and orders tokens of different lengths', async () => {
+        expect(await fencedKey(client, 9n, 'new').read('GET')).toBeNull();
+        await fencedKey(client, 10n, 'new').read('GET');
+        await expect(fencedKey(client, 9n, 'new').read('GET')).rejects.toMatchObject(refusal(/later holder/));
+        await expect(fencedKey(client, 11n, 'new').write('SET', 1)).rejects.toMatchObject(refusal(/not read with/));
         expect(await fencedKey(client, 10n, 'new').write('SET', 1)).toBe('OK');
       });
     });
@@ -440,21 +440,21 @@ if (hasServer('redis')) {
         const written = await step(() => redis.eval(script, 2, 'balance', 'fence', balance + amount, String(token)));
         if (!written) throw new LockFencedError('refused', token);
       };
-      expect(await lostUpdates(bank, deposit)).toEqual(LOST_WITHOUT_CLAIM);
+      expect(await lostUpdates(bank, deposit)).toEqual(LOST_WITHOUT_FENCED_READ);
     });
 
-    it('claims nothing when the read fails, and refuses a write after the claim has expired', async () => {
-      await expect(fencedKey(redis, NEW, 'balance').claim('HGETALL')).rejects.toThrow(/WRONGTYPE/);
-      const key = fencedKey(redis, OLD, 'balance', { keepFor: '1h' });
-      await key.claim('GET');
+    it('stores no token when the read fails, and refuses a write after the token has expired', async () => {
+      await expect(fencedKey(redis, NEW, 'balance').read('HGETALL')).rejects.toThrow(/WRONGTYPE/);
+      const key = fencedKey(redis, OLD, 'balance', { retain: '1h' });
+      await key.read('GET');
       expect(Math.ceil((await redis.ttl('{balance}:claim')) / 60)).toBe(60);
       await redis.pexpire('{balance}:claim', 0);
-      await expect(key.write('SET', 1)).rejects.toMatchObject(refusal(/not claimed/));
+      await expect(key.write('SET', 1)).rejects.toMatchObject(refusal(/not read with/));
     });
 
     it("applies the client's keyPrefix", async () => {
       const key = fencedKey(closing(new Redis(redisUrl, { keyPrefix: 'app:' }), 'quit'), OLD, '{a}:b');
-      await key.claim('GET');
+      await key.read('GET');
       await key.write('SET', 1);
       expect(await redis.mget('app:{a}:b', 'app:{a}:b.claim')).toEqual(['1', String(OLD)]);
     });
@@ -470,7 +470,7 @@ describe('fencing across HTTP', () => {
     const handle = async (request: IncomingMessage): Promise<unknown> => {
       const row = fencedRow(db, fencingFrom(request.headers), { table: 'account', where: { id: 1 } });
       if (request.method === 'PUT') return row.update({ balance: await text(request) });
-      return (await row.claim(['balance']))?.['balance'];
+      return (await row.read(['balance']))?.['balance'];
     };
     const server = createServer((request, response) => {
       handle(request).then(
@@ -500,6 +500,6 @@ describe('fencing across HTTP', () => {
 
   it('refuses a caller that sends its token only with the write', async () => {
     await bank.reset();
-    await expect(send(NEW, { method: 'PUT', body: '7' })).rejects.toMatchObject(refusal(/not claimed/));
+    await expect(send(NEW, { method: 'PUT', body: '7' })).rejects.toMatchObject(refusal(/not read with/));
   });
 });

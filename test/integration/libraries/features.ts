@@ -85,22 +85,22 @@ export function everyLibrary({ dialect, address, modes, direct, store, records, 
         const id = await newAccount();
         const [stale, latest] = [account(library.db, OLD, id), account(library.db, NEW, id)];
         await expect(latest.update({ balance: 1 })).rejects.toMatchObject({ code: LockErrorCode.Fenced });
-        expect(Number((await stale.claim(['balance']))!['balance'])).toBe(100);
-        await latest.claim([]);
+        expect(Number((await stale.read(['balance']))!['balance'])).toBe(100);
+        await latest.read([]);
         await latest.update({ balance: 110 });
         await latest.update({ balance: 110 });
         await expect(stale.update({ balance: 101 })).rejects.toMatchObject({ code: LockErrorCode.Fenced });
-        await expect(stale.claim([])).rejects.toMatchObject({ code: LockErrorCode.Fenced });
+        await expect(stale.read([])).rejects.toMatchObject({ code: LockErrorCode.Fenced });
         expect(await balanceOf(id)).toBe(110);
-        expect(await account(library.db, NEW, 'missing').claim([])).toBeUndefined();
+        expect(await account(library.db, NEW, 'missing').read([])).toBeUndefined();
       });
 
       it('writes and reads values that look like placeholders, under the names of the database', async () => {
         const row = account(library.db, NEW, await newAccount());
         const values = { owner_name: `?, $1 :a "b" 'c' \\ é`, photo: Buffer.from([0, 39, 255]), balance: null };
-        await row.claim([]);
+        await row.read([]);
         await row.update(values);
-        const found = (await row.claim(['owner_name', 'photo', 'balance']))!;
+        const found = (await row.read(['owner_name', 'photo', 'balance']))!;
         expect({ ...found, photo: Buffer.from(found['photo'] as Uint8Array) }).toEqual(values);
       });
 
@@ -108,7 +108,7 @@ export function everyLibrary({ dialect, address, modes, direct, store, records, 
         const id = await newAccount();
         const write = (balance: number) =>
           library.transaction(async (tx) => {
-            await account(tx, NEW, id).claim([]);
+            await account(tx, NEW, id).read([]);
             await account(tx, NEW, id).update({ balance });
             if (balance < 0) throw new Error('roll back');
           });

@@ -143,7 +143,7 @@ describe('ElastiCache Serverless', () => {
 
     const client = await clientOf(clientFamily('ioredis6').connect({ url: serverless.url }));
     const stock = fencedKey(client, { fencingToken: 7n }, 'stock');
-    expect([await stock.claim('GET'), await stock.write('SET', 1)]).toEqual([null, 'OK']);
+    expect([await stock.read('GET'), await stock.write('SET', 1)]).toEqual([null, 'OK']);
   });
 
   it('does not start with waitReplicas', async () => {

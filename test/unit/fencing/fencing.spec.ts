@@ -34,7 +34,7 @@ describe('fencedRow()', () => {
     ['an empty key', () => row({ where: {} }), /at least one column/],
     ['an undefined key', () => row({ where: { id: undefined } }), /where.id is undefined/],
     ['an object as key', () => row({ where: { id: { id: 1 } } }), /where.id is/],
-    ['a claim without columns', () => row().claim(undefined as never), /needs the columns/],
+    ['a read without columns', () => row().read(undefined as never), /needs the columns/],
     ['an object as value', () => row().update({ balance: { a: 1 } }), /values.balance is/],
     [
       'an array as value',
@@ -49,7 +49,7 @@ describe('fencedRow()', () => {
     [1, { rows: [] }],
     [1, [[100, '7']]],
   ])('reports the results %j and %j as not understood', async (count, rows) => {
-    await expect(replying(count, rows).claim([])).rejects.toMatchObject({ code: LockErrorCode.Unavailable });
+    await expect(replying(count, rows).read([])).rejects.toMatchObject({ code: LockErrorCode.Unavailable });
   });
 
   it('throws an error that can be logged as JSON', async () => {
@@ -100,9 +100,9 @@ describe('fencedKey()', () => {
   refuses([
     ['no client', () => fencedKey(undefined as never, 7n, 'k'), /client is undefined/],
     ['an empty key', () => fencedKey(client, 7n, ''), /key is ''/],
-    ['a keepFor of 0', () => fencedKey(client, 7n, 'k', { keepFor: 0 }), /keepFor is 0/],
+    ['a retain of 0', () => fencedKey(client, 7n, 'k', { retain: 0 }), /retain is 0/],
     ['no command', () => key.write(undefined as never), /is undefined/],
-    ['a claim that writes', () => key.claim('SET', 1), /is 'SET', but must be one of/],
+    ['a read that writes', () => key.read('SET', 1), /is 'SET', but must be one of/],
     ['NaN', () => key.write('SET', NaN), /an argument of SET is NaN/],
   ]);
 });

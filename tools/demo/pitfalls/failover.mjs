@@ -32,8 +32,8 @@ export default async function failover(master) {
   careless.run(100);
 
   const fenced = (lock) => fencedRow(db, lock, { table: 'account', where: { id: 'fenced' } });
-  const stale = await fenced(first).claim(['balance']);
-  const current = await fenced(second).claim(['balance']);
+  const stale = await fenced(first).read(['balance']);
+  const current = await fenced(second).read(['balance']);
   await fenced(second).update({ balance: current.balance - 20 });
   try {
     await fenced(first).update({ balance: stale.balance });

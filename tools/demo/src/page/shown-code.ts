@@ -46,7 +46,7 @@ export const METHODS: Readonly<Record<ScenarioName, Readonly<Record<string, read
     'settle-fixed-ttl': [`${FLAWED_POINTS}#settleWithFixedTtl`, `${FLAWED_POINTS}#settleUnfenced`],
     'settle-renewed': [`${FLAWED_POINTS}#settleWithRenewal`, `${FLAWED_POINTS}#settleUnfenced`],
     'settle-paused': [`${FLAWED_POINTS}#settleWithRenewal`, `${FLAWED_POINTS}#settleUnfenced`],
-    'settle-fenced': [`${SETTLEMENT}#settle`, `${ACCOUNTS}#claimPoints`, `${ACCOUNTS}#exchange`],
+    'settle-fenced': [`${SETTLEMENT}#settle`, `${ACCOUNTS}#readPointsFenced`, `${ACCOUNTS}#exchange`],
   },
 };
 

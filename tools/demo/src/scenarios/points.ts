@@ -132,7 +132,7 @@ async function settleTwice(run: Run, { route, overlaps, pause = false }: Settlem
   if (other) run.step(`${other.instance} settles it too: the lock of ${call.instance} has expired`);
   call.answer();
   if (pause) {
-    // The stale holder writes between its successor's read and write, where only a claim made at the read stops it.
+    // The stale holder writes between its successor's read and write, where only the token stored at the read stops it.
     run.cluster.resume(call.instance);
     run.step(`${call.instance} resumes and writes first`);
     await first;
