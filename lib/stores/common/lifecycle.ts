@@ -14,7 +14,10 @@ export interface LifecycleSteps<T> {
   /** The store's name. */
   readonly name: string;
   open(opening: Opening): Promise<T>;
-  close(resources: T, closed: LockStoreError): Promise<void>;
+  /** Closes what `open()` has returned. */
+  close?(resources: T, closed: LockStoreError): Promise<void>;
+  /** Closes what exists even if the store has never opened, such as a pool that outlives failed attempts. Runs last. */
+  dispose?(closed: LockStoreError): Promise<void>;
 }
 
 /** Manages the resources that a store opens once and keeps until it is closed. A failed `open()` may be retried. */
@@ -29,6 +32,11 @@ export class Lifecycle<T> {
   /** The resources, or `undefined` until the store is open. They remain readable after `close()`. */
   get current(): T | undefined {
     return this.#current;
+  }
+
+  /** Aborted when the store is closed, with the error for later calls. */
+  get signal(): AbortSignal {
+    return this.#closed.signal;
   }
 
   /** @throws LockStoreError if the store is closed or not open yet */
@@ -63,6 +71,7 @@ export class Lifecycle<T> {
   async #close(): Promise<void> {
     this.#closed.abort(closedError(this.steps.name));
     const resources = await this.#opening?.catch(() => undefined);
-    if (resources !== undefined) await this.steps.close(resources, closedError(this.steps.name));
+    if (resources !== undefined) await this.steps.close?.(resources, closedError(this.steps.name));
+    await this.steps.dispose?.(closedError(this.steps.name));
   }
 }
