@@ -49,3 +49,9 @@ export function deleteUnlocked(table: string, primaryKey: string, condition: str
       SELECT ${primaryKey} FROM ${table} AS scanned WHERE ${condition} LIMIT ${limit} FOR UPDATE SKIP LOCKED
     ) AS unlocked STRAIGHT_JOIN ${table} FORCE INDEX (PRIMARY) ON ${table}.${primaryKey} = unlocked.${primaryKey}`;
 }
+
+/** Returns an SQL expression that decodes bytes as UTF-8 and truncates them to `length` characters. */
+export const text = (value: string, length = 16_000_000): string => `LEFT(CONVERT(${value} USING utf8mb4), ${length})`;
+
+/** Returns one `?` placeholder per value, separated by commas. */
+export const placeholders = (values: readonly unknown[]): string => values.map(() => '?').join(', ');

@@ -7,7 +7,7 @@ import { ownClients } from '../../lib/stores/coordination/etcd/etcd-client.js';
 import { ownClient as zookeeperClient } from '../../lib/stores/coordination/zookeeper/zookeeper-client.js';
 import { ownClient as redisClient } from '../../lib/stores/redis/client/driver-factory.js';
 import { ownPool as mysqlPool } from '../../lib/stores/sql/mysql/mysql-driver.js';
-import { ownPool as postgresPool } from '../../lib/stores/sql/postgres/postgres-pool.js';
+import { ownPool as postgresPool } from '../../lib/stores/sql/postgres/postgres-driver.js';
 import { loadDriver } from '../../lib/stores/sql/sqlite/sqlite-driver.js';
 
 const etcd = { hosts: ['localhost:2379'], auth: undefined, credentials: undefined, options: {} };
@@ -31,7 +31,7 @@ const uses: [place: string, name: string, advice: RegExp, use: (library: Optiona
     (ioredis) =>
       redisClient({ url: 'redis://localhost', options: {}, connectTimeout: 100 }, { ioredis, redis: failing('redis') }),
   ],
-  ['postgresStore', 'pg', /Install pg, or pass a pool/, (library) => postgresPool({}, library)],
+  ['postgresStore', 'pg', /Install pg, or pass a pool/, (library) => postgresPool({}, () => undefined, library)],
   ['mysqlStore', 'mysql2', /Install mysql2, or pass a pool/, (library) => mysqlPool({}, library)],
   // Named explicitly, so that Node's built-in driver is not used instead.
   ['sqliteStore', 'better-sqlite3', /install better-sqlite3/, (library) => loadDriver('better-sqlite3', library)],

@@ -32,6 +32,8 @@ export interface SqlServerOptions {
   readonly connectTimeout?: Duration | undefined;
 }
 
+const MIN_IDLE_TIMEOUT_MS = 60_000;
+
 export const SQL_SERVER_RULES = {
   table: rules.withDefault(DEFAULT_TABLES.locks, lockTables),
   createTable: rules.withDefault(true, rules.bool),
@@ -68,19 +70,24 @@ export function addressOf(config: unknown, usualPort: number): string {
   return `${socketPath ?? `${host || 'localhost'}:${port || usualPort}`}${database ? `/${database}` : ''}`;
 }
 
-/** For each option, the modes in which it applies and a hint for the error in other modes. */
-export type OnlyIn<Mode> = Readonly<Record<string, { readonly modes: readonly Mode[]; readonly hint?: string }>>;
+/** Returns the idle time after which the server terminates a session that holds locks, in ms. */
+export function idleTimeoutOf(keepAlive: number): number {
+  return Math.max(MIN_IDLE_TIMEOUT_MS, 6 * keepAlive);
+}
 
-/** @throws LockOptionsError for an option that would do nothing in this mode */
+/**
+ * @param onlyIn for each option, the modes in which it applies
+ * @throws LockOptionsError for an option that would do nothing in this mode
+ */
 export function refuseOtherModes<Mode extends string>(
   given: object,
   mode: Mode,
-  onlyIn: OnlyIn<Mode>,
+  onlyIn: Readonly<Record<string, readonly Mode[]>>,
   place: string,
 ): void {
-  for (const [name, { modes, hint = '' }] of Object.entries(onlyIn)) {
+  for (const [name, modes] of Object.entries(onlyIn)) {
     if ((given as Record<string, unknown>)[name] === undefined || modes.includes(mode)) continue;
     const list = modes.map((each) => `'${each}'`).join(' or ');
-    throw optionError(place, `${name} is for mode ${list}, and does nothing in mode '${mode}'${hint}. Leave it out`);
+    throw optionError(place, `${name} is for mode ${list}, and does nothing in mode '${mode}'. Leave it out`);
   }
 }

@@ -1,10 +1,12 @@
 import type { RecordState, RecordStore, RecordWatch } from '../../core/contract/index.js';
 import { keyHash, readableKey } from '../../sql/key-hash.js';
 import { readText, unlessNull } from '../../sql/read-value.js';
+import { unlessAborted } from '../../utils/cancellation.js';
 import { KeyListeners } from '../common/key-listeners.js';
+import { Lifecycle } from '../common/lifecycle.js';
 import { recordState } from '../common/record-state.js';
-import { notOpenError, trackingUnsent } from '../common/store-errors.js';
-import type { Priority, SqlPool, SqlResult, StatementLimits, TablePush } from './sql-connection.js';
+import { trackingUnsent } from '../common/store-errors.js';
+import type { Priority, SqlPool, SqlResult, StatementLimits, TablePush } from './pool/sql-connection.js';
 import { SqlRunner, type RunnerDialect } from './sql-runner.js';
 import { parameters, type Statement } from './statement.js';
 import { Sweeper } from './sweeper.js';
@@ -45,11 +47,11 @@ const SWEEP_LIMIT = 500;
 export class SqlRecords implements RecordStore {
   readonly name: string;
   readonly watch: RecordStore['watch'];
-  readonly #sweeper = new Sweeper(() => this.#sweep());
+  readonly #sweeper = new Sweeper(() => this.#lifecycle.use((statements) => this.#sweep(statements)));
   readonly #runner: SqlRunner;
   readonly #listeners = new KeyListeners();
-  /** Built by {@link open}, because the table's schema is not known earlier. */
-  #builtStatements: RecordStatements | undefined;
+  /** The statements are built when the store opens, because the table's schema is not known earlier. */
+  readonly #lifecycle: Lifecycle<RecordStatements>;
 
   /** @param push delivers the ids (hex) of records that were completed or released */
   constructor(
@@ -58,7 +60,15 @@ export class SqlRecords implements RecordStore {
     private readonly push?: TablePush,
   ) {
     this.name = dialect.name;
-    this.#runner = new SqlRunner(dialect, dialect.pool, settings);
+    this.#lifecycle = new Lifecycle({
+      name: dialect.name,
+      open: ({ signal }) => unlessAborted(this.#open(), signal),
+      dispose: async () => {
+        push?.close();
+        await dialect.pool.close();
+      },
+    });
+    this.#runner = new SqlRunner(dialect, dialect.pool, settings, this.#lifecycle.signal);
     this.watch = push && ((key, notify) => this.#watch(push, key, notify));
   }
 
@@ -70,11 +80,8 @@ export class SqlRecords implements RecordStore {
     if (this.push) this.push.onWarning = listener;
   }
 
-  async open(): Promise<void> {
-    await this.#runner.open();
-    this.#builtStatements = this.dialect.statements(this.dialect.setup.names.lock);
-    // Unlike the checks, this fails on a read-only server even for a privileged user.
-    await this.#sweep();
+  open(): Promise<void> {
+    return this.#lifecycle.open();
   }
 
   async acquire(
@@ -86,12 +93,13 @@ export class SqlRecords implements RecordStore {
   ): Promise<RecordState> {
     this.#sweeper.maybeSweep();
     const values = { id: keyHash(key), key: readableKey(key), owner, fingerprint, ttl };
-    return trackingUnsent((onSend) =>
-      this.#runner.use({ priority: 'call', caller: { signal } }, (run) => {
+    return trackingUnsent((onSend) => {
+      const statements = this.#lifecycle.get();
+      return this.#runner.use({ priority: 'call', caller: { signal } }, (run) => {
         onSend();
-        return this.#acquire((statement) => run(statement.text, parameters(statement, values)), owner);
-      }),
-    );
+        return this.#acquire(statements, (statement) => run(statement.text, parameters(statement, values)), owner);
+      });
+    });
   }
 
   complete(key: string, owner: string, response: unknown, ttl: number): Promise<boolean> {
@@ -108,15 +116,16 @@ export class SqlRecords implements RecordStore {
     return this.#change('renewal', 'extend', key, { owner, ttl });
   }
 
-  async close(): Promise<void> {
-    this.#runner.close();
-    await this.push?.close();
-    await this.dialect.pool.close();
+  close(): Promise<void> {
+    return this.#lifecycle.close();
   }
 
-  get #statements(): RecordStatements {
-    if (this.#builtStatements === undefined) throw notOpenError(this.name);
-    return this.#builtStatements;
+  async #open(): Promise<RecordStatements> {
+    await this.#runner.setUp();
+    const statements = this.dialect.statements(this.dialect.setup.names.lock);
+    // Unlike the checks, this fails on a read-only server even for a privileged user.
+    await this.#sweep(statements);
+    return statements;
   }
 
   #watch(push: TablePush, key: string, notify: () => void): RecordWatch {
@@ -130,8 +139,11 @@ export class SqlRecords implements RecordStore {
     };
   }
 
-  async #acquire(run: (statement: Statement) => Promise<SqlResult>, owner: string): Promise<RecordState> {
-    const { read, take, hasTaken } = this.#statements;
+  async #acquire(
+    { read, take, hasTaken }: RecordStatements,
+    run: (statement: Statement) => Promise<SqlResult>,
+    owner: string,
+  ): Promise<RecordState> {
     for (;;) {
       const [row] = (await run(read)).rows;
       if (row !== undefined) {
@@ -144,8 +156,8 @@ export class SqlRecords implements RecordStore {
     }
   }
 
-  async #sweep(): Promise<boolean> {
-    const { changes } = await this.#runner.run({ priority: 'cleanup' }, this.#statements.sweep, { limit: SWEEP_LIMIT });
+  async #sweep({ sweep }: RecordStatements): Promise<boolean> {
+    const { changes } = await this.#runner.run({ priority: 'cleanup' }, sweep, { limit: SWEEP_LIMIT });
     return changes >= SWEEP_LIMIT;
   }
 
@@ -155,7 +167,7 @@ export class SqlRecords implements RecordStore {
     key: string,
     values: object,
   ): Promise<boolean> {
-    const statement = this.#statements[change];
+    const statement = this.#lifecycle.get()[change];
     return (await this.#runner.run({ priority }, statement, { ...values, id: keyHash(key) })).changes > 0;
   }
 }

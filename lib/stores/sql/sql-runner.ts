@@ -1,5 +1,4 @@
 import type { LockError } from '../../core/errors/index.js';
-import { closedError } from '../common/store-errors.js';
 import {
   droppedError,
   READ_ONLY_RETRIES,
@@ -9,7 +8,7 @@ import {
   type SqlResult,
   type StatementLimits,
   type Turn,
-} from './sql-connection.js';
+} from './pool/sql-connection.js';
 import { parameters, type Statement } from './statement.js';
 import type { TableSetup, UseConnection } from './table-setup.js';
 
@@ -27,28 +26,24 @@ const MAX_ATTEMPTS = 20;
 
 /** Runs statements on any free connection, in autocommit mode and outside the application's transactions. */
 export class SqlRunner {
-  #closed = false;
   readonly #useForSetup: UseConnection = (work) =>
     this.use({ priority: 'release', isPatient: true }, work, (error) => this.dialect.isConflict(error));
 
+  /** @param closed aborts when the store is closed */
   constructor(
     private readonly dialect: RunnerDialect,
     private readonly pool: SqlPool,
     private readonly settings: StatementLimits,
+    private readonly closed: AbortSignal,
   ) {}
 
   /** Creates the tables if `createTable` is set, and verifies that they are usable. */
-  async open(): Promise<void> {
-    this.#checkOpen();
+  async setUp(): Promise<void> {
     try {
       await this.dialect.setup.open(this.pool, this.#useForSetup);
     } catch (error) {
       throw this.dialect.toLockError(error, this.pool.address);
     }
-  }
-
-  close(): void {
-    this.#closed = true;
   }
 
   run(turn: Turn, statement: Statement, values: Readonly<Record<string, unknown>>): Promise<SqlResult> {
@@ -74,7 +69,7 @@ export class SqlRunner {
     const { connectTimeout, commandTimeout } = this.settings;
     for (let attempts = 1; ; attempts += 1) {
       try {
-        this.#checkOpen();
+        this.closed.throwIfAborted();
         const connection = await this.pool.connect(connectTimeout, turn);
         try {
           requireWanted(turn.caller);
@@ -91,10 +86,6 @@ export class SqlRunner {
 
   #mayRepeat(error: unknown): boolean | Promise<boolean> {
     return this.dialect.isConflict(error) || this.dialect.setup.repair(error, this.#useForSetup);
-  }
-
-  #checkOpen(): void {
-    if (this.#closed) throw closedError(this.dialect.name);
   }
 }
 

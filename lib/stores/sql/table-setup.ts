@@ -5,7 +5,7 @@ import type { SchemaFeature, ServerDdl, TableSet } from '../../sql/tables/declar
 import { ensureTables, faultOf } from '../../sql/tables/ensure-tables.js';
 import type { TableUser } from '../../sql/tables/table-errors.js';
 import { notOpenError } from '../common/store-errors.js';
-import type { RunSql, SqlPool, StatementLimits } from './sql-connection.js';
+import type { RunSql, SqlPool, StatementLimits } from './pool/sql-connection.js';
 
 /** The guarantees that all PostgreSQL and MySQL modes have in common. */
 export const SERVER_GUARANTEES = {
@@ -71,7 +71,7 @@ export abstract class TableSetup<Settings extends SetupSettings = SetupSettings>
     const connection = await pool.connect(connectTimeout);
     try {
       const { schema, role } = await this.locate((text, params) => connection.query(text, params, commandTimeout));
-      // Verified tables keep their place, even if later connections select another.
+      // Verified tables keep their schema, even if later connections select another.
       if (!this.#isVerified) {
         const quoted = Object.entries(tables).map(([key, name]) => [key, this.ddl.quote({ schema }, name as string)]);
         const user = { place: this.place, set: { ...this.set, schema }, role };

@@ -3,7 +3,7 @@ import { afterAll, expect, test } from '@jest/globals';
 import pg from 'pg';
 import { LockErrorCode } from '../../../lib/core/errors/index.js';
 import { postgresStore, type PostgresMode } from '../../../lib/stores/sql/postgres/index.js';
-import { applySettings, setLimits } from '../../../lib/stores/sql/postgres/session-settings.js';
+import { applySettings, configureSession } from '../../../lib/stores/sql/postgres/postgres-session-dialect.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { PostgresBackend } from '../../support/servers/postgres-backend.js';
 import { TestEngine } from '../../support/test-engine.js';
@@ -93,7 +93,7 @@ test('a session has only idle timeouts, and its settings are restored on release
   };
   const before = await settings();
   expect(before).toMatchObject({ statement_timeout: '4321' });
-  const id = await setLimits(ask, 60_000);
+  const id = await configureSession(ask, 60_000);
   expect(await settings()).toEqual({
     statement_timeout: '0',
     lock_timeout: '0',

@@ -4,14 +4,14 @@ import { DEFAULT_HAND_OFF } from '../../../lib/core/engine/hand-off.js';
 import type { Hold } from '../../../lib/core/engine/hold.js';
 import { LockEngine } from '../../../lib/core/engine/lock-engine.js';
 import { readPostgresOptions } from '../../../lib/stores/sql/postgres/postgres-options.js';
-import { storeOf } from '../../../lib/stores/sql/postgres/postgres-store.js';
+import { createStore } from '../../../lib/stores/sql/postgres/postgres-store.js';
 import { answerCalls } from '../../support/workers/answer-calls.js';
 import type { Start, Turn } from './postgres.fleet.js';
 import { TIMEOUTS } from './sql.fixture.js';
 
 const { url, mode, keepAlive, idleTimeout } = JSON.parse(process.argv[2] ?? '{}') as Start;
 const settings = readPostgresOptions({ ...TIMEOUTS, connection: url, mode, keepAlive });
-const store = storeOf({ ...settings, idleTimeout: idleTimeout ?? settings.idleTimeout });
+const store = createStore({ ...settings, idleTimeout: idleTimeout ?? settings.idleTimeout });
 const engine = new LockEngine({
   stores: new Map([['default', store]]),
   label: `worker:${process.pid}`,

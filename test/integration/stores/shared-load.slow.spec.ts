@@ -23,7 +23,7 @@ import { redisStore } from '../../../lib/stores/redis/single-server/index.js';
 import { mysqlStore } from '../../../lib/stores/sql/mysql/index.js';
 import { postgresStore } from '../../../lib/stores/sql/postgres/index.js';
 import { sqliteStore } from '../../../lib/stores/sql/sqlite/index.js';
-import { SqliteOperations } from '../../../lib/stores/sql/sqlite/sqlite-operations.js';
+import { SqliteTable } from '../../../lib/stores/sql/sqlite/sqlite-table.js';
 import type { Ticket } from '../../../lib/stores/sql/table/lock-table.js';
 import { ServerTable } from '../../../lib/stores/sql/table/server-table.js';
 import { hasServer } from '../../support/servers/available.js';
@@ -334,7 +334,7 @@ if (hasServer('sqlite')) {
     const backend = useBackend(() => new SqliteBackend());
     const createStore = (): LockStore => sqliteStore({ filename: backend().filename });
     servesEveryCaller(backend, createStore);
-    batchesChanges(createStore, SqliteOperations.prototype);
+    batchesChanges(createStore, SqliteTable.prototype);
   });
 }
 

@@ -3,8 +3,7 @@ import { setImmediate as turn } from 'node:timers/promises';
 import { beforeEach, expect, test } from '@jest/globals';
 import pg from 'pg';
 import { LockErrorCode } from '../../../lib/core/errors/index.js';
-import type { PgTemplate } from '../../../lib/stores/sql/postgres/postgres-client.js';
-import { PgSessions } from '../../../lib/stores/sql/postgres/postgres-pool.js';
+import { PostgresClientPool } from '../../../lib/stores/sql/postgres/postgres-pool.js';
 
 const FATAL = Object.assign(new Error('terminating connection due to administrator command'), { code: '57P01' });
 
@@ -54,25 +53,31 @@ class Client extends EventEmitter {
   }
 }
 
-function sessionsOf(max: number): PgSessions {
+function poolOf(max: number): PostgresClientPool {
   // Idle timers would keep the process alive after the last test.
   const template = new pg.Pool({ idleTimeoutMillis: 0, Client: Client as unknown as new () => pg.Client });
-  const source = { config: { max }, template: template as unknown as PgTemplate };
-  return new PgSessions({ source, address: 'db:5432', poolSize: max, connectTimeout: 20_000, commandTimeout: 20_000 });
+  const source = { config: { max }, template };
+  return new PostgresClientPool({
+    source,
+    address: 'db:5432',
+    poolSize: max,
+    connectTimeout: 20_000,
+    commandTimeout: 20_000,
+  });
 }
 
 test('a connection that the server ends as soon as it is ready raises no uncaught error, and is replaced', async () => {
   doomed = 2;
-  const connection = await sessionsOf(5).connect(20_000);
+  const connection = await poolOf(5).connect(20_000);
   await turn();
   expect(unheard).toEqual([]);
   expect((await connection.query('SELECT 1', [], 20_000)).rows).toEqual([{ client: 3 }]);
 });
 
 test('a connection that ends while it is handed to the next caller is replaced', async () => {
-  const sessions = sessionsOf(1);
-  const first = await sessions.connect(20_000);
-  const connecting = sessions.connect(20_000);
+  const pool = poolOf(1);
+  const first = await pool.connect(20_000);
+  const connecting = pool.connect(20_000);
   await turn();
   first.release();
   made[0]!.fail();
@@ -83,7 +88,7 @@ test('a connection that ends while it is handed to the next caller is replaced',
 
 test('connect() times out if the server ends every connection', async () => {
   doomed = Infinity;
-  const error: unknown = await sessionsOf(2)
+  const error: unknown = await poolOf(2)
     .connect(50)
     .catch((reason: unknown) => reason);
   expect(error).toMatchObject({ code: LockErrorCode.Store, message: expect.stringContaining('within 50 ms') });
@@ -91,21 +96,21 @@ test('connect() times out if the server ends every connection', async () => {
 });
 
 test('a client that arrives after its caller has timed out returns to the pool', async () => {
-  const sessions = sessionsOf(1);
-  const first = await sessions.connect(20_000);
-  await expect(sessions.connect(10)).rejects.toMatchObject({ code: LockErrorCode.Store });
+  const pool = poolOf(1);
+  const first = await pool.connect(20_000);
+  await expect(pool.connect(10)).rejects.toMatchObject({ code: LockErrorCode.Store });
   first.release();
-  expect((await sessions.connect(20_000)).client).toBe(first.client);
+  expect((await pool.connect(20_000)).client).toBe(first.client);
 });
 
 test('an exhausted pool is distinguished from an unresponsive server', async () => {
-  const sessions = sessionsOf(2);
-  await Promise.all([sessions.connect(20_000), sessions.connect(20_000)]);
-  await expect(sessions.connect(20)).rejects.toMatchObject({
+  const pool = poolOf(2);
+  await Promise.all([pool.connect(20_000), pool.connect(20_000)]);
+  await expect(pool.connect(20)).rejects.toMatchObject({
     code: LockErrorCode.Store,
     retryable: true,
     message: expect.stringMatching(/all 2 connections of the store .*in use.* within 20 ms/),
   });
   silent = true;
-  await expect(sessionsOf(1).connect(20)).rejects.toThrow('no connection to PostgreSQL at db:5432 within 20 ms');
+  await expect(poolOf(1).connect(20)).rejects.toThrow('no connection to PostgreSQL at db:5432 within 20 ms');
 });

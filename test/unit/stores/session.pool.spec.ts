@@ -1,7 +1,7 @@
 import { expect, it, jest } from '@jest/globals';
+import type { SqlPool } from '../../../lib/stores/sql/pool/sql-connection.js';
 import type { SessionDialect } from '../../../lib/stores/sql/session/session-dialect.js';
 import { SessionPool } from '../../../lib/stores/sql/session/session-pool.js';
-import type { SqlPool } from '../../../lib/stores/sql/sql-connection.js';
 import { elapse } from '../../support/time.js';
 import { useVirtualTime } from '../../support/virtual-time.js';
 

@@ -2,10 +2,11 @@ import { LockStoreError } from '../../../core/errors/index.js';
 import { IS_READ_ONLY } from '../../../sql/mysql-fragments.js';
 import { MYSQL_PLAIN } from '../../../sql/plain-results.js';
 import { notUnderstood, readBigint, readNumber, readRows } from '../../../sql/read-value.js';
-import { PooledConnection, type Lender } from '../pooled-connection.js';
-import type { SqlResult } from '../sql-connection.js';
-import type { CoreConnection, MysqlReply } from './mysql-client.js';
+import { PooledConnection, type Lender } from '../pool/pooled-connection.js';
+import type { SqlResult } from '../pool/sql-connection.js';
+import type { MysqlClient, MysqlReply } from './mysql-driver.js';
 import { isNotPrepared, isReadOnly, isSocketError } from './mysql-errors.js';
+import { socketOf } from './mysql2-internals.js';
 
 // Server status flags. mysql2 exposes them for every reply except a result set.
 const IN_TRANSACTION = 1;
@@ -13,9 +14,10 @@ const AUTOCOMMIT = 2;
 const QUERY = /^\s*(SELECT|SHOW)\b/;
 /** Statements that would commit an open transaction, or fail in it. */
 const COMMITTING = /^\s*(START|CREATE|SET TRANSACTION)\b/;
+const PLAIN_TEXT = /^[\w.-]*$/;
 
 /** A connection that is checked out of a mysql2 pool. */
-export class MysqlConnection extends PooledConnection<CoreConnection, MysqlReply> {
+export class MysqlConnection extends PooledConnection<MysqlClient, MysqlReply> {
   protected readonly isReadOnly = isReadOnly;
   protected readonly isSocketError = isSocketError;
   protected readonly readOnlyQuery = `SELECT ${IS_READ_ONLY} AS read_only`;
@@ -25,13 +27,13 @@ export class MysqlConnection extends PooledConnection<CoreConnection, MysqlReply
   #clean = false;
 
   constructor(
-    core: CoreConnection,
+    client: MysqlClient,
     private readonly address: string,
     lender: Lender,
     /** The statements to prepare. Cleared permanently if the server or a proxy rejects prepared statements. */
     private readonly prepared: Set<string>,
   ) {
-    super(core, `mysql at ${address}`, lender);
+    super(client, `mysql at ${address}`, lender);
   }
 
   override async query(text: string, params: readonly unknown[], timeout: number): Promise<SqlResult> {
@@ -58,7 +60,7 @@ export class MysqlConnection extends PooledConnection<CoreConnection, MysqlReply
   protected async discard(): Promise<void> {
     this.client.destroy();
     // destroy() only half-closes the socket, which would stay open for minutes if the server is unreachable.
-    this.client.stream?.destroy?.();
+    socketOf(this.client)?.destroy?.();
   }
 
   protected read(reply: MysqlReply, text: string): SqlResult {
@@ -94,8 +96,6 @@ function readReply(reply: MysqlReply, isQuery: boolean): SqlResult {
     insertId: readBigint(insertId, 'insertId'),
   };
 }
-
-const PLAIN_TEXT = /^[\w.-]*$/;
 
 /**
  * Converts a string with special characters to bytes, so that it means the same in every character set and SQL mode.

@@ -1,8 +1,11 @@
 import { isLockError, LockStoreError, type LockError } from '../../../core/errors/index.js';
-import { NotPrimaryError } from '../sql-connection.js';
+import { NotPrimaryError } from '../pool/sql-connection.js';
 
 /** Deadlock, lock wait timeout and snapshot conflict. The statement was rolled back, and can be retried. */
 const CONFLICTS = new Set([1213, 1205, 1020]);
+
+/** The errors for a server shutdown, a killed session and an exceeded `wait_timeout`. */
+const ENDED = new Set([1053, 1079, 1927, 3168, 4031]);
 
 // A retry cannot succeed until the configuration or the privileges change.
 const PERMANENT = new Set([
@@ -49,9 +52,6 @@ export function isConflict(error: unknown): boolean {
 export function isNotPrepared(error: unknown): boolean {
   return [1461, 1295, 1243].includes(errorNumber(error));
 }
-
-/** The errors for a server shutdown, a killed session and an exceeded `wait_timeout`. */
-const ENDED = new Set([1053, 1079, 1927, 3168, 4031]);
 
 /**
  * Whether the error means that the server terminated the session. `PROTOCOL_CONNECTION_LOST` does not: over TLS, mysql2

@@ -8,9 +8,17 @@ import {
 } from '../../../core/options/index.js';
 import { poolSource, type PoolOwner } from '../../../sql/executor.js';
 import type { LockTables } from '../../../sql/table-names.js';
-import { SIDE_POOL_SIZE, type ConnectHooks } from '../pool-template.js';
-import { addressOf, connection, refuseOtherModes, SQL_SERVER_RULES, type SqlServerOptions } from '../sql-options.js';
-import { corePool, poolProblem, type CorePool, type MysqlPool } from './mysql-client.js';
+import { SIDE_POOL_SIZE } from '../pool/pool-template.js';
+import {
+  addressOf,
+  connection,
+  idleTimeoutOf,
+  refuseOtherModes,
+  SQL_SERVER_RULES,
+  type SqlServerOptions,
+} from '../sql-options.js';
+import { callbackPool, poolProblem, type MysqlPool, type MysqlSource } from './mysql-driver.js';
+import { optionsOf } from './mysql2-internals.js';
 
 /** The locking mechanism of the store: see {@link MysqlStoreOptions.mode}. */
 export type MysqlMode = 'table' | 'row' | 'named';
@@ -66,6 +74,8 @@ const SHAPE = {
   either: ['pool', 'connection'],
 } as const;
 const MAX_CONNECTIONS = 10_000;
+/** Modes `row` and `named`: the connections reserved for monitoring and terminating the other sessions. */
+const SPARE_CONNECTIONS = 2;
 
 const RULES = {
   mode: rules.withDefault('table', rules.oneOf('table', 'row', 'named')),
@@ -88,15 +98,12 @@ const RULES = {
 } satisfies RulesFor<MysqlStoreOptions>;
 
 export interface MysqlSettings extends Omit<Values<typeof RULES>, 'pool' | 'connection' | 'table' | 'maxConnections'> {
-  readonly source: ConnectHooks & {
-    /** The options of the store's pool. With a `template`, they override the template's. */
-    readonly config: { readonly connectionLimit: number; readonly connectTimeout: number };
-    /** The application's pool. */
-    readonly template: CorePool | undefined;
-  };
+  readonly source: MysqlSource;
   /** Host, port and database, for messages. */
   readonly address: string;
   readonly tables: LockTables;
+  /** The idle time after which the server terminates a session that holds locks, in ms. */
+  readonly idleTimeout: number;
   readonly maxConnections: number;
   readonly poolSize: number;
 }
@@ -104,17 +111,9 @@ export interface MysqlSettings extends Omit<Values<typeof RULES>, 'pool' | 'conn
 /** @throws LockOptionsError */
 export function readMysqlOptions(given: MysqlStoreOptions, place: string = SHAPE.place): MysqlSettings {
   const { pool, connection: config = {}, table: tables, ...settings } = readOptions({ ...SHAPE, place }, RULES, given);
-  const { mode, connectTimeout } = settings;
-  refuseOtherModes(
-    given,
-    mode,
-    {
-      pollInterval: { modes: ['table'] },
-      keepAlive: { modes: ['row', 'named'] },
-    },
-    SHAPE.place,
-  );
-  const template = pool?.pool && corePool(pool.pool);
+  const { mode, connectTimeout, keepAlive } = settings;
+  refuseOtherModes(given, mode, { pollInterval: ['table'], keepAlive: ['row', 'named'] }, SHAPE.place);
+  const template = pool?.pool && callbackPool(pool.pool);
   const limit = Number(config['connectionLimit']) || Infinity;
   const wanted = settings.maxConnections ?? (pool && mode === 'table' ? SIDE_POOL_SIZE : undefined);
   const maxConnections = connectionsOf(wanted, mode, limit);
@@ -123,15 +122,13 @@ export function readMysqlOptions(given: MysqlStoreOptions, place: string = SHAPE
   return {
     ...settings,
     source: { config: own, template, onConnect: pool?.onConnect },
-    address: addressOf(template?.config.connectionConfig ?? own, 3306),
+    address: addressOf(template ? optionsOf(template) : own, 3306),
     tables,
+    idleTimeout: idleTimeoutOf(keepAlive),
     maxConnections,
     poolSize: limit === Infinity ? connectionLimit : limit,
   };
 }
-
-/** Modes `row` and `named`: the connections reserved for monitoring and terminating the other sessions. */
-const SPARE_CONNECTIONS = 2;
 
 /** Returns the number of sessions available to locks. Without spare connections, every wait would fail as an outage. */
 function connectionsOf(given: number | undefined, mode: MysqlMode, limit: number): number {

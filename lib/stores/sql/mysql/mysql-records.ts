@@ -1,14 +1,13 @@
 import { duplicable, type RecordStore } from '../../../core/contract/index.js';
-import { NOW, ON_PRIMARY } from '../../../sql/mysql-fragments.js';
+import { NOW, ON_PRIMARY, text } from '../../../sql/mysql-fragments.js';
 import { DEFAULT_TABLES } from '../../../sql/table-names.js';
-import type { SqlResult } from '../sql-connection.js';
+import type { SqlResult } from '../pool/sql-connection.js';
 import { SqlRecords, type RecordStatements } from '../sql-records.js';
 import { statement } from '../statement.js';
-import { MysqlDriver } from './mysql-driver.js';
 import { isConflict, toLockError } from './mysql-errors.js';
 import { readMysqlOptions, type MysqlStoreOptions } from './mysql-options.js';
+import { MysqlClientPool } from './mysql-pool.js';
 import { MysqlSetup } from './mysql-setup.js';
-import { text } from './table-sql.js';
 
 /** The options of {@link mysqlRecords}. */
 export type MysqlRecordsOptions = Pick<
@@ -31,12 +30,15 @@ export function mysqlRecords(options: MysqlRecordsOptions): RecordStore {
 
 function createRecords(options: MysqlRecordsOptions): RecordStore {
   const settings = readMysqlOptions({ table: DEFAULT_TABLES.records, ...options }, 'mysqlRecords');
-  const pool = new MysqlDriver(settings);
+  const pool = new MysqlClientPool(settings);
   const setup = new MysqlSetup(settings, pool, 'records');
-  return new SqlRecords({ name: 'mysql', pool, setup, statements, isConflict, toLockError }, settings);
+  return new SqlRecords(
+    { name: 'mysql', pool, setup, statements: recordStatements, isConflict, toLockError },
+    settings,
+  );
 }
 
-function statements(table: string): RecordStatements {
+function recordStatements(table: string): RecordStatements {
   const live = `${ON_PRIMARY} AND id = @id AND owner = @owner AND expires_at > ${NOW}`;
   // Assignments run from left to right, so `expires_at`, which the others test, comes last. A nonzero insert id means
   // that the row was live.

@@ -1,17 +1,20 @@
 import { LockOptionsError } from '../../../core/errors/index.js';
 import { readNumber, readText, unlessNull } from '../../../sql/read-value.js';
 import { mysqlDdl } from '../../../sql/tables/mysql-ddl.js';
-import type { RunSql } from '../sql-connection.js';
+import type { RunSql } from '../pool/sql-connection.js';
 import { TableSetup, type Location } from '../table-setup.js';
-import type { MysqlDriver } from './mysql-driver.js';
 import type { MysqlSettings } from './mysql-options.js';
+import type { MysqlClientPool } from './mysql-pool.js';
+
+// Parameter markers, and whitespace that `statement()` would collapse.
+const UNSAFE_NAME = /[?@]|\s\s|[^\S ]/;
 
 /** Locates the database of the tables once, because the selected database may differ between connections. */
 export class MysqlSetup extends TableSetup<MysqlSettings> {
   constructor(
     settings: MysqlSettings,
-    private readonly driver: MysqlDriver,
-    feature: 'locks' | 'records' = 'locks',
+    private readonly pool: MysqlClientPool,
+    feature: 'locks' | 'records',
   ) {
     super('mysql', mysqlDdl, settings, feature);
   }
@@ -28,7 +31,7 @@ export class MysqlSetup extends TableSetup<MysqlSettings> {
     await run('DO 0', []);
     const { rows } = await run('SELECT VERSION() AS version, CURRENT_USER() AS account', []);
     requireSupportedVersion(readText(rows[0]?.['version'], 'version'), this.settings.address, this.place);
-    const schema = await findDatabase(run, this.driver.database, this.place);
+    const schema = await findDatabase(run, this.pool.database, this.place);
     return { schema, role: readText(rows[0]?.['account'], 'account') };
   }
 }
@@ -48,9 +51,6 @@ export function requireSupportedVersion(version: string, address: string, place:
       `Upgrade to ${product} ${minMajor}.${minMinor} or later, or use another store.`,
   );
 }
-
-// Parameter markers, and whitespace that `statement()` would collapse.
-const UNSAFE_NAME = /[?@]|\s\s|[^\S ]/;
 
 /**
  * Returns the database that contains the tables.

@@ -1,13 +1,14 @@
 import { createHash } from 'node:crypto';
-import type { Socket } from 'node:net';
+import { once } from 'node:events';
+import { connect } from 'node:net';
 import { PG_PLAIN } from '../../../sql/plain-results.js';
 import { IS_READ_ONLY } from '../../../sql/postgres-fragments.js';
 import { WakeSignal } from '../../../utils/wake-signal.js';
-import { PooledConnection, type Lender } from '../pooled-connection.js';
-import type { SqlResult } from '../sql-connection.js';
-import type { PgClient, PgResult } from './postgres-client.js';
+import { PooledConnection, type Lender } from '../pool/pooled-connection.js';
+import type { SqlResult } from '../pool/sql-connection.js';
+import { backendKeyOf, socketOf } from './pg-internals.js';
+import type { PostgresClient, PostgresReply } from './postgres-driver.js';
 import { isNotPrepared, isReadOnly, isSocketError } from './postgres-errors.js';
-import { requestCancel } from './server-session.js';
 
 /** Whether prepared statements are used. Disabled permanently once a transaction pooler is detected. */
 export interface Preparing {
@@ -16,21 +17,14 @@ export interface Preparing {
 
 /** How long a cancelled statement has to end. Without a reply by then, the pooler has not passed it on, or the connection is dead. */
 const CANCEL_GRACE_MS = 500;
+const CANCEL_REQUEST_CODE = 80_877_102;
+const CANCEL_TIMEOUT_MS = 1_000;
 
 // Statement names are derived from the SQL, so that a name means the same statement on every connection.
 const names = new Map<string, string>();
 
-function nameOf(text: string): string {
-  let name = names.get(text);
-  if (name === undefined) {
-    name = `lock_${createHash('sha256').update(text).digest('hex').slice(0, 32)}`;
-    names.set(text, name);
-  }
-  return name;
-}
-
 /** A connection that is checked out of a pg pool. */
-export class PgConnection extends PooledConnection<PgClient, PgResult> {
+export class PostgresConnection extends PooledConnection<PostgresClient, PostgresReply> {
   protected readonly isReadOnly = isReadOnly;
   protected readonly isSocketError = isSocketError;
   protected readonly readOnlyQuery = `SELECT ${IS_READ_ONLY}::text AS read_only`;
@@ -38,7 +32,7 @@ export class PgConnection extends PooledConnection<PgClient, PgResult> {
   #onLateReply: (() => void) | undefined;
 
   constructor(
-    client: PgClient,
+    client: PostgresClient,
     address: string,
     lender: Lender,
     private readonly preparing: Preparing,
@@ -52,9 +46,13 @@ export class PgConnection extends PooledConnection<PgClient, PgResult> {
     this.client.on('notification', this.#onNotice);
   }
 
-  protected send(text: string, values: readonly unknown[], done: (error: unknown, result?: PgResult) => void): void {
+  protected send(
+    text: string,
+    values: readonly unknown[],
+    done: (error: unknown, result?: PostgresReply) => void,
+  ): void {
     const name = this.preparing.on && values.length > 0 ? nameOf(text) : undefined;
-    const onReply = (error: unknown, result?: PgResult): void => {
+    const onReply = (error: unknown, result?: PostgresReply): void => {
       this.#onLateReply?.();
       if (result !== undefined || name === undefined || this.isEnded || !isNotPrepared(error)) {
         done(error, result);
@@ -65,10 +63,13 @@ export class PgConnection extends PooledConnection<PgClient, PgResult> {
       this.send(text, values, done);
     };
     const promised = this.client.query({ text, values, name, types: PG_PLAIN.types }, onReply);
-    (promised as Partial<PromiseLike<PgResult>> | undefined)?.then?.((result) => onReply(undefined, result), onReply);
+    (promised as Partial<PromiseLike<PostgresReply>> | undefined)?.then?.(
+      (result) => onReply(undefined, result),
+      onReply,
+    );
   }
 
-  protected read({ rows, rowCount }: PgResult): SqlResult {
+  protected read({ rows, rowCount }: PostgresReply): SqlResult {
     return { rows: rows as SqlResult['rows'], changes: rowCount ?? 0 };
   }
 
@@ -93,17 +94,43 @@ export class PgConnection extends PooledConnection<PgClient, PgResult> {
   }
 }
 
-type Stream = Partial<Socket> & { readonly encrypted?: boolean };
-
-/** Returns the socket of a client. A client of pg-native has none. */
-export function socketOf(client: PgClient): Stream | undefined {
-  return (client as { connection?: { stream?: Stream } }).connection?.stream;
+function nameOf(text: string): string {
+  let name = names.get(text);
+  if (name === undefined) {
+    name = `lock_${createHash('sha256').update(text).digest('hex').slice(0, 32)}`;
+    names.set(text, name);
+  }
+  return name;
 }
 
 /** Resets the socket, so that buffered statements cannot reach the server later. */
-function resetSocket(client: PgClient): void {
+function resetSocket(client: PostgresClient): void {
   const stream = socketOf(client);
   if (!stream) return;
   if (stream.encrypted || !stream.resetAndDestroy) stream.destroy?.();
   else stream.resetAndDestroy();
+}
+
+/**
+ * Cancels the statement of a client, and returns whether the request was delivered. Only this request finds the statement behind a pooler.
+ * See https://www.postgresql.org/docs/current/protocol-flow.html#PROTOCOL-FLOW-CANCELING-REQUESTS
+ */
+async function requestCancel(client: PostgresClient): Promise<boolean> {
+  const { host, port } = client;
+  const { processID, secretKey } = backendKeyOf(client);
+  if (host === undefined || port === undefined) return false;
+  if (typeof processID !== 'number' || typeof secretKey !== 'number') return false;
+  const request = Buffer.alloc(16);
+  [16, CANCEL_REQUEST_CODE, processID, secretKey].forEach((field, index) => request.writeInt32BE(field, 4 * index));
+  const socket = host.startsWith('/') ? connect(`${host}/.s.PGSQL.${port}`) : connect(port, host);
+  try {
+    socket.resume().write(request);
+    // The server does not reply, but closes the socket when it has processed the request.
+    await once(socket, 'close', { signal: AbortSignal.timeout(CANCEL_TIMEOUT_MS) });
+    return true;
+  } catch {
+    return false;
+  } finally {
+    socket.destroy();
+  }
 }

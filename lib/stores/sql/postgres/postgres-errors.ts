@@ -1,6 +1,12 @@
 import { isLockError, LockOptionsError, LockStoreError, type LockError } from '../../../core/errors/index.js';
 import { READ_ONLY } from '../../../sql/postgres-fragments.js';
 
+const REASONS: Partial<Record<string, string>> = {
+  '3D000': 'the database does not exist',
+  '42501': 'the role lacks a permission',
+  '42P01': 'a table of the store does not exist',
+};
+
 /** Returns the SQLSTATE of a server error. See https://www.postgresql.org/docs/current/errcodes-appendix.html */
 function sqlState(error: unknown): string | undefined {
   const code = (error as { code?: unknown } | null | undefined)?.code;
@@ -45,12 +51,6 @@ export function isRowError(error: unknown): boolean {
 export function isReadOnly(error: unknown): boolean {
   return sqlState(error) === '25006';
 }
-
-const REASONS: Partial<Record<string, string>> = {
-  '3D000': 'the database does not exist',
-  '42501': 'the role lacks a permission',
-  '42P01': 'a table of the store does not exist',
-};
 
 /** Converts a driver error to a `LockError` that names the cause and says whether a retry can help. */
 export function toLockError(error: unknown, address: string): LockError {

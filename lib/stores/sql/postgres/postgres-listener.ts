@@ -1,18 +1,18 @@
 import { randomBytes } from 'node:crypto';
 import { systemClock, type Timer } from '../../../core/contract/index.js';
+import { backoff } from '../../../utils/backoff.js';
 import { within } from '../../common/deadline.js';
-import type { TablePush } from '../sql-connection.js';
-import type { PgConnection } from './postgres-connection.js';
+import type { TablePush } from '../pool/sql-connection.js';
+import type { PostgresConnection } from './postgres-connection.js';
 import { toLockError } from './postgres-errors.js';
 import type { PostgresSettings } from './postgres-options.js';
-import type { PgSessions } from './postgres-pool.js';
+import type { PostgresClientPool } from './postgres-pool.js';
 
 // A single failure is normal when the server restarts.
 const FAILURES_TO_REPORT = 3;
-const INITIAL_BACKOFF_MS = 100;
-const MAX_BACKOFF_MS = 10_000;
+const BACKOFF = { initial: 100, max: 10_000 };
 // Notifications never arrive behind a transaction pooler, so frequent retries would be wasted.
-const UNDELIVERED_BACKOFF_MS = 60_000;
+const UNDELIVERED_RETRY_MS = 60_000;
 // Keeps the connection between consecutive waits, such as those of a worker loop.
 const LINGER_MS = 2_000;
 
@@ -23,10 +23,10 @@ const LINGER_MS = 2_000;
  *
  * Every poll of a waiter reads {@link live}, which is how the listener knows that it is still needed.
  */
-export class PgListener implements TablePush {
+export class PostgresListener implements TablePush {
   onWarning: ((warning: string) => void) | undefined;
   #notify: ((owner: string) => void) | undefined;
-  #connection: PgConnection | undefined;
+  #connection: PostgresConnection | undefined;
   #live = false;
   #closed = false;
   /** Whether the listener is neither connected nor trying to connect. */
@@ -37,7 +37,7 @@ export class PgListener implements TablePush {
   #reported = false;
 
   constructor(
-    private readonly sessions: PgSessions,
+    private readonly pool: PostgresClientPool,
     private readonly settings: PostgresSettings,
   ) {}
 
@@ -51,7 +51,7 @@ export class PgListener implements TablePush {
     this.#wake();
   }
 
-  async close(): Promise<void> {
+  close(): void {
     this.#closed = true;
     this.#stop();
   }
@@ -71,13 +71,13 @@ export class PgListener implements TablePush {
   async #listen(): Promise<void> {
     const { connectTimeout, commandTimeout, channel } = this.settings;
     try {
-      const connection = await this.sessions.connect(connectTimeout);
+      const connection = await this.pool.connect(connectTimeout);
       if (this.#closed) {
         connection.release();
         return;
       }
       this.#connection = connection;
-      connection.onEnded = () => this.#reconnectAfter(INITIAL_BACKOFF_MS);
+      connection.onEnded = () => this.#reconnectAfter(backoff(0, BACKOFF));
       const probe = randomBytes(16).toString('hex');
       const echoed = new Promise<void>((resolve) => {
         connection.receiveNotifications((payload) => (payload === probe ? resolve() : this.#notify?.(payload)));
@@ -92,7 +92,7 @@ export class PgListener implements TablePush {
       // The connection has failed meanwhile, and a reconnect is already scheduled.
       if (this.#connection !== connection) return;
       if (!arrives) {
-        this.#reconnectAfter(UNDELIVERED_BACKOFF_MS);
+        this.#reconnectAfter(UNDELIVERED_RETRY_MS);
         return;
       }
       this.#failures = 0;
@@ -103,7 +103,7 @@ export class PgListener implements TablePush {
     } catch (error) {
       this.#failures += 1;
       if (this.#failures === FAILURES_TO_REPORT) this.#report(error);
-      this.#reconnectAfter(Math.min(INITIAL_BACKOFF_MS * 2 ** this.#failures, MAX_BACKOFF_MS));
+      this.#reconnectAfter(backoff(this.#failures, BACKOFF));
     }
   }
 
@@ -118,7 +118,7 @@ export class PgListener implements TablePush {
   /** Sends a test notification from another connection. Behind a transaction pooler it does not arrive. */
   async #sendProbe(probe: string): Promise<void> {
     const { connectTimeout, commandTimeout, channel } = this.settings;
-    const other = await this.sessions.connect(connectTimeout);
+    const other = await this.pool.connect(connectTimeout);
     try {
       await other.verifyPrimary(commandTimeout);
       await other.query('SELECT pg_notify($1, $2)', [channel, probe], commandTimeout);
@@ -128,7 +128,7 @@ export class PgListener implements TablePush {
   }
 
   /** Verifies the connection periodically: a dead connection or a demoted primary is otherwise just silent. */
-  #keepAlive(connection: PgConnection): void {
+  #keepAlive(connection: PostgresConnection): void {
     const { keepAlive } = this.settings;
     const neededForMs = this.#neededForMs;
     if (neededForMs <= 0) {
@@ -139,12 +139,12 @@ export class PgListener implements TablePush {
       const still = (next: () => void) => (): void => (this.#connection === connection ? next() : undefined);
       connection.verifyPrimary(keepAlive).then(
         still(() => this.#keepAlive(connection)),
-        still(() => this.#reconnectAfter(INITIAL_BACKOFF_MS)),
+        still(() => this.#reconnectAfter(backoff(0, BACKOFF))),
       );
     });
   }
 
-  #release(connection: PgConnection): void {
+  #release(connection: PostgresConnection): void {
     this.#live = false;
     this.#idle = true;
     this.#connection = undefined;

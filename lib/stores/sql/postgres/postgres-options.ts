@@ -8,9 +8,17 @@ import {
 } from '../../../core/options/index.js';
 import { poolSource, type PoolOwner } from '../../../sql/executor.js';
 import { schemaName, type LockTables } from '../../../sql/table-names.js';
-import { SIDE_POOL_SIZE } from '../pool-template.js';
-import { addressOf, connection, refuseOtherModes, SQL_SERVER_RULES, type SqlServerOptions } from '../sql-options.js';
-import { poolProblem, type PgPool, type PgSource, type PgTemplate } from './postgres-client.js';
+import { SIDE_POOL_SIZE } from '../pool/pool-template.js';
+import {
+  addressOf,
+  connection,
+  idleTimeoutOf,
+  refuseOtherModes,
+  SQL_SERVER_RULES,
+  type SqlServerOptions,
+} from '../sql-options.js';
+import { internalsOf } from './pg-internals.js';
+import { poolProblem, type PostgresPool, type PostgresSource } from './postgres-driver.js';
 
 /** The locking mechanism of the store: see {@link PostgresStoreOptions.mode}. */
 export type PostgresMode = 'table' | 'row' | 'advisory';
@@ -21,7 +29,7 @@ export interface PostgresStoreOptions extends SqlServerOptions {
    * A pg 8 `Pool`, or an object of TypeORM, Drizzle, Knex, MikroORM or Sequelize. The store opens its own pool with the same
    * settings and connect hooks (see `maxConnections`). It takes no connection from your pool, and never closes it.
    */
-  readonly pool?: PgPool | PoolOwner | undefined;
+  readonly pool?: PostgresPool | PoolOwner | undefined;
   /**
    * A URL such as `postgres://user:password@host:5432/database`, or pg's pool options. The store creates a pool from
    * it, and closes that at shutdown.
@@ -51,11 +59,9 @@ export interface PostgresStoreOptions extends SqlServerOptions {
    * the session default, or the one that a connect hook sets; it is read once, at start-up.
    */
   readonly schema?: string | undefined;
-  /** Mode `table`: the NOTIFY channel on which waiting processes are told of releases. Defaults to the table name. */
-  readonly channel?: string | undefined;
   /**
    * Mode `table`: the interval at which a waiter polls in addition to being notified. It limits the delay after a lost
-   * notification. A crashed waiter blocks the queue for up to four intervals (at least 1 s).
+   * notification, so the default is longer than in the stores that only poll. A crashed waiter blocks the queue for up to four intervals (at least 1 s).
    *
    * @default '500ms'
    */
@@ -84,12 +90,6 @@ const SHAPE = {
   example: "{ connection: 'postgres://user:password@host:5432/database' }, or { pool } with a pool of your own",
   either: ['pool', 'connection'],
 } as const;
-const MIN_IDLE_TIMEOUT_MS = 60_000;
-/** Options that apply only to some modes. */
-const ONLY_IN = {
-  channel: { modes: ['table'] },
-  pollInterval: { modes: ['table'] },
-} as const;
 
 const RULES = {
   mode: rules.withDefault('table', rules.oneOf('table', 'row', 'advisory')),
@@ -97,7 +97,7 @@ const RULES = {
   pool: rules.optional(
     poolSource(
       'postgres',
-      rules.must<PgTemplate>('a Pool of pg 8', poolProblem),
+      rules.must<PostgresPool>('a Pool of pg 8', poolProblem),
       'connection with the same address, from which the store creates its own small pool',
     ),
   ),
@@ -108,22 +108,17 @@ const RULES = {
     ),
   ),
   ...SQL_SERVER_RULES,
-  channel: rules.optional(
-    rules.text(
-      'a plain identifier: a letter or underscore, then letters, digits or underscores, 63 characters at most',
-      /^[A-Za-z_][A-Za-z0-9_]{0,62}$/,
-    ),
-  ),
   pollInterval: rules.durationOr(500),
   keepAlive: rules.durationOr(5_000),
   maxConnections: rules.optional(rules.count(1)),
 } satisfies RulesFor<PostgresStoreOptions>;
 
-export interface PostgresSettings extends Omit<Values<typeof RULES>, 'pool' | 'connection' | 'table' | 'channel'> {
-  readonly source: PgSource;
+export interface PostgresSettings extends Omit<Values<typeof RULES>, 'pool' | 'connection' | 'table'> {
+  readonly source: PostgresSource;
   /** Host, port and database, for messages. */
   readonly address: string;
   readonly tables: LockTables;
+  /** The NOTIFY channel on which waiters are told of releases. */
   readonly channel: string;
   /** The idle time after which the server terminates a session that holds locks, in ms. */
   readonly idleTimeout: number;
@@ -135,15 +130,9 @@ export interface PostgresSettings extends Omit<Values<typeof RULES>, 'pool' | 'c
 
 /** @throws LockOptionsError */
 export function readPostgresOptions(given: PostgresStoreOptions, place: string = SHAPE.place): PostgresSettings {
-  const {
-    pool,
-    connection: config = {},
-    table: tables,
-    channel,
-    ...settings
-  } = readOptions({ ...SHAPE, place }, RULES, given);
+  const { pool, connection: config = {}, table: tables, ...settings } = readOptions({ ...SHAPE, place }, RULES, given);
   const { mode, connectTimeout, keepAlive } = settings;
-  refuseOtherModes(given, mode, ONLY_IN, SHAPE.place);
+  refuseOtherModes(given, mode, { pollInterval: ['table'] }, SHAPE.place);
   const size = Number(config['max']) || Infinity;
   if (mode !== 'table' && size < 2) {
     throw optionError(
@@ -160,10 +149,10 @@ export function readPostgresOptions(given: PostgresStoreOptions, place: string =
     ...settings,
     schema: settings.schema ?? schemaName(pool?.schema, 'the schema of pool', place),
     source: { config: own, template: pool?.pool, onConnect: pool?.onConnect },
-    address: addressOf(pool?.pool?.options ?? own, 5432),
+    address: addressOf((pool?.pool && internalsOf(pool.pool)?.options) ?? own, 5432),
     tables,
-    channel: channel ?? tables.lock,
-    idleTimeout: Math.max(MIN_IDLE_TIMEOUT_MS, 6 * keepAlive),
+    channel: tables.lock,
+    idleTimeout: idleTimeoutOf(keepAlive),
     maxConnections,
     poolSize: size === Infinity ? max : size,
     listens: size > 1 && max > 1,

@@ -1,124 +1,89 @@
-import { loadPackage, optionalPackage, type OptionalPackage } from '../../../core/load-package.js';
-import { ClientPool, type PoolSettings } from '../client-pool.js';
-import { driverClass } from '../pool-template.js';
-import type { Lender } from '../pooled-connection.js';
-import type { PgClient, PgConfig, PgPool, PgSource, PgTemplate } from './postgres-client.js';
-import { PgConnection, socketOf, type Preparing } from './postgres-connection.js';
+import { readNumber, readText, unlessNull } from '../../../sql/read-value.js';
+import { ClientPool, type PoolSettings } from '../pool/client-pool.js';
+import type { Lender } from '../pool/pooled-connection.js';
+import type { RunSql, SessionId } from '../pool/sql-connection.js';
+import { backendKeyOf, socketOf } from './pg-internals.js';
+import { PostgresConnection, type Preparing } from './postgres-connection.js';
+import { ownPool, poolLike, type CallbackPool, type PostgresClient, type PostgresSource } from './postgres-driver.js';
 import { isReadOnly } from './postgres-errors.js';
-import { identifySession, terminateSessions } from './server-session.js';
 
-/** The store's pool. */
-interface OwnPool extends PgPool {
-  readonly idleCount: number;
-  on(event: 'connect' | 'error', listener: (client: PgClient) => void): unknown;
-  end(): Promise<void>;
-}
+/** The start of a session in seconds since 1970, which tells it from a later one with the same pid. */
+export const SESSION_START = 'extract(epoch FROM backend_start)::text';
 
 /** Checks connections out of the store's pg pool. */
-export class PgSessions extends ClientPool<OwnPool, PgClient, PgConnection> {
+export class PostgresClientPool extends ClientPool<CallbackPool, PostgresClient, PostgresConnection> {
   protected readonly isReadOnlyError = isReadOnly;
   protected readonly identify = identifySession;
   protected readonly terminate = terminateSessions;
   protected readonly socketOf = socketOf;
   readonly #preparing: Preparing = { on: true };
+  /** The clients that have not finished connecting, and have a socket that can be destroyed. */
+  readonly #connecting = new Set<PostgresClient>();
 
-  constructor(private readonly settings: PoolSettings & { readonly source: PgSource }) {
+  constructor(private readonly settings: PoolSettings & { readonly source: PostgresSource }) {
     super('PostgreSQL', settings);
   }
 
-  protected async create(): Promise<OwnPool> {
-    const { config, template } = this.settings.source;
-    const pool = template ? poolLike(template, config) : await ownPool(config);
-    pool.on('connect', (client) => this.initialize(client, this.settings.source, 'connect'));
+  protected async create(): Promise<CallbackPool> {
+    const { source } = this.settings;
+    const { config, template } = source;
+    const onClient = (client: PostgresClient): void => {
+      if (socketOf(client) === undefined) return;
+      this.#connecting.add(client);
+      client.on('end', () => this.#connecting.delete(client));
+    };
+    const pool = template ? poolLike(template, config, onClient) : await ownPool(config, onClient);
+    pool.on('connect', (client) => {
+      this.#connecting.delete(client);
+      this.initialize(client, source, 'connect');
+    });
     // Without a listener, an error on an idle connection would crash the process.
     pool.on('error', () => undefined);
     return pool;
   }
 
-  protected async end(pool: OwnPool): Promise<void> {
+  protected async end(pool: CallbackPool): Promise<void> {
     const ended = pool.end();
-    abortConnecting(pool);
+    // The pool would wait for these clients as long as the server is unresponsive.
+    for (const client of this.#connecting) socketOf(client)?.destroy?.();
     await ended;
   }
 
-  protected checkOut(pool: OwnPool, done: (error: unknown, client?: PgClient) => void): void {
+  protected checkOut(pool: CallbackPool, done: (error: unknown, client?: PostgresClient) => void): void {
     // Uses the callback API: an error emitted at checkout would crash the process before a promise could settle.
     pool.connect(done);
   }
 
-  protected open(client: PgClient, lender: Lender): PgConnection {
-    return new PgConnection(client, this.address, lender, this.#preparing);
+  protected open(client: PostgresClient, lender: Lender): PostgresConnection {
+    return new PostgresConnection(client, this.address, lender, this.#preparing);
   }
 
-  protected idleCount({ idleCount }: OwnPool): number {
+  protected idleCount({ idleCount }: CallbackPool): number {
     return idleCount;
   }
 }
 
-/** Private fields of pg 8's pool. All are optional, because a later version may remove them. */
-interface PoolInternals {
-  readonly _clients?: readonly (PgClient & { readonly _connected?: boolean })[];
+export async function identifySession(run: RunSql, client: PostgresClient): Promise<SessionId> {
+  const { rows } = await run(
+    `SELECT pid::text, ${SESSION_START} AS start FROM pg_stat_get_activity(pg_backend_pid())`,
+    [],
+  );
+  const id = readNumber(rows[0]?.['pid'], 'pid');
+  // The start is NULL after SET ROLE, and such a role cannot terminate the session either.
+  const epoch = unlessNull(rows[0]?.['start'], 'start', readText);
+  return { id, epoch, isDirect: id === backendKeyOf(client).processID };
 }
 
-/** Aborts pending connection attempts: `pool.end()` would wait for them as long as the server is unresponsive. */
-function abortConnecting(pool: PgPool): void {
-  for (const client of [...((pool as PoolInternals)._clients ?? [])]) {
-    if (client._connected === false) socketOf(client)?.destroy?.();
-  }
-}
-
-interface Pg {
-  readonly Pool: new (config: PgConfig) => OwnPool;
-  readonly Client: new (config: object) => object;
-}
-
-const installed = optionalPackage(
-  'pg',
-  'Pool',
-  async (rethrow) => {
-    try {
-      return await import('pg');
-    } catch (error) {
-      return rethrow(error);
-    }
-  },
-  { version: '8.11', exports: 'escapeIdentifier' },
-);
-
-/** Creates a pg pool, which connects on first use. @throws LockOptionsError when pg cannot be loaded */
-export async function ownPool(config: PgConfig, library: OptionalPackage = installed): Promise<OwnPool> {
-  const advice = 'the store connects with pg. Install pg, or pass a pool of it.';
-  return createPool(await loadPackage<Pg>('postgresStore', library, advice), config, config);
-}
-
-/** Creates a pool with the classes and the settings of the application's pool. */
-function poolLike(template: PgTemplate, { max, connectionTimeoutMillis }: PgConfig): OwnPool {
-  const { options, Client } = template;
-  const config = {
-    ...options,
-    max,
-    min: 0,
-    Client,
-    connectionTimeoutMillis,
-  };
-  return createPool({ Pool: driverClass(template, 'connect') as Pg['Pool'], Client }, config, options);
-}
-
-/**
- * @param clientOptions read for each new connection, because an application may replace the password in its pool's
- *   options
- */
-function createPool(classes: Pg, config: PgConfig, clientOptions: PgConfig): OwnPool {
-  const { connectionTimeoutMillis, Client = classes.Client, ...poolOptions } = config;
-  // The timeout is passed only to the clients, because the pool would start a timer for every checkout.
-  class TimedClient extends (Client as Pg['Client']) {
-    constructor() {
-      // Copies descriptors, because the pool makes the password non-enumerable.
-      const options: object = Object.defineProperties({}, Object.getOwnPropertyDescriptors(clientOptions));
-      super(
-        Object.defineProperty(options, 'connectionTimeoutMillis', { value: connectionTimeoutMillis, enumerable: true }),
-      );
-    }
-  }
-  return new classes.Pool({ ...poolOptions, Client: TimedClient });
+/** Terminates sessions, and returns those that still existed. A session has released its locks when it is gone. */
+export async function terminateSessions<Session extends Pick<SessionId, 'id' | 'epoch'>>(
+  run: RunSql,
+  sessions: readonly Session[],
+): Promise<Session[]> {
+  const { rows } = await run(
+    `SELECT pid::text, pg_terminate_backend(pid)::text FROM pg_stat_activity
+    WHERE (pid, ${SESSION_START}) IN (SELECT * FROM unnest($1::int[], $2::text[]))`,
+    [sessions.map(({ id }) => id), sessions.map(({ epoch }) => epoch)],
+  );
+  const found = rows.map((row) => readNumber(row['pid'], 'pid'));
+  return sessions.filter(({ id }) => found.includes(id));
 }

@@ -4,9 +4,9 @@ import { DEFAULT_TABLES } from '../../../sql/table-names.js';
 import { SqlRecords, type RecordStatements } from '../sql-records.js';
 import { statement } from '../statement.js';
 import { isConflict, toLockError } from './postgres-errors.js';
-import { PgListener } from './postgres-listener.js';
+import { PostgresListener } from './postgres-listener.js';
 import { readPostgresOptions, type PostgresStoreOptions } from './postgres-options.js';
-import { PgSessions } from './postgres-pool.js';
+import { PostgresClientPool } from './postgres-pool.js';
 import { PostgresSetup } from './postgres-setup.js';
 
 /** The options of {@link postgresRecords}. */
@@ -31,16 +31,16 @@ export function postgresRecords(options: PostgresRecordsOptions): RecordStore {
 
 function createRecords(options: PostgresRecordsOptions): RecordStore {
   const settings = readPostgresOptions({ table: DEFAULT_TABLES.records, ...options }, 'postgresRecords');
-  const sessions = new PgSessions(settings);
+  const pool = new PostgresClientPool(settings);
   const dialect = {
     name: 'postgres',
-    pool: sessions,
+    pool,
     setup: new PostgresSetup(settings, 'records'),
     statements: (table: string) => recordStatements(table, settings.channel),
     isConflict,
     toLockError,
   };
-  return new SqlRecords(dialect, settings, settings.listens ? new PgListener(sessions, settings) : undefined);
+  return new SqlRecords(dialect, settings, settings.listens ? new PostgresListener(pool, settings) : undefined);
 }
 
 function recordStatements(table: string, channel: string): RecordStatements {

@@ -1,13 +1,14 @@
 import { LockOptionsError, LockStoreError } from '../../../core/errors/index.js';
 import { READ_ONLY } from '../../../sql/postgres-fragments.js';
-import { readText } from '../../../sql/read-value.js';
+import { readNumber, readText } from '../../../sql/read-value.js';
 import { UNSAFE_SCHEMA_CHARACTERS } from '../../../sql/table-names.js';
 import { postgresDdl } from '../../../sql/tables/postgres-ddl.js';
-import type { RunSql } from '../sql-connection.js';
+import type { RunSql } from '../pool/sql-connection.js';
 import { TableSetup, type Location } from '../table-setup.js';
-import { hasConnectHook } from './postgres-client.js';
+import { hasConnectHook } from './postgres-driver.js';
 import type { PostgresSettings } from './postgres-options.js';
-import { checkVersion } from './postgres-server.js';
+
+const MIN_MAJOR_VERSION = 12;
 
 /**
  * Finds the schema in which the tables exist, or else may be created, by the `search_path`. A value that was SET on the
@@ -15,7 +16,7 @@ import { checkVersion } from './postgres-server.js';
  * another client.
  */
 export class PostgresSetup extends TableSetup<PostgresSettings> {
-  constructor(settings: PostgresSettings, feature: 'locks' | 'records' = 'locks') {
+  constructor(settings: PostgresSettings, feature: 'locks' | 'records') {
     super('postgres', postgresDdl, settings, feature);
   }
 
@@ -25,7 +26,7 @@ export class PostgresSetup extends TableSetup<PostgresSettings> {
    */
   protected async locate(run: RunSql): Promise<Location> {
     const { address } = this.settings;
-    await checkVersion(run, address);
+    await requireSupportedVersion(run, address);
     const { rows } = await run(this.#schemaQuery(), []);
     const { schema, role, read_only: readOnly } = rows[0] ?? {};
     if (readOnly === 'on') throw new LockStoreError(`PostgreSQL at ${address} cannot be used: ${READ_ONLY}`);
@@ -62,4 +63,17 @@ export class PostgresSetup extends TableSetup<PostgresSettings> {
         `plain identifier. Set another schema for the tables: ${place}({ schema }).`,
     );
   }
+}
+
+/** @throws LockOptionsError if the server is older than the statements require */
+async function requireSupportedVersion(run: RunSql, address: string): Promise<void> {
+  const { rows } = await run(
+    "SELECT current_setting('server_version_num') AS number, current_setting('server_version') AS version",
+    [],
+  );
+  if (readNumber(rows[0]?.['number'], 'number') >= MIN_MAJOR_VERSION * 10_000) return;
+  throw new LockOptionsError(
+    `PostgreSQL at ${address} has version ${readText(rows[0]?.['version'], 'version')}, which is not supported. ` +
+      `Upgrade it to PostgreSQL ${MIN_MAJOR_VERSION} or later, or use another store.`,
+  );
 }

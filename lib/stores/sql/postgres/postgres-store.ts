@@ -1,12 +1,13 @@
 import { duplicable, type LockStore } from '../../../core/contract/index.js';
 import { SessionStore } from '../session/session-store.js';
 import { serverTableStore } from '../table/server-table.js';
-import { AdvisoryDialect } from './advisory-dialect.js';
-import { PgListener } from './postgres-listener.js';
+import { PostgresAdvisoryDialect } from './postgres-advisory-dialect.js';
+import { PostgresListener } from './postgres-listener.js';
 import { readPostgresOptions, type PostgresSettings, type PostgresStoreOptions } from './postgres-options.js';
-import { PgSessions } from './postgres-pool.js';
-import { PostgresRowDialect } from './row-dialect.js';
-import { PostgresTableDialect } from './table-dialect.js';
+import { PostgresClientPool } from './postgres-pool.js';
+import { PostgresRowDialect } from './postgres-row-dialect.js';
+import { PostgresSetup } from './postgres-setup.js';
+import { PostgresTableDialect } from './postgres-table-dialect.js';
 
 /**
  * Creates a lock store for PostgreSQL 12 or later, in one of three modes.
@@ -26,16 +27,21 @@ import { PostgresTableDialect } from './table-dialect.js';
  * @throws LockOptionsError when an option is missing, unknown or out of range
  */
 export function postgresStore(options: PostgresStoreOptions): LockStore {
-  return duplicable(() => storeOf(readPostgresOptions(options)));
+  return duplicable(() => createStore(readPostgresOptions(options)));
 }
 
-export function storeOf(settings: PostgresSettings): LockStore {
-  const sessions = new PgSessions(settings);
-  if (settings.mode === 'table') {
-    const push = settings.listens ? new PgListener(sessions, settings) : undefined;
-    const timing = { ...settings, fastPollInterval: 20 };
-    return serverTableStore(new PostgresTableDialect(settings), sessions, timing, push);
+export function createStore(settings: PostgresSettings): LockStore {
+  const pool = new PostgresClientPool(settings);
+  const setup = new PostgresSetup(settings, 'locks');
+  switch (settings.mode) {
+    case 'table': {
+      const push = settings.listens ? new PostgresListener(pool, settings) : undefined;
+      const timing = { ...settings, fastPollInterval: 20 };
+      return serverTableStore(new PostgresTableDialect(setup, settings), pool, timing, push);
+    }
+    case 'row':
+      return new SessionStore(new PostgresRowDialect(setup, settings), pool, settings);
+    case 'advisory':
+      return new SessionStore(new PostgresAdvisoryDialect(setup, settings), pool, settings);
   }
-  const Dialect = settings.mode === 'row' ? PostgresRowDialect : AdvisoryDialect;
-  return new SessionStore(new Dialect(settings), sessions, settings);
 }

@@ -1,13 +1,13 @@
 import type { AcquireRequest, LockStore, StoreInspection } from '../../../core/contract/index.js';
 import type { LockError } from '../../../core/errors/index.js';
-import type { SessionId, SqlPool, SqlResult } from '../sql-connection.js';
+import type { SessionId, SqlPool, SqlResult } from '../pool/sql-connection.js';
 import type { TableSetup } from '../table-setup.js';
 
 /** Runs a statement on one specific session. `timeout` (ms) defaults to the command timeout, and may be `Infinity`. */
 export type SessionQuery = (text: string, params?: readonly unknown[], timeout?: number) => Promise<SqlResult>;
 
 /** The lock that a session acquires or releases. */
-export type SessionClaim = Pick<AcquireRequest, 'key' | 'owner' | 'label' | 'mode'>;
+export type SessionRequest = Pick<AcquireRequest, 'key' | 'owner' | 'label' | 'mode'>;
 
 /**
  * The server- and mode-specific operations for locks that last as long as a session.
@@ -37,17 +37,17 @@ export interface SessionDialect {
   /** Restores the session's original settings before it returns to the pool. */
   restore(query: SessionQuery, settings: unknown): Promise<void>;
   /**
-   * Makes one attempt without waiting. Returns the fencing token, drawn under the lock, or `undefined` if the key is
+   * Makes one attempt without waiting. Returns the fencing token, issued under the lock, or `undefined` if the key is
    * held.
    */
-  tryLock(query: SessionQuery, claim: SessionClaim): Promise<bigint | undefined>;
+  tryLock(query: SessionQuery, request: SessionRequest): Promise<bigint | undefined>;
   /**
    * Waits in the server's queue and returns the fencing token. `undefined` means that nothing is held and the caller
    * must retry.
    */
-  lock(query: SessionQuery, claim: SessionClaim): Promise<bigint | undefined>;
+  lock(query: SessionQuery, request: SessionRequest): Promise<bigint | undefined>;
   /** Releases one key, and returns whether it was held. */
-  unlock(query: SessionQuery, claim: SessionClaim): Promise<boolean>;
+  unlock(query: SessionQuery, request: SessionRequest): Promise<boolean>;
   /** Returns the holder of a key. This and the following methods run on a separate, unconfigured connection. */
   inspect(query: SessionQuery, key: string): Promise<StoreInspection | undefined>;
   /** Returns whether the session is waiting in the server's queue. */

@@ -1,11 +1,17 @@
 import { systemClock, type AcquireRequest, type Timer } from '../../../core/contract/index.js';
 import { isLockError } from '../../../core/errors/index.js';
+import { backoff } from '../../../utils/backoff.js';
 import { KeyMap } from '../../../utils/key-map.js';
 import { within } from '../../common/deadline.js';
 import { requireWanted } from '../sql-runner.js';
 import type { SessionDialect } from './session-dialect.js';
 import type { SessionPool } from './session-pool.js';
 import { SessionHold, type Session, type SessionSettings } from './session.js';
+
+/** The delay between polls while a session has not appeared in the server's queue. */
+const ARRIVAL_BACKOFF = { initial: 2, max: 500 };
+// A session that is missing from the server's queue for this long is considered dead.
+const QUEUE_ARRIVAL_TIMEOUT_MS = 5_000;
 
 /** Tracks the session locks of this process: those that are held, and the operations in flight. */
 export class SessionLocks {
@@ -31,26 +37,26 @@ export class SessionLocks {
   }
 
   /** Makes one attempt without waiting. Returns `undefined` if another owner holds the key. */
-  async tryLock(claim: AcquireRequest): Promise<SessionHold | undefined> {
-    const name = this.dialect.lockName(claim.key);
+  async tryLock(request: AcquireRequest): Promise<SessionHold | undefined> {
+    const name = this.dialect.lockName(request.key);
     // An earlier attempt of the same owner may have timed out and still succeed. A second attempt would then wait for
     // it.
-    const before = (): Promise<unknown> | undefined => this.#attempts.get(name) ?? this.#settledOf(claim.owner);
+    const before = (): Promise<unknown> | undefined => this.#attempts.get(name) ?? this.#settledOf(request.owner);
     for (let other = before(); other; other = before()) await other;
-    const own = this.held(claim.owner);
+    const own = this.held(request.owner);
     if (own) return own;
     const holder = this.#names.get(name);
-    if (holder?.live && Math.min(holder.mode.limit, claim.mode.limit) === 1) return undefined;
-    const trying = this.#try(claim, name);
+    if (holder?.live && Math.min(holder.mode.limit, request.mode.limit) === 1) return undefined;
+    const trying = this.#try(request, name);
     const done = (): unknown => this.#attempts.delete(name);
     this.#attempts.set(name, trying.then(done, done));
     return trying;
   }
 
-  async #try(claim: AcquireRequest, name: string): Promise<SessionHold | undefined> {
+  async #try(request: AcquireRequest, name: string): Promise<SessionHold | undefined> {
     for (let last = false; ; last = true) {
       const session = await this.sessions.forTry(name);
-      const tried = this.#take(session, claim, name, 'tryLock');
+      const tried = this.#take(session, request, name, 'tryLock');
       try {
         return await within(tried, this.settings.commandTimeout, `${this.dialect.name}: the attempt to acquire a lock`);
       } catch (error) {
@@ -129,35 +135,35 @@ export class SessionLocks {
 
   #take(
     session: Session,
-    claim: AcquireRequest,
+    request: AcquireRequest,
     name: string,
     how: 'tryLock' | 'lock',
   ): Promise<SessionHold | undefined> {
     const isQueued = session.load > 0;
     const taken = session.run(async (query) => {
-      if (isQueued) requireWanted(claim);
+      if (isQueued) requireWanted(request);
       // An attempt that has timed out may have won meanwhile. The server would grant the name twice, and one release would leave it held.
       if (session.holds.has(name)) return undefined;
       let fence: bigint | undefined;
       try {
-        if (session.label !== claim.label) {
+        if (session.label !== request.label) {
           // Runs once per session, because all locks of a process have the same label unless two modules share a store.
-          await this.dialect.setLabel?.(query, claim.label);
-          session.label = claim.label;
+          await this.dialect.setLabel?.(query, request.label);
+          session.label = request.label;
         }
-        fence = await this.dialect[how](query, claim);
-        // A demoted primary refuses to draw a token, but still reports its former holders.
+        fence = await this.dialect[how](query, request);
+        // A demoted primary refuses to issue a token, but still reports its former holders.
         if (fence === undefined) await session.verifyPrimary();
       } catch (error) {
         // The key may have been acquired. Closing the session is the surest release, but would also drop its other
         // locks.
         if (session.holds.size === 0 || session.ended || this.sessions.pool.isReadOnly(error)) session.destroy(error);
-        else await this.dialect.unlock(query, claim).catch(() => session.destroy(error));
+        else await this.dialect.unlock(query, request).catch(() => session.destroy(error));
         throw error;
       }
       if (fence === undefined) return undefined;
       if (session.ended) throw session.ended.cause;
-      const { key, owner, label, mode } = claim;
+      const { key, owner, label, mode } = request;
       const hold: SessionHold = new SessionHold(key, owner, label, mode, fence, session, name, () =>
         this.release(hold),
       );
@@ -167,7 +173,7 @@ export class SessionLocks {
       this.#byOwner.set(owner, hold);
       return hold;
     });
-    this.#track(claim.owner, taken, session, () => this.sessions.free(session));
+    this.#track(request.owner, taken, session, () => this.sessions.free(session));
     return taken;
   }
 
@@ -195,11 +201,6 @@ export class SessionLocks {
   }
 }
 
-const INITIAL_POLL_MS = 1;
-// A session that is missing from the server's queue for this long is considered dead.
-const QUEUE_ARRIVAL_TIMEOUT_MS = 5_000;
-const MAX_POLL_WHILE_MISSING_MS = 500;
-
 /**
  * Polls, from another connection, the state of a session that is blocked in the server's queue. Reports the key's
  * holder, and aborts the wait if the session is no longer queued. Returns a function that stops the polling.
@@ -215,7 +216,7 @@ function watchQueue(
   let stopped = false;
   let missingSince: number | undefined;
 
-  const poll = async (delay: number): Promise<void> => {
+  const poll = async (polls: number): Promise<void> => {
     let next = interval;
     try {
       const seen = await sessions.withPrimary(async (query) => {
@@ -227,7 +228,7 @@ function watchQueue(
       if (stopped) return;
       if (seen) request.onStatus({ kind: 'contended', ...seen });
       else {
-        next = Math.min(2 * delay, next, MAX_POLL_WHILE_MISSING_MS);
+        next = Math.min(backoff(polls, ARRIVAL_BACKOFF), interval);
         missingSince ??= performance.now();
         if (performance.now() - missingSince > QUEUE_ARRIVAL_TIMEOUT_MS) {
           session.destroy(new Error('the session is no longer in the lock queue of the server'));
@@ -237,10 +238,10 @@ function watchQueue(
       if (stopped) return;
       request.onStatus({ kind: 'unreachable', cause: dialect.toLockError(cause, sessions.pool.address) });
     }
-    timer = systemClock.after(next, () => void poll(next));
+    timer = systemClock.after(next, () => void poll(polls + 1));
   };
 
-  void poll(INITIAL_POLL_MS);
+  void poll(0);
   return () => {
     stopped = true;
     timer?.cancel();

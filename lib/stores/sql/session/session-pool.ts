@@ -1,5 +1,5 @@
 import { isLockError, LockStoreError } from '../../../core/errors/index.js';
-import { READ_ONLY_RETRIES, type SqlConnection, type SqlPool } from '../sql-connection.js';
+import { READ_ONLY_RETRIES, type SqlConnection, type SqlPool } from '../pool/sql-connection.js';
 import type { SessionDialect, SessionQuery } from './session-dialect.js';
 import { queryOn, Session, type SessionSettings } from './session.js';
 

@@ -5,8 +5,9 @@ import type {
   StoreGuarantees,
   StoreInspection,
 } from '../../../core/contract/index.js';
-import { closedError } from '../../common/store-errors.js';
-import type { SqlPool } from '../sql-connection.js';
+import { unlessAborted } from '../../../utils/cancellation.js';
+import { Lifecycle } from '../../common/lifecycle.js';
+import type { SqlPool } from '../pool/sql-connection.js';
 import { Sweeper } from '../sweeper.js';
 import { SERVER_GUARANTEES, type UseConnection } from '../table-setup.js';
 import type { SessionDialect } from './session-dialect.js';
@@ -32,9 +33,8 @@ export class SessionStore implements LockStore {
   readonly #sessions: SessionPool;
   readonly #locks: SessionLocks;
   readonly #sweeper: Sweeper | undefined;
-  readonly #shutdown = new AbortController();
+  readonly #lifecycle: Lifecycle<void>;
   readonly #useForSetup: UseConnection = (work) => this.#sessions.withPrimary(work);
-  #closing: Promise<void> | undefined;
 
   constructor(
     private readonly dialect: SessionDialect,
@@ -48,6 +48,14 @@ export class SessionStore implements LockStore {
     this.waitCapacity = settings.maxConnections;
     this.#sessions = new SessionPool(dialect, pool, settings, (session) => this.#locks.ended(session));
     this.#locks = new SessionLocks(dialect, this.#sessions, settings);
+    this.#lifecycle = new Lifecycle({
+      name: dialect.name,
+      open: ({ signal }) => unlessAborted(this.#open(), signal),
+      dispose: async (closed) => {
+        await this.#sessions.close(closed);
+        await pool.close();
+      },
+    });
     const sweep = dialect.sweep?.bind(dialect);
     if (sweep) this.#sweeper = new Sweeper(() => this.#sessions.withPrimary(sweep));
   }
@@ -56,17 +64,12 @@ export class SessionStore implements LockStore {
     return `mode ${this.settings.mode}, ${this.pool.address}`;
   }
 
-  async open(): Promise<void> {
-    this.#checkOpen();
-    await this.#reported(async () => {
-      await this.dialect.check(this.pool);
-      await this.dialect.setup.open(this.pool, this.#useForSetup);
-    });
-    this.#sweeper?.maybeSweep();
+  open(): Promise<void> {
+    return this.#lifecycle.open();
   }
 
   async acquire(request: AcquireRequest): Promise<AcquireResult> {
-    this.#checkOpen();
+    this.#lifecycle.signal.throwIfAborted();
     this.#sweeper?.maybeSweep();
     return this.#reported(async () => {
       const hold = this.#locks.held(request.owner) ?? (await this.#locks.tryLock(request));
@@ -81,33 +84,35 @@ export class SessionStore implements LockStore {
     });
   }
 
+  /** Also works while the store is closing, because it waits only for operations that are already in flight. */
   async abandon(_key: string, owner: string): Promise<void> {
     await this.#reported(() => this.#locks.abandon(owner));
   }
 
-  inspect(key: string): Promise<StoreInspection | undefined> {
-    this.#checkOpen();
+  async inspect(key: string): Promise<StoreInspection | undefined> {
+    this.#lifecycle.signal.throwIfAborted();
     return this.#reported(() => this.#sessions.withPrimary((query) => this.dialect.inspect(query, key)));
   }
 
   async forceRelease(key: string): Promise<boolean> {
-    this.#checkOpen();
+    this.#lifecycle.signal.throwIfAborted();
     return this.#reported(() => this.#sessions.withPrimary((query) => this.dialect.forceRelease(query, key)));
   }
 
   close(): Promise<void> {
-    return (this.#closing ??= this.#close());
+    return this.#lifecycle.close();
   }
 
-  async #close(): Promise<void> {
-    const cause = closedError(this.name);
-    this.#shutdown.abort(cause);
-    await this.#sessions.close(cause);
-    await this.pool.close();
+  async #open(): Promise<void> {
+    await this.#reported(async () => {
+      await this.dialect.check(this.pool);
+      await this.dialect.setup.open(this.pool, this.#useForSetup);
+    });
+    this.#sweeper?.maybeSweep();
   }
 
   async #wait(request: AcquireRequest): Promise<SessionHold> {
-    const signal = AbortSignal.any([request.signal, this.#shutdown.signal]);
+    const signal = AbortSignal.any([request.signal, this.#lifecycle.signal]);
     for (;;) {
       signal.throwIfAborted();
       const hold = await this.#locks.lock(request, signal);
@@ -125,9 +130,5 @@ export class SessionStore implements LockStore {
     } catch (error) {
       throw this.dialect.toLockError(error, this.pool.address);
     }
-  }
-
-  #checkOpen(): void {
-    if (this.#closing) throw closedError(this.name);
   }
 }

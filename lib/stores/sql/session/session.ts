@@ -1,7 +1,7 @@
 import { systemClock, type LockMode, type StoreHold, type Timer } from '../../../core/contract/index.js';
 import { KeyMap } from '../../../utils/key-map.js';
-import type { SessionId, SqlConnection, StatementLimits } from '../sql-connection.js';
-import type { SessionClaim, SessionDialect, SessionQuery } from './session-dialect.js';
+import type { SessionId, SqlConnection, StatementLimits } from '../pool/sql-connection.js';
+import type { SessionDialect, SessionQuery, SessionRequest } from './session-dialect.js';
 
 export interface SessionSettings extends StatementLimits {
   /** The value of the `mode` option, such as `row`. */
@@ -13,7 +13,7 @@ export interface SessionSettings extends StatementLimits {
 }
 
 /** A lock that lives as long as its session. */
-export class SessionHold implements StoreHold, SessionClaim {
+export class SessionHold implements StoreHold, SessionRequest {
   onLost?: (cause: unknown) => void;
   /** `true` until the session ends or the key is released. */
   live = true;

@@ -1,36 +1,58 @@
 import { realpathSync, statSync } from 'node:fs';
 import { detailOf, isLockError, LockErrorCode, LockOptionsError, LockStoreError } from '../../../core/errors/index.js';
+import type { LockTables } from '../../../sql/table-names.js';
 import { sqliteDdl, sqliteFault } from '../../../sql/tables/sqlite-ddl.js';
 import { tableError } from '../../../sql/tables/table-errors.js';
-import { closedError } from '../../common/store-errors.js';
-import { loadDriver, type SqliteDatabase } from './sqlite-driver.js';
+import { unlessAborted } from '../../../utils/cancellation.js';
+import { sleep, systemClock } from '../../../utils/clock.js';
+import { Lifecycle } from '../../common/lifecycle.js';
+import { loadDriver, type SqliteDatabase, type SqliteDriver, type SqliteStatement } from './sqlite-driver.js';
 import { isBusy, resultCode, toLockError, whyNotOpened } from './sqlite-errors.js';
-import { SqliteOperations, transactionsOf } from './sqlite-operations.js';
 import type { SqliteSettings } from './sqlite-options.js';
 
+/** Runs its callback in a transaction, and rolls back if the callback throws. */
+export type Transaction = <T>(work: () => T) => T;
+
+/** The class with the operations of a store. It is instantiated for each new connection, within a transaction. */
+type TableClass<Table> = new (database: SqliteDatabase, tables: LockTables, transaction: Transaction) => Table;
+
+interface Connected<Table> {
+  readonly database: SqliteDatabase;
+  /** The identity of the file when it was opened. */
+  readonly file: string | undefined;
+  readonly table: Table;
+}
+
 /**
- * The store's own connection. It is opened on first use, and reopened after a failure or when the file was replaced: a
- * process that kept using a moved or deleted file would not exclude those that open the new one.
+ * The store's own connection. It is reopened after a failure or when the file was replaced: a process that kept using a
+ * moved or deleted file would not exclude those that open the new one.
  */
-export class SqliteConnection {
-  #session: SqliteOperations | undefined;
-  #file: string | undefined;
-  #opening: Promise<void> | undefined;
-  #closed = false;
-  #wasOpen = false;
+export class SqliteConnection<Table> {
+  readonly #lifecycle = new Lifecycle<SqliteDriver>({
+    name: 'sqlite',
+    open: ({ signal }) => unlessAborted(this.#open(), signal),
+    dispose: async () => this.#disconnect(),
+  });
+  #connected: Connected<Table> | undefined;
+  #reconnecting: Promise<void> | undefined;
 
   constructor(
     private readonly settings: SqliteSettings,
-    private readonly feature: 'locks' | 'records' = 'locks',
+    private readonly feature: 'locks' | 'records',
+    private readonly Table: TableClass<Table>,
   ) {}
 
-  async open(): Promise<void> {
-    this.#closed = false;
-    await this.#ready();
+  /** The path of the write-ahead log, which exists only in WAL mode. */
+  get writeAheadLog(): string {
+    return `${realpathSync(this.settings.filename)}-wal`;
+  }
+
+  open(): Promise<void> {
+    return this.#lifecycle.open();
   }
 
   /** Runs one operation, and retries while the database is busy, up to the command timeout. */
-  async run<T>(work: (session: SqliteOperations) => T): Promise<T> {
+  async run<T>(work: (table: Table) => T): Promise<T> {
     try {
       return await this.#run(work);
     } catch (error) {
@@ -40,61 +62,56 @@ export class SqliteConnection {
     }
   }
 
-  async #run<T>(work: (session: SqliteOperations) => T): Promise<T> {
-    const { filename, commandTimeout } = this.settings;
-    try {
-      await this.#ready();
-      const onSession = (): T => {
-        // The connection may have been closed between retries.
-        if (this.#session === undefined)
-          throw new LockStoreError('The SQLite lock store was closed during the operation');
-        return work(this.#session);
-      };
-      return await retryWhileBusy(onSession, commandTimeout, filename);
-    } catch (error) {
-      if (resultCode(error) !== undefined) this.#drop();
-      // For a running application, a problem with the tables is an outage.
-      if (isLockError(error, LockErrorCode.Options) && this.#wasOpen)
-        throw new LockStoreError(error.message, { retryable: false });
-      throw toLockError(error, filename);
-    }
-  }
-
   /**
    * Runs one operation without retrying. Returns `undefined` if the database is busy or closed, or the operation fails.
    */
-  tryNow<T>(work: (session: SqliteOperations) => T): T | undefined {
+  tryNow<T>(work: (table: Table) => T): T | undefined {
     try {
-      return this.#session && work(this.#session);
+      return this.#connected && work(this.#connected.table);
     } catch (error) {
-      if (!isBusy(error)) this.#drop();
+      if (!isBusy(error)) this.#disconnect();
       return undefined;
     }
   }
 
-  close(): void {
-    this.#closed = true;
-    this.#drop();
+  close(): Promise<void> {
+    return this.#lifecycle.close();
   }
 
-  /** The path of the write-ahead log, which exists only in WAL mode. */
-  get writeAheadLog(): string {
-    return `${realpathSync(this.settings.filename)}-wal`;
-  }
-
-  async #ready(): Promise<void> {
-    if (this.#closed) throw closedError('sqlite');
-    if (this.#session !== undefined && this.#file !== identityOf(this.settings.filename)) this.#drop();
-    if (this.#session !== undefined) return;
-    this.#opening ??= this.#connect().finally(() => {
-      this.#opening = undefined;
-    });
-    await this.#opening;
-  }
-
-  async #connect(): Promise<void> {
-    const { filename, commandTimeout } = this.settings;
+  async #open(): Promise<SqliteDriver> {
     const Driver = await loadDriver(this.settings.driver);
+    await this.#connect(Driver);
+    return Driver;
+  }
+
+  async #run<T>(work: (table: Table) => T): Promise<T> {
+    const { filename, commandTimeout } = this.settings;
+    try {
+      await this.#ensureConnected();
+      const onTable = (): T => {
+        // The connection may have been closed between retries.
+        if (this.#connected === undefined)
+          throw new LockStoreError('The SQLite lock store was closed during the operation');
+        return work(this.#connected.table);
+      };
+      return await retryWhileBusy(onTable, commandTimeout, filename);
+    } catch (error) {
+      if (resultCode(error) !== undefined) this.#disconnect();
+      // For a running application, a problem with the tables is an outage.
+      if (isLockError(error, LockErrorCode.Options)) throw new LockStoreError(error.message, { retryable: false });
+      throw toLockError(error, filename);
+    }
+  }
+
+  async #ensureConnected(): Promise<void> {
+    const Driver = this.#lifecycle.get();
+    if (this.#connected && this.#connected.file !== identityOf(this.settings.filename)) this.#disconnect();
+    if (this.#connected) return;
+    await (this.#reconnecting ??= this.#connect(Driver).finally(() => (this.#reconnecting = undefined)));
+  }
+
+  async #connect(Driver: SqliteDriver): Promise<void> {
+    const { filename, commandTimeout } = this.settings;
     const problem = whyNotOpened(filename);
     if (problem !== undefined) throw new LockStoreError(problem, { retryable: false });
     let database: SqliteDatabase | undefined;
@@ -103,11 +120,9 @@ export class SqliteConnection {
       // Each step may find the file locked by another process that is starting at the same time.
       const step = <T>(work: () => T) => retryWhileBusy(work, commandTimeout, filename);
       await step(() => this.#configure(opened));
-      const session = await step(() => this.#prepare(opened));
-      if (this.#closed) throw closedError('sqlite');
-      this.#file = identityOf(filename);
-      this.#session = session;
-      this.#wasOpen = true;
+      const table = await step(() => this.#prepare(opened));
+      this.#lifecycle.signal.throwIfAborted();
+      this.#connected = { database, file: identityOf(filename), table };
     } catch (error) {
       closeQuietly(database);
       throw toLockError(error, filename);
@@ -134,7 +149,7 @@ export class SqliteConnection {
     if (mode === 'wal') database.exec('PRAGMA synchronous = NORMAL');
   }
 
-  #prepare(database: SqliteDatabase): SqliteOperations {
+  #prepare(database: SqliteDatabase): Table {
     const { filename, tables, createTable } = this.settings;
     const set = { dialect: 'sqlite', feature: this.feature, tables } as const;
     const objects = sqliteDdl.objects(set);
@@ -145,7 +160,7 @@ export class SqliteConnection {
         if (createTable) for (const text of sqliteDdl.create(set, objects)) database.exec(text);
         for (const { name, columns } of objects)
           database.prepare(`SELECT ${Object.keys(columns).join()} FROM "${name}"`);
-        return new SqliteOperations(database, tables, transaction);
+        return new this.Table(database, tables, transaction);
       });
     } catch (error) {
       if (resultCode(error) !== 'SQLITE_ERROR') throw error;
@@ -155,10 +170,48 @@ export class SqliteConnection {
     }
   }
 
-  #drop(): void {
-    closeQuietly(this.#session?.database);
-    this.#session = undefined;
+  #disconnect(): void {
+    closeQuietly(this.#connected?.database);
+    this.#connected = undefined;
   }
+}
+
+/** Prepares statements so that they return object rows and plain numbers, whatever the database's defaults. */
+export function prepareAll<Name extends string>(
+  database: SqliteDatabase,
+  texts: Readonly<Record<Name, string>>,
+): Record<Name, SqliteStatement> {
+  const statements = Object.entries<string>(texts).map(([name, text]) => {
+    const statement = database.prepare(text);
+    statement.safeIntegers?.(false);
+    statement.setReadBigInts?.(false);
+    statement.setReturnArrays?.(false);
+    return [name, statement];
+  });
+  return Object.fromEntries(statements) as Record<Name, SqliteStatement>;
+}
+
+/** Prepares the statements that begin and end a transaction. */
+function transactionsOf(database: SqliteDatabase): Transaction {
+  // IMMEDIATE, because upgrading a read transaction to a write transaction can fail.
+  const begin = database.prepare('BEGIN IMMEDIATE');
+  const commit = database.prepare('COMMIT');
+  const rollback = database.prepare('ROLLBACK');
+  return (work) => {
+    begin.run({});
+    try {
+      const result = work();
+      commit.run({});
+      return result;
+    } catch (error) {
+      try {
+        rollback.run({});
+      } catch {
+        // Some errors roll back automatically. The original error is the one to report.
+      }
+      throw error;
+    }
+  };
 }
 
 const faultOf = (error: unknown) => sqliteFault((text) => detailOf(error).includes(text));
@@ -198,9 +251,7 @@ export async function retryWhileBusy<T>(work: () => T, timeout: number, filename
         );
       }
       // This timer keeps the process alive, so that it cannot exit with a release pending.
-      await new Promise((resolve) =>
-        attempts < 2 ? setImmediate(resolve) : setTimeout(resolve, 1 + Math.random() * 4),
-      );
+      await (attempts < 2 ? new Promise(setImmediate) : sleep(systemClock, 1 + Math.random() * 4));
     }
   }
 }

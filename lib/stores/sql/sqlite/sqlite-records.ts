@@ -1,10 +1,10 @@
 import { duplicable, type RecordState, type RecordStore } from '../../../core/contract/index.js';
+import type { LockTables } from '../../../sql/table-names.js';
 import { recordState } from '../../common/record-state.js';
 import { hostClock } from './host-clock.js';
-import { SqliteConnection } from './sqlite-connection.js';
-import type { SqliteStatement } from './sqlite-driver.js';
-import { plain, transactionsOf, type SqliteOperations } from './sqlite-operations.js';
-import { readSqliteOptions, type SqliteSettings, type SqliteStoreOptions } from './sqlite-options.js';
+import { prepareAll, SqliteConnection, type Transaction } from './sqlite-connection.js';
+import type { SqliteDatabase, SqliteStatement } from './sqlite-driver.js';
+import { readSqliteOptions, type SqliteStoreOptions } from './sqlite-options.js';
 
 /** The options of {@link sqliteRecords}. */
 export type SqliteRecordsOptions = Pick<
@@ -18,90 +18,75 @@ interface Row {
   readonly response: string | null;
 }
 
-type Run = (name: keyof ReturnType<typeof sqlOf>, values: object) => { changes: number | bigint };
+type StatementName = keyof ReturnType<typeof recordStatements>;
 
-/** The prepared operations on the record table of one connection. */
-interface Opened {
-  readonly read: (key: string) => Row | undefined;
-  readonly run: Run;
-  readonly transaction: <T>(work: () => T) => T;
+/**
+ * Creates a store for idempotency records in an SQLite file, for the processes of one host.
+ *
+ * @param options the same as for `sqliteStore()`; the records are in the table `<table>_record`
+ * @throws LockOptionsError when an option is missing, unknown or out of range
+ */
+export function sqliteRecords(options: SqliteRecordsOptions): RecordStore {
+  return duplicable(() => createRecords(options));
 }
 
-class SqliteRecords implements RecordStore {
-  readonly name = 'sqlite';
-  readonly #connection: SqliteConnection;
-  readonly #opened = new WeakMap<SqliteOperations, Opened>();
+function createRecords(options: SqliteRecordsOptions): RecordStore {
+  const connection = new SqliteConnection(readSqliteOptions(options, 'sqliteRecords'), 'records', RecordTable);
+  const change = (name: StatementName, values: object) => connection.run((table) => table.change(name, values));
+  return {
+    name: 'sqlite',
+    open: () => connection.open(),
+    acquire: (key, owner, fingerprint, ttl) => connection.run((table) => table.acquire(key, owner, fingerprint, ttl)),
+    complete: (key, owner, response, ttl) =>
+      change('complete', { key, owner, response: JSON.stringify(response), ttl }),
+    release: (key, owner) => change('release', { key, owner }),
+    extend: (key, owner, ttl) => change('extend', { key, owner, ttl }),
+    close: () => connection.close(),
+  };
+}
 
-  constructor(private readonly settings: SqliteSettings) {
-    this.#connection = new SqliteConnection(settings, 'records');
+/** The operations on the record table of one open database. */
+class RecordTable {
+  readonly #now: () => number;
+  readonly #statements: Record<StatementName, SqliteStatement>;
+
+  constructor(
+    database: SqliteDatabase,
+    tables: LockTables,
+    private readonly transaction: Transaction,
+  ) {
+    this.#now = hostClock(database, tables);
+    this.#statements = prepareAll(database, recordStatements(tables.record));
   }
 
-  async open(): Promise<void> {
-    await this.#connection.open();
-    await this.#use(() => undefined);
-  }
-
-  acquire(key: string, owner: string, fingerprint: string, ttl: number): Promise<RecordState> {
-    return this.#use(({ read, run, transaction }) => {
-      const seen = read(key);
-      // Most duplicate requests find a record, and need no write transaction.
-      if (seen && seen.owner !== owner) return stateOf(seen);
-      return transaction((): RecordState => {
-        const row = read(key);
-        if (row && row.owner !== owner) return stateOf(row);
-        run('sweep', {});
-        run('take', { key, owner, fingerprint, ttl });
+  acquire(key: string, owner: string, fingerprint: string, ttl: number): RecordState {
+    // Most duplicate requests find a record, and need no write transaction.
+    return (
+      this.#stateOfOthers(key, owner) ??
+      this.transaction((): RecordState => {
+        const state = this.#stateOfOthers(key, owner);
+        if (state) return state;
+        this.change('sweep', {});
+        this.change('take', { key, owner, fingerprint, ttl });
         return { state: 'acquired' };
-      });
-    });
+      })
+    );
   }
 
-  complete(key: string, owner: string, response: unknown, ttl: number): Promise<boolean> {
-    return this.#change('complete', { key, owner, response: JSON.stringify(response), ttl });
+  /** Runs a statement, and returns whether it has changed a row. */
+  change(name: StatementName, values: object): boolean {
+    return this.#statements[name].run({ ...values, now: this.#now() }).changes > 0;
   }
 
-  release(key: string, owner: string): Promise<boolean> {
-    return this.#change('release', { key, owner });
-  }
-
-  extend(key: string, owner: string, ttl: number): Promise<boolean> {
-    return this.#change('extend', { key, owner, ttl });
-  }
-
-  async close(): Promise<void> {
-    this.#connection.close();
-  }
-
-  #change(...change: Parameters<Run>): Promise<boolean> {
-    return this.#use(({ run }) => Number(run(...change).changes) > 0);
-  }
-
-  #use<T>(work: (opened: Opened) => T): Promise<T> {
-    return this.#connection.run((session) => {
-      const opened = this.#opened.get(session) ?? this.#prepare(session);
-      this.#opened.set(session, opened);
-      return work(opened);
-    });
-  }
-
-  #prepare({ database }: SqliteOperations): Opened {
-    const { tables } = this.settings;
-    const now = hostClock(database, tables);
-    const prepared = Object.entries(sqlOf(tables.record)).map(([name, text]) => [name, plain(database.prepare(text))]);
-    const statements = Object.fromEntries(prepared) as Record<keyof ReturnType<typeof sqlOf>, SqliteStatement>;
-    return {
-      read: (key) => statements.read.get({ key, now: now() }) as Row | undefined,
-      run: (name, values) => statements[name].run({ ...values, now: now() }),
-      transaction: transactionsOf(database),
-    };
+  /** Returns the state of the live record, unless there is none or it is the lease of `owner`. */
+  #stateOfOthers(key: string, owner: string): RecordState | undefined {
+    const row = this.#statements.read.get({ key, now: this.#now() }) as Row | undefined;
+    if (row === undefined || row.owner === owner) return undefined;
+    return recordState(row.owner, row.fingerprint, row.response ?? 'null');
   }
 }
 
-function stateOf({ owner, fingerprint, response }: Row): RecordState {
-  return recordState(owner, fingerprint, response ?? 'null');
-}
-
-function sqlOf(table: string) {
+function recordStatements(table: string) {
   const live = 'key = @key AND owner = @owner AND expires_at > @now';
   return {
     read: `SELECT owner, fingerprint, response FROM "${table}" WHERE key = @key AND expires_at > @now`,
@@ -111,14 +96,4 @@ function sqlOf(table: string) {
     extend: `UPDATE "${table}" SET expires_at = @now + @ttl WHERE ${live}`,
     sweep: `DELETE FROM "${table}" WHERE key IN (SELECT key FROM "${table}" WHERE expires_at <= @now LIMIT 10)`,
   };
-}
-
-/**
- * Creates a store for idempotency records in an SQLite file, for the processes of one host.
- *
- * @param options the same as for `sqliteStore()`; the records are in the table `<table>_record`
- * @throws LockOptionsError when an option is missing, unknown or out of range
- */
-export function sqliteRecords(options: SqliteRecordsOptions): RecordStore {
-  return duplicable(() => new SqliteRecords(readSqliteOptions(options, 'sqliteRecords')));
 }

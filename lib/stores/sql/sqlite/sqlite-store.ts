@@ -2,7 +2,8 @@ import { duplicable, type LockStore, type StoreGuarantees } from '../../../core/
 import type { LockTable } from '../table/lock-table.js';
 import { TableStore } from '../table/table-store.js';
 import { SqliteConnection } from './sqlite-connection.js';
-import { readSqliteOptions, type SqliteStoreOptions } from './sqlite-options.js';
+import { readSqliteOptions, type SqliteSettings, type SqliteStoreOptions } from './sqlite-options.js';
+import { SqliteTable } from './sqlite-table.js';
 import { WalWatcher } from './wal-watcher.js';
 
 const GUARANTEES: StoreGuarantees = {
@@ -22,32 +23,31 @@ const GUARANTEES: StoreGuarantees = {
  * @throws LockOptionsError when an option is missing, unknown or out of range
  */
 export function sqliteStore(options: SqliteStoreOptions): LockStore {
-  return duplicable(() => createStore(options));
+  return duplicable(() => createStore(readSqliteOptions(options)));
 }
 
-function createStore(options: SqliteStoreOptions): LockStore {
-  const settings = readSqliteOptions(options);
-  const connection = new SqliteConnection(settings);
-  const table: LockTable = {
+function createStore(settings: SqliteSettings): LockStore {
+  const connection = new SqliteConnection(settings, 'locks', SqliteTable);
+  const lockTable: LockTable = {
     name: 'sqlite',
     guarantees: GUARANTEES,
     description: settings.filename,
     open: () => connection.open(),
-    claim: (claim, ticketLife) => connection.run((session) => session.claim(claim, ticketLife)),
-    poll: (claim, ticketLife) => connection.run((session) => session.poll(claim, ticketLife)),
-    release: (key, owner) => connection.run((session) => session.release(key, owner)),
-    abandon: (key, owner) => connection.run((session) => session.abandon(key, owner)),
-    renew: (leases) => connection.run((session) => session.renew(leases)),
-    snapshot: (key) => connection.run((session) => session.snapshot(key)),
-    enqueue: (key, tickets, life) => connection.run((session) => session.enqueue(key, tickets, life)),
-    dequeue: (_key, owners) => connection.run((session) => session.dequeue(owners)),
-    replace: (swap) => connection.run((session) => session.replace(swap)),
-    list: (request) => connection.run((session) => session.list(request)),
-    inspect: (key) => connection.run((session) => session.inspect(key)),
-    forceRelease: (key) => connection.run((session) => session.forceRelease(key)),
-    sweep: async () => connection.tryNow((session) => session.sweep()) ?? true,
+    acquire: (acquisition, ticketLife) => connection.run((table) => table.acquire(acquisition, ticketLife)),
+    poll: (acquisition, ticketLife) => connection.run((table) => table.poll(acquisition, ticketLife)),
+    release: (key, owner) => connection.run((table) => table.release(key, owner)),
+    abandon: (key, owner) => connection.run((table) => table.abandon(key, owner)),
+    renew: (leases) => connection.run((table) => table.renew(leases)),
+    snapshot: (key) => connection.run((table) => table.snapshot(key)),
+    enqueue: (key, tickets, life) => connection.run((table) => table.enqueue(key, tickets, life)),
+    dequeue: (_key, owners) => connection.run((table) => table.dequeue(owners)),
+    replace: (swap) => connection.run((table) => table.replace(swap)),
+    list: (request) => connection.run((table) => table.list(request)),
+    inspect: (key) => connection.run((table) => table.inspect(key)),
+    forceRelease: (key) => connection.run((table) => table.forceRelease(key)),
+    sweep: async () => connection.tryNow((table) => table.sweep()) ?? true,
     close: () => connection.close(),
   };
   const ticketLife = Math.max(1_000, 10 * settings.pollInterval);
-  return new TableStore(table, new WalWatcher(connection, settings.pollInterval), ticketLife);
+  return new TableStore(lockTable, new WalWatcher(connection, settings.pollInterval), ticketLife);
 }

@@ -1,14 +1,15 @@
 import { watch, type FSWatcher } from 'node:fs';
 import type { AcquireRequest } from '../../../core/contract/index.js';
+import { MAX_TIMEOUT_MS } from '../../../utils/clock.js';
 import type { WakeSignal } from '../../../utils/wake-signal.js';
 import type { PollPace, TableWaiters } from '../table/table-waiters.js';
 import type { SqliteConnection } from './sqlite-connection.js';
+import type { SqliteTable } from './sqlite-table.js';
 
 /**
  * Ten times the cost of one poll. Spacing polls by this much per waiter limits polling to about 10% of the CPU time.
  */
 const POLL_SPACING_MS = 0.2;
-const KEEP_ALIVE_INTERVAL_MS = 2 ** 30;
 // The file system may report a write just before SQLite makes it visible, so waiters poll a second time.
 const SECOND_POLL_MS = 2;
 
@@ -23,7 +24,7 @@ export class WalWatcher implements TableWaiters {
   #keepAlive: NodeJS.Timeout | undefined;
 
   constructor(
-    private readonly connection: SqliteConnection,
+    private readonly connection: SqliteConnection<SqliteTable>,
     private readonly pollInterval: number,
   ) {}
 
@@ -34,21 +35,21 @@ export class WalWatcher implements TableWaiters {
   add(_: AcquireRequest, wakeSignal: WakeSignal): void {
     this.#wakeSignals.add(wakeSignal);
     // Keeps the process alive during the wait. Unlike a socket, a database file does not.
-    this.#keepAlive ??= setInterval(() => undefined, KEEP_ALIVE_INTERVAL_MS);
+    this.#keepAlive ??= setInterval(() => undefined, MAX_TIMEOUT_MS);
     if (this.#watcher === undefined) this.#start();
   }
 
   delete({ key, owner }: AcquireRequest, wakeSignal: WakeSignal, failed: boolean): void {
     this.#wakeSignals.delete(wakeSignal);
     // Best effort, so that the next waiter need not wait for this ticket to expire. The engine also calls abandon().
-    if (failed) this.connection.tryNow((session) => session.abandon(key, owner));
+    if (failed) this.connection.tryNow((table) => table.abandon(key, owner));
     if (this.#wakeSignals.size > 0) return;
     this.#stop();
     clearInterval(this.#keepAlive);
     this.#keepAlive = undefined;
   }
 
-  async close(reason: unknown): Promise<void> {
+  close(reason: unknown): void {
     for (const wakeSignal of this.#wakeSignals) wakeSignal.fail(reason);
     this.#stop();
   }

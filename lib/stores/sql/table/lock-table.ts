@@ -1,9 +1,9 @@
 import type { HolderInfo, ListedKey, ListRequest, LockStore } from '../../../core/contract/index.js';
 import type { Lease } from '../../common/lease-hold.js';
-import type { Caller, Priority } from '../sql-connection.js';
+import type { Caller, Priority } from '../pool/sql-connection.js';
 
 /** The values that an acquisition writes. It is not sent once its signal has aborted. */
-export interface Claim extends Lease, Caller {
+export interface Acquisition extends Lease, Caller {
   readonly label: string;
 }
 
@@ -25,15 +25,10 @@ export interface Refused {
   readonly newTicket?: boolean;
 }
 
-export type ClaimResult = Grant | Refused;
+export type AttemptResult = Grant | Refused;
 
 /** The outcomes of a renewal by owner. An owner that is absent has lost its lease. */
 export type Renewals = ReadonlyMap<string, 'renewed' | 'unknown'>;
-
-/** Returns the outcomes of a renewal in which no lease was left undecided. */
-export function renewalsOf(renewed: Iterable<string>): Renewals {
-  return new Map(Array.from(renewed, (owner) => [owner, 'renewed']));
-}
 
 /** The state of a key, as one owner sees it. Times are in ms, on the table's clock. */
 export interface KeyState {
@@ -48,7 +43,7 @@ export interface KeyState {
   readonly ticket: number | undefined;
 }
 
-/** A place in the queue of a key. */
+/** A position in the queue of a key. */
 export interface Ticket {
   readonly owner: string;
   /** The number of holders that its owner allows, itself included. */
@@ -65,24 +60,24 @@ export interface KeySnapshot extends Pick<KeyState, 'now' | 'owner' | 'label' | 
 export interface Swap {
   /** The owner of the live row, or `undefined` if the key must be free. */
   readonly before: string | undefined;
-  readonly next: Claim;
-  /** The number of fencing tokens to draw. Must be 1 for a free key. */
+  readonly next: Acquisition;
+  /** The number of fencing tokens to issue. Must be 1 for a free key. */
   readonly tokens: number;
 }
 
 /** The operations on a lock table. Each commits on its own, and all times are on the table's clock. */
 export interface LockTable extends Pick<
   LockStore,
-  'name' | 'guarantees' | 'description' | 'open' | 'abandon' | 'inspect' | 'forceRelease'
+  'name' | 'guarantees' | 'description' | 'open' | 'abandon' | 'inspect' | 'forceRelease' | 'close'
 > {
   /**
    * Makes the first attempt of an owner. An owner that already holds the key is granted it again.
    *
    * @param ticketLife the lifetime of a ticket in ms, if the owner will wait; the table may then enqueue it at once
    */
-  claim(claim: Claim, ticketLife: number | undefined): Promise<ClaimResult>;
+  acquire(acquisition: Acquisition, ticketLife: number | undefined): Promise<AttemptResult>;
   /** Makes a further attempt for a waiting owner. If it is refused, the owner has a ticket afterwards. */
-  poll(claim: Claim, ticketLife: number): Promise<ClaimResult>;
+  poll(acquisition: Acquisition, ticketLife: number): Promise<AttemptResult>;
   /** Releases a key, and returns whether the owner still held it. */
   release(key: string, owner: string): Promise<boolean>;
   /** Reads the row and the queue of a key. May reject instead if `isWanted` returns `false` when its turn has come. */
@@ -105,6 +100,4 @@ export interface LockTable extends Pick<
   list(request: ListRequest): Promise<ListedKey[]>;
   /** Deletes expired rows and tickets, and returns whether more may remain. */
   sweep(): Promise<boolean>;
-  /** Rejects all later calls. */
-  close(): void;
 }

@@ -1,7 +1,9 @@
 import type { ListedKey, ListRequest, StoreGuarantees, StoreInspection } from '../../../core/contract/index.js';
 import { keyHash, readableKey } from '../../../sql/key-hash.js';
 import { notUnderstood, readBigint, readNumber, readText, unlessNull } from '../../../sql/read-value.js';
+import { unlessAborted } from '../../../utils/cancellation.js';
 import type { Lease } from '../../common/lease-hold.js';
+import { Lifecycle } from '../../common/lifecycle.js';
 import { trackingUnsent } from '../../common/store-errors.js';
 import {
   droppedError,
@@ -12,15 +14,14 @@ import {
   type StatementLimits,
   type TablePush,
   type Turn,
-} from '../sql-connection.js';
+} from '../pool/sql-connection.js';
 import { SqlRunner } from '../sql-runner.js';
 import { parameters, type Statement } from '../statement.js';
 import { SERVER_GUARANTEES } from '../table-setup.js';
-import { Batcher } from './batcher.js';
-import { BlockedKeys } from './blocked-keys.js';
+import { Batcher, BlockedKeys } from './batcher.js';
 import type {
-  Claim,
-  ClaimResult,
+  Acquisition,
+  AttemptResult,
   Grant,
   KeySnapshot,
   KeyState,
@@ -31,17 +32,17 @@ import type {
   Ticket,
 } from './lock-table.js';
 import { holderOf, inspectShared, isSharedRow } from './shared-locks.js';
-import type { HashedClaim, HashedOwner, TableDialect } from './table-dialect.js';
+import type { HashedAcquisition, HashedOwner, TableDialect } from './table-dialect.js';
 import { TableStore } from './table-store.js';
 import { ServerWaiters, type ServerPace } from './table-waiters.js';
 
 type Values = Readonly<Record<string, unknown>>;
 type Release = Pick<Lease, 'key' | 'owner'>;
 
-/** The first claim of an acquisition. */
-interface FirstClaim {
+/** The first attempt of an acquisition. */
+interface FirstAttempt {
   readonly key: string;
-  readonly claim: Claim;
+  readonly acquisition: Acquisition;
   readonly onSend: () => void;
 }
 
@@ -55,8 +56,8 @@ const TURNS = {
 } as const satisfies Record<Priority, Turn>;
 
 const SWEEP_LIMIT = 500;
-// How long the fast claim is skipped after it has failed: about the lifetime of a queue's last tickets.
-const FAST_CLAIM_BACKOFF_MS = 2_000;
+// How long `acquireUnlessQueues` is skipped after it has failed: about the lifetime of a queue's last tickets.
+const FAST_PATH_PAUSE_MS = 2_000;
 
 const NO_TICKET: Refused = { granted: false, ahead: 0, queued: false };
 
@@ -65,60 +66,74 @@ export class ServerTable implements LockTable {
   readonly name: string;
   readonly guarantees: StoreGuarantees;
   readonly description: string;
+  readonly #lifecycle: Lifecycle<void>;
   readonly #runner: SqlRunner;
   readonly #blocked = new BlockedKeys();
-  readonly #claims: Batcher<FirstClaim, Grant | false>;
+  readonly #acquisitions: Batcher<FirstAttempt, Grant | false>;
   readonly #releases: Batcher<Release, boolean>;
-  /** The time until which `claimUnlessQueues` is skipped, because it would probably fail. */
+  /** The time until which `acquireUnlessQueues` is skipped, because it would probably fail. */
   #queuesUntil = -Infinity;
 
   constructor(
     private readonly dialect: TableDialect,
     private readonly pool: SqlPool,
     settings: StatementLimits,
+    push: TablePush | undefined,
   ) {
     this.name = dialect.name;
     this.guarantees = { ...SERVER_GUARANTEES, fifo: true, expiry: 'lease', wakeUp: dialect.wakeUp };
     this.description = `mode table, ${pool.address}`;
-    this.#runner = new SqlRunner(dialect, pool, settings);
-    this.#claims = this.#claimBatcher();
+    this.#lifecycle = new Lifecycle({
+      name: dialect.name,
+      open: ({ signal }) => unlessAborted(this.#open(), signal),
+      dispose: async () => {
+        push?.close();
+        await pool.close();
+      },
+    });
+    this.#runner = new SqlRunner(dialect, pool, settings, this.#lifecycle.signal);
+    this.#acquisitions = this.#acquireBatcher();
     this.#releases = this.#releaseBatcher();
   }
 
-  async open(): Promise<void> {
-    await this.#runner.open();
-    this.dialect.onOpen?.();
-    // The result is not needed: the statement fails on a read-only server.
-    await this.#runner.run(TURNS.call, this.dialect.statements.readState, { id: keyHash(''), owner: '' });
+  open(): Promise<void> {
+    return this.#lifecycle.open();
   }
 
-  close(): void {
-    this.#runner.close();
+  close(): Promise<void> {
+    return this.#lifecycle.close();
   }
 
-  async claim(claim: Claim, ticketLife: number | undefined): Promise<ClaimResult> {
-    const grant = await trackingUnsent((onSend) => this.#claims.run({ key: claim.key, claim, onSend }));
+  async acquire(acquisition: Acquisition, ticketLife: number | undefined): Promise<AttemptResult> {
+    const grant = await trackingUnsent((onSend) =>
+      this.#acquisitions.run({ key: acquisition.key, acquisition, onSend }),
+    );
     if (grant) return grant;
-    return ticketLife === undefined ? refused(await this.#readState(claim)) : NO_TICKET;
+    return ticketLife === undefined ? refused(await this.#readState(acquisition)) : NO_TICKET;
   }
 
-  async poll(claim: Claim, ticketLife: number): Promise<ClaimResult> {
-    const { key, owner } = claim;
-    let seen = await this.#readState(claim);
+  async poll(acquisition: Acquisition, ticketLife: number): Promise<AttemptResult> {
+    const { key, owner } = acquisition;
+    let seen = await this.#readState(acquisition);
     const newTicket = seen.ticket === undefined;
     if (seen.ticket === undefined || seen.ticket < ticketLife / 2) {
-      await this.enqueue(key, [{ owner, limit: 1 }], ticketLife, 'call', claim);
+      await this.enqueue(key, [{ owner, limit: 1 }], ticketLife, 'call', acquisition);
       // A release that found no live ticket has notified nobody.
-      if ((seen.ticket ?? 0) <= 0) seen = await this.#readState(claim);
+      if ((seen.ticket ?? 0) <= 0) seen = await this.#readState(acquisition);
     }
-    const mayClaim = seen.owner === owner || (seen.owner === undefined && seen.ahead === 0);
+    const mayAcquire = seen.owner === owner || (seen.owner === undefined && seen.ahead === 0);
     const refusal = { ...refused(seen), newTicket };
-    if (!mayClaim) return refusal;
-    const { claimInTurn, claimDequeues } = this.dialect.statements;
-    const grant = await this.#writeRow(key, 'call', (run) => this.#claim(run, claimInTurn, claim), claim);
+    if (!mayAcquire) return refusal;
+    const { acquireInTurn, acquireDequeues } = this.dialect.statements;
+    const grant = await this.#writeRow(
+      key,
+      'call',
+      (run) => this.#acquire(run, acquireInTurn, acquisition),
+      acquisition,
+    );
     if (!grant) return refusal;
     // The lease is running, so this must not wait behind a backlog.
-    if (!claimDequeues) await this.dequeue(key, [owner], 'release');
+    if (!acquireDequeues) await this.dequeue(key, [owner], 'release');
     return grant;
   }
 
@@ -145,12 +160,12 @@ export class ServerTable implements LockTable {
     { before, next: { key, owner: next, label, ttl }, tokens }: Swap,
     priority: Priority,
   ): Promise<bigint | undefined> {
-    const { claimPastQueue, replace } = this.dialect.statements;
+    const { acquirePastQueue, replace } = this.dialect.statements;
     const values = { id: keyHash(key), key: readableKey(key), label, ttl, tokens };
     const [statement, owners] =
-      before === undefined ? [claimPastQueue, { owner: next }] : [replace, { owner: before, next }];
+      before === undefined ? [acquirePastQueue, { owner: next }] : [replace, { owner: before, next }];
     const params = parameters(statement, { ...values, ...owners });
-    return this.dialect.readClaim(await this.#writeRow(key, priority, (run) => run(statement.text, params)));
+    return this.dialect.readFence(await this.#writeRow(key, priority, (run) => run(statement.text, params)));
   }
 
   async snapshot(key: string, priority: Priority, isWanted: () => boolean): Promise<KeySnapshot> {
@@ -228,6 +243,13 @@ export class ServerTable implements LockTable {
     return more;
   }
 
+  async #open(): Promise<void> {
+    await this.#runner.setUp();
+    this.dialect.onOpen?.();
+    // The result is not needed: the statement fails on a read-only server.
+    await this.#runner.run(TURNS.call, this.dialect.statements.readState, { id: keyHash(''), owner: '' });
+  }
+
   /** Runs a statement that may wait for the row of a key. */
   #writeRow<T>(key: string, priority: Priority, write: (run: RunSql) => Promise<T>, caller?: Caller): Promise<T> {
     return this.#runner.use(this.#turnFor(key, priority, caller), (run) => this.#blocked.track(key, write(run)));
@@ -237,11 +259,11 @@ export class ServerTable implements LockTable {
     return { ...TURNS[this.#blocked.has(key) ? 'blocked' : priority], caller };
   }
 
-  async #readState(claim: Claim): Promise<KeyState> {
+  async #readState(acquisition: Acquisition): Promise<KeyState> {
     const { rows } = await this.#runner.run(
-      { ...TURNS.call, caller: claim },
+      { ...TURNS.call, caller: acquisition },
       this.dialect.statements.readState,
-      hashedOwner(claim),
+      hashedOwner(acquisition),
     );
     const row = rows[0];
     return {
@@ -251,37 +273,40 @@ export class ServerTable implements LockTable {
     };
   }
 
-  async #claimAsNewcomer(run: RunSql, claim: Claim): Promise<Grant | false> {
-    const { claimUnlessQueues, claim: asNewcomer } = this.dialect.statements;
-    if (claimUnlessQueues && performance.now() >= this.#queuesUntil) {
-      const grant = await this.#claim(run, claimUnlessQueues, claim);
+  async #acquireAsNewcomer(run: RunSql, acquisition: Acquisition): Promise<Grant | false> {
+    const { acquireUnlessQueues, acquire: asNewcomer } = this.dialect.statements;
+    if (acquireUnlessQueues && performance.now() >= this.#queuesUntil) {
+      const grant = await this.#acquire(run, acquireUnlessQueues, acquisition);
       if (grant) return grant;
       // Either the key is held, or some key has waiters.
-      this.#queuesUntil = performance.now() + FAST_CLAIM_BACKOFF_MS;
+      this.#queuesUntil = performance.now() + FAST_PATH_PAUSE_MS;
     }
-    return this.#claim(run, asNewcomer, claim);
+    return this.#acquire(run, asNewcomer, acquisition);
   }
 
-  async #claim(run: RunSql, statement: Statement, claim: Claim): Promise<Grant | false> {
+  async #acquire(run: RunSql, statement: Statement, acquisition: Acquisition): Promise<Grant | false> {
     const start = performance.now();
-    const fence = this.dialect.readClaim(await run(statement.text, parameters(statement, { ...hashedClaim(claim) })));
+    const fence = this.dialect.readFence(
+      await run(statement.text, parameters(statement, { ...hashedAcquisition(acquisition) })),
+    );
     return fence !== undefined && { granted: true, start, fence };
   }
 
-  #claimBatcher(): Batcher<FirstClaim, Grant | false> {
+  #acquireBatcher(): Batcher<FirstAttempt, Grant | false> {
     const { batches } = this.dialect;
-    const send = (first: FirstClaim): Claim => {
+    const send = (first: FirstAttempt): Acquisition => {
       first.onSend();
-      return first.claim;
+      return first.acquisition;
     };
     return new Batcher(this.#blocked, {
-      use: (work, alone) => this.#runner.use(alone ? this.#turnFor(alone.key, 'call', alone.claim) : TURNS.call, work),
-      callerOf: ({ claim }) => claim,
-      one: (run, first) => this.#claimAsNewcomer(run, send(first)),
+      use: (work, alone) =>
+        this.#runner.use(alone ? this.#turnFor(alone.key, 'call', alone.acquisition) : TURNS.call, work),
+      callerOf: ({ acquisition }) => acquisition,
+      one: (run, first) => this.#acquireAsNewcomer(run, send(first)),
       many: batches && {
         send: async (run, firsts) => {
           const start = performance.now();
-          const fences = await batches.claim(run, firsts.map(send).map(hashedClaim));
+          const fences = await batches.acquire(run, firsts.map(send).map(hashedAcquisition));
           return fences.map((fence): Grant | false => fence !== undefined && { granted: true, start, fence });
         },
         isKeyError: (error) => batches.isKeyError(error),
@@ -305,7 +330,7 @@ export class ServerTable implements LockTable {
   }
 }
 
-function hashedClaim({ key, owner, label, ttl }: Claim): HashedClaim {
+function hashedAcquisition({ key, owner, label, ttl }: Acquisition): HashedAcquisition {
   return { id: keyHash(key), key: readableKey(key), owner, label: readableKey(label), ttl };
 }
 
@@ -353,5 +378,5 @@ export function serverTableStore(
 ): TableStore {
   const { pollInterval, fastPollInterval } = settings;
   const ticketLife = Math.max(1_000, 4 * pollInterval, 10 * fastPollInterval);
-  return new TableStore(new ServerTable(dialect, pool, settings), new ServerWaiters(pool, settings, push), ticketLife);
+  return new TableStore(new ServerTable(dialect, pool, settings, push), new ServerWaiters(settings, push), ticketLife);
 }

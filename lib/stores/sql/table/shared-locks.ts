@@ -5,8 +5,8 @@ import type { WakeSignal } from '../../../utils/wake-signal.js';
 import { hasRoom, holdersIn } from '../../common/holder-limit.js';
 import type { Lease } from '../../common/lease-hold.js';
 import { asUnsent } from '../../common/store-errors.js';
-import { droppedError, type Priority } from '../sql-connection.js';
-import type { ClaimResult, KeySnapshot, KeyState, LockTable, Renewals, Ticket } from './lock-table.js';
+import { droppedError, type Priority } from '../pool/sql-connection.js';
+import type { AttemptResult, KeySnapshot, KeyState, LockTable, Renewals, Ticket } from './lock-table.js';
 
 /** One holder of a shared lock or permit. Times are in ms, on the table's clock. */
 interface Holder {
@@ -26,7 +26,7 @@ interface Pending<T> {
   readonly reject: (error: unknown) => void;
 }
 
-interface Join extends Pending<ClaimResult>, Ticket {
+interface Join extends Pending<AttemptResult>, Ticket {
   readonly kind: 'join';
   readonly request: AcquireRequest;
   /** The lifetime of its ticket in ms, or `undefined` if the caller does not wait. */
@@ -100,7 +100,7 @@ export class SharedLocks {
    *
    * @param isFirst whether it is the first attempt of its acquisition
    */
-  claim(request: AcquireRequest, ticketLife: number | undefined, isFirst: boolean): Promise<ClaimResult> {
+  acquire(request: AcquireRequest, ticketLife: number | undefined, isFirst: boolean): Promise<AttemptResult> {
     const { key, owner, mode } = request;
     return new Promise((resolve, fail) => {
       const reject = (error: unknown): void => fail(join.hasWritten ? error : asUnsent(error));
@@ -205,7 +205,7 @@ export class SharedLocks {
     for (const owner of admissible) if (!joining.has(owner)) this.#waiters.get(owner)?.notify();
     const admitted = joins.filter(({ owner }) => admissible.has(owner));
     const refused = joins.filter(({ owner }) => !admissible.has(owner));
-    // The statement that takes a free key draws only one token. The others join in the next batch.
+    // The statement that takes a free key issues only one token. The others join in the next batch.
     const deferred = snapshot.owner === undefined ? admitted.splice(1) : [];
     for (const { owner, limit, request } of admitted) {
       const since = holders.get(owner)?.since ?? now;

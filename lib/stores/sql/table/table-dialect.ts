@@ -1,5 +1,5 @@
 import type { LockError } from '../../../core/errors/index.js';
-import type { RunSql, SqlResult } from '../sql-connection.js';
+import type { RunSql, SqlResult } from '../pool/sql-connection.js';
 import type { BoundStatement, Statement } from '../statement.js';
 import type { TableSetup } from '../table-setup.js';
 import type { Renewals, Ticket } from './lock-table.js';
@@ -15,20 +15,20 @@ export interface TableStatements {
   /**
    * `@id @key @owner @label @ttl`. Inserts the row or takes over an expired one, unless another owner has a live ticket
    * for the key. The owner's own live row is granted again regardless of tickets. Returns a fencing token greater than
-   * all earlier ones; see {@link TableDialect.readClaim}.
+   * all earlier ones; see {@link TableDialect.readFence}.
    */
-  readonly claim: Statement;
-  /** Like {@link claim}, but ignores the queue. */
-  readonly claimPastQueue: Statement;
+  readonly acquire: Statement;
+  /** Like {@link acquire}, but ignores the queue. */
+  readonly acquirePastQueue: Statement;
   /**
    * `@id @owner @next @label @ttl @tokens`. Transfers the live row of `@owner` to `@next`. Advances the fencing token
-   * by at least `@tokens`, and returns it like {@link claim}. Notifies the first waiter if the server supports that.
+   * by at least `@tokens`, and returns it like {@link acquire}. Notifies the first waiter if the server supports that.
    */
   readonly replace: Statement;
-  /** A cheaper {@link claim} that succeeds only while no key has waiters. */
-  readonly claimUnlessQueues?: Statement;
-  /** Like {@link claim}, for an owner with a ticket: only live tickets ahead of its own block it. */
-  readonly claimInTurn: Statement;
+  /** A cheaper {@link acquire} that succeeds only while no key has waiters. */
+  readonly acquireUnlessQueues?: Statement;
+  /** Like {@link acquire}, for an owner with a ticket: only live tickets ahead of its own block it. */
+  readonly acquireInTurn: Statement;
   /**
    * `@id @owner`. Returns one row: `now`; `owner`, `label` and `remaining` of the live holder (NULL if the key is
    * free); `ahead`, the number of live tickets before the owner's (all, if it has none); and `ticket`, the remaining
@@ -44,8 +44,8 @@ export interface TableStatements {
   enqueue(id: Buffer, tickets: readonly Ticket[], life: number): readonly BoundStatement[];
   /** Removes tickets, and wakes the next in the queue where it can. */
   dequeue(id: Buffer, owners: readonly string[]): BoundStatement;
-  /** Whether {@link claimInTurn} removes the ticket of a claim that wins. */
-  readonly claimDequeues: boolean;
+  /** Whether {@link acquireInTurn} removes the ticket of an acquisition that wins. */
+  readonly acquireDequeues: boolean;
   /**
    * `@id @owner`. Removes the owner's row, and wakes the first in the queue where it can. See
    * {@link TableDialect.wasLive}.
@@ -73,23 +73,23 @@ export interface HashedLease {
 /** Identifies the row of an owner. */
 export type HashedOwner = Pick<HashedLease, 'id' | 'owner'>;
 
-export interface HashedClaim extends HashedLease {
+export interface HashedAcquisition extends HashedLease {
   /** The key for display. It and the label have passed through `readableKey`. */
   readonly key: string;
   readonly label: string;
 }
 
 /**
- * Claims and releases of many distinct keys in one statement. Results are in the order of the input.
+ * Acquisitions and releases of many distinct keys in one statement. Results are in the order of the input.
  *
  * These statements must not deadlock with any other of the table, and must not wait for a row for more than a moment.
  */
 export interface TableBatches {
   /**
-   * Does {@link TableStatements.claim} for each key. Returns the fencing token, or `undefined` for a claim that was
+   * Does {@link TableStatements.acquire} for each key. Returns the fencing token, or `undefined` for an acquisition that was
    * refused.
    */
-  claim(run: RunSql, claims: readonly HashedClaim[]): Promise<(bigint | undefined)[]>;
+  acquire(run: RunSql, acquisitions: readonly HashedAcquisition[]): Promise<(bigint | undefined)[]>;
   /**
    * Does {@link TableStatements.release} for each key. Returns whether the row was live, or `undefined` if it is locked
    * and was skipped.
@@ -111,15 +111,15 @@ export interface TableDialect {
   readonly batches?: TableBatches;
   /** Called by `open()` after the tables have been verified. */
   onOpen?(): void;
-  /** Returns the fencing token of a granted claim, or `undefined` for a refused one. */
-  readClaim(result: SqlResult): bigint | undefined;
+  /** Returns the fencing token of a granted acquisition, or `undefined` for a refused one. */
+  readFence(result: SqlResult): bigint | undefined;
   /** Whether `release` or `forceRelease` found the row, and the row was live. */
   wasLive(result: SqlResult): boolean;
   /** Removes the owner's ticket and row, without waiting for the row of another owner. */
   abandon(run: RunSql, owner: HashedOwner): Promise<void>;
   /** Extends the leases that are still live and still belong to their owners. Skips locked rows, as `unknown`. */
   renew(run: RunSql, leases: readonly HashedLease[]): Promise<Renewals>;
-  /** Waits for the row of a lease, and returns whether it was extended. Needed where a refused claim also locks the row. */
+  /** Waits for the row of a lease, and returns whether it was extended. Needed where a refused acquisition also locks the row. */
   renewWaiting?(run: RunSql, lease: HashedLease): Promise<boolean>;
   /** Whether the statement was rolled back by a deadlock or a serialization failure, and can be retried. */
   isConflict(error: unknown): boolean;

@@ -18,14 +18,14 @@ import { extend, isShared, LeaseHold, leasesOf, SharedHold, type Releaser } from
 import { closedError } from '../../common/store-errors.js';
 import { waitLoop, type Attempt, type Refusal } from '../../common/wait-loop.js';
 import { Sweeper } from '../sweeper.js';
-import type { ClaimResult, LockTable, Refused } from './lock-table.js';
+import type { AttemptResult, LockTable, Refused } from './lock-table.js';
 import { SharedLocks } from './shared-locks.js';
 import { pollDelay, type TableWaiters } from './table-waiters.js';
 
 const NEW_TICKET_POLL_MS = 20;
 /** The poll interval of a long wait, as a fraction of the time for which nothing has changed. */
-const BACKOFF_FRACTION = 1 / 20;
-const MAX_BACKOFF_MS = 500;
+const SLOWDOWN_FRACTION = 1 / 20;
+const MAX_SLOWDOWN_MS = 500;
 const MAX_RENEWAL_BATCH = 500;
 
 /**
@@ -79,8 +79,8 @@ export class TableStore implements LockStore {
   }
 
   acquire(request: AcquireRequest): Promise<AcquireResult> {
-    return this.#claim(request, request.wait ? this.ticketLife : undefined).then((claimed) => {
-      const result = this.#granted(request, claimed);
+    return this.#attempt(request, request.wait ? this.ticketLife : undefined).then((attempted) => {
+      const result = this.#granted(request, attempted);
       this.#sweeper.maybeSweep();
       if (result instanceof LeaseHold) return { acquired: true, hold: result };
       const { holder, queued = true } = result;
@@ -137,36 +137,36 @@ export class TableStore implements LockStore {
   }
 
   close(): Promise<void> {
-    this.table.close();
-    return this.waiters.close(closedError(this.name));
+    this.waiters.close(closedError(this.name));
+    return this.table.close();
   }
 
   /** Makes one attempt. @param again whether the owner is already waiting */
-  #claim(request: AcquireRequest, ticketLife: number | undefined, again = false): Promise<ClaimResult> {
+  #attempt(request: AcquireRequest, ticketLife: number | undefined, again = false): Promise<AttemptResult> {
     if (request.mode.limit > 1) {
       this.#shares = true;
-      return this.#shared.claim(request, ticketLife, !again);
+      return this.#shared.acquire(request, ticketLife, !again);
     }
     return again && ticketLife !== undefined
       ? this.table.poll(request, ticketLife)
-      : this.table.claim(request, ticketLife);
+      : this.table.acquire(request, ticketLife);
   }
 
   /**
    * Returns the poll of one waiter. It slows down while the waiter's position and the holder stay the same, as for a leader's candidate,
-   * so that it delays a hand-over by a small part of the time that the key was held.
+   * so that it delays a hand-off by a small part of the time that the key was held.
    */
   #poller(request: AcquireRequest): Attempt {
     let last: Refused | undefined;
     let changedAt = performance.now();
     return async () => {
-      const backoff = Math.min((performance.now() - changedAt) * BACKOFF_FRACTION, MAX_BACKOFF_MS);
-      const ticketLife = Math.max(this.ticketLife, 4 * backoff);
-      const polled = this.#granted(request, await this.#claim(request, ticketLife, true));
+      const slowdown = Math.min((performance.now() - changedAt) * SLOWDOWN_FRACTION, MAX_SLOWDOWN_MS);
+      const ticketLife = Math.max(this.ticketLife, 4 * slowdown);
+      const polled = this.#granted(request, await this.#attempt(request, ticketLife, true));
       if (polled instanceof LeaseHold) return polled;
       const hasChanged = polled.ahead !== last?.ahead || polled.holder?.label !== last.holder?.label;
       last = polled;
-      if (!hasChanged) return this.#refusal(polled, backoff, ticketLife);
+      if (!hasChanged) return this.#refusal(polled, slowdown, ticketLife);
       changedAt = performance.now();
       return this.#refusal(polled);
     };
@@ -185,14 +185,14 @@ export class TableStore implements LockStore {
     }
   }
 
-  #refusal(polled: Refused, backoff = 0, ticketLife = this.ticketLife): Refusal {
+  #refusal(polled: Refused, slowdown = 0, ticketLife = this.ticketLife): Refusal {
     const { pace } = this.waiters;
-    const minInterval = Math.max(pace.minInterval ?? 0, backoff);
+    const minInterval = Math.max(pace.minInterval ?? 0, slowdown);
     const retryIn = polled.newTicket ? NEW_TICKET_POLL_MS : pollDelay(polled, { ...pace, minInterval, ticketLife });
     return { holder: polled.holder, retryIn };
   }
 
-  #granted({ key, owner, ttl, mode }: AcquireRequest, result: ClaimResult): LeaseHold | Refused {
+  #granted({ key, owner, ttl, mode }: AcquireRequest, result: AttemptResult): LeaseHold | Refused {
     if (!result.granted) return result;
     const before = this.#holds.get(owner);
     const fence = before !== undefined && performance.now() < before.validUntil ? before.fence : result.fence;

@@ -2,8 +2,11 @@ import type { AcquireRequest } from '../../../core/contract/index.js';
 import { jitter } from '../../../utils/backoff.js';
 import type { WakeSignal } from '../../../utils/wake-signal.js';
 import type { Waiters } from '../../common/wait-loop.js';
-import type { SqlPool, TablePush } from '../sql-connection.js';
+import type { TablePush } from '../pool/sql-connection.js';
 import type { Refused } from './lock-table.js';
+
+// Polls just after the expiry, to allow for rounding and for the time that a statement takes to arrive.
+const EXPIRY_MARGIN_MS = 1;
 
 export interface ServerPace {
   /** The poll interval of the first waiter while notifications work, in ms. */
@@ -29,18 +32,14 @@ export interface TableWaiters extends Waiters {
   readonly pace: PollPace;
   readonly push?: TablePush | undefined;
   /** Ends every wait with `reason`. */
-  close(reason: unknown): Promise<void>;
+  close(reason: unknown): void;
 }
 
-/**
- * The waiters of a PostgreSQL or MySQL table, woken by notifications if available. Closing them also closes the pool.
- */
+/** The waiters of a PostgreSQL or MySQL table, woken by notifications if available. */
 export class ServerWaiters implements TableWaiters {
   readonly #wakeSignals = new Map<string, WakeSignal>();
-  #closing: Promise<void> | undefined;
 
   constructor(
-    private readonly pool: SqlPool,
     private readonly settings: ServerPace,
     readonly push?: TablePush,
   ) {}
@@ -59,14 +58,10 @@ export class ServerWaiters implements TableWaiters {
     if (this.#wakeSignals.get(owner) === wakeSignal) this.#wakeSignals.delete(owner);
   }
 
-  close(reason: unknown): Promise<void> {
+  close(reason: unknown): void {
     for (const wakeSignal of this.#wakeSignals.values()) wakeSignal.fail(reason);
-    return (this.#closing ??= Promise.resolve(this.push?.close()).then(() => this.pool.close()));
   }
 }
-
-// Polls just after the expiry, to allow for rounding and for the time that a statement takes to arrive.
-const EXPIRY_MARGIN_MS = 1;
 
 /**
  * Returns the delay until the next poll, in ms. It grows with the queue position, but is capped by the holder's lease

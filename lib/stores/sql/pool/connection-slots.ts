@@ -1,6 +1,6 @@
-import { onAbort } from '../../utils/cancellation.js';
-import { Backlog, type Queued } from '../../utils/fifo.js';
-import { clearDeadline, setDeadline, type Expirable } from '../common/deadline.js';
+import { onAbort } from '../../../utils/cancellation.js';
+import { Backlog, type Queued } from '../../../utils/fifo.js';
+import { clearDeadline, setDeadline, type Expirable } from '../../common/deadline.js';
 import { droppedError, type Priority, type Turn } from './sql-connection.js';
 
 /** Calls are served in the order of arrival until one has waited this long. */

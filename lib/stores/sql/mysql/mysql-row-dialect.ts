@@ -1,11 +1,14 @@
-import { setTimeout as sleep } from 'node:timers/promises';
 import { keyHash, readableKey } from '../../../sql/key-hash.js';
 import { deleteUnlocked, NOW } from '../../../sql/mysql-fragments.js';
-import type { SessionClaim, SessionDialect, SessionQuery } from '../session/session-dialect.js';
-import type { WrittenHold } from './holds.js';
+import { sleep, systemClock } from '../../../utils/clock.js';
+import type { SessionDialect, SessionQuery, SessionRequest } from '../session/session-dialect.js';
 import { errorNumber } from './mysql-errors.js';
-import { enterSession, type SavedSettings } from './server-session.js';
-import { SessionModes } from './session-modes.js';
+import {
+  configureSession,
+  MysqlSessionDialect,
+  type RecordedHolder,
+  type SavedSettings,
+} from './mysql-session-dialect.js';
 
 /** The errors of MySQL and MariaDB, respectively, when NOWAIT finds the row locked. */
 const BUSY = new Set([3572, 1205]);
@@ -25,7 +28,7 @@ type Selected = 'locked' | 'missing' | 'busy';
  * Implements mode `row`: `SELECT … FOR UPDATE` in a transaction that lasts as long as the lock and is never committed.
  * Other sessions read the holder's record with READ UNCOMMITTED, so it disappears however the transaction ends.
  */
-export class MysqlRowDialect extends SessionModes implements SessionDialect {
+export class MysqlRowDialect extends MysqlSessionDialect implements SessionDialect {
   readonly modes = ['exclusive'] as const;
   readonly shares = false;
 
@@ -33,19 +36,19 @@ export class MysqlRowDialect extends SessionModes implements SessionDialect {
    * Reports contention only if it sees a holder. A row is also locked while it is created or swept, and before the
    * holder has recorded itself.
    */
-  async tryLock(query: SessionQuery, claim: SessionClaim): Promise<bigint | undefined> {
+  async tryLock(query: SessionQuery, request: SessionRequest): Promise<bigint | undefined> {
     const { commandTimeout } = this.settings;
     const end = performance.now() + commandTimeout;
     while (performance.now() < end) {
-      const outcome = await this.#select(query, claim.key, ' NOWAIT');
-      if (outcome === 'locked') return this.holds.write(query, claim);
+      const outcome = await this.#select(query, request.key, ' NOWAIT');
+      if (outcome === 'locked') return this.holders.write(query, request);
       await query(ROLLBACK);
-      if (outcome === 'missing') await this.#create(query, claim.key);
+      if (outcome === 'missing') await this.#create(query, request.key);
       else {
-        const found = await this.find(query, claim.key);
+        const found = await this.findHolder(query, request.key);
         await query(ROLLBACK);
         if (found) return undefined;
-        await sleep(RETRY_DELAY_MS);
+        await sleep(systemClock, RETRY_DELAY_MS);
       }
     }
     // The caller has the same timeout, and usually reports it first. This stops the polling and closes the session.
@@ -58,14 +61,14 @@ export class MysqlRowDialect extends SessionModes implements SessionDialect {
    * Waits for one `keepAlive` at a time. The server counts the statement as a running write: `SET GLOBAL read_only` and
    * `FLUSH TABLES WITH READ LOCK` wait for it, and every other write of the server waits for them.
    */
-  async lock(query: SessionQuery, claim: SessionClaim): Promise<bigint | undefined> {
+  async lock(query: SessionQuery, request: SessionRequest): Promise<bigint | undefined> {
     const seconds = Math.min(Math.ceil(this.settings.keepAlive / 1_000), MAX_WAIT_SECONDS);
     await query(`SET SESSION innodb_lock_wait_timeout = ${seconds}`);
-    const outcome = await this.#select(query, claim.key, '', Infinity);
+    const outcome = await this.#select(query, request.key, '', Infinity);
     await query(`SET SESSION innodb_lock_wait_timeout = ${SHORT_WAIT_SECONDS}`);
-    if (outcome === 'locked') return this.holds.write(query, claim);
+    if (outcome === 'locked') return this.holders.write(query, request);
     await query(ROLLBACK);
-    if (outcome === 'missing') await this.#create(query, claim.key);
+    if (outcome === 'missing') await this.#create(query, request.key);
     return undefined;
   }
 
@@ -87,13 +90,13 @@ export class MysqlRowDialect extends SessionModes implements SessionDialect {
     return rows.length === SWEEP_LIMIT && removed > 0;
   }
 
-  protected enter(query: SessionQuery): Promise<SavedSettings> {
+  protected configure(query: SessionQuery): Promise<SavedSettings> {
     const settings = {
       autocommit: 0,
       innodb_lock_wait_timeout: SHORT_WAIT_SECONDS,
       wait_timeout: this.idleTimeoutSeconds,
     };
-    return enterSession(query, settings);
+    return configureSession(query, settings);
   }
 
   async #select(query: SessionQuery, key: string, option: string, timeout?: number): Promise<Selected> {
@@ -132,9 +135,9 @@ export class MysqlRowDialect extends SessionModes implements SessionDialect {
     }
   }
 
-  protected async find(query: SessionQuery, key: string): Promise<WrittenHold | undefined> {
+  protected async findHolder(query: SessionQuery, key: string): Promise<RecordedHolder | undefined> {
     // Applies only to the next transaction, which the next statement begins.
     await query('SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED');
-    return this.holds.find(query, key);
+    return this.holders.find(query, key);
   }
 }

@@ -1,85 +1,15 @@
 import { deleteUnlocked, nextToken } from '../../../sql/postgres-fragments.js';
 import { readBigint, readBoolean, readText, unlessNull } from '../../../sql/read-value.js';
 import type { LockTables } from '../../../sql/table-names.js';
-import type { RunSql, SqlResult } from '../sql-connection.js';
+import type { RunSql, SqlResult } from '../pool/sql-connection.js';
 import { bind, parameters, statement, type Statement } from '../statement.js';
 import type { Renewals } from '../table/lock-table.js';
 import type { HashedLease, HashedOwner, TableBatches, TableDialect, TableStatements } from '../table/table-dialect.js';
 import { isConflict, isRowError, toLockError } from './postgres-errors.js';
 import type { PostgresSettings } from './postgres-options.js';
-import { PostgresSetup } from './postgres-setup.js';
+import type { PostgresSetup } from './postgres-setup.js';
 
-/** Implements mode `table` for PostgreSQL. */
-export class PostgresTableDialect implements TableDialect {
-  readonly name = 'postgres';
-  readonly setup: PostgresSetup;
-  readonly wakeUp = 'push';
-  readonly isConflict = isConflict;
-  readonly toLockError = toLockError;
-  readonly batches: TableBatches = {
-    claim: async (run, claims) => {
-      const columns = columnsOf(claims, ['id', 'key', 'owner', 'label', 'ttl']);
-      const won = rowsById(await run(this.statements.claimBatch, columns));
-      return claims.map(({ id }) => {
-        const row = won.get(id.toString('hex'));
-        return row && readBigint(row['fence'], 'fence');
-      });
-    },
-    release: async (run, owners) => {
-      const found = rowsById(await run(this.statements.releaseBatch, columnsOf(owners, ['id', 'owner'])));
-      return owners.map(({ id }) => {
-        const row = found.get(id.toString('hex'));
-        return row === undefined ? false : unlessNull(row['live'], 'live', readBoolean);
-      });
-    },
-    isKeyError: isRowError,
-  };
-  #statements: PostgresStatements | undefined;
-
-  constructor(private readonly settings: PostgresSettings) {
-    this.setup = new PostgresSetup(settings);
-  }
-
-  get statements(): PostgresStatements {
-    const { names } = this.setup;
-    if (this.#statements?.names !== names) this.#statements = tableStatements(names, this.settings.channel);
-    return this.#statements;
-  }
-
-  readClaim({ rows }: SqlResult): bigint | undefined {
-    return rows[0] && readBigint(rows[0]['fence'], 'fence');
-  }
-
-  wasLive({ rows }: SqlResult): boolean {
-    return rows[0] !== undefined && readBoolean(rows[0]['live'], 'live');
-  }
-
-  async abandon(run: RunSql, owner: HashedOwner): Promise<void> {
-    const { abandon } = this.statements;
-    await run(abandon.text, parameters(abandon, owner));
-  }
-
-  async renew(run: RunSql, leases: readonly HashedLease[]): Promise<Renewals> {
-    const { rows } = await run(this.statements.renewal, columnsOf(leases, ['id', 'owner', 'ttl']));
-    return new Map(
-      rows.map((row) => [
-        readText(row['owner'], 'owner'),
-        readBoolean(row['renewed'], 'renewed') ? 'renewed' : 'unknown',
-      ]),
-    );
-  }
-}
-
-/** Returns one array per field, as `unnest()` takes them. */
-function columnsOf<T>(items: readonly T[], fields: readonly (keyof T)[]): unknown[][] {
-  return fields.map((field) => items.map((item) => item[field]));
-}
-
-function rowsById({ rows }: SqlResult): Map<string, SqlResult['rows'][number]> {
-  return new Map(rows.map((row) => [readText(row['id'], 'id'), row]));
-}
-
-/** How long a batch of claims waits for one row. It covers the commit of another process's claim. */
+/** How long a batch of acquisitions waits for one row. It covers the commit of another process's acquisition. */
 const BATCH_LOCK_TIMEOUT = '20ms';
 
 // now() would return the start of the transaction. https://www.postgresql.org/docs/current/functions-datetime.html
@@ -108,18 +38,79 @@ interface PostgresStatements extends TableStatements {
    */
   readonly renewal: string;
   /**
-   * Claims many keys: arrays of hashes, keys, owners, labels and lease times in ms. Returns `id` (hex) and `fence` for
-   * each claim that has won.
+   * Acquires many keys: arrays of hashes, keys, owners, labels and lease times in ms. Returns `id` (hex) and `fence` for
+   * each acquisition that has won.
    *
    * This is the only batch that waits for rows, because an insert cannot skip an uncommitted one. It takes them in the
    * order of their ids, so batches cannot deadlock, and it fails after {@link BATCH_LOCK_TIMEOUT}.
    */
-  readonly claimBatch: string;
+  readonly acquireBatch: string;
   /**
    * Releases many keys: arrays of hashes and owners. Returns `id` (hex) and `live` for each row; `live` is NULL if it
    * is locked and was skipped.
    */
   readonly releaseBatch: string;
+}
+
+/** Implements mode `table` for PostgreSQL. */
+export class PostgresTableDialect implements TableDialect {
+  readonly name = 'postgres';
+  readonly wakeUp = 'push';
+  readonly isConflict = isConflict;
+  readonly toLockError = toLockError;
+  readonly batches: TableBatches = {
+    acquire: async (run, acquisitions) => {
+      const columns = columnsOf(acquisitions, ['id', 'key', 'owner', 'label', 'ttl']);
+      const won = rowsById(await run(this.statements.acquireBatch, columns));
+      return acquisitions.map(({ id }) => {
+        const row = won.get(id.toString('hex'));
+        return row && readBigint(row['fence'], 'fence');
+      });
+    },
+    release: async (run, owners) => {
+      const found = rowsById(await run(this.statements.releaseBatch, columnsOf(owners, ['id', 'owner'])));
+      return owners.map(({ id }) => {
+        const row = found.get(id.toString('hex'));
+        return row === undefined ? false : unlessNull(row['live'], 'live', readBoolean);
+      });
+    },
+    isKeyError: isRowError,
+  };
+  #statements: PostgresStatements | undefined;
+
+  constructor(
+    readonly setup: PostgresSetup,
+    private readonly settings: PostgresSettings,
+  ) {}
+
+  get statements(): PostgresStatements {
+    const { names } = this.setup;
+    if (this.#statements?.names !== names) this.#statements = tableStatements(names, this.settings.channel);
+    return this.#statements;
+  }
+
+  readFence({ rows }: SqlResult): bigint | undefined {
+    return rows[0] && readBigint(rows[0]['fence'], 'fence');
+  }
+
+  wasLive({ rows }: SqlResult): boolean {
+    return rows[0] !== undefined && readBoolean(rows[0]['live'], 'live');
+  }
+
+  async abandon(run: RunSql, owner: HashedOwner): Promise<void> {
+    const { abandon } = this.statements;
+    await run(abandon.text, parameters(abandon, owner));
+  }
+
+  async renew(run: RunSql, leases: readonly HashedLease[]): Promise<Renewals> {
+    const { rows } = await run(this.statements.renewal, columnsOf(leases, ['id', 'owner', 'ttl']));
+    return new Map(
+      rows.map((row) => [
+        readText(row['owner'], 'owner'),
+        readBoolean(row['renewed'], 'renewed') ? 'renewed' : 'unknown',
+      ]),
+    );
+  }
 }
 
 /** @param channel the channel on which the first waiter is notified of its turn */
@@ -128,7 +119,7 @@ function tableStatements(names: LockTables, channel: string): PostgresStatements
   const later = (span: string): string => `${NOW} + ${span}::float8 * interval '1 millisecond'`;
 
   // A live row decides before the queue does: its owner may have missed the reply, and others must not lock it, or a renewal would skip it.
-  const mayClaim = (id: string, owner: string, blocks: string): string => `
+  const mayAcquire = (id: string, owner: string, blocks: string): string => `
     COALESCE(
       (SELECT live.owner = ${owner} FROM ${lock} AS live WHERE live.id = ${id} AND live.expires_at > ${NOW}),
       NOT EXISTS (
@@ -136,7 +127,7 @@ function tableStatements(names: LockTables, channel: string): PostgresStatements
         WHERE queued.id = ${id} AND queued.expires_at > ${NOW} AND ${blocks}
       )
     )`;
-  // The token is drawn in RETURNING, with the row locked. A token drawn earlier could be lower than that of a previous
+  // The token is issued in RETURNING, with the row locked. A token issued earlier could be lower than that of a previous
   // holder.
   const upsert = (rows: string): string => `
     INSERT INTO ${lock} AS held (id, key, owner, label, acquired_at, expires_at) ${rows}
@@ -144,10 +135,10 @@ function tableStatements(names: LockTables, channel: string): PostgresStatements
       acquired_at = excluded.acquired_at, expires_at = excluded.expires_at
     WHERE held.expires_at <= ${NOW} OR held.owner = excluded.owner
     RETURNING ${nextToken(names)} AS fence`;
-  const claim = (blocks: string): string =>
+  const acquire = (blocks: string): string =>
     upsert(`
       SELECT @id::bytea, @key::text, @owner::text, @label::text, ${NOW}, ${later('@ttl')}
-      WHERE ${mayClaim('@id', '@owner', blocks)}`);
+      WHERE ${mayAcquire('@id', '@owner', blocks)}`);
 
   /**
    * Selects `value` and notifies the first waiter, if any. Both share one column, because each column has a cost in pg.
@@ -175,7 +166,7 @@ function tableStatements(names: LockTables, channel: string): PostgresStatements
   const sweep = (table: string, primaryKey: string): Statement =>
     sql(deleteUnlocked(table, primaryKey, `expires_at <= ${NOW}`, '@limit'));
 
-  // Correlated with the row, so that the tokens are drawn while it is locked.
+  // Correlated with the row, so that the tokens are issued while it is locked.
   const lastToken = `(
     SELECT max(${nextToken(names)}::bigint)::text FROM generate_series(1, @tokens::int) WHERE held.owner = @next
   )`;
@@ -183,7 +174,7 @@ function tableStatements(names: LockTables, channel: string): PostgresStatements
   const enqueue = sql(`
     INSERT INTO ${waiter} (id, owner, holder_limit, expires_at)
     SELECT @id::bytea, owner, holder_limit, ${later('@life')}
-    FROM unnest(@owners::text[], @limits::bigint[]) WITH ORDINALITY AS given (owner, holder_limit, place) ORDER BY place
+    FROM unnest(@owners::text[], @limits::bigint[]) WITH ORDINALITY AS given (owner, holder_limit, ordinal) ORDER BY ordinal
     ON CONFLICT (owner) DO UPDATE SET expires_at = excluded.expires_at`);
 
   const dequeue = sql(`
@@ -196,14 +187,14 @@ function tableStatements(names: LockTables, channel: string): PostgresStatements
 
   return {
     names,
-    claim: sql(claim('queued.owner <> @owner')),
-    claimPastQueue: sql(claim('false')),
+    acquire: sql(acquire('queued.owner <> @owner')),
+    acquirePastQueue: sql(acquire('false')),
     replace: sql(`
       UPDATE ${lock} AS held SET owner = @next, label = @label, expires_at = ${later('@ttl')}
       WHERE id = @id AND owner = @owner AND expires_at > ${NOW}
       RETURNING ${notifyFirst(lastToken)} AS fence`),
-    claimInTurn: sql(`
-      WITH won AS (${claim(`queued.owner <> @owner AND queued.ticket < COALESCE(
+    acquireInTurn: sql(`
+      WITH won AS (${acquire(`queued.owner <> @owner AND queued.ticket < COALESCE(
         (SELECT mine.ticket FROM ${waiter} AS mine WHERE mine.owner = @owner), ${MAX_TICKET})`)}
       ), left_queue AS (
         DELETE FROM ${waiter} WHERE owner = @owner AND EXISTS (SELECT FROM won)
@@ -229,7 +220,7 @@ function tableStatements(names: LockTables, channel: string): PostgresStatements
       bind(enqueue, { id, life, owners: tickets.map(({ owner }) => owner), limits: tickets.map(({ limit }) => limit) }),
     ],
     dequeue: (id, owners) => bind(dequeue, { id, owners }),
-    claimDequeues: true,
+    acquireDequeues: true,
     release: sql(removal('owner = @owner')),
     forceRelease: sql(removal(`expires_at > ${NOW}`)),
     abandon: sql(`
@@ -249,11 +240,11 @@ function tableStatements(names: LockTables, channel: string): PostgresStatements
       `${inspection("starts_with(held.key, @prefix) AND NOT (starts_with(held.key, @exclude) AND @exclude <> '')")} LIMIT @limit`,
     ),
     sweep: [sweep(lock, 'id'), sweep(waiter, 'owner')],
-    claimBatch: `${upsert(`
+    acquireBatch: `${upsert(`
       SELECT requested.id, requested.key, requested.owner, requested.label, ${NOW}, ${later('requested.ttl')}
       FROM ${unnest('bytea', 'text', 'text', 'text', 'float8')} AS requested (id, key, owner, label, ttl)
       WHERE (SELECT set_config('lock_timeout', '${BATCH_LOCK_TIMEOUT}', true)) IS NOT NULL
-        AND ${mayClaim('requested.id', 'requested.owner', 'queued.owner <> requested.owner')}
+        AND ${mayAcquire('requested.id', 'requested.owner', 'queued.owner <> requested.owner')}
       ORDER BY requested.id`)}, encode(held.id, 'hex') AS id`,
     releaseBatch: `
       WITH found AS MATERIALIZED (
@@ -279,4 +270,13 @@ function tableStatements(names: LockTables, channel: string): PostgresStatements
       )
       SELECT owner, (owner IN (SELECT owner FROM renewed))::text AS renewed FROM live`,
   };
+}
+
+/** Returns one array per field, as `unnest()` takes them. */
+function columnsOf<T>(items: readonly T[], fields: readonly (keyof T)[]): unknown[][] {
+  return fields.map((field) => items.map((item) => item[field]));
+}
+
+function rowsById({ rows }: SqlResult): Map<string, SqlResult['rows'][number]> {
+  return new Map(rows.map((row) => [readText(row['id'], 'id'), row]));
 }

@@ -5,25 +5,121 @@ import {
   milliseconds,
   NOW,
   ON_PRIMARY,
+  placeholders,
+  text,
   TOKEN_ROWS,
 } from '../../../sql/mysql-fragments.js';
+import { readBoolean, readText } from '../../../sql/read-value.js';
 import type { LockTables } from '../../../sql/table-names.js';
+import { groupBy } from '../../../utils/in-chunks.js';
+import type { RunSql, SqlResult } from '../pool/sql-connection.js';
 import { bind, statement, type Statement } from '../statement.js';
-import type { TableStatements } from '../table/table-dialect.js';
-
-/** Returns an SQL expression that decodes bytes as UTF-8 and truncates them to `length` characters. */
-export const text = (value: string, length = 16_000_000): string => `LEFT(CONVERT(${value} USING utf8mb4), ${length})`;
+import type { Renewals } from '../table/lock-table.js';
+import type { HashedLease, HashedOwner, TableDialect, TableStatements } from '../table/table-dialect.js';
+import { isConflict, toLockError } from './mysql-errors.js';
+import type { MysqlClientPool } from './mysql-pool.js';
+import type { MysqlSetup } from './mysql-setup.js';
 
 /** Returns an SQL expression for the current time plus `milliseconds`. */
 const later = (milliseconds: string): string => `${NOW} + INTERVAL ${milliseconds} * 1000 MICROSECOND`;
 
 const sql = (source: string): Statement => statement('question', source);
 
-/** Returns one `?` placeholder per value, separated by commas. */
-export const placeholders = (values: readonly unknown[]): string => values.map(() => '?').join(', ');
+interface Batch {
+  readonly renewed: readonly HashedLease[];
+  /** Still live, but their rows were locked. */
+  readonly skipped: readonly HashedLease[];
+}
+
+/** Implements mode `table` for MySQL and MariaDB. */
+export class MysqlTableDialect implements TableDialect {
+  readonly name = 'mysql';
+  readonly wakeUp = 'poll';
+  readonly isConflict = isConflict;
+  readonly toLockError = toLockError;
+  #statements: TableStatements | undefined;
+
+  constructor(
+    readonly setup: MysqlSetup,
+    private readonly pool: MysqlClientPool,
+  ) {}
+
+  get statements(): TableStatements {
+    return (this.#statements ??= tableStatements(this.setup.names));
+  }
+
+  onOpen(): void {
+    const { acquireUnlessQueues, acquire, release } = this.statements;
+    for (const each of [acquireUnlessQueues, acquire, release]) if (each) this.pool.prepared.add(each.text);
+  }
+
+  readFence({ insertId }: SqlResult): bigint | undefined {
+    return insertId === 0n ? undefined : insertId;
+  }
+
+  wasLive({ changes }: SqlResult): boolean {
+    return changes > 0;
+  }
+
+  async abandon(run: RunSql, { id, owner }: HashedOwner): Promise<void> {
+    const { lock, waiter } = this.setup.names;
+    const row = `${lock} WHERE ${ON_PRIMARY} AND id = ? AND owner IN (?, '')`;
+    await run(`DELETE FROM ${waiter} WHERE owner = ?`, [owner]);
+    // A DELETE would also wait for the row of another owner.
+    const { rows } = await run(`SELECT 1 AS found FROM ${row}`, [id, owner]);
+    if (rows.length > 0) await run(`DELETE FROM ${row}`, [id, owner]);
+  }
+
+  /** Renews in one batch per ttl. */
+  async renew(run: RunSql, leases: readonly HashedLease[]): Promise<Renewals> {
+    const renewals = new Map<string, 'renewed' | 'unknown'>();
+    for (const [ttl, group] of groupBy(leases, ({ ttl }) => ttl)) {
+      const { renewed, skipped } = await this.#renewUnlocked(run, group, ttl);
+      for (const { owner } of renewed) renewals.set(owner, 'renewed');
+      for (const { owner } of skipped) renewals.set(owner, 'unknown');
+    }
+    return renewals;
+  }
+
+  async renewWaiting(run: RunSql, { id, owner, ttl }: HashedLease): Promise<boolean> {
+    const { changes } = await run(
+      `UPDATE ${this.setup.names.lock} SET expires_at = ${NOW} + INTERVAL ? * 1000 MICROSECOND ` +
+        `WHERE ${ON_PRIMARY} AND id = ? AND owner = ? AND expires_at > ${NOW}`,
+      [ttl, id, owner],
+    );
+    return changes > 0;
+  }
+
+  /** Renews without waiting for any row. A lease that is neither renewed nor skipped is lost. */
+  async #renewUnlocked(run: RunSql, leases: readonly HashedLease[], ttl: number): Promise<Batch> {
+    const table = this.setup.names.lock;
+    // Each owner has one key, so the two lists cannot match a pair that is not in `leases`.
+    const live = `${ON_PRIMARY} AND id IN (${placeholders(leases)}) AND owner IN (${placeholders(leases)}) AND expires_at > ${NOW}`;
+    const which = [...leases.map(({ id }) => id), ...leases.map(({ owner }) => owner)];
+    // The insert id carries the new expiry, by which the rows that were renewed can be told from those that were skipped.
+    const { changes, insertId: expiry } = await run(
+      `UPDATE (SELECT id FROM ${table} AS scanned FORCE INDEX (PRIMARY) WHERE ${live} ` +
+        // Without a limit, MySQL merges the subquery into the update, which waits for locked rows.
+        `LIMIT ${leases.length} FOR UPDATE SKIP LOCKED) AS unlocked ` +
+        `STRAIGHT_JOIN ${table} AS held FORCE INDEX (PRIMARY) ON held.id = unlocked.id ` +
+        `SET held.expires_at = ${EPOCH} + INTERVAL LAST_INSERT_ID(${CLOCK} + ? * 1000) MICROSECOND`,
+      [...which, ttl],
+    );
+    if (changes === leases.length) return { renewed: leases, skipped: [] };
+    const { rows } = await run(
+      `SELECT owner, expires_at = ${EPOCH} + INTERVAL ? MICROSECOND AS renewed FROM ${table} WHERE ${live}`,
+      [expiry ?? 0n, ...which],
+    );
+    const found = new Map(rows.map((row) => [readText(row['owner'], 'owner'), readBoolean(row['renewed'], 'renewed')]));
+    return {
+      renewed: leases.filter(({ owner }) => found.get(owner) === true),
+      skipped: leases.filter(({ owner }) => found.get(owner) === false),
+    };
+  }
+}
 
 /** Builds the {@link TableStatements} in SQL that both MySQL and MariaDB accept. */
-export function tableStatements(tables: LockTables): TableStatements {
+function tableStatements(tables: LockTables): TableStatements {
   const { lock, waiter, fence } = tables;
   const ownTicket = `(SELECT own.ticket FROM ${waiter} AS own WHERE own.owner = @owner)`;
   // An owner without a ticket ranks behind all existing tickets.
@@ -48,10 +144,10 @@ export function tableStatements(tables: LockTables): TableStatements {
   return {
     // Cheaper than reading the tickets. MAX() avoids a primary key lookup, for which MariaDB would lock that row before
     // the key's row.
-    claimUnlessQueues: claim(tables, `COALESCE((SELECT MAX(queued_until) FROM ${fence}) < ${NOW}, TRUE)`),
-    claim: claim(tables, nobodyAhead('queued.owner <> @owner')),
-    claimInTurn: claim(tables, nobodyAhead(aheadOfOwn)),
-    claimPastQueue: claim(tables, 'TRUE', text('@label')),
+    acquireUnlessQueues: acquire(tables, `COALESCE((SELECT MAX(queued_until) FROM ${fence}) < ${NOW}, TRUE)`),
+    acquire: acquire(tables, nobodyAhead('queued.owner <> @owner')),
+    acquireInTurn: acquire(tables, nobodyAhead(aheadOfOwn)),
+    acquirePastQueue: acquire(tables, 'TRUE', text('@label')),
     // The SELECT locks the existing row, so this INSERT always updates it.
     replace: sql(`
       INSERT INTO ${lock} (id, fence, lock_key, label, owner, acquired_at, expires_at)
@@ -85,7 +181,7 @@ export function tableStatements(tables: LockTables): TableStatements {
       ORDER BY ticket`),
 
     enqueue: (id, tickets, life) => [
-      // First, so that no claim misses a ticket.
+      // First, so that no acquisition misses a ticket.
       bind(announceQueue, { life }),
       {
         text:
@@ -99,7 +195,7 @@ export function tableStatements(tables: LockTables): TableStatements {
       text: `DELETE FROM ${waiter} WHERE owner IN (${placeholders(owners)})`,
       params: owners,
     }),
-    claimDequeues: false,
+    acquireDequeues: false,
 
     // An expired row counts as released, even though it still exists.
     release: sql(`DELETE FROM ${lock} WHERE ${ON_PRIMARY} AND id = @id AND owner = @owner AND expires_at > ${NOW}`),
@@ -127,15 +223,15 @@ function sweep(table: string, primaryKey: string): Statement {
  * queue.
  *
  * The statement writes two rows for the same key. The first is an expired placeholder: it locks the key's row, and
- * raises the counter to the clock (see {@link TOKEN_ROWS}). The second is the lease. So the token is drawn while the
- * key is locked, and a claim that waits for a locked row holds nothing that other keys need. If the key is free but has
- * waiters, the placeholder stays until the next claim or sweep. It expired in 1970, so a clock that steps back
+ * raises the counter to the clock (see {@link TOKEN_ROWS}). The second is the lease. So the token is issued while the
+ * key is locked, and an acquisition that waits for a locked row holds nothing that other keys need. If the key is free but has
+ * waiters, the placeholder stays until the next acquisition or sweep. It expired in 1970, so a clock that steps back
  * cannot turn it into a lease.
  *
  * Assignments run from left to right and see earlier assignments, except in MariaDB's SIMULTANEOUS_ASSIGNMENT mode. The
  * condition has the same value either way, because `expires_at` is assigned last.
  */
-function claim({ lock }: LockTables, inTurn: string, label = text('@label', 255)): Statement {
+function acquire({ lock }: LockTables, inTurn: string, label = text('@label', 255)): Statement {
   const expired = `expires_at <= ${NOW}`;
   const isLease = `VALUES(expires_at) > ${NOW}`;
   const wins = `${isLease} AND IF(${expired}, VALUES(owner) <> '', owner = @owner)`;

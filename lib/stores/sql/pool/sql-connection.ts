@@ -1,4 +1,4 @@
-import { LockStoreError } from '../../core/errors/index.js';
+import { LockStoreError } from '../../../core/errors/index.js';
 
 /** The result of a statement. */
 export interface SqlResult {
@@ -120,5 +120,5 @@ export interface TablePush {
   onWarning: ((warning: string) => void) | undefined;
   /** Starts listening. Never throws. */
   start(notify: (owner: string) => void): void;
-  close(): Promise<void>;
+  close(): void;
 }

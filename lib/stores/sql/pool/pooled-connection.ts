@@ -1,6 +1,6 @@
-import { LockStoreError } from '../../core/errors/index.js';
-import { readBoolean } from '../../sql/read-value.js';
-import { clearDeadline, setDeadline, type Expirable } from '../common/deadline.js';
+import { LockStoreError } from '../../../core/errors/index.js';
+import { readBoolean } from '../../../sql/read-value.js';
+import { clearDeadline, setDeadline, type Expirable } from '../../common/deadline.js';
 import { NotPrimaryError, type SessionId, type SqlConnection, type SqlResult } from './sql-connection.js';
 
 /** The members that pg and mysql2 clients have in common. */

@@ -1,10 +1,9 @@
 import { keyHash, readableKey } from '../../../sql/key-hash.js';
 import { deleteUnlocked, nextToken } from '../../../sql/postgres-fragments.js';
 import { readBigint } from '../../../sql/read-value.js';
-import type { SessionClaim, SessionDialect, SessionQuery } from '../session/session-dialect.js';
+import type { SessionDialect, SessionQuery, SessionRequest } from '../session/session-dialect.js';
 import { isLockNotAvailable } from './postgres-errors.js';
-import { PostgresSessionDialect } from './session-dialect.js';
-import type { HolderRow } from './session-label.js';
+import { PostgresSessionDialect, type HolderRow } from './postgres-session-dialect.js';
 
 // A session that waits for a row lock appears in pg_locks as waiting for the holder's transaction id.
 const WAITERS_FOR_ME = `
@@ -27,24 +26,24 @@ export class PostgresRowDialect extends PostgresSessionDialect implements Sessio
   // A waiter loses its position when the row is deleted and it has to retry.
   readonly fifo = false;
 
-  async tryLock(query: SessionQuery, claim: SessionClaim): Promise<bigint | undefined> {
+  async tryLock(query: SessionQuery, request: SessionRequest): Promise<bigint | undefined> {
     for (;;) {
-      const token = await this.#take(query, claim, (id) => this.#lockNow(query, id));
-      if (token !== undefined || (await this.#isHeld(query, claim))) return token;
+      const token = await this.#take(query, request, (id) => this.#lockNow(query, id));
+      if (token !== undefined || (await this.#isHeld(query, request))) return token;
     }
   }
 
-  lock(query: SessionQuery, claim: SessionClaim): Promise<bigint | undefined> {
-    return this.#take(query, claim, (id) => this.#lockInTurn(query, id));
+  lock(query: SessionQuery, request: SessionRequest): Promise<bigint | undefined> {
+    return this.#take(query, request, (id) => this.#lockInTurn(query, id));
   }
 
-  async unlock(query: SessionQuery, { key }: SessionClaim): Promise<boolean> {
+  async unlock(query: SessionQuery, { key }: SessionRequest): Promise<boolean> {
     await query(`DELETE FROM ${this.setup.names.row} WHERE id = $1 AND NOT EXISTS (${WAITERS_FOR_ME})`, [keyHash(key)]);
     await query('COMMIT');
     return true;
   }
 
-  protected async holders(query: SessionQuery, key: string): Promise<readonly HolderRow[]> {
+  protected async findHolders(query: SessionQuery, key: string): Promise<readonly HolderRow[]> {
     const { row } = this.setup.names;
     const { rows } = await query(
       `SELECT held.pid::text, activity.application_name AS name, (
@@ -71,7 +70,7 @@ export class PostgresRowDialect extends PostgresSessionDialect implements Sessio
   }
 
   /** Whether the key's row is locked while no sweep is running. A sweep also locks rows, but it holds no key. */
-  async #isHeld(query: SessionQuery, { key }: SessionClaim): Promise<boolean> {
+  async #isHeld(query: SessionQuery, { key }: SessionRequest): Promise<boolean> {
     const condition = this.#sweepLockCondition('pg_advisory_xact_lock_shared');
     const probe = `SELECT FROM ${this.setup.names.row} WHERE id = $1 AND ${condition} FOR UPDATE NOWAIT`;
     try {
@@ -96,7 +95,7 @@ export class PostgresRowDialect extends PostgresSessionDialect implements Sessio
   /** @param lockRow locks the row and returns a token, unless the row is gone or was skipped */
   async #take(
     query: SessionQuery,
-    { key }: SessionClaim,
+    { key }: SessionRequest,
     lockRow: (id: Buffer) => Promise<bigint | undefined>,
   ): Promise<bigint | undefined> {
     const { row } = this.setup.names;
@@ -110,7 +109,7 @@ export class PostgresRowDialect extends PostgresSessionDialect implements Sessio
 
   async #lockNow(query: SessionQuery, id: Buffer): Promise<bigint | undefined> {
     const { names } = this.setup;
-    // The CTE returns the row only once it is locked, so the token is drawn under the lock.
+    // The CTE returns the row only once it is locked, so the token is issued under the lock.
     const { rows } = await query(
       `WITH mine AS MATERIALIZED (SELECT id FROM ${names.row} WHERE id = $1 FOR UPDATE SKIP LOCKED)
       SELECT ${nextToken(names)} AS fence FROM mine`,

@@ -1,8 +1,8 @@
 import { Socket } from 'node:net';
 import { isPromise } from 'node:util/types';
-import { LockStoreError } from '../../core/errors/index.js';
-import { WaitGroup } from '../../utils/wait-group.js';
-import { clearDeadline, setDeadline, within, type Expirable } from '../common/deadline.js';
+import { LockStoreError } from '../../../core/errors/index.js';
+import { WaitGroup } from '../../../utils/wait-group.js';
+import { clearDeadline, setDeadline, within, type Expirable } from '../../common/deadline.js';
 import { ConnectionSlots } from './connection-slots.js';
 import { connectListeners, type ConnectHooks } from './pool-template.js';
 import type { Lender, PooledClient, PooledConnection } from './pooled-connection.js';

@@ -1,11 +1,11 @@
-import { systemClock } from '../../core/contract/index.js';
-import { inBackground } from '../../utils/async-context.js';
-import { WakeSignal } from '../../utils/wake-signal.js';
+import { systemClock } from '../../../core/contract/index.js';
+import { inBackground } from '../../../utils/async-context.js';
+import { backoff } from '../../../utils/backoff.js';
+import { WakeSignal } from '../../../utils/wake-signal.js';
 import type { SessionId } from './sql-connection.js';
 
-/** A terminated session usually ends within this time. */
-const INITIAL_BACKOFF_MS = 5;
-const MAX_BACKOFF_MS = 250;
+/** A terminated session usually ends within the first delay. */
+const BACKOFF = { initial: 5, max: 250 };
 /** After this time, the server has detected the disconnect itself, at the latest through TCP keep-alive. */
 const GIVE_UP_AFTER_MS = 10 * 60_000;
 
@@ -27,7 +27,7 @@ export class Reaper {
   #isRunning = false;
   #isStopped = false;
   #isUnreachable = false;
-  #backoff = INITIAL_BACKOFF_MS;
+  #retries = 0;
   #pause = new WakeSignal();
 
   constructor(private readonly host: ReaperHost) {}
@@ -41,7 +41,7 @@ export class Reaper {
   reap(session: SessionId): Promise<void> {
     return new Promise((resolve) => {
       this.#pending.set(session, { until: systemClock.now() + GIVE_UP_AFTER_MS, resolve });
-      this.#backoff = INITIAL_BACKOFF_MS;
+      this.#retries = 0;
       if (this.#isRunning) this.#pause.notify();
       else void inBackground(() => this.#run());
     });
@@ -64,10 +64,8 @@ export class Reaper {
     while (this.#pending.size > 0 && !this.#isStopped) {
       await this.#attempt();
       if (this.#pending.size === 0) break;
-      const delay = this.#backoff;
-      this.#backoff = Math.min(2 * delay, MAX_BACKOFF_MS);
       this.#pause = new WakeSignal({ keepAlive: this.host.isAwaited() });
-      await this.#pause.sleep(delay);
+      await this.#pause.sleep(backoff(this.#retries++, BACKOFF));
     }
     this.#keepOnly(() => false);
     this.#isRunning = false;

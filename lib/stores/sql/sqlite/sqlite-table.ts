@@ -1,19 +1,11 @@
 import type { HolderInfo, ListedKey, ListRequest, StoreInspection } from '../../../core/contract/index.js';
 import type { LockTables } from '../../../sql/table-names.js';
 import type { Lease } from '../../common/lease-hold.js';
-import {
-  renewalsOf,
-  type Claim,
-  type ClaimResult,
-  type KeySnapshot,
-  type Renewals,
-  type Swap,
-  type Ticket,
-} from '../table/lock-table.js';
+import type { Acquisition, AttemptResult, KeySnapshot, Renewals, Swap, Ticket } from '../table/lock-table.js';
 import { holderOf, inspectShared, isSharedRow } from '../table/shared-locks.js';
 import { hostClock } from './host-clock.js';
+import { prepareAll, type Transaction } from './sqlite-connection.js';
 import type { SqliteDatabase, SqliteStatement } from './sqlite-driver.js';
-import { sqlOf, type StatementName } from './sqlite-sql.js';
 
 interface StateRow {
   readonly owner: string | null;
@@ -35,7 +27,7 @@ interface OwnTicket {
   readonly ahead: number;
 }
 
-type Statements = Record<StatementName, SqliteStatement>;
+type Statements = Record<keyof ReturnType<typeof tableStatements>, SqliteStatement>;
 
 // Limits how long one sweep blocks the event loop and other writers.
 const SWEEP_LIMIT = 500;
@@ -44,22 +36,20 @@ const SWEEP_LIMIT = 500;
  * The operations of a `LockTable` on one open database. All are synchronous and take tens of microseconds. If the
  * database is busy, they throw without changing anything.
  */
-export class SqliteOperations {
+export class SqliteTable {
   readonly #now: () => number;
   readonly #statements: Statements;
 
-  /** @param transaction see {@link transactionsOf} */
   constructor(
-    readonly database: SqliteDatabase,
+    database: SqliteDatabase,
     tables: LockTables,
     private readonly transaction: Transaction,
   ) {
     this.#now = hostClock(database, tables);
-    const sql = Object.entries(sqlOf(tables)).map(([name, text]) => [name, plain(database.prepare(text))]);
-    this.#statements = Object.fromEntries(sql) as Statements;
+    this.#statements = prepareAll(database, tableStatements(tables));
   }
 
-  claim({ key, owner, label, ttl }: Claim, ticketLife: number | undefined): ClaimResult {
+  acquire({ key, owner, label, ttl }: Acquisition, ticketLife: number | undefined): AttemptResult {
     // Read on each retry, so that the lease is measured from the successful attempt.
     const start = performance.now();
     return this.transaction(() => {
@@ -67,7 +57,7 @@ export class SqliteOperations {
       const now = this.#now();
       const seen = readState.get({ key, now }) as StateRow;
       if (seen.owner === owner) {
-        // The owner is retrying a claim that has already been granted.
+        // The owner is retrying an acquisition that has already been granted.
         renew.run({ key, owner, ttl, now });
         dequeue.run({ owner });
         return { granted: true, start, fence: BigInt(seen.fence) };
@@ -120,14 +110,15 @@ export class SqliteOperations {
     });
   }
 
-  /** Works like {@link claim} for a queued owner, but writes only to acquire the key or renew the ticket. */
-  poll(claim: Claim, ticketLife: number): ClaimResult {
+  /** Works like {@link acquire} for a queued owner, but writes only to acquire the key or renew the ticket. */
+  poll(acquisition: Acquisition, ticketLife: number): AttemptResult {
     const { readState, ticket } = this.#statements;
     const now = this.#now();
-    const seen = readState.get({ key: claim.key, now }) as StateRow;
-    const mine = ticket.get({ owner: claim.owner, now }) as OwnTicket | undefined;
+    const seen = readState.get({ key: acquisition.key, now }) as StateRow;
+    const mine = ticket.get({ owner: acquisition.owner, now }) as OwnTicket | undefined;
     const fresh = mine !== undefined && mine.remaining > (ticketLife * 2) / 3;
-    if (!fresh || seen.owner === claim.owner || isFreeFor(claim.owner, seen)) return this.claim(claim, ticketLife);
+    if (!fresh || seen.owner === acquisition.owner || isFreeFor(acquisition.owner, seen))
+      return this.acquire(acquisition, ticketLife);
     return { granted: false, holder: holderIn(seen, now), ahead: mine.ahead };
   }
 
@@ -145,7 +136,7 @@ export class SqliteOperations {
   renew(leases: readonly Lease[]): Renewals {
     const { renew } = this.#statements;
     const isLive = (lease: Lease): boolean => renew.run({ ...lease, now: this.#now() }).changes > 0;
-    return this.transaction(() => renewalsOf(leases.filter(isLive).map(({ owner }) => owner)));
+    return this.transaction(() => new Map(leases.filter(isLive).map(({ owner }) => [owner, 'renewed'])));
   }
 
   inspect(key: string): StoreInspection | undefined {
@@ -177,39 +168,6 @@ export class SqliteOperations {
   }
 }
 
-type Transaction = <T>(work: () => T) => T;
-
-/** Returns a function that runs its callback in a transaction, and rolls back if the callback throws. */
-export function transactionsOf(database: SqliteDatabase): Transaction {
-  // IMMEDIATE, because upgrading a read transaction to a write transaction can fail.
-  const begin = database.prepare('BEGIN IMMEDIATE');
-  const commit = database.prepare('COMMIT');
-  const rollback = database.prepare('ROLLBACK');
-  return (work) => {
-    begin.run({});
-    try {
-      const result = work();
-      commit.run({});
-      return result;
-    } catch (error) {
-      try {
-        rollback.run({});
-      } catch {
-        // Some errors roll back automatically. The original error is the one to report.
-      }
-      throw error;
-    }
-  };
-}
-
-/** Makes a statement return object rows and plain numbers, whatever the database's defaults. */
-export function plain(statement: SqliteStatement): SqliteStatement {
-  statement.safeIntegers?.(false);
-  statement.setReadBigInts?.(false);
-  statement.setReturnArrays?.(false);
-  return statement;
-}
-
 function isFreeFor(owner: string, { owner: holder, head }: StateRow): boolean {
   return holder === null && (head === null || head === owner);
 }
@@ -225,4 +183,75 @@ function inspectionOf(
 ): StoreInspection | undefined {
   if (isSharedRow({ owner })) return inspectShared({ owner, label, now }, waiters);
   return { owner, label, age, remaining, waiters, fence: BigInt(fence) };
+}
+
+/** Returns the SQL of every statement that the store runs. All times, including `@now`, are in ms on the host clock. */
+function tableStatements({ lock, waiter, fence }: LockTables) {
+  const inspection = `
+    SELECT held.key, held.owner, held.label, held.fence, @now - held.acquired_at AS age, held.expires_at - @now AS remaining, (
+      SELECT COUNT(*) FROM "${waiter}" AS queued WHERE queued.key = held.key AND queued.expires_at > @now
+    ) AS waiters
+    FROM "${lock}" AS held WHERE held.expires_at > @now`;
+  return {
+    /**
+     * Selects one row with the live holder of a key and the owner of the first live ticket, each NULL if there is none.
+     */
+    readState: `
+      SELECT held.owner, held.label, held.fence, held.expires_at - clock.now AS remaining, (
+        SELECT queued.owner FROM "${waiter}" AS queued
+        WHERE queued.key = @key AND queued.expires_at > clock.now ORDER BY queued.ticket LIMIT 1
+      ) AS head
+      FROM (SELECT CAST(@now AS INTEGER) AS now) AS clock
+      LEFT JOIN "${lock}" AS held ON held.key = @key AND held.expires_at > clock.now`,
+
+    /** Selects the remaining lifetime of an owner's ticket, and the number of live tickets ahead of it. */
+    ticket: `
+      SELECT mine.expires_at - @now AS remaining, (
+        SELECT COUNT(*) FROM "${waiter}" AS queued
+        WHERE queued.key = mine.key AND queued.ticket < mine.ticket AND queued.expires_at > @now
+      ) AS ahead
+      FROM "${waiter}" AS mine WHERE mine.owner = @owner`,
+
+    /** The live tickets in queue order. A limit of 0 means any number. */
+    queue: `
+      SELECT owner, holder_limit AS "limit", expires_at - @now AS remaining FROM "${waiter}"
+      WHERE key = @key AND expires_at > @now ORDER BY ticket`,
+
+    enqueue: `
+      INSERT INTO "${waiter}" (key, owner, holder_limit, expires_at) VALUES (@key, @owner, @limit, @now + @life)
+      ON CONFLICT (owner) DO UPDATE SET expires_at = excluded.expires_at`,
+
+    dequeue: `DELETE FROM "${waiter}" WHERE owner = @owner`,
+
+    /**
+     * Issues `@tokens` tokens and returns the last. They follow the clock, so they increase even after lost commits or a
+     * lost file.
+     */
+    nextFence: `
+      INSERT INTO "${fence}" (id, last) VALUES (1, @now * 1000 + @tokens - 1)
+      ON CONFLICT (id) DO UPDATE SET last = MAX(last + @tokens, excluded.last) RETURNING last`,
+
+    grant: `
+      INSERT OR REPLACE INTO "${lock}" (key, owner, label, fence, acquired_at, expires_at)
+      VALUES (@key, @owner, @label, @fence, @now, @now + @ttl)`,
+
+    renew: `UPDATE "${lock}" SET expires_at = @now + @ttl WHERE key = @key AND owner = @owner AND expires_at > @now`,
+
+    // An expired row counts as released, even though it still exists.
+    release: `DELETE FROM "${lock}" WHERE key = @key AND owner = @owner AND expires_at > @now`,
+
+    remove: `DELETE FROM "${lock}" WHERE key = @key AND owner = @owner`,
+
+    forceRelease: `DELETE FROM "${lock}" WHERE key = @key AND expires_at > @now`,
+
+    inspect: `${inspection} AND held.key = @key`,
+    list: `${inspection} AND substr(held.key, 1, length(@prefix)) = @prefix
+      AND (@exclude = '' OR substr(held.key, 1, length(@exclude)) <> @exclude) LIMIT @limit`,
+
+    sweepLocks: `
+      DELETE FROM "${lock}" WHERE key IN (SELECT key FROM "${lock}" WHERE expires_at <= @now LIMIT @limit)`,
+
+    sweepTickets: `
+      DELETE FROM "${waiter}" WHERE ticket IN (SELECT ticket FROM "${waiter}" WHERE expires_at <= @now LIMIT @limit)`,
+  };
 }

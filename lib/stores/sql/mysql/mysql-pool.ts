@@ -1,0 +1,103 @@
+import { readNumber, readText } from '../../../sql/read-value.js';
+import { within } from '../../common/deadline.js';
+import { ClientPool } from '../pool/client-pool.js';
+import type { Lender } from '../pool/pooled-connection.js';
+import type { RunSql, SessionId, Turn } from '../pool/sql-connection.js';
+import { MysqlConnection } from './mysql-connection.js';
+import { ownPool, type CallbackPool, type MysqlClient } from './mysql-driver.js';
+import { errorNumber, isReadOnly } from './mysql-errors.js';
+import type { MysqlSettings } from './mysql-options.js';
+import { idleCountOf, optionsOf, poolLike, socketOf } from './mysql2-internals.js';
+
+/** Identifies one run of a server. The high bits of `UUID_SHORT()` are its id and the time at which it started. */
+export const SERVER_RUN = `CONCAT(@@hostname, ':', @@port, ':', UUID_SHORT() >> 24)`;
+const NO_SUCH_THREAD = 1094;
+// More than the number of dead connections that a pool is likely to contain.
+const MAX_STALE_CONNECTIONS = 20;
+const CLOSE_TIMEOUT_MS = 1_000;
+
+/** Checks connections out of the store's mysql2 pool. */
+export class MysqlClientPool extends ClientPool<CallbackPool, MysqlClient, MysqlConnection> {
+  /** The statements worth preparing: those that run for every lock, and have a fixed number of parameters. */
+  readonly prepared = new Set<string>();
+  protected readonly isReadOnlyError = isReadOnly;
+  protected readonly identify = identifySession;
+  protected readonly terminate = terminateSessions;
+  protected readonly socketOf = socketOf;
+  protected readonly idleCount = idleCountOf;
+
+  constructor(private readonly settings: MysqlSettings) {
+    super('mysql', settings);
+  }
+
+  /** The database in the pool's configuration, if any. Available once the pool has been created. */
+  get database(): string | undefined {
+    const { database } = (this.pool && optionsOf(this.pool)) ?? {};
+    return typeof database === 'string' && database !== '' ? database : undefined;
+  }
+
+  override connect(timeout: number, turn?: Turn): Promise<MysqlConnection> {
+    return this.settings.mode === 'table' ? super.connect(timeout, turn) : this.#connectSession(timeout);
+  }
+
+  async #connectSession(timeout: number): Promise<MysqlConnection> {
+    for (let attempt = 1; ; attempt += 1) {
+      const connection = await super.connect(timeout);
+      // Yields to the event loop, because the close event of a connection that died in the pool may still be pending.
+      await new Promise(setImmediate);
+      if (!connection.isEnded || attempt === MAX_STALE_CONNECTIONS) return connection;
+    }
+  }
+
+  protected async create(): Promise<CallbackPool> {
+    const { config, template } = this.settings.source;
+    const pool = template ? (poolLike(template, config) as CallbackPool) : await ownPool(config);
+    pool.on('connection', (connection) => this.initialize(connection, this.settings.source, 'connection'));
+    return pool;
+  }
+
+  protected async end(pool: CallbackPool): Promise<void> {
+    // An unresponsive server must not block the shutdown.
+    await within(new Promise((resolve) => pool.end(resolve)), CLOSE_TIMEOUT_MS, 'closing').catch(() => undefined);
+  }
+
+  protected checkOut(pool: CallbackPool, done: (error: unknown, client?: MysqlClient) => void): void {
+    pool.getConnection(done);
+  }
+
+  protected open(client: MysqlClient, lender: Lender): MysqlConnection {
+    return new MysqlConnection(client, this.address, lender, this.prepared);
+  }
+}
+
+async function identifySession(run: RunSql, { threadId }: MysqlClient): Promise<SessionId> {
+  const { rows } = await run(`SELECT CONNECTION_ID() AS id, ${SERVER_RUN} AS epoch`, []);
+  const id = readNumber(rows[0]?.['id'], 'id');
+  return { id, epoch: readText(rows[0]?.['epoch'], 'epoch'), isDirect: id === threadId };
+}
+
+/** Terminates sessions, and returns those that still existed. */
+async function terminateSessions(run: RunSql, sessions: readonly SessionId[]): Promise<SessionId[]> {
+  const { rows } = await run(`SELECT ${SERVER_RUN} AS epoch`, []);
+  const current = readText(rows[0]?.['epoch'], 'epoch');
+  const found: SessionId[] = [];
+  for (const session of sessions) {
+    // After a restart or failover the session is gone, and its id may belong to another client.
+    if (session.epoch === current && (await terminateConnection(run, session.id))) found.push(session);
+  }
+  return found;
+}
+
+/**
+ * Returns whether the connection still existed, in which case it may still hold locks. The process list is no substitute: MySQL removes a
+ * session from it before releasing the session's locks.
+ */
+export async function terminateConnection(run: RunSql, connection: number): Promise<boolean> {
+  try {
+    await run(`KILL CONNECTION ${connection}`, []);
+    return true;
+  } catch (error) {
+    if (errorNumber(error) === NO_SUCH_THREAD) return false;
+    throw error;
+  }
+}

@@ -1,0 +1,133 @@
+import { loadPackage, optionalPackage, type OptionalPackage } from '../../../core/load-package.js';
+import { hasMethod } from '../../../core/options/index.js';
+import { connectListeners, driverClass, type ConnectHooks, type PoolEvents } from '../pool/pool-template.js';
+import { internalsOf, isClient, TESTED_VERSIONS, type PoolInternals } from './pg-internals.js';
+
+/** A `Pool` of pg 8. */
+export interface PostgresPool {
+  readonly connect: (...args: never[]) => unknown;
+}
+
+/** A query config of pg, as the store passes it to `client.query()`. */
+interface PostgresQuery {
+  readonly text: string;
+  readonly values?: readonly unknown[];
+  readonly name?: string | undefined;
+  readonly types?: { getTypeParser(type: number, format?: string): (value: never) => unknown };
+}
+
+/** The members of a pg `PoolClient` that the store uses. */
+export interface PostgresClient {
+  readonly host?: string;
+  readonly port?: number;
+  /** Runs a query and calls `done` as soon as the reply is complete. A wrapper may return a promise instead. */
+  query(config: PostgresQuery, done: (error: unknown, result?: PostgresReply) => void): unknown;
+  on(event: string, listener: (...args: unknown[]) => void): unknown;
+  removeListener(event: string, listener: (...args: unknown[]) => void): unknown;
+  release(destroy?: boolean | Error): void;
+}
+
+/** The members of a pg `QueryResult` that the store reads. */
+export interface PostgresReply {
+  readonly rows: readonly unknown[];
+  readonly rowCount: number | null;
+}
+
+/** The members of the store's pool that it uses. */
+export interface CallbackPool {
+  readonly idleCount: number;
+  on(event: 'connect' | 'error', listener: (client: PostgresClient) => void): unknown;
+  /** Checks out a client. `done` is called in the same tick in which the pool removes its own error listener. */
+  connect(done: (error: Error | undefined, client?: PostgresClient) => void): unknown;
+  end(): Promise<void>;
+}
+
+/** Options of a pg `Pool` or `Client`, such as `{ host, port, user, password, database, ssl }`. */
+type PostgresConfig = Readonly<Record<string, unknown>>;
+
+export interface PostgresSource extends ConnectHooks {
+  /** The options of the store's pool. With a `template`, they override the template's. */
+  readonly config: PostgresConfig;
+  readonly template?: (PostgresPool & PoolEvents) | undefined;
+}
+
+/** Called with each client that the pool creates, before it connects. */
+type OnClient = (client: PostgresClient) => void;
+
+interface Pg extends Pick<PoolInternals, 'Client'> {
+  readonly Pool: new (config: PostgresConfig) => CallbackPool;
+}
+
+const installed = optionalPackage(
+  'pg',
+  'Pool',
+  async (rethrow) => {
+    try {
+      return await import('pg');
+    } catch (error) {
+      return rethrow(error);
+    }
+  },
+  { version: '8.11', exports: 'escapeIdentifier' },
+);
+
+/** Describes why `value` is not a pg pool, or returns `undefined`. */
+export function poolProblem(value: unknown): string | undefined {
+  if (typeof value !== 'object' || value === null) return 'not an object';
+  if (!hasMethod(value, 'connect')) return 'without a method connect()';
+  if (isClient(value)) return 'a single client';
+  if (internalsOf(value) && driverClass(value, 'connect')) return undefined;
+  return `a wrapper whose settings cannot be read (pass the pool inside it, or connection; tested with ${TESTED_VERSIONS})`;
+}
+
+/** Whether the application runs code on each new connection, which may set its `search_path`. */
+export function hasConnectHook(source: PostgresSource): boolean {
+  const { onConnect, verify } = (source.template && internalsOf(source.template)?.options) ?? source.config;
+  return Boolean(onConnect ?? verify) || connectListeners(source, 'connect').length > 0;
+}
+
+/** Creates a pg pool, which connects on first use. @throws LockOptionsError when pg cannot be loaded */
+export async function ownPool(
+  config: PostgresConfig,
+  onClient: OnClient,
+  library: OptionalPackage = installed,
+): Promise<CallbackPool> {
+  const advice = 'the store connects with pg. Install pg, or pass a pool of it.';
+  return createPool(await loadPackage<Pg>('postgresStore', library, advice), config, config, onClient);
+}
+
+/** Creates a pool with the classes and the settings of the application's pool, which has passed {@link poolProblem}. */
+export function poolLike(
+  template: PostgresPool,
+  { max, connectionTimeoutMillis }: PostgresConfig,
+  onClient: OnClient,
+): CallbackPool {
+  const { options, Client } = internalsOf(template) as PoolInternals;
+  const config = { ...options, max, min: 0, Client, connectionTimeoutMillis };
+  return createPool({ Pool: driverClass(template, 'connect') as Pg['Pool'], Client }, config, options, onClient);
+}
+
+/**
+ * @param clientOptions read for each new connection, because an application may replace the password in its pool's
+ *   options
+ */
+function createPool(
+  classes: Pg,
+  config: PostgresConfig,
+  clientOptions: PostgresConfig,
+  onClient: OnClient,
+): CallbackPool {
+  const { connectionTimeoutMillis, Client = classes.Client, ...poolOptions } = config;
+  // The timeout is passed only to the clients, because the pool would start a timer for every checkout.
+  class TimedClient extends (Client as Pg['Client']) {
+    constructor() {
+      // Copies descriptors, because the pool makes the password non-enumerable.
+      const options: object = Object.defineProperties({}, Object.getOwnPropertyDescriptors(clientOptions));
+      super(
+        Object.defineProperty(options, 'connectionTimeoutMillis', { value: connectionTimeoutMillis, enumerable: true }),
+      );
+      onClient(this as object as PostgresClient);
+    }
+  }
+  return new classes.Pool({ ...poolOptions, Client: TimedClient });
+}
