@@ -35,7 +35,7 @@ export interface RecordStatements {
   readonly sweep: Statement;
 }
 
-export interface RecordDialect extends RunnerDialect {
+interface RecordDialect extends RunnerDialect {
   readonly pool: SqlPool;
   /** @param table the quoted, qualified name */
   statements(table: string): RecordStatements;

@@ -11,7 +11,7 @@ export interface BoundStatement {
 }
 
 /** `dollar`: `$1`, and one number for every use of a name. `question`: `?`, once for each use. */
-export type ParameterStyle = 'dollar' | 'question';
+type ParameterStyle = 'dollar' | 'question';
 
 /** Replaces each `@name` with the driver's placeholder. MySQL's `@@variable` is left unchanged. */
 export function statement(style: ParameterStyle, text: string): Statement {

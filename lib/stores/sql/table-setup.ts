@@ -16,7 +16,7 @@ export const SERVER_GUARANTEES = {
   reach: 'network',
 } as const satisfies Partial<StoreGuarantees>;
 
-export interface SetupSettings extends StatementLimits {
+interface SetupSettings extends StatementLimits {
   readonly tables: LockTables;
   readonly mode: string;
   readonly createTable: boolean;

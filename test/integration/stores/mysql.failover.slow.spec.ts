@@ -278,12 +278,12 @@ describe('mode table, while a foreign transaction has locked the row of one key'
     expect(await outcomes).toEqual(['renewed', 'renewed']);
   });
 
-  it('grants, queues for and sweeps other keys while a claim waits for that row', async () => {
+  it('grants, queues for and sweeps other keys while an acquisition waits for that row', async () => {
     const store = await open({ commandTimeout: HOUR });
     const { key: blocked } = await take(store, newKey(), { ttl: HOUR });
     const { key: expired } = await take(store, newKey(), { ttl: 1 });
     const foreign = await lockRowOf(blocked);
-    const claim = store.acquire(request(blocked));
+    const acquiring = store.acquire(request(blocked));
     await untilBlocked(foreign);
 
     const other = await open({});
@@ -297,7 +297,7 @@ describe('mode table, while a foreign transaction has locked the row of one key'
     await until(async () => (await observer.query<mysql.RowDataPacket[]>(rowsOf, [expired]))[0].length === 0);
 
     await foreign.query('ROLLBACK');
-    expect(await claim).toMatchObject({ acquired: false });
+    expect(await acquiring).toMatchObject({ acquired: false });
   });
 });
 

@@ -175,7 +175,7 @@ describe('behind a backlog of calls', () => {
   });
 });
 
-it('grants a free key after a refused claim, although the clock has stepped back', async () => {
+it('grants a free key after a refused attempt, although the clock has stepped back', async () => {
   const table = newTable();
   const ahead = callbackMysql.createPool(connection);
   ahead.on('connection', (client) => client.query(`SET timestamp = ${Date.now() / 1_000 + 3_600}`));
@@ -194,7 +194,7 @@ it('grants a free key after a refused claim, although the clock has stepped back
   expect(await after.acquire(request('k'))).toMatchObject({ acquired: true });
 });
 
-it('polls rarely in a long wait, keeps its place, and gets the key when it is released', async () => {
+it('polls rarely in a long wait, keeps its position, and gets the key when it is released', async () => {
   const table = newTable();
   const holder = mysqlStore({ ...TIMEOUTS, connection, table });
   await engineOn(holder);

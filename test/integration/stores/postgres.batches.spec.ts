@@ -78,7 +78,7 @@ it('gives each key of a batch its own token, above all earlier ones', async () =
   expect(second.every(({ fence }) => first.every((earlier) => fence! > earlier.fence!))).toBe(true);
 });
 
-it('decides each claim of a batch as if it came alone', async () => {
+it('decides each acquisition of a batch as if it came alone', async () => {
   const store = await open();
   const [ahead, held, own, expired, queued, twice] = newKeys(6) as [string, string, string, string, string, string];
   const [, mine] = await takeAll(store, [held, own, expired]);

@@ -125,12 +125,12 @@ describe.each(MODES)('fencing tokens in mode %s', (mode) => {
 });
 
 describe('fencing tokens', () => {
-  test('are unique, and never set the sequence back, when sessions draw them concurrently', async () => {
+  test('are unique, and never set the sequence back, when sessions issue them concurrently', async () => {
     const table = newName();
     await open({ table });
-    const draw = `SELECT ${table}_next_token('${table}_fence')::text AS token,
+    const nextToken = `SELECT ${table}_next_token('${table}_fence')::text AS token,
       pg_sequence_last_value('${table}_fence')::text AS last FROM generate_series(1, 10000)`;
-    const rows = (await Promise.all([1, 2, 3, 4].map(() => cluster.primary.query(draw)))).flat();
+    const rows = (await Promise.all([1, 2, 3, 4].map(() => cluster.primary.query(nextToken)))).flat();
     expect(new Set(rows.map(({ token }) => token)).size).toBe(rows.length);
     expect(rows.filter(({ token, last }) => BigInt(String(last)) < BigInt(String(token)))).toEqual([]);
   });
@@ -153,12 +153,12 @@ describe('mode table', () => {
   test('grants a key again to the owner whose winning reply was lost, although another queues', async () => {
     const table = newName();
     const [a, b] = [await open({ table }), await open({ table, connection: cluster.primary.url })];
-    const claim = request('key');
-    await a.acquire(claim);
+    const attempt = request('key');
+    await a.acquire(attempt);
     const waiting = take(b, 'key', { wait: true });
     await untilQueued(b, 'key');
     // A caller that got no reply repeats its request.
-    await (await take(a, 'key', claim)).release();
+    await (await take(a, 'key', attempt)).release();
     await (await waiting).release();
   });
 

@@ -35,7 +35,7 @@ test.each(cases)(
           }),
         ),
     );
-    const answers = { held: 0, contended: 0 };
+    const outcomes = { held: 0, contended: 0 };
     let holders = 0;
     try {
       for (const { engine } of engines) await engine.open();
@@ -44,13 +44,13 @@ test.each(cases)(
           try {
             const hold = await engine.acquire('hot', { wait: 0 });
             expect((holders += 1)).toBe(1);
-            answers.held += 1;
+            outcomes.held += 1;
             await new Promise(setImmediate);
             holders -= 1;
             await hold.release();
           } catch (error) {
             expect(String(error)).toMatch(/^LockContendedError: "hot" is locked by (test|another owner);/);
-            answers.contended += 1;
+            outcomes.contended += 1;
           }
         }
       });
@@ -58,7 +58,7 @@ test.each(cases)(
     } finally {
       for (const engine of engines) await engine.close();
     }
-    expect(answers.contended).toBeGreaterThan(0);
-    expect(answers.held).toBeGreaterThan(0);
+    expect(outcomes.contended).toBeGreaterThan(0);
+    expect(outcomes.held).toBeGreaterThan(0);
   },
 );

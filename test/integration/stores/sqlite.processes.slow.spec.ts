@@ -10,7 +10,7 @@ import { Fleet, type Member, type Turn } from './sqlite.fleet.js';
 import { until } from '../../support/time.js';
 import { HOUR } from './sql.fixture.js';
 
-/** A ticket lasts ten poll intervals, so a waiter keeps its place through a stall. */
+/** A ticket lasts ten poll intervals, so a waiter keeps its position through a stall. */
 const LASTING_TICKETS = { pollInterval: 1_000 };
 
 let folder: string;

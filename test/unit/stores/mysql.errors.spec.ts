@@ -7,3 +7,12 @@ it.each([
 ])('%s (%s) is retryable: %s', (code, message, retryable) => {
   expect(toLockError(Object.assign(new Error(message), { code }), 'db:3306')).toMatchObject({ retryable });
 });
+
+it.each([
+  [3058, 'GET_LOCK() detected a deadlock'],
+  [1213, 'The server detected a deadlock'],
+])('the server error %i is a typed, retryable error', (errno, hint) => {
+  const error = toLockError(Object.assign(new Error('Deadlock found'), { errno, sql: 'SELECT secret' }), 'host:1/db');
+  expect(error).toMatchObject({ code: 'LOCK_STORE', retryable: true, message: expect.stringContaining(hint) });
+  expect(JSON.stringify(error.cause)).not.toContain('secret');
+});

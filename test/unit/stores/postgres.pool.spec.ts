@@ -114,3 +114,16 @@ test('an exhausted pool is distinguished from an unresponsive server', async () 
   silent = true;
   await expect(poolOf(1).connect(20)).rejects.toThrow('no connection to PostgreSQL at db:5432 within 20 ms');
 });
+
+test('a client without a readable socket or key data is replaced after a timeout, and does not delay close()', async () => {
+  const pool = poolOf(1);
+  const first = await pool.connect(20_000);
+  made[0]!.query = () => new Promise(() => undefined);
+
+  await expect(first.query('SELECT 1', [], 10)).rejects.toThrow('did not reply within 10 ms');
+
+  const second = await pool.connect(20_000);
+  expect(second.client).toBe(made[1]);
+  second.release();
+  await pool.close();
+});

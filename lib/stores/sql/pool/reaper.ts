@@ -9,7 +9,7 @@ const BACKOFF = { initial: 5, max: 250 };
 /** After this time, the server has detected the disconnect itself, at the latest through TCP keep-alive. */
 const GIVE_UP_AFTER_MS = 10 * 60_000;
 
-export interface ReaperHost {
+interface ReaperHost {
   /** Tells the server to terminate sessions, and returns those that still exist. Rejects if it cannot be reached. */
   terminate(sessions: readonly SessionId[]): Promise<readonly SessionId[]>;
   /** Called when {@link terminate} has rejected. */

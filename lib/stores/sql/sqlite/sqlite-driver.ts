@@ -25,8 +25,8 @@ export interface SqliteDatabase {
 export type SqliteDriver = new (filename: string, options?: { timeout?: number }) => SqliteDatabase;
 
 /** The drivers that the store can load by itself. */
-export const driverNames = ['better-sqlite3', 'node:sqlite'] as const;
-export type SqliteDriverName = (typeof driverNames)[number];
+export const DRIVER_NAMES = ['better-sqlite3', 'node:sqlite'] as const;
+export type SqliteDriverName = (typeof DRIVER_NAMES)[number];
 
 const PLACE = 'sqliteStore';
 

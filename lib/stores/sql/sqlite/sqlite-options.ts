@@ -12,7 +12,7 @@ import {
 } from '../../../core/options/index.js';
 import { poolSource, type PoolOwner, type PoolSource } from '../../../sql/executor.js';
 import { DEFAULT_TABLES, lockTables, type LockTables } from '../../../sql/table-names.js';
-import { driverNames, type SqliteDatabase, type SqliteDriver, type SqliteDriverName } from './sqlite-driver.js';
+import { DRIVER_NAMES, type SqliteDatabase, type SqliteDriver, type SqliteDriverName } from './sqlite-driver.js';
 
 /** The options of `sqliteStore()`. Set exactly one of `filename` and `database`. */
 export interface SqliteStoreOptions {
@@ -37,15 +37,15 @@ export interface SqliteStoreOptions {
    * The driver for `filename`: `'better-sqlite3'`, `'node:sqlite'` (Node 22.13 or later), or the database class of
    * either. The default is better-sqlite3 if it is installed, and otherwise `node:sqlite`.
    */
-  readonly driver?: SqliteDriverName | SqliteDriver;
+  readonly driver?: SqliteDriverName | SqliteDriver | undefined;
   /**
    * The name of the lock table. Related tables are named `<table>_waiter`, `<table>_fence` and `<table>_clock`.
    *
    * @default 'distributed_lock'
    */
-  readonly table?: string;
+  readonly table?: string | undefined;
   /** Whether to create missing tables. If `false`, run `sqliteSchema()` in a migration. @default true */
-  readonly createTable?: boolean;
+  readonly createTable?: boolean | undefined;
   /**
    * The interval at which the first waiter polls for the key. On Linux and macOS, changes to the write-ahead log wake
    * waiters sooner, so polling is a fallback. On other systems, or outside WAL mode, it determines the hand-off
@@ -53,21 +53,21 @@ export interface SqliteStoreOptions {
    *
    * @default '20ms'
    */
-  readonly pollInterval?: Duration;
+  readonly pollInterval?: Duration | undefined;
   /**
    * How long an operation retries while another connection has the database locked, before the store counts as
    * unavailable. Retrying does not block the event loop.
    *
    * @default '1s'
    */
-  readonly commandTimeout?: Duration;
+  readonly commandTimeout?: Duration | undefined;
   /**
    * The journal mode. `'wal'` switches the file to write-ahead logging, which persists in the file. `'keep'` leaves the
    * mode unchanged; with a rollback journal, each lock costs several disk flushes.
    *
    * @default 'wal'
    */
-  readonly journalMode?: 'wal' | 'keep';
+  readonly journalMode?: 'wal' | 'keep' | undefined;
 }
 
 const SHAPE = {
@@ -115,7 +115,7 @@ const RULES = {
   driver: rules.optional(
     rules.check<SqliteDriverName | SqliteDriver>(
       `'better-sqlite3', 'node:sqlite', or the class of either`,
-      (value) => typeof value === 'function' || driverNames.includes(value as SqliteDriverName),
+      (value) => typeof value === 'function' || DRIVER_NAMES.includes(value as SqliteDriverName),
     ),
   ),
   table: rules.withDefault(DEFAULT_TABLES.locks, tables),

@@ -23,7 +23,8 @@ type StatementName = keyof ReturnType<typeof recordStatements>;
 /**
  * Creates a store for idempotency records in an SQLite file, for the processes of one host.
  *
- * @param options the same as for `sqliteStore()`; the records are in the table `<table>_record`
+ * @param options the same as for `sqliteStore()`; the records are in the table `<table>_record`, because they
+ *   share the clock table of the locks
  * @throws LockOptionsError when an option is missing, unknown or out of range
  */
 export function sqliteRecords(options: SqliteRecordsOptions): RecordStore {

@@ -14,7 +14,7 @@ const BLOCKED_FOR_MS = 10_000;
 const atEndOfTurn = setImmediate;
 
 /** An operation on one row, which some servers can also do for many rows in one statement. */
-export interface BatchOperation<Call, Result> {
+interface BatchOperation<Call, Result> {
   /** Calls `work` when a connection is free. @param alone the call, if the statement is for only one */
   use<T>(work: (run: RunSql) => Promise<T>, alone: Call | undefined): Promise<T>;
   /** Returns the caller of a call. The call is dropped once that caller's signal has aborted. */

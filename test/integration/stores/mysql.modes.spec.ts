@@ -13,7 +13,6 @@ import {
   type MysqlMode,
   type MysqlStoreOptions,
 } from '../../../lib/stores/sql/mysql/index.js';
-import { toLockError } from '../../../lib/stores/sql/mysql/mysql-errors.js';
 import { EngineProcess } from '../../../lib/testing/conformance/engine-process.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { compiled } from '../../support/compiled.js';
@@ -285,10 +284,10 @@ describe.each(MODES)('mode %s', (mode) => {
       ends.push(() => store.close());
       const error = (await store.open().catch((reason: unknown) => reason)) as Error;
       expect(error).toMatchObject({ code: 'LOCK_STORE', retryable: false });
-      const place = `mysql at 127.0.0.1:${url.port}/test: `;
-      const reasons = [`${place}Access denied`];
+      const prefix = `mysql at 127.0.0.1:${url.port}/test: `;
+      const reasons = [`${prefix}Access denied`];
       // MySQL 8.4 returns either error for an unknown user.
-      if (onMysql) reasons.push(`${place}Plugin 'mysql_native_password' is not loaded. Check the user name first`);
+      if (onMysql) reasons.push(`${prefix}Plugin 'mysql_native_password' is not loaded. Check the user name first`);
       expect(reasons.filter((reason) => error.message.includes(reason))).toHaveLength(1);
       expect(JSON.stringify([error.message, error.stack, error.cause, String(error.cause)])).not.toContain('hunter2');
     }
@@ -373,7 +372,7 @@ describe('mode table', () => {
     expect(await rows(`SELECT COUNT(*) AS count FROM ${table} WHERE lock_key = ''`)).toEqual([{ count: 0 }]);
   });
 
-  it('draws the token after it has locked the row of the key', async () => {
+  it('issues the token after it has locked the row of the key', async () => {
     const server = await MysqlServer.start({ args: ['--innodb-autoinc-lock-mode=2'] });
     ends.push(() => server.stop());
     const stores = await openAll(3, { connection: server.url });
@@ -417,14 +416,14 @@ describe('mode table', () => {
     await admin.query('INSERT INTO deadlocked_fence (id) VALUES (1)');
     const other = await outsider();
     const before = await deadlocks();
-    // A claim locks the row of its key first and this one second.
+    // An acquisition locks the row of its key first and this one second.
     await other.query('SELECT 1 FROM deadlocked_fence FOR UPDATE');
-    const claim = store.acquire(request(key));
+    const acquiring = store.acquire(request(key));
     await untilBlocked(admin);
     await other.query('SELECT 1 FROM deadlocked WHERE id = UNHEX(SHA2(?, 256)) FOR UPDATE', [key]);
     expect((await deadlocks()) - before).toBeGreaterThan(0);
     await other.query('COMMIT');
-    expect(await claim).toMatchObject({ acquired: true });
+    expect(await acquiring).toMatchObject({ acquired: true });
   });
 
   it('reads the same expiry in every session time zone', async () => {
@@ -575,17 +574,6 @@ describe('mode named', () => {
       Array.from({ length: 10 }, () => store.acquire(request(key, { owner: newOwner() }))),
     );
     expect(results.filter(({ acquired }) => acquired)).toHaveLength(1);
-  });
-});
-
-describe('server errors', () => {
-  it.each([
-    [3058, 'GET_LOCK() detected a deadlock'],
-    [1213, 'The server detected a deadlock'],
-  ])('%i is a typed, retryable error', (errno, hint) => {
-    const error = toLockError(Object.assign(new Error('Deadlock found'), { errno, sql: 'SELECT secret' }), 'host:1/db');
-    expect(error).toMatchObject({ code: 'LOCK_STORE', retryable: true, message: expect.stringContaining(hint) });
-    expect(JSON.stringify(error.cause)).not.toContain('secret');
   });
 });
 

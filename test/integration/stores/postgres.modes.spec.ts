@@ -10,8 +10,6 @@ import { postgresSchema, postgresStore, type PostgresStoreOptions } from '../../
 import { advisoryKey } from '../../../lib/stores/sql/postgres/postgres-advisory-dialect.js';
 import { identifySession, terminateSessions } from '../../../lib/stores/sql/postgres/postgres-pool.js';
 import { useCleanUps } from '../../support/clean-ups.js';
-import { hasServer } from '../../support/servers/available.js';
-import { PgBouncer, type PgBouncerOptions } from '../../support/servers/pgbouncer.js';
 import { PostgresBackend } from '../../support/servers/postgres-backend.js';
 import { PostgresServer } from '../../support/servers/postgres-server.js';
 import { take } from '../../support/servers/redis/redis-requests.js';
@@ -52,7 +50,7 @@ function clientsOf(template: pg.Pool): pg.PoolClient[] {
 }
 
 let keys = 0;
-const newKey = (): string => `behaviour:${(keys += 1)}`;
+const newKey = (): string => `key:${(keys += 1)}`;
 
 /** Terminates all sessions except the one that runs the query. */
 const killSessions = () =>
@@ -528,67 +526,3 @@ test('waiters of several processes never overlap, and receive increasing tokens'
     expect(BigInt(turn.token)).toBeGreaterThan(BigInt(before.token));
   }
 });
-
-if (hasServer('pgbouncer')) {
-  describe('behind pgbouncer', () => {
-    async function bouncer(mode: PgBouncerOptions['mode'], poolSize?: number): Promise<string> {
-      const started = await PgBouncer.start({ target: url, mode, ...(poolSize === undefined ? {} : { poolSize }) });
-      cleanUps.push(() => started.stop());
-      return started.url;
-    }
-
-    for (const poolSize of [20, 1]) {
-      test.each(SESSION_MODES)(`mode %s is rejected with transaction pooling (${poolSize})`, async (mode) => {
-        const store = postgresStore({ connection: await bouncer('transaction', poolSize), mode, commandTimeout: '2s' });
-        cleanUps.push(() => store.close());
-        const error: unknown = await store.open().catch((reason: unknown) => reason);
-        expect(error).toMatchObject({ code: LockErrorCode.Options, retryable: false });
-        for (const word of ['pgbouncer', `mode '${mode}'`, `mode 'table'`, 'lockInTransaction']) {
-          expect((error as Error).message).toContain(word);
-        }
-      });
-    }
-
-    test.each(SESSION_MODES)('mode %s is rejected with statement pooling', async (mode) => {
-      const store = postgresStore({ ...TIMEOUTS, connection: await bouncer('statement'), mode });
-      cleanUps.push(() => store.close());
-      await expect(store.open()).rejects.toMatchObject({
-        code: LockErrorCode.Options,
-        retryable: false,
-        message: expect.stringMatching(/pool_mode = statement.*Use mode 'table'/),
-      });
-    });
-
-    test.each(SESSION_MODES)('mode %s works with session pooling', async (mode) => {
-      const connection = await bouncer('session');
-      const [a, b] = [await engine({ mode, connection }), await engine({ mode, connection })];
-      const key = newKey();
-      const hold = await a.acquire(key);
-      const waiting = b.acquire(key);
-      await untilQueued(a.store, key);
-      await expect(b.acquire(key, { wait: 0 })).rejects.toMatchObject({ code: LockErrorCode.Contended });
-      expect(await hold.release()).toBe(true);
-      expect(await (await waiting).release()).toBe(true);
-    });
-
-    test('mode table works with transaction pooling, by polling', async () => {
-      const connection = await bouncer('transaction');
-      const commandTimeout = 1_500;
-      const [a, b] = [
-        await engine({ mode: 'table', connection, commandTimeout, pollInterval: HOUR }),
-        await engine({ mode: 'table', connection, commandTimeout, pollInterval: HOUR }),
-      ];
-      const key = newKey();
-      // Before and after the listener has given up on its test notification.
-      for (const holdFor of [0, commandTimeout + 200]) {
-        const hold = await a.acquire(key, { ttl: HOUR });
-        const waiting = b.acquire(key);
-        await untilQueued(a.store, key);
-        await sleep(holdFor);
-        expect(await hold.release()).toBe(true);
-        const next = await waiting;
-        expect(await next.release()).toBe(true);
-      }
-    });
-  });
-}
