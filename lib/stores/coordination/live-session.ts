@@ -1,5 +1,5 @@
 import { systemClock, type StoreHold, type Timer } from '../../core/contract/index.js';
-import type { Entry } from './queue-dialect.js';
+import type { Entry } from './queue-entry.js';
 
 /** A session of a coordination service. The server removes its entries when it is not kept alive. */
 export class LiveSession {

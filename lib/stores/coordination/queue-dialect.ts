@@ -2,20 +2,13 @@ import type { AcquireRequest, HolderInfo, ListedKey, ListRequest, StoreInspectio
 import type { LockError, LockStoreError } from '../../core/errors/index.js';
 import type { Opening } from '../common/lifecycle.js';
 import type { LiveSession } from './live-session.js';
+import type { Entry } from './queue-entry.js';
 
 /**
  * A request to join a queue. With `wait: false`, an entry remains only if it holds the key. `owner` identifies the
  * entry after a lost reply. Once `signal` has aborted, no further attempt is sent.
  */
-export type QueueClaim = Pick<AcquireRequest, 'key' | 'owner' | 'label' | 'wait' | 'mode' | 'signal'>;
-
-/** An entry in a key's queue. */
-export interface Entry {
-  /** The entry's name on the server, unique among the existing entries. */
-  readonly id: string;
-  /** The server revision that created the entry. It is greater than that of every earlier entry. */
-  readonly fence: bigint;
-}
+export type EntryRequest = Pick<AcquireRequest, 'key' | 'owner' | 'label' | 'wait' | 'mode' | 'signal'>;
 
 export type QueuePosition =
   /** The entry holds the key, possibly together with others. */
@@ -33,7 +26,7 @@ export type QueuePosition =
 
 export type Entered =
   | { readonly entry: Entry; readonly position: QueuePosition }
-  /** The key is held, and the claim does not wait. */
+  /** The key is held, and the request does not wait. */
   | { readonly entry: undefined; readonly holder: HolderInfo | undefined };
 
 /**
@@ -60,11 +53,11 @@ export interface QueueDialect<S extends LiveSession = LiveSession, C = unknown> 
    * Appends an entry to the key's queue, or finds the owner's existing one. An entry from an earlier session is
    * removed, never reused.
    */
-  enter(session: S, claim: QueueClaim): Promise<Entered>;
+  enter(session: S, request: EntryRequest): Promise<Entered>;
   /**
    * Reads an entry's current position. Returns `first` only if the server has confirmed that no blocking entry remains.
    */
-  poll(session: S, claim: QueueClaim, entry: Entry): Promise<QueuePosition>;
+  poll(session: S, request: EntryRequest, entry: Entry): Promise<QueuePosition>;
   /**
    * Calls `notify` when the entry `ahead` is, or has already been, removed. Spurious calls are allowed.
    * @returns a function that stops the watch

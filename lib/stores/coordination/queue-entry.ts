@@ -1,5 +1,39 @@
 import type { HolderInfo } from '../../core/contract/index.js';
 
+/** An entry's value has only the start of a long key. It is read by operators and by listings. */
+export const MAX_STORED_KEY_LENGTH = 1_000;
+
+/** An entry in a key's queue. */
+export interface Entry {
+  /** The entry's name on the server, unique among the existing entries. */
+  readonly id: string;
+  /** The server revision that created the entry. It is greater than that of every earlier entry. */
+  readonly fence: bigint;
+}
+
+/** The local state of the entry that one owner in this process has, or may have. */
+export class EntryState {
+  /** Whether the entry is being removed. It is then not reused, and its deletion is not a lost lock. */
+  leaving = false;
+  #removals = 0;
+
+  /** Whether the last removal has failed and must be retried. */
+  get removalPending(): boolean {
+    return this.leaving && this.#removals === 0;
+  }
+
+  /** Runs a removal. Removals may overlap, because an earlier one may miss an entry that was requested after it. */
+  async remove(removal: () => Promise<boolean>): Promise<boolean> {
+    this.leaving = true;
+    this.#removals += 1;
+    try {
+      return await removal();
+    } finally {
+      this.#removals -= 1;
+    }
+  }
+}
+
 /** Parses the JSON value of an entry. Missing or malformed fields are `undefined`. */
 export function parseEntryValue(value: Buffer | undefined): {
   readonly owner?: string | undefined;
@@ -22,27 +56,4 @@ export function holderIn(value: Buffer | undefined): HolderInfo | undefined {
 
 function text(value: unknown): string | undefined {
   return typeof value === 'string' && value !== '' ? value : undefined;
-}
-
-/** Tracks the queue entry that one owner in this process has, or may have. */
-export class OwnerRecord {
-  /** Whether the entry is being removed. It is then not reused, and its deletion is not a lost lock. */
-  leaving = false;
-  #removals = 0;
-
-  /** Whether the last removal has failed and must be retried. */
-  get removalPending(): boolean {
-    return this.leaving && this.#removals === 0;
-  }
-
-  /** Runs a removal. Removals may overlap, because an earlier one may miss an entry that was requested after it. */
-  async remove(removal: () => Promise<boolean>): Promise<boolean> {
-    this.leaving = true;
-    this.#removals += 1;
-    try {
-      return await removal();
-    } finally {
-      this.#removals -= 1;
-    }
-  }
 }

@@ -18,31 +18,8 @@ import { closedError } from '../common/store-errors.js';
 import { EntryThrottle } from './entry-throttle.js';
 import { EntryWatches } from './entry-watches.js';
 import { EntryHold, type LiveSession } from './live-session.js';
-import type { Entered, Entry, QueueDialect, QueuePosition } from './queue-dialect.js';
-
-/** The part of a lock that `guardTxn()` reads. The lock that a callback receives satisfies it. */
-export interface GuardedLock {
-  readonly keys: readonly string[];
-  readonly fencingToken: bigint;
-  throwIfLost(): void;
-}
-
-/** A non-empty array with one item for each key of a lock. */
-export type ForEachKey<T> = readonly [T, ...T[]];
-
-/** A store whose server can itself reject the writes of a stale holder. */
-export interface GuardingLockStore<Clause> extends LockStore {
-  /**
-   * Returns the conditions that make a transaction on the store's server succeed only while the lock is held. A client
-   * that has lost the lock then changes nothing, even if it has not noticed the loss.
-   *
-   * @param lock a lock of this store, as the callback receives it
-   * @returns one clause for each of the lock's keys
-   * @throws LockLostError if the lock is known to be lost
-   * @throws LockOptionsError if `lock` is not a lock of this store
-   */
-  guardTxn(lock: GuardedLock): ForEachKey<Clause>;
-}
+import type { Entered, QueueDialect, QueuePosition } from './queue-dialect.js';
+import type { Entry } from './queue-entry.js';
 
 const GUARANTEES: StoreGuarantees = Object.freeze({
   ownership: true,
@@ -57,6 +34,27 @@ const GUARANTEES: StoreGuarantees = Object.freeze({
 
 /** With a round trip of 20 ms, this allows 3,200 acquisitions a second. */
 const MAX_ENTERING = 64;
+
+/** The part of a lock that `guardTxn()` reads. The lock that a callback receives satisfies it. */
+export interface GuardedLock {
+  readonly keys: readonly string[];
+  readonly fencingToken: bigint;
+  throwIfLost(): void;
+}
+
+/** A store whose server can itself reject the writes of a stale holder. */
+export interface GuardingLockStore<Clause> extends LockStore {
+  /**
+   * Returns the conditions that make a transaction on the store's server succeed only while the lock is held. A client
+   * that has lost the lock then changes nothing, even if it has not noticed the loss.
+   *
+   * @param lock a lock of this store, as the callback receives it
+   * @returns one clause for each of the lock's keys
+   * @throws LockLostError if the lock is known to be lost
+   * @throws LockOptionsError if `lock` is not a lock of this store
+   */
+  guardTxn(lock: GuardedLock): readonly [Clause, ...Clause[]];
+}
 
 /**
  * Implements locks as queues of entries. The first entry holds the key. Each waiter watches only the entries that block
@@ -119,7 +117,7 @@ export class QueueStore<S extends LiveSession, C = unknown> implements GuardingL
     return this.#request((dialect) => dialect.forceRelease(key));
   }
 
-  guardTxn(lock: GuardedLock): ForEachKey<C> {
+  guardTxn(lock: GuardedLock): readonly [C, ...C[]] {
     const { keys, throwIfLost } = Object(lock) as Partial<Record<keyof GuardedLock, unknown>>;
     if (!Array.isArray(keys) || typeof throwIfLost !== 'function') {
       throw new LockOptionsError(

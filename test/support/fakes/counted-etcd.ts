@@ -1,13 +1,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import type {
-  EtcdCallOptions,
-  EtcdClient,
-  EtcdStream,
-  EtcdTxnReply,
-} from '../../../lib/stores/coordination/etcd/etcd-client.js';
+import type { EtcdTxnReply } from '../../../lib/stores/coordination/etcd/etcd-protocol.js';
+import type { EtcdCallOptions, EtcdStream, RawClient } from '../../../lib/stores/coordination/etcd/etcd3-internals.js';
 
-/** A client that counts what it is asked, and whose requests may get lost on their way. */
-export class CountedEtcd implements EtcdClient {
+/** A client that counts its requests, and can delay or lose them. */
+export class CountedEtcd implements RawClient {
   reads = 0;
   writes = 0;
   watchesCreated = 0;
@@ -16,9 +12,9 @@ export class CountedEtcd implements EtcdClient {
   readonly #late: object[] = [];
   #holdBack = 0;
 
-  constructor(private readonly client: EtcdClient) {}
+  constructor(private readonly client: RawClient) {}
 
-  readonly kv: EtcdClient['kv'] = {
+  readonly kv: RawClient['kv'] = {
     txn: (request, options) => {
       const { success } = request as { success: object[] };
       if (success.every((operation) => 'request_range' in operation)) this.reads += 1;
@@ -35,15 +31,15 @@ export class CountedEtcd implements EtcdClient {
     },
   };
 
-  get leaseClient(): EtcdClient['leaseClient'] {
+  get leaseClient(): RawClient['leaseClient'] {
     return this.client.leaseClient;
   }
 
-  get maintenance(): EtcdClient['maintenance'] {
+  get maintenance(): RawClient['maintenance'] {
     return this.client.maintenance;
   }
 
-  readonly watchClient: EtcdClient['watchClient'] = {
+  readonly watchClient: RawClient['watchClient'] = {
     watch: async (options?: EtcdCallOptions) => {
       const stream = await this.client.watchClient.watch(options);
       this.streams += 1;
@@ -54,7 +50,7 @@ export class CountedEtcd implements EtcdClient {
   /**
    * The next `count` writes do not arrive in time, unless {@link pass} comes before them.
    *
-   * @returns has the first of them arrive
+   * @returns a function that delivers the first of them
    */
   holdBack(count = 1): () => Promise<EtcdTxnReply> {
     this.#holdBack = count;

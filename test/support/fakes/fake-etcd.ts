@@ -1,46 +1,42 @@
-import type {
-  EtcdClient,
-  EtcdKeepAliveReply,
-  EtcdStream,
-  EtcdTxnReply,
-} from '../../../lib/stores/coordination/etcd/etcd-client.js';
+import type { EtcdKeepAliveReply, EtcdTxnReply } from '../../../lib/stores/coordination/etcd/etcd-protocol.js';
+import type { EtcdStream, RawClient } from '../../../lib/stores/coordination/etcd/etcd3-internals.js';
 
-/** Answers as an etcd would with no keys, as soon as `held` lets it. */
-export class FakeEtcd implements EtcdClient {
+/** An etcd client whose server has no keys. It replies when `held` has settled. */
+export class FakeEtcd implements RawClient {
   term = '2';
-  /** What the answers to keep-alives and to reads say; default: the same as `term`. */
+  /** The Raft term in the replies to reads. Default: `term`, as in the replies to keep-alives. */
   readTerm: string | undefined;
   ttl = 10;
   granted = 0;
   revoked = 0;
   keepAlives = 0;
   reads = 0;
-  /** Awaited before a keep-alive, or a grant, is answered. */
+  /** Awaited before the reply to a keep-alive or a lease grant. */
   held: Promise<unknown> = Promise.resolve();
-  /** Awaited before a transaction is answered. */
+  /** Awaited before the reply to a transaction. */
   heldTxn: Promise<unknown> = Promise.resolve();
-  /** What names were removed, and whether the next removal finds what it is to remove. */
+  /** The deleted names. */
   readonly removed: string[] = [];
   removalTries = 1;
   removal: () => Promise<boolean> = () => Promise.resolve(false);
-  /** What a keep-alive, or ending a lease, fails with. */
+  /** The error of keep-alives and revocations. */
   failure: Error | undefined;
 
-  readonly kv: EtcdClient['kv'] = {
+  readonly kv: RawClient['kv'] = {
     txn: async (request) => {
       this.reads += 1;
       await this.heldTxn;
       return this.#empty((request as { success: readonly unknown[] }).success.length);
     },
     deleteRange: async (request, options) => {
-      // etcd3 asks for the deadline at each of its own tries.
+      // etcd3 reads the deadline at each of its own attempts.
       for (let tries = this.removalTries; tries > 0; tries -= 1) await Promise.resolve(options?.deadline);
       this.removed.push(String((request as { key: Buffer }).key));
       return { deleted: (await this.removal()) ? '1' : '0' };
     },
   };
 
-  readonly leaseClient: EtcdClient['leaseClient'] = {
+  readonly leaseClient: RawClient['leaseClient'] = {
     leaseGrant: async () => {
       this.granted += 1;
       await this.held;
@@ -51,14 +47,14 @@ export class FakeEtcd implements EtcdClient {
       this.revoked += 1;
     },
     leaseTimeToLive: async () => ({ TTL: String(this.ttl), keys: [] }),
-    leaseKeepAlive: async () => this.#sign(),
+    leaseKeepAlive: async () => this.#keepAliveStream(),
   };
 
-  readonly watchClient: EtcdClient['watchClient'] = {
+  readonly watchClient: RawClient['watchClient'] = {
     watch: () => Promise.reject(new Error('14 UNAVAILABLE: there are no watches here')),
   };
 
-  readonly maintenance: EtcdClient['maintenance'] = { status: async () => ({ version: '3.5.13' }) };
+  readonly maintenance: RawClient['maintenance'] = { status: async () => ({ version: '3.5.13' }) };
 
   close(): void {
     // Nothing is open.
@@ -73,9 +69,9 @@ export class FakeEtcd implements EtcdClient {
     };
   }
 
-  #sign(): EtcdStream<EtcdKeepAliveReply> {
+  #keepAliveStream(): EtcdStream<EtcdKeepAliveReply> {
     const listeners: Record<string, (value?: never) => void> = {};
-    const answer = async (): Promise<void> => {
+    const reply = async (): Promise<void> => {
       const { term, failure } = this;
       await this.held;
       this.keepAlives += 1;
@@ -83,7 +79,7 @@ export class FakeEtcd implements EtcdClient {
       else listeners['data']?.({ header: { revision: '7', raft_term: term }, TTL: String(this.ttl) } as never);
     };
     return {
-      write: () => void answer(),
+      write: () => void reply(),
       end: () => undefined,
       cancel: () => undefined,
       on: (event: string, listener: (value: never) => void) => (listeners[event] = listener as never),

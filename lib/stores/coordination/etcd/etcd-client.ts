@@ -2,100 +2,35 @@ import { LockOptionsError } from '../../../core/errors/index.js';
 import { loadPackage, optionalPackage, type OptionalPackage } from '../../../core/load-package.js';
 import { hasMethod, show } from '../../../core/options/index.js';
 import type { EtcdSettings } from './etcd-options.js';
+import { EtcdRpc, internalsProblem, type EtcdCall, type EtcdCallOptions } from './etcd3-internals.js';
 
-export interface EtcdHeader {
-  readonly revision: string;
-  /** The Raft term, as known to the member that replied. */
-  readonly raft_term: string;
-}
-
-export interface EtcdKeyValue {
-  readonly key: Buffer;
-  readonly value: Buffer;
-  readonly create_revision: string;
-  readonly mod_revision: string;
-  readonly lease: string;
-}
-
-export interface EtcdTxnReply {
-  readonly header: EtcdHeader;
-  readonly succeeded: boolean;
-  readonly responses: readonly {
-    readonly response_range?: { readonly kvs: readonly EtcdKeyValue[]; readonly count: string };
-  }[];
-}
-
-export interface EtcdKeepAliveReply {
-  readonly header: EtcdHeader;
-  readonly TTL: string;
-}
-
-export interface EtcdTimeToLiveReply {
-  readonly TTL: string;
-  readonly keys: readonly Buffer[];
-}
-
-export interface EtcdWatchReply {
-  readonly header: EtcdHeader;
-  readonly watch_id: string;
-  readonly created: boolean;
-  readonly canceled: boolean;
-  readonly cancel_reason?: string;
-  readonly events: readonly unknown[];
-}
-
-/** A bidirectional gRPC stream. */
-export interface EtcdStream<Reply> {
-  write(request: object): unknown;
-  end(): unknown;
-  cancel(): void;
-  on(event: 'data', listener: (reply: Reply) => void): unknown;
-  on(event: 'error', listener: (error: Error) => void): unknown;
-  on(event: 'end', listener: () => void): unknown;
-}
-
-/** A gRPC call in flight. */
-export interface EtcdCall {
-  cancel(): void;
-}
-
-/** The options of a gRPC call. */
-export interface EtcdCallOptions {
-  /** The deadline, in ms since the Unix epoch. */
-  readonly deadline?: number;
-  /** Receives the call when it starts, so that it can be cancelled. Only the store's own clients call it. */
-  readonly started?: (call: EtcdCall) => void;
-}
-
-/** The members of an `Etcd3` client (etcd3 1.x) that the store uses. */
+/** An `Etcd3` client of etcd3 1.1. */
 export interface EtcdClient {
-  readonly kv: {
-    txn(request: object, options?: EtcdCallOptions): Promise<EtcdTxnReply>;
-    deleteRange(request: object, options?: EtcdCallOptions): Promise<{ readonly deleted: string }>;
-  };
-  readonly leaseClient: {
-    leaseGrant(request: object, options?: EtcdCallOptions): Promise<{ readonly TTL: string }>;
-    leaseRevoke(request: object, options?: EtcdCallOptions): Promise<unknown>;
-    leaseTimeToLive(request: object, options?: EtcdCallOptions): Promise<EtcdTimeToLiveReply>;
-    leaseKeepAlive(options?: EtcdCallOptions): Promise<EtcdStream<EtcdKeepAliveReply>>;
-  };
-  readonly watchClient: {
-    watch(options?: EtcdCallOptions): Promise<EtcdStream<EtcdWatchReply>>;
-  };
-  readonly maintenance: {
-    status(options?: EtcdCallOptions): Promise<{ readonly version: string }>;
-  };
+  readonly maintenance: { status(): Promise<unknown> };
   close(): void;
 }
 
-/** Describes a value that is not a supported client, for an error message. Returns `undefined` if it is supported. */
-export function clientProblem(client: unknown): string | undefined {
-  const { kv, leaseClient, watchClient, close } = Object(client) as Record<string, unknown>;
-  if (!hasMethod(kv, 'txn') || !hasMethod(leaseClient, 'leaseKeepAlive') || !hasMethod(watchClient, 'watch'))
-    return show(client);
-  // A namespace has no close(). It is rejected because the raw calls used here would bypass its prefix.
-  return typeof close === 'function' ? undefined : 'a namespace of a client';
+type Etcd3Class = new (options: object) => EtcdClient;
+
+/** A pass-through policy that disables the fault handling of etcd3. The store chooses members and retries by itself. */
+const ONCE = { execute: async <T>(work: () => T | Promise<T>): Promise<T> => work() };
+
+/** The argument of gRPC's `callInvocationTransformer`. */
+interface Invocation {
+  readonly call: EtcdCall;
+  readonly callOptions: EtcdCallOptions;
 }
+type Transform = (invocation: Invocation) => Invocation;
+
+const installed = optionalPackage('etcd3', 'Etcd3', async (rethrow) => {
+  try {
+    return await import('etcd3');
+  } catch (error) {
+    return rethrow(error);
+  }
+});
+
+let stores = 0;
 
 /** The etcd endpoints. All requests use the current one, and move to the next when it fails. */
 export class EtcdEndpoints {
@@ -103,7 +38,7 @@ export class EtcdEndpoints {
   onMove: (() => void) | undefined;
   /** The hosts, for messages. */
   readonly address: string;
-  readonly #clients = new Map<string, EtcdClient>();
+  readonly #clients = new Map<string, EtcdRpc>();
   #index: number;
 
   private constructor(
@@ -129,10 +64,10 @@ export class EtcdEndpoints {
     return this.hosts[this.#index] as string;
   }
 
-  clientOf(host: string): EtcdClient {
-    const client = this.#clients.get(host) ?? this.make(host);
-    this.#clients.set(host, client);
-    return client;
+  rpcOf(host: string): EtcdRpc {
+    const rpc = this.#clients.get(host) ?? new EtcdRpc(this.make(host));
+    this.#clients.set(host, rpc);
+    return rpc;
   }
 
   /** Moves on to the next endpoint if `host` is still the current one. */
@@ -150,28 +85,6 @@ export class EtcdEndpoints {
     }
   }
 }
-
-type Etcd3Class = new (options: object) => EtcdClient;
-
-/** A pass-through policy that disables the fault handling of etcd3. The store chooses members and retries by itself. */
-const ONCE = { execute: async <T>(work: () => T | Promise<T>): Promise<T> => work() };
-
-/** The argument of gRPC's `callInvocationTransformer`. */
-interface Invocation {
-  readonly call: EtcdCall;
-  readonly callOptions: EtcdCallOptions;
-}
-type Transform = (invocation: Invocation) => Invocation;
-
-const installed = optionalPackage('etcd3', 'Etcd3', async (rethrow) => {
-  try {
-    return await import('etcd3');
-  } catch (error) {
-    return rethrow(error);
-  }
-});
-
-let stores = 0;
 
 /**
  * Returns a factory of single-member clients. One client for all members would pick a random member for each call.
@@ -208,7 +121,7 @@ export async function ownClients(
     // another's.
     'grpc.secondary_user_agent': `nestjs-distributed-lock/${stores}`,
   };
-  return (host) => {
+  const create = (host: string): EtcdClient => {
     try {
       return new Etcd3({
         faultHandling: { host: () => ONCE, global: ONCE },
@@ -222,4 +135,21 @@ export async function ownClients(
       throw new LockOptionsError(`etcdStore: etcd3 rejected the options: ${(error as Error).message}`);
     }
   };
+  return (host) => {
+    const client = create(host);
+    const problem = internalsProblem(client);
+    if (problem === undefined) return client;
+    client.close();
+    throw new LockOptionsError(`etcdStore: the installed etcd3 creates ${problem}. Install the tested version.`);
+  };
+}
+
+/** Describes a value that is not a supported client, for an error message. Returns `undefined` if it is supported. */
+export function clientProblem(client: unknown): string | undefined {
+  if (!hasMethod(client, 'close')) {
+    // The gRPC calls of a namespace would bypass its prefix.
+    return hasMethod(client, 'namespace') ? 'a namespace of a client' : show(client);
+  }
+  const { maintenance } = client as { maintenance?: unknown };
+  return hasMethod(maintenance, 'status') ? internalsProblem(client as EtcdClient) : show(client);
 }

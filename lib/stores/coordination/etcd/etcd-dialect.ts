@@ -9,17 +9,22 @@ import { LockStoreError, type LockError } from '../../../core/errors/index.js';
 import { unlessAborted } from '../../../utils/cancellation.js';
 import { holdersIn } from '../../common/holder-limit.js';
 import type { Opening } from '../../common/lifecycle.js';
-import type { Entered, Entry, QueueClaim, QueueDialect, QueuePosition } from '../queue-dialect.js';
-import { parseEntryValue } from '../queue-entry.js';
-import { EtcdEndpoints, ownClients, type EtcdClient, type EtcdKeyValue } from './etcd-client.js';
+import type { Entered, EntryRequest, QueueDialect, QueuePosition } from '../queue-dialect.js';
+import { parseEntryValue, type Entry } from '../queue-entry.js';
+import { EtcdEndpoints, ownClients, type EtcdClient } from './etcd-client.js';
 import { EtcdEntries } from './etcd-entries.js';
 import { toLockError, unreached } from './etcd-errors.js';
-import { EtcdNames, limitOf, type KeyRange } from './etcd-names.js';
+import { EtcdNames, limitOf, newLeaseId, type KeyRange } from './etcd-names.js';
 import type { EtcdSettings } from './etcd-options.js';
-import { all, first, found, foundAll, leaseTime } from './etcd-protocol.js';
+import { all, first, found, foundAll, get, leaseTime, put, type EtcdKeyValue } from './etcd-protocol.js';
 import { EtcdRequests } from './etcd-requests.js';
-import { EtcdSessions, probe, type EtcdSession } from './etcd-sessions.js';
+import { EtcdSessions, type EtcdSession } from './etcd-sessions.js';
 import { EtcdWatches } from './etcd-watches.js';
+
+// Limits the retries when the holder changes between two requests.
+const MAX_ATTEMPTS = 20;
+const PAGE_SIZE = 1_000;
+const PROBE_TTL_SECONDS = 5;
 
 /**
  * The arguments for `if()` or `and()` of an etcd3 client without a namespace. The transaction succeeds only while the
@@ -94,12 +99,12 @@ export class EtcdDialect implements QueueDialect<EtcdSession, EtcdClause> {
     return this.#sessions.get(ttl);
   }
 
-  enter(session: EtcdSession, claim: QueueClaim): Promise<Entered> {
-    return this.#entries.enter(session, claim);
+  enter(session: EtcdSession, request: EntryRequest): Promise<Entered> {
+    return this.#entries.enter(session, request);
   }
 
-  poll(_session: EtcdSession, claim: QueueClaim, entry: Entry): Promise<QueuePosition> {
-    return this.#entries.poll(claim, entry);
+  poll(_session: EtcdSession, request: EntryRequest, entry: Entry): Promise<QueuePosition> {
+    return this.#entries.poll(request, entry);
   }
 
   watch(_session: EtcdSession, _key: string, ahead: string, notify: () => void, seen = 0n): Promise<() => void> {
@@ -130,10 +135,6 @@ export class EtcdDialect implements QueueDialect<EtcdSession, EtcdClause> {
     return toLockError(error, this.address);
   }
 }
-
-// Limits the retries when the holder changes between two requests.
-const MAX_ATTEMPTS = 20;
-const PAGE_SIZE = 1_000;
 
 /** Inspects, lists and force-releases the locks of any process. */
 class EtcdHolders {
@@ -199,8 +200,8 @@ class EtcdHolders {
   }
 
   async #describe(entry: EtcdKeyValue): Promise<StoreHolder> {
-    const { reply: lease } = await this.requests.request((client, options) =>
-      client.leaseClient.leaseTimeToLive({ ID: entry.lease, keys: false }, options),
+    const { reply: lease } = await this.requests.request((rpc, options) =>
+      rpc.leaseTimeToLive({ ID: entry.lease, keys: false }, options),
     );
     const remaining = leaseTime(lease);
     const { owner, label } = parseEntryValue(entry.value);
@@ -211,4 +212,45 @@ class EtcdHolders {
       fence: BigInt(entry.create_revision),
     };
   }
+}
+
+/**
+ * Sends each kind of request once, so that a wrong password or a missing permission fails at start-up.
+ * @param timeout the total timeout, in ms
+ */
+async function probe(
+  requests: EtcdRequests,
+  names: EtcdNames,
+  timeout: number,
+  onRetry: (cause: unknown) => void,
+): Promise<void> {
+  const until = performance.now() + timeout;
+  const left = (): number => Math.max(1, until - performance.now());
+  const lease = newLeaseId();
+  await requests.grantLease(lease, PROBE_TTL_SECONDS, timeout, onRetry);
+  try {
+    const name = names.session(lease);
+    await requests.txn({ success: [put(name, '', lease), get(name)] }, left());
+    await checkVersion(requests, left());
+  } finally {
+    // If this fails, the lease expires.
+    await requests.revokeLease(lease, left()).catch(() => undefined);
+  }
+}
+
+/** etcd 3.2 ignores the range of a comparison, and would grant a held key again. etcd 3.3 cannot report the progress of a watch. */
+async function checkVersion(requests: EtcdRequests, timeout: number): Promise<void> {
+  let version: string;
+  try {
+    ({ version } = (await requests.request((rpc, options) => rpc.status(options), timeout)).reply);
+  } catch (error) {
+    // Only newer versions restrict the status to administrators.
+    if ((error as LockStoreError).retryable) throw error;
+    return;
+  }
+  if (!/^3\.[0-3]\./.test(version)) return;
+  throw new LockStoreError(
+    `etcd at ${requests.endpoints.address} has version ${version}, but locks need 3.4 or later. Upgrade etcd`,
+    { retryable: false },
+  );
 }

@@ -1,9 +1,8 @@
 import { LockStoreError } from '../../../core/errors/index.js';
 import { sleep, systemClock } from '../../../utils/clock.js';
 import { blockersOf } from '../../common/holder-limit.js';
-import type { Entered, Entry, QueueClaim, QueuePosition } from '../queue-dialect.js';
-import { holderIn } from '../queue-entry.js';
-import type { EtcdKeyValue, EtcdTxnReply } from './etcd-client.js';
+import type { Entered, EntryRequest, QueuePosition } from '../queue-dialect.js';
+import { holderIn, type Entry } from '../queue-entry.js';
 import { isLeaseGone } from './etcd-errors.js';
 import { entryValue, limitOf, type EtcdNames } from './etcd-names.js';
 import {
@@ -18,9 +17,11 @@ import {
   modified,
   put,
   remove,
+  type EtcdKeyValue,
+  type EtcdTxnReply,
 } from './etcd-protocol.js';
 import { mayHaveBeenApplied, type EtcdRequests, type TimedReply } from './etcd-requests.js';
-import { SESSION_END_NOTICE_MS, type EtcdRecord, type EtcdSession, type EtcdSessions } from './etcd-sessions.js';
+import { SESSION_END_NOTICE_MS, type EtcdEntryState, type EtcdSession, type EtcdSessions } from './etcd-sessions.js';
 
 // Limits the retries when the queue changes between two requests.
 const MAX_ATTEMPTS = 20;
@@ -35,48 +36,48 @@ export class EtcdEntries {
     private readonly sessions: EtcdSessions,
   ) {}
 
-  async enter(session: EtcdSession, claim: QueueClaim): Promise<Entered> {
-    // A shared claim must join the queue to learn whether it holds the key.
-    if (claim.mode.limit > 1 && !claim.wait) claim = { ...claim, wait: true };
-    const known = this.sessions.recordOf(claim.owner);
+  async enter(session: EtcdSession, request: EntryRequest): Promise<Entered> {
+    // A shared request must join the queue to learn whether it holds the key.
+    if (request.mode.limit > 1 && !request.wait) request = { ...request, wait: true };
+    const known = this.sessions.stateOf(request.owner);
     // An entry that belongs to another session, or is being removed, cannot be reused.
-    if (known && (known.session !== session || known.leaving)) await this.end(known);
-    const record = session.add(claim.owner, claim.key, this.names);
+    if (known && (known.session !== session || known.leaving)) await this.#remove(known);
+    const state = session.add(request.owner, request.key, this.names);
     // Most keys are free, so the first attempt requires an empty queue. If it fails, a waiter retries by appending its
     // entry, and a caller that does not wait finds the holder in the same reply.
     let alone = true;
     for (let attempts = MAX_ATTEMPTS; attempts > 0; attempts -= 1) {
-      claim.signal.throwIfAborted();
-      const reply = await this.#tryToEnter(claim, record, alone);
-      if (reply.succeeded) return this.#entered(claim, record, reply.header.revision, found(reply, 1));
-      const entered = alone && claim.wait ? undefined : await this.#refused(claim, record, reply);
+      request.signal.throwIfAborted();
+      const reply = await this.#tryToEnter(request, state, alone);
+      if (reply.succeeded) return this.#entered(request, state, reply.header.revision, found(reply, 1));
+      const entered = alone && request.wait ? undefined : await this.#refused(request, state, reply);
       if (entered) return entered;
-      alone = !claim.wait;
+      alone = !request.wait;
     }
     throw new LockStoreError(`etcd: the queue changed during each of ${MAX_ATTEMPTS} attempts to join it`);
   }
 
-  async poll(claim: QueueClaim, entry: Entry): Promise<QueuePosition> {
+  async poll(request: EntryRequest, entry: Entry): Promise<QueuePosition> {
     const { fence } = entry;
-    const record = this.sessions.recordOf(claim.owner);
-    if (record?.entry?.fence !== fence) return { kind: 'gone' };
-    const range = this.names.queue(claim.key);
-    const { limit } = claim.mode;
-    const sessions = record.aheadLeases.map((lease) => get(this.names.session(lease)));
+    const state = this.sessions.stateOf(request.owner);
+    if (state?.entry?.fence !== fence) return { kind: 'gone' };
+    const range = this.names.queue(request.key);
+    const { limit } = request.mode;
+    const sessions = state.aheadLeases.map((lease) => get(this.names.session(lease)));
     // `limit` entries ahead are enough to block this one, so earlier entries need not be read.
     const before = lastBefore(range, fence, limit);
-    const { reply } = await this.requests.txn({ success: [get(record.name), first(range), before, ...sessions] });
+    const { reply } = await this.requests.txn({ success: [get(state.name), first(range), before, ...sessions] });
     const own = found(reply, 0);
-    if (own?.create_revision !== String(fence) || own.lease !== record.session.lease) return { kind: 'gone' };
+    if (own?.create_revision !== String(fence) || own.lease !== state.session.lease) return { kind: 'gone' };
     const ahead = foundAll(reply, 2).map((each) => ({ ...each, limit: limitOf(each) }));
-    record.aheadLeases = [...new Set(ahead.map(({ lease }) => lease))].slice(0, MAX_TXN_OPERATIONS / 2);
+    state.aheadLeases = [...new Set(ahead.map(({ lease }) => lease))].slice(0, MAX_TXN_OPERATIONS / 2);
     const blockers = blockersOf(ahead.reverse(), limit);
     if (blockers.length === 0) {
       if (sessions.every((_, index) => found(reply, 3 + index) !== undefined)) return FIRST;
       // The previous entry vanished with its session instead of being released. Give its holder time to notice the
       // loss.
       await sleep(systemClock, SESSION_END_NOTICE_MS);
-      return this.poll(claim, entry);
+      return this.poll(request, entry);
     }
     const holder = holderIn(found(reply, 1)?.value);
     return {
@@ -92,58 +93,36 @@ export class EtcdEntries {
    * @returns whether there was an entry. Rejects if the outcome is unknown.
    */
   leave(owner: string): Promise<boolean> {
-    const record = this.sessions.recordOf(owner);
-    // No record: the owner never sent a request, or etcd has ended its session.
-    return record ? this.end(record) : Promise.resolve(false);
-  }
-
-  async end(record: EtcdRecord): Promise<boolean> {
-    const { session, entry } = record;
-    if (entry === undefined && !record.maybeApplied && record.openEntries === 0) {
-      // No entry was created. Skip the delete, which an etcd that is out of space would refuse too.
-      session.remove(record);
-      return false;
-    }
-    const sure = entry !== undefined && !(record.maybeApplied && session.alive);
-    const existed = await record.remove(async () => {
-      record.openRemovals += 1;
-      const removal = await (sure ? this.requests.remove(record.name) : this.#removeWithPending(record));
-      // After a retry, the first attempt may still arrive.
-      if (!removal.repeated) record.openRemovals -= 1;
-      if (removal.reply || !removal.repeated || entry === undefined) return removal.reply;
-      throw new LockStoreError(
-        'etcd: a reply was lost, so it is unknown whether the lock was still held at its release',
-      );
-    });
-    session.remove(record);
-    return existed;
+    const state = this.sessions.stateOf(owner);
+    // No state: the owner never sent a request, or etcd has ended its session.
+    return state ? this.#remove(state) : Promise.resolve(false);
   }
 
   /** Reconciles a session with etcd: reports holds whose entry was deleted as lost, and removes orphaned entries. */
   async check(session: EtcdSession): Promise<void> {
     const held = [...session.holds.values()];
-    const { reply } = await this.requests.request((client, options) =>
-      client.leaseClient.leaseTimeToLive({ ID: session.lease, keys: true }, options),
+    const { reply } = await this.requests.request((rpc, options) =>
+      rpc.leaseTimeToLive({ ID: session.lease, keys: true }, options),
     );
     const existing = new Set(reply.keys.map(String));
     // The lease's key list may be slightly stale, so it only selects the entries to read again.
     const suspects = held.filter(({ owner }) => {
-      const record = session.records.get(owner);
+      const state = session.states.get(owner);
       // If the hold's entry was deleted, a delayed enter request may have created another with the same name.
-      return record?.leaving === false && (record.maybeApplied || !existing.has(record.name));
+      return state?.leaving === false && (state.maybeApplied || !existing.has(state.name));
     });
     const entries = await this.requests.each(suspects.map(({ entry }) => get(entry.id)));
     for (const [index, hold] of suspects.entries()) {
       // The lock may have been released while the request was in flight.
-      const isHeld = session.holds.get(hold.owner) === hold && session.records.get(hold.owner)?.leaving === false;
+      const isHeld = session.holds.get(hold.owner) === hold && session.states.get(hold.owner)?.leaving === false;
       if (!isHeld || entries[index]?.create_revision === String(hold.fence)) continue;
       hold.lose(new Error('its entry was deleted from etcd by another client'));
     }
-    for (const record of session.records.values()) {
+    for (const state of session.states.values()) {
       // Retry failed removals here, because their callers may have given up.
-      if (record.removalPending) await this.end(record).catch(() => undefined);
+      if (state.removalPending) await this.#remove(state).catch(() => undefined);
     }
-    existing.delete(session.mark);
+    existing.delete(session.marker);
     const unknown = [...existing].filter((name) => !session.uses(name));
     for (const entry of await this.requests.each(unknown.map(get))) {
       const ours = entry?.lease === session.lease && !session.uses(String(entry.key));
@@ -151,26 +130,53 @@ export class EtcdEntries {
     }
   }
 
+  async #remove(state: EtcdEntryState): Promise<boolean> {
+    const { session, entry } = state;
+    if (entry === undefined && !state.maybeApplied && state.openEntries === 0) {
+      // No entry was created. Skip the delete, which an etcd that is out of space would refuse too.
+      session.remove(state);
+      return false;
+    }
+    const isConfirmed = entry !== undefined && !(state.maybeApplied && session.alive);
+    const existed = await state.remove(async () => {
+      state.openRemovals += 1;
+      const removal = await (isConfirmed ? this.requests.remove(state.name) : this.#removeWithPending(state));
+      // After a retry, the first attempt may still arrive.
+      if (!removal.repeated) state.openRemovals -= 1;
+      if (removal.reply || !removal.repeated || entry === undefined) return removal.reply;
+      throw new LockStoreError(
+        'etcd: a reply was lost, so it is unknown whether the lock was still held at its release',
+      );
+    });
+    session.remove(state);
+    return existed;
+  }
+
   /**
    * Removes an entry and ends the epoch of its enter requests, so that etcd refuses one that is still in flight. An
    * epoch that has already ended is left alone: each change also makes all live requests start over.
    */
-  async #removeWithPending({ session, name, entry, epoch }: EtcdRecord): Promise<Omit<TimedReply<boolean>, 'start'>> {
-    const { mark, lease } = session;
+  async #removeWithPending({
+    session,
+    name,
+    entry,
+    epoch,
+  }: EtcdEntryState): Promise<Omit<TimedReply<boolean>, 'start'>> {
+    const { marker, lease } = session;
     // Deletes whatever has the name, in case a delayed request has recreated the entry after an external deletion.
-    const removal = [get(name), get(mark), remove(name)];
+    const removal = [get(name), get(marker), remove(name)];
     const { reply, repeated } = await this.requests.txn({
-      compare: [modified(mark, epoch)],
-      success: [...removal, put(mark, '', lease)],
+      compare: [modified(marker, epoch)],
+      success: [...removal, put(marker, '', lease)],
       failure: removal,
     });
-    const [removed, marker] = [found(reply, 0), found(reply, 1)];
-    if (marker === undefined) {
+    const [removed, stored] = [found(reply, 0), found(reply, 1)];
+    if (stored === undefined) {
       // The session's entries were deleted with its lease.
       session.endByEtcd();
       return { reply: false, repeated: false };
     }
-    session.raiseEpoch(reply.succeeded ? reply.header.revision : marker.mod_revision);
+    session.raiseEpoch(reply.succeeded ? reply.header.revision : stored.mod_revision);
     return { reply: entry ? removed?.create_revision === String(entry.fence) : removed !== undefined, repeated };
   }
 
@@ -178,52 +184,57 @@ export class EtcdEntries {
    * Sends one enter request. It is idempotent: the owner gets at most one entry, and none once the epoch has changed.
    * @param alone whether to enter only if the queue is empty
    */
-  async #tryToEnter(claim: QueueClaim, record: EtcdRecord, alone: boolean): Promise<EtcdTxnReply> {
-    const { session, name } = record;
-    const range = this.names.queue(claim.key);
-    const entry = put(name, entryValue(claim), session.lease);
-    record.epoch = session.epoch;
-    const current = modified(session.mark, record.epoch);
-    const others = [get(name), get(session.mark), first(range)];
-    const request = alone
-      ? { compare: [current, empty(range)], success: [entry], failure: claim.wait ? [] : others }
+  async #tryToEnter(request: EntryRequest, state: EtcdEntryState, alone: boolean): Promise<EtcdTxnReply> {
+    const { session, name } = state;
+    const range = this.names.queue(request.key);
+    const entry = put(name, entryValue(request), session.lease);
+    state.epoch = session.epoch;
+    const current = modified(session.marker, state.epoch);
+    const others = [get(name), get(session.marker), first(range)];
+    const txn = alone
+      ? { compare: [current, empty(range)], success: [entry], failure: request.wait ? [] : others }
       : { compare: [current, created(name, '0')], success: [entry, first(range)], failure: others };
-    record.openEntries += 1;
+    state.openEntries += 1;
     try {
-      const { reply, repeated } = await this.requests.txn(request);
-      record.maybeApplied ||= repeated;
+      const { reply, repeated } = await this.requests.txn(txn);
+      state.maybeApplied ||= repeated;
       return reply;
     } catch (error) {
-      record.maybeApplied ||= mayHaveBeenApplied(error);
+      state.maybeApplied ||= mayHaveBeenApplied(error);
       if (isLeaseGone(error)) session.endByEtcd();
       throw error;
     } finally {
-      record.openEntries -= 1;
+      state.openEntries -= 1;
     }
   }
 
   /** @param ahead the first entry of the queue; `undefined` if the queue was empty */
-  async #entered(claim: QueueClaim, record: EtcdRecord, revision: string, ahead?: EtcdKeyValue): Promise<Entered> {
-    const entry = { id: record.name, fence: BigInt(revision) };
-    record.entry = entry;
-    const position = !ahead || ahead.create_revision === revision ? FIRST : await this.poll(claim, entry);
+  async #entered(
+    request: EntryRequest,
+    state: EtcdEntryState,
+    revision: string,
+    ahead?: EtcdKeyValue,
+  ): Promise<Entered> {
+    const entry = { id: state.name, fence: BigInt(revision) };
+    state.entry = entry;
+    const position = !ahead || ahead.create_revision === revision ? FIRST : await this.poll(request, entry);
     return { entry, position };
   }
 
   /** Handles an enter request whose comparison failed. Returns `undefined` if it should be retried. */
-  async #refused(claim: QueueClaim, record: EtcdRecord, reply: EtcdTxnReply): Promise<Entered | undefined> {
-    const { session } = record;
+  async #refused(request: EntryRequest, state: EtcdEntryState, reply: EtcdTxnReply): Promise<Entered | undefined> {
+    const { session } = state;
     const own = found(reply, 0);
     session.raiseEpoch(found(reply, 1)?.mod_revision ?? '0');
     const holder = found(reply, 2);
     if (own === undefined) {
-      if (claim.wait || holder === undefined) return undefined;
+      if (request.wait || holder === undefined) return undefined;
       // An earlier attempt of this request may still be applied.
-      if (record.maybeApplied) await this.end(record);
-      else session.remove(record);
+      if (state.maybeApplied) await this.#remove(state);
+      else session.remove(state);
       return { entry: undefined, holder: holderIn(holder.value) };
     }
-    if (own.lease === session.lease) return this.#entered(claim, record, own.create_revision, holder);
+    if (own.lease === session.lease) return this.#entered(request, state, own.create_revision, holder);
     // The entry belongs to an old session and may vanish at any moment, so it is replaced.
     await this.requests.removeExactly(own);
     return undefined;

@@ -1,13 +1,12 @@
-import { createHash } from 'node:crypto';
-import type { QueueClaim } from '../queue-dialect.js';
+import { createHash, randomBytes } from 'node:crypto';
+import type { EntryRequest } from '../queue-dialect.js';
+import { MAX_STORED_KEY_LENGTH } from '../queue-entry.js';
 
 /** A range of etcd keys, from `start` (inclusive) to `end` (exclusive). */
 export interface KeyRange {
   readonly start: Buffer;
   readonly end: Buffer;
 }
-
-const MAX_STORED_KEY_LENGTH = 1_000;
 
 /**
  * Builds etcd keys: `prefix/HASH/LEASE.GENERATION.NUMBER` for an entry, where HASH is the SHA-256 of the lock key, and
@@ -49,11 +48,16 @@ function rangeOf(folder: string): KeyRange {
   return { start: Buffer.from(folder), end: Buffer.from(`${folder.slice(0, -1)}0`) };
 }
 
+/** Returns a random lease ID, in decimal. */
+export function newLeaseId(): string {
+  return String(randomBytes(8).readBigUInt64BE() >> 1n);
+}
+
 /**
  * Serializes an entry's value: the readable lock key (the name has only its hash), the owner, the label and the holder
  * limit. The limit is omitted if it is 1, and 0 means unlimited.
  */
-export function entryValue({ key, owner, label, mode }: Omit<QueueClaim, 'wait' | 'signal'>): string {
+export function entryValue({ key, owner, label, mode }: Omit<EntryRequest, 'wait' | 'signal'>): string {
   const limit = mode.limit === 1 ? undefined : Number.isFinite(mode.limit) ? mode.limit : 0;
   return JSON.stringify({ key: key.slice(0, MAX_STORED_KEY_LENGTH), owner, label, limit });
 }

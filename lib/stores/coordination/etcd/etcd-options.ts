@@ -21,7 +21,7 @@ export interface EtcdCredentials {
 /** The options of {@link etcdStore}. Exactly one of `client` and `hosts` is required. */
 export interface EtcdStoreOptions {
   /**
-   * An existing `Etcd3` client (etcd3 1.x). The store never closes it or changes its options. The client picks a random
+   * An existing `Etcd3` client (etcd3 1.1). The store never closes it or changes its options. The client picks a random
    * member for each call, so prefer `hosts` for a cluster.
    */
   readonly client?: EtcdClient | undefined;
@@ -41,10 +41,10 @@ export interface EtcdStoreOptions {
    * 'lock'
    */
   readonly prefix?: string | undefined;
-  /** The timeout of a request, including retries on other members. After it, etcd counts as unavailable. @default '2s' */
+  /** The timeout of a request, including retries on other members. After it, etcd counts as unavailable. The default leaves time for a replicated write and for a leader election. @default '2s' */
   readonly commandTimeout?: Duration | undefined;
   /**
-   * The interval at which a waiter polls. Watches wake waiters; polling limits the delay after a lost event. @default
+   * The interval at which a waiter polls. Watches wake waiters and resume after a reconnect, so polling is only a fallback and can be slow. @default
    * '5s'
    */
   readonly pollInterval?: Duration | undefined;
@@ -68,8 +68,8 @@ const secretString = rules.secret<string>('a non-empty string', (value) => typeo
 const buffer = rules.secret<Buffer>('a Buffer', (value) => Buffer.isBuffer(value));
 
 const RULES = {
-  client: rules.optional(rules.must<EtcdClient>('an `Etcd3` of etcd3 1.x', clientProblem)),
-  hosts: rules.optional(hosts),
+  client: rules.optional(rules.must<EtcdClient>('an `Etcd3` of etcd3 1.1', clientProblem)),
+  hosts: rules.optional(readHosts),
   auth: rules.optional(nested('an object { username, password }', { username: secretString, password: secretString })),
   credentials: rules.optional(
     nested('an object { rootCertificate, privateKey, certChain }', {
@@ -108,7 +108,7 @@ export function readEtcdOptions(given: EtcdStoreOptions): EtcdSettings {
 }
 
 /** Validates `hosts`. Errors never include a host, because it may contain a password. */
-function hosts(value: unknown, name: string, place: string): readonly string[] {
+function readHosts(value: unknown, name: string, place: string): readonly string[] {
   const all: readonly unknown[] = Array.isArray(value) ? value : [value];
   if (all.length === 0) throw optionError(place, `${name} is empty. Give at least one, such as http://localhost:2379`);
   const checked = all.map((host) => {

@@ -1,9 +1,11 @@
 import { show } from '../../../core/options/duration.js';
-import type { EtcdKeyValue, EtcdTxnReply } from './etcd-client.js';
 import { MalformedReplyError } from './etcd-errors.js';
 import type { KeyRange } from './etcd-names.js';
 
 // Builders for etcd requests and parsers for their replies. 64-bit integers are strings in both directions.
+
+/** etcd accepts up to 128 operations in a transaction. */
+export const MAX_TXN_OPERATIONS = 100;
 
 /** A transaction. Without comparisons, `success` always runs. */
 export interface EtcdTxn {
@@ -12,8 +14,46 @@ export interface EtcdTxn {
   readonly failure?: readonly object[];
 }
 
-/** etcd accepts up to 128 operations in a transaction. */
-export const MAX_TXN_OPERATIONS = 100;
+interface EtcdHeader {
+  readonly revision: string;
+  /** The Raft term, as known to the member that replied. */
+  readonly raft_term: string;
+}
+
+export interface EtcdKeyValue {
+  readonly key: Buffer;
+  readonly value: Buffer;
+  readonly create_revision: string;
+  readonly mod_revision: string;
+  readonly lease: string;
+}
+
+export interface EtcdTxnReply {
+  readonly header: EtcdHeader;
+  readonly succeeded: boolean;
+  readonly responses: readonly {
+    readonly response_range?: { readonly kvs: readonly EtcdKeyValue[]; readonly count: string };
+  }[];
+}
+
+export interface EtcdKeepAliveReply {
+  readonly header: EtcdHeader;
+  readonly TTL: string;
+}
+
+export interface EtcdTimeToLiveReply {
+  readonly TTL: string;
+  readonly keys: readonly Buffer[];
+}
+
+export interface EtcdWatchReply {
+  readonly header: EtcdHeader;
+  readonly watch_id: string;
+  readonly created: boolean;
+  readonly canceled: boolean;
+  readonly cancel_reason?: string;
+  readonly events: readonly unknown[];
+}
 
 /** Compares the key's create revision. `'0'` means that the key does not exist. */
 export function created(key: string, revision: string): object {

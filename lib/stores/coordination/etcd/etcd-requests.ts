@@ -1,19 +1,30 @@
 import { systemClock } from '../../../core/contract/index.js';
 import type { LockError, LockStoreError } from '../../../core/errors/index.js';
+import { backoff } from '../../../utils/backoff.js';
 import { sleep } from '../../../utils/clock.js';
 import { inChunks } from '../../../utils/in-chunks.js';
 import { bounded } from '../../common/deadline.js';
 import type { Opening } from '../../common/lifecycle.js';
-import type {
-  EtcdCall,
-  EtcdCallOptions,
-  EtcdClient,
-  EtcdEndpoints,
-  EtcdKeyValue,
-  EtcdTxnReply,
-} from './etcd-client.js';
+import type { EtcdEndpoints } from './etcd-client.js';
 import { failureOf, isDeadline, isStaleLogin, timeoutError, toLockError } from './etcd-errors.js';
-import { created, found, hasRemoved, MAX_TXN_OPERATIONS, remove, txnReply, type EtcdTxn } from './etcd-protocol.js';
+import {
+  created,
+  found,
+  hasRemoved,
+  MAX_TXN_OPERATIONS,
+  remove,
+  txnReply,
+  type EtcdKeyValue,
+  type EtcdTxn,
+  type EtcdTxnReply,
+} from './etcd-protocol.js';
+import type { EtcdCall, EtcdCallOptions, EtcdRpc } from './etcd3-internals.js';
+
+const MIN_ATTEMPT_TIMEOUT_MS = 200;
+const ATTEMPTS_PER_TIMEOUT = 3;
+const BACKOFF = { initial: 20, max: 200 };
+/** The user's client enforces its own deadlines. This margin lets its error arrive before the store's timeout. */
+const DEADLINE_GRACE_MS = 50;
 
 export interface TimedReply<T> {
   readonly reply: T;
@@ -23,16 +34,9 @@ export interface TimedReply<T> {
   readonly repeated: boolean;
 }
 
-/** Sends a request through a client. It must be idempotent, because it may be retried. */
-type Send<T> = (client: EtcdClient, options: EtcdCallOptions) => Promise<T>;
+/** Sends a request to a member. It must be idempotent, because it may be retried. */
+type Send<T> = (rpc: EtcdRpc, options: EtcdCallOptions) => Promise<T>;
 type OnRetry = Opening['onRetry'];
-
-const MIN_ATTEMPT_TIMEOUT_MS = 200;
-const ATTEMPTS_PER_TIMEOUT = 3;
-const INITIAL_BACKOFF_MS = 20;
-const MAX_BACKOFF_MS = 200;
-/** The user's client enforces its own deadlines. This margin lets its error arrive before the store's timeout. */
-const DEADLINE_GRACE_MS = 50;
 
 const maybeApplied = new WeakSet<object>();
 
@@ -63,10 +67,7 @@ export class EtcdRequests {
   }
 
   txn(txn: EtcdTxn, timeout?: number): Promise<TimedReply<EtcdTxnReply>> {
-    return this.request(
-      (client, options) => client.kv.txn(txn, options).then((reply) => txnReply(txn, reply)),
-      timeout,
-    );
+    return this.request((rpc, options) => rpc.txn(txn, options).then((reply) => txnReply(txn, reply)), timeout);
   }
 
   /**
@@ -82,7 +83,7 @@ export class EtcdRequests {
   /** Deletes an entry. The reply says whether it existed. */
   remove(name: string): Promise<TimedReply<boolean>> {
     const key = Buffer.from(name);
-    return this.request((client, options) => client.kv.deleteRange({ key }, options).then(hasRemoved));
+    return this.request((rpc, options) => rpc.deleteRange({ key }, options).then(hasRemoved));
   }
 
   /** Deletes the entry, unless it has been recreated under the same name. */
@@ -97,11 +98,11 @@ export class EtcdRequests {
    * @param TTL in seconds
    */
   grantLease(ID: string, TTL: number, timeout?: number, onRetry?: OnRetry): Promise<TimedReply<{ TTL: string }>> {
-    return this.request((client, options) => client.leaseClient.leaseGrant({ TTL, ID }, options), timeout, onRetry);
+    return this.request((rpc, options) => rpc.leaseGrant({ TTL, ID }, options), timeout, onRetry);
   }
 
   revokeLease(ID: string, timeout?: number): Promise<unknown> {
-    return this.request((client, options) => client.leaseClient.leaseRevoke({ ID }, options), timeout);
+    return this.request((rpc, options) => rpc.leaseRevoke({ ID }, options), timeout);
   }
 }
 
@@ -138,18 +139,18 @@ class Request<T> {
         this.onRetry?.(reported);
       }
       // Back off after each round through the members.
-      const pause = Math.min(INITIAL_BACKOFF_MS * 2 ** Math.floor(failures / endpoints.hosts.length), MAX_BACKOFF_MS);
-      if ((failures + 1) % endpoints.hosts.length === 0)
-        await sleep(systemClock, Math.min(pause, Math.max(1, this.#left())));
+      const rounds = (failures + 1) / endpoints.hosts.length;
+      if (!Number.isInteger(rounds)) continue;
+      await sleep(systemClock, Math.min(backoff(rounds - 1, BACKOFF), Math.max(1, this.#left())));
     }
   }
 
   #once(host: string): Promise<T> {
     const { endpoints } = this.requests;
-    const client = endpoints.clientOf(host);
+    const rpc = endpoints.rpcOf(host);
     const late = (): Error => timeoutError(this.timeout);
     if (endpoints.given) {
-      return bounded(() => this.send(client, this.#deadlines()), { timeout: this.#left() + DEADLINE_GRACE_MS, late });
+      return bounded(() => this.send(rpc, this.#deadlines()), { timeout: this.#left() + DEADLINE_GRACE_MS, late });
     }
     // The call is cancelled manually, because a gRPC deadline would cost a timer here and another in etcd for every
     // call.
@@ -161,7 +162,7 @@ class Request<T> {
       if (isTimedOut) queueMicrotask(() => begun.cancel());
     };
     this.#sent += 1;
-    return bounded(() => this.send(client, { started }), {
+    return bounded(() => this.send(rpc, { started }), {
       timeout: this.#attemptTimeout(Math.min(ATTEMPTS_PER_TIMEOUT, endpoints.hosts.length)),
       late: () => {
         isTimedOut = true;

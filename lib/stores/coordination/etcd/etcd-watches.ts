@@ -1,6 +1,17 @@
 import { systemClock, type Timer } from '../../../core/contract/index.js';
 import { detailOf } from '../../../core/errors/index.js';
-import type { EtcdEndpoints, EtcdStream, EtcdWatchReply } from './etcd-client.js';
+import { backoff } from '../../../utils/backoff.js';
+import type { EtcdEndpoints } from './etcd-client.js';
+import type { EtcdWatchReply } from './etcd-protocol.js';
+import type { EtcdStream } from './etcd3-internals.js';
+
+const BACKOFF = { initial: 20, max: 1_000 };
+/**
+ * Consecutive failures that are not reported: one for an expired token or a silent member, more for a restarting
+ * server.
+ */
+const TOLERATED_FAILURES = 1;
+const TOLERATED_FAILURES_WHILE_DOWN = 7;
 
 interface Watch {
   readonly name: string;
@@ -21,7 +32,7 @@ interface OpenStream {
   repliedAt: number;
 }
 
-export interface WatchSettings {
+interface WatchSettings {
   /** The interval of the stream's liveness check, in ms. */
   readonly interval: number;
   /** The timeout of the liveness check, in ms. */
@@ -30,15 +41,6 @@ export interface WatchSettings {
   readonly onFailing?: (reason: string) => void;
   readonly onRestored?: () => void;
 }
-
-const INITIAL_BACKOFF_MS = 20;
-const MAX_BACKOFF_MS = 1_000;
-/**
- * Consecutive failures that are not reported: one for an expired token or a silent member, more for a restarting
- * server.
- */
-const TOLERATED_FAILURES = 1;
-const TOLERATED_FAILURES_WHILE_DOWN = 7;
 
 /**
  * Notifies waiters when entries are deleted. All watches share one stream, which is reopened when it ends or goes
@@ -93,7 +95,7 @@ export class EtcdWatches {
     this.#opening = true;
     const host = this.endpoints.current;
     try {
-      const stream = await this.endpoints.clientOf(host).watchClient.watch();
+      const stream = await this.endpoints.rpcOf(host).watch();
       this.#opening = false;
       const open: OpenStream = { host, stream, pending: [], byId: new Map(), repliedAt: systemClock.now() };
       this.#open = open;
@@ -162,10 +164,10 @@ export class EtcdWatches {
       this.#reported = true;
       this.settings.onFailing?.(reason);
     }
+    const delay = backoff(this.#failures, BACKOFF);
     this.#failures += 1;
-    const pause = Math.min(INITIAL_BACKOFF_MS * 2 ** (this.#failures - 1), MAX_BACKOFF_MS);
     this.#timer?.cancel();
-    this.#timer = systemClock.after(pause, () => void this.#connect());
+    this.#timer = systemClock.after(delay, () => void this.#connect());
   }
 
   #drop(): void {

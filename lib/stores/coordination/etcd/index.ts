@@ -2,19 +2,8 @@ import { queueStore, type GuardingLockStore } from '../queue-store.js';
 import { EtcdDialect, type EtcdClause } from './etcd-dialect.js';
 import { readEtcdOptions, type EtcdStoreOptions } from './etcd-options.js';
 
-export type {
-  EtcdCall,
-  EtcdCallOptions,
-  EtcdClient,
-  EtcdHeader,
-  EtcdKeepAliveReply,
-  EtcdKeyValue,
-  EtcdStream,
-  EtcdTimeToLiveReply,
-  EtcdTxnReply,
-  EtcdWatchReply,
-} from './etcd-client.js';
-export type { ForEachKey, GuardedLock, GuardingLockStore } from '../queue-store.js';
+export type { EtcdClient } from './etcd-client.js';
+export type { GuardedLock, GuardingLockStore } from '../queue-store.js';
 export type { EtcdCredentials, EtcdStoreOptions } from './etcd-options.js';
 export type { EtcdClause } from './etcd-dialect.js';
 

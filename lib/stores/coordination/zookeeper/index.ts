@@ -1,14 +1,14 @@
 import { queueStore, type GuardingLockStore } from '../queue-store.js';
-import { ZookeeperDialect, type ZookeeperCheck } from './zookeeper-dialect.js';
+import { ZookeeperDialect, type ZookeeperClause } from './zookeeper-dialect.js';
 import { readZookeeperOptions, type ZookeeperStoreOptions } from './zookeeper-options.js';
 
 export type { ZookeeperAcl, ZookeeperClient } from './zookeeper-client.js';
-export type { ForEachKey, GuardedLock, GuardingLockStore } from '../queue-store.js';
+export type { GuardedLock, GuardingLockStore } from '../queue-store.js';
 export type { ZookeeperAuth, ZookeeperStoreOptions } from './zookeeper-options.js';
-export type { ZookeeperCheck } from './zookeeper-dialect.js';
+export type { ZookeeperClause } from './zookeeper-dialect.js';
 
 /** The store that {@link zookeeperStore} returns. */
-export type ZookeeperLockStore = GuardingLockStore<ZookeeperCheck>;
+export type ZookeeperLockStore = GuardingLockStore<ZookeeperClause>;
 
 /**
  * Creates a store that keeps locks in ZooKeeper 3.5 or later.

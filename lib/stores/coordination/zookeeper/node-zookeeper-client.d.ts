@@ -20,9 +20,9 @@ declare module 'node-zookeeper-client' {
     commit(callback: (error: Exception | null | undefined, results: unknown) => void): void;
   }
 
-  type ClientCalls = import('./zookeeper-client.js').ClientCalls;
+  type RawClient = import('./zookeeper-client.js').RawClient;
 
-  export interface Client extends Omit<ClientCalls, 'connectionManager' | 'transaction'> {
+  export interface Client extends Omit<RawClient, 'transaction'> {
     readonly connectionManager: object;
     getState(): { readonly name: string; readonly code: number };
     addAuthInfo(scheme: string, auth: Buffer): void;

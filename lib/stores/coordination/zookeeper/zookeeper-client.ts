@@ -4,11 +4,39 @@ import { LockStoreError, type LockError } from '../../../core/errors/index.js';
 import { loadPackage, optionalPackage, type OptionalPackage } from '../../../core/load-package.js';
 import { hasMethod, show } from '../../../core/options/index.js';
 import { within } from '../../common/deadline.js';
-import { codeOf, ZK } from './zookeeper-errors.js';
+import {
+  checkInternals,
+  chrootOf,
+  dropSocket,
+  kill,
+  onFailure,
+  onPhase,
+  patch,
+  phaseOf,
+  type Phase,
+} from './node-zookeeper-client-internals.js';
 import type { ZookeeperSettings } from './zookeeper-options.js';
-import { Calls, type NodeData } from './zookeeper-requests.js';
+import { ZookeeperRequests } from './zookeeper-requests.js';
+import { ZookeeperWatches } from './zookeeper-watches.js';
 
-/** The members of a node-zookeeper-client `createClient()` client that the store uses. */
+/** The codes of the library's `State`. */
+const CLIENT_STATE = { connected: 3, authFailed: 4, expired: -122 } as const;
+
+// No other library's client has all of these.
+const METHODS = ['create', 'getData', 'getChildren', 'getSessionId', 'getSessionTimeout', 'transaction'];
+
+const installed = optionalPackage('node-zookeeper-client', 'createClient', async (rethrow) => {
+  try {
+    return await import('node-zookeeper-client');
+  } catch (error) {
+    return rethrow(error);
+  }
+});
+
+// The delay after all servers have been tried. The library's default of one second is too long for a short session.
+const SPIN_DELAY_MS = 200;
+
+/** A client from `createClient()` of node-zookeeper-client 1.1. */
 export interface ZookeeperClient {
   getState(): object;
   getSessionId(): Buffer;
@@ -27,12 +55,6 @@ export interface ZookeeperAcl {
   toRecord(): object;
 }
 
-/** The codes of the library's `State`. */
-export const CLIENT_STATE = { connected: 3, authFailed: 4, expired: -122 } as const;
-
-/** The codes of the library's connection manager. */
-export const MANAGER_STATE = { connecting: 1, closing: -1, closed: -2 } as const;
-
 /** The metadata of a node. The library predates BigInt, and represents 64-bit integers as buffers. */
 export interface Stat {
   readonly czxid: Buffer;
@@ -43,9 +65,7 @@ type Acls = readonly ZookeeperAcl[] | undefined;
 export type Done<T extends unknown[]> = (error: Error | null | undefined, ...values: T) => void;
 
 /** The client's methods, with the signatures that the store calls. */
-export interface ClientCalls extends ZookeeperClient {
-  readonly options?: object;
-  readonly connectionManager?: ConnectionManager;
+export interface RawClient extends ZookeeperClient {
   getState(): { readonly code: number };
   connect(): void;
   close(): void;
@@ -56,37 +76,6 @@ export interface ClientCalls extends ZookeeperClient {
   transaction(): { check(path: string, version: number): { commit(done: Done<[unknown]>): void } };
 }
 
-/** The library internals that the store uses. Each may be missing in another version, and is then skipped. */
-export interface ConnectionManager {
-  readonly state?: number;
-  readonly socket?: { destroy(error?: Error): unknown };
-  readonly chrootPath?: string;
-  queue?(request: ClientRequest, done?: (error: unknown, response: unknown) => void): void;
-  /** Only the store's own, patched clients emit `failure`. */
-  on?(event: 'state' | 'failure', listener: (value: never) => void): unknown;
-  removeListener?(event: 'state' | 'failure', listener: (value: never) => void): unknown;
-}
-
-export interface ClientRequest {
-  readonly header: { type: number };
-  toBuffer(): Buffer;
-}
-
-/** Whether requests can be sent. A closing client still reports the connected state. */
-export function isConnected(client: ClientCalls): boolean {
-  return client.getState().code === CLIENT_STATE.connected && client.connectionManager?.state !== MANAGER_STATE.closing;
-}
-
-// No other library's client has all of these.
-const METHODS = ['create', 'getData', 'getChildren', 'getSessionId', 'getSessionTimeout', 'transaction'];
-
-/** Describes a value that is not a supported client, for an error message. Returns `undefined` if it is supported. */
-export function clientProblem(client: unknown): string | undefined {
-  if (typeof client !== 'object' || client === null) return show(client);
-  if (METHODS.every((method) => hasMethod(client, method))) return undefined;
-  return hasMethod(client, 'aw_create') ? 'a client of the package zookeeper' : show(client);
-}
-
 export interface ConnectionListener {
   /** @param since the start of the successful connection attempt, on the monotonic clock; `-Infinity` if unknown */
   connected(since: number): void;
@@ -94,22 +83,12 @@ export interface ConnectionListener {
   ended(cause: LockError): void;
 }
 
-export class Changes extends EventEmitter {
-  /** Resolves at the next change, and after `timeout` ms at the latest. */
-  async next(timeout: number): Promise<void> {
-    const end = new AbortController();
-    const timer = systemClock.after(timeout, () => end.abort());
-    await once(this, 'change', { signal: end.signal }).catch(() => undefined);
-    timer.cancel();
-  }
-}
-
 export type Using<T> = (connection: ZookeeperConnection) => Promise<T>;
 
 /** A client and its single session, which lasts across reconnects to different servers. */
 export class ZookeeperConnection {
-  readonly calls: Calls;
-  readonly watches: Watches;
+  readonly requests: ZookeeperRequests;
+  readonly watches: ZookeeperWatches;
   /** Whether the store created the client and must close it. */
   readonly owned: boolean;
   readonly chroot: string;
@@ -126,25 +105,21 @@ export class ZookeeperConnection {
   /** The error of the last failed connection attempt. Only the store's own clients report it. */
   #failure: Error | undefined;
   readonly #onState = ({ code }: { readonly code: number }): void => this.#changed(code);
-  readonly #onManagerState = (state: number): void => {
-    if (state === MANAGER_STATE.connecting) this.#since = performance.now();
-    // The user is closing the client. Notify the holders now, before the server ends the session.
-    else if (state === MANAGER_STATE.closing) this.fail(`: the client was closed${this.#advice()}`);
-  };
+  readonly #stopWatchingPhase: () => void;
 
   constructor(
-    private readonly client: ClientCalls,
+    private readonly client: RawClient,
     readonly address: string,
     private readonly settings: ZookeeperSettings,
   ) {
     this.owned = settings.client === undefined;
-    this.chroot = client.connectionManager?.chrootPath ?? '';
-    this.calls = new Calls(client, address, settings);
-    this.watches = new Watches(this.calls);
+    this.chroot = chrootOf(client);
+    this.requests = new ZookeeperRequests(client, address, settings);
+    this.watches = new ZookeeperWatches(this.requests);
     client.on('state', this.#onState);
-    client.connectionManager?.on?.('state', this.#onManagerState);
+    this.#stopWatchingPhase = onPhase(client, (phase) => this.#phaseChanged(phase));
     if (this.owned) {
-      client.connectionManager?.on?.('failure', (failure: Error) => {
+      onFailure(client, (failure) => {
         this.#failure = failure;
         this.onRetry?.(this.unreachable());
       });
@@ -184,13 +159,12 @@ export class ZookeeperConnection {
 
   /** Destroys the socket, so that the client reconnects to the next server in the same session. */
   drop(reason: string): void {
-    // Passing an error makes the library clear this socket's timer, which would otherwise close the next socket.
-    this.client.connectionManager?.socket?.destroy(new Error(reason));
+    dropSocket(this.client, reason);
   }
 
   /** Whether the connection attempt has lasted over `limit` ms. The library has no timeout for the session handshake. */
   connectingFor(limit: number): boolean {
-    const connecting = this.client.connectionManager?.state === MANAGER_STATE.connecting;
+    const connecting = phaseOf(this.client) === 'connecting';
     return !this.connected && connecting && performance.now() - this.#since > limit;
   }
 
@@ -201,8 +175,8 @@ export class ZookeeperConnection {
     if (!this.owned) return;
     if (connected) {
       const closed = new Promise<void>((resolve) => {
-        this.client.connectionManager?.on?.('state', (state: number) => {
-          if (state === MANAGER_STATE.closed) resolve();
+        onPhase(this.client, (phase) => {
+          if (phase === 'closed') resolve();
         });
         this.client.close();
       });
@@ -210,6 +184,21 @@ export class ZookeeperConnection {
       await within(closed, this.settings.commandTimeout, 'close()').catch(() => undefined);
     }
     kill(this.client);
+  }
+
+  unreachable(timeout?: number): LockStoreError {
+    const cause = this.#failure;
+    const inTime = timeout === undefined ? '' : ` within ${timeout} ms`;
+    const why = cause === undefined ? '' : `: ${cause.message}`;
+    const advice = this.owned ? '' : '. The store does not connect a client that you pass in: call client.connect()';
+    const problem = `zookeeper at ${this.address} cannot be reached${inTime}${why}${advice}`;
+    return new LockStoreError(problem, { cause });
+  }
+
+  #phaseChanged(phase: Phase): void {
+    if (phase === 'connecting') this.#since = performance.now();
+    // The user is closing the client. Notify the holders now, before the server ends the session.
+    else if (phase === 'closing') this.fail(`: the client was closed${this.#advice()}`);
   }
 
   #changed(code: number): void {
@@ -233,19 +222,10 @@ export class ZookeeperConnection {
     this.ended = cause;
     this.connected = false;
     this.client.removeListener('state', this.#onState);
-    this.client.connectionManager?.removeListener?.('state', this.#onManagerState);
+    this.#stopWatchingPhase();
     this.#changes.emit('change');
     this.watches.end();
     this.listener?.ended(cause);
-  }
-
-  unreachable(timeout?: number): LockStoreError {
-    const cause = this.#failure;
-    const inTime = timeout === undefined ? '' : ` within ${timeout} ms`;
-    const why = cause === undefined ? '' : `: ${cause.message}`;
-    const advice = this.owned ? '' : '. The store does not connect a client that you pass in: call client.connect()';
-    const problem = `zookeeper at ${this.address} cannot be reached${inTime}${why}${advice}`;
-    return new LockStoreError(problem, { cause });
   }
 
   #advice(): string {
@@ -253,86 +233,33 @@ export class ZookeeperConnection {
   }
 }
 
-interface Watch {
-  readonly listeners: Set<() => void>;
-  readonly watcher: () => void;
-}
-
-/**
- * Manages node watches. The client cannot remove a watcher, so all listeners of a path share one, which stays
- * registered until it fires. Every entry is eventually deleted, so watchers do not accumulate.
- */
-class Watches {
-  readonly #watches = new Map<string, Watch>();
-
-  constructor(private readonly calls: Calls) {}
-
-  /**
-   * Reads a node, and calls `notify` once when it changes or is deleted. Returns the node and a function that stops the
-   * watch.
-   */
-  async read(path: string, notify: () => void): Promise<{ readonly stop: () => void; readonly node: NodeData }> {
-    const watch = this.#watches.get(path) ?? this.#add(path);
-    watch.listeners.add(notify);
-    const stop = (): void => void watch.listeners.delete(notify);
-    try {
-      return { stop, node: await this.calls.data(path, watch.watcher) };
-    } catch (error) {
-      stop();
-      // A missing node registers no watcher. After a lost reply one may be registered, but its event finds no listener.
-      if (codeOf(error) === ZK.noNode || watch.listeners.size === 0) this.#remove(path, watch);
-      throw error;
-    }
-  }
-
-  /** Wakes all waiters when the session ends, so that they poll again. */
-  end(): void {
-    for (const { watcher } of [...this.#watches.values()]) watcher();
-  }
-
-  #add(path: string): Watch {
-    const watch: Watch = {
-      listeners: new Set(),
-      watcher: () => {
-        this.#remove(path, watch);
-        for (const notify of watch.listeners) notify();
-      },
-    };
-    this.#watches.set(path, watch);
-    return watch;
-  }
-
-  #remove(path: string, watch: Watch): void {
-    if (this.#watches.get(path) === watch) this.#watches.delete(path);
+/** Lets any number of callers wait for the next `change` event. */
+export class Changes extends EventEmitter {
+  /** Resolves at the next change, and after `timeout` ms at the latest. */
+  async next(timeout: number): Promise<void> {
+    const end = new AbortController();
+    const timer = systemClock.after(timeout, () => end.abort());
+    await once(this, 'change', { signal: end.signal }).catch(() => undefined);
+    timer.cancel();
   }
 }
-
-const installed = optionalPackage('node-zookeeper-client', 'createClient', async (rethrow) => {
-  try {
-    return await import('node-zookeeper-client');
-  } catch (error) {
-    return rethrow(error);
-  }
-});
-
-// The delay after all servers have been tried. The library's default of one second is too long for a short session.
-const MAX_BACKOFF_MS = 200;
 
 /**
  * Creates an unconnected client.
- * @throws LockOptionsError if the package cannot be loaded
+ * @throws LockOptionsError if the package cannot be loaded, or lacks a private member that the store needs
  */
 export async function ownClient(
   settings: Pick<ZookeeperSettings, 'connectionString' | 'sessionTimeout' | 'auth'>,
   library: OptionalPackage = installed,
-): Promise<ClientCalls> {
+): Promise<RawClient> {
   const { connectionString = '', sessionTimeout, auth } = settings;
   const { createClient } = await loadPackage<typeof import('node-zookeeper-client')>(
     'zookeeperStore',
     library,
     'connectionString needs a client. Install node-zookeeper-client, or pass a client.',
   );
-  const client = createClient(connectionString, { sessionTimeout, spinDelay: MAX_BACKOFF_MS, retries: 0 });
+  const client = createClient(connectionString, { sessionTimeout, spinDelay: SPIN_DELAY_MS, retries: 0 });
+  checkInternals(client);
   patch(client);
   for (const { scheme, auth: secret } of auth) {
     client.addAuthInfo(scheme, typeof secret === 'string' ? Buffer.from(secret) : secret);
@@ -340,74 +267,14 @@ export async function ownClient(
   return client;
 }
 
-/** The internals of node-zookeeper-client 1.1 that are patched. */
-interface Manager extends ConnectionManager {
-  state: number;
-  pendingBuffer: Buffer | null | undefined;
-  connectTimeoutHandler: NodeJS.Timeout | null;
-  readonly pendingQueue: readonly { readonly callback?: (error: unknown) => void }[];
-  onSocketData(chunk: Buffer): void;
-  onSocketConnected(): void;
-  onSocketError(error: Error): void;
-  emit(event: 'failure', error: Error): unknown;
-  connect(): void;
+/** Whether requests can be sent. A closing client still reports the connected state. */
+export function isConnected(client: RawClient): boolean {
+  return client.getState().code === CLIENT_STATE.connected && phaseOf(client) !== 'closing';
 }
 
-const FRAME_HEADER_BYTES = 4;
-const NOTHING = Buffer.alloc(0);
-
-/**
- * Works around bugs of the library, in the store's own clients only:
- * - An unknown error code (quota, throttling) throws and ends the process. The patch fails only that request.
- * - Frames are read recursively, so thousands of short replies in one chunk overflow the stack. The patch uses a loop.
- * - The reason for a connection failure is not reported. The patch emits it as `failure`.
- * - A partial frame from a closed socket is prepended to the next socket's data. The patch discards it.
- */
-export function patch(client: ClientCalls): void {
-  const manager = client.connectionManager as unknown as Manager;
-  const readFrame = manager.onSocketData.bind(manager);
-  let reading = false;
-  manager.onSocketData = (chunk) => {
-    if (reading) return;
-    reading = true;
-    try {
-      read(manager, readFrame, chunk);
-    } finally {
-      reading = false;
-    }
-  };
-  const onSocketError = manager.onSocketError.bind(manager);
-  manager.onSocketError = (error) => {
-    onSocketError(error);
-    manager.emit('failure', error);
-  };
-  manager.on?.('state', (state: number) => {
-    if (state === MANAGER_STATE.connecting) manager.pendingBuffer = null;
-  });
-}
-
-function read(manager: Manager, readFrame: (chunk: Buffer) => void, chunk: Buffer): void {
-  for (let rest = chunk; ; rest = NOTHING) {
-    const request = manager.pendingQueue[0];
-    try {
-      readFrame(rest);
-    } catch (error) {
-      if (request === undefined || request === manager.pendingQueue[0]) manager.socket?.destroy(error as Error);
-      else request.callback?.(error);
-    }
-    const { pendingBuffer } = manager;
-    if (!pendingBuffer || pendingBuffer.length < FRAME_HEADER_BYTES) return;
-    if (pendingBuffer.length < FRAME_HEADER_BYTES + pendingBuffer.readInt32BE(0)) return;
-  }
-}
-
-/** Destroys a client in any state. On a disconnected client, close() throws or causes another reconnect. */
-export function kill(client: ClientCalls): void {
-  const manager = client.connectionManager as unknown as Manager;
-  manager.connect = () => undefined;
-  manager.onSocketConnected = () => manager.socket?.destroy();
-  // In this state, the library does not reconnect when the socket closes.
-  manager.state = MANAGER_STATE.closing;
-  clearTimeout(manager.connectTimeoutHandler ?? undefined);
-  manager.socket?.destroy();
+/** Describes a value that is not a supported client, for an error message. Returns `undefined` if it is supported. */
+export function clientProblem(client: unknown): string | undefined {
+  if (typeof client !== 'object' || client === null) return show(client);
+  if (METHODS.every((method) => hasMethod(client, method))) return undefined;
+  return hasMethod(client, 'aw_create') ? 'a client of the package zookeeper' : show(client);
 }

@@ -9,15 +9,18 @@ import {
 import { LockStoreError, type LockError } from '../../../core/errors/index.js';
 import { blockersOf, holdersIn } from '../../common/holder-limit.js';
 import type { Opening } from '../../common/lifecycle.js';
-import type { Entered, Entry, QueueClaim, QueueDialect, QueuePosition } from '../queue-dialect.js';
-import { holderIn, parseEntryValue } from '../queue-entry.js';
-import { EntryRegistry, type EntryNode } from './zookeeper-entries.js';
+import type { Entered, EntryRequest, QueueDialect, QueuePosition } from '../queue-dialect.js';
+import { holderIn, parseEntryValue, type Entry } from '../queue-entry.js';
+import { ZookeeperEntries, type EntryNode } from './zookeeper-entries.js';
 import { toLockError, unlessGone } from './zookeeper-errors.js';
 import { KeyNodes } from './zookeeper-key-nodes.js';
 import type { EntryName } from './zookeeper-names.js';
 import type { ZookeeperSettings } from './zookeeper-options.js';
-import type { Calls } from './zookeeper-requests.js';
-import { ClientManager, type ZookeeperSession } from './zookeeper-sessions.js';
+import type { ZookeeperRequests } from './zookeeper-requests.js';
+import { ZookeeperSessions, type ZookeeperSession } from './zookeeper-sessions.js';
+
+// Limits the retries when other processes delete nodes concurrently.
+const MAX_ATTEMPTS = 5;
 
 /**
  * The arguments for `check()` of a transaction. The transaction succeeds only while the lock's node exists, and that
@@ -25,49 +28,50 @@ import { ClientManager, type ZookeeperSession } from './zookeeper-sessions.js';
  *
  * @example
  * ```ts
- * const [check] = store.guardTxn(lock);
- * client.transaction().check(...check).setData('/balance', Buffer.from('90')).commit((error) => …); // NO_NODE: it was lost
+ * const [clause] = store.guardTxn(lock);
+ * client.transaction().check(...clause).setData('/balance', Buffer.from('90')).commit((error) => …); // NO_NODE: it was lost
  * ```
  */
-export type ZookeeperCheck = readonly [path: string, version: -1];
-
-// Limits the retries when other processes delete nodes concurrently.
-const MAX_ATTEMPTS = 5;
+export type ZookeeperClause = readonly [path: string, version: -1];
 
 /** Implements lock queues in ZooKeeper, as the ephemeral sequential children of a key's node. */
-export class ZookeeperDialect implements QueueDialect<ZookeeperSession, ZookeeperCheck> {
+export class ZookeeperDialect implements QueueDialect<ZookeeperSession, ZookeeperClause> {
   readonly name = 'zookeeper';
   readonly address: string;
-  readonly #clients: ClientManager;
+  readonly #sessions: ZookeeperSessions;
   readonly #keyNodes: KeyNodes;
-  readonly #entries: EntryRegistry;
+  readonly #entries: ZookeeperEntries;
 
   constructor(settings: ZookeeperSettings) {
-    this.#clients = new ClientManager(settings);
-    this.address = this.#clients.address;
+    this.#sessions = new ZookeeperSessions(settings);
+    this.address = this.#sessions.address;
     this.#keyNodes = new KeyNodes(settings.root);
-    this.#entries = new EntryRegistry(this.#clients, this.#keyNodes);
+    this.#entries = new ZookeeperEntries(this.#sessions, this.#keyNodes);
   }
 
   open(opening: Opening): Promise<void> {
-    return this.#clients.open((connection) => this.#keyNodes.open(connection), opening);
+    return this.#sessions.open((connection) => this.#keyNodes.open(connection), opening);
+  }
+
+  close(reason: LockStoreError): Promise<void> {
+    return this.#sessions.close(reason, (connection) => this.#entries.removeAll(connection));
   }
 
   session(): Promise<ZookeeperSession> {
-    return this.#clients.session();
+    return this.#sessions.get();
   }
 
-  async enter(session: ZookeeperSession, claim: QueueClaim): Promise<Entered> {
-    const connection = await this.#clients.ready(session);
+  async enter(session: ZookeeperSession, request: EntryRequest): Promise<Entered> {
+    const connection = await this.#sessions.ready(session);
     for (let attempts = 0; attempts < MAX_ATTEMPTS; attempts += 1) {
-      claim.signal.throwIfAborted();
-      const entry = await this.#entries.find(session, claim);
+      request.signal.throwIfAborted();
+      const entry = await this.#entries.find(session, request);
       if (entry) {
-        const position = await this.poll(session, claim, entry);
+        const position = await this.poll(session, request, entry);
         if (position.kind !== 'gone') return { entry, position };
       } else {
-        const appended = await this.#entries.append(connection, claim);
-        if (appended) return this.#entered(connection.calls, claim, ...appended);
+        const appended = await this.#entries.append(connection, request);
+        if (appended) return this.#entered(connection.requests, request, ...appended);
       }
     }
     throw new LockStoreError(
@@ -75,18 +79,18 @@ export class ZookeeperDialect implements QueueDialect<ZookeeperSession, Zookeepe
     );
   }
 
-  async poll(session: ZookeeperSession, { owner }: QueueClaim, { id }: Entry): Promise<QueuePosition> {
+  async poll(session: ZookeeperSession, { owner }: EntryRequest, { id }: Entry): Promise<QueuePosition> {
     const node = this.#entries.nodeOf(owner);
     if (node?.id !== id) return { kind: 'gone' };
-    return this.#clients.reading(session, async (connection) => {
-      const { calls } = connection;
-      const [exists, queue] = await Promise.all([this.#entries.read(connection, node), calls.queue(node.parent)]);
-      return exists ? positionOf(calls, node, queue) : { kind: 'gone' };
+    return this.#sessions.reading(session, async (connection) => {
+      const { requests } = connection;
+      const [exists, queue] = await Promise.all([this.#entries.read(connection, node), requests.queue(node.parent)]);
+      return exists ? positionOf(requests, node, queue) : { kind: 'gone' };
     });
   }
 
   async watch(session: ZookeeperSession, key: string, ahead: string, notify: () => void): Promise<() => void> {
-    return this.#clients.reading(session, async ({ watches }) => {
+    return this.#sessions.reading(session, async ({ watches }) => {
       const read = await unlessGone(watches.read(`${this.#keyNodes.pathOf(key)}/${ahead}`, notify));
       if (read) return read.stop;
       notify();
@@ -98,19 +102,23 @@ export class ZookeeperDialect implements QueueDialect<ZookeeperSession, Zookeepe
     return this.#entries.leave(owner);
   }
 
+  clauseOf(key: string, { id }: Entry): ZookeeperClause {
+    return [`${this.#keyNodes.pathOf(key)}/${id}`, -1];
+  }
+
   inspect(key: string): Promise<StoreInspection | undefined> {
-    return this.#clients.reading(undefined, ({ calls }) => inspect(calls, this.#keyNodes.pathOf(key)));
+    return this.#sessions.reading(undefined, ({ requests }) => inspect(requests, this.#keyNodes.pathOf(key)));
   }
 
   list(request: ListRequest): Promise<ListedKey[]> {
-    return this.#clients.reading(undefined, async ({ calls }) => {
+    return this.#sessions.reading(undefined, async ({ requests }) => {
       const listed: ListedKey[] = [];
-      for (const parent of await this.#keyNodes.all(calls)) {
-        const [first] = await calls.queue(parent);
-        const node = first && (await unlessGone(calls.data(`${parent}/${first.name}`)));
+      for (const parent of await this.#keyNodes.all(requests)) {
+        const [first] = await requests.queue(parent);
+        const node = first && (await unlessGone(requests.data(`${parent}/${first.name}`)));
         const { key } = parseEntryValue(node?.data);
         if (key === undefined || !isListed(key, request)) continue;
-        const seen = await inspect(calls, parent);
+        const seen = await inspect(requests, parent);
         if (seen !== undefined) listed.push({ ...seen, key });
         if (listed.length === request.limit) break;
       }
@@ -119,19 +127,11 @@ export class ZookeeperDialect implements QueueDialect<ZookeeperSession, Zookeepe
   }
 
   async forceRelease(key: string): Promise<boolean> {
-    const { calls } = await this.#clients.ready();
+    const { requests } = await this.#sessions.ready();
     const parent = this.#keyNodes.pathOf(key);
-    const holders = holdersOf(await calls.freshQueue(parent));
-    const removed = await Promise.all(holders.map(({ name }) => calls.remove(`${parent}/${name}`)));
+    const holders = holdersOf(await requests.freshQueue(parent));
+    const removed = await Promise.all(holders.map(({ name }) => requests.remove(`${parent}/${name}`)));
     return removed.includes(true);
-  }
-
-  clauseOf(key: string, { id }: Entry): ZookeeperCheck {
-    return [`${this.#keyNodes.pathOf(key)}/${id}`, -1];
-  }
-
-  close(reason: LockStoreError): Promise<void> {
-    return this.#clients.close(reason, (connection) => this.#entries.removeAll(connection));
   }
 
   toLockError(error: unknown): LockError {
@@ -139,12 +139,17 @@ export class ZookeeperDialect implements QueueDialect<ZookeeperSession, Zookeepe
   }
 
   /** Returns the position of a new entry. If the caller does not wait and the key is held, removes the entry again. */
-  async #entered(calls: Calls, claim: QueueClaim, entry: EntryNode, queue: readonly EntryName[]): Promise<Entered> {
-    if (!claim.wait && !holdersOf(queue).some(({ name }) => name === entry.id)) {
-      const [holder] = await Promise.all([holderOf(calls, entry.parent, queue), this.leave(claim.owner)]);
+  async #entered(
+    requests: ZookeeperRequests,
+    request: EntryRequest,
+    entry: EntryNode,
+    queue: readonly EntryName[],
+  ): Promise<Entered> {
+    if (!request.wait && !holdersOf(queue).some(({ name }) => name === entry.id)) {
+      const [holder] = await Promise.all([holderOf(requests, entry.parent, queue), this.leave(request.owner)]);
       return { entry: undefined, holder };
     }
-    return { entry, position: await positionOf(calls, entry, queue) };
+    return { entry, position: await positionOf(requests, entry, queue) };
   }
 }
 
@@ -154,7 +159,7 @@ function holdersOf(queue: readonly EntryName[]): readonly EntryName[] {
 }
 
 async function positionOf(
-  calls: Calls,
+  requests: ZookeeperRequests,
   { id, parent }: EntryNode,
   queue: readonly EntryName[],
 ): Promise<QueuePosition> {
@@ -163,20 +168,24 @@ async function positionOf(
   if (own === undefined) return { kind: 'gone' };
   const ahead = blockersOf(queue.slice(0, index), own.limit).map(({ name }) => name);
   if (ahead.length === 0) return { kind: 'first' };
-  return { kind: 'behind', ahead, holder: await holderOf(calls, parent, queue) };
+  return { kind: 'behind', ahead, holder: await holderOf(requests, parent, queue) };
 }
 
 /** Returns the holder of the first entry, or `undefined` if it cannot be read. */
-async function holderOf(calls: Calls, parent: string, [first]: readonly EntryName[]): Promise<HolderInfo | undefined> {
-  const node = first && (await unlessGone(calls.data(`${parent}/${first.name}`)).catch(() => undefined));
+async function holderOf(
+  requests: ZookeeperRequests,
+  parent: string,
+  [first]: readonly EntryName[],
+): Promise<HolderInfo | undefined> {
+  const node = first && (await unlessGone(requests.data(`${parent}/${first.name}`)).catch(() => undefined));
   return holderIn(node?.data);
 }
 
-async function inspect(calls: Calls, parent: string): Promise<StoreInspection | undefined> {
+async function inspect(requests: ZookeeperRequests, parent: string): Promise<StoreInspection | undefined> {
   for (let attempts = MAX_ATTEMPTS; attempts > 0; attempts -= 1) {
-    const queue = await calls.freshQueue(parent);
+    const queue = await requests.freshQueue(parent);
     const entries = holdersOf(queue);
-    const nodes = await Promise.all(entries.map(({ name }) => unlessGone(calls.data(`${parent}/${name}`))));
+    const nodes = await Promise.all(entries.map(({ name }) => unlessGone(requests.data(`${parent}/${name}`))));
     const holders = nodes.flatMap((node, index): StoreHolder[] => {
       if (!node) return [];
       return [

@@ -1,12 +1,12 @@
 import { systemClock } from '../../../core/contract/index.js';
 import type { EntryHold } from '../live-session.js';
-import type { Entry, QueueClaim } from '../queue-dialect.js';
-import { OwnerRecord } from '../queue-entry.js';
+import type { EntryRequest } from '../queue-dialect.js';
+import { EntryState, type Entry } from '../queue-entry.js';
 import type { ZookeeperConnection } from './zookeeper-client.js';
 import { codeOf, isUnknown, unlessGone, ZK } from './zookeeper-errors.js';
 import type { KeyNodes } from './zookeeper-key-nodes.js';
-import { entryData, namePrefix, type EntryName } from './zookeeper-names.js';
-import type { ClientManager, SessionListener, ZookeeperSession } from './zookeeper-sessions.js';
+import { entryValue, namePrefix, type EntryName } from './zookeeper-names.js';
+import type { ZookeeperSessions, SessionListener, ZookeeperSession } from './zookeeper-sessions.js';
 
 /** The delay before a holder watches its own node. Most locks are released sooner, and never need the watch. */
 const WATCH_DELAY_MS = 50;
@@ -24,7 +24,7 @@ export interface EntryNode extends Entry {
 
 type Appended = readonly [EntryNode, readonly EntryName[]];
 
-class ZookeeperRecord extends OwnerRecord {
+class ZookeeperEntryState extends EntryState {
   constructor(
     readonly key: string,
     /** `undefined` if the create got no reply or the node was not found. Only the queue then shows whether it exists. */
@@ -37,69 +37,69 @@ class ZookeeperRecord extends OwnerRecord {
 /**
  * Creates, finds, watches and removes the queue entries of this process, including those whose creation is unconfirmed.
  */
-export class EntryRegistry implements SessionListener {
-  /** The records by owner. Each is kept until its entry is known to be gone. */
-  readonly #records = new Map<string, ZookeeperRecord>();
+export class ZookeeperEntries implements SessionListener {
+  /** The states of the entries, by owner. Each is kept until its entry is known to be gone. */
+  readonly #states = new Map<string, ZookeeperEntryState>();
   readonly #unwatched: EntryNode[] = [];
 
   constructor(
-    private readonly clients: ClientManager,
+    private readonly sessions: ZookeeperSessions,
     private readonly keyNodes: KeyNodes,
   ) {
-    clients.listener = this;
+    sessions.listener = this;
   }
 
   /** Returns the node of the owner's entry, if it is known. */
   nodeOf(owner: string): EntryNode | undefined {
-    return this.#records.get(owner)?.node;
+    return this.#states.get(owner)?.node;
   }
 
   /** Finds the owner's existing entry in this session, and removes any other entries of that owner. */
-  async find(session: ZookeeperSession, { key, owner }: QueueClaim): Promise<EntryNode | undefined> {
-    const record = this.#records.get(owner);
-    if (!record) return undefined;
-    if (record.leaving) {
+  async find(session: ZookeeperSession, { key, owner }: EntryRequest): Promise<EntryNode | undefined> {
+    const state = this.#states.get(owner);
+    if (!state) return undefined;
+    if (state.leaving) {
       await this.leave(owner);
       return undefined;
     }
     const { sessionId } = session.connection;
-    if (record.node?.sessionId === sessionId) return record.node;
+    if (state.node?.sessionId === sessionId) return state.node;
     const parent = this.keyNodes.pathOf(key);
-    return this.clients.reading(session, async (connection) => {
+    return this.sessions.reading(session, async (connection) => {
       let found: EntryNode | undefined;
       for (const { name } of await ownEntries(connection, parent, owner)) {
         const node = this.#node(parent, name, owner, sessionId);
         if (!found && (await this.read(connection, node))) found = node;
-        else await connection.calls.remove(node.path);
+        else await connection.requests.remove(node.path);
       }
-      this.#records.delete(owner);
-      if (found) this.#records.set(owner, new ZookeeperRecord(key, found));
+      this.#states.delete(owner);
+      if (found) this.#states.set(owner, new ZookeeperEntryState(key, found));
       return found;
     });
   }
 
   /**
-   * Appends an entry and reads the queue in one round trip. Returns `undefined` if the key's node or the entry was
-   * deleted in the meantime.
+   * Appends an entry and reads the queue in one round trip. Returns `undefined` if the key's node was deleted in the
+   * meantime.
    *
    * The read follows the create on the same connection, so it includes every earlier entry. It may also include an
    * entry that has since been deleted, which the watch on that entry then detects.
    */
-  async append(connection: ZookeeperConnection, claim: QueueClaim): Promise<Appended | undefined> {
-    const { key, owner, label } = claim;
+  async append(connection: ZookeeperConnection, request: EntryRequest): Promise<Appended | undefined> {
+    const { key, owner, label } = request;
     const parent = this.keyNodes.pathOf(key);
-    const { calls } = connection;
-    // Recorded before the request is sent, because the node may exist even if no reply arrives.
-    const record = new ZookeeperRecord(key, undefined);
-    this.#records.set(owner, record);
+    const { requests } = connection;
+    // Registered before the request is sent, because the node may exist even if no reply arrives.
+    const state = new ZookeeperEntryState(key, undefined);
+    this.#states.set(owner, state);
     const [made, appended, listed] = await Promise.allSettled([
       this.keyNodes.make(parent, connection),
-      calls.append(`${parent}/${namePrefix(claim)}`, entryData(label, key)),
-      calls.queue(parent),
+      requests.append(`${parent}/${namePrefix(request)}`, entryValue(label, key)),
+      requests.queue(parent),
     ]);
     if (appended.status === 'rejected') {
       const reason: unknown = appended.reason;
-      if (!isUnknown(reason) && this.#records.get(owner) === record) this.#records.delete(owner);
+      if (!isUnknown(reason) && this.#states.get(owner) === state) this.#states.delete(owner);
       if (codeOf(reason) === ZK.noNode) {
         await this.keyNodes.missing(parent, connection, made.status === 'rejected' ? made.reason : undefined);
         return undefined;
@@ -108,14 +108,12 @@ export class EntryRegistry implements SessionListener {
     }
     const { path, stat } = appended.value;
     const node = this.#node(parent, path.slice(path.lastIndexOf('/') + 1), owner, connection.sessionId);
-    record.node = node;
-    // The record may have been removed while the request was in flight.
-    this.#records.set(owner, record);
+    state.node = node;
+    // The state may have been removed while the request was in flight.
+    this.#states.set(owner, state);
     if (listed.status === 'rejected') throw listed.reason;
-    if (stat) {
-      node.fence = stat.czxid.readBigInt64BE();
-      this.#watchLater(node);
-    } else if (!(await this.read(connection, node))) return undefined;
+    node.fence = stat.czxid.readBigInt64BE();
+    this.#watchLater(node);
     return [node, listed.value];
   }
 
@@ -129,8 +127,8 @@ export class EntryRegistry implements SessionListener {
       node.fence = read.node.stat.czxid.readBigInt64BE();
       return true;
     }
-    const record = this.#records.get(node.owner);
-    if (record?.node === node) record.node = undefined;
+    const state = this.#states.get(node.owner);
+    if (state?.node === node) state.node = undefined;
     return false;
   }
 
@@ -140,11 +138,11 @@ export class EntryRegistry implements SessionListener {
    *   keep-alive.
    */
   async leave(owner: string): Promise<boolean> {
-    const record = this.#records.get(owner);
+    const state = this.#states.get(owner);
     // No request was ever sent for this owner.
-    if (record === undefined) return false;
-    const existed = await record.remove(() => this.#remove(record, owner));
-    if (this.#records.get(owner) === record) this.#records.delete(owner);
+    if (state === undefined) return false;
+    const existed = await state.remove(() => this.#remove(state, owner));
+    if (this.#states.get(owner) === state) this.#states.delete(owner);
     return existed;
   }
 
@@ -153,23 +151,23 @@ export class EntryRegistry implements SessionListener {
    */
   sessionEnded(holds: readonly EntryHold[]): void {
     for (const { owner } of holds) {
-      const record = this.#records.get(owner);
-      if (record) record.leaving = true;
+      const state = this.#states.get(owner);
+      if (state) state.leaving = true;
     }
-    if (this.clients.current?.connection.ended) this.#records.clear();
+    if (this.sessions.current?.connection.ended) this.#states.clear();
   }
 
   sessionAlive(): void {
-    for (const [owner, record] of this.#records) {
-      if (record.removalPending) this.leave(owner).catch(() => undefined);
+    for (const [owner, state] of this.#states) {
+      if (state.removalPending) this.leave(owner).catch(() => undefined);
     }
   }
 
   /** Removes all entries from a session that stays open. */
-  async removeAll({ calls }: ZookeeperConnection): Promise<void> {
-    const records = [...this.#records.values()];
-    for (const record of records) record.leaving = true;
-    await Promise.allSettled(records.map(async ({ node }) => node && calls.remove(node.path)));
+  async removeAll({ requests }: ZookeeperConnection): Promise<void> {
+    const states = [...this.#states.values()];
+    for (const state of states) state.leaving = true;
+    await Promise.allSettled(states.map(async ({ node }) => node && requests.remove(node.path)));
   }
 
   #node(parent: string, id: string, owner: string, sessionId: string): EntryNode {
@@ -180,16 +178,16 @@ export class EntryRegistry implements SessionListener {
 
   /** Reads and watches the node again. If it was deleted externally, its holder loses the lock. */
   #check(node: EntryNode): void {
-    const record = this.#records.get(node.owner);
-    const connection = this.clients.current?.connection;
-    if (record?.node !== node || record.leaving) return;
+    const state = this.#states.get(node.owner);
+    const connection = this.sessions.current?.connection;
+    if (state?.node !== node || state.leaving) return;
     if (!connection || connection.ended || connection.sessionId !== node.sessionId) return;
-    this.clients
+    this.sessions
       .reading(undefined, (present) => this.read(present, node))
       .then(
         (exists) => {
-          if (exists || record.leaving) return;
-          const hold = this.clients.current?.holds.get(node.owner);
+          if (exists || state.leaving) return;
+          const hold = this.sessions.current?.holds.get(node.owner);
           if (hold?.entry === node) hold.lose(new Error('its node was deleted by forceRelease() or by another client'));
         },
         () => this.#watchLater(node),
@@ -204,11 +202,11 @@ export class EntryRegistry implements SessionListener {
     });
   }
 
-  async #remove({ key, node }: ZookeeperRecord, owner: string): Promise<boolean> {
-    const connection = await this.clients.ready();
-    const { calls } = connection;
+  async #remove({ key, node }: ZookeeperEntryState, owner: string): Promise<boolean> {
+    const connection = await this.sessions.ready();
+    const { requests } = connection;
     if (node) {
-      const existed = await calls.remove(node.path);
+      const existed = await requests.remove(node.path);
       this.keyNodes.used(node.parent, connection);
       // A lock from an earlier session has already been reported as lost.
       return existed && node.sessionId === connection.sessionId;
@@ -217,10 +215,10 @@ export class EntryRegistry implements SessionListener {
     // an earlier connection never run.
     const parent = this.keyNodes.pathOf(key);
     const own = await ownEntries(connection, parent, owner);
-    return (await Promise.all(own.map(({ name }) => calls.remove(`${parent}/${name}`)))).includes(true);
+    return (await Promise.all(own.map(({ name }) => requests.remove(`${parent}/${name}`)))).includes(true);
   }
 }
 
-async function ownEntries({ calls }: ZookeeperConnection, parent: string, owner: string): Promise<EntryName[]> {
-  return (await calls.freshQueue(parent)).filter((entry) => entry.owner === owner);
+async function ownEntries({ requests }: ZookeeperConnection, parent: string, owner: string): Promise<EntryName[]> {
+  return (await requests.freshQueue(parent)).filter((entry) => entry.owner === owner);
 }

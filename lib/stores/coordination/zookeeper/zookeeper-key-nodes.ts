@@ -4,7 +4,7 @@ import { LockStoreError } from '../../../core/errors/index.js';
 import type { ZookeeperConnection } from './zookeeper-client.js';
 import { codeOf, ZK } from './zookeeper-errors.js';
 import { keyNode } from './zookeeper-names.js';
-import { MODE, type Calls } from './zookeeper-requests.js';
+import { MODE, type ZookeeperRequests } from './zookeeper-requests.js';
 
 // The nodes of this many recently used keys are kept, so that they need not be recreated.
 const MAX_KEPT_NODES = 1_000;
@@ -25,21 +25,21 @@ export class KeyNodes {
   }
 
   /** Returns the paths of all existing key nodes. */
-  async all(calls: Calls): Promise<string[]> {
-    return (await calls.children(this.root)).map((name) => `${this.root}/${name}`);
+  async all(requests: ZookeeperRequests): Promise<string[]> {
+    return (await requests.children(this.root)).map((name) => `${this.root}/${name}`);
   }
 
   /** Creates the root below the chroot. Then creates and removes an entry, to check the permissions and the server's version. */
   async open(connection: ZookeeperConnection): Promise<void> {
     await this.#makeRoot(connection);
     const probe = `${this.root}/probe-${randomBytes(8).toString('hex')}-`;
-    const { path } = await connection.calls.append(probe, Buffer.alloc(0));
-    await connection.calls.remove(`${this.root}/${posix.basename(path)}`);
+    const { path } = await connection.requests.append(probe, Buffer.alloc(0));
+    await connection.requests.remove(`${this.root}/${posix.basename(path)}`);
   }
 
   /** Creates the node, unless it is believed to exist. */
-  async make(path: string, { calls }: ZookeeperConnection): Promise<void> {
-    if (!this.#known.has(path)) await calls.create(path, MODE.container);
+  async make(path: string, { requests }: ZookeeperConnection): Promise<void> {
+    if (!this.#known.has(path)) await requests.create(path, MODE.container);
   }
 
   /**
@@ -54,23 +54,23 @@ export class KeyNodes {
   }
 
   /** Marks a node as recently used, and deletes the least recently used one if there are too many. */
-  used(path: string, { connected, calls }: ZookeeperConnection): void {
+  used(path: string, { connected, requests }: ZookeeperConnection): void {
     this.#known.delete(path);
     this.#known.add(path);
     const [oldest] = this.#known;
     if (this.#known.size <= MAX_KEPT_NODES || oldest === undefined) return;
     this.#known.delete(oldest);
     // Best effort. A process that is about to enter this queue recreates the node.
-    if (connected) calls.remove(oldest).catch(() => undefined);
+    if (connected) requests.remove(oldest).catch(() => undefined);
   }
 
-  async #makeRoot({ calls, chroot, address }: ZookeeperConnection): Promise<void> {
+  async #makeRoot({ requests, chroot, address }: ZookeeperConnection): Promise<void> {
     let path = '';
     for (const name of this.root.slice(1).split('/')) {
       const top = path === '';
       path += `/${name}`;
       try {
-        await calls.create(path, MODE.persistent);
+        await requests.create(path, MODE.persistent);
       } catch (error) {
         const code = codeOf(error);
         if (code === ZK.noNode && top && chroot) {

@@ -1,5 +1,6 @@
 import { createHash } from 'node:crypto';
-import type { QueueClaim } from '../queue-dialect.js';
+import type { EntryRequest } from '../queue-dialect.js';
+import { MAX_STORED_KEY_LENGTH } from '../queue-entry.js';
 
 /**
  * A parsed entry name: `OWNER-SEQUENCE`, or `OWNER-LIMIT-SEQUENCE` for a shared lock. The owner is part of the name, so
@@ -13,15 +14,13 @@ export interface EntryName {
   readonly sequence: number;
 }
 
-const MAX_STORED_KEY_LENGTH = 1_000;
-
 /** Returns the node name of a key: its SHA-256 in 43 base64url characters, so that any key is a valid name. */
 export function keyNode(key: string): string {
   return createHash('sha256').update(key, 'utf8').digest('base64url');
 }
 
 /** Serializes an entry's data, which is read by operators and by `inspect()`. */
-export function entryData(label: string, key: string): Buffer {
+export function entryValue(label: string, key: string): Buffer {
   return Buffer.from(JSON.stringify({ label, key: key.slice(0, MAX_STORED_KEY_LENGTH) }));
 }
 
@@ -38,7 +37,7 @@ function parse(name: string): EntryName | undefined {
 }
 
 /** Returns the name prefix of a new entry. The server appends the sequence number. */
-export function namePrefix({ owner, mode: { limit } }: Pick<QueueClaim, 'owner' | 'mode'>): string {
+export function namePrefix({ owner, mode: { limit } }: Pick<EntryRequest, 'owner' | 'mode'>): string {
   return limit === 1 ? `${owner}-` : `${owner}-${Number.isFinite(limit) ? limit : 0}-`;
 }
 

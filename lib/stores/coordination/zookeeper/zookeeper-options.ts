@@ -8,7 +8,7 @@ import {
   type RulesFor,
   type Values,
 } from '../../../core/options/index.js';
-import { clientProblem, type ClientCalls, type ZookeeperAcl, type ZookeeperClient } from './zookeeper-client.js';
+import { clientProblem, type RawClient, type ZookeeperAcl, type ZookeeperClient } from './zookeeper-client.js';
 
 /** Credentials for `addAuthInfo()`. */
 export interface ZookeeperAuth {
@@ -46,12 +46,12 @@ export interface ZookeeperStoreOptions {
   readonly acl?: readonly ZookeeperAcl[] | undefined;
   /** The parent path of all locks, relative to the chroot. It is created if it is missing. @default '/locks' */
   readonly root?: string | undefined;
-  /** The timeout of a request. After it, ZooKeeper counts as unavailable. @default '2s' */
+  /** The timeout of a request. After it, ZooKeeper counts as unavailable. The default leaves time for a replicated write and for a leader election. @default '2s' */
   readonly commandTimeout?: Duration | undefined;
   /** The timeout of the first connection. @default '5s' */
   readonly connectTimeout?: Duration | undefined;
   /**
-   * The interval at which a waiter polls. Watches wake waiters; polling limits the delay after a lost event. @default
+   * The interval at which a waiter polls. Watches wake waiters and resume after a reconnect, so polling is only a fallback and can be slow. @default
    * '5s'
    */
   readonly pollInterval?: Duration | undefined;
@@ -73,9 +73,7 @@ const SHAPE = {
 const isAcl = (item: unknown): boolean => typeof (Object(item) as { toRecord?: unknown }).toRecord === 'function';
 
 const RULES = {
-  client: rules.optional(
-    rules.must<ClientCalls>('what createClient() of node-zookeeper-client returns', clientProblem),
-  ),
+  client: rules.optional(rules.must<RawClient>('what createClient() of node-zookeeper-client returns', clientProblem)),
   connectionString: rules.optional(readConnectionString),
   sessionTimeout: rules.durationOr(10_000, 100),
   auth: rules.withDefault([], readAuth),

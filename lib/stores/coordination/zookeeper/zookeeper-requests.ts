@@ -2,7 +2,7 @@ import { LockStoreError } from '../../../core/errors/index.js';
 import { show } from '../../../core/options/duration.js';
 import { bounded } from '../../common/deadline.js';
 import { creatingContainers, returningStats, withoutRetries, type Created } from './node-zookeeper-client-internals.js';
-import type { ClientCalls, Done, Stat } from './zookeeper-client.js';
+import type { RawClient, Done, Stat } from './zookeeper-client.js';
 import { codeOf, isUnknown, unlessGone, ZK } from './zookeeper-errors.js';
 import { queueOf, type EntryName } from './zookeeper-names.js';
 import type { ZookeeperSettings } from './zookeeper-options.js';
@@ -19,13 +19,13 @@ export interface NodeData {
  * Sends a client's requests immediately and in call order, each with a timeout. The caller must ensure that the client
  * is connected. A disconnected client queues requests indefinitely, and later sends them ahead of its credentials.
  */
-export class Calls {
-  readonly #client: ClientCalls;
-  readonly #containers: ClientCalls;
-  readonly #appending: ClientCalls;
+export class ZookeeperRequests {
+  readonly #client: RawClient;
+  readonly #containers: RawClient;
+  readonly #appending: RawClient;
 
   constructor(
-    client: ClientCalls,
+    client: RawClient,
     private readonly address: string,
     private readonly settings: Pick<ZookeeperSettings, 'commandTimeout' | 'acl'>,
   ) {
@@ -36,12 +36,12 @@ export class Calls {
 
   /** Appends an entry to a queue. The returned path may or may not include the chroot. */
   async append(prefix: string, data: Buffer): Promise<Created> {
-    const created = await this.#send<string | Created>((done) =>
+    const created = await this.#send<unknown>((done) =>
       this.#appending.create(prefix, data, this.settings.acl, MODE.ephemeralSequential, done),
     );
-    const { path, stat } =
-      typeof created === 'string' ? { path: created, stat: undefined } : (Object(created) as Partial<Created>);
+    const { path, stat } = Object(created) as Partial<Record<keyof Created, unknown>>;
     if (typeof path !== 'string') throw this.#malformedReply('create()', `the path ${show(path)}`);
+    if (!isStat(stat)) throw this.#malformedReply('create()', `the stat ${show(stat)}`);
     return { path, stat };
   }
 
@@ -76,8 +76,7 @@ export class Calls {
     const node = await this.#send<NodeData>((done) =>
       this.#client.getData(path, watcher, (error, data, stat) => done(error, { data, stat })),
     );
-    const { czxid, ephemeralOwner } = Object(node.stat) as Partial<Record<keyof Stat, unknown>>;
-    if (Buffer.isBuffer(czxid) && Buffer.isBuffer(ephemeralOwner)) return node;
+    if (isStat(node.stat)) return node;
     throw this.#malformedReply('getData()', `the stat ${show(node.stat)}`);
   }
 
@@ -111,10 +110,15 @@ export class Calls {
     return bounded(call, { timeout, late });
   }
 
-  #malformedReply(call: string, reply: string): LockStoreError {
+  #malformedReply(method: string, reply: string): LockStoreError {
     return new LockStoreError(
-      `zookeeper at ${this.address}: unexpected reply to ${call}: ${reply}. Check the client for a wrapper or a patch that changes replies`,
+      `zookeeper at ${this.address}: unexpected reply to ${method}: ${reply}. Check the client for a wrapper or a patch that changes replies`,
       { retryable: false },
     );
   }
+}
+
+function isStat(value: unknown): value is Stat {
+  const { czxid, ephemeralOwner } = Object(value) as Partial<Record<keyof Stat, unknown>>;
+  return Buffer.isBuffer(czxid) && Buffer.isBuffer(ephemeralOwner);
 }

@@ -1,34 +1,57 @@
-import { setTimeout as sleep } from 'node:timers/promises';
 import { leaseDeadline, systemClock, type Timer } from '../../../core/contract/index.js';
 import { LockStoreError, type LockError } from '../../../core/errors/index.js';
 import { unlessAborted } from '../../../utils/cancellation.js';
+import { sleep } from '../../../utils/clock.js';
 import type { Opening } from '../../common/lifecycle.js';
 import { LiveSession, type EntryHold } from '../live-session.js';
+import { addressOf, checkInternals } from './node-zookeeper-client-internals.js';
 import {
   Changes,
   isConnected,
   ownClient,
   ZookeeperConnection,
-  type ClientCalls,
   type ConnectionListener,
   type Using,
 } from './zookeeper-client.js';
 import { codeOf, toLockError, ZK } from './zookeeper-errors.js';
 import type { ZookeeperSettings } from './zookeeper-options.js';
 
+/**
+ * Fractions of the session timeout: the keep-alive interval, the timeout of a keep-alive, and the timeout of a
+ * handshake.
+ */
+const KEEP_ALIVE_INTERVAL = 1 / 6;
+const KEEP_ALIVE_TIMEOUT = 1 / 3;
+const HANDSHAKE_TIMEOUT = 1 / 6;
+
+/**
+ * A follower reports its sessions to the leader twice per tick, so a report has been sent after this fraction of a
+ * tick.
+ */
+const REPORT_DELAY_TICKS = 0.55;
+const DEFAULT_TICK_MS = 3_000;
+
 const READ_RETRY_DELAY_MS = 20;
 
-/** Manages the current client and its session. An expired session needs a new client. */
-export class ClientManager {
+export interface SessionListener {
+  /** Called with the session's holds when it has ended or is presumed expired. */
+  sessionEnded(holds: readonly EntryHold[]): void;
+  /** Called after each successful keep-alive. */
+  sessionAlive(): void;
+}
+
+/** The sessions of a store: one at a time, each with its client. An expired session needs a new client. */
+export class ZookeeperSessions {
   readonly address: string;
   listener!: SessionListener;
   /** Set in open(). */
-  #keeper!: ZookeeperSessionKeeper;
-  #connecting: Promise<ZookeeperSessionKeeper> | undefined;
+  #keeper!: SessionKeeper;
+  #connecting: Promise<SessionKeeper> | undefined;
   #closed: LockStoreError | undefined;
 
   constructor(private readonly settings: ZookeeperSettings) {
-    this.address = settings.connectionString ?? addressOf(settings.client);
+    const { connectionString, client } = settings;
+    this.address = connectionString ?? (client && addressOf(client)) ?? 'the given client';
   }
 
   get current(): ZookeeperSession | undefined {
@@ -37,6 +60,7 @@ export class ClientManager {
 
   /** Connects and runs `probe`. Closes the connection if either fails. */
   async open(probe: Using<void>, { signal, onRetry }: Opening): Promise<void> {
+    if (this.settings.client) checkInternals(this.settings.client);
     const keeper = await this.#connect();
     const { connection } = keeper;
     connection.onRetry = onRetry;
@@ -51,7 +75,8 @@ export class ClientManager {
     }
   }
 
-  async session(): Promise<ZookeeperSession> {
+  /** Returns a live session. */
+  async get(): Promise<ZookeeperSession> {
     const keeper = await this.#present();
     return keeper.session(this.settings.commandTimeout);
   }
@@ -75,7 +100,7 @@ export class ClientManager {
       }
       // The client can fail requests immediately while it still reports being connected. The delay lets it notice the
       // disconnect.
-      await sleep(READ_RETRY_DELAY_MS);
+      await sleep(systemClock, READ_RETRY_DELAY_MS);
     }
   }
 
@@ -88,7 +113,7 @@ export class ClientManager {
     await connection.close(reason);
   }
 
-  async #present(): Promise<ZookeeperSessionKeeper> {
+  async #present(): Promise<SessionKeeper> {
     if (this.#closed) throw this.#closed;
     const { ended } = this.#keeper.connection;
     if (!ended) return this.#keeper;
@@ -98,39 +123,18 @@ export class ClientManager {
     return this.#connect();
   }
 
-  #connect(): Promise<ZookeeperSessionKeeper> {
+  #connect(): Promise<SessionKeeper> {
     this.#connecting ??= this.#newKeeper().finally(() => (this.#connecting = undefined));
     return this.#connecting;
   }
 
-  async #newKeeper(): Promise<ZookeeperSessionKeeper> {
+  async #newKeeper(): Promise<SessionKeeper> {
     const client = this.settings.client ?? (await ownClient(this.settings));
     const connection = new ZookeeperConnection(client, this.address, this.settings);
-    this.#keeper = new ZookeeperSessionKeeper(connection, this.settings.tickTime, this.listener);
+    this.#keeper = new SessionKeeper(connection, this.settings.tickTime, this.listener);
     return this.#keeper;
   }
 }
-
-function addressOf(client: ClientCalls | undefined): string {
-  const manager = client?.connectionManager as { connectionStringParser?: { connectionString?: unknown } } | undefined;
-  const text = manager?.connectionStringParser?.connectionString;
-  return typeof text === 'string' ? text : 'the given client';
-}
-
-/**
- * Fractions of the session timeout: the keep-alive interval, the timeout of a keep-alive, and the timeout of a
- * handshake.
- */
-const KEEP_ALIVE_INTERVAL = 1 / 6;
-const KEEP_ALIVE_TIMEOUT = 1 / 3;
-const HANDSHAKE_TIMEOUT = 1 / 6;
-
-/**
- * A follower reports its sessions to the leader twice per tick, so a report has been sent after this fraction of a
- * tick.
- */
-const REPORT_DELAY_TICKS = 0.55;
-const DEFAULT_TICK_MS = 3_000;
 
 /**
  * A period in which the session is certainly alive. If the server keeps the session beyond it, a new object with the
@@ -145,13 +149,6 @@ export class ZookeeperSession extends LiveSession {
   }
 }
 
-export interface SessionListener {
-  /** Called with the session's holds when it has ended or is presumed expired. */
-  sessionEnded(holds: readonly EntryHold[]): void;
-  /** Called after each successful keep-alive. */
-  sessionAlive(): void;
-}
-
 /**
  * Keeps a connection's session alive, and tracks until when it is certainly valid.
  *
@@ -161,7 +158,7 @@ export interface SessionListener {
  * write sent half a tick later is confirmed, the report has been sent; after one more write, it has been received. Each
  * round is thus two writes, and proves that the session was alive when the previous round sent its second write.
  */
-export class ZookeeperSessionKeeper implements ConnectionListener {
+class SessionKeeper implements ConnectionListener {
   /** The current session, or the last one if it has ended. */
   current: ZookeeperSession | undefined;
   #certainUntil = Infinity;
@@ -219,9 +216,9 @@ export class ZookeeperSessionKeeper implements ConnectionListener {
     const here = (): boolean => connection.connected && this.#connections === number;
     if (!here()) return;
     try {
-      await connection.calls.barrier(connection.sessionTimeout * KEEP_ALIVE_TIMEOUT);
+      await connection.requests.barrier(connection.sessionTimeout * KEEP_ALIVE_TIMEOUT);
       const sent = performance.now();
-      await connection.calls.barrier(connection.sessionTimeout * KEEP_ALIVE_TIMEOUT);
+      await connection.requests.barrier(connection.sessionTimeout * KEEP_ALIVE_TIMEOUT);
       // After a reconnect the round proves nothing, because the previous server's report may not have arrived.
       if (!here()) return;
       if (this.#unproven > -Infinity) this.#extend(this.#unproven);

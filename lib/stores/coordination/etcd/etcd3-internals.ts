@@ -1,0 +1,89 @@
+// The private API of etcd3. Its public API has no keep-alive with a reply, no lease with a chosen ID, and no watch stream
+// whose liveness can be checked, so the store calls the gRPC services underneath.
+import { hasMethod } from '../../../core/options/index.js';
+import type { EtcdClient } from './etcd-client.js';
+import type { EtcdKeepAliveReply, EtcdTimeToLiveReply, EtcdTxnReply, EtcdWatchReply } from './etcd-protocol.js';
+
+const TESTED_VERSION = '1.1.2';
+
+const SERVICES = {
+  kv: ['txn', 'deleteRange'],
+  leaseClient: ['leaseGrant', 'leaseRevoke', 'leaseTimeToLive', 'leaseKeepAlive'],
+  watchClient: ['watch'],
+};
+
+/** A bidirectional gRPC stream. */
+export interface EtcdStream<Reply> {
+  write(request: object): unknown;
+  end(): unknown;
+  cancel(): void;
+  on(event: 'data', listener: (reply: Reply) => void): unknown;
+  on(event: 'error', listener: (error: Error) => void): unknown;
+  on(event: 'end', listener: () => void): unknown;
+}
+
+/** A gRPC call in flight. */
+export interface EtcdCall {
+  cancel(): void;
+}
+
+/** The options of a gRPC call. */
+export interface EtcdCallOptions {
+  /** The deadline, in ms since the Unix epoch. */
+  readonly deadline?: number;
+  /** Receives the call when it starts, so that it can be cancelled. Only the store's own clients call it. */
+  readonly started?: (call: EtcdCall) => void;
+}
+
+/** An `Etcd3` with its gRPC services. etcd3 marks all but `maintenance` as `@internal`. */
+export interface RawClient extends EtcdClient {
+  readonly kv: {
+    txn(request: object, options?: EtcdCallOptions): Promise<EtcdTxnReply>;
+    deleteRange(request: object, options?: EtcdCallOptions): Promise<{ readonly deleted: string }>;
+  };
+  readonly leaseClient: {
+    leaseGrant(request: object, options?: EtcdCallOptions): Promise<{ readonly TTL: string }>;
+    leaseRevoke(request: object, options?: EtcdCallOptions): Promise<unknown>;
+    leaseTimeToLive(request: object, options?: EtcdCallOptions): Promise<EtcdTimeToLiveReply>;
+    leaseKeepAlive(options?: EtcdCallOptions): Promise<EtcdStream<EtcdKeepAliveReply>>;
+  };
+  readonly watchClient: {
+    watch(options?: EtcdCallOptions): Promise<EtcdStream<EtcdWatchReply>>;
+  };
+  readonly maintenance: {
+    status(options?: EtcdCallOptions): Promise<{ readonly version: string }>;
+  };
+}
+
+type Leases = RawClient['leaseClient'];
+
+/** The gRPC methods of a client that has passed {@link internalsProblem}. */
+export class EtcdRpc {
+  readonly #client: RawClient;
+
+  constructor(client: EtcdClient) {
+    this.#client = client as RawClient;
+  }
+
+  readonly txn: RawClient['kv']['txn'] = (...args) => this.#client.kv.txn(...args);
+  readonly deleteRange: RawClient['kv']['deleteRange'] = (...args) => this.#client.kv.deleteRange(...args);
+  readonly leaseGrant: Leases['leaseGrant'] = (...args) => this.#client.leaseClient.leaseGrant(...args);
+  readonly leaseRevoke: Leases['leaseRevoke'] = (...args) => this.#client.leaseClient.leaseRevoke(...args);
+  readonly leaseTimeToLive: Leases['leaseTimeToLive'] = (...args) => this.#client.leaseClient.leaseTimeToLive(...args);
+  readonly leaseKeepAlive: Leases['leaseKeepAlive'] = (...args) => this.#client.leaseClient.leaseKeepAlive(...args);
+  readonly watch: RawClient['watchClient']['watch'] = (...args) => this.#client.watchClient.watch(...args);
+  readonly status: RawClient['maintenance']['status'] = (...args) => this.#client.maintenance.status(...args);
+
+  close(): void {
+    this.#client.close();
+  }
+}
+
+/** Describes the first private member that the client lacks, for an error message. Returns `undefined` if it has all. */
+export function internalsProblem(client: EtcdClient): string | undefined {
+  for (const [service, methods] of Object.entries(SERVICES)) {
+    const missing = methods.find((method) => !hasMethod(Reflect.get(client, service), method));
+    if (missing) return `a client without ${service}.${missing}() (the tested version of etcd3 is ${TESTED_VERSION})`;
+  }
+  return undefined;
+}

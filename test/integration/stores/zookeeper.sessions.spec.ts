@@ -1,0 +1,147 @@
+import { once } from 'node:events';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { describe, expect, test } from '@jest/globals';
+import { type Client } from 'node-zookeeper-client';
+import { LockErrorCode } from '../../../lib/core/errors/index.js';
+import { kill } from '../../../lib/stores/coordination/zookeeper/node-zookeeper-client-internals.js';
+import { ownClient } from '../../../lib/stores/coordination/zookeeper/zookeeper-client.js';
+import { newOwner, take } from '../../support/servers/redis/redis-requests.js';
+import { ZookeeperServer } from '../../support/servers/zookeeper-server.js';
+import { until } from '../../support/time.js';
+import {
+  backend,
+  cleanUps,
+  SESSION,
+  SHORT,
+  newRoot,
+  newKey,
+  open,
+  engine,
+  client,
+  entries,
+  block,
+  proxy,
+  bound,
+} from './zookeeper-fixture.js';
+
+describe('a session', () => {
+  test('that is partitioned is reported lost before the servers expire it, and a new one reacquires the key', async () => {
+    const root = newRoot();
+    const key = newKey();
+    const { acquire } = bound(await engine({ connectionString: backend.url, root, ...SHORT }));
+    const hold = await acquire(key);
+    const { signal } = hold;
+    backend.proxy.blackHole();
+    await until(async () => (await entries(root, key)).length === 0);
+    expect(hold.held).toBe(false);
+    expect(signal.aborted).toBe(true);
+    expect(await hold.release()).toBe(false);
+    backend.proxy.heal();
+    const next = await acquire(key, { wait: 10_000 });
+    expect(next.fencingToken > hold.fencingToken).toBe(true);
+    expect(await next.release()).toBe(true);
+  });
+
+  test('is not needed to abandon a call that has sent nothing', async () => {
+    const { store } = await engine({ connectionString: backend.url, root: newRoot() });
+    backend.proxy.blackHole();
+    await expect(store.abandon(newKey(), 'f'.repeat(32))).resolves.toBeUndefined();
+  });
+
+  test('is valid from when a keep-alive was sent, however late the reply arrives', async () => {
+    const hold = await take(await open({ connectionString: backend.url, root: newRoot() }), newKey());
+    const initial = hold.validUntil;
+    await until(() => hold.validUntil > initial);
+    const [extended, silentSince] = [hold.validUntil, performance.now()];
+    backend.proxy.blackHole();
+    // Delays the next keep-alive, but not until the connection is dropped.
+    await sleep(SESSION / 4);
+    backend.proxy.heal();
+    await until(() => hold.validUntil > extended);
+    expect(hold.validUntil).toBeLessThanOrEqual(silentSince + SESSION);
+    expect(await hold.release()).toBe(true);
+  });
+
+  test('continues on another server when the current one is silent', async () => {
+    const root = newRoot();
+    const key = newKey();
+    const ways = [await proxy(), await proxy()];
+    const connectionString = ways.map(({ port }) => `127.0.0.1:${port}`).join(',');
+    const hold = await take(await open({ connectionString, root }), key);
+    ways.find(({ connections }) => connections > 0)!.blackHole();
+    const silentSince = performance.now();
+    await until(() => hold.validUntil > silentSince + SESSION);
+    expect(await hold.release()).toBe(true);
+  });
+
+  test('skips a server that accepts connections but never replies', async () => {
+    const silent = await proxy();
+    silent.blackHole();
+    // The client shuffles the servers: repeat until it has started with the silent one.
+    while (silent.accepted === 0) {
+      const store = await open({ connectionString: `127.0.0.1:${silent.port},${backend.directUrl}`, root: newRoot() });
+      expect(await (await take(store, newKey())).release()).toBe(true);
+      await store.close();
+    }
+  });
+
+  test('survives a frame that is truncated by a disconnect', async () => {
+    const way = await proxy();
+    const connectionString = `127.0.0.1:${way.port}`;
+    const own = await ownClient({ connectionString, sessionTimeout: SESSION, auth: [] });
+    cleanUps.push(() => kill(own));
+    own.connect();
+    await once(own as never, 'connected');
+    const session = own.getSessionId();
+    // Like a long list of children of which only the start arrives.
+    Object.assign((own as Client).connectionManager, { pendingBuffer: Buffer.from([0, 0, 1, 0, 0, 0]) });
+    way.cut({ refuse: false });
+    await once(own as never, 'connected');
+    expect(own.getSessionId()).toEqual(session);
+    await new Promise<void>((resolve, reject) =>
+      own.getChildren('/', undefined, (error) => (error ? reject(error) : resolve())),
+    );
+  });
+
+  test('has expired as soon as a process that was blocked past the timeout resumes', async () => {
+    const root = newRoot();
+    const key = newKey();
+    const { acquire } = bound(await engine({ root, ...SHORT }));
+    const hold = await acquire(key);
+    block(SHORT.sessionTimeout);
+    expect(hold.held).toBe(false);
+    expect(() => hold.throwIfLost()).toThrow(expect.objectContaining({ code: LockErrorCode.Lost }));
+    expect(await hold.release()).toBe(false);
+    const next = await acquire(key, { wait: 20_000 });
+    expect(next.held).toBe(true);
+  });
+
+  test('that was presumed expired releases its locks if the server has kept it', async () => {
+    const root = newRoot();
+    const key = newKey();
+    const owner = newOwner();
+    // The server keeps the session for ten seconds; the store presumes it expired much sooner.
+    const own = await client({ sessionTimeout: 10_000 });
+    const getSessionTimeout = (): number => SHORT.sessionTimeout;
+    const impatient = Object.create(own, { getSessionTimeout: { value: getSessionTimeout } }) as Client;
+    const store = await open({ client: impatient, root });
+    const hold = await take(store, key, { owner });
+    const told = new Promise<void>((resolve) => (hold.onLost = () => resolve()));
+    block(SHORT.sessionTimeout);
+    await told;
+    expect(hold.validUntil).toBe(-Infinity);
+    await until(async () => (await entries(root, key)).length === 0);
+    await take(store, key);
+  });
+
+  test('is recreated after the servers have lost all data', async () => {
+    const server = await ZookeeperServer.start();
+    cleanUps.push(() => server.stop());
+    const options = { connectionString: server.url, ...SHORT };
+    const { acquire } = bound(await engine({ ...options, root: newRoot() }));
+    await (await acquire(newKey())).release();
+    await server.restartEmpty();
+    const hold = await acquire(newKey(), { wait: 20_000 });
+    expect(await hold.release()).toBe(true);
+  }, 60_000);
+});
