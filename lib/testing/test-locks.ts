@@ -16,6 +16,13 @@ import type { IdempotencyModuleOptions } from '../idempotency/idempotency-option
 import { memoryRecords } from '../stores/memory/index.js';
 import { MemoryStore } from '../stores/memory/memory-store.js';
 
+const SHAPE = { place: 'testLocks()', example: '{ clock: manualClock() }' };
+const RULES = {
+  clock: rules.optional(rules.clock),
+  guarantees: rules.optional(rules.secret<Partial<StoreGuarantees>>('an object', isObject)),
+} satisfies RulesFor<TestLocksOptions>;
+
+/** The options of {@link testLocks}. */
 export interface TestLocksOptions {
   /** The time source, such as a {@link manualClock}. Default: the monotonic clock of the process. */
   readonly clock?: Clock;
@@ -26,14 +33,8 @@ export interface TestLocksOptions {
   readonly guarantees?: Partial<StoreGuarantees>;
 }
 
-const SHAPE = { place: 'testLocks()', example: '{ clock: manualClock() }' };
-const RULES = {
-  clock: rules.optional(rules.clock),
-  guarantees: rules.optional(rules.secret<Partial<StoreGuarantees>>('an object', isObject)),
-} satisfies RulesFor<TestLocksOptions>;
-
 /** The `LockModule` options for a module under test. Spread them to add others. */
-export interface TestLockOptions {
+export interface TestModuleOptions {
   readonly store: LockStore;
   readonly clock?: Clock;
   /** Zero, so that a failed test does not wait for its own locks at shutdown. */
@@ -49,6 +50,23 @@ export interface TakenLock {
   readonly holder: string;
   /** The value of `lock.fencingToken`. */
   readonly fencingToken: bigint;
+}
+
+/** A simulated owner that holds a key until the test releases it. Disposable: `using rival = locks.contend(key)`. */
+export interface Rival extends Disposable {
+  readonly key: string;
+  /** Resolves when the code under test first finds the key held by this rival, and either fails or starts to wait. */
+  met(): Promise<void>;
+  /** Releases the key to the next waiter. Later calls have no effect. */
+  release(): void;
+}
+
+/** The options of a simulated outage. */
+export interface OutageOptions {
+  /**
+   * Whether calls retry until their `wait` expires, as in a real outage, instead of failing at once. Default `false`.
+   */
+  readonly retry?: boolean;
 }
 
 /**
@@ -68,9 +86,23 @@ export function testLocks(options?: TestLocksOptions): TestLocks {
   return new TestLocks(options);
 }
 
+/**
+ * Returns the `IdempotencyModule` options for a module under test. Records are kept in memory. A test can call a handler whose key comes
+ * from the request, such as one with `header()`: the handler then runs without a record. Requests are served as in production.
+ *
+ * @example
+ * ```ts
+ * Test.createTestingModule({ imports: [IdempotencyModule.forRoot(testIdempotency())], controllers: [OrdersController] });
+ * ```
+ */
+export function testIdempotency(): IdempotencyModuleOptions {
+  return { records: memoryRecords(), shutdownTimeout: 0, allowDirectCalls: true };
+}
+
+/** The controls of a test's in-memory store. Create it with {@link testLocks}. */
 export class TestLocks {
   /** The options to pass to `LockModule.forRoot()`. */
-  readonly options: TestLockOptions;
+  readonly options: TestModuleOptions;
 
   readonly #memory: MemoryStore;
   readonly #store: TestStore;
@@ -181,71 +213,15 @@ export class TestLocks {
   }
 }
 
-/**
- * Returns the `IdempotencyModule` options for a module under test. Records are kept in memory. A test can call a handler whose key comes
- * from the request, such as one with `header()`: the handler then runs without a record. Requests are served as in production.
- *
- * @example
- * ```ts
- * Test.createTestingModule({ imports: [IdempotencyModule.forRoot(testIdempotency())], controllers: [OrdersController] });
- * ```
- */
-export function testIdempotency(): IdempotencyModuleOptions {
-  return { records: memoryRecords(), shutdownTimeout: 0, allowDirectCalls: true };
-}
-
-/** A simulated owner that holds a key until the test releases it. Disposable: `using rival = locks.contend(key)`. */
-export interface Rival extends Disposable {
-  readonly key: string;
-  /** Resolves when the code under test first finds the key held by this rival, and either fails or starts to wait. */
-  met(): Promise<void>;
-  /** Releases the key to the next waiter. Later calls have no effect. */
-  release(): void;
-}
-
-export interface MeetableRival extends Rival {
-  /** Resolves the promise that `met()` returns. */
-  meet(): void;
-}
-
-/** @param onReleased called once, before the key is free */
-export function rivalFor(key: string, label: string, memory: MemoryStore, onReleased: () => void): MeetableRival {
-  const owner = ownerToken();
-  let meet!: () => void;
-  const met = new Promise<void>((resolve) => (meet = resolve));
-  let released = false;
-  const release = (): void => {
-    if (released) return;
-    released = true;
-    onReleased();
-    void memory.abandon(key, owner);
-  };
-  // No need to await: the memory store grants a free key synchronously.
-  void memory.acquire({
-    ...{ key, owner, label, mode: EXCLUSIVE, ttl: Infinity, wait: false },
-    signal: new AbortController().signal,
-    onStatus: () => undefined,
-  });
-  return { key, met: () => met, meet, release, [Symbol.dispose]: release };
-}
-
-/** The options of a simulated outage. */
-export interface OutageOptions {
-  /**
-   * Whether calls retry until their `wait` expires, as in a real outage, instead of failing at once. Default `false`.
-   */
-  readonly retry?: boolean;
-}
-
 /** Receives the outcome of each acquisition by the code under test. */
-export interface StoreObserver {
+interface StoreObserver {
   /** Called when the requested key is held by another owner. */
   onRefused(key: string): void;
   onGranted(hold: StoreHold, label: string): void;
 }
 
 /** A wrapper around the memory store that can simulate outages. */
-export class TestStore implements LockStore {
+class TestStore implements LockStore {
   readonly name;
   readonly modes;
 
@@ -282,11 +258,7 @@ export class TestStore implements LockStore {
       });
       if (holder !== undefined && holder !== owner) this.observer.onRefused(key);
       const result = await pending;
-      if (!result.acquired) return result;
-      const { hold } = result;
-      const release = hold.release.bind(hold);
-      hold.release = () => this.#ifAvailable(release);
-      this.observer.onGranted(hold, label);
+      if (result.acquired) this.#observe(result.hold, label);
       return result;
     });
   }
@@ -317,4 +289,30 @@ export class TestStore implements LockStore {
     this.#outage.signal.throwIfAborted();
     return work();
   }
+}
+
+interface MeetableRival extends Rival {
+  /** Resolves the promise that `met()` returns. */
+  meet(): void;
+}
+
+/** @param onReleased called once, before the key is free */
+function rivalFor(key: string, label: string, memory: MemoryStore, onReleased: () => void): MeetableRival {
+  const owner = ownerToken();
+  let meet!: () => void;
+  const met = new Promise<void>((resolve) => (meet = resolve));
+  let released = false;
+  const release = (): void => {
+    if (released) return;
+    released = true;
+    onReleased();
+    void memory.abandon(key, owner);
+  };
+  // No need to await: the memory store grants a free key synchronously.
+  void memory.acquire({
+    ...{ key, owner, label, mode: EXCLUSIVE, ttl: Infinity, wait: false },
+    signal: new AbortController().signal,
+    onStatus: () => undefined,
+  });
+  return { key, met: () => met, meet, release, [Symbol.dispose]: release };
 }

@@ -1,5 +1,4 @@
 // The safety checkers of both the simulation and the fault suite. Each of the two decides which findings a fault explains.
-import { checkHistory, type HistoryEvent, type RecordedHold } from '../../lib/testing/conformance/history-checker.js';
 
 /** The time for which one caller relied on a lock. */
 export interface Interval {
@@ -22,20 +21,24 @@ export interface Findings<Hold> {
 
 /** Checks mutual exclusion and the order of tokens. Holds that begin at the same time count in the order given. */
 export function checkHolds<Hold extends Interval>(holds: readonly Hold[]): Findings<Hold> {
-  const events = holds.map(({ key, token, limit, from, to }, index): HistoryEvent => {
-    const validUntil = to === Infinity ? undefined : nanoseconds(to);
-    return { type: 'acquired', process: String(index), key, token, limit, at: nanoseconds(from), validUntil };
-  });
-  const { overlaps, fenceViolations } = checkHistory(events);
-  const original = ({ process }: RecordedHold): Hold => holds[Number(process)]!;
-  return {
-    overlaps: overlaps.map(({ second }) => {
-      const hold = original(second);
-      const others = holds.filter(({ key, from, to }) => key === hold.key && from <= hold.from && to > hold.from);
-      return { hold, others: others.filter((other) => other !== hold) };
-    }),
-    regressions: fenceViolations.map(({ earlier, later }) => ({ earlier: original(earlier), later: original(later) })),
-  };
+  const overlaps: Findings<Hold>['overlaps'][number][] = [];
+  const regressions: Findings<Hold>['regressions'][number][] = [];
+  const keys = new Map<string, { active: Hold[]; highest?: Hold; highestExclusive?: Hold }>();
+  // A hold that expired before it began was never relied on.
+  for (const hold of holds.filter(({ from, to }) => from < to).sort((a, b) => a.from - b.from)) {
+    const history = keys.get(hold.key) ?? { active: [] };
+    keys.set(hold.key, history);
+    const others = history.active.filter(({ to }) => to > hold.from);
+    if (others.length >= Math.min(hold.limit, ...others.map(({ limit }) => limit))) overlaps.push({ hold, others });
+    history.active = [...others, hold];
+
+    // The grant order of holders that can share the key is unknown, so they are compared only with exclusive holds.
+    const earlier = hold.limit === 1 ? history.highest : history.highestExclusive;
+    if (earlier && earlier.token >= hold.token) regressions.push({ earlier, later: hold });
+    if (hold.token > (history.highest?.token ?? -1n)) history.highest = hold;
+    if (hold.limit === 1 && hold.token > (history.highestExclusive?.token ?? -1n)) history.highestExclusive = hold;
+  }
+  return { overlaps, regressions };
 }
 
 /** A counter that starts at 0, and is incremented by read-modify-write. */
@@ -45,5 +48,3 @@ export interface Counter {
 }
 
 export const lostUpdates = ({ value, acceptedIncrements }: Counter): number => acceptedIncrements - value;
-
-const nanoseconds = (ms: number): bigint => BigInt(Math.round(ms * 1e6));

@@ -28,11 +28,11 @@ export class SharedHold extends LeaseHold {}
 
 export const isShared = ({ hold }: RenewRequest): boolean => hold instanceof SharedHold;
 
-/** The parameters of one renewal. */
+/** The lease that an acquisition or a renewal requests. */
 export interface Lease {
   readonly key: string;
   readonly owner: string;
-  /** The new lease duration, in ms. */
+  /** The lease duration, in ms. */
   readonly ttl: number;
 }
 

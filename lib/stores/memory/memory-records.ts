@@ -36,6 +36,21 @@ const RULES = {
 } satisfies RulesFor<MemoryRecordsOptions>;
 const SWEEP_INTERVAL_MS = 60_000;
 
+/**
+ * Creates a store that keeps idempotency records in this process's memory, for development and tests. With
+ * `NODE_ENV=production`, it fails to open unless `singleProcess` is set.
+ * @throws LockOptionsError if an option is unknown or invalid
+ */
+export function memoryRecords(options: MemoryRecordsOptions = {}): RecordStore {
+  const { singleProcess, clock } = readOptions(
+    { place: 'memoryRecords()', example: '{ singleProcess: true }' },
+    RULES,
+    options,
+  );
+  return new MemoryRecords(singleProcess, clock);
+}
+
+/** Like `MemoryStore`, it has no `Lifecycle`, because it must be usable again after `close()`. */
 class MemoryRecords implements RecordStore {
   readonly name = 'memory';
   readonly #entries = new Map<string, Entry>();
@@ -106,18 +121,4 @@ class MemoryRecords implements RecordStore {
     this.#sweepAt = now + SWEEP_INTERVAL_MS;
     for (const [key, { expiresAt }] of this.#entries) if (expiresAt <= now) this.#entries.delete(key);
   }
-}
-
-/**
- * Creates a store that keeps idempotency records in this process's memory, for development and tests. With
- * `NODE_ENV=production`, it fails to open unless `singleProcess` is set.
- * @throws LockOptionsError if an option is unknown or invalid
- */
-export function memoryRecords(options: MemoryRecordsOptions = {}): RecordStore {
-  const { singleProcess, clock } = readOptions(
-    { place: 'memoryRecords()', example: '{ singleProcess: true }' },
-    RULES,
-    options,
-  );
-  return new MemoryRecords(singleProcess, clock);
 }

@@ -24,6 +24,7 @@ import { readOptions, rules, type RulesFor } from '../../core/options/index.js';
 import { KeyMap } from '../../utils/key-map.js';
 import { hasRoom } from '../common/holder-limit.js';
 import { extend, LeaseHold, type Releaser } from '../common/lease-hold.js';
+import { closedError } from '../common/store-errors.js';
 
 /** The options of {@link memoryStore}. */
 export interface MemoryStoreOptions {
@@ -43,12 +44,42 @@ const RULES = {
   singleProcess: rules.withDefault(false, rules.bool),
 } satisfies RulesFor<MemoryStoreOptions>;
 
+interface Holder {
+  readonly owner: string;
+  readonly label: string;
+  readonly since: number;
+  readonly fence: bigint;
+  /** The maximum number of holders, including this one. */
+  readonly limit: number;
+  expiresAt: number;
+}
+
+interface Waiter {
+  readonly owner: string;
+  readonly limit: number;
+  grant(): void;
+  refuse(reason: unknown): void;
+  stopListening(): void;
+}
+
+/**
+ * Creates a store that keeps locks in memory. They exclude only callers in the same thread of the same process. With
+ * `NODE_ENV=production`, it fails to open unless `singleProcess` is set.
+ * @throws LockOptionsError if an option is unknown or invalid
+ */
+export function memoryStore(options?: MemoryStoreOptions): LockStore {
+  return new MemoryStore(options);
+}
+
 /**
  * Keeps locks in the memory of one thread. It serves tests and single instances, and is the reference for the other
  * stores.
  *
  * Leases expire, holders lose their keys and waiters queue exactly as they would on a server. Engines that share one
  * `memoryStore()` contend with one another as processes do.
+ *
+ * It has no `Lifecycle`, whose `close()` is final. Applications share this object instead of duplicating it, so that they
+ * contend, and one that starts after the last has closed it must find it empty and usable.
  */
 export class MemoryStore implements LockStore {
   readonly name = 'memory';
@@ -180,35 +211,8 @@ export class MemoryStore implements LockStore {
   }
 }
 
-/**
- * Creates a store that keeps locks in memory. They exclude only callers in the same thread of the same process. With
- * `NODE_ENV=production`, it fails to open unless `singleProcess` is set.
- * @throws LockOptionsError if an option is unknown or invalid
- */
-export function memoryStore(options?: MemoryStoreOptions): LockStore {
-  return new MemoryStore(options);
-}
-
-interface Holder {
-  readonly owner: string;
-  readonly label: string;
-  readonly since: number;
-  readonly fence: bigint;
-  /** The maximum number of holders, including this one. */
-  readonly limit: number;
-  expiresAt: number;
-}
-
-interface Waiter {
-  readonly owner: string;
-  readonly limit: number;
-  grant(): void;
-  refuse(reason: unknown): void;
-  stopListening(): void;
-}
-
 /** The state of one key: its holders and its queue of waiters. */
-export class MemoryKey {
+class MemoryKey {
   #holders: Holder[] = [];
   #queue: Waiter[] = [];
   #expiry: Timer | undefined;
@@ -281,7 +285,7 @@ export class MemoryKey {
     this.#expiry?.cancel();
     for (const waiter of this.#queue.splice(0)) {
       waiter.stopListening();
-      waiter.refuse(new Error('the memory store is closed'));
+      waiter.refuse(closedError('memory'));
     }
   }
 

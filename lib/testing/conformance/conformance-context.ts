@@ -23,6 +23,7 @@ interface StartOptions extends ProcessOptions {
 
 /** How long a test waits for an expected event. It detects hangs and is not a performance limit. */
 const TIMEOUT_MS = 20_000;
+const DEFAULT_RETRY_MS = 50;
 
 let keys = 0;
 
@@ -229,10 +230,8 @@ export class Queued {
   }
 }
 
-const DEFAULT_RETRY_MS = 50;
-
 /** Wraps a store so that `acquire()` honours `wait`, by polling if the store leaves waiting to the engine. */
-export function waitingStore(store: LockStore): LockStore {
+function waitingStore(store: LockStore): LockStore {
   const closing = new AbortController();
   return withMembers(store, {
     async acquire(request: AcquireRequest): Promise<AcquireResult> {

@@ -1,10 +1,7 @@
 import type { LockMode, LockStore, StoreGuarantees } from '../../core/contract/index.js';
 
-/** The reason why a hook does not apply to a store. It is required, so that no hook is omitted by mistake. */
-export type NotApplicable = `not applicable: ${string}`;
-
-/** A hook, or the reason why it does not apply. */
-export type Hook<T> = T | NotApplicable;
+/** A hook, or the reason why it does not apply to a store. The reason is required, so that no hook is omitted by mistake. */
+export type Hook<T> = T | `not applicable: ${string}`;
 
 /** Ends a fault. */
 export type EndFault = () => Promise<void> | void;
@@ -21,10 +18,6 @@ export interface ConformanceHooks {
   readonly dropReplies: Hook<() => Promise<EndFault> | EndFault>;
   /** Restarts the server without its data. */
   readonly loseData: Hook<() => Promise<void> | void>;
-}
-
-export function isApplicable<T>(hook: T | NotApplicable): hook is T {
-  return typeof hook !== 'string';
 }
 
 /** Creates an unopened store with non-default client settings. A function passed to `onEnd` runs after the test. */
@@ -68,12 +61,16 @@ export interface ConformanceRunner {
   test(name: string, body: () => Promise<void>, timeout: number): unknown;
 }
 
+export function isApplicable<T>(hook: Hook<T>): hook is T {
+  return typeof hook !== 'string';
+}
+
 /** Returns the global `describe` and `test`, as defined by Jest, or by Vitest with `globals: true`. */
 export function globalRunner(): ConformanceRunner {
   const { describe, test } = globalThis as Partial<ConformanceRunner>;
   if (describe === undefined || test === undefined) {
     throw new Error(
-      'storeConformance() found no global describe() and test(). Pass them explicitly: storeConformance(name, options, { describe, test }).',
+      'The conformance suite found no global describe() and test(). Pass { describe, test } as its third argument.',
     );
   }
   return { describe, test };

@@ -1,10 +1,8 @@
 import assert from 'node:assert/strict';
-import * as clock from 'node:process';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isLockError, LockErrorCode } from '../../core/errors/index.js';
 import { rejection, succeeds } from './assertions.js';
 import type { ConformanceSuite } from './conformance-suite.js';
-import { createHistoryChecker } from './history-checker.js';
 import { OUTAGES } from './outages.js';
 
 /** Behaviour that depends on both the engine and the store. The engine's own logic is tested in virtual time. */
@@ -12,28 +10,26 @@ export function engine(suite: ConformanceSuite): void {
   suite.processes('contention through the engine', ({ test }) => {
     test('processes and callers take turns without overlap, with increasing tokens', async (context, key) => {
       const processes = await context.processes(3);
-      const history = createHistoryChecker();
-      let holds = 0;
-      const work = processes.flatMap((process, number) =>
-        Array.from({ length: 5 }, async (_, caller) => {
+      let holders = 0;
+      let lastToken = -1n;
+      const work = processes.flatMap((process) =>
+        Array.from({ length: 5 }, async () => {
           for (let round = 0; round < 6; round += 1) {
             const hold = await process.acquire(key);
-            // A store without tokens is checked for overlap only.
-            const token = suite.guarantees.fencing === 'none' ? BigInt((holds += 1)) : hold.fencingToken;
-            const event = { process: `${number}:${caller}`, key, token };
-            history.record({ ...event, type: 'acquired', at: clock.hrtime.bigint() });
+            holders += 1;
+            assert.equal(holders, 1, 'the key has two holders');
+            if (suite.guarantees.fencing !== 'none') {
+              assert.ok(hold.fencingToken > lastToken, `the token ${hold.fencingToken} follows ${lastToken}`);
+              lastToken = hold.fencingToken;
+            }
             await new Promise(setImmediate);
             assert.ok(hold.held);
-            history.record({ ...event, type: 'released', at: clock.hrtime.bigint() });
+            holders -= 1;
             assert.equal(await hold.release(), true);
           }
         }),
       );
       await context.completes(Promise.all(work), '90 holds');
-      const report = history.check();
-      assert.equal(report.holds.length, 90);
-      assert.deepEqual(report.overlaps, []);
-      assert.deepEqual(report.fenceViolations, []);
     });
 
     test('a wait that times out or is aborted leaves the queue, and the key stays contended', async (context, key, b) => {
@@ -193,9 +189,7 @@ export function engine(suite: ConformanceSuite): void {
       assert.equal(await hold.release(), false);
     });
   });
-}
 
-export function engineOutages(suite: ConformanceSuite): void {
   suite.processes('outages through the engine', ({ faultTest }) => {
     for (const [fault, name] of OUTAGES) {
       // The cases share one outage, because each has to wait for a timeout.

@@ -3,7 +3,7 @@ import { clientSettings } from './client-settings.js';
 import { closing } from './closing.js';
 import { globalRunner, type ConformanceRunner, type StoreConformance } from './conformance-options.js';
 import { ConformanceSuite } from './conformance-suite.js';
-import { engine, engineOutages } from './engine.js';
+import { engine } from './engine.js';
 import { fencing } from './fencing.js';
 import { keys } from './keys.js';
 import { leases } from './leases.js';
@@ -13,7 +13,7 @@ import { ownership } from './ownership.js';
 import { transfers } from './transfers.js';
 import { waiting } from './waiting.js';
 
-const STORE_PARTS = [
+const STORE_GROUPS = [
   declarations,
   ownership,
   leases,
@@ -26,7 +26,6 @@ const STORE_PARTS = [
   closing,
   clientSettings,
 ];
-const ENGINE_PARTS = [engine, engineOutages];
 
 /**
  * Defines the tests that every lock store must pass, inside `describe(name)`. They exercise the store directly, and
@@ -40,6 +39,7 @@ const ENGINE_PARTS = [engine, engineOutages];
  *   guarantees: { ownership: true, fencing: 'global', survivesFailover: false, fifo: true,
  *                 reach: 'network', expiry: 'lease', wakeUp: 'push' },
  *   createRefused: () => myStore({ url: 'my://127.0.0.1:1' }),
+ *   clientSettings: 'not applicable: the client has none',
  *   hooks: {
  *     pauseServer: () => { server.pause(); return () => server.resume(); },
  *     refuseConnections: 'not applicable: the client keeps no connection',
@@ -55,8 +55,8 @@ export function storeConformance(
 ): void {
   const suite = new ConformanceSuite(options, runner);
   suite.group(name, () => {
-    for (const part of STORE_PARTS) part(suite);
-    if (options.groups !== 'store') for (const part of ENGINE_PARTS) part(suite);
+    for (const group of STORE_GROUPS) group(suite);
+    if (options.groups !== 'store') engine(suite);
   });
 }
 

@@ -21,10 +21,10 @@ storeConformance('memory', {
   clientSettings: 'not applicable: it has no client',
   createRefused: 'not applicable: it has no server',
   hooks: {
-    pauseServer: 'not applicable: it runs in the process that asks it',
+    pauseServer: "not applicable: it runs in the caller's process",
     refuseConnections: 'not applicable: there is no connection',
     breakConnections: 'not applicable: there is no connection',
-    dropReplies: 'not applicable: an answer cannot be lost within a process',
+    dropReplies: 'not applicable: a reply cannot be lost within a process',
     loseData: 'not applicable: the data end with the process, and every holder with them',
   },
 });
