@@ -4,7 +4,7 @@ import { createReadStream } from 'node:fs';
 import type { Readable } from 'node:stream';
 import { LockKeyError } from '../core/errors/index.js';
 import { isObject, optionError, readOptions, rules, show, type RulesFor } from '../core/options/index.js';
-import { hostParameters, routeConstraints } from './nest-internals.js';
+import { hostParameters, routeConstraints } from '../nest/nest-internals.js';
 
 export interface HeaderKeyOptions {
   /**

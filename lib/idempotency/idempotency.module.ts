@@ -12,18 +12,18 @@ import { layersOf } from '../nest/decorators/method-decorator.js';
 import { decoratedClasses } from '../nest/discovery/decorated-classes.js';
 import { LockInterceptorBindingModule } from '../nest/discovery/interceptor-binding.module.js';
 import { LockLifecycleModule, Shutdown, Startup, type StartupParticipant } from '../nest/lifecycle.module.js';
-import { forwardService, requireSingletonOptions } from '../nest/runtime-ref.js';
-import { DEFAULT_STORE, readModuleOptions, type IdempotencyModuleOptions } from './idempotency-options.js';
-import { IdempotencyRuntime, IdempotencyRuntimeRef } from './idempotency-runtime.js';
-import { IdempotencyService } from './idempotency.service.js';
-import { idempotentMethodIn, idempotentMethodOf } from './idempotent.decorator.js';
 import {
   isClsTransactional,
   isRouteHandler,
   isSseHandler,
   routeParameters,
   verifyRouteMetadata,
-} from './nest-internals.js';
+} from '../nest/nest-internals.js';
+import { forwardService, requireSingletonOptions } from '../nest/runtime-ref.js';
+import { DEFAULT_STORE, readModuleOptions, type IdempotencyModuleOptions } from './idempotency-options.js';
+import { IdempotencyRuntime, IdempotencyRuntimeRef } from './idempotency-runtime.js';
+import { IdempotencyService } from './idempotency.service.js';
+import { idempotentMethodIn, idempotentMethodOf } from './idempotent.decorator.js';
 import { refuseUnscopedHeader } from './operation.js';
 
 // A string, because Nest 12 cannot report a dependency cycle through a symbol.

@@ -51,7 +51,7 @@ export interface IdempotentOptions extends Omit<IdempotencyOptions, 'fingerprint
 }
 
 /** One use of `@Idempotent()`. */
-export interface IdempotentMethod {
+interface IdempotentMethod {
   readonly place: string;
   /** `undefined` for a `header()` key, which belongs to its route. */
   readonly operation: Operation | undefined;

@@ -3,7 +3,7 @@ import { NameTemplate, type MethodInfo } from '../core/keys/index.js';
 import { declaredParameters } from '../core/keys/parameters.js';
 import { parseTemplate, type Placeholder } from '../core/keys/template.js';
 import { optionError, show } from '../core/options/index.js';
-import type { RouteParameters } from './nest-internals.js';
+import type { RouteParameters } from '../nest/nest-internals.js';
 
 export type KeyFunction = (...args: never[]) => string;
 

@@ -1,2 +1,2 @@
 export { LockInspectorModule } from './inspector.module.js';
-export type { InspectorGuard, InspectorRoute, LockInspectorOptions } from './inspector-options.js';
+export type { InspectorRoute, LockInspectorOptions } from './inspector-options.js';

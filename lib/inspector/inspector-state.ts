@@ -41,7 +41,7 @@ export interface ShownHolder {
   readonly token: string | null;
 }
 
-export interface LockRow extends ShownName, ShownHolder {
+interface LockRow extends ShownName, ShownHolder {
   /** An identifier that is stable across refreshes. */
   readonly id: string;
   readonly mode: LockMode['kind'];

@@ -16,7 +16,7 @@ export interface LastTick {
   readonly overlapped: boolean;
 }
 
-export interface JobState {
+interface JobState {
   readonly key: string;
   /** The decorated method, or `undefined` for a job of `runJob()`. */
   readonly job?: Job;

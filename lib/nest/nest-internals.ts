@@ -1,6 +1,9 @@
 // What this package knows about Nest beyond its public API. ARCHITECTURE.md gives the reasons, and the effect if Nest changes it.
 import 'reflect-metadata';
-import type { ModulesContainer } from '@nestjs/core';
+import { Controller, Headers, Sse, Version, type ExecutionContext } from '@nestjs/common';
+import type { DiscoveryService, ModulesContainer } from '@nestjs/core';
+import { isDeepStrictEqual, types } from 'node:util';
+import { optionError } from '../core/options/index.js';
 
 /** The metadata that `@UseInterceptors()` writes. */
 const INTERCEPTORS = '__interceptors__';
@@ -47,4 +50,82 @@ export function isSseHandler(handler: object): boolean {
 /** Whether a handler has `@EventPattern()`. */
 export function isEventHandler(handler: object): boolean {
   return Reflect.getMetadata('microservices:handler_type', handler) === EVENT_HANDLER;
+}
+
+// Routes, for `@Idempotent()`
+
+/** The path in the request that each parameter of a route handler receives, by position. */
+export type RouteParameters = ReadonlyMap<number, readonly string[]>;
+
+/** Nest's parameter decorators by their `RouteParamtypes`, each with the path in the request that it reads. */
+const REQUEST_PATHS: Readonly<Record<string, readonly string[] | undefined>> = {
+  0: [],
+  3: ['body'],
+  4: ['query'],
+  5: ['params'],
+  6: ['headers'],
+};
+
+/** Whether Nest calls a method as the handler of an HTTP route. */
+export function isRouteHandler(method: object): boolean {
+  return Reflect.hasMetadata('path', method);
+}
+
+/** Returns what distinguishes routes with the same method and path: their version, host and Fastify constraints. */
+export function routeConstraints(type: object, handler: object): unknown[] {
+  const metadata = (name: string): unknown => Reflect.getMetadata(name, handler) ?? Reflect.getMetadata(name, type);
+  const ofFastify = Object.entries(metadata('__fastify_route_constraints__') ?? {}).map((entry) => entry.join('='));
+  return [metadata('__version__'), metadata('host'), ofFastify].flat().filter(Boolean);
+}
+
+/** Reads the parameter decorators of a route handler. Other transports use the same metadata with other meanings. */
+export function routeParameters(type: object, method: string): RouteParameters {
+  const metadata = (Reflect.getMetadata('__routeArguments__', type, method) ?? {}) as Readonly<
+    Record<string, { readonly index: number; readonly data?: unknown }>
+  >;
+  return new Map(
+    Object.entries(metadata).flatMap(([id, { index, data }]) => {
+      const path = REQUEST_PATHS[id.split(':')[0] as string];
+      return path ? [[index, typeof data === 'string' ? [...path, data] : path] as const] : [];
+    }),
+  );
+}
+
+/** Returns the parameters of `@Controller({ host })`, or the whole host name if Nest has not left them on the request. */
+export function hostParameters(context: ExecutionContext): unknown {
+  const { hosts, hostname } = context.getArgByIndex<{ readonly hosts?: unknown; readonly hostname?: string }>(0);
+  return hosts ?? (Reflect.getMetadata('host', context.getClass()) ? hostname : undefined);
+}
+
+/** Whether `method` may be wrapped by `@Transactional()` of nestjs-cls, which leaves no metadata but a Proxy. */
+export function isClsTransactional(method: object, discovery: DiscoveryService): boolean {
+  return types.isProxy(method) && discovery.getProviders().some(({ name }) => String(name).includes('TransactionHost'));
+}
+
+/**
+ * Applies Nest's decorators to a sample route and reads their metadata back. If it were missed, two routes could share
+ * their records.
+ *
+ * @throws LockOptionsError if this version of Nest keeps it elsewhere
+ */
+export function verifyRouteMetadata(place: string): void {
+  @Controller({ host: 'example.com' })
+  class Sample {
+    @Sse()
+    @Version('1')
+    handle(@Headers('key') key: string): string {
+      return key;
+    }
+  }
+  const handler = Reflect.get(Sample.prototype, 'handle');
+  const isReadable =
+    isRouteHandler(handler) &&
+    isSseHandler(handler) &&
+    isDeepStrictEqual(routeConstraints(Sample, handler), ['1', 'example.com']) &&
+    routeParameters(Sample, 'handle').get(0)?.join() === 'headers,key';
+  if (isReadable) return;
+  throw optionError(
+    place,
+    'the route metadata of this version of Nest cannot be read. Use Nest 10, 11 or 12, with which it is tested, or IdempotencyService.run()',
+  );
 }

@@ -3,4 +3,4 @@ export type { SqlAdapter, SqlClient, SqlDialect } from '../sql/libraries.js';
 export { lockInTransaction, type TransactionHold } from './lock-in-transaction.js';
 export { onceInTransaction, type OnceOptions, type OnceResult, type PlainData } from './once-in-transaction.js';
 export { LockTransactionError, type TransactionFailure, type TransactionState } from './transaction-errors.js';
-export type { TransactionLockMode, TransactionLockOptions } from './transaction-options.js';
+export type { TransactionLockOptions } from './transaction-options.js';

@@ -18,7 +18,7 @@ import type { TableUser } from '../sql/tables/table-errors.js';
  * - `'row'`: a row of the lock table, which must exist: see the feature `'transaction'` of `postgresSchema()` and
  *   `mysqlSchema()`.
  */
-export type TransactionLockMode = 'advisory' | 'row';
+type TransactionLockMode = 'advisory' | 'row';
 
 /** The options of `lockInTransaction()`. */
 export interface TransactionLockOptions {

@@ -255,18 +255,18 @@ describe('in a request', () => {
     const { payments, url, post } = await listen();
     expect(await payments.onCallback('0')).toBe('0: 1');
     for (const _ of [1, 2]) expect((await post('hooks/early/7')).status).toBe(201);
-    const answers = [await fetch(`${url}/hooks/0`), await fetch(`${url}/hooks/7`)];
-    expect(answers.map(({ status, headers }) => [status, headers.get('idempotent-replayed')])).toEqual([
+    const responses = [await fetch(`${url}/hooks/0`), await fetch(`${url}/hooks/7`)];
+    expect(responses.map(({ status, headers }) => [status, headers.get('idempotent-replayed')])).toEqual([
       [200, null],
       [200, null],
     ]);
-    expect(await Promise.all(answers.map((answer) => answer.text()))).toEqual(['0: 1', '7: 2']);
+    expect(await Promise.all(responses.map((response) => response.text()))).toEqual(['0: 1', '7: 2']);
   });
 
   it('controllers that inherit a route have separate keys', async () => {
     const { post } = await listen();
-    const answers = [await post('orders'), await post('invoices'), await post('orders')];
-    expect(await Promise.all(answers.map((answer) => answer.json()))).toEqual(
+    const responses = [await post('orders'), await post('invoices'), await post('orders')];
+    expect(await Promise.all(responses.map((response) => response.json()))).toEqual(
       ['Orders', 'Invoices', 'Orders'].map((by) => ({ by })),
     );
   });

@@ -103,8 +103,8 @@ describe.each(['Express', 'Fastify'])('on %s', (platform) => {
   });
 
   it('reruns a handler that failed, including for a waiting request', async () => {
-    const answers = await Promise.all([post('broken'), post('broken'), post('broken')]);
-    expect(answers.map(({ status }) => status).sort()).toEqual([201, 201, 500]);
+    const responses = await Promise.all([post('broken'), post('broken'), post('broken')]);
+    expect(responses.map(({ status }) => status).sort()).toEqual([201, 201, 500]);
     expect(runs).toBe(2);
   });
 });

@@ -133,7 +133,7 @@ describe('IdempotencyService', () => {
     records.complete = async (...args) => {
       if (cut === 'before') throw new Error('the connection is lost');
       const done = await complete(...args);
-      if (cut === 'behind') throw new Error('the answer is lost');
+      if (cut === 'behind') throw new Error('the reply is lost');
       return done;
     };
     const idempotency = await service({ records, lockTtl: 150 });

@@ -2,7 +2,14 @@ import { inspect } from 'node:util';
 import { HttpException } from '@nestjs/common';
 import { describe, expect, it } from '@jest/globals';
 import * as errors from '../../lib/core/errors/index.js';
-import { detailOf, isLockError, LockErrorCode, LockException, type LockError } from '../../lib/core/errors/index.js';
+import {
+  codeOf,
+  detailOf,
+  isLockError,
+  LockErrorCode,
+  LockException,
+  type LockError,
+} from '../../lib/core/errors/index.js';
 import { LockTransactionError } from '../../lib/transaction/index.js';
 
 const key = 'order:4711';
@@ -108,4 +115,15 @@ describe.each(PLAIN_ERRORS)('a $name', ({ name, error }) => {
     expect(error.message).toContain(key);
     expect(detailOf(error)).toBe(error.message);
   });
+});
+
+it('accepts only single identifiers as error codes', () => {
+  expect(codeOf({ code: '57P01' })).toBe('57P01');
+  expect(codeOf({ code: 'LOCK_UNAVAILABLE', cause: { code: 'ETIMEDOUT' } })).toBe('ETIMEDOUT');
+  for (const cause of [undefined, null, 'ETIMEDOUT', { code: 14 }, { code: 'order:7' }, { code: 'x' }]) {
+    expect(codeOf(cause)).toBeUndefined();
+  }
+  const circle: { code?: string; cause?: unknown } = {};
+  circle.cause = circle;
+  expect(codeOf(circle)).toBeUndefined();
 });

@@ -4,7 +4,7 @@ import { ownerToken } from '../../core/engine/owner-token.js';
 import { recordOutage } from '../../idempotency/call-queue.js';
 
 /** The part of `IdempotencyStorage` from `@nestjs/idempotency` that this package uses. */
-export interface RecordSourceRegistry {
+interface RecordSourceRegistry {
   registerSource(source: RecordStore): void;
 }
 

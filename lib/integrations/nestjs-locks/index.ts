@@ -5,7 +5,7 @@ import { checkStore, NestjsLockStore } from './nestjs-lock-store.js';
 export type { NestjsLockResult, NestjsLockStore } from './nestjs-lock-store.js';
 
 /** The part of `LocksStorage` from `@nestjs/locks` that this package uses. */
-export interface LockSourceRegistry {
+interface LockSourceRegistry {
   registerSource(source: NestjsLockStore): void;
 }
 

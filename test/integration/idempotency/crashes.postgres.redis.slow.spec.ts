@@ -34,16 +34,16 @@ it.each<[Moment, 'transaction' | 'decorator', { effects: number; runsAgain: bool
   ['during the body', 'decorator', { effects: 2, ...RUNS_AGAIN }],
   ['before the record', 'transaction', { effects: 1, ...RUNS_AGAIN }],
   ['before the record', 'decorator', { effects: 2, ...RUNS_AGAIN }],
-  ['before the answer', 'transaction', { effects: 1, ...GETS_THE_RESULT }],
-  ['before the answer', 'decorator', { effects: 1, ...GETS_THE_RESULT }],
+  ['before the response', 'transaction', { effects: 1, ...GETS_THE_RESULT }],
+  ['before the response', 'decorator', { effects: 1, ...GETS_THE_RESULT }],
 ])('a process that dies %s, by %s: %o', async (moment, by, expected) => {
   const worker = await WorkerProcess.launch<Commands>('test/integration/idempotency/crashes.worker.ts', postgres.url);
   const key = `${moment} ${by}`;
   await expect(worker.remote.dieAt(moment, by, key).finally(() => worker.kill())).rejects.toThrow('SIGKILL');
-  const answer = await payments.pay(by, key);
+  const response = await payments.pay(by, key);
   const { rows } = await database.query<{ count: string }>('SELECT count(*) FROM effect WHERE key = $1', [key]);
-  expect({ effects: Number(rows[0]!.count), runsAgain: answer === `by ${process.pid}` }).toEqual(expected);
-  expect(await payments.pay(by, key)).toBe(answer);
+  expect({ effects: Number(rows[0]!.count), runsAgain: response === `by ${process.pid}` }).toEqual(expected);
+  expect(await payments.pay(by, key)).toBe(response);
 });
 
 test('nothing runs while the record store is down, and a result is returned even if it cannot be stored', async () => {

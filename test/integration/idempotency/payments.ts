@@ -7,7 +7,7 @@ import { postgresRecords } from '../../../lib/stores/sql/postgres/index.js';
 import { onceInTransaction } from '../../../lib/transaction/index.js';
 
 /** A point in a call at which its process can die. */
-export type Moment = 'before the body' | 'during the body' | 'before the record' | 'before the answer';
+export type Moment = 'before the body' | 'during the body' | 'before the record' | 'before the response';
 
 export interface Payments {
   pay(by: 'transaction' | 'decorator', key: string): Promise<string>;
@@ -26,7 +26,7 @@ export async function startPayments(postgres: string, reach: (moment: Moment) =>
   records.complete = async (...args) => {
     reach('before the record');
     const completed = await complete(...args);
-    reach('before the answer');
+    reach('before the response');
     return completed;
   };
 
@@ -51,7 +51,7 @@ export async function startPayments(postgres: string, reach: (moment: Moment) =>
         const { result } = await onceInTransaction(client, key, () => effect(client, key));
         reach('before the record');
         await client.query('COMMIT');
-        reach('before the answer');
+        reach('before the response');
         return result;
       } finally {
         client.release();

@@ -192,7 +192,7 @@ export function concurrentTransactions(
       });
     });
 
-    it('draws a larger fencing token from each hold, also after a rollback', async () => {
+    it('issues a larger fencing token for each hold, also after a rollback', async () => {
       const key = `fence:${randomUUID()}`;
       const tokens: bigint[] = [];
       for (const fail of [false, true, true, false]) {

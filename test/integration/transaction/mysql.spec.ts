@@ -463,7 +463,7 @@ describe(`lockInTransaction on ${SERVER_NAME}`, () => {
     await Promise.all(others);
   });
 
-  it('draws a larger token after a holder that was killed', async () => {
+  it('issues a larger token after a holder that was killed', async () => {
     const key = randomUUID();
     const [tx, next] = [await begin(), await begin()];
     const { fencingToken } = await lockInTransaction(tx, key, { fencing: true });

@@ -20,14 +20,14 @@ afterAll(() => {
 async function pay(connection: Database.Database, fail = false, begin = 'BEGIN IMMEDIATE') {
   connection.exec(begin);
   try {
-    const answer = await onceInTransaction(connection, 'callback', async () => {
+    const result = await onceInTransaction(connection, 'callback', async () => {
       connection.prepare('INSERT INTO effect VALUES (?)').run('paid');
       await new Promise(setImmediate);
       if (fail) throw new Error('after its effect');
       return { at: new Date(7) };
     });
     connection.exec('COMMIT');
-    return answer;
+    return result;
   } catch (error) {
     connection.exec('ROLLBACK');
     throw error;

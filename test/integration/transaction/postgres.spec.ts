@@ -262,7 +262,7 @@ describe.each(['advisory', 'row'] as const)('lockInTransaction on PostgreSQL, %s
     await held.query('ROLLBACK');
   });
 
-  it('does not keep the key when the fencing token cannot be drawn', async () => {
+  it('does not keep the key when the fencing token cannot be issued', async () => {
     const client = await connect();
     const table = `t${randomUUID().replaceAll('-', '')}`;
     for (const statement of postgresSchema({ feature: 'transaction', table })) await client.query(statement);
@@ -302,7 +302,7 @@ describe.each(['advisory', 'row'] as const)('lockInTransaction on PostgreSQL, %s
     });
   }
 
-  it('draws a larger token after a holder that was killed', async () => {
+  it('issues a larger token after a holder that was killed', async () => {
     const key = randomUUID();
     const [tx, next] = [await begin(), await begin()];
     const { fencingToken } = await lockInTransaction(tx, key, { mode, fencing: true });

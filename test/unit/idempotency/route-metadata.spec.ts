@@ -2,7 +2,7 @@ import { afterEach, expect, it, jest } from '@jest/globals';
 import { Controller, type ExecutionContext } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { IdempotencyModule, Idempotent } from '../../../lib/idempotency/index.js';
-import { hostParameters } from '../../../lib/idempotency/nest-internals.js';
+import { hostParameters } from '../../../lib/nest/nest-internals.js';
 import { memoryRecords } from '../../../lib/stores/memory/index.js';
 import { silent } from '../../support/fakes/silent-logger.js';
 
