@@ -5,7 +5,7 @@
 import { promisify } from 'node:util';
 import { LockOptionsError } from '../core/errors/index.js';
 import { hasMethod, isObject, methodsMissing } from '../core/options/index.js';
-import { MYSQL_PLAIN, PG_PLAIN } from './plain-results.js';
+import { MYSQL_PLAIN, PG_PLAIN } from './results.js';
 
 /** The SQL dialect of a database. `'mysql'` includes MariaDB. */
 export type SqlDialect = 'postgres' | 'mysql' | 'sqlite';

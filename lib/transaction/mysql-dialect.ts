@@ -3,7 +3,7 @@ import { LockUnavailableError, type LockError } from '../core/errors/index.js';
 import { optionError } from '../core/options/index.js';
 import { saysTransactionEnded, serverError } from '../sql/libraries.js';
 import { IS_READ_ONLY, TOKEN_ROWS } from '../sql/mysql-fragments.js';
-import { readBigint, readBoolean, readNumber, readText } from '../sql/read-value.js';
+import { readBigint, readBoolean, readNumber, readText } from '../sql/results.js';
 import { deadlock, LockTransactionError, notInTransaction } from './transaction-errors.js';
 import { SET_SAVEPOINT, UNDO_TO_SAVEPOINT, type LockingDialect, type TransactionLock } from './transaction-lock.js';
 

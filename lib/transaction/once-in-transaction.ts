@@ -19,7 +19,7 @@ import { checkCodec, findNonData, fromData, toData, type ResultCodec } from '../
 import { transactionOf, type Executor, type SqlClient, type TransactionExecutor } from '../sql/executor.js';
 import { keyHash, readableKey } from '../sql/key-hash.js';
 import { saysTransactionEnded, serverError, sqliteSays } from '../sql/libraries.js';
-import { readText } from '../sql/read-value.js';
+import { readText } from '../sql/results.js';
 import { DEFAULT_TABLES, lockTables } from '../sql/table-names.js';
 import type { Row } from '../sql/tables/declaration.js';
 import { mysqlDdl } from '../sql/tables/mysql-ddl.js';

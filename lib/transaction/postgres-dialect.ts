@@ -2,7 +2,7 @@ import { LockUnavailableError, type LockError } from '../core/errors/index.js';
 import { keyHash } from '../sql/key-hash.js';
 import { serverError } from '../sql/libraries.js';
 import { IS_READ_ONLY, nextToken, READ_ONLY } from '../sql/postgres-fragments.js';
-import { readBigint, readBoolean, readText } from '../sql/read-value.js';
+import { readBigint, readBoolean, readText } from '../sql/results.js';
 import type { Row } from '../sql/tables/declaration.js';
 import { postgresDdl } from '../sql/tables/postgres-ddl.js';
 import { MAX_TIMEOUT_MS } from '../utils/clock.js';

@@ -1,4 +1,4 @@
-import { readNumber, readText, unlessNull } from '../read-value.js';
+import { readNumber, readText, unlessNull } from '../results.js';
 import { DEFAULT_TABLES } from '../table-names.js';
 import { READ_WRITE, table, tableBody, type ServerDdl, type Table, type TableSet } from './declaration.js';
 

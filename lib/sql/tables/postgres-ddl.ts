@@ -1,4 +1,4 @@
-import { readBoolean, readText } from '../read-value.js';
+import { readBoolean, readText } from '../results.js';
 import { READ_WRITE, table, tableBody, type ServerDdl, type SqlObject, type TableSet } from './declaration.js';
 
 const ID = 'bytea PRIMARY KEY';

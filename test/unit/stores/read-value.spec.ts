@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { readBigint, readBoolean, readNumber, readRows, readText, unlessNull } from '../../../lib/sql/read-value.js';
+import { readBigint, readBoolean, readNumber, readRows, readText, unlessNull } from '../../../lib/sql/results.js';
 
 const notUnderstood = expect.objectContaining({
   code: 'LOCK_STORE',

@@ -1,7 +1,6 @@
 import { LockStoreError } from '../../../core/errors/index.js';
 import { IS_READ_ONLY } from '../../../sql/mysql-fragments.js';
-import { MYSQL_PLAIN } from '../../../sql/plain-results.js';
-import { notUnderstood, readBigint, readNumber, readRows } from '../../../sql/read-value.js';
+import { MYSQL_PLAIN, notUnderstood, readBigint, readNumber, readRows } from '../../../sql/results.js';
 import { PooledConnection, type Lender } from '../pool/pooled-connection.js';
 import type { SqlResult } from '../pool/sql-connection.js';
 import type { MysqlClient, MysqlReply } from './mysql-driver.js';

@@ -1,5 +1,5 @@
 import { keyHash } from '../../../sql/key-hash.js';
-import { readNumber, unlessNull } from '../../../sql/read-value.js';
+import { readNumber, unlessNull } from '../../../sql/results.js';
 import type { SessionDialect, SessionQuery, SessionRequest } from '../session/session-dialect.js';
 import {
   configureSession,

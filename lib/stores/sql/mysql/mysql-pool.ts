@@ -1,4 +1,4 @@
-import { readNumber, readText } from '../../../sql/read-value.js';
+import { readNumber, readText } from '../../../sql/results.js';
 import { within } from '../../common/deadline.js';
 import { ClientPool } from '../pool/client-pool.js';
 import type { Lender } from '../pool/pooled-connection.js';

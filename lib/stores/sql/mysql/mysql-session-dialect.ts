@@ -2,7 +2,7 @@ import type { StoreInspection } from '../../../core/contract/index.js';
 import { LockOptionsError } from '../../../core/errors/index.js';
 import { keyHash, readableKey } from '../../../sql/key-hash.js';
 import { milliseconds, NOW, ON_PRIMARY, placeholders, text, TOKEN_ROWS } from '../../../sql/mysql-fragments.js';
-import { readBigint, readNumber, readText } from '../../../sql/read-value.js';
+import { readBigint, readNumber, readText } from '../../../sql/results.js';
 import { sleep, systemClock } from '../../../utils/clock.js';
 import type { SessionId, SqlPool } from '../pool/sql-connection.js';
 import type { SessionQuery, SessionRequest } from '../session/session-dialect.js';

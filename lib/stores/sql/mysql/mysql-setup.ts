@@ -1,5 +1,5 @@
 import { LockOptionsError } from '../../../core/errors/index.js';
-import { readNumber, readText, unlessNull } from '../../../sql/read-value.js';
+import { readNumber, readText, unlessNull } from '../../../sql/results.js';
 import { mysqlDdl } from '../../../sql/tables/mysql-ddl.js';
 import type { RunSql } from '../pool/sql-connection.js';
 import { TableSetup, type Location } from '../table-setup.js';

@@ -9,7 +9,7 @@ import {
   text,
   TOKEN_ROWS,
 } from '../../../sql/mysql-fragments.js';
-import { readBoolean, readText } from '../../../sql/read-value.js';
+import { readBoolean, readText } from '../../../sql/results.js';
 import type { LockTables } from '../../../sql/table-names.js';
 import { groupBy } from '../../../utils/in-chunks.js';
 import type { RunSql, SqlResult } from '../pool/sql-connection.js';

@@ -1,5 +1,5 @@
 import { LockStoreError } from '../../../core/errors/index.js';
-import { readBoolean } from '../../../sql/read-value.js';
+import { readBoolean } from '../../../sql/results.js';
 import { clearDeadline, setDeadline, type Expirable } from '../../common/deadline.js';
 import { NotPrimaryError, type SessionId, type SqlConnection, type SqlResult } from './sql-connection.js';
 

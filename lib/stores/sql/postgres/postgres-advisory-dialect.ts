@@ -1,7 +1,7 @@
 import type { LockMode } from '../../../core/contract/index.js';
 import { keyHash } from '../../../sql/key-hash.js';
 import { nextToken, type TokenNames } from '../../../sql/postgres-fragments.js';
-import { readBigint, readBoolean, unlessNull } from '../../../sql/read-value.js';
+import { readBigint, readBoolean, unlessNull } from '../../../sql/results.js';
 import type { SessionDialect, SessionQuery, SessionRequest } from '../session/session-dialect.js';
 import { PostgresSessionDialect, type HolderRow } from './postgres-session-dialect.js';
 

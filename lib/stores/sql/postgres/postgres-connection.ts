@@ -1,8 +1,8 @@
 import { createHash } from 'node:crypto';
 import { once } from 'node:events';
 import { connect } from 'node:net';
-import { PG_PLAIN } from '../../../sql/plain-results.js';
 import { IS_READ_ONLY } from '../../../sql/postgres-fragments.js';
+import { PG_PLAIN } from '../../../sql/results.js';
 import { WakeSignal } from '../../../utils/wake-signal.js';
 import { PooledConnection, type Lender } from '../pool/pooled-connection.js';
 import type { SqlResult } from '../pool/sql-connection.js';

@@ -1,4 +1,4 @@
-import { readNumber, readText, unlessNull } from '../../../sql/read-value.js';
+import { readNumber, readText, unlessNull } from '../../../sql/results.js';
 import { ClientPool, type PoolSettings } from '../pool/client-pool.js';
 import type { Lender } from '../pool/pooled-connection.js';
 import type { RunSql, SessionId } from '../pool/sql-connection.js';

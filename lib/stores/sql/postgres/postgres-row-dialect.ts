@@ -1,6 +1,6 @@
 import { keyHash, readableKey } from '../../../sql/key-hash.js';
 import { deleteUnlocked, nextToken } from '../../../sql/postgres-fragments.js';
-import { readBigint } from '../../../sql/read-value.js';
+import { readBigint } from '../../../sql/results.js';
 import type { SessionDialect, SessionQuery, SessionRequest } from '../session/session-dialect.js';
 import { isLockNotAvailable } from './postgres-errors.js';
 import { PostgresSessionDialect, type HolderRow } from './postgres-session-dialect.js';

@@ -2,7 +2,7 @@ import type { StoreInspection } from '../../../core/contract/index.js';
 import { LockOptionsError } from '../../../core/errors/index.js';
 import { keyHash } from '../../../sql/key-hash.js';
 import { nextToken } from '../../../sql/postgres-fragments.js';
-import { readBigint, readBoolean, readNumber, readText } from '../../../sql/read-value.js';
+import { readBigint, readBoolean, readNumber, readText } from '../../../sql/results.js';
 import { MAX_TIMEOUT_MS, sleep, systemClock } from '../../../utils/clock.js';
 import type { SessionId, SqlConnection, SqlPool } from '../pool/sql-connection.js';
 import type { SessionQuery } from '../session/session-dialect.js';

@@ -1,6 +1,6 @@
 import { LockOptionsError, LockStoreError } from '../../../core/errors/index.js';
 import { READ_ONLY } from '../../../sql/postgres-fragments.js';
-import { readNumber, readText } from '../../../sql/read-value.js';
+import { readNumber, readText } from '../../../sql/results.js';
 import { UNSAFE_SCHEMA_CHARACTERS } from '../../../sql/table-names.js';
 import { postgresDdl } from '../../../sql/tables/postgres-ddl.js';
 import type { RunSql } from '../pool/sql-connection.js';

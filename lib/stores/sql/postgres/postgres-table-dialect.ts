@@ -1,5 +1,5 @@
 import { deleteUnlocked, nextToken } from '../../../sql/postgres-fragments.js';
-import { readBigint, readBoolean, readText, unlessNull } from '../../../sql/read-value.js';
+import { readBigint, readBoolean, readText, unlessNull } from '../../../sql/results.js';
 import type { LockTables } from '../../../sql/table-names.js';
 import type { RunSql, SqlResult } from '../pool/sql-connection.js';
 import { bind, parameters, statement, type Statement } from '../statement.js';

@@ -1,6 +1,6 @@
 import type { ListedKey, ListRequest, StoreGuarantees, StoreInspection } from '../../../core/contract/index.js';
 import { keyHash, readableKey } from '../../../sql/key-hash.js';
-import { notUnderstood, readBigint, readNumber, readText, unlessNull } from '../../../sql/read-value.js';
+import { notUnderstood, readBigint, readNumber, readText, unlessNull } from '../../../sql/results.js';
 import { unlessAborted } from '../../../utils/cancellation.js';
 import type { Lease } from '../../common/lease-hold.js';
 import { Lifecycle } from '../../common/lifecycle.js';
