@@ -23,8 +23,8 @@ async function holders(filename?: string): Promise<number> {
   for (const index of [1, 2]) {
     const started = new Worker(LOAD, { eval: true, workerData: { filename, index } });
     workers.push(started);
-    const [answer] = (await once(started, 'message')) as [boolean];
-    acquired += Number(answer);
+    const [reply] = (await once(started, 'message')) as [boolean];
+    acquired += Number(reply);
   }
   await Promise.all(workers.map((started) => started.terminate()));
   return acquired;

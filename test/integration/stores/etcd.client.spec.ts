@@ -139,13 +139,13 @@ describe('open()', () => {
   });
 
   it('reports a server that is not etcd, and one that does not reply', async () => {
-    for (const [answer, said] of [
+    for (const [reply, said] of [
       ['HTTP/1.1 400 Bad Request\r\n\r\n', ' cannot be reached within 1500 ms'],
       [undefined, ' did not reply within 1500 ms'],
     ] as const) {
       const server = createServer((socket) => {
         socket.on('error', () => undefined);
-        socket.on('data', () => answer && socket.end(answer));
+        socket.on('data', () => reply && socket.end(reply));
       });
       const port = await listening(server);
       const error = await opened(`http://127.0.0.1:${port}`);

@@ -111,7 +111,7 @@ describe('waiting', () => {
       return { store, ...(await queue(store, { ttl: 600_000 })) };
     };
     const waiters: Awaited<ReturnType<typeof join>>[] = [];
-    for (let place = 0; place < 6; place += 1) waiters.push(await join());
+    for (let position = 0; position < 6; position += 1) waiters.push(await join());
     const [gone] = waiters.splice(2, 1);
     gone!.abort();
     await gone!.waiting.catch(() => undefined);
@@ -122,8 +122,8 @@ describe('waiting', () => {
       hold = await granted(waiting);
     }
     // Each wake-up without a grant reports a status. A waiter has at most two per watched entry: before and after the watch starts.
-    for (const [place, { asked }] of waiters.entries())
-      expect(asked.statuses.length).toBeLessThanOrEqual(place === 2 ? 4 : 2);
+    for (const [position, { asked }] of waiters.entries())
+      expect(asked.statuses.length).toBeLessThanOrEqual(position === 2 ? 4 : 2);
     expect(await hold.release()).toBe(true);
   });
 

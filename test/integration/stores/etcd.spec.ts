@@ -10,7 +10,7 @@ afterAll(() => backend.stop());
 storeConformance('etcd', {
   createStore: () =>
     etcdStore({ hosts: backend.url, prefix: 'conformance', commandTimeout: '2s', connectTimeout: '3s' }),
-  clientSettings: 'not applicable: etcd3 has no option that changes the form of an answer',
+  clientSettings: 'not applicable: etcd3 has no option that changes the form of a reply',
   guarantees: {
     ownership: true,
     fencing: 'per-key',

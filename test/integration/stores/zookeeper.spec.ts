@@ -19,7 +19,7 @@ storeConformance('zookeeper', {
       tickTime: TICK_TIME,
       commandTimeout: '2s',
     }),
-  clientSettings: 'not applicable: node-zookeeper-client has no option that changes the form of an answer',
+  clientSettings: 'not applicable: node-zookeeper-client has no option that changes the form of a reply',
   guarantees: {
     ownership: true,
     fencing: 'per-key',

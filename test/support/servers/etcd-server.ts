@@ -40,7 +40,7 @@ export class EtcdServer extends TestServer {
   /** One that is not started yet. */
   static async prepare(options: EtcdServerOptions): Promise<EtcdServer> {
     const memory = '/dev/shm';
-    // Without a disk to wait for, where there is such a place.
+    // In memory if possible, so that writes do not wait for a disk.
     const folder = mkdtempSync(join(existsSync(memory) ? memory : tmpdir(), 'etcd-test-'));
     const peerUrl = options.peers?.get(options.name ?? '') ?? `http://127.0.0.1:${await freePort()}`;
     return new EtcdServer(await freePort(), peerUrl, folder, options);
@@ -68,15 +68,15 @@ export class EtcdServer extends TestServer {
     await this.process.until(() => this.isHealthy());
   }
 
-  /** Whether it has a leader and answers. */
+  /** Whether it has a leader and replies. */
   async isHealthy(): Promise<boolean> {
     const ca = this.options.tls && readFileSync(this.options.tls.cert);
     return new Promise((resolve) => {
-      const asked = (ca ? https : http).get(`${this.url}/health`, { timeout: 1_000, ca, agent: false }, (answer) => {
-        answer.resume();
-        resolve(answer.statusCode === 200);
+      const asked = (ca ? https : http).get(`${this.url}/health`, { timeout: 1_000, ca, agent: false }, (reply) => {
+        reply.resume();
+        resolve(reply.statusCode === 200);
       });
-      asked.on('timeout', () => asked.destroy(new Error('it does not answer')));
+      asked.on('timeout', () => asked.destroy(new Error('it does not reply')));
       asked.on('error', () => resolve(false));
     });
   }

@@ -82,6 +82,6 @@ export class ZookeeperCluster {
 }
 
 async function modeOf(member: ZookeeperServer): Promise<string | undefined> {
-  const answer = await member.ask('srvr').catch(() => '');
-  return /^Mode: (leader|follower)/m.exec(answer)?.[1];
+  const reply = await member.ask('srvr').catch(() => '');
+  return /^Mode: (leader|follower)/m.exec(reply)?.[1];
 }

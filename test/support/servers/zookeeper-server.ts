@@ -13,7 +13,7 @@ export interface ZookeeperServerOptions {
   readonly config?: readonly string[];
   /** Further properties of the Java machine, such as `-Dname=value`. */
   readonly properties?: readonly string[];
-  /** Its place in an ensemble, in which its address and everybody's is. Default: it is alone. */
+  /** Its ID, and the servers of its ensemble. Default: standalone. */
   readonly member?: { readonly id: number; readonly port: number; readonly servers: readonly string[] };
 }
 
@@ -75,15 +75,15 @@ export class ZookeeperServer extends TestServer {
     this.process = new ServerProcess(installation.java, args);
   }
 
-  /** What it answers to one of its four-letter words. */
+  /** Returns the reply to a four-letter command. */
   async ask(word: string): Promise<string> {
     const socket = connect(this.port, '127.0.0.1');
-    let answer = '';
-    socket.setTimeout(2_000, () => socket.destroy(new Error('no answer')));
-    socket.on('data', (chunk: Buffer) => (answer += chunk.toString()));
+    let reply = '';
+    socket.setTimeout(2_000, () => socket.destroy(new Error('no reply')));
+    socket.on('data', (chunk: Buffer) => (reply += chunk.toString()));
     socket.end(word);
     await once(socket, 'close');
-    return answer;
+    return reply;
   }
 
   /** A new process on the same port, without its data. */
