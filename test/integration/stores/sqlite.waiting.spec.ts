@@ -149,7 +149,7 @@ describe('waiting in an SQLite file', () => {
     expect(await second).toMatchObject({ key: 'k' });
   });
 
-  it('ends when the store is closed, and does not keep the process alive', async () => {
+  it('ends when the store is closed, which is final and leaves its leases in the file', async () => {
     const store = await opened();
     await hold(store, 'k');
     const waiting = store.acquire(request('k', { wait: true }));
@@ -157,8 +157,8 @@ describe('waiting in an SQLite file', () => {
     await store.close();
     await expect(waiting).rejects.toMatchObject({ code: 'LOCK_STORE', retryable: false });
     await expect(store.acquire(request('k'))).rejects.toThrow(/closed/);
-    await store.open();
-    expect(await store.inspect('k')).toMatchObject({ label: 'spec' });
+    await expect(store.open()).rejects.toThrow(/closed/);
+    expect(await (await opened()).inspect('k')).toMatchObject({ label: 'spec' });
   });
 
   it('reports the holder to the engine', async () => {
