@@ -136,7 +136,7 @@ const RULES = {
 
 type Own = 'lazyConnect' | 'abortOnDisconnect' | 'shutdownTimeout' | 'handOff' | 'instance' | 'clock' | 'telemetry';
 
-export interface ResolvedModuleOptions extends Pick<Values<typeof RULES>, Own> {
+interface ResolvedModuleOptions extends Pick<Values<typeof RULES>, Own> {
   readonly stores: ReadonlyMap<string, LockStore>;
   /** The default lock options, including the name of the default store. */
   readonly defaults: ResolvedLockOptions & { readonly store: string };

@@ -16,7 +16,7 @@ export interface OptionalPackage {
  * The oldest supported version of a package. `package.json` accepts every version of an optional peer, because a range would also block the
  * installation in an application that uses the package for something else.
  */
-export interface MinimumVersion {
+interface MinimumVersion {
   readonly version: string;
   /** An export that older versions lack. A bundled package has no `package.json` to read its version from. */
   readonly exports: string;

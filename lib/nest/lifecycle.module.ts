@@ -10,7 +10,7 @@ import { ModulesContainer } from '@nestjs/core';
 import { GracePeriod } from '../core/engine/grace-period.js';
 import { setModuleDistance } from './nest-internals.js';
 
-export interface ShutdownParticipant {
+interface ShutdownParticipant {
   /** Stops what must stop early, and returns the period in which calls are still served. Must be idempotent. */
   begin(): GracePeriod;
   /** Refuses further calls, ends those in progress, and closes the stores. Must be idempotent. */

@@ -1,5 +1,5 @@
 /** The range of an exponential backoff, in ms. */
-export interface BackoffRange {
+interface BackoffRange {
   readonly initial: number;
   readonly max: number;
 }

@@ -25,7 +25,7 @@ const SINGLE_ATTEMPT_CONNECT_MS = 1_000;
 export const MAX_SILENCE_MS = 250;
 
 /** The in-process queue on whose behalf an {@link Acquirer} runs. */
-export interface AcquirerListener {
+interface AcquirerListener {
   /** Returns the request of the waiter that would get the key now. Not called after {@link Acquirer.stop}. */
   nextRequest(): LockRequest;
   onStatus(status: QueueStatus): void;

@@ -16,7 +16,7 @@ interface Link {
 }
 
 /** A callback's position in the call chain. */
-export interface ChainScope {
+interface ChainScope {
   /** Runs the callback, and all async work that it starts, under the lock. */
   run<T>(body: LockBody<T>): Promise<T>;
   /** Removes the lock from the chain of any work that is still running. */

@@ -9,7 +9,7 @@ import { checkAcquired, checkedInspect } from './reply-validation.js';
 
 const RETRY_BACKOFF = { initial: 50, max: 1_000 };
 
-export interface ClaimRequest {
+interface ClaimRequest {
   readonly key: string;
   readonly template: string | undefined;
   /** How long the store keeps the claim, in ms. */

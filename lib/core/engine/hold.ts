@@ -28,7 +28,7 @@ export interface HoldQueue {
   onLeaseEnded(lease: Lease): void;
 }
 
-export interface HoldOptions {
+interface HoldOptions {
   readonly queue: HoldQueue;
   readonly caller: Caller;
   readonly request: LockRequest;

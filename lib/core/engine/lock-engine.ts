@@ -41,7 +41,7 @@ import { requireTransfer, transfer } from './transfer.js';
 import { KeyBatch, Waiter } from './waiter.js';
 import { Watchdog } from './watchdog.js';
 
-export interface EngineOptions {
+interface EngineOptions {
   /** At least one store, by name. */
   readonly stores: ReadonlyMap<string, LockStore>;
   /** The name that stores show for this process. */

@@ -115,7 +115,7 @@ export function checkListener(event: unknown, listener: unknown): void {
 }
 
 /** A `node:diagnostics_channel` channel, on which an event is published in addition to its listeners. */
-export interface EventChannel {
+interface EventChannel {
   readonly hasSubscribers: boolean;
   publish(event: unknown): void;
 }

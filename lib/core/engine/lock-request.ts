@@ -8,7 +8,7 @@ import type { EngineContext } from './engine-context.js';
 import type { LockEventName, LockEvents } from './lock-events.js';
 
 /** The options that apply to each key of a call. Durations are in ms. */
-export interface KeyOptions extends Pick<
+interface KeyOptions extends Pick<
   ResolvedLockOptions,
   'ttl' | 'renew' | 'wait' | 'maxHold' | 'minHold' | 'maxWaiters'
 > {

@@ -6,7 +6,7 @@ import type { EngineContext } from './engine-context.js';
 import { checkedTransfer } from './reply-validation.js';
 
 /** A lock that no process holds: its store, its keys, and the secrets that resume them. */
-export interface DetachedLock {
+interface DetachedLock {
   readonly store: string;
   /** Sorted. */
   readonly keys: readonly string[];

@@ -46,7 +46,7 @@ export interface WaiterQueue {
   refuse(waiter: Waiter, refusal?: Refusal): void;
 }
 
-export interface WaiterOptions {
+interface WaiterOptions {
   readonly backend: Backend;
   readonly caller: Caller;
   readonly request: LockRequest;

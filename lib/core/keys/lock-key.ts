@@ -62,7 +62,7 @@ export function checkKeys(keys: unknown, place: string): readonly string[] {
 export type KeyValue = string | number | bigint | boolean;
 
 /** Validates and escapes one value for use in a key. */
-export type EncodeValue = (value: unknown, name: string, place: string) => string;
+type EncodeValue = (value: unknown, name: string, place: string) => string;
 
 const COLON = 0x3a;
 

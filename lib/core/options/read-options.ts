@@ -3,7 +3,7 @@ import { show } from './duration.js';
 import { isObject, optionError, secret, type Rule, type Rules, type Values } from './rules.js';
 
 /** Constraints on an options object as a whole, and the context for its error messages. */
-export interface OptionsShape {
+interface OptionsShape {
   /** The function that receives the options, as named in error messages. */
   readonly place: string;
   /** An example of valid options, shown in error messages. */

@@ -16,10 +16,10 @@ import {
 import { JobRunner } from './job-runner.js';
 
 /** The module's defaults for every lock. */
-export type LockDefaults = ResolvedLockOptions & { readonly store: string };
+type LockDefaults = ResolvedLockOptions & { readonly store: string };
 
 /** The controls of a call that only decorators use. */
-export type CallControls = Pick<BodyCall<unknown>, 'callerGone' | 'bodySignal' | 'deferRelease' | 'endless'>;
+type CallControls = Pick<BodyCall<unknown>, 'callerGone' | 'bodySignal' | 'deferRelease' | 'endless'>;
 
 /**
  * The internal provider behind `LockService` and the decorators: validates calls, applies the module's defaults, and passes them to the engine.

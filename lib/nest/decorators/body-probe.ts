@@ -4,7 +4,7 @@ import type { Method } from './method-decorator.js';
 
 const PROBE = Symbol.for('nestjs-distributed-lock:body-probe');
 
-export interface BodyProgress {
+interface BodyProgress {
   /** Whether a lock or a job has received the call without passing it on. */
   withheld: boolean;
   completed: boolean;

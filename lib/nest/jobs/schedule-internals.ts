@@ -32,7 +32,7 @@ export interface SchedulerRegistry {
 }
 
 /** The schedule of a method, and its name in the registry. */
-export type DeclaredSchedule =
+type DeclaredSchedule =
   | { readonly type: 'cron'; readonly name: string; readonly options: CronOptions }
   | { readonly type: 'interval' | 'timeout'; readonly name: string; readonly delay: number };
 
