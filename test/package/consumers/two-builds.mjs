@@ -4,10 +4,17 @@ import { createRequire } from 'node:module';
 
 const require = createRequire(import.meta.url);
 const dist = './node_modules/nestjs-distributed-lock/dist';
-const builds = process.argv.includes('--by-path')
-  ? [await import(`${dist}/esm/index.js`), require(`${dist}/cjs/index.js`)]
-  : // Only where Node does not require ESM does one name lead to both.
-    [await import('nestjs-distributed-lock'), require('nestjs-distributed-lock')];
+// Only where Node does not require ESM does one name lead to both builds.
+const specifier = (format, entry) =>
+  process.argv.includes('--by-path')
+    ? `${dist}/${format}/${entry}.js`
+    : `nestjs-distributed-lock${entry === 'index' ? '' : `/${entry}`}`;
+
+const builds = [{}, {}];
+for (const entry of ['index', 'store', 'fencing', 'idempotency']) {
+  Object.assign(builds[0], await import(specifier('esm', entry)));
+  Object.assign(builds[1], require(specifier('cjs', entry)));
+}
 assert.notEqual(builds[0].LockService, builds[1].LockService, 'one build instead of two');
 
 for (const [maker, other] of [builds, builds.toReversed()]) {
@@ -31,7 +38,7 @@ for (const [maker, other] of [builds, builds.toReversed()]) {
 /** Creates one error of each class. Constructors that expect a message convert the argument to a string. */
 function errorsOf(build) {
   return Object.values(build)
-    .filter((value) => typeof value === 'function' && value !== build.LockException && value.prototype instanceof Error)
+    .filter((value) => typeof value === 'function' && value.prototype instanceof Error && value.name.endsWith('Error'))
     .map((Class) => new Class({ key: 'order:1', waited: 0 }));
 }
 
