@@ -62,7 +62,7 @@ export abstract class RuntimeRef<T> {
 }
 
 /** Describes where Nest injects a module's {@link RuntimeRef} into a class with decorated methods. */
-interface RuntimeSlot {
+export interface RuntimeSlot {
   /** The property. The ESM and CommonJS builds share it, and Nest prints its description if the provider is missing. */
   readonly property: symbol;
   readonly module: string;
