@@ -163,6 +163,7 @@ describe('processes that share an SQLite file', () => {
       script,
       `import { sqliteStore } from '${process.cwd()}/lib/stores/sql/sqlite/index.ts';
       const store = sqliteStore({ filename: '${filename}' });
+      await store.open();
       const { signal } = new AbortController();
       const request = { key: 'k', label: 'l', mode: { kind: 'exclusive', limit: 1 }, ttl: 500, wait: true, signal, onStatus: () => undefined };
       await store.acquire({ ...request, owner: 'first' });
