@@ -63,7 +63,7 @@ return {1, reply}`;
 
 /**
  * Protects a read-modify-write of one Redis key against holders that have lost their lock: call `read()`, then
- * `write()`. The token is stored in `{key}:claim`, or in `key.claim` if the key has a hash tag. On a cluster,
+ * `write()`. The token is stored in `{key}:token`, or in `key.token` if the key has a hash tag. On a cluster,
  * the key needs a hash tag if it contains `}` or the client has a `keyPrefix`.
  *
  * @example
@@ -135,7 +135,7 @@ function tokenKey(key: string): string {
   const open = key.indexOf('{');
   const tagged = open >= 0 && key.indexOf('}', open + 1) > open + 1;
   // Different suffixes keep the tokens of `k` and `{k}` apart.
-  return tagged ? `${key}.claim` : `{${key}}:claim`;
+  return tagged ? `${key}.token` : `{${key}}:token`;
 }
 
 function evaluate(client: FenceClient, keys: string[], argv: string[]): Promise<unknown> {

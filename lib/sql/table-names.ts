@@ -2,7 +2,7 @@ import { rules, type Rule } from '../core/options/index.js';
 
 /** The names of the lock table and its related objects. */
 export interface LockTables {
-  /** The table of holders. */
+  /** The table that the `table` option names: that of the holders, or of the records. */
   readonly lock: string;
   /** The table of waiters. */
   readonly waiter: string;
@@ -18,11 +18,9 @@ export interface LockTables {
   readonly hold: string;
   /** MySQL: the holders in mode `named`. */
   readonly named: string;
-  /** SQLite: the idempotency records. */
-  readonly record: string;
 }
 
-/** The default of the `table` option, by feature. SQLite derives the name of its record table from the lock table. */
+/** The default of the `table` option, by feature. */
 export const DEFAULT_TABLES = {
   locks: 'distributed_lock',
   records: 'idempotency_record',
@@ -50,7 +48,6 @@ export const lockTables: Rule<LockTables> = (value, name, place) => {
     row: `${table}_row`,
     hold: `${table}_hold`,
     named: `${table}_named`,
-    record: `${table}_record`,
   };
 };
 

@@ -7,14 +7,7 @@ import {
   LockUnavailableError,
 } from '../core/errors/index.js';
 import { checkKey } from '../core/keys/index.js';
-import {
-  optionError,
-  parseDuration,
-  refuseUnknown,
-  requireOptions,
-  show,
-  type Duration,
-} from '../core/options/index.js';
+import { optionsAndBody, parseDuration, refuseUnknown, requireOptions, type Duration } from '../core/options/index.js';
 import { checkCodec, findNonData, fromData, toData, type ResultCodec } from '../core/options/plain-data.js';
 import { transactionOf, type Executor, type SqlClient, type TransactionExecutor } from '../sql/executor.js';
 import { keyHash, readableKey } from '../sql/key-hash.js';
@@ -134,26 +127,32 @@ const enclosingCalls = new AsyncContext<
  *   `SERIALIZABLE`); retry the transaction
  * @throws any error of the callback; roll back, and a later call runs it again
  */
+export function onceInTransaction<T>(tx: SqlClient, key: string, body: () => T | Promise<T>): Promise<OnceResult<T>>;
 export function onceInTransaction<T>(
   tx: SqlClient,
   key: string,
-  body: () => T | Promise<T>,
   options: OnceOptions<T> & Required<ResultCodec<T>>,
+  body: () => T | Promise<T>,
 ): Promise<OnceResult<T, T>>;
 export function onceInTransaction<T>(
   tx: SqlClient,
   key: string,
+  options: OnceOptions<T>,
   body: () => T | Promise<T>,
-  options?: OnceOptions<T>,
 ): Promise<OnceResult<T>>;
 export async function onceInTransaction<T>(
   tx: SqlClient,
   key: string,
-  body: () => T | Promise<T>,
-  options: OnceOptions<T> = {},
+  optionsOrBody: OnceOptions<T> | (() => T | Promise<T>),
+  body?: () => T | Promise<T>,
 ): Promise<OnceResult<T, unknown>> {
   checkKey(key, PLACE);
-  if (typeof body !== 'function') throw optionError(PLACE, `the body is ${show(body)}, but must be a function`);
+  const { given: options = {}, run } = optionsAndBody<OnceOptions<T>, () => T | Promise<T>>(
+    optionsOrBody,
+    body,
+    'onceInTransaction',
+    'tx, key',
+  );
   refuseUnknown(requireOptions(options, PLACE, EXAMPLE), { place: PLACE, example: EXAMPLE }, OPTION_NAMES);
   const { retain = '30d', table = DEFAULT_TABLES.once, serialize, deserialize, ...lock } = options;
   const codec = { serialize, deserialize };
@@ -175,7 +174,7 @@ export async function onceInTransaction<T>(
     record.read().catch((error: unknown) => {
       throw isLockError(error) ? error : (explainTableError(error, settings) ?? error);
     });
-  return runOnce({ ...record, read }, key, body, codec);
+  return runOnce({ ...record, read }, key, run, codec);
 }
 
 /**

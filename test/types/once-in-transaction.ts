@@ -12,10 +12,15 @@ export async function results(manager: EntityManager): Promise<unknown[]> {
   const unchecked: UpdateResult = result;
   const checked: UpdateResult | null = first ? result : null;
 
-  const converted = await onceInTransaction(manager, 'k', update, {
-    serialize: ({ affected }) => affected,
-    deserialize: (affected: number) => ({ affected, raw: [], generatedMaps: [] }),
-  });
+  const converted = await onceInTransaction(
+    manager,
+    'k',
+    {
+      serialize: ({ affected }) => affected,
+      deserialize: (affected: number) => ({ affected, raw: [], generatedMaps: [] }),
+    },
+    update,
+  );
   const rebuilt: UpdateResult = converted.result;
 
   return [shipped, unchecked, checked, rebuilt];

@@ -2,8 +2,8 @@ import { EXCLUSIVE, modeOf, SHARED, type LockMode } from '../contract/index.js';
 import { LockOptionsError, type LockContendedError } from '../errors/index.js';
 import { show, type Duration } from './duration.js';
 import { refuseUnknown, requireOptions } from './read-options.js';
-import * as rules from './rules.js';
 import { optionError, type Rule, type RulesFor } from './rules.js';
+import * as rules from './rules.js';
 
 /**
  * Options for one acquisition. They are independent: setting one never changes another. Durations are milliseconds or
@@ -258,23 +258,25 @@ export function checkTemplates(
  * Separates the `(options?, callback)` arguments of `withLock()` and similar methods.
  *
  * @param call the name of the method, for error messages
+ * @param leading the names of the parameters before the options
  * @throws LockOptionsError if the callback is missing or comes before the options
  */
 export function optionsAndBody<O extends object, B extends (...args: never[]) => unknown>(
   options: O | B,
   body: B | undefined,
   call: string,
+  leading = 'key',
 ): { given: O | undefined; run: B } {
   const given = typeof options === 'function' ? undefined : options;
   const run = typeof options === 'function' ? options : body;
   if (typeof run !== 'function') {
     throw new LockOptionsError(
-      `${call}(): the callback is ${show(run)}, but must be a function: ${call}(key, options?, callback).`,
+      `${call}(): the callback is ${show(run)}, but must be a function: ${call}(${leading}, options?, callback).`,
     );
   }
   if (given === undefined && body !== undefined) {
     throw new LockOptionsError(
-      `${call}(): the options must come before the callback: ${call}(key, options, callback).`,
+      `${call}(): the options must come before the callback: ${call}(${leading}, options, callback).`,
     );
   }
   return { given, run };

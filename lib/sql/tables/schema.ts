@@ -53,8 +53,13 @@ export function schemaStatements(dialect: SqlDialect, options: unknown, place = 
   if (mode !== undefined && feature !== 'locks') {
     throw optionError(place, `mode is for the feature 'locks', and does nothing for '${feature}'. Leave it out`);
   }
-  const defaultTable = DEFAULT_TABLES[dialect === 'sqlite' && feature === 'records' ? 'locks' : feature];
-  const set = { dialect, feature, mode, schema, tables: given.table ?? lockTables(defaultTable, 'table', place) };
+  const set = {
+    dialect,
+    feature,
+    mode,
+    schema,
+    tables: given.table ?? lockTables(DEFAULT_TABLES[feature], 'table', place),
+  };
   const objects = ddl.objects(set);
   return [
     ...(schema === undefined ? [] : [schemaCreation(schema)]),

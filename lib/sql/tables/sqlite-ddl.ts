@@ -11,7 +11,12 @@ const storage = 'WITHOUT ROWID';
 function sqliteObjects({ feature, tables }: TableSet): Table[] {
   if (feature === 'once')
     return [table(tables.lock, { key: PRIMARY_KEY, result: TEXT, expires_at: INTEGER }, { storage })];
-  const locks = [
+  const clock = table(tables.clock, { boot: `${TEXT} PRIMARY KEY`, started_at: INTEGER }, { storage });
+  if (feature === 'records') {
+    const columns = { key: PRIMARY_KEY, owner: 'TEXT', fingerprint: TEXT, response: 'TEXT', expires_at: INTEGER };
+    return [table(tables.lock, columns, { storage, index: 'expires_at' }), clock];
+  }
+  return [
     table(
       tables.lock,
       { key: PRIMARY_KEY, owner: TEXT, label: TEXT, fence: INTEGER, acquired_at: INTEGER, expires_at: INTEGER },
@@ -31,12 +36,8 @@ function sqliteObjects({ feature, tables }: TableSet): Table[] {
       { index: 'key, ticket' },
     ),
     table(tables.fence, { id: 'INTEGER PRIMARY KEY CHECK (id = 1)', last: INTEGER }),
-    table(tables.clock, { boot: `${TEXT} PRIMARY KEY`, started_at: INTEGER }, { storage }),
+    clock,
   ];
-  if (feature === 'locks') return locks;
-  // Records use the clock of the lock tables.
-  const columns = { key: PRIMARY_KEY, owner: 'TEXT', fingerprint: TEXT, response: 'TEXT', expires_at: INTEGER };
-  return [...locks, table(tables.record, columns, { storage, index: 'expires_at' })];
 }
 
 export const sqliteDdl: Ddl<Table> = {

@@ -19,18 +19,18 @@ import {
   fencedRow,
   fencingFrom,
   fencingHeaders,
-  type SqlAdapter,
   type FenceClient,
+  type SqlAdapter,
   type SqlClient,
 } from '../../../lib/fencing/index.js';
 import { executorOf, type Executor } from '../../../lib/sql/executor.js';
 import { examples, runnable, type Example } from '../../support/documentation.js';
 import { everyInterleaving, type Step } from '../../support/interleavings.js';
+import { hasServer } from '../../support/servers/available.js';
 import { MysqlServer, SERVER_NAME } from '../../support/servers/mysql-server.js';
 import { PostgresServer } from '../../support/servers/postgres-server.js';
 import { clientFamilies } from '../../support/servers/redis/redis-clients.js';
 import { RedisServer } from '../../support/servers/redis/redis-server.js';
-import { hasServer } from '../../support/servers/available.js';
 import { until } from '../../support/time.js';
 
 // Equal as doubles, so any comparison with 53 bits lets the stale holder through.
@@ -447,8 +447,8 @@ if (hasServer('redis')) {
       await expect(fencedKey(redis, NEW, 'balance').read('HGETALL')).rejects.toThrow(/WRONGTYPE/);
       const key = fencedKey(redis, OLD, 'balance', { retain: '1h' });
       await key.read('GET');
-      expect(Math.ceil((await redis.ttl('{balance}:claim')) / 60)).toBe(60);
-      await redis.pexpire('{balance}:claim', 0);
+      expect(Math.ceil((await redis.ttl('{balance}:token')) / 60)).toBe(60);
+      await redis.pexpire('{balance}:token', 0);
       await expect(key.write('SET', 1)).rejects.toMatchObject(refusal(/not read with/));
     });
 
@@ -456,7 +456,7 @@ if (hasServer('redis')) {
       const key = fencedKey(closing(new Redis(redisUrl, { keyPrefix: 'app:' }), 'quit'), OLD, '{a}:b');
       await key.read('GET');
       await key.write('SET', 1);
-      expect(await redis.mget('app:{a}:b', 'app:{a}:b.claim')).toEqual(['1', String(OLD)]);
+      expect(await redis.mget('app:{a}:b', 'app:{a}:b.token')).toEqual(['1', String(OLD)]);
     });
   });
 }

@@ -5,8 +5,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { LockErrorCode } from '../../../lib/core/errors/index.js';
 import {
   lockInTransaction,
-  onceInTransaction,
   LockTransactionError,
+  onceInTransaction,
   type SqlClient,
 } from '../../../lib/transaction/index.js';
 import type { Opened } from '../../support/orms/libraries.mjs';
@@ -67,7 +67,7 @@ export function concurrentTransactions(
     it('keeps its record when expired records are deleted while the callback runs', async () => {
       const id = randomUUID();
       const once = (retain: number, during = async () => {}) =>
-        transaction((tx) => onceInTransaction(tx, `old:${id}`, during, { retain }));
+        transaction((tx) => onceInTransaction(tx, `old:${id}`, { retain }, during));
       const [column, now] = dialect === 'postgres' ? ['key', 'now()'] : ['record_key', 'UTC_TIMESTAMP(6)'];
       const text = `DELETE FROM ${table('distributed_lock_once')} WHERE ${column} = 'old:${id}' AND expires_at < ${now}`;
       let deleted: Promise<unknown> | undefined;

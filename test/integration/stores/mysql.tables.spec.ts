@@ -38,7 +38,7 @@ function featureOf(variant: (typeof FEATURES)[number], connection: string, creat
       () => mysql.createConnection(connection),
       (tx, key) =>
         variant.feature === 'once'
-          ? onceInTransaction(tx, key, () => 1, { table })
+          ? onceInTransaction(tx, key, { table }, () => 1)
           : lockInTransaction(tx, key, { table, fencing: true }),
     );
   };

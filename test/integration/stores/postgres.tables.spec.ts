@@ -46,7 +46,7 @@ function featureOf(variant: Variant, role: string, more: { schema?: string; crea
       () => connect(role),
       (tx, key) =>
         variant.feature === 'once'
-          ? onceInTransaction(tx, key, () => 1, names)
+          ? onceInTransaction(tx, key, names, () => 1)
           : lockInTransaction(tx, key, { ...names, mode: 'row', fencing: true }),
     );
   };

@@ -26,17 +26,13 @@ afterEach(async () => {
 const runAdvised = async (error: unknown) => database.exec(await printedSchema(...advisedArguments(error)));
 
 describe.each([
-  ['locks', 'mine', (createTable: boolean) => locks(sqliteStore({ filename: backend.filename, table, createTable }))],
-  [
-    'records',
-    'mine_record',
-    (createTable: boolean) => records(sqliteRecords({ filename: backend.filename, table, createTable })),
-  ],
-])('%s', (_, name, create) => {
+  ['locks', (createTable: boolean) => locks(sqliteStore({ filename: backend.filename, table, createTable }))],
+  ['records', (createTable: boolean) => records(sqliteRecords({ filename: backend.filename, table, createTable }))],
+])('%s', (_, create) => {
   it('restores a dropped table', async () => {
     feature = create(true);
     await feature.start();
-    database.exec(`DROP TABLE ${name}`);
+    database.exec(`DROP TABLE ${table}`);
     await feature.use();
   });
 
@@ -46,7 +42,7 @@ describe.each([
     expect(atStart).toMatchObject({ code: LockErrorCode.Options });
     await runAdvised(atStart);
     await feature.start();
-    database.exec(`DROP TABLE ${name}`);
+    database.exec(`DROP TABLE ${table}`);
     for (let call = 0; call < 2; call += 1)
       await expect(feature.use()).rejects.toMatchObject({ code: LockErrorCode.Store, retryable: false });
     await runAdvised(await failureOf(feature.use()));
@@ -54,8 +50,22 @@ describe.each([
   });
 });
 
+it('keeps idempotency records across a reboot', async () => {
+  const before = sqliteRecords({ filename: backend.filename });
+  await before.open();
+  await before.acquire('key', 'first', 'fingerprint', 60_000);
+  await before.complete('key', 'first', 'paid', 60_000);
+  await before.close();
+  database.exec(`UPDATE idempotency_record_clock SET boot = 'an earlier boot'`);
+
+  const after = sqliteRecords({ filename: backend.filename });
+  await after.open();
+  const found = await after.acquire('key', 'second', 'fingerprint', 60_000).finally(() => after.close());
+  expect(found).toMatchObject({ state: 'completed', response: 'paid' });
+});
+
 it('onceInTransaction() advises the command that creates its table', async () => {
-  const once = () => onceInTransaction(database, 'key', () => 1, { table });
+  const once = () => onceInTransaction(database, 'key', { table }, () => 1);
   database.exec('BEGIN IMMEDIATE');
   const error = await failureOf(once());
   expect(error).toMatchObject({ code: LockErrorCode.Options });

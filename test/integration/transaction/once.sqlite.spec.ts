@@ -89,14 +89,14 @@ describe('within one transaction', () => {
 
   it('refuses what serialize returns unless it is plain data, and does not run again unless the caller rolls back', async () => {
     const codec = { serialize: (user: User) => user, deserialize: (user: User) => user };
-    const call = () => onceInTransaction(first, 'k', () => new User('secret'), codec);
+    const call = () => onceInTransaction(first, 'k', codec, () => new User('secret'));
     await expect(call()).rejects.toThrow('serialize(result) is an instance of User');
     await expect(call()).rejects.toMatchObject({ code: 'IDEMPOTENCY_NOT_REPLAYABLE' });
   });
 
   it('rebuilds an entity with serialize and deserialize', async () => {
     const codec = { serialize: (user: User) => user.hash, deserialize: (hash: string) => new User(hash) };
-    await onceInTransaction(first, 'k', () => new User('a'), codec);
-    expect((await onceInTransaction(first, 'k', () => new User('b'), codec)).result).toStrictEqual(new User('a'));
+    await onceInTransaction(first, 'k', codec, () => new User('a'));
+    expect((await onceInTransaction(first, 'k', codec, () => new User('b'))).result).toStrictEqual(new User('a'));
   });
 });

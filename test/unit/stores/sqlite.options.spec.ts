@@ -15,7 +15,6 @@ describe('the options of sqliteStore()', () => {
         waiter: 'distributed_lock_waiter',
         hold: 'distributed_lock_hold',
         named: 'distributed_lock_named',
-        record: 'distributed_lock_record',
         fence: 'distributed_lock_fence',
         nextToken: 'distributed_lock_next_token',
         clock: 'distributed_lock_clock',

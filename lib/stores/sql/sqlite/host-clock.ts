@@ -1,5 +1,4 @@
 import { readFileSync } from 'node:fs';
-import type { LockTables } from '../../../sql/table-names.js';
 import type { SqliteDatabase } from './sqlite-driver.js';
 
 // Captured at load time, before a test can install fake timers.
@@ -15,11 +14,13 @@ const BOOT_ID = '/proc/sys/kernel/random/boot_id';
  * It falls back to the wall clock if boots cannot be told apart: on systems other than Linux, and in a container with
  * its own boot id.
  *
- * Must be called within a transaction. Deletes the locks and tickets of earlier boots, whose processes have ended.
+ * Must be called within a transaction.
  *
+ * @param clock the table that stores the start of the clock
+ * @param volatile the tables that are emptied after a reboot, because the processes of their rows have ended
  * @returns a function for the approximate time in ms since 1970
  */
-export function hostClock(database: SqliteDatabase, { lock, waiter, clock }: LockTables): () => number {
+export function hostClock(database: SqliteDatabase, clock: string, volatile: readonly string[] = []): () => number {
   const boot = bootId();
   if (boot === undefined) {
     const wall = database.prepare(`SELECT ${WALL} AS now`);
@@ -32,7 +33,7 @@ export function hostClock(database: SqliteDatabase, { lock, waiter, clock }: Loc
   if (started() === undefined) {
     // An empty clock table is no evidence of a reboot, so the file may have live holders.
     if (database.prepare(`SELECT boot FROM "${clock}"`).all({}).length > 0) {
-      for (const table of [lock, waiter, clock]) database.exec(`DELETE FROM "${table}"`);
+      for (const table of [...volatile, clock]) database.exec(`DELETE FROM "${table}"`);
     }
     database
       .prepare(`INSERT INTO "${clock}" (boot, started_at) VALUES (@boot, ${WALL} - @uptime)`)

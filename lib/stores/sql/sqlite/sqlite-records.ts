@@ -1,5 +1,5 @@
 import { duplicable, type RecordState, type RecordStore } from '../../../core/contract/index.js';
-import type { LockTables } from '../../../sql/table-names.js';
+import { DEFAULT_TABLES, type LockTables } from '../../../sql/table-names.js';
 import { recordState } from '../../common/record-state.js';
 import { hostClock } from './host-clock.js';
 import { prepareAll, SqliteConnection, type Transaction } from './sqlite-connection.js';
@@ -23,8 +23,7 @@ type StatementName = keyof ReturnType<typeof recordStatements>;
 /**
  * Creates a store for idempotency records in an SQLite file, for the processes of one host.
  *
- * @param options the same as for `sqliteStore()`; the records are in the table `<table>_record`, because they
- *   share the clock table of the locks
+ * @param options the same as for `sqliteStore()`; `table` defaults to `'idempotency_record'`
  * @throws LockOptionsError when an option is missing, unknown or out of range
  */
 export function sqliteRecords(options: SqliteRecordsOptions): RecordStore {
@@ -32,7 +31,8 @@ export function sqliteRecords(options: SqliteRecordsOptions): RecordStore {
 }
 
 function createRecords(options: SqliteRecordsOptions): RecordStore {
-  const connection = new SqliteConnection(readSqliteOptions(options, 'sqliteRecords'), 'records', RecordTable);
+  const settings = readSqliteOptions({ table: DEFAULT_TABLES.records, ...options }, 'sqliteRecords');
+  const connection = new SqliteConnection(settings, 'records', RecordTable);
   const change = (name: StatementName, values: object) => connection.run((table) => table.change(name, values));
   return {
     name: 'sqlite',
@@ -56,8 +56,8 @@ class RecordTable {
     tables: LockTables,
     private readonly transaction: Transaction,
   ) {
-    this.#now = hostClock(database, tables);
-    this.#statements = prepareAll(database, recordStatements(tables.record));
+    this.#now = hostClock(database, tables.clock);
+    this.#statements = prepareAll(database, recordStatements(tables.lock));
   }
 
   acquire(key: string, owner: string, fingerprint: string, ttl: number): RecordState {

@@ -45,7 +45,7 @@ export class SqliteTable {
     tables: LockTables,
     private readonly transaction: Transaction,
   ) {
-    this.#now = hostClock(database, tables);
+    this.#now = hostClock(database, tables.clock, [tables.lock, tables.waiter]);
     this.#statements = prepareAll(database, tableStatements(tables));
   }
 
