@@ -7,7 +7,14 @@ import {
   LockUnavailableError,
 } from '../core/errors/index.js';
 import { checkKey } from '../core/keys/index.js';
-import { optionsAndBody, parseDuration, refuseUnknown, requireOptions, type Duration } from '../core/options/index.js';
+import {
+  optionError,
+  optionsAndBody,
+  parseDuration,
+  refuseUnknown,
+  requireOptions,
+  type Duration,
+} from '../core/options/index.js';
 import { checkCodec, findNonData, fromData, toData, type ResultCodec } from '../core/options/plain-data.js';
 import { transactionOf, type Executor, type SqlClient, type TransactionExecutor } from '../sql/executor.js';
 import { keyHash, readableKey } from '../sql/key-hash.js';

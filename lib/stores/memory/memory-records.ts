@@ -8,7 +8,7 @@ import {
 import { LockOptionsError } from '../../core/errors/index.js';
 import { readOptions, rules, type RulesFor } from '../../core/options/index.js';
 import { KeyListeners } from '../common/key-listeners.js';
-import { recordState } from '../common/record-state.js';
+import { recordState } from '../common/records.js';
 
 /** The options of {@link memoryRecords}. */
 export interface MemoryRecordsOptions {

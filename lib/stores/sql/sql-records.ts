@@ -4,7 +4,7 @@ import { readText, unlessNull } from '../../sql/results.js';
 import { unlessAborted } from '../../utils/cancellation.js';
 import { KeyListeners } from '../common/key-listeners.js';
 import { Lifecycle } from '../common/lifecycle.js';
-import { recordState } from '../common/record-state.js';
+import { recordState } from '../common/records.js';
 import { trackingUnsent } from '../common/store-errors.js';
 import type { Priority, SqlPool, SqlResult, StatementLimits, TablePush } from './pool/sql-connection.js';
 import { SqlRunner, type RunnerDialect } from './sql-runner.js';

@@ -1,6 +1,7 @@
 import { duplicable, type RecordStore } from '../../../core/contract/index.js';
 import { NOW, ON_PRIMARY, text } from '../../../sql/mysql-fragments.js';
 import { DEFAULT_TABLES } from '../../../sql/table-names.js';
+import { recordOptions } from '../../common/records.js';
 import type { SqlResult } from '../pool/sql-connection.js';
 import { SqlRecords, type RecordStatements } from '../sql-records.js';
 import { statement } from '../statement.js';
@@ -21,7 +22,7 @@ const sql = (source: string) => statement('question', source);
 /**
  * Creates a store for idempotency records in a MySQL or MariaDB table.
  *
- * @param options the same as for `mysqlStore()`; `table` defaults to `'idempotency_record'`
+ * @param options those of `mysqlStore()` that concern the connection and the table; `table` defaults to `'idempotency_record'`
  * @throws LockOptionsError when an option is missing, unknown or out of range
  */
 export function mysqlRecords(options: MysqlRecordsOptions): RecordStore {
@@ -29,7 +30,10 @@ export function mysqlRecords(options: MysqlRecordsOptions): RecordStore {
 }
 
 function createRecords(options: MysqlRecordsOptions): RecordStore {
-  const settings = readMysqlOptions({ table: DEFAULT_TABLES.records, ...options }, 'mysqlRecords');
+  const settings = readMysqlOptions(
+    recordOptions(options, 'mysqlRecords', { table: DEFAULT_TABLES.records }),
+    'mysqlRecords',
+  );
   const pool = new MysqlClientPool(settings);
   const setup = new MysqlSetup(settings, pool, 'records');
   return new SqlRecords(

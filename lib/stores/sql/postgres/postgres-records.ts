@@ -1,6 +1,7 @@
 import { duplicable, type RecordStore } from '../../../core/contract/index.js';
 import { deleteUnlocked } from '../../../sql/postgres-fragments.js';
 import { DEFAULT_TABLES } from '../../../sql/table-names.js';
+import { recordOptions } from '../../common/records.js';
 import { SqlRecords, type RecordStatements } from '../sql-records.js';
 import { statement } from '../statement.js';
 import { isConflict, toLockError } from './postgres-errors.js';
@@ -22,7 +23,7 @@ const sql = (text: string) => statement('dollar', text);
 /**
  * Creates a store for idempotency records in a PostgreSQL table.
  *
- * @param options the same as for `postgresStore()`; `table` defaults to `'idempotency_record'`
+ * @param options those of `postgresStore()` that concern the connection and the table; `table` defaults to `'idempotency_record'`
  * @throws LockOptionsError when an option is missing, unknown or out of range
  */
 export function postgresRecords(options: PostgresRecordsOptions): RecordStore {
@@ -30,7 +31,10 @@ export function postgresRecords(options: PostgresRecordsOptions): RecordStore {
 }
 
 function createRecords(options: PostgresRecordsOptions): RecordStore {
-  const settings = readPostgresOptions({ table: DEFAULT_TABLES.records, ...options }, 'postgresRecords');
+  const settings = readPostgresOptions(
+    recordOptions(options, 'postgresRecords', { table: DEFAULT_TABLES.records }),
+    'postgresRecords',
+  );
   const pool = new PostgresClientPool(settings);
   const dialect = {
     name: 'postgres',

@@ -1,6 +1,6 @@
 import { duplicable, type RecordState, type RecordStore } from '../../../core/contract/index.js';
 import { DEFAULT_TABLES, type LockTables } from '../../../sql/table-names.js';
-import { recordState } from '../../common/record-state.js';
+import { recordOptions, recordState } from '../../common/records.js';
 import { hostClock } from './host-clock.js';
 import { prepareAll, SqliteConnection, type Transaction } from './sqlite-connection.js';
 import type { SqliteDatabase, SqliteStatement } from './sqlite-driver.js';
@@ -23,7 +23,7 @@ type StatementName = keyof ReturnType<typeof recordStatements>;
 /**
  * Creates a store for idempotency records in an SQLite file, for the processes of one host.
  *
- * @param options the same as for `sqliteStore()`; `table` defaults to `'idempotency_record'`
+ * @param options those of `sqliteStore()` that concern the connection and the table; `table` defaults to `'idempotency_record'`
  * @throws LockOptionsError when an option is missing, unknown or out of range
  */
 export function sqliteRecords(options: SqliteRecordsOptions): RecordStore {
@@ -31,7 +31,10 @@ export function sqliteRecords(options: SqliteRecordsOptions): RecordStore {
 }
 
 function createRecords(options: SqliteRecordsOptions): RecordStore {
-  const settings = readSqliteOptions({ table: DEFAULT_TABLES.records, ...options }, 'sqliteRecords');
+  const settings = readSqliteOptions(
+    recordOptions(options, 'sqliteRecords', { table: DEFAULT_TABLES.records }),
+    'sqliteRecords',
+  );
   const connection = new SqliteConnection(settings, 'records', RecordTable);
   const change = (name: StatementName, values: object) => connection.run((table) => table.change(name, values));
   return {

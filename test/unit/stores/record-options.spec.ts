@@ -1,0 +1,20 @@
+import { expect, it } from '@jest/globals';
+import { recordOptions } from '../../../lib/stores/common/records.js';
+import { redisRecords } from '../../../lib/stores/redis/single-server/index.js';
+import { mysqlRecords } from '../../../lib/stores/sql/mysql/index.js';
+import { postgresRecords } from '../../../lib/stores/sql/postgres/index.js';
+import { sqliteRecords } from '../../../lib/stores/sql/sqlite/index.js';
+
+it.each<[string, (options: never) => unknown, object]>([
+  ['waitReplicas', redisRecords, { url: 'redis://localhost', waitReplicas: { count: 1 } }],
+  ['mode', postgresRecords, { connection: 'postgres://localhost/app', mode: 'advisory' }],
+  ['keepAlive', mysqlRecords, { connection: 'mysql://localhost/app', keepAlive: '10s' }],
+  ['pollInterval', sqliteRecords, { filename: 'records.db', pollInterval: 50 }],
+])('a record store refuses %s, which it would ignore', (name, create, options) => {
+  expect(() => create(options as never)).toThrow(`${name} applies only to locks`);
+});
+
+it('an option that is undefined gets the default of records, not that of locks', () => {
+  const given: { table?: string | undefined } = { table: undefined };
+  expect(recordOptions(given, 'test', { table: 'records' })).toEqual({ table: 'records' });
+});
