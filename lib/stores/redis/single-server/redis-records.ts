@@ -22,7 +22,7 @@ import { PROBE_TTL_MS } from '../client/server-checks.js';
 import { readRedisOptions, type RedisSettings, type RedisStoreOptions } from './redis-options.js';
 import { RedisServer } from './redis-server.js';
 
-/** The options of {@server redisRecords}. They are those of `redisStore()`, but `prefix` defaults to `'idempotency'`. */
+/** The options of {@link redisRecords}. They are those of `redisStore()`, but `prefix` defaults to `'idempotency'`. */
 export type RedisRecordsOptions = Pick<
   RedisStoreOptions,
   'client' | 'url' | 'options' | 'prefix' | 'commandTimeout' | 'connectTimeout'
