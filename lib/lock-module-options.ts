@@ -92,19 +92,19 @@ export interface LockModuleOptions extends Omit<
 }
 
 const SHAPE = {
-  place: 'LockModule',
+  callSite: 'LockModule',
   example: '{ store: redisStore({ … }) } or { stores: { default: redisStore({ … }), jobs: … } }',
 };
-const severalStores: Rule<ReadonlyMap<string, LockStore>> = (value, name, place) => {
-  const stores = Object.entries(rules.object(value, name, place));
-  if (stores.length === 0) throw optionError(place, `${name} is empty. Give at least one store`);
-  return new Map(stores.map(([key, store]) => [key, rules.store(store, `${name}.${key}`, place)]));
+const severalStores: Rule<ReadonlyMap<string, LockStore>> = (value, name, callSite) => {
+  const stores = Object.entries(rules.object(value, name, callSite));
+  if (stores.length === 0) throw optionError(callSite, `${name} is empty. Give at least one store`);
+  return new Map(stores.map(([key, store]) => [key, rules.store(store, `${name}.${key}`, callSite)]));
 };
 
 /** Rejects a {@link LockModuleExtras} option in a factory's result: Nest needs its value before the factory runs. */
-const extra: Rule<undefined> = (value, name, place) => {
+const extra: Rule<undefined> = (value, name, callSite) => {
   if (value === undefined) return undefined;
-  throw optionError(place, `${name} must be set next to useFactory, not in the options that it returns`);
+  throw optionError(callSite, `${name} must be set next to useFactory, not in the options that it returns`);
 };
 
 const LOCK_DEFAULTS = lockRulesExcept('store', 'signal', 'template', 'mode', 'permits');
@@ -143,16 +143,16 @@ interface ResolvedModuleOptions extends Pick<Values<typeof RULES>, Own> {
 }
 
 /** @throws LockOptionsError that names the option, its value and what is allowed */
-export function resolveModuleOptions(options: LockModuleOptions, place = SHAPE.place): ResolvedModuleOptions {
-  const values = readOptions({ ...SHAPE, place }, RULES, options);
-  const stores = storesOf(values, place);
+export function resolveModuleOptions(options: LockModuleOptions, callSite = SHAPE.callSite): ResolvedModuleOptions {
+  const values = readOptions({ ...SHAPE, callSite }, RULES, options);
+  const stores = storesOf(values, callSite);
   const given = Object.entries(values).filter(([option]) => option in LOCK_DEFAULTS);
   const defaults = {
-    ...resolveOptions(DEFAULT_LOCK_OPTIONS, Object.fromEntries(given), place),
-    store: defaultStoreOf(stores, values.defaultStore, place),
+    ...resolveOptions(DEFAULT_LOCK_OPTIONS, Object.fromEntries(given), callSite),
+    store: defaultStoreOf(stores, values.defaultStore, callSite),
   };
   const [name, store] = [defaults.store, stores.get(defaults.store) as LockStore];
-  if (defaults.enabled) requireSupport({ name, store }, defaults, place);
+  if (defaults.enabled) requireSupport({ name, store }, defaults, callSite);
   return {
     ...values,
     stores,
@@ -165,7 +165,7 @@ export function resolveModuleOptions(options: LockModuleOptions, place = SHAPE.p
 async function refuse(): Promise<never> {
   const problem = 'there is no store, because locking is disabled (enabled: false)';
   throw optionError(
-    SHAPE.place,
+    SHAPE.callSite,
     `${problem}. To lock, inspect or release keys, configure one: store: redisStore({ … })`,
   );
 }
@@ -193,24 +193,24 @@ const noStore: LockStore = {
 
 function storesOf(
   { store, stores, enabled }: Pick<Values<typeof RULES>, 'store' | 'stores' | 'enabled'>,
-  place: string,
+  callSite: string,
 ): ReadonlyMap<string, LockStore> {
   if (enabled === false && store === undefined && stores === undefined) return new Map([['default', noStore]]);
-  requireOne({ store, stores }, ['store', 'stores'], { ...SHAPE, place });
+  requireOne({ store, stores }, ['store', 'stores'], { ...SHAPE, callSite });
   return stores ?? new Map([['default', store as LockStore]]);
 }
 
-function defaultStoreOf(stores: ReadonlyMap<string, LockStore>, given: string | undefined, place: string): string {
+function defaultStoreOf(stores: ReadonlyMap<string, LockStore>, given: string | undefined, callSite: string): string {
   const names = [...stores.keys()];
   const known = names.map((name) => `"${name}"`).join(', ');
   if (given !== undefined) {
     if (stores.has(given)) return given;
-    throw optionError(place, `defaultStore is ${show(given)}, but the stores are ${known}`);
+    throw optionError(callSite, `defaultStore is ${show(given)}, but the stores are ${known}`);
   }
   if (stores.has('default')) return 'default';
   if (names.length === 1) return names[0] as string;
   throw optionError(
-    place,
+    callSite,
     `none of the stores ${known} is the default. Set defaultStore, or name one of them "default"`,
   );
 }

@@ -4,7 +4,7 @@ import type { LockRuntime } from './core/runtime/lock-runtime.js';
 import { resolveModuleOptions, startRuntime, type LockModuleOptions } from './lock-module-options.js';
 import { LockService } from './lock.service.js';
 
-const PLACE = 'createLockService()';
+const CALL_SITE = 'createLockService()';
 const loggerRule = rules.having<LoggerService>('false, or a logger such as console', 'log', 'warn', 'error');
 
 /** The options of {@link createLockService}: those of `LockModule.forRoot()`, except for `abortOnDisconnect`. */
@@ -34,11 +34,11 @@ export interface StandaloneLockService extends LockService, AsyncDisposable {
  * ```
  */
 export async function createLockService(options: StandaloneLockOptions): Promise<StandaloneLockService> {
-  requireOptions(options, PLACE, '{ store: redisStore({ … }) }');
+  requireOptions(options, CALL_SITE, '{ store: redisStore({ … }) }');
   const { logger: given = new Logger('LockService'), ...moduleOptions } = options;
-  const logger = given !== false && loggerRule(given, 'logger', PLACE);
-  const resolved = resolveModuleOptions(moduleOptions, PLACE);
-  if (logger) for (const warning of durationUnitWarnings(moduleOptions, PLACE)) logger.warn(warning);
+  const logger = given !== false && loggerRule(given, 'logger', CALL_SITE);
+  const resolved = resolveModuleOptions(moduleOptions, CALL_SITE);
+  if (logger) for (const warning of durationUnitWarnings(moduleOptions, CALL_SITE)) logger.warn(warning);
   return new ClosableLockService(await startRuntime(resolved, logger), resolved.shutdownTimeout);
 }
 

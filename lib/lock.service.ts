@@ -205,9 +205,9 @@ function acquireHandle(
   runtime: LockRuntime,
   key: string,
   options: AcquireOptions | undefined,
-  place: string,
+  callSite: string,
 ): Promise<Lock> {
-  const checked = checkKey(key, place, SEVERAL_KEYS);
-  const resolved = runtime.resolve(options, place, ACQUIRE_OPTION_NAMES);
-  return runtime.engine.acquireHandle(runtime.manualCall(checked, resolved, place));
+  const checked = checkKey(key, callSite, SEVERAL_KEYS);
+  const resolved = runtime.resolve(options, callSite, ACQUIRE_OPTION_NAMES);
+  return runtime.engine.acquireHandle(runtime.manualCall(checked, resolved, callSite));
 }

@@ -49,7 +49,7 @@ export function optionalPackage(
  * @throws LockOptionsError if a candidate is installed but fails to load. The next one might read the user's options differently.
  */
 export async function findPackage(
-  place: string,
+  callSite: string,
   candidates: readonly OptionalPackage[],
   advice: string,
 ): Promise<{ readonly name: string; readonly names: object } | LockOptionsError> {
@@ -59,7 +59,7 @@ export async function findPackage(
     const imported = await load();
     if ('failure' in imported) {
       const { failure } = imported;
-      if (!isMissing(name, failure)) throw notLoaded(place, name, firstLineOf(failure), failure);
+      if (!isMissing(name, failure)) throw notLoaded(callSite, name, firstLineOf(failure), failure);
       failures.push(failure);
       continue;
     }
@@ -71,12 +71,12 @@ export async function findPackage(
       continue;
     }
     const names = exporting(exports);
-    if (!names) throw notLoaded(place, name, `it exports no ${exports}`);
+    if (!names) throw notLoaded(callSite, name, `it exports no ${exports}`);
     return { name, names };
   }
   // The reasons are always shown, because a package that lacks its entry file has the error code of a missing one.
   const problem = outdated ?? `${advice} (${failures.map(firstLineOf).join('; ')})`;
-  return new LockOptionsError(`${place}: ${problem}`, failures[0]);
+  return new LockOptionsError(`${callSite}: ${problem}`, failures[0]);
 }
 
 /**
@@ -85,11 +85,11 @@ export async function findPackage(
  * @param advice the error message for when the package is not installed
  */
 export async function loadPackage<Names extends object>(
-  place: string,
+  callSite: string,
   wanted: OptionalPackage,
   advice: string,
 ): Promise<Names> {
-  const found = await findPackage(place, [wanted], advice);
+  const found = await findPackage(callSite, [wanted], advice);
   if (found instanceof LockOptionsError) throw found;
   return found.names as Names;
 }
@@ -109,6 +109,6 @@ function firstLineOf(error: unknown): string {
   return detailOf(error).replace(/\n.*/s, '');
 }
 
-function notLoaded(place: string, name: string, reason: string, cause?: unknown): LockOptionsError {
-  return new LockOptionsError(`${place}: ${name} could not be loaded: ${reason}`, cause);
+function notLoaded(callSite: string, name: string, reason: string, cause?: unknown): LockOptionsError {
+  return new LockOptionsError(`${callSite}: ${name} could not be loaded: ${reason}`, cause);
 }

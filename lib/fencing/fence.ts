@@ -7,11 +7,11 @@ export type Fenced = bigint | { readonly fencingToken: bigint };
 const MAX_TOKEN = 2n ** 63n - 1n;
 
 /** Returns the fencing token of `fenced`. @throws LockOptionsError when it is missing or out of range */
-export function tokenOf(fenced: Fenced, place: string): bigint {
+export function tokenOf(fenced: Fenced, callSite: string): bigint {
   const token: unknown = typeof fenced === 'object' && (fenced as unknown) !== null ? fenced.fencingToken : fenced;
   if (typeof token === 'bigint' && token > 0n && token <= MAX_TOKEN) return token;
   throw new LockOptionsError(
-    `${place}: the fencing token is ${show(token)}, but must be a bigint from 1 to 2^63 - 1: pass a lock, or its fencingToken.`,
+    `${callSite}: the fencing token is ${show(token)}, but must be a bigint from 1 to 2^63 - 1: pass a lock, or its fencingToken.`,
   );
 }
 

@@ -39,7 +39,7 @@ export interface FencedKey {
   write(command: string, ...args: (string | number)[]): Promise<unknown>;
 }
 
-const PLACE = 'fencedKey()';
+const CALL_SITE = 'fencedKey()';
 
 // If read() could write, it would accept a value that was computed from an unfenced read.
 const READ_COMMANDS = [
@@ -80,13 +80,13 @@ export function fencedKey(
   key: string,
   { retain = '24h' }: FencedKeyOptions = {},
 ): FencedKey {
-  const token = tokenOf(lock, PLACE);
-  const retainMs = Math.ceil(parseDuration(retain, { min: 1 }, 'retain', PLACE));
+  const token = tokenOf(lock, CALL_SITE);
+  const retainMs = Math.ceil(parseDuration(retain, { min: 1 }, 'retain', CALL_SITE));
   if (methodsMissing(client, ['eval']).length > 0) {
-    throw optionError(PLACE, `client is ${show(client)}, but must be a client of ioredis, iovalkey or node-redis`);
+    throw optionError(CALL_SITE, `client is ${show(client)}, but must be a client of ioredis, iovalkey or node-redis`);
   }
   if (typeof key !== 'string' || key === '') {
-    throw optionError(PLACE, `key is ${show(key)}, but must be a non-empty string`);
+    throw optionError(CALL_SITE, `key is ${show(key)}, but must be a non-empty string`);
   }
 
   async function run(operation: keyof FencedKey, command: string, args: (string | number)[]): Promise<unknown> {
@@ -99,7 +99,7 @@ export function fencedKey(
       throw fencedError(`The key "${key}"`, token, BigInt(String(reply)));
     }
     throw new LockUnavailableError(
-      `${PLACE}: Redis replied ${show(result)}, which is not understood. ${command} may have run on "${key}". ` +
+      `${CALL_SITE}: Redis replied ${show(result)}, which is not understood. ${command} may have run on "${key}". ` +
         'Does the client have an open MULTI, or a reply transformer?',
     );
   }
@@ -113,20 +113,20 @@ export function fencedKey(
 function checkCommand(operation: keyof FencedKey, command: unknown, args: readonly unknown[]): void {
   if (typeof command !== 'string') {
     throw optionError(
-      PLACE,
+      CALL_SITE,
       `the command of ${operation}() is ${show(command)}, but must be a name such as 'GET' or 'SET'`,
     );
   }
   if (operation === 'read' && !READ_COMMANDS.includes(command.toUpperCase())) {
     throw optionError(
-      PLACE,
+      CALL_SITE,
       `the command of read() is ${show(command)}, but must be one of ${READ_COMMANDS.join(', ')}. ` +
         "For another read, call read('EXISTS') first, then run it on the primary",
     );
   }
   for (const arg of args) {
     if (typeof arg === 'string' || Number.isFinite(arg)) continue;
-    throw optionError(PLACE, `an argument of ${command} is ${show(arg)}, but must be a string or a finite number`);
+    throw optionError(CALL_SITE, `an argument of ${command} is ${show(arg)}, but must be a string or a finite number`);
   }
 }
 

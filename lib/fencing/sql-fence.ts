@@ -3,7 +3,7 @@ import { isObject, optionError, show } from '../core/options/index.js';
 import { executorOf, type Executor, type SqlClient } from '../sql/executor.js';
 import { fencedError, tokenOf, type Fenced } from './fence.js';
 
-const PLACE = 'fencedRow()';
+const CALL_SITE = 'fencedRow()';
 
 /** The options of {@link fencedRow}. Names are those in the database, not entity properties, and are quoted. */
 export interface FencedRowOptions {
@@ -58,7 +58,7 @@ export function fencedRow<Row extends object = Record<string, unknown>>(
   lock: Fenced,
   options: FencedRowOptions,
 ): FencedRow<Row> {
-  return new SqlFence(executorOf(db, PLACE), tokenOf(lock, PLACE), options);
+  return new SqlFence(executorOf(db, CALL_SITE), tokenOf(lock, CALL_SITE), options);
 }
 
 // Tokens travel as strings and are cast on the server: drivers round 64-bit integers, and MySQL may compare a string
@@ -86,7 +86,7 @@ class SqlFence<Row extends object> implements FencedRow<Row> {
     private readonly token: bigint,
     options: FencedRowOptions,
   ) {
-    if (!isObject(options)) throw optionError(PLACE, `options is ${show(options)}, but must be { table, where }`);
+    if (!isObject(options)) throw optionError(CALL_SITE, `options is ${show(options)}, but must be { table, where }`);
     const { table, where, fenceColumn = 'fence' } = options;
     const path = typeof table === 'string' ? table.split('.') : [table];
     if (path.length === 1 && db.schema !== undefined) path.unshift(db.schema);
@@ -97,7 +97,7 @@ class SqlFence<Row extends object> implements FencedRow<Row> {
 
   async read<Column extends keyof Row & string>(columns: readonly Column[]): Promise<Pick<Row, Column> | undefined> {
     if (!Array.isArray(columns)) {
-      throw optionError(PLACE, `read() got ${show(columns)}, but needs the columns to read, such as ['balance']`);
+      throw optionError(CALL_SITE, `read() got ${show(columns)}, but needs the columns to read, such as ['balance']`);
     }
     const quoted = columns.map((column) => this.quote(column, 'a column of read()'));
     const { table, fence, token } = this;
@@ -116,7 +116,7 @@ class SqlFence<Row extends object> implements FencedRow<Row> {
     // The row was inserted after the UPDATE, so it did not exist at the time of the read.
     if (!stamped) return undefined;
     throw optionError(
-      PLACE,
+      CALL_SITE,
       `${table}.${fence} is ${found.token} after it was set to ${token}. It must be a BIGINT that nothing else writes, read from the primary`,
     );
   }
@@ -170,7 +170,7 @@ class SqlFence<Row extends object> implements FencedRow<Row> {
     const { token } = row;
     if (!/^-?\d+$/.test(String(token))) throw unexpected(token, `an integer from the BIGINT column ${this.fence}`);
     if (rows.length > 1)
-      throw optionError(PLACE, `where matches several rows of ${this.table}, but must be a unique key`);
+      throw optionError(CALL_SITE, `where matches several rows of ${this.table}, but must be a unique key`);
     return { token: BigInt(String(token)), values: quotedColumns.map((_, index) => row[`c${index}`]) };
   }
 
@@ -200,7 +200,7 @@ class SqlFence<Row extends object> implements FencedRow<Row> {
 
   private quote(name: unknown, what: string): string {
     if (typeof name !== 'string' || !NAME.test(name)) {
-      throw optionError(PLACE, `${what} is ${show(name)}, but must be an unquoted name, such as 'account_id'`);
+      throw optionError(CALL_SITE, `${what} is ${show(name)}, but must be an unquoted name, such as 'account_id'`);
     }
     const { quote } = SYNTAX[this.db.dialect];
     return `${quote}${name}${quote}`;
@@ -209,16 +209,16 @@ class SqlFence<Row extends object> implements FencedRow<Row> {
   private columnValues(given: unknown, what: string, isValid: (value: unknown) => boolean): ColumnValues {
     const entries: [string, unknown][] = isObject(given) ? Object.entries(given) : [];
     if (entries.length === 0) {
-      throw optionError(PLACE, `${what} is ${show(given)}, but must be an object with at least one column`);
+      throw optionError(CALL_SITE, `${what} is ${show(given)}, but must be an object with at least one column`);
     }
     return entries.map(([name, value]) => {
       const column = this.quote(name, `a column of ${what}`);
       if (column.toLowerCase() === this.fence.toLowerCase()) {
-        throw optionError(PLACE, `${what}.${name} is the fence column, which read() maintains. Leave it out`);
+        throw optionError(CALL_SITE, `${what}.${name} is the fence column, which read() maintains. Leave it out`);
       }
       if (!isValid(value)) {
         throw optionError(
-          PLACE,
+          CALL_SITE,
           `${what}.${name} is ${show(value)}, but must be a string, number, bigint, boolean, Date or Buffer. Pass JSON and arrays as strings`,
         );
       }
@@ -247,6 +247,6 @@ function isScalar(value: unknown): boolean {
 
 function unexpected(result: unknown, expected: string): LockUnavailableError {
   return new LockUnavailableError(
-    `${PLACE}: db returned ${show(result)} instead of ${expected}. The statement may have taken effect.`,
+    `${CALL_SITE}: db returned ${show(result)} instead of ${expected}. The statement may have taken effect.`,
   );
 }

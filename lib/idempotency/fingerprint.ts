@@ -22,11 +22,11 @@ interface Container {
  * @returns `''` for `undefined`, which stands for a call without a fingerprint
  * @throws LockOptionsError for a value that is not plain data, because its content may be hidden, as in `#private` fields
  */
-export function fingerprintOf(data: unknown, place: string): string {
+export function fingerprintOf(data: unknown, callSite: string): string {
   if (data === undefined) return '';
   const refuse = (problem: string): never => {
     throw optionError(
-      place,
+      callSite,
       `the fingerprint contains ${problem}, so calls cannot be compared. Set fingerprint to plain data that identifies the content, such as { id, amount }`,
     );
   };

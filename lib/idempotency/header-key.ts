@@ -59,11 +59,11 @@ const RULES = {
  */
 export function header(name: string, options: HeaderKeyOptions): HeaderKey;
 export function header(name: string, options: Partial<HeaderKeyOptions> = {}): HeaderKey {
-  const place = `header(${show(name)})`;
-  rules.text("a header name, such as 'Idempotency-Key'", /^[\w-]+$/)(name, 'the name', place);
+  const callSite = `header(${show(name)})`;
+  rules.text("a header name, such as 'Idempotency-Key'", /^[\w-]+$/)(name, 'the name', callSite);
   return {
     header: name,
-    ...readOptions({ place, example: '{ scope: (request) => request.user.id }' }, RULES, options),
+    ...readOptions({ callSite, example: '{ scope: (request) => request.user.id }' }, RULES, options),
   };
 }
 
@@ -104,12 +104,12 @@ export function targetOf(context: ExecutionContext): unknown {
 }
 
 /** Returns the body and the uploads of a request. @throws LockOptionsError if their content is not available */
-export async function payloadOf(context: ExecutionContext, place: string): Promise<unknown> {
+export async function payloadOf(context: ExecutionContext, callSite: string): Promise<unknown> {
   const request = context.getArgByIndex<HttpRequest>(0);
   const { headers, body, file, files, readableEnded } = request;
   const unavailable = (what: string) =>
     optionError(
-      place,
+      callSite,
       `${what}, so a repeated request cannot be compared with the first. Set fingerprint to a function that identifies the content`,
     );
   const uploads = [file, ...(isObject(files) ? Object.values(files).flat() : [])].filter(isObject);

@@ -121,7 +121,7 @@ const isRecordStore = (value: unknown): value is RecordStore => isObject(value) 
 
 const MODULE_RULES = {
   ...SHARED_RULES,
-  records: (value: unknown, name: string, place: string): ReadonlyMap<string, RecordStore> => {
+  records: (value: unknown, name: string, callSite: string): ReadonlyMap<string, RecordStore> => {
     const stores = new Map(
       Object.entries(isRecordStore(value) ? { default: value } : (Object(value) as Record<string, unknown>)),
     );
@@ -131,25 +131,26 @@ const MODULE_RULES = {
     if (locks !== undefined) {
       const { name: store } = locks as { readonly name?: unknown };
       throw optionError(
-        place,
+        callSite,
         `${name} has the lock store ${show(store)}, which keeps no records. Use a record store instead: ` +
           'postgresRecords({ pool }), redisRecords({ url })',
       );
     }
     throw optionError(
-      place,
+      callSite,
       `${name} is ${show(value)}, but must be a record store, such as redisRecords({ url }), or an object of named stores that includes 'default'`,
     );
   },
   maxSize: rules.withDefault(1_000_000, rules.count(1)),
-  replayHeaders: (value: unknown, name: string, place: string): string[] => {
+  replayHeaders: (value: unknown, name: string, callSite: string): string[] => {
     if (value === undefined) return [];
-    if (!isHeaderList(value)) throw optionError(place, `${name} is ${show(value)}, but must be a list of header names`);
+    if (!isHeaderList(value))
+      throw optionError(callSite, `${name} is ${show(value)}, but must be a list of header names`);
     const headers = value.map((header) => header.toLowerCase());
     const unsafe = headers.find((header) => NEVER_REPLAYED.includes(header));
     if (unsafe === undefined) return headers;
     throw optionError(
-      place,
+      callSite,
       `${name} contains ${show(unsafe)}, which belongs to one response and is never replayed. Remove it`,
     );
   },
@@ -170,7 +171,7 @@ type CallSettings = Values<typeof SHARED_RULES> & { readonly store?: string };
 
 export function readModuleOptions(options: IdempotencyModuleOptions): IdempotencySettings {
   return readOptions(
-    { place: 'IdempotencyModule', example: '{ records: redisRecords({ url }) }' },
+    { callSite: 'IdempotencyModule', example: '{ records: redisRecords({ url }) }' },
     MODULE_RULES,
     options,
   );
@@ -181,25 +182,25 @@ const SIGNAL = rules.optional(rules.check<AbortSignal>('an AbortSignal', (value)
 const CALL_EXAMPLE = "{ retain: '24h' }";
 
 /** Returns the `fingerprint` option of `run()`. @throws LockOptionsError if it is a function or a promise, instead of their value */
-export function readFingerprint(given: IdempotencyOptions, place: string): unknown {
-  const { fingerprint } = requireOptions(given, place, CALL_EXAMPLE) as IdempotencyOptions;
+export function readFingerprint(given: IdempotencyOptions, callSite: string): unknown {
+  const { fingerprint } = requireOptions(given, callSite, CALL_EXAMPLE) as IdempotencyOptions;
   if (typeof fingerprint !== 'function' && !(fingerprint instanceof Promise)) return fingerprint;
   const what = typeof fingerprint === 'function' ? 'function' : 'promise';
-  throw optionError(place, `fingerprint is a ${what}, but must be the value to compare`);
+  throw optionError(callSite, `fingerprint is a ${what}, but must be the value to compare`);
 }
 
 /** Validates the other options of a call and merges them with the module defaults. */
-export function readCallOptions(defaults: CallSettings, given: IdempotencyOptions, place: string): CallSettings {
+export function readCallOptions(defaults: CallSettings, given: IdempotencyOptions, callSite: string): CallSettings {
   const { fingerprint: _, signal, serialize, deserialize, ...options } = given;
-  checkCodec({ serialize, deserialize }, place);
-  SIGNAL(signal, 'signal', place);
+  checkCodec({ serialize, deserialize }, callSite);
+  SIGNAL(signal, 'signal', callSite);
   if (Object.keys(options).length === 0) return defaults;
-  const read = readOptions({ place, example: CALL_EXAMPLE }, CALL_RULES, options);
+  const read = readOptions({ callSite, example: CALL_EXAMPLE }, CALL_RULES, options);
   const set = Object.entries(options).flatMap(([name, value]) => ((value as unknown) === undefined ? [] : [name]));
   return { ...defaults, ...Object.fromEntries(set.map((name) => [name, read[name as keyof CallSettings]])) };
 }
 
 /** @throws LockOptionsError when an option of the decorator is invalid */
-export function checkCallOptions(given: IdempotencyOptions, place: string): void {
-  readCallOptions({} as CallSettings, given, place);
+export function checkCallOptions(given: IdempotencyOptions, callSite: string): void {
+  readCallOptions({} as CallSettings, given, callSite);
 }

@@ -43,7 +43,7 @@ export interface CallIdentity {
 export interface IdempotentCall extends CallIdentity {
   readonly options: IdempotencyOptions;
   /** The call site that error messages name: `run()`, or the decorator and its method. */
-  readonly place: string;
+  readonly callSite: string;
   readonly execute: () => Promise<Execution>;
 }
 
@@ -85,7 +85,7 @@ export class IdempotencyRuntime {
 
   /** Runs or replays a call whose outcome is a value. `runRequest()` is the counterpart for HTTP. */
   async run(call: IdempotentCall): Promise<unknown> {
-    const { key, options, place } = call;
+    const { key, options, callSite } = call;
     const found = await this.acquire(call);
     if (found.kind !== 'acquired') return replay(key, found, options);
 
@@ -97,16 +97,16 @@ export class IdempotencyRuntime {
       await found.release();
       return unwrap(execution);
     }
-    const winner = await found.record(await toStored(execution, options, place));
+    const winner = await found.record(await toStored(execution, options, callSite));
     return winner?.kind === 'result' ? replay(key, winner, options) : unwrap(execution);
   }
 
   /** Waits until the key has a completed record, or this call may run its callback. */
   async acquire(idempotentCall: IdempotentCall): Promise<Acquisition | StoredOutcome> {
-    const { key, fingerprint, options, place, execute } = idempotentCall;
+    const { key, fingerprint, options, callSite, execute } = idempotentCall;
     const recordKey = recordKeyOf(idempotentCall);
-    const { lockTtl, wait, retain, storeIf, store = DEFAULT_STORE } = readCallOptions(this.settings, options, place);
-    const records = this.recordsOf(store, place);
+    const { lockTtl, wait, retain, storeIf, store = DEFAULT_STORE } = readCallOptions(this.settings, options, callSite);
+    const records = this.recordsOf(store, callSite);
     const owner = ownerToken();
     const call = {
       key,
@@ -121,7 +121,7 @@ export class IdempotencyRuntime {
     if (this.isClosed) throw new LockShutdownError(key);
 
     const turn = await this.queueFor(store, records, recordKey).join(call);
-    if (turn.state === 'completed') return this.decode(turn.response as string, recordKey, place);
+    if (turn.state === 'completed') return this.decode(turn.response as string, recordKey, callSite);
 
     const lease = new RecordLease(this.settings.clock, records, recordKey, call, () => {
       this.leases.delete(lease);
@@ -135,29 +135,29 @@ export class IdempotencyRuntime {
         try {
           return storeIf ? storeIf(outcome) : byDefault;
         } catch (error) {
-          this.logger.error(`${place}: storeIf failed, so the default applies: ${printable(error)}`);
+          this.logger.error(`${callSite}: storeIf failed, so the default applies: ${printable(error)}`);
           return byDefault;
         }
       },
       record: async (outcome) => {
-        const content = this.encode(outcome, recordKey, place);
+        const content = this.encode(outcome, recordKey, callSite);
         const recorded = await lease.complete(content, retain);
         if (lease.lost)
-          this.logger.warn(`${place}: the lease expired, so another call with the same key may have run too.`);
+          this.logger.warn(`${callSite}: the lease expired, so another call with the same key may have run too.`);
         if (recorded === undefined)
-          this.logger.error(`${place}: the record could not be stored, so a repeated call may run again.`);
-        return recorded === undefined || recorded === content ? undefined : this.decode(recorded, recordKey, place);
+          this.logger.error(`${callSite}: the record could not be stored, so a repeated call may run again.`);
+        return recorded === undefined || recorded === content ? undefined : this.decode(recorded, recordKey, callSite);
       },
       release: () => lease.release(),
     };
   }
 
   /** @throws LockOptionsError if the module has no such store */
-  recordsOf(name: string, place: string): RecordStore {
+  recordsOf(name: string, callSite: string): RecordStore {
     const records = this.stores.get(name)?.store;
     if (records !== undefined) return records;
     const names = [...this.settings.records.keys()].join(', ');
-    throw optionError(place, `there is no record store ${show(name)}. The module has: ${names}`);
+    throw optionError(callSite, `there is no record store ${show(name)}. The module has: ${names}`);
   }
 
   /** Logs a warning once. Clients can cause it with every request, so `kind` must not depend on them. */
@@ -214,10 +214,10 @@ export class IdempotencyRuntime {
   }
 
   /** Falls back to a record without an outcome, because the callback must not run again. */
-  private encode(outcome: StoredOutcome, key: string, place: string): string {
+  private encode(outcome: StoredOutcome, key: string, callSite: string): string {
     if (outcome.kind === 'not-replayable') {
       const reason = printable(outcome.reason);
-      this.logger.warn(`${place}: repeated calls will fail, because the outcome cannot be replayed: ${reason}`);
+      this.logger.warn(`${callSite}: repeated calls will fail, because the outcome cannot be replayed: ${reason}`);
       return this.codec.encode(outcome, key);
     }
     const { maxSize } = this.settings;
@@ -226,17 +226,17 @@ export class IdempotencyRuntime {
       if (size > maxSize) throw new Error(`it has ${size} bytes, but maxSize is ${maxSize}`);
       return this.codec.encode(outcome, key);
     } catch (error) {
-      return this.encode(notReplayable((error as Error).message), key, place);
+      return this.encode(notReplayable((error as Error).message), key, callSite);
     }
   }
 
   /** An unreadable record, such as one whose encryption key was removed, still shows that the callback has run. */
-  private decode(content: string, key: string, place: string): StoredOutcome {
+  private decode(content: string, key: string, callSite: string): StoredOutcome {
     try {
       return this.codec.decode(content, key);
     } catch (error) {
       const reason = `its record cannot be read: ${(error as Error).message}`;
-      this.logger.warn(`${place}: a repeated call has failed, because ${printable(reason)}`);
+      this.logger.warn(`${callSite}: a repeated call has failed, because ${printable(reason)}`);
       return notReplayable(reason);
     }
   }

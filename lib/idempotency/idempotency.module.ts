@@ -110,31 +110,31 @@ function checkIdempotentMethods(
     for (const { name, method } of methods) {
       const idempotent = idempotentMethodOf(method) ?? idempotentMethodIn(type.prototype, name);
       if (idempotent === undefined) continue;
-      const { operation, options, place } = idempotent;
-      verifyRouteMetadata(place);
-      runtime.recordsOf(options.store ?? DEFAULT_STORE, place);
+      const { operation, options, callSite } = idempotent;
+      verifyRouteMetadata(callSite);
+      runtime.recordsOf(options.store ?? DEFAULT_STORE, callSite);
 
       if (isRouteHandler(method) && idempotentMethodOf(method) === undefined) {
         throw optionError(
-          place,
+          callSite,
           'a decorator above it replaces the handler without copying its metadata, so responses cannot be recorded. Place @Idempotent() above that decorator',
         );
       }
       if (operation === undefined && !isRouteHandler(method)) {
         throw optionError(
-          place,
+          callSite,
           "a header() key identifies a request, but the method is not a route handler. Move the decorator to the handler, or use a key such as 'pay:<id>'",
         );
       }
       if (isSseHandler(method)) {
         throw optionError(
-          place,
+          callSite,
           'server-sent events cannot be replayed. Move the decorator to the service method that has the effect',
         );
       }
       if (layersOf(method).some((layer) => idempotentMethodOf(layer) && isClsTransactional(layer, discovery))) {
         throw optionError(
-          place,
+          callSite,
           '@Transactional() or a similar decorator wraps it, so the record would survive a failed commit. Use the order @Idempotent(), @DistributedLock(), @Transactional(), from top to bottom',
         );
       }

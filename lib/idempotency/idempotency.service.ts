@@ -27,10 +27,10 @@ export class IdempotencyService {
   run<T>(key: string, callback: () => T | Promise<T>): Promise<T>;
   run<T>(key: string, options: IdempotencyOptions<T>, callback: () => T | Promise<T>): Promise<T>;
   async run(key: string, options: IdempotencyOptions | (() => unknown), callback?: () => unknown): Promise<unknown> {
-    const place = 'run()';
+    const callSite = 'run()';
     const { given = {}, run } = optionsAndBody<IdempotencyOptions, () => unknown>(options, callback, 'run');
-    checkKey(key, place);
-    const fingerprint = fingerprintOf(readFingerprint(given, place), place);
-    return this.runtime.run({ key, fingerprint, options: given, place, execute: () => execute(run) });
+    checkKey(key, callSite);
+    const fingerprint = fingerprintOf(readFingerprint(given, callSite), callSite);
+    return this.runtime.run({ key, fingerprint, options: given, callSite, execute: () => execute(run) });
   }
 }

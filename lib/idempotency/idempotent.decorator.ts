@@ -52,7 +52,7 @@ export interface IdempotentOptions extends Omit<IdempotencyOptions, 'fingerprint
 
 /** One use of `@Idempotent()`. */
 interface IdempotentMethod {
-  readonly place: string;
+  readonly callSite: string;
   /** `undefined` for a `header()` key, which belongs to its route. */
   readonly operation: Operation | undefined;
   readonly options: IdempotencyOptions;
@@ -114,16 +114,16 @@ export function Idempotent(
   return (target, name, descriptor) => {
     const use = `@Idempotent(${typeof key === 'string' ? show(key) : '…'})`;
     const method = decoratedMethod(use, target, name, descriptor);
-    const place = `${use} on ${target.constructor.name}.${String(name)}`;
-    const given = readDecoratorOptions(options, place);
-    const info = methodInfo(target, name, method, place);
+    const callSite = `${use} on ${target.constructor.name}.${String(name)}`;
+    const given = readDecoratorOptions(options, callSite);
+    const info = methodInfo(target, name, method, callSite);
     checkUse(key, info);
-    refuseStreams(target, name, method, place);
+    refuseStreams(target, name, method, callSite);
 
-    const { operation, identify } = isHeaderKey(key) ? byHeader(key, given, place) : byArguments(key, given, info);
+    const { operation, identify } = isHeaderKey(key) ? byHeader(key, given, callSite) : byArguments(key, given, info);
     const hasContextPlaceholder = readsRequest(key, info);
     const idempotent = {
-      place,
+      callSite,
       operation,
       options: given.options,
       needsRequest: isHeaderKey(key) || hasContextPlaceholder,
@@ -133,16 +133,16 @@ export function Idempotent(
     Reflect.defineMetadata(METADATA, idempotent, target, name);
     (descriptor as PropertyDescriptor).value = wrapped;
     injectService(target, IdempotencyRuntimeRef, IDEMPOTENCY_RUNTIME);
-    if (hasContextPlaceholder) requireScope(target, name, place);
+    if (hasContextPlaceholder) requireScope(target, name, callSite);
     bindInterceptor(target, name, descriptor);
   };
 }
 
 function wrap(method: Method, idempotent: IdempotentMethod, identify: Identify, probe: BodyProbe | undefined): Method {
-  const { options, place, needsRequest } = idempotent;
+  const { options, callSite, needsRequest } = idempotent;
   return async function (...args) {
-    const ref = injectedRef(this, IDEMPOTENCY_RUNTIME, place) as IdempotencyRuntimeRef;
-    const runtime = ref.current ?? (await ref.started(place));
+    const ref = injectedRef(this, IDEMPOTENCY_RUNTIME, callSite) as IdempotencyRuntimeRef;
+    const runtime = ref.current ?? (await ref.started(callSite));
     const scope = LockScope.current();
     // Nest calls a handler even if an interceptor responded while its pipes ran. That run could not be replayed.
     if (
@@ -164,7 +164,7 @@ function wrap(method: Method, idempotent: IdempotentMethod, identify: Identify, 
       // An Observable has its effect on subscription, which must happen under the lease.
       return isObservable(result) ? lastValueFrom(result, { defaultValue: undefined }) : result;
     };
-    const call = { ...identity, options, place, execute: () => execute(body, probe) };
+    const call = { ...identity, options, callSite, execute: () => execute(body, probe) };
     return scope && response ? runRequest(runtime, call, scope, response) : runtime.run(call);
   };
 }
@@ -182,43 +182,46 @@ function byArguments(
   { name: givenName, shared, fingerprint }: Settings,
   info: MethodInfo,
 ): KeyStrategy {
-  const { place } = info;
+  const { callSite } = info;
   const keysOf = keyResolver(source, info);
   refuseUnscopedHeader(source, info);
-  const operation = { name: operationName(source, givenName, place), shared, key: source, info };
+  const operation = { name: operationName(source, givenName, callSite), shared, key: source, info };
   const identify: Identify = async (call) => {
     const { self, args, runtime } = call;
     const name = operation.name.resolve(self);
     runtime.operations.use(name, operation, self as object);
-    const key = await readInput(call, place, () => {
+    const key = await readInput(call, callSite, () => {
       const [first, ...others] = keysOf({ self, args, request: () => LockScope.current()?.request() });
       if (first !== undefined && others.length === 0) return first;
-      throw new LockKeyError(`${place}: the call has several keys. Combine them into one string.`);
+      throw new LockKeyError(`${callSite}: the call has several keys. Combine them into one string.`);
     });
-    const payload = await readInput(call, place, () => fingerprint?.apply(self, args));
-    return { operation: name, key, fingerprint: fingerprintOf(payload, place) };
+    const payload = await readInput(call, callSite, () => fingerprint?.apply(self, args));
+    return { operation: name, key, fingerprint: fingerprintOf(payload, callSite) };
   };
   return { operation, identify };
 }
 
-function byHeader(headerKey: HeaderKey, { name, shared, fingerprint }: Settings, place: string): KeyStrategy {
+function byHeader(headerKey: HeaderKey, { name, shared, fingerprint }: Settings, callSite: string): KeyStrategy {
   if (name !== undefined || shared)
-    throw optionError(place, 'name and shared do not apply to a header() key, which belongs to its route. Remove them');
+    throw optionError(
+      callSite,
+      'name and shared do not apply to a header() key, which belongs to its route. Remove them',
+    );
   const identify: Identify = async (call) => {
     const { self, args, request } = call;
     if (request === undefined) {
       throw optionError(
-        place,
+        callSite,
         'a header() key identifies a request to this route, but other code called the method. Move the shared logic to a service. ' +
           "In a unit test, use IdempotencyModule.forRoot(testIdempotency()), from 'nestjs-distributed-lock/testing'",
       );
     }
-    const key = await readInput(call, place, () => readHeaderKey(headerKey, request));
+    const key = await readInput(call, callSite, () => readHeaderKey(headerKey, request));
     if (key === undefined) return undefined;
-    const digestOf = (payload: unknown): string => fingerprintOf([targetOf(request), payload], place);
+    const digestOf = (payload: unknown): string => fingerprintOf([targetOf(request), payload], callSite);
     const digest = fingerprint
-      ? digestOf(await readInput(call, place, () => fingerprint.apply(self, args)))
-      : await readInput(call, place, async () => digestOf(await payloadOf(request, place)));
+      ? digestOf(await readInput(call, callSite, () => fingerprint.apply(self, args)))
+      : await readInput(call, callSite, async () => digestOf(await payloadOf(request, callSite)));
     // No name is empty, so the key cannot be that of a named operation.
     return { operation: '', key, fingerprint: digest };
   };
@@ -229,7 +232,11 @@ function byHeader(headerKey: HeaderKey, { name, shared, fingerprint }: Settings,
  * Reads a key or a payload. If that of an HTTP request is unusable, the client receives a 4xx status, because it can send anything. The route
  * may be at fault too, so the first such request is logged.
  */
-async function readInput<T>({ runtime, request }: MethodCall, place: string, read: () => T | Promise<T>): Promise<T> {
+async function readInput<T>(
+  { runtime, request }: MethodCall,
+  callSite: string,
+  read: () => T | Promise<T>,
+): Promise<T> {
   try {
     return await read();
   } catch (cause) {
@@ -237,8 +244,8 @@ async function readInput<T>({ runtime, request }: MethodCall, place: string, rea
     if (refusal === undefined) throw cause;
     const status = refusal.getStatus();
     runtime.warnOnce(
-      `${status} ${place}`,
-      `${place} refused a request with status ${status}, which is logged only once: ${detailOf(cause).replace(`${place}: `, '')}`,
+      `${status} ${callSite}`,
+      `${callSite} refused a request with status ${status}, which is logged only once: ${detailOf(cause).replace(`${callSite}: `, '')}`,
     );
     throw refusal;
   }
@@ -254,34 +261,34 @@ function refusalFor(cause: unknown): HttpException | undefined {
   return undefined;
 }
 
-function readDecoratorOptions(given: IdempotentOptions, place: string) {
+function readDecoratorOptions(given: IdempotentOptions, callSite: string) {
   const { name, shared, fingerprint, ...options } = requireOptions(
     given,
-    place,
+    callSite,
     "{ retain: '24h' }",
   ) as IdempotentOptions;
-  rules.optional(rules.func("a function of the method's arguments"))(fingerprint, 'fingerprint', place);
-  checkCallOptions(options, place);
+  rules.optional(rules.func("a function of the method's arguments"))(fingerprint, 'fingerprint', callSite);
+  checkCallOptions(options, callSite);
   return {
-    name: rules.optional(rules.text("a string such as 'send-receipt'", /./s))(name, 'name', place),
-    shared: rules.withDefault(false, rules.bool)(shared, 'shared', place),
+    name: rules.optional(rules.text("a string such as 'send-receipt'", /./s))(name, 'name', callSite),
+    shared: rules.withDefault(false, rules.bool)(shared, 'shared', callSite),
     fingerprint,
     options,
   };
 }
 
-function checkUse(key: unknown, { method, arity = method.length, place }: MethodInfo): void {
+function checkUse(key: unknown, { method, arity = method.length, callSite }: MethodInfo): void {
   if (idempotentMethodOf(method))
-    throw optionError(place, 'the method has this decorator twice. Move one to a service method');
+    throw optionError(callSite, 'the method has this decorator twice. Move one to a service method');
   if (typeof key === 'string' && !NameTemplate.dependsOnCall(key) && arity > 0) {
     throw optionError(
-      place,
+      callSite,
       'the key has no <…> that depends on the call, so all calls would get the first result. Name the argument that identifies a call, or use a key function',
     );
   }
 }
 
-function refuseStreams(target: object, name: string | symbol, method: Method, place: string): void {
+function refuseStreams(target: object, name: string | symbol, method: Method, callSite: string): void {
   const declared = Reflect.getMetadata('design:returntype', target, name) as
     { readonly prototype?: unknown } | undefined;
   const prototype = declared?.prototype;
@@ -289,7 +296,7 @@ function refuseStreams(target: object, name: string | symbol, method: Method, pl
   const isGenerator = Object.prototype.toString.call(method).includes('Generator');
   if (!isStream && !isGenerator && locksOf(method).every(({ shape }) => shape === 'promise')) return;
   throw optionError(
-    place,
+    callSite,
     'the method returns a stream, which cannot be stored for a repeated call. Return a promise of data',
   );
 }

@@ -48,8 +48,8 @@ export class OperationNames {
       other.operation === operation
         ? `the method is provided twice, by ${users}, so one instance would return the result of the other. Provide it ` +
           "once, or add the property that distinguishes the instances, as in 'sync:<this.region>', to its name, or to its template if it has no name"
-        : `it has the same key or name as ${other.operation.info.place}, so one would return the result of the other. Give each its own`;
-    throw optionError(operation.info.place, `${problem}. If only one of them is to run, set shared: true`);
+        : `it has the same key or name as ${other.operation.info.callSite}, so one would return the result of the other. Give each its own`;
+    throw optionError(operation.info.callSite, `${problem}. If only one of them is to run, set shared: true`);
   }
 }
 
@@ -58,24 +58,24 @@ export class OperationNames {
  *
  * @throws LockOptionsError if the key does not name the operation, and there is no valid `name`
  */
-export function operationName(key: string | KeyFunction, given: string | undefined, place: string): NameTemplate {
+export function operationName(key: string | KeyFunction, given: string | undefined, callSite: string): NameTemplate {
   if (given !== undefined) {
-    if (!NameTemplate.dependsOnCall(given)) return new NameTemplate(given, place);
+    if (!NameTemplate.dependsOnCall(given)) return new NameTemplate(given, callSite);
     throw optionError(
-      place,
+      callSite,
       `name is ${show(given)}, but can have only <this.…> placeholders. Put arguments into the key`,
     );
   }
   const advice = 'so it could be that of another method or application, and this method would be skipped.';
   if (typeof key !== 'string')
     throw optionError(
-      place,
+      callSite,
       `the key function does not name the operation, ${advice} Add a name, as in { name: 'send-receipt' }`,
     );
   const name = NameTemplate.withoutCall(key);
-  if (/[\p{L}\p{N}]/u.test(name)) return new NameTemplate(name, place);
+  if (/[\p{L}\p{N}]/u.test(name)) return new NameTemplate(name, callSite);
   throw optionError(
-    place,
+    callSite,
     `the key does not name the operation, ${advice} Add a prefix, as in ${show(`send-receipt:${key}`)}`,
   );
 }
@@ -94,10 +94,10 @@ export function refuseUnscopedHeader(
   instance?: unknown,
 ): void {
   const isConstant = ({ root, text }: Placeholder): boolean =>
-    root === 'this' && new NameTemplate(`<${text}>`, info.place).tryResolve(instance) !== undefined;
+    root === 'this' && new NameTemplate(`<${text}>`, info.callSite).tryResolve(instance) !== undefined;
   const paths =
     typeof key === 'string'
-      ? parseTemplate(key, info.place)
+      ? parseTemplate(key, info.callSite)
           .placeholders.filter((each) => !isConstant(each))
           .map((placeholder) => requestPathOf(placeholder, info, parameters))
       : usedPositions(key).map((position) => parameters.get(position));
@@ -109,7 +109,7 @@ export function refuseUnscopedHeader(
   )
     return;
   throw optionError(
-    info.place,
+    info.callSite,
     'the key reads a request header, and nothing that identifies the client, so one client could receive the response of another. ' +
       `Use header(${show(header[1] ?? 'Idempotency-Key')}, { scope: (request) => request.user.id }), or add a scope such as <ctx.user.id> to the template`,
   );

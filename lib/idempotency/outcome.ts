@@ -79,7 +79,7 @@ export function unwrap({ outcome }: Execution): unknown {
 }
 
 /** Converts the outcome of a call outside HTTP for its record. Never rejects. */
-export async function toStored({ outcome }: Execution, codec: ResultCodec, place: string): Promise<StoredOutcome> {
+export async function toStored({ outcome }: Execution, codec: ResultCodec, callSite: string): Promise<StoredOutcome> {
   if ('error' in outcome) {
     const { error } = outcome;
     if (!isBuiltInException(error)) return notReplayable("its error is not one of Nest's built-in HTTP exceptions");
@@ -92,7 +92,7 @@ export async function toStored({ outcome }: Execution, codec: ResultCodec, place
     };
   }
   try {
-    return { kind: 'result', data: await toData(outcome.result, codec, place) };
+    return { kind: 'result', data: await toData(outcome.result, codec, callSite) };
   } catch (error) {
     return notReplayable(String(error));
   }

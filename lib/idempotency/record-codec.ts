@@ -15,15 +15,16 @@ export class RecordCodec {
 
   /** @throws LockOptionsError when a key is not 32 bytes long, or `current` names no key */
   constructor(private readonly encryption: IdempotencyEncryption | undefined) {
-    const place = 'IdempotencyModule: encryption';
+    const callSite = 'IdempotencyModule: encryption';
     const keys = Object.entries(encryption?.keys ?? {}).map(([id, key]): [string, Buffer] => {
       const bytes = Buffer.isBuffer(key) ? key : Buffer.from(key, 'base64');
-      if (bytes.length !== 32) throw optionError(place, `the key "${id}" has ${bytes.length} bytes, but must have 32`);
+      if (bytes.length !== 32)
+        throw optionError(callSite, `the key "${id}" has ${bytes.length} bytes, but must have 32`);
       return [id, bytes];
     });
     this.#keys = new Map(keys);
     if (encryption && !this.#keys.has(encryption.current)) {
-      throw optionError(place, `current is "${encryption.current}", but there is no such key`);
+      throw optionError(callSite, `current is "${encryption.current}", but there is no such key`);
     }
   }
 

@@ -25,7 +25,7 @@ export interface InspectorRoute {
   readonly imports?: ModuleMetadata['imports'];
 }
 
-const PLACE = 'LockInspectorModule';
+const CALL_SITE = 'LockInspectorModule';
 const RULES = { showKeys: rules.withDefault(false, rules.bool) } satisfies RulesFor<LockInspectorOptions>;
 
 export const INSPECTOR_SETTINGS = Symbol('nestjs-distributed-lock:inspector');
@@ -34,12 +34,12 @@ export type InspectorSettings = Values<typeof RULES>;
 
 /** @throws LockOptionsError when an option is unknown or invalid */
 export function readInspectorOptions(options: unknown): InspectorSettings {
-  return readOptions({ place: PLACE, example: "{ path: '/locks', guard: OperatorGuard }" }, RULES, options);
+  return readOptions({ callSite: CALL_SITE, example: "{ path: '/locks', guard: OperatorGuard }" }, RULES, options);
 }
 
 export function readPath(path: unknown): string {
   const name = rules.text("a path of letters, digits, '-', '_' and '/', as in '/locks'", /^\/?[\w-]+(\/[\w-]+)*\/?$/);
-  return name(path, 'path', PLACE).replace(/^\/|\/$/g, '');
+  return name(path, 'path', CALL_SITE).replace(/^\/|\/$/g, '');
 }
 
 /** @throws LockOptionsError when a value is not a guard */
@@ -49,7 +49,7 @@ export function readGuards(guard: unknown): readonly InspectorGuard[] {
   const wrong = guards.findIndex((each) => !isGuard(each));
   if (wrong < 0) return guards as InspectorGuard[];
   throw optionError(
-    PLACE,
+    CALL_SITE,
     `guard is ${show(guards[wrong])}, but must be a class or an object with canActivate(), as for @UseGuards()`,
   );
 }
@@ -58,7 +58,7 @@ export function readGuards(guard: unknown): readonly InspectorGuard[] {
 export function requireGuard(guards: readonly InspectorGuard[]): void {
   if (guards.length > 0 || process.env['NODE_ENV'] !== 'production') return;
   throw optionError(
-    PLACE,
+    CALL_SITE,
     'a guard is required with NODE_ENV=production, because anyone who can reach the page could release locks. ' +
       "Add one: LockInspectorModule.forRoot({ path: '/locks', guard: OperatorGuard })",
   );

@@ -10,7 +10,7 @@ const LOCKS = Symbol.for('nestjs-distributed-lock:locks');
 export interface LockMetadata {
   /** Identifies one use of the decorator. */
   readonly id: symbol;
-  readonly place: string;
+  readonly callSite: string;
   readonly shape: ReturnShape;
   readonly endless: boolean;
   /** The lock options, excluding those that only the decorator accepts. */

@@ -108,7 +108,7 @@ export function isClsTransactional(method: object, discovery: DiscoveryService):
  *
  * @throws LockOptionsError if this version of Nest keeps it elsewhere
  */
-export function verifyRouteMetadata(place: string): void {
+export function verifyRouteMetadata(callSite: string): void {
   @Controller({ host: 'example.com' })
   class Sample {
     @Sse()
@@ -125,7 +125,7 @@ export function verifyRouteMetadata(place: string): void {
     routeParameters(Sample, 'handle').get(0)?.join() === 'headers,key';
   if (isReadable) return;
   throw optionError(
-    place,
+    callSite,
     'the route metadata of this version of Nest cannot be read. Use Nest 10, 11 or 12, with which it is tested, or IdempotencyService.run()',
   );
 }

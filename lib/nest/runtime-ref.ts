@@ -46,13 +46,13 @@ export abstract class RuntimeRef<T> {
    *
    * @throws LockOptionsError if the module does not receive its options in time
    */
-  started(place: string): Promise<T> {
+  started(callSite: string): Promise<T> {
     if (this.starting !== undefined) return this.starting;
     return new Promise((resolve, reject) => {
       const problem =
         `the method was called during start-up, but ${this.module} did not receive its options within ${OPTIONS_TIMEOUT_MS / 1_000} s. ` +
         'If they depend on this call, make it in onModuleInit() instead. They must not depend on a request-scoped provider either';
-      const timer = systemClock.after(OPTIONS_TIMEOUT_MS, () => reject(optionError(place, problem)), true);
+      const timer = systemClock.after(OPTIONS_TIMEOUT_MS, () => reject(optionError(callSite, problem)), true);
       this.waiters.add((starting) => {
         timer.cancel();
         resolve(starting);
@@ -85,13 +85,13 @@ export function runtimeSlot(module: string, example: string, testExample: string
  *
  * @throws LockOptionsError if there is none, or it is a mock
  */
-export function injectedRef(self: unknown, { property, module, advice }: RuntimeSlot, place: string): unknown {
+export function injectedRef(self: unknown, { property, module, advice }: RuntimeSlot, callSite: string): unknown {
   if (self === undefined || self === null)
-    throw optionError(place, 'the method was called without its object. Call it as service.method(), or bind it');
+    throw optionError(callSite, 'the method was called without its object. Call it as service.method(), or bind it');
   const ref = (self as Record<symbol, unknown>)[property];
   if (RuntimeRef.isReal(ref)) return ref;
   throw optionError(
-    place,
+    callSite,
     ref === undefined
       ? `Nest has not created this object, so it has no access to ${module}. Make its class a provider or ` +
           'controller and get it by injection instead of by `new`; or, in a unit test, wrap it: withTestLocks(new …), from ' +
@@ -159,8 +159,8 @@ export class LockRuntimeRef extends RuntimeRef<LockRuntime> {
 export const LOCK_RUNTIME = runtimeSlot('LockModule', '{ store }', 'testLocks().options');
 
 /** @throws LockOptionsError unless Nest has injected a real reference into the object */
-export function runtimeRefOf(self: unknown, place: string): LockRuntimeRef {
-  return injectedRef(self, LOCK_RUNTIME, place) as LockRuntimeRef;
+export function runtimeRefOf(self: unknown, callSite: string): LockRuntimeRef {
+  return injectedRef(self, LOCK_RUNTIME, callSite) as LockRuntimeRef;
 }
 
 const injected = new WeakMap<object, Set<symbol>>();

@@ -35,8 +35,8 @@ const ACCEPTED =
  *
  * @throws LockOptionsError when the library or its database is not supported
  */
-export function executorOf(db: unknown, place: string): Executor {
-  return adapt(supported(db, 'db', place), false);
+export function executorOf(db: unknown, callSite: string): Executor {
+  return adapt(supported(db, 'db', callSite), false);
 }
 
 /**
@@ -44,11 +44,11 @@ export function executorOf(db: unknown, place: string): Executor {
  *
  * @throws LockOptionsError when the library or its database is not supported, or `tx` is known not to be an open transaction
  */
-export function transactionOf(tx: unknown, place: string): TransactionExecutor {
+export function transactionOf(tx: unknown, callSite: string): TransactionExecutor {
   // `tx` may be a proxy that forwards to the current request's transaction, as in nestjs-cls. valueOf() unwraps it.
-  const client = supported(hasMethod(tx, 'valueOf') ? (tx as object).valueOf() : tx, 'tx', place);
+  const client = supported(hasMethod(tx, 'valueOf') ? (tx as object).valueOf() : tx, 'tx', callSite);
   const transaction = client.transaction();
-  if (typeof transaction === 'string') throw optionError(place, `tx is ${client.name}${transaction}`);
+  if (typeof transaction === 'string') throw optionError(callSite, `tx is ${client.name}${transaction}`);
   return { ...adapt(client, true), ...transaction };
 }
 
@@ -66,30 +66,30 @@ export interface PoolSource<Pool> extends Omit<Connections, 'pool'> {
  * @param instead the alternative that an error suggests
  */
 export function poolSource<Pool>(dialect: SqlDialect, check: Rule<Pool>, instead: string): Rule<PoolSource<Pool>> {
-  return (given, name, place) => {
+  return (given, name, callSite) => {
     const client = recognize(given);
-    if (client?.connections === undefined) return { pool: check(given, name, place) };
+    if (client?.connections === undefined) return { pool: check(given, name, callSite) };
     if (dialectOf(client.database) !== dialect) {
       throw optionError(
-        place,
+        callSite,
         `${name} is ${client.name} on ${show(client.database)}. Use the store for that database`,
       );
     }
     const found = client.connections(instead);
-    if (typeof found === 'string') throw optionError(place, `${name} is ${client.name}${found}`);
+    if (typeof found === 'string') throw optionError(callSite, `${name} is ${client.name}${found}`);
     const { pool, ...rest } = found;
     const source = { ...rest, schema: client.schema };
-    return found.settings ? source : { ...source, pool: check(pool, `the connection source of ${name}`, place) };
+    return found.settings ? source : { ...source, pool: check(pool, `the connection source of ${name}`, callSite) };
   };
 }
 
-function supported(given: unknown, name: string, place: string): Client & { readonly dialect: SqlDialect } {
+function supported(given: unknown, name: string, callSite: string): Client & { readonly dialect: SqlDialect } {
   const client = recognize(given);
-  if (client === undefined) throw optionError(place, `${name} is ${show(given)}. Pass ${ACCEPTED}`);
+  if (client === undefined) throw optionError(callSite, `${name} is ${show(given)}. Pass ${ACCEPTED}`);
   const dialect = dialectOf(client.database);
   if (dialect !== undefined) return { ...client, dialect };
   throw optionError(
-    place,
+    callSite,
     `${name} is ${client.name} on ${show(client.database)}, which is not a known name of PostgreSQL, MySQL, MariaDB or SQLite. Pass ${ACCEPTED}`,
   );
 }

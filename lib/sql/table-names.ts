@@ -37,8 +37,8 @@ const identifier = rules.text(
 /**
  * Validates a table name and derives the related names. Statements still quote them, because a name may be a keyword.
  */
-export const lockTables: Rule<LockTables> = (value, name, place) => {
-  const table = identifier(value, name, place);
+export const lockTables: Rule<LockTables> = (value, name, callSite) => {
+  const table = identifier(value, name, callSite);
   return {
     lock: table,
     waiter: `${table}_waiter`,

@@ -16,7 +16,7 @@ import type { IdempotencyModuleOptions } from '../idempotency/idempotency-option
 import { memoryRecords } from '../stores/memory/index.js';
 import { MemoryStore } from '../stores/memory/memory-store.js';
 
-const SHAPE = { place: 'testLocks()', example: '{ clock: manualClock() }' };
+const SHAPE = { callSite: 'testLocks()', example: '{ clock: manualClock() }' };
 const RULES = {
   clock: rules.optional(rules.clock),
   guarantees: rules.optional(rules.secret<Partial<StoreGuarantees>>('an object', isObject)),
@@ -185,7 +185,7 @@ export class TestLocks {
    * available} is called.
    */
   unavailable(options: OutageOptions = {}): void {
-    const shape = { place: 'unavailable()', example: '{ retry: true }' };
+    const shape = { callSite: 'unavailable()', example: '{ retry: true }' };
     this.#store.beginOutage(readOptions(shape, { retry: rules.optional(rules.bool) }, options));
   }
 

@@ -55,16 +55,16 @@ export async function lockInTransaction(
   key: string,
   options: TransactionLockOptions = {},
 ): Promise<TransactionHold> {
-  const place = 'lockInTransaction()';
-  checkKey(key, place);
-  const session = transactionOf(tx, place);
+  const callSite = 'lockInTransaction()';
+  checkKey(key, callSite);
+  const session = transactionOf(tx, callSite);
   if (session.dialect === 'sqlite') {
     throw optionError(
-      place,
+      callSite,
       'tx is a transaction of SQLite, which locks the whole file and no single key. Open it with BEGIN IMMEDIATE, and leave this call out',
     );
   }
-  const fencingToken = await lockInSession(session, key, readTransactionOptions(options, session, place));
+  const fencingToken = await lockInSession(session, key, readTransactionOptions(options, session, callSite));
   return { key, fencingToken };
 }
 
@@ -95,7 +95,7 @@ async function acquire(lock: TransactionLock, dialect: LockingDialect): Promise<
     for (const text of dialect.begin) await lock.execute(text);
   } catch (error) {
     if (isForCaller(error)) throw error;
-    if (saysTransactionEnded(error)) throw ended(lock.settings.place, error);
+    if (saysTransactionEnded(error)) throw ended(lock.settings.callSite, error);
     throw dialect.beginError(error, lock) ?? unavailable(error, key, dialect.permanent);
   }
   try {

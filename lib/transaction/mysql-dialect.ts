@@ -28,12 +28,12 @@ export const mysqlDialect: LockingDialect = {
   // A read-only server, a read-only transaction.
   permanent: [1290, 1792],
 
-  beginError(error: unknown, { key, settings: { place } }: TransactionLock): LockError | undefined {
+  beginError(error: unknown, { key, settings: { callSite } }: TransactionLock): LockError | undefined {
     const { errno } = serverError(error);
-    if (errno === NO_SAVEPOINT) return notInTransaction(place, key, 'START TRANSACTION', error);
+    if (errno === NO_SAVEPOINT) return notInTransaction(callSite, key, 'START TRANSACTION', error);
     if (errno !== NOT_PREPARED) return undefined;
     return optionError(
-      place,
+      callSite,
       "tx prepares its statements, and MySQL does not prepare SAVEPOINT. Send them as text (with Prisma's adapter-mariadb: useTextProtocol: true)",
       error,
     );

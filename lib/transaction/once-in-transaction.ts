@@ -34,7 +34,7 @@ import {
   type TransactionLockSettings,
 } from './transaction-options.js';
 
-const PLACE = 'onceInTransaction()';
+const CALL_SITE = 'onceInTransaction()';
 const EXAMPLE = "{ retain: '90d' }";
 const OPTION_NAMES: readonly string[] = [
   'retain',
@@ -153,22 +153,22 @@ export async function onceInTransaction<T>(
   optionsOrBody: OnceOptions<T> | (() => T | Promise<T>),
   body?: () => T | Promise<T>,
 ): Promise<OnceResult<T, unknown>> {
-  checkKey(key, PLACE);
+  checkKey(key, CALL_SITE);
   const { given: options = {}, run } = optionsAndBody<OnceOptions<T>, () => T | Promise<T>>(
     optionsOrBody,
     body,
     'onceInTransaction',
     'tx, key',
   );
-  refuseUnknown(requireOptions(options, PLACE, EXAMPLE), { place: PLACE, example: EXAMPLE }, OPTION_NAMES);
+  refuseUnknown(requireOptions(options, CALL_SITE, EXAMPLE), { callSite: CALL_SITE, example: EXAMPLE }, OPTION_NAMES);
   const { retain = '30d', table = DEFAULT_TABLES.once, serialize, deserialize, ...lock } = options;
   const codec = { serialize, deserialize };
-  checkCodec(codec, PLACE);
-  const retainMs = Math.ceil(parseDuration(retain, { min: 1 }, 'retain', PLACE));
-  const session = transactionOf(tx, PLACE);
+  checkCodec(codec, CALL_SITE);
+  const retainMs = Math.ceil(parseDuration(retain, { min: 1 }, 'retain', CALL_SITE));
+  const session = transactionOf(tx, CALL_SITE);
   const { dialect } = session;
-  const lockSettings = readTransactionOptions(lock, session, PLACE);
-  const tables = lockTables(table, 'table', PLACE);
+  const lockSettings = readTransactionOptions(lock, session, CALL_SITE);
+  const tables = lockTables(table, 'table', CALL_SITE);
   const settings = { ...lockSettings, set: { ...lockSettings.set, feature: 'once', tables } } as const;
   // SQLite quotes names as PostgreSQL does.
   const request = {
@@ -199,7 +199,7 @@ async function runOnce<T>(
   const enclosing = (enclosingCalls.get() ?? []).filter(({ running }) => running);
   const rows = enclosing.filter(({ transaction }) => transaction === self.transaction).map(({ row }) => row);
   if (rows.includes(self.row)) {
-    throw optionError(PLACE, `the body for "${key}" uses the same key again. Give the inner call its own key`);
+    throw optionError(CALL_SITE, `the body for "${key}" uses the same key again. Give the inner call its own key`);
   }
   const queue = JSON.stringify([self.transaction, rows]);
   const call = Promise.resolve(lastCalls.get(queue)).then(() =>
@@ -225,7 +225,7 @@ async function replayOrRun<T>(
   const result = await body();
   let stored = NOT_REPLAYABLE;
   try {
-    const data = codec.serialize ? await toData(result, codec, PLACE) : plainOrUndefined(result);
+    const data = codec.serialize ? await toData(result, codec, CALL_SITE) : plainOrUndefined(result);
     stored = serialize(data).toString('base64');
   } finally {
     // Also after an error, because the caller may catch it and commit the effect.
@@ -303,7 +303,7 @@ async function serverRecord(
     async read() {
       await lock();
       await reserve(() => session.execute(sql.reserve(table, id, Buffer.from(readableKey(key)).toString('hex'))), key);
-      const row = firstRow(await session.query(sql.read(table, id)), PLACE);
+      const row = firstRow(await session.query(sql.read(table, id)), CALL_SITE);
       return row && readColumn(row, 'result', key);
     },
     write: (stored) => session.execute(sql.write(table, id, stored, retain)),
@@ -344,7 +344,7 @@ let nextConnectionId = 0;
 
 /** Returns the record of a key. Inserting its row locks the file until the transaction ends. */
 function sqliteRecord(tx: SqlClient, { key, table, retain }: RecordRequest): OnceRecord {
-  const session = transactionOf(tx, PLACE);
+  const session = transactionOf(tx, CALL_SITE);
   const id = connectionIds.get(session.connection) ?? nextConnectionId++;
   connectionIds.set(session.connection, id);
   return {
@@ -352,7 +352,7 @@ function sqliteRecord(tx: SqlClient, { key, table, retain }: RecordRequest): Onc
     table,
     async read() {
       // Checked again, because a synchronous transaction callback has committed by now.
-      if (!transactionOf(tx, PLACE).isKnownOpen) await requireTransaction(session, key);
+      if (!transactionOf(tx, CALL_SITE).isKnownOpen) await requireTransaction(session, key);
       const start = performance.now();
       try {
         await session.execute(
@@ -360,12 +360,12 @@ function sqliteRecord(tx: SqlClient, { key, table, retain }: RecordRequest): Onc
           [key],
         );
       } catch (error) {
-        if (saysTransactionEnded(error)) throw ended(PLACE, error);
+        if (saysTransactionEnded(error)) throw ended(CALL_SITE, error);
         if (!sqliteSays(error, 'is locked')) throw error;
         throw new LockContendedError({ key, waited: performance.now() - start });
       }
       const sql = `SELECT result FROM ${table} WHERE key = ? AND result <> '' AND expires_at > ?`;
-      const row = firstRow(await session.query(sql, [key, Date.now()]), PLACE);
+      const row = firstRow(await session.query(sql, [key, Date.now()]), CALL_SITE);
       return row && readText(row['result'], 'result');
     },
     write: (stored) =>
@@ -386,5 +386,5 @@ async function requireTransaction(session: Executor, key: string): Promise<void>
     throw error;
   }
   await session.execute('COMMIT');
-  throw notInTransaction(PLACE, key, 'BEGIN IMMEDIATE', undefined);
+  throw notInTransaction(CALL_SITE, key, 'BEGIN IMMEDIATE', undefined);
 }

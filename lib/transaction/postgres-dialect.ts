@@ -27,9 +27,9 @@ export const postgresDialect: LockingDialect = {
   // A read-only transaction.
   permanent: ['25006'],
 
-  beginError(error: unknown, { key, settings: { place } }: TransactionLock): LockError | undefined {
+  beginError(error: unknown, { key, settings: { callSite } }: TransactionLock): LockError | undefined {
     const { state } = serverError(error);
-    if (state === NO_TRANSACTION) return notInTransaction(place, key, 'BEGIN', error);
+    if (state === NO_TRANSACTION) return notInTransaction(callSite, key, 'BEGIN', error);
     if (state !== ABORTED_TRANSACTION) return undefined;
     return new LockTransactionError(
       `"${key}" was not locked: an earlier statement of the transaction has failed, and only a rollback is possible now.`,

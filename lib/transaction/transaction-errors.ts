@@ -57,9 +57,9 @@ export function deadlock(key: string, state: TransactionState, advice: string, c
 }
 
 /** @param begin the statement that opens a transaction */
-export function notInTransaction(place: string, key: string, begin: string, cause: unknown): LockOptionsError {
+export function notInTransaction(callSite: string, key: string, begin: string, cause: unknown): LockOptionsError {
   return optionError(
-    place,
+    callSite,
     `tx is not in a transaction, so the lock on "${key}" would end at once. Run ${begin} first, ` +
       'or pass the transaction that your library opened',
     cause,
@@ -67,9 +67,9 @@ export function notInTransaction(place: string, key: string, begin: string, caus
 }
 
 /** Creates the error for a transaction that has already ended. @param cause the library's error */
-export function ended(place: string, cause: unknown): LockOptionsError {
+export function ended(callSite: string, cause: unknown): LockOptionsError {
   return optionError(
-    place,
+    callSite,
     'tx is a transaction that has ended already. Pass one that is open, and await the call within its callback',
     cause,
   );

@@ -80,14 +80,17 @@ export class TransactionLock {
 
   /** Runs a query, and returns its row, if any. */
   async find(text: string, wait = 0): Promise<Row | undefined> {
-    return firstRow(await this.#bounded(this.session.query(text), wait), this.settings.place);
+    return firstRow(await this.#bounded(this.session.query(text), wait), this.settings.callSite);
   }
 
   /** Runs a query that always has one row. */
   async one(text: string, wait?: number): Promise<Row> {
     const row = await this.find(text, wait);
     if (row !== undefined) return row;
-    throw optionError(this.settings.place, 'tx returned no rows for a SELECT. It must return the rows from the server');
+    throw optionError(
+      this.settings.callSite,
+      'tx returned no rows for a SELECT. It must return the rows from the server',
+    );
   }
 
   /**
@@ -147,11 +150,11 @@ export class TransactionLock {
 }
 
 /** @throws LockOptionsError when a result is not an array of objects */
-export function firstRow(rows: unknown, place: string): Row | undefined {
+export function firstRow(rows: unknown, callSite: string): Row | undefined {
   if (Array.isArray(rows) && rows.every((row) => isObject(row) && !Array.isArray(row)))
     return rows[0] as Row | undefined;
   throw optionError(
-    place,
+    callSite,
     'tx returned the result of a SELECT in another form than expected. It must return an array of rows as objects',
   );
 }

@@ -77,20 +77,20 @@ export interface TransactionLockSettings extends Omit<Values<typeof RULES>, 'mod
 export function readTransactionOptions(
   options: TransactionLockOptions,
   { dialect, schema: librarySchema }: Pick<Executor, 'dialect' | 'schema'>,
-  place: string,
+  callSite: string,
 ): TransactionLockSettings {
   const {
     mode = dialect === 'postgres' ? 'advisory' : 'row',
     table: tables,
-    schema = schemaName(librarySchema, 'the schema of tx', place),
+    schema = schemaName(librarySchema, 'the schema of tx', callSite),
     ...settings
-  } = readOptions({ place, example: "{ wait: '5s' }" }, RULES, options);
+  } = readOptions({ callSite, example: "{ wait: '5s' }" }, RULES, options);
   if (schema !== undefined && dialect !== 'postgres')
-    throw optionError(place, 'schema is for PostgreSQL. Leave it out');
+    throw optionError(callSite, 'schema is for PostgreSQL. Leave it out');
   const set = { dialect, feature: 'transaction', tables, schema } as const;
-  if (mode === 'row' || dialect === 'postgres') return { ...settings, mode, tables, schema, set, place };
+  if (mode === 'row' || dialect === 'postgres') return { ...settings, mode, tables, schema, set, callSite };
   throw optionError(
-    place,
+    callSite,
     `mode is ${show(mode)}, but must be 'row' on MySQL and MariaDB: GET_LOCK() is tied to the session, and a commit would not release it`,
   );
 }

@@ -199,7 +199,7 @@ describe('openTelemetry()', () => {
 
   it('marks a wait that an outage ended with the code of the cause, not its message', async () => {
     await start();
-    store.acquire = () => Promise.reject(Object.assign(new Error(`no answer for ${KEY}`), { code: 'ECONNREFUSED' }));
+    store.acquire = () => Promise.reject(Object.assign(new Error(`no reply for ${KEY}`), { code: 'ECONNREFUSED' }));
     expect((await request(`pay/${SECRET}`)).status).toBe(503);
     expect(sdk.span('lock.wait order:<id>')).toMatchObject({
       status: { code: SpanStatusCode.ERROR, message: 'the store did not respond (ECONNREFUSED)' },
@@ -221,14 +221,14 @@ describe('openTelemetry()', () => {
     const clock = manualClock();
     await start(openTelemetry(), clock);
     const lock = await locks.acquire(KEY, { ttl: 90, template: 'r' });
-    store.renew = () => Promise.reject(new Error('no answer'));
+    store.renew = () => Promise.reject(new Error('no reply'));
     await clock.advance(60);
     expect((await values('distributed_lock.renewal_failures', 'r'))[0]?.[0]).toBeGreaterThan(0);
     await lock.release();
     const acquire = store.acquire.bind(store);
     store.acquire = async (wanted) => {
       const result = await acquire(wanted);
-      if (result.acquired) result.hold.release = () => Promise.reject(new Error('no answer'));
+      if (result.acquired) result.hold.release = () => Promise.reject(new Error('no reply'));
       return result;
     };
     await locks.withLock('other', { template: 'r' }, async () => undefined);
@@ -295,12 +295,12 @@ describe('openTelemetry()', () => {
     store.acquire = async (wanted) => {
       if (wanted.key === 'down') throw new Error('down');
       const result = await acquire(wanted);
-      if (result.acquired) result.hold.release = () => Promise.reject(new Error('no answer'));
+      if (result.acquired) result.hold.release = () => Promise.reject(new Error('no reply'));
       return result;
     };
     await expect(locks.tryAcquire('down')).rejects.toMatchObject({ detail: expect.stringContaining('down') });
     await locks.withLock('r', (lock) => lock.extend('5m'));
-    store.renew = () => Promise.reject(new Error('no answer'));
+    store.renew = () => Promise.reject(new Error('no reply'));
     await locks.withLock('r', { ttl: 90 }, () => clock.advance(60));
     const emitted = new Set((await sdk.points()).map(({ name }) => name));
     expect([...emitted].sort()).toEqual(Object.keys(LOCK_METRICS).sort());

@@ -13,7 +13,7 @@ import { loadDriver } from '../../lib/stores/sql/sqlite/sqlite-driver.js';
 const etcd = { hosts: ['localhost:2379'], auth: undefined, credentials: undefined, options: {} };
 
 /** Each case: the feature, its package, the error when that is missing, and a call that loads it. */
-const uses: [place: string, name: string, advice: RegExp, use: (library: OptionalPackage) => Promise<unknown>][] = [
+const uses: [callSite: string, name: string, advice: RegExp, use: (library: OptionalPackage) => Promise<unknown>][] = [
   [
     'redisStore',
     'redis',
@@ -45,7 +45,7 @@ const uses: [place: string, name: string, advice: RegExp, use: (library: Optiona
   ['openTelemetry()', '@opentelemetry/api', /install @opentelemetry\/api/, loadApi],
 ];
 
-describe.each(uses)('%s with %s', (place, name, advice, use) => {
+describe.each(uses)('%s with %s', (callSite, name, advice, use) => {
   it.each([
     ['ERR_MODULE_NOT_FOUND', `Cannot find package '${name}' imported from /app/main.js`],
     ['MODULE_NOT_FOUND', `Cannot find module '${name}'\nRequire stack:\n- /app/main.js`],
@@ -79,7 +79,7 @@ describe.each(uses)('%s with %s', (place, name, advice, use) => {
     const failure = Object.assign(new Error(message), properties);
     await expect(use(failing(name, failure))).rejects.toMatchObject({
       code: 'LOCK_OPTIONS',
-      message: `${place}: ${name} could not be loaded: ${message.split('\n')[0]}`,
+      message: `${callSite}: ${name} could not be loaded: ${message.split('\n')[0]}`,
       cause: failure,
     });
   });
@@ -89,14 +89,14 @@ describe.each(uses)('%s with %s', (place, name, advice, use) => {
     const library = { name, exports: 'old', minimum, load: async () => ({ names: { old: true } }) };
     const failure = use(library);
     await expect(failure).rejects.toMatchObject({ code: 'LOCK_OPTIONS' });
-    await expect(failure).rejects.toThrow(`${place}: the installed ${name} is too old. Install ${name} 5 or later.`);
+    await expect(failure).rejects.toThrow(`${callSite}: the installed ${name} is too old. Install ${name} 5 or later.`);
   });
 
   it('names the missing export of a different package with the same name', async () => {
     const library = { name, exports: 'absent', load: async () => ({ names: {} }) };
     await expect(use(library)).rejects.toMatchObject({
       code: 'LOCK_OPTIONS',
-      message: `${place}: ${name} could not be loaded: it exports no absent`,
+      message: `${callSite}: ${name} could not be loaded: it exports no absent`,
     });
   });
 });

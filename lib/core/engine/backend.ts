@@ -33,13 +33,13 @@ export class Backend {
   }
 
   /** Warns once if the store cannot keep a key for `minHold` after this process has exited. */
-  checkMinHold({ minHold, enabled }: ResolvedLockOptions, place: string): void {
+  checkMinHold({ minHold, enabled }: ResolvedLockOptions, callSite: string): void {
     if (minHold === 0 || !enabled || this.#hasWarnedOfMinHold) return;
     const { expiry } = this.store.guarantees;
     if (expiry === 'lease') return;
     this.#hasWarnedOfMinHold = true;
     const warning =
-      `${place} has a minHold of ${minHold} ms, but these ${this.store.name} locks end with their ${expiry}. If this process stops sooner, ` +
+      `${callSite} has a minHold of ${minHold} ms, but these ${this.store.name} locks end with their ${expiry}. If this process stops sooner, ` +
       "the key is free early and the work can run again. Use a store with leases, such as redisStore() or an SQL store in mode 'table'.";
     this.events.emit('storeWarning', { store: this.name, warning });
   }
@@ -83,12 +83,12 @@ const OR_FENCING =
 export function requireSupport(
   { name, store }: { readonly name: string; readonly store: LockStore },
   { guarantee, mode }: Pick<ResolvedLockOptions, 'guarantee' | 'mode'>,
-  place: string,
+  callSite: string,
 ): void {
   if (!store.modes.includes(mode.kind)) {
     const requested = mode.kind === 'permits' ? `permits is ${mode.limit}` : `mode is '${mode.kind}'`;
     throw new LockOptionsError(
-      `${place}: ${requested}, but the store "${name}" (${store.name}) supports only: ${store.modes.join(', ')}. ` +
+      `${callSite}: ${requested}, but the store "${name}" (${store.name}) supports only: ${store.modes.join(', ')}. ` +
         "Use an exclusive lock, or a store that supports this mode, such as redisStore() or postgresStore() in mode 'table'.",
     );
   }
@@ -97,7 +97,7 @@ export function requireSupport(
   if (reasons.length === 0) return;
   const fencing = store.guarantees.fencing === 'none' ? '' : OR_FENCING;
   throw new LockOptionsError(
-    `${place}: guarantee is 'correctness', which the store "${name}" (${store.name}) cannot provide on its own: ${reasons.join('; ')}. ` +
+    `${callSite}: guarantee is 'correctness', which the store "${name}" (${store.name}) cannot provide on its own: ${reasons.join('; ')}. ` +
       `Use a store that can, such as etcdStore() or zookeeperStore()${fencing}.`,
   );
 }

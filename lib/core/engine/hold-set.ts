@@ -108,12 +108,14 @@ export class HoldSet implements HeldLock {
   }
 
   async detach(duration?: Duration): Promise<string> {
-    const place = 'detach()';
-    const ttl = duration === undefined ? undefined : parseDuration(duration, { min: 10 }, 'ttl', place);
+    const callSite = 'detach()';
+    const ttl = duration === undefined ? undefined : parseDuration(duration, { min: 10 }, 'ttl', callSite);
     if (this.beforeRelease !== undefined) {
-      throw new LockOptionsError(`${place}: "${this.key}" is the lock of a leader. Step down with release() instead.`);
+      throw new LockOptionsError(
+        `${callSite}: "${this.key}" is the lock of a leader. Step down with release() instead.`,
+      );
     }
-    for (const hold of this.holds) hold.requireDetachable(place);
+    for (const hold of this.holds) hold.requireDetachable(callSite);
     this.throwIfLost();
 
     const { context, backend, keys, store } = this;

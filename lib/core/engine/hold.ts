@@ -186,11 +186,11 @@ export class Hold implements LeaseListener, Activity {
   }
 
   /** @throws LockOptionsError if the hold cannot be passed to another process */
-  requireDetachable(place: string): void {
+  requireDetachable(callSite: string): void {
     const refuse = (reason: string): never => {
-      throw new LockOptionsError(`${place}: the lock on "${this.key}" ${reason}.`);
+      throw new LockOptionsError(`${callSite}: the lock on "${this.key}" ${reason}.`);
     };
-    requireTransfer(this.backend, place);
+    requireTransfer(this.backend, callSite);
     if (limitOf(this.request) > 1) refuse('is shared or a permit, but only an exclusive lock can be detached');
     if (this.isReentered) refuse('is also used by a reentrant call. Detach it in the outermost call, after the others');
     if (this.request.minHold > 0) refuse('has minHold, which the next process would not observe. Set minHold: 0');

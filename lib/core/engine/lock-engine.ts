@@ -132,11 +132,11 @@ export class LockEngine implements LockTelemetrySource {
   }
 
   /** @throws LockOptionsError if no store has that name */
-  backend(name: string, place: string): Backend {
+  backend(name: string, callSite: string): Backend {
     const backend = this.#backends.get(name);
     if (backend !== undefined) return backend;
     const known = [...this.#backends.keys()].map((known) => `"${known}"`).join(', ');
-    throw new LockOptionsError(`${place}: there is no store "${name}"; the module has ${known}.`);
+    throw new LockOptionsError(`${callSite}: there is no store "${name}"; the module has ${known}.`);
   }
 
   on<E extends LockEventName>(event: E, listener: LockEventListener<E>): () => void {

@@ -30,7 +30,7 @@ export function encodeHandle({ store, keys, secrets }: DetachedLock): string {
 }
 
 /** @throws LockOptionsError unless `handle` is a result of {@link encodeHandle} */
-export function decodeHandle(handle: unknown, place: string): DetachedLock {
+export function decodeHandle(handle: unknown, callSite: string): DetachedLock {
   const [store, keys, secrets] = parseArray(handle);
   const isValid =
     typeof store === 'string' &&
@@ -42,16 +42,16 @@ export function decodeHandle(handle: unknown, place: string): DetachedLock {
   if (isValid) return { store, keys, secrets };
   // The value is not shown, because even a damaged handle contains secrets.
   const given = typeof handle === 'string' ? `a malformed string of ${handle.length} characters` : typeof handle;
-  throw new LockOptionsError(`${place}: the handle is ${given}, but must be the string from await lock.detach().`);
+  throw new LockOptionsError(`${callSite}: the handle is ${given}, but must be the string from await lock.detach().`);
 }
 
 /** @throws LockOptionsError if the store cannot keep a lock without its holder */
-export function requireTransfer({ name, store }: Backend, place: string): void {
+export function requireTransfer({ name, store }: Backend, callSite: string): void {
   if (store.transfer !== undefined) return;
   const { expiry } = store.guarantees;
   const reason = expiry === 'lease' ? 'it does not implement transfer()' : `its locks end with the holder's ${expiry}`;
   throw new LockOptionsError(
-    `${place}: the store "${name}" (${store.name}) cannot pass a lock to another process, because ${reason}. ` +
+    `${callSite}: the store "${name}" (${store.name}) cannot pass a lock to another process, because ${reason}. ` +
       "Use Redis, Redlock, SQLite, or PostgreSQL or MySQL with mode: 'table'.",
   );
 }

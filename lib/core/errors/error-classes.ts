@@ -142,7 +142,7 @@ export class LockReentrancyError extends PlainLockError {
 }
 
 /**
- * An option or an argument is invalid, or an API was misused. The message names the value, the place and the fix.
+ * An option or an argument is invalid, or an API was misused. The message names the value, the call site and the fix.
  */
 export class LockOptionsError extends PlainLockError {
   readonly code = LockErrorCode.Options;

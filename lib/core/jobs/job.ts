@@ -78,38 +78,38 @@ const RUN_JOB_RULES = {
  * @throws LockKeyError, LockOptionsError for invalid input
  */
 export function readJobCall(givenKey: string, given: unknown): { job: JobSettings; tick: Tick } {
-  const place = 'runJob()';
-  const key = checkKey(givenKey, place);
-  const options = readOptions({ place, example: '{ tick: cronJob }' }, RUN_JOB_RULES, given);
+  const callSite = 'runJob()';
+  const key = checkKey(givenKey, callSite);
+  const options = readOptions({ callSite, example: '{ tick: cronJob }' }, RUN_JOB_RULES, given);
   const { tick, store, template, ttl, maxHold } = options;
   if (!options.withoutOverlapping && (ttl ?? maxHold) !== undefined) {
     throw optionError(
-      place,
+      callSite,
       'ttl and maxHold apply to the lock of a run. Set withoutOverlapping: true, or remove them',
     );
   }
   const withoutOverlapping = options.withoutOverlapping ? options : undefined;
-  return { job: { name: place, key, store, template, onOneInstance: options, withoutOverlapping }, tick };
+  return { job: { name: callSite, key, store, template, onOneInstance: options, withoutOverlapping }, tick };
 }
 
-function readTick(value: unknown, name: string, place: string): Tick {
+function readTick(value: unknown, name: string, callSite: string): Tick {
   const given = rules.check<Date | CronJobLike>('a CronJob, or the scheduled time as a valid Date', (each) =>
     rules.hasMethod(each, 'getTime') ? !Number.isNaN(Number(each)) : rules.hasMethod(each, 'lastDate'),
-  )(value, name, place);
+  )(value, name, callSite);
   if ('getTime' in given) return tickAt(given.getTime());
   const firedAt = given.lastDate();
   if (firedAt) return cronTick(given, firedAt);
   throw optionError(
-    place,
+    callSite,
     `${name} is a CronJob that has not fired yet. Call runJob() from its callback, or pass a Date`,
   );
 }
 
-function checkJobKey(value: unknown, name: string, place: string): string {
-  const key = checkText(value, `${place}: ${name}`);
+function checkJobKey(value: unknown, name: string, callSite: string): string {
+  const key = checkText(value, `${callSite}: ${name}`);
   if (!NameTemplate.dependsOnCall(key)) return key;
   throw optionError(
-    place,
+    callSite,
     `the key is "${key}", but a job's key can have only <this.…> placeholders. Use LockService.runJob() for a job that is named at run time, ` +
       `or @DistributedLock("${key}", { wait: 0, onContended: 'skip' }) for one lock per argument`,
   );
@@ -163,9 +163,9 @@ export class Job {
    *
    * @throws LockOptionsError, LockKeyError if they are invalid, or conflict with those of the other decorator
    */
-  configure(kind: JobKind, given: unknown, place: string): void {
-    if (this[kind] !== undefined) throw optionError(place, 'the method has this decorator twice');
-    const shape = { place, example: "{ key: 'nightly-export' }" };
+  configure(kind: JobKind, given: unknown, callSite: string): void {
+    if (this[kind] !== undefined) throw optionError(callSite, 'the method has this decorator twice');
+    const shape = { callSite, example: "{ key: 'nightly-export' }" };
     const options = typeof given === 'string' ? { key: given } : given;
     const { key, store } =
       kind === 'onOneInstance'
@@ -173,10 +173,10 @@ export class Job {
         : (this.withoutOverlapping = readOptions(shape, { ...JOB_RULES, ...LOCK_RULES }, options));
     const agreed = (name: string, here: string | undefined, there: string | undefined): string | undefined => {
       if (here === undefined || there === undefined || here === there) return here ?? there;
-      throw optionError(place, `its ${name} is "${here}", but the other decorator of the method says "${there}"`);
+      throw optionError(callSite, `its ${name} is "${here}", but the other decorator of the method says "${there}"`);
     };
     this.givenKey = agreed('key', key, this.givenKey);
-    if (key !== undefined) this.key = new NameTemplate(key, place);
+    if (key !== undefined) this.key = new NameTemplate(key, callSite);
     this.store = agreed('store', store, this.store);
   }
 }

@@ -26,7 +26,7 @@ export interface MethodInfo {
   /** The number of parameters in the source, if the compiler has recorded it. */
   readonly arity?: number | undefined;
   /** The location of the method, for error messages. */
-  readonly place: string;
+  readonly callSite: string;
 }
 
 const PATH = String.raw`(?:\.[\p{ID_Continue}$-]+)*`;
@@ -46,14 +46,14 @@ const SEGMENT = new RegExp(`(:${NAME})`, 'u');
  */
 export function keyResolver(source: KeySource, info: MethodInfo): ResolveKeys {
   if (typeof source === 'function') {
-    return ({ self, args }) => checkKeys(source.apply(self, args as never[]), info.place);
+    return ({ self, args }) => checkKeys(source.apply(self, args as never[]), info.callSite);
   }
   const templates: readonly unknown[] = Array.isArray(source) ? source : [source];
   if (templates.length === 0)
-    throw new LockKeyError(`${info.place}: the list of keys is empty, so there is nothing to lock.`);
+    throw new LockKeyError(`${info.callSite}: the list of keys is empty, so there is nothing to lock.`);
   let parameters: Parameters | undefined;
   const resolvers = templates.map((template) =>
-    templateResolver(template, info, () => (parameters ??= parametersOf(info.method, info.place))),
+    templateResolver(template, info, () => (parameters ??= parametersOf(info.method, info.callSite))),
   );
   const [only] = resolvers;
   if (only !== undefined && resolvers.length === 1) return (call) => [only(call)];
@@ -61,21 +61,21 @@ export function keyResolver(source: KeySource, info: MethodInfo): ResolveKeys {
 }
 
 /** Whether a key has a `<ctx.…>` placeholder that refers to the request. A parameter named `ctx` takes precedence. */
-export function readsRequest(key: unknown, { method, named, place }: MethodInfo): boolean {
+export function readsRequest(key: unknown, { method, named, callSite }: MethodInfo): boolean {
   const hasPlaceholder = [key].flat().some((template) => typeof template === 'string' && template.includes('<ctx.'));
-  return hasPlaceholder && !named.has('ctx') && !parametersOf(method, place).has('ctx');
+  return hasPlaceholder && !named.has('ctx') && !parametersOf(method, callSite).has('ctx');
 }
 
 /** Returns a warning for each key that is only the name of a parameter. Other libraries substitute such a name. */
 export function literalKeyWarnings(source: KeySource, info: MethodInfo): string[] {
   if (typeof source === 'function') return [];
-  const parameters = (): Parameters => parametersOf(info.method, info.place);
+  const parameters = (): Parameters => parametersOf(info.method, info.callSite);
   return [source]
     .flat()
     .filter((key) => PARAMETER_PATH.test(key) && isParameter(key.split('.')[0] as string, info, parameters))
     .map(
       (key) =>
-        `${info.place}: the key '${key}' is plain text, so all calls share one lock. Write '<${key}>' for the value of the parameter, ` +
+        `${info.callSite}: the key '${key}' is plain text, so all calls share one lock. Write '<${key}>' for the value of the parameter, ` +
         `or pass a function to keep the literal text: () => '${key}'.`,
     );
 }
@@ -83,18 +83,18 @@ export function literalKeyWarnings(source: KeySource, info: MethodInfo): string[
 function templateResolver(template: unknown, info: MethodInfo, parameters: () => Parameters): (call: Call) => string {
   if (typeof template !== 'string') {
     throw new LockKeyError(
-      `${info.place}: the key is ${show(template)}, but must be a template, a list of them, or a function.`,
+      `${info.callSite}: the key is ${show(template)}, but must be a template, a list of them, or a function.`,
     );
   }
-  const { start, placeholders } = parseTemplate(template, info.place);
+  const { start, placeholders } = parseTemplate(template, info.callSite);
   const literals = [start, ...placeholders.map(({ next }) => next)];
-  refuseForeignPlaceholders(literals, info.place, (root) => isParameter(root, info, parameters));
-  refuseEmptySegment(literals, info.place);
+  refuseForeignPlaceholders(literals, info.callSite, (root) => isParameter(root, info, parameters));
+  refuseEmptySegment(literals, info.callSite);
   const values = placeholders.map((placeholder) => {
     const read = reader(placeholder, info, parameters);
     const encode = valueEncoder(placeholder.next);
     const name = `<${placeholder.text}>`;
-    return (call: Call) => encode(read(call), name, info.place) + placeholder.next;
+    return (call: Call) => encode(read(call), name, info.callSite) + placeholder.next;
   });
   return (call) => {
     let key = start;
@@ -129,7 +129,7 @@ function reader(placeholder: Placeholder, info: MethodInfo, parameters: () => Pa
 }
 
 /** Rejects `<ctx.…>` if a parameter whose name was lost may be called `ctx`. Reading the request instead would give one argument two keys. */
-function refuseHiddenContext({ text }: Placeholder, { method, named, arity, place }: MethodInfo): void {
+function refuseHiddenContext({ text }: Placeholder, { method, named, arity, callSite }: MethodInfo): void {
   const { names, isComplete } = declaredParameters(method);
   const marked = new Set(named.values());
   // Without the compiler's count, a method with hidden names is taken to have one parameter at least.
@@ -140,14 +140,14 @@ function refuseHiddenContext({ text }: Placeholder, { method, named, arity, plac
   );
   if (hidden === undefined) return;
   throw new LockKeyError(
-    `${place}: <${text}> could be the request or parameter ${hidden}, whose name another decorator or a bundler may have changed. ` +
+    `${callSite}: <${text}> could be the request or parameter ${hidden}, whose name another decorator or a bundler may have changed. ` +
       "If a parameter is meant, mark it with @LockKey('ctx'). If the request is meant, give every parameter another name with @LockKey().",
   );
 }
 
-function refuseMissingRequest({ text }: Placeholder, { place }: MethodInfo): never {
+function refuseMissingRequest({ text }: Placeholder, { callSite }: MethodInfo): never {
   throw new LockKeyError(
-    `${place}: <${text}> is undefined, because the call has no request. Pass the value as an argument. If a handler made the ` +
+    `${callSite}: <${text}> is undefined, because the call has no request. Pass the value as an argument. If a handler made the ` +
       'call, add @UseInterceptors(LockInterceptor) to it, or set interceptor: true in LockModule.',
   );
 }
@@ -155,25 +155,25 @@ function refuseMissingRequest({ text }: Placeholder, { place }: MethodInfo): nev
 function requireReadable(
   read: ReadArgument | 'computed' | undefined,
   { text, root }: Placeholder,
-  { method, place }: MethodInfo,
+  { method, callSite }: MethodInfo,
   parameters: Parameters,
 ): ReadArgument {
   if (typeof read === 'function' && !isOneLetter(root)) return read;
   const fixes = `Use a position (<0>), mark the parameter with @LockKey('${root}'), or pass a function as the key: (…args) => string.`;
   if (read === 'computed') {
     throw new LockKeyError(
-      `${place}: <${text}> cannot be read from the arguments, because its value is computed when the method runs. ${fixes}`,
+      `${callSite}: <${text}> cannot be read from the arguments, because its value is computed when the method runs. ${fixes}`,
     );
   }
   if (read !== undefined) {
     throw new LockKeyError(
-      `${place}: <${text}> is a one-letter name, which a minifier may assign to a different parameter. ` +
+      `${callSite}: <${text}> is a one-letter name, which a minifier may assign to a different parameter. ` +
         `Give the parameter a longer name. ${fixes}`,
     );
   }
   const names = [...parameters.keys()].map((name) => `<${name}>`).join(', ');
   throw new LockKeyError(
-    `${place}: the method has no parameter "${root}" for <${text}>` +
+    `${callSite}: the method has no parameter "${root}" for <${text}>` +
       (names === '' ? `, and no parameter name could be read (it takes ${method.length})` : `; available: ${names}`) +
       `. A bundler, an old compile target or another decorator may have changed or removed the names. ${fixes}`,
   );
@@ -187,7 +187,7 @@ function requireReadable(
  */
 function refuseForeignPlaceholders(
   literals: readonly string[],
-  place: string,
+  callSite: string,
   isParameter: (name: string) => boolean,
 ): void {
   const [only = ''] = literals;
@@ -200,7 +200,7 @@ function refuseForeignPlaceholders(
   if (found === undefined) return;
   const name = found.replace(/^[{#$:]|\}$/g, '');
   throw new LockKeyError(
-    `${place}: ${found} is plain text in a key. Write <${name}> for the parameter's value` +
+    `${callSite}: ${found} is plain text in a key. Write <${name}> for the parameter's value` +
       (forms.length === 1 ? '.' : `, or pass a function to keep the literal text: () => '${only}'.`),
   );
 }

@@ -13,28 +13,28 @@ const PLACEHOLDER = /<[\p{ID_Start}$_\d][\p{ID_Continue}$.-]*>|\$\{/u;
  * @param several advice on how to lock several keys, shown if `key` is an array
  * @throws LockKeyError unless `key` is a non-empty, well-formed string without a placeholder
  */
-export function checkKey(key: unknown, place: string, several?: string): string {
-  const text = checkText(key, place, several);
+export function checkKey(key: unknown, callSite: string, several?: string): string {
+  const text = checkText(key, callSite, several);
   const placeholder = PLACEHOLDER.exec(text)?.[0];
   if (placeholder === undefined) return text;
   throw new LockKeyError(
-    `${place}: the key '${text}' has ${placeholder === '${' ? "a '${'" : `'${placeholder}'`}, which is not substituted here, so all calls would share one key. ` +
+    `${callSite}: the key '${text}' has ${placeholder === '${' ? "a '${'" : `'${placeholder}'`}, which is not substituted here, so all calls would share one key. ` +
       'Write lockKey`order:${id}`, with backticks. Nothing was locked.',
   );
 }
 
 /** Like {@link checkKey}, for a key from an external source, which may contain text that looks like a placeholder. */
-export function checkText(key: unknown, place: string, several?: string): string {
+export function checkText(key: unknown, callSite: string, several?: string): string {
   if (Array.isArray(key) && several !== undefined) {
-    throw new LockKeyError(`${place} takes one key, and was given an array. ${several} Nothing was locked.`);
+    throw new LockKeyError(`${callSite} takes one key, and was given an array. ${several} Nothing was locked.`);
   }
   if (typeof key !== 'string' || key === '') {
-    throw new LockKeyError(`${place}: the key is ${show(key)}, but must be a non-empty string. Nothing was locked.`);
+    throw new LockKeyError(`${callSite}: the key is ${show(key)}, but must be a non-empty string. Nothing was locked.`);
   }
   // A lone surrogate is encoded as U+FFFD on the wire, so two different keys could collide.
   if (!key.isWellFormed()) {
     throw new LockKeyError(
-      `${place}: the key contains half of a surrogate pair, which cannot be encoded as UTF-8. Nothing was locked.`,
+      `${callSite}: the key contains half of a surrogate pair, which cannot be encoded as UTF-8. Nothing was locked.`,
     );
   }
   return key;
@@ -45,16 +45,16 @@ export function checkText(key: unknown, place: string, several?: string): string
  *
  * @throws LockKeyError if a key is invalid or the array is empty
  */
-export function checkKeys(keys: unknown, place: string): readonly string[] {
+export function checkKeys(keys: unknown, callSite: string): readonly string[] {
   // A promise is refused below. If it rejects, that must not become an unhandled rejection.
   if (keys instanceof Promise) keys.catch(() => undefined);
-  if (!Array.isArray(keys)) return [checkKey(keys, place)];
+  if (!Array.isArray(keys)) return [checkKey(keys, callSite)];
   if (keys.length === 0) {
-    throw new LockKeyError(`${place}: the list of keys is empty, so there is nothing to lock. Nothing was locked.`);
+    throw new LockKeyError(`${callSite}: the list of keys is empty, so there is nothing to lock. Nothing was locked.`);
   }
   // Copied, because the caller may modify its array while the call waits.
   const checked = keys.slice() as string[];
-  for (const key of checked) checkKey(key, place);
+  for (const key of checked) checkKey(key, callSite);
   return checked;
 }
 
@@ -62,7 +62,7 @@ export function checkKeys(keys: unknown, place: string): readonly string[] {
 export type KeyValue = string | number | bigint | boolean;
 
 /** Validates and escapes one value for use in a key. */
-type EncodeValue = (value: unknown, name: string, place: string) => string;
+type EncodeValue = (value: unknown, name: string, callSite: string) => string;
 
 const COLON = 0x3a;
 
@@ -76,21 +76,21 @@ const COLON = 0x3a;
 export function valueEncoder(next: string): EncodeValue {
   const stop = (next.codePointAt(0) ?? COLON).toString(16);
   const special = new RegExp(`[%:<{\\u0000-\\u001f\\u007f\\u{${stop}}]`, 'gu');
-  return (value, name, place) => {
-    const text = textOf(value, name, place);
+  return (value, name, callSite) => {
+    const text = textOf(value, name, callSite);
     // Most values need no escaping, and search() is cheaper than replace() with a function.
     return text.search(special) === -1 ? text : text.replace(special, percentEscape);
   };
 }
 
-function textOf(value: unknown, name: string, place: string): string {
+function textOf(value: unknown, name: string, callSite: string): string {
   if (typeof value === 'string' ? value !== '' && value.isWellFormed() : isScalar(value)) return String(value);
   const fix =
     isObject(value) && !Array.isArray(value)
       ? 'Name one of its properties. For an ID object such as an ObjectId, convert it in a key function: (id) => lockKey`order:${id.toString()}`. '
       : '';
   throw new LockKeyError(
-    `${place}: ${name} is ${show(value)}, but must be a non-empty string, a finite number, a bigint or a boolean. ` +
+    `${callSite}: ${name} is ${show(value)}, but must be a non-empty string, a finite number, a bigint or a boolean. ` +
       `${fix}Nothing was locked.`,
   );
 }
@@ -118,28 +118,28 @@ export function lockKey(literals: TemplateStringsArray, ...values: readonly KeyV
       `lockKey() was called with ${show(literals)}, but is a tag: write lockKey\`order:\${id}\`, without parentheses. Nothing was locked.`,
     );
   }
-  const place = `lockKey\`${literals.join('${…}')}\``;
-  refuseEmptySegment(literals, place);
+  const callSite = `lockKey\`${literals.join('${…}')}\``;
+  refuseEmptySegment(literals, callSite);
   let key = literals[0] as string;
   values.forEach((value, index) => {
     const next = literals[index + 1] as string;
-    if (next === '' && index < values.length - 1) throw missingSeparatorError(place);
-    key += valueEncoder(next)(value, `value ${index + 1}`, place) + next;
+    if (next === '' && index < values.length - 1) throw missingSeparatorError(callSite);
+    key += valueEncoder(next)(value, `value ${index + 1}`, callSite) + next;
   });
   return key;
 }
 
 /** Rejects a key with an empty segment. Only the literal parts need checking, because a value is never empty. */
-export function refuseEmptySegment(literals: readonly string[], place: string): void {
+export function refuseEmptySegment(literals: readonly string[], callSite: string): void {
   if (!/^:|::|:$/.test(literals.join('…'))) return;
   throw new LockKeyError(
-    `${place}: the key has an empty segment, as if a value were missing: there is a ':' at its start, at its end or next to another ':'. ` +
+    `${callSite}: the key has an empty segment, as if a value were missing: there is a ':' at its start, at its end or next to another ':'. ` +
       'Fill in the segment, or remove the colon.',
   );
 }
 
-export function missingSeparatorError(place: string): LockKeyError {
+export function missingSeparatorError(callSite: string): LockKeyError {
   return new LockKeyError(
-    `${place}: two values have no separator, so ('1', '23') and ('12', '3') would produce the same key. Put a ':' between them.`,
+    `${callSite}: two values have no separator, so ('1', '23') and ('12', '3') would produce the same key. Put a ':' between them.`,
   );
 }

@@ -10,7 +10,7 @@ export type Parameters = ReadonlyMap<string, ParameterReader>;
 
 type AnyFunction = (...args: never[]) => unknown;
 /** A parameter's position and the location of its function, for error messages. */
-type ParameterLocation = readonly [index: number, place: string];
+type ParameterLocation = readonly [index: number, callSite: string];
 
 /** Maps each wrapper installed by this package's decorators to the original method. */
 const wrapped = new WeakMap<AnyFunction, AnyFunction>();
@@ -21,9 +21,9 @@ export function keepParameters(wrapper: AnyFunction, method: AnyFunction): void 
 }
 
 /** Parses the parameter names from a function's source. The result is empty if the source cannot be parsed. */
-export function parametersOf(method: AnyFunction, place: string): Parameters {
+export function parametersOf(method: AnyFunction, callSite: string): Parameters {
   const { params = [] } = parseFunction(String(wrapped.get(method) ?? method)) ?? {};
-  return new Map(params.flatMap((pattern, index) => namesIn(pattern, (args) => args[index], [index, place])));
+  return new Map(params.flatMap((pattern, index) => namesIn(pattern, (args) => args[index], [index, callSite])));
 }
 
 /**
@@ -114,12 +114,12 @@ function itemAt(position: number, items: Iterable<unknown>): unknown {
 }
 
 /** @throws LockKeyError for an iterator, because reading the key would consume items that the method needs */
-function iterable(value: unknown, [index, place]: ParameterLocation): Iterable<unknown> {
+function iterable(value: unknown, [index, callSite]: ParameterLocation): Iterable<unknown> {
   const found = value as Iterable<unknown> | null | undefined;
   if (typeof found?.[Symbol.iterator] !== 'function') return [];
   if (typeof found === 'object' && 'next' in found) {
     throw new LockKeyError(
-      `${place}: parameter ${index} is an iterator, which can be read only once: deriving the key would consume items that the method needs. ` +
+      `${callSite}: parameter ${index} is an iterator, which can be read only once: deriving the key would consume items that the method needs. ` +
         'Pass an array. Nothing was locked.',
     );
   }

@@ -24,12 +24,12 @@ const PLACEHOLDER = /<([\p{ID_Start}$_\d][\p{ID_Continue}$]*(?:\.[\p{ID_Continue
  *
  * @throws LockKeyError if the template is malformed
  */
-export function parseTemplate(template: string, place: string): Template {
+export function parseTemplate(template: string, callSite: string): Template {
   if (template === '')
-    throw new LockKeyError(`${place}: the key is empty. Name what must be exclusive, as in 'order:<orderId>'.`);
+    throw new LockKeyError(`${callSite}: the key is empty. Name what must be exclusive, as in 'order:<orderId>'.`);
   if (/[$#]\{/.test(template)) {
     throw new LockKeyError(
-      `${place}: '${template}' has a '\${' or '#{', which is plain text here, so all calls would share one key. ` +
+      `${callSite}: '${template}' has a '\${' or '#{', which is plain text here, so all calls would share one key. ` +
         "A placeholder is written <parameter>, as in 'order:<orderId>'.",
     );
   }
@@ -43,11 +43,11 @@ export function parseTemplate(template: string, place: string): Template {
   const literals = parts.filter((_, index) => index % 2 === 0);
   if (literals.some((literal) => /[<>]/.test(literal))) {
     throw new LockKeyError(
-      `${place}: '${template}' has a '<' or '>' that is not part of a placeholder. A placeholder is <parameter>, ` +
+      `${callSite}: '${template}' has a '<' or '>' that is not part of a placeholder. A placeholder is <parameter>, ` +
         '<parameter.path>, <0>, <this.property> or <ctx.path>; for anything else use a function as the key.',
     );
   }
-  if (placeholders.slice(0, -1).some(({ next }) => next === '')) throw missingSeparatorError(place);
+  if (placeholders.slice(0, -1).some(({ next }) => next === '')) throw missingSeparatorError(callSite);
   return { start: literals[0] as string, placeholders };
 }
 
@@ -62,13 +62,13 @@ export class NameTemplate {
   /** @throws LockKeyError if the template is malformed */
   constructor(
     readonly text: string,
-    place: string,
+    callSite: string,
   ) {
-    const { start, placeholders } = parseTemplate(text, place);
+    const { start, placeholders } = parseTemplate(text, callSite);
     this.#start = start;
     this.#values = placeholders.map(({ text: placeholder, path, next }) => {
       const encode = valueEncoder(next);
-      return (instance) => encode(path.reduce(property, instance), `<${placeholder}>`, place) + next;
+      return (instance) => encode(path.reduce(property, instance), `<${placeholder}>`, callSite) + next;
     });
   }
 

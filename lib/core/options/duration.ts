@@ -19,7 +19,7 @@ export interface DurationRule {
  *
  * @throws LockOptionsError if `value` is not a duration, or is outside the limits of `rule`
  */
-export function parseDuration(value: unknown, rule: DurationRule, name: string, place: string): number {
+export function parseDuration(value: unknown, rule: DurationRule, name: string, callSite: string): number {
   const parsed = toMilliseconds(value);
   if (
     parsed !== undefined &&
@@ -28,7 +28,7 @@ export function parseDuration(value: unknown, rule: DurationRule, name: string, 
   )
     return parsed;
   throw new LockOptionsError(
-    `${place}: ${name} is ${show(value)}, but must be a duration from ${rule.min} ms to 365 days` +
+    `${callSite}: ${name} is ${show(value)}, but must be a duration from ${rule.min} ms to 365 days` +
       `${rule.infinite ? ', or Infinity' : ''}: a number of milliseconds, or a string such as '500ms', '30s' or '5m'.`,
   );
 }

@@ -162,7 +162,8 @@ const isTemplate = (value: unknown): boolean => typeof value === 'string' && val
 const modeRule = rules.oneOf('exclusive', 'shared');
 
 const LOCK_RULES = {
-  mode: ((value, name, place) => (modeRule(value, name, place) === 'shared' ? SHARED : EXCLUSIVE)) as Rule<LockMode>,
+  mode: ((value, name, callSite) =>
+    modeRule(value, name, callSite) === 'shared' ? SHARED : EXCLUSIVE) as Rule<LockMode>,
   permits: rules.count(1),
   ttl: rules.duration({ min: 10 }),
   renew: rules.bool,
@@ -210,31 +211,31 @@ export const ACQUIRE_OPTION_NAMES = LOCK_OPTION_NAMES.filter((name) => !CALLBACK
 /**
  * Validates `given` and merges it over `base`.
  *
- * @param allowed the option names that are valid at `place`
+ * @param allowed the option names that are valid at `callSite`
  */
 export function resolveOptions(
   base: ResolvedLockOptions,
   given: LockOptions | undefined,
-  place: string,
+  callSite: string,
   allowed: readonly string[] = LOCK_OPTION_NAMES,
 ): ResolvedLockOptions {
   if (given === undefined) return base;
   const example = "{ wait: '5s' }";
-  const options = requireOptions(given, place, example);
-  refuseUnknown(options, { place, example }, allowed);
+  const options = requireOptions(given, callSite, example);
+  refuseUnknown(options, { callSite, example }, allowed);
   const checked: Record<string, unknown> = {};
   for (const [name, value] of Object.entries(options)) {
-    if (value !== undefined) checked[name] = LOCK_RULES[name as keyof ResolvedLockOptions](value, name, place);
+    if (value !== undefined) checked[name] = LOCK_RULES[name as keyof ResolvedLockOptions](value, name, callSite);
   }
   if (checked['permits'] !== undefined) {
-    if (checked['mode'] !== undefined) throw optionError(place, 'both mode and permits are given. Give one');
+    if (checked['mode'] !== undefined) throw optionError(callSite, 'both mode and permits are given. Give one');
     checked['mode'] = modeOf(checked['permits'] as number);
     delete checked['permits'];
   }
   const resolved: ResolvedLockOptions = { ...base, ...checked };
   if (resolved.minHold > resolved.maxHold) {
     throw optionError(
-      place,
+      callSite,
       `minHold is ${resolved.minHold} ms, but must not be longer than maxHold, which is ${resolved.maxHold} ms`,
     );
   }
@@ -245,11 +246,11 @@ export function resolveOptions(
 export function checkTemplates(
   template: ResolvedLockOptions['template'],
   keys: readonly string[],
-  place: string,
+  callSite: string,
 ): string | readonly string[] | undefined {
   if (typeof template !== 'object' || template.length === keys.length) return template;
   throw optionError(
-    place,
+    callSite,
     `template is an array of length ${template.length}, but the number of keys is ${keys.length}. Pass one template for all keys, or one per key`,
   );
 }
@@ -294,13 +295,13 @@ const MIN_PLAUSIBLE_MS: Readonly<Record<string, number>> = {
 /**
  * Returns a warning for each duration that was probably meant as seconds. `0` and strings with a unit are unambiguous.
  */
-export function durationUnitWarnings(given: object, place: string): string[] {
+export function durationUnitWarnings(given: object, callSite: string): string[] {
   return Object.entries(given).flatMap(([name, value]: [string, unknown]) => {
     // A string without a unit, as read from an environment variable, also means milliseconds.
     const isNumber = typeof value === 'number' || (typeof value === 'string' && /^\d+$/.test(value));
     if (!isNumber || Number(value) <= 0 || Number(value) >= (MIN_PLAUSIBLE_MS[name] ?? 0)) return [];
     return [
-      `${place}: ${name} is ${value}, which is ${value} ms. Write '${value}s' for seconds, or '${value}ms' for milliseconds.`,
+      `${callSite}: ${name} is ${value}, which is ${value} ms. Write '${value}s' for seconds, or '${value}ms' for milliseconds.`,
     ];
   });
 }

@@ -90,10 +90,10 @@ export interface ResultCodec<T = unknown> {
 const converter = func('a function, because serialize and deserialize are set together');
 
 /** @throws LockOptionsError unless both functions are set, or neither */
-export function checkCodec({ serialize, deserialize }: ResultCodec, place: string): void {
+export function checkCodec({ serialize, deserialize }: ResultCodec, callSite: string): void {
   if (serialize === undefined && deserialize === undefined) return;
-  converter(serialize, 'serialize', place);
-  converter(deserialize, 'deserialize', place);
+  converter(serialize, 'serialize', callSite);
+  converter(deserialize, 'deserialize', callSite);
 }
 
 /**
@@ -101,11 +101,14 @@ export function checkCodec({ serialize, deserialize }: ResultCodec, place: strin
  *
  * @throws LockOptionsError if it is not plain data
  */
-export async function toData(result: unknown, { serialize }: ResultCodec, place: string): Promise<unknown> {
+export async function toData(result: unknown, { serialize }: ResultCodec, callSite: string): Promise<unknown> {
   const data = serialize ? await serialize(result) : result;
   const problem = findNonData(data, serialize ? 'serialize(result)' : 'result');
   if (problem === undefined) return data;
-  throw optionError(place, `${problem}, which cannot be stored. Return plain data, or set serialize and deserialize`);
+  throw optionError(
+    callSite,
+    `${problem}, which cannot be stored. Return plain data, or set serialize and deserialize`,
+  );
 }
 
 export function fromData(data: unknown, { deserialize }: ResultCodec): unknown {

@@ -5,7 +5,7 @@ import { isObject, optionError, secret, type Rule, type Rules, type Values } fro
 /** Constraints on an options object as a whole, and the context for its error messages. */
 interface OptionsShape {
   /** The function that receives the options, as named in error messages. */
-  readonly place: string;
+  readonly callSite: string;
   /** An example of valid options, shown in error messages. */
   readonly example: string;
   /** Two options of which exactly one must be set: the application's own client, or the server address. */
@@ -26,38 +26,38 @@ const ADDRESS =
  * @throws LockOptionsError that names the first invalid option, its value and the allowed values
  */
 export function readOptions<R extends Rules>(shape: OptionsShape, rules: R, options: unknown): Values<R> {
-  const { place, example, either, onlyWithAddress = {} } = shape;
-  const given = requireOptions(options, place, example);
+  const { callSite, example, either, onlyWithAddress = {} } = shape;
+  const given = requireOptions(options, callSite, example);
   refuseUnknown(given, shape, Object.keys(rules));
   if (either !== undefined) {
     const [own, address] = either;
     requireOne(given, either, shape);
     for (const [name, instead] of given[own] === undefined ? [] : Object.entries(onlyWithAddress)) {
-      if (given[name] !== undefined) throw optionError(place, `${name} is for ${address}. ${instead}`);
+      if (given[name] !== undefined) throw optionError(callSite, `${name} is for ${address}. ${instead}`);
     }
   }
-  return applyRules(rules, given, place);
+  return applyRules(rules, given, callSite);
 }
 
 /** Creates a rule for an option that is itself an options object. */
 export function nested<R extends Rules>(allowed: string, rules: R): Rule<Values<R>> {
   const known = Object.keys(rules);
-  return (value, name, place) => {
-    const given = secret<Given>(allowed, isObject)(value, name, place);
+  return (value, name, callSite) => {
+    const given = secret<Given>(allowed, isObject)(value, name, callSite);
     const unknown = Object.keys(given).find((key) => !known.includes(key));
-    if (unknown !== undefined) throw unknownOption(unknown, place, known, { prefix: `${name}.` });
-    return applyRules(rules, given, place, `${name}.`);
+    if (unknown !== undefined) throw unknownOption(unknown, callSite, known, { prefix: `${name}.` });
+    return applyRules(rules, given, callSite, `${name}.`);
   };
 }
 
-function applyRules<R extends Rules>(rules: R, given: Given, place: string, prefix = ''): Values<R> {
-  const entries = Object.entries(rules).map(([name, check]) => [name, check(given[name], prefix + name, place)]);
+function applyRules<R extends Rules>(rules: R, given: Given, callSite: string, prefix = ''): Values<R> {
+  const entries = Object.entries(rules).map(([name, check]) => [name, check(given[name], prefix + name, callSite)]);
   return Object.fromEntries(entries) as Values<R>;
 }
 
-export function requireOptions(options: unknown, place: string, example: string): Given {
+export function requireOptions(options: unknown, callSite: string, example: string): Given {
   if (isObject(options) && !Array.isArray(options)) return options;
-  throw optionError(place, `the options are ${show(options)}, but must be an object such as ${example}`);
+  throw optionError(callSite, `the options are ${show(options)}, but must be an object such as ${example}`);
 }
 
 /** @throws LockOptionsError unless exactly one of the two options is set */
@@ -65,7 +65,7 @@ export function requireOne(given: Given, [first, second]: readonly [string, stri
   if ((given[first] === undefined) !== (given[second] === undefined)) return;
   if (given[first] === undefined) refuseInstance(given, shape);
   const problem = given[first] === undefined ? `neither ${first} nor ${second} is` : `both ${first} and ${second} are`;
-  throw optionError(shape.place, `${problem} given. Give one: ${shape.example}`);
+  throw optionError(shape.callSite, `${problem} given. Give one: ${shape.example}`);
 }
 
 /** Rejects unknown options, so that a misspelt one is not silently ignored. */
@@ -73,21 +73,21 @@ export function refuseUnknown(given: Given, shape: OptionsShape, known: readonly
   const unknown = Object.keys(given).find((name) => !known.includes(name));
   if (unknown === undefined) return;
   refuseInstance(given, shape);
-  throw unknownOption(unknown, shape.place, known, {
+  throw unknownOption(unknown, shape.callSite, known, {
     suggestion: ADDRESS.test(unknown) ? shape.either?.[1] : undefined,
   });
 }
 
 /** Rejects a class instance, such as a client or a pool, that was passed in place of the options object. */
-function refuseInstance(given: Given, { place, example }: OptionsShape): void {
+function refuseInstance(given: Given, { callSite, example }: OptionsShape): void {
   const { name = 'Object' } = Object(given.constructor) as { readonly name?: string };
   if (name === 'Object') return;
-  throw optionError(place, `the options are an object (${name}), but must be an object such as ${example}`);
+  throw optionError(callSite, `the options are an object (${name}), but must be an object such as ${example}`);
 }
 
 function unknownOption(
   name: string,
-  place: string,
+  callSite: string,
   known: readonly string[],
   {
     prefix = '',
@@ -96,7 +96,7 @@ function unknownOption(
 ): LockOptionsError {
   const names = known.map((each) => prefix + each).join(', ');
   const hint = suggestion === undefined ? '' : ` Did you mean "${prefix}${suggestion}"?`;
-  return new LockOptionsError(`${place}: there is no option "${prefix}${name}". Valid options: ${names}.${hint}`);
+  return new LockOptionsError(`${callSite}: there is no option "${prefix}${name}". Valid options: ${names}.${hint}`);
 }
 
 /**

@@ -4,9 +4,9 @@ import { parseDuration, show, type Duration, type DurationRule } from './duratio
 
 /**
  * Validates one option and returns its parsed value. `value` is `undefined` if the option is not set; `name` and
- * `place` appear in the error message.
+ * `callSite` appear in the error message.
  */
-export type Rule<T> = (value: unknown, name: string, place: string) => T;
+export type Rule<T> = (value: unknown, name: string, callSite: string) => T;
 
 export type Rules = Readonly<Record<string, Rule<unknown>>>;
 
@@ -16,16 +16,16 @@ export type Values<R extends Rules> = { readonly [Name in keyof R]: ReturnType<R
 /** A rule for every option of an interface. */
 export type RulesFor<Options> = { readonly [Name in keyof Required<Options>]: Rule<unknown> };
 
-export function optionError(place: string, problem: string, cause?: unknown): LockOptionsError {
-  return new LockOptionsError(`${place}: ${problem}.`, cause);
+export function optionError(callSite: string, problem: string, cause?: unknown): LockOptionsError {
+  return new LockOptionsError(`${callSite}: ${problem}.`, cause);
 }
 
 /** Creates a rule from a function that describes an invalid value, and returns `undefined` for a valid one. */
 export function must<T>(allowed: string, problemOf: (value: unknown) => string | undefined): Rule<T> {
-  return (value, name, place) => {
+  return (value, name, callSite) => {
     const problem = problemOf(value);
     if (problem === undefined) return value as T;
-    throw optionError(place, `${name} is ${problem}, but must be ${allowed}`);
+    throw optionError(callSite, `${name} is ${problem}, but must be ${allowed}`);
   };
 }
 
@@ -39,16 +39,16 @@ export function secret<T>(allowed: string, test: (value: unknown) => boolean): R
 }
 
 export function optional<T>(rule: Rule<T>): Rule<T | undefined> {
-  return (value, name, place) => (value === undefined ? undefined : rule(value, name, place));
+  return (value, name, callSite) => (value === undefined ? undefined : rule(value, name, callSite));
 }
 
 export function withDefault<T>(fallback: unknown, rule: Rule<T>): Rule<T> {
-  return (value = fallback, name, place) => rule(value, name, place);
+  return (value = fallback, name, callSite) => rule(value, name, callSite);
 }
 
 /** Creates a rule that parses a duration into milliseconds. */
 export function duration(limits: DurationRule): Rule<number> {
-  return (value, name, place) => parseDuration(value, limits, name, place);
+  return (value, name, callSite) => parseDuration(value, limits, name, callSite);
 }
 
 /** Creates a rule that parses a duration into milliseconds, with `fallback` as its default. */
@@ -105,7 +105,7 @@ export const object = secret<Readonly<Record<string, unknown>>>('an object', isO
 const STORE_METHODS = ['open', 'acquire', 'abandon', 'inspect', 'forceRelease', 'close'] as const;
 
 /** Accepts a store, as returned by `redisStore()` and the other store factories. */
-export const store: Rule<LockStore> = (value, name, place) => {
+export const store: Rule<LockStore> = (value, name, callSite) => {
   const missing = methodsMissing(value, STORE_METHODS);
   if (missing.length === 0) return value as LockStore;
   const fix =
@@ -113,7 +113,7 @@ export const store: Rule<LockStore> = (value, name, place) => {
       ? 'Await it in the useFactory of forRootAsync()'
       : 'Pass the result of redisStore(), postgresStore() or another store factory';
   throw optionError(
-    place,
+    callSite,
     `${name} is ${show(value)}, which is not a store (it has no ${missing.join('(), no ')}()). ${fix}`,
   );
 };

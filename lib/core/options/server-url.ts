@@ -16,11 +16,11 @@ export const MAX_PORT = 65_535;
  * Creates a rule for a server URL. Errors never quote the URL, because a malformed one may have its password anywhere.
  */
 export function serverUrl(allowed: ServerUrl): Rule<string> {
-  return (value, name, place) => {
+  return (value, name, callSite) => {
     const isUrl = typeof value === 'string' || value instanceof URL;
     const problem = isUrl ? problemOf(String(value), allowed) : `is ${show(value)}, but must be a string or a URL`;
     if (problem === undefined) return String(value);
-    throw optionError(place, `${name} ${problem}. It must look like ${allowed.example}`);
+    throw optionError(callSite, `${name} ${problem}. It must look like ${allowed.example}`);
   };
 }
 

@@ -25,10 +25,10 @@ export class Campaign {
   readonly #engine: LockEngine;
 
   /** @throws LockKeyError, LockOptionsError for invalid input, or a store that does not support the options */
-  constructor(runtime: LockRuntime, key: string, given: CampaignOptions | undefined, place: string) {
+  constructor(runtime: LockRuntime, key: string, given: CampaignOptions | undefined, callSite: string) {
     const defaults = { ...runtime.defaults, ...CAMPAIGN_DEFAULTS, template: key };
-    const options = resolveOptions(defaults, given, place, CAMPAIGN_OPTION_NAMES);
-    this.call = runtime.manualCall(checkKey(key, place), options, place);
+    const options = resolveOptions(defaults, given, callSite, CAMPAIGN_OPTION_NAMES);
+    this.call = runtime.manualCall(checkKey(key, callSite), options, callSite);
     this.#engine = runtime.engine;
   }
 

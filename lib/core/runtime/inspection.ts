@@ -54,7 +54,7 @@ const RULES = {
 } satisfies RulesFor<ListOptions>;
 
 export function readListOptions(options: ListOptions): ListRequest & { readonly store?: string | undefined } {
-  return readOptions({ place: 'list()', example: "{ prefix: 'order:' }" }, RULES, options);
+  return readOptions({ callSite: 'list()', example: "{ prefix: 'order:' }" }, RULES, options);
 }
 
 export async function inspect(engine: LockEngine, backend: Backend, key: string): Promise<LockInspection | undefined> {

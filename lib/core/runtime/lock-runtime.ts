@@ -50,14 +50,14 @@ export class LockRuntime {
     body: LockBody<T>,
     { callerGone, bodySignal, deferRelease, endless }: CallControls = {},
   ): Promise<T> {
-    const place = 'withLock()';
-    const keys = checkKeys(givenKeys, place);
-    const options = this.resolve(givenOptions, place);
+    const callSite = 'withLock()';
+    const keys = checkKeys(givenKeys, callSite);
+    const options = this.resolve(givenOptions, callSite);
     const call: BodyCall<T> = {
-      backend: this.backendFor(options, place),
+      backend: this.backendFor(options, callSite),
       keys,
       options,
-      template: checkTemplates(options.template, keys, place),
+      template: checkTemplates(options.template, keys, callSite),
       signal: options.signal,
       callerGone,
       endless,
@@ -69,12 +69,12 @@ export class LockRuntime {
   }
 
   /** Builds the call for a lock that is released manually. Such a lock is never reentrant. */
-  manualCall(key: string, options: ResolvedLockOptions, place: string): LockCall {
+  manualCall(key: string, options: ResolvedLockOptions, callSite: string): LockCall {
     return {
-      backend: this.backendFor(options, place),
+      backend: this.backendFor(options, callSite),
       keys: [key],
       options: options.reentrant ? { ...options, reentrant: false } : options,
-      template: checkTemplates(options.template, [key], place),
+      template: checkTemplates(options.template, [key], callSite),
       signal: options.signal,
     };
   }
@@ -82,20 +82,21 @@ export class LockRuntime {
   /**
    * Validates options and merges them with the module's defaults.
    *
-   * @param allowed the option names that are valid at `place`; default: all
+   * @param allowed the option names that are valid at `callSite`; default: all
    */
-  resolve(given: LockOptions | undefined, place: string, allowed?: readonly string[]): ResolvedLockOptions {
+  resolve(given: LockOptions | undefined, callSite: string, allowed?: readonly string[]): ResolvedLockOptions {
     if (given === undefined) return this.defaults;
-    if (allowed !== undefined || !Object.isFrozen(given)) return resolveOptions(this.defaults, given, place, allowed);
-    const resolved = this.resolved.get(given) ?? resolveOptions(this.defaults, given, place);
+    if (allowed !== undefined || !Object.isFrozen(given))
+      return resolveOptions(this.defaults, given, callSite, allowed);
+    const resolved = this.resolved.get(given) ?? resolveOptions(this.defaults, given, callSite);
     this.resolved.set(given, resolved);
     return resolved;
   }
 
   /** Returns the store that `options` names, or the default store. */
-  backend(options: { readonly store?: string } | undefined, place: string): Backend {
-    const { store = this.defaults.store } = this.resolve(options, place, ['store']);
-    return this.engine.backend(store, place);
+  backend(options: { readonly store?: string } | undefined, callSite: string): Backend {
+    const { store = this.defaults.store } = this.resolve(options, callSite, ['store']);
+    return this.engine.backend(store, callSite);
   }
 
   /**
@@ -103,10 +104,10 @@ export class LockRuntime {
    *
    * @throws LockOptionsError if it does not exist, or does not support the options
    */
-  backendFor(options: ResolvedLockOptions, place: string): Backend {
-    const backend = this.engine.backend(options.store ?? this.defaults.store, place);
-    if (options.enabled) requireSupport(backend, options, place);
-    backend.checkMinHold(options, place);
+  backendFor(options: ResolvedLockOptions, callSite: string): Backend {
+    const backend = this.engine.backend(options.store ?? this.defaults.store, callSite);
+    if (options.enabled) requireSupport(backend, options, callSite);
+    backend.checkMinHold(options, callSite);
     return backend;
   }
 }
@@ -122,18 +123,18 @@ function fallbackFor<T>({ onContended }: ResolvedLockOptions, keys: readonly str
 /** The options of a resumed lock. The defaults are those of the module, not those of the lock that was detached. */
 export type ResumeOptions = Pick<AcquireOptions, 'ttl' | 'renew' | 'maxHold' | 'template'>;
 
-const PLACE = 'resume()';
+const CALL_SITE = 'resume()';
 const OPTION_NAMES: readonly (keyof ResumeOptions)[] = ['ttl', 'renew', 'maxHold', 'template'];
 
 /** Validates a handle and its options, and takes over the lock. */
 export async function resume(runtime: LockRuntime, handle: string, given: ResumeOptions | undefined): Promise<Lock> {
-  const { store, keys, secrets } = decodeHandle(handle, PLACE);
-  const options = { ...runtime.resolve(given, PLACE, OPTION_NAMES), store, mode: EXCLUSIVE, minHold: 0 };
+  const { store, keys, secrets } = decodeHandle(handle, CALL_SITE);
+  const options = { ...runtime.resolve(given, CALL_SITE, OPTION_NAMES), store, mode: EXCLUSIVE, minHold: 0 };
   const call = {
-    backend: runtime.backendFor(options, PLACE),
-    keys: checkKeys(keys, PLACE),
+    backend: runtime.backendFor(options, CALL_SITE),
+    keys: checkKeys(keys, CALL_SITE),
     options,
-    template: checkTemplates(options.template, keys, PLACE),
+    template: checkTemplates(options.template, keys, CALL_SITE),
   };
   return runtime.engine.resume(call, secrets.map(detachedOwner));
 }

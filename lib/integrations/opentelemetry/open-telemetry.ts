@@ -51,7 +51,7 @@ const installed = optionalPackage(
  * @throws LockOptionsError when an option is invalid, or at start-up when `@opentelemetry/api` is not installed
  */
 export function openTelemetry(options: OpenTelemetryOptions = {}): LockTelemetry {
-  const shape = { place: 'openTelemetry()', example: '{ spans: false }' };
+  const shape = { callSite: 'openTelemetry()', example: '{ spans: false }' };
   const { spans, metrics, tracerProvider, meterProvider } = readOptions(shape, RULES, options);
   return {
     integration: 'opentelemetry',

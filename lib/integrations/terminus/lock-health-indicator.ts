@@ -33,7 +33,7 @@ export interface LockHealth {
   readonly enabled?: false;
 }
 
-const SHAPE = { place: 'pingCheck()', example: "{ store: 'default', timeout: '1s' }" };
+const SHAPE = { callSite: 'pingCheck()', example: "{ store: 'default', timeout: '1s' }" };
 const RULES = {
   store: rules.optional(rules.storeName),
   timeout: rules.durationOr('1s', 1),
@@ -83,7 +83,7 @@ export class LockHealthIndicator {
     const stores = store === undefined ? all : all.filter(({ name }) => name === store);
     if (stores.length > 0) return { stores, timeout };
     const known = all.map(({ name }) => `"${name}"`).join(', ');
-    throw optionError(SHAPE.place, `there is no store ${show(store)}; the module has ${known}`);
+    throw optionError(SHAPE.callSite, `there is no store ${show(store)}; the module has ${known}`);
   }
 
   private async check({ name, backend }: StoreName, timeout: number): Promise<LockStoreHealth> {

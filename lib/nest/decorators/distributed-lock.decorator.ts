@@ -147,8 +147,8 @@ function lockedBy(key: KeySource, options: object) {
   return (target: object, name: string | symbol, descriptor: TypedPropertyDescriptor<Method>) => {
     const use = `@DistributedLock(${typeof key === 'function' ? '…' : show(key)})`;
     const method = decoratedMethod(use, target, name, descriptor);
-    const place = `${use} on ${target.constructor.name}.${String(name)}`;
-    readOptions({ place, example: "{ wait: '5s' }" }, RULES, options);
+    const callSite = `${use} on ${target.constructor.name}.${String(name)}`;
+    readOptions({ callSite, example: "{ wait: '5s' }" }, RULES, options);
     const {
       condition,
       returns,
@@ -157,25 +157,25 @@ function lockedBy(key: KeySource, options: object) {
       onContended,
       ...rest
     } = options as DistributedLockOptions;
-    const info = methodInfo(target, name, method, place);
+    const info = methodInfo(target, name, method, callSite);
     const keysOf = keyResolver(key, info);
     const given = {
       ...rest,
       template: rest.template ?? (typeof key === 'function' ? undefined : key),
       ...(typeof onContended === 'string' && { onContended }),
     };
-    if (typeof key !== 'function') checkTemplates(given.template, [key].flat(), place);
-    for (const warning of [...durationUnitWarnings(given, place), ...literalKeyWarnings(key, info)])
+    if (typeof key !== 'function') checkTemplates(given.template, [key].flat(), callSite);
+    for (const warning of [...durationUnitWarnings(given, callSite), ...literalKeyWarnings(key, info)])
       logger.warn(warning);
-    const shape = returns ?? returnShape(target, name, method, place);
-    refuseAsync(method, shape, place);
-    if (abortOnDisconnect || readsRequest(key, info)) requireScope(target, name, place);
+    const shape = returns ?? returnShape(target, name, method, callSite);
+    refuseAsync(method, shape, callSite);
+    if (abortOnDisconnect || readsRequest(key, info)) requireScope(target, name, callSite);
     if (typeof onContended === 'function') LockScope.retainContexts();
-    const id = Symbol(place);
+    const id = Symbol(callSite);
     const probe = BodyProbe.for(target, name);
     const locked = LOCKED[shape]({
       id,
-      place,
+      callSite,
       method: probe.passingOnTo(method),
       probe,
       condition,
@@ -188,7 +188,7 @@ function lockedBy(key: KeySource, options: object) {
       keysOf,
     });
     descriptor.value = keepIdentity(locked, method);
-    addLockMetadata(target, name, locked, { id, place, shape, endless, options: given });
+    addLockMetadata(target, name, locked, { id, callSite, shape, endless, options: given });
     injectService(target);
     bindInterceptor(target, name, descriptor);
   };
@@ -198,9 +198,9 @@ function lockedBy(key: KeySource, options: object) {
  * Rejects an async method that is declared to return a stream. It returns a promise, which cannot be subscribed to or
  * iterated.
  */
-function refuseAsync(method: Method, shape: ReturnShape, place: string): void {
+function refuseAsync(method: Method, shape: ReturnShape, callSite: string): void {
   if (shape === 'promise' || Object.prototype.toString.call(method) !== '[object AsyncFunction]') return;
   throw new LockOptionsError(
-    `${place}: returns is '${shape}', but the method is async and returns a promise. Remove async or the returns option.`,
+    `${callSite}: returns is '${shape}', but the method is async and returns a promise. Remove async or the returns option.`,
   );
 }

@@ -38,8 +38,8 @@ export function methodInfo(
   target: object,
   name: string | symbol,
   method: MethodInfo['method'],
-  place: string,
+  callSite: string,
 ): MethodInfo {
   const types = Reflect.getOwnMetadata('design:paramtypes', target, name) as readonly unknown[] | undefined;
-  return { method, named: namedParameters(target, name), arity: types?.length, place };
+  return { method, named: namedParameters(target, name), arity: types?.length, callSite };
 }

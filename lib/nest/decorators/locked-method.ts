@@ -14,7 +14,7 @@ import { streamShapeOf, type Method } from './method-decorator.js';
 /** One use of `@DistributedLock` on a method. */
 interface LockedMethod {
   readonly id: symbol;
-  readonly place: string;
+  readonly callSite: string;
   readonly method: Method;
   readonly probe: BodyProbe;
   readonly keysOf: ResolveKeys;
@@ -40,12 +40,12 @@ const currentRequest = (): unknown => LockScope.current()?.request();
 
 /** Resolves the keys of a call. Returns `undefined` if `condition` exempts the call from locking. */
 function lockedCall(locked: LockedMethod, self: unknown, args: readonly never[]): LockedCall | undefined {
-  const { id, place, condition, keysOf, probe } = locked;
+  const { id, callSite, condition, keysOf, probe } = locked;
   probe.withhold();
-  const ref = runtimeRefOf(self, place);
+  const ref = runtimeRefOf(self, callSite);
   const needed: unknown = condition === undefined || condition.apply(self, [...args]);
   if (needed === false) return undefined;
-  if (needed !== true) throw optionError(place, `condition returned ${show(needed)}, but must return true or false`);
+  if (needed !== true) throw optionError(callSite, `condition returned ${show(needed)}, but must return true or false`);
 
   const keys = keysOf({ self, args, request: currentRequest });
   const current = LockScope.current();
@@ -53,7 +53,7 @@ function lockedCall(locked: LockedMethod, self: unknown, args: readonly never[])
   return {
     scope,
     async withLock(body, unsubscribed) {
-      const runtime = ref.current ?? (await ref.started(place));
+      const runtime = ref.current ?? (await ref.started(callSite));
       const released = scope?.releaseEarlierAttempt();
       if (released !== undefined) await released;
       const context = LockScope.current()?.context;
@@ -98,7 +98,7 @@ export function lockedPromise(locked: LockedMethod): Method {
     const run = () => locked.method.apply(this, args);
     if (call === undefined) return await run();
     if (call.scope !== undefined) return await call.withLock(async () => bindStream(await run()));
-    return await call.withLock(locked.isShapeDeclared ? run : async () => refuseStream(await run(), locked.place));
+    return await call.withLock(locked.isShapeDeclared ? run : async () => refuseStream(await run(), locked.callSite));
   };
 }
 
@@ -120,11 +120,11 @@ function bindStream(result: unknown): unknown {
 }
 
 /** Returns the result, or throws if it is a stream, which would run after the lock has been released. */
-function refuseStream(result: unknown, place: string): unknown {
+function refuseStream(result: unknown, callSite: string): unknown {
   const shape = streamShapeOf(result);
   if (shape === undefined) return result;
   throw optionError(
-    place,
+    callSite,
     'the method returned a stream that its declaration does not show, so the lock would end before it. ' +
       `Declare the return type (without Promise<…> around it, and imported without \`type\`), or set returns: '${shape}'. If the stream needs no lock, set returns: 'promise'`,
   );

@@ -54,11 +54,13 @@ export function decoratedMethod(
  *
  * @throws LockOptionsError for a synchronous generator
  */
-export function returnShape(target: object, name: string | symbol, method: Method, place: string): ReturnShape {
+export function returnShape(target: object, name: string | symbol, method: Method, callSite: string): ReturnShape {
   const kind = Object.prototype.toString.call(method);
   if (kind === '[object AsyncGeneratorFunction]') return 'asyncIterable';
   if (kind === '[object GeneratorFunction]') {
-    throw new LockOptionsError(`${place}: a synchronous generator cannot wait for a lock. Make it an async generator.`);
+    throw new LockOptionsError(
+      `${callSite}: a synchronous generator cannot wait for a lock. Make it an async generator.`,
+    );
   }
   const declared = Reflect.getMetadata('design:returntype', target, name) as { prototype?: unknown } | undefined;
   return isObservable(declared?.prototype) ? 'observable' : 'promise';

@@ -34,12 +34,12 @@ export class LockInterceptorBindingModule implements OnModuleInit {
     const classes = [...decoratedClasses(this.discovery, this.scanner)];
     const targets = classes.flatMap(({ type, methods }) => [type, ...methods.map(({ method }) => method)]);
     if ([...this.config.getGlobalInterceptors(), ...targets.flatMap(interceptorsOf)].some(isBoundByApplication)) return;
-    const places = classes.flatMap(({ type, methods }) =>
+    const callSites = classes.flatMap(({ type, methods }) =>
       methods.flatMap(({ name, method }) => unmetScopeRequirement(type.prototype ?? {}, name, method) ?? []),
     );
-    for (const place of new Set(places)) {
+    for (const callSite of new Set(callSites)) {
       logger.warn(
-        `${place} needs the current request, but is not a handler. Add @UseInterceptors(LockInterceptor) to the handlers that call it, ` +
+        `${callSite} needs the current request, but is not a handler. Add @UseInterceptors(LockInterceptor) to the handlers that call it, ` +
           'or set interceptor: true in LockModule. Alternatively, pass the value as an argument.',
       );
     }

@@ -105,11 +105,11 @@ export class JobRegistry implements StartupParticipant, OnApplicationBootstrap {
     if (!isStatic || this.scheduler !== 'present') return;
     // A test may have replaced the method on the instance, and its schedule with it.
     if (!isScheduled(Reflect.get(instance as object, name) as object)) return;
-    const place = `@OnOneInstance() on ${job.name}`;
-    runtimeRefOf(instance, place);
+    const callSite = `@OnOneInstance() on ${job.name}`;
+    runtimeRefOf(instance, callSite);
     if (this.scheduledOf(job, instance) !== undefined) return;
     throw optionError(
-      place,
+      callSite,
       'the calls of this version of @nestjs/schedule cannot be identified, so every instance would run the job. ' +
         'Use a tested version (4 to 12), or LockService.runJob()',
     );

@@ -51,9 +51,9 @@ export class LockExplorer implements OnModuleInit {
     for (const { method, jobs } of methods) {
       for (const job of jobs) this.runtime.jobs.check(job);
       for (const lock of locksOf(method)) {
-        const { options, place } = lock;
-        const resolved = this.runtime.resolve(options, place);
-        const backend = this.runtime.backendFor(resolved, place);
+        const { options, callSite } = lock;
+        const resolved = this.runtime.resolve(options, callSite);
+        const backend = this.runtime.backendFor(resolved, callSite);
         const warning = jobs.length === 0 ? scheduledLockWarning(method, lock, resolved) : undefined;
         // A process-local store has no other instances that could repeat the job.
         if (warning !== undefined && !['thread', 'process'].includes(backend.store.guarantees.reach))
@@ -66,7 +66,7 @@ export class LockExplorer implements OnModuleInit {
 /** Returns a warning if a scheduled method has a plain lock that lets it run more than once per tick. */
 function scheduledLockWarning(
   method: object,
-  { place }: LockMetadata,
+  { callSite }: LockMetadata,
   { wait, minHold }: ResolvedLockOptions,
 ): string | undefined {
   if (!isScheduled(method) || minHold > 0) return undefined;
@@ -74,5 +74,5 @@ function scheduledLockWarning(
     wait > 0
       ? 'each instance waits for its turn, then runs the job again'
       : 'instances that start late run the job again';
-  return `${place} is scheduled: ${why}. For one run per tick, use @OnOneInstance() instead, or set wait: 0 and minHold.`;
+  return `${callSite} is scheduled: ${why}. For one run per tick, use @OnOneInstance() instead, or set wait: 0 and minHold.`;
 }

@@ -35,9 +35,9 @@ export function bindInterceptor(target: object, name: string | symbol, descripto
 }
 
 /** Records that a method works only within the {@link LockScope} of a request. */
-export function requireScope(prototype: object, name: string | symbol, place: string): void {
+export function requireScope(prototype: object, name: string | symbol, callSite: string): void {
   // Stored on the prototype, because another decorator may replace the function.
-  Reflect.defineMetadata(REQUIRES_SCOPE, place, prototype, name);
+  Reflect.defineMetadata(REQUIRES_SCOPE, callSite, prototype, name);
   LockScope.retainContexts();
 }
 

@@ -47,20 +47,20 @@ function jobDecorator(kind: JobKind, use: string, given: unknown): MethodDecorat
     const method = decoratedMethod(use, target, name, descriptor);
     const declared = Job.declaredBy(target, name);
     const job = declared ?? new Job(`${target.constructor.name}.${String(name)}`);
-    const place = `${use} on ${job.name}`;
-    job.configure(kind, given, place);
+    const callSite = `${use} on ${job.name}`;
+    job.configure(kind, given, callSite);
     // The other job decorator has already wrapped the method.
     if (declared !== undefined) return;
-    if (returnShape(target, name, method, place) !== 'promise') throw streamError(place);
+    if (returnShape(target, name, method, callSite) !== 'promise') throw streamError(callSite);
     const probe = BodyProbe.for(target, name);
     const body = probe.passingOnTo(method);
     const wrapped: Method = async function (...args) {
       probe.withhold();
       const scheduledAt = takeScheduledTime(job);
-      const ref = runtimeRefOf(this, place);
-      const { jobs } = ref.current ?? (await ref.started(place));
+      const ref = runtimeRefOf(this, callSite);
+      const { jobs } = ref.current ?? (await ref.started(callSite));
       const result = await jobs.run(job.settingsFor(this), scheduledAt, () => body.apply(this, args));
-      if (streamShapeOf(result) !== undefined) throw streamError(place);
+      if (streamShapeOf(result) !== undefined) throw streamError(callSite);
       return result;
     };
     (descriptor as PropertyDescriptor).value = keepIdentity(wrapped, method);
@@ -69,9 +69,9 @@ function jobDecorator(kind: JobKind, use: string, given: unknown): MethodDecorat
   };
 }
 
-function streamError(place: string): Error {
+function streamError(callSite: string): Error {
   return optionError(
-    place,
+    callSite,
     'the method returns a stream, which would run after the job has ended. Await it in the method, for example with lastValueFrom(), ' +
       "or use @DistributedLock(key, { wait: 0, onContended: 'skip' })",
   );

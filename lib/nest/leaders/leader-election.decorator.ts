@@ -64,7 +64,11 @@ const RULES = {
  */
 export function LeaderElection(key: string, options: LeaderElectionOptions = {}): ClassDecorator {
   const checked = checkKey(key, '@LeaderElection()');
-  const { ttl, store } = readOptions({ place: `@LeaderElection("${key}")`, example: "{ ttl: '10s' }" }, RULES, options);
+  const { ttl, store } = readOptions(
+    { callSite: `@LeaderElection("${key}")`, example: "{ ttl: '10s' }" },
+    RULES,
+    options,
+  );
   const election: Election = { key: checked, ...(ttl !== undefined && { ttl }), ...(store !== undefined && { store }) };
   return (target) => Reflect.defineMetadata(ELECTION, election, target);
 }

@@ -140,29 +140,29 @@ export class LeaderElections implements OnModuleInit, OnApplicationBootstrap {
       ) as (new () => unknown) | undefined;
       const election = type && electionOf(type);
       if (election === undefined) continue;
-      const place = `@LeaderElection("${election.key}") on ${type?.name}`;
+      const callSite = `@LeaderElection("${election.key}") on ${type?.name}`;
       if (wrapper.isTransient || !wrapper.isDependencyTreeStatic()) {
         throw new LockOptionsError(
-          `${place}: the provider is request-scoped or transient, or depends on one that is. Only a singleton can lead.`,
+          `${callSite}: the provider is request-scoped or transient, or depends on one that is. Only a singleton can lead.`,
         );
       }
-      this.enter(place, election, instance as Participant);
+      this.enter(callSite, election, instance as Participant);
     }
   }
 
-  private enter(place: string, election: Election, participant: Participant): void {
+  private enter(callSite: string, election: Election, participant: Participant): void {
     if (participant.onLeadershipAcquired === undefined && participant.onLeadershipLost === undefined) {
       throw new LockOptionsError(
-        `${place}: the class has neither onLeadershipAcquired(lock) nor onLeadershipLost(lock), so nothing would happen. Add one.`,
+        `${callSite}: the class has neither onLeadershipAcquired(lock) nor onLeadershipLost(lock), so nothing would happen. Add one.`,
       );
     }
     const { key, ...options } = election;
-    const campaign = new Campaign(this.runtime, key, options, place);
+    const campaign = new Campaign(this.runtime, key, options, callSite);
     const candidate = this.candidates.get(key) ?? this.newCandidate(election, campaign);
     const { call } = candidate.campaign;
     if (call.options.ttl !== campaign.call.options.ttl || call.backend !== campaign.call.backend) {
       throw new LockOptionsError(
-        `${place}: another provider takes part in this election with a different ttl or store. Use the same options for both.`,
+        `${callSite}: another provider takes part in this election with a different ttl or store. Use the same options for both.`,
       );
     }
     candidate.add(participant);

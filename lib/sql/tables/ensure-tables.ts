@@ -17,11 +17,11 @@ export function faultOf({ faults }: ServerDdl, error: unknown): TableFault | und
 export async function findObject(
   ddl: ServerDdl,
   query: Query,
-  { place, set }: TableUser,
+  { callSite, set }: TableUser,
   object: Pick<SqlObject, 'kind' | 'name'>,
 ): Promise<boolean> {
   const found = await ddl.find(query, set, object);
-  if (found?.hazard !== undefined) throw optionError(place, found.hazard);
+  if (found?.hazard !== undefined) throw optionError(callSite, found.hazard);
   return found !== undefined;
 }
 

@@ -33,12 +33,12 @@ const DDL: Readonly<Record<SqlDialect, Ddl>> = { postgres: postgresDdl, mysql: m
 const role = rules.text('the name of a role, without quotes', /^[^"'`\\\p{Cc}]+$/u);
 
 /** @throws LockOptionsError when an option is invalid, or does not apply to the dialect or the feature */
-export function schemaStatements(dialect: SqlDialect, options: unknown, place = `${dialect}Schema()`): string[] {
+export function schemaStatements(dialect: SqlDialect, options: unknown, callSite = `${dialect}Schema()`): string[] {
   const ddl = DDL[dialect];
   const features: SchemaFeature[] = ['locks', 'records', 'once'];
   if (dialect !== 'sqlite') features.push('transaction');
   const given = readOptions(
-    { place, example: "{ feature: 'records' }" },
+    { callSite, example: "{ feature: 'records' }" },
     {
       feature: rules.withDefault('locks', rules.oneOf(...features)),
       table: rules.optional(lockTables),
@@ -51,14 +51,14 @@ export function schemaStatements(dialect: SqlDialect, options: unknown, place = 
   const { feature } = given;
   const { mode, schema, grantTo } = given as SchemaOptions;
   if (mode !== undefined && feature !== 'locks') {
-    throw optionError(place, `mode is for the feature 'locks', and does nothing for '${feature}'. Leave it out`);
+    throw optionError(callSite, `mode is for the feature 'locks', and does nothing for '${feature}'. Leave it out`);
   }
   const set = {
     dialect,
     feature,
     mode,
     schema,
-    tables: given.table ?? lockTables(DEFAULT_TABLES[feature], 'table', place),
+    tables: given.table ?? lockTables(DEFAULT_TABLES[feature], 'table', callSite),
   };
   const objects = ddl.objects(set);
   return [

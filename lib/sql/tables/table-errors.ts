@@ -5,7 +5,7 @@ import type { TableFault, TableSet } from './declaration.js';
 /** The user of a set of tables, for error messages. */
 export interface TableUser {
   /** The function that the application has called. */
-  readonly place: string;
+  readonly callSite: string;
   readonly set: TableSet;
   /** The role of the session, if known. */
   readonly role?: string | undefined;
@@ -30,7 +30,7 @@ export function tableError(user: TableUser, fault: TableFault, problem: string, 
     fault === 'mismatch'
       ? `Set the option table to another name, or make the table match ${source}`
       : `In a migration, run the statements of ${source}`;
-  return optionError(user.place, `${problem}. ${fix}${note}`, cause);
+  return optionError(user.callSite, `${problem}. ${fix}${note}`, cause);
 }
 
 function shellWord(value: string): string {

@@ -21,11 +21,12 @@ const LOCK_ONLY = ['mode', 'keepAlive', 'pollInterval', 'reservationTtl', 'waitR
  */
 export function recordOptions<Options extends object>(
   given: Options,
-  place: string,
+  callSite: string,
   defaults: Partial<Options>,
 ): Options {
   const entries = Object.entries({ ...given }).filter(([, value]) => value !== undefined);
   const [unused] = entries.find(([name]) => LOCK_ONLY.includes(name)) ?? [];
-  if (unused !== undefined) throw optionError(place, `${unused} applies only to locks, and not to records. Remove it`);
+  if (unused !== undefined)
+    throw optionError(callSite, `${unused} applies only to locks, and not to records. Remove it`);
   return { ...defaults, ...Object.fromEntries(entries) } as Options;
 }

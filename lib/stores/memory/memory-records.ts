@@ -43,7 +43,7 @@ const SWEEP_INTERVAL_MS = 60_000;
  */
 export function memoryRecords(options: MemoryRecordsOptions = {}): RecordStore {
   const { singleProcess, clock } = readOptions(
-    { place: 'memoryRecords()', example: '{ singleProcess: true }' },
+    { callSite: 'memoryRecords()', example: '{ singleProcess: true }' },
     RULES,
     options,
   );

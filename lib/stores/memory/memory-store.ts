@@ -38,7 +38,7 @@ export interface MemoryStoreOptions {
   readonly singleProcess?: boolean;
 }
 
-const SHAPE = { place: 'memoryStore', example: '{ singleProcess: true }' };
+const SHAPE = { callSite: 'memoryStore', example: '{ singleProcess: true }' };
 const RULES = {
   clock: rules.withDefault(systemClock, rules.clock),
   singleProcess: rules.withDefault(false, rules.bool),

@@ -49,9 +49,9 @@ type DriverConfig = Readonly<Record<string, unknown>>;
 export function connection(url: ServerUrl, fromUrl: (url: string) => DriverConfig): Rule<DriverConfig> {
   const readUrl = serverUrl(url);
   const object = rules.secret<DriverConfig>('a URL or an object', isObject);
-  return (value, name, place) => {
-    if (typeof value !== 'string' && !(value instanceof URL)) return copyOf(object(value, name, place));
-    return fromUrl(readUrl(value, name, place));
+  return (value, name, callSite) => {
+    if (typeof value !== 'string' && !(value instanceof URL)) return copyOf(object(value, name, callSite));
+    return fromUrl(readUrl(value, name, callSite));
   };
 }
 
@@ -83,11 +83,11 @@ export function refuseOtherModes<Mode extends string>(
   given: object,
   mode: Mode,
   onlyIn: Readonly<Record<string, readonly Mode[]>>,
-  place: string,
+  callSite: string,
 ): void {
   for (const [name, modes] of Object.entries(onlyIn)) {
     if ((given as Record<string, unknown>)[name] === undefined || modes.includes(mode)) continue;
     const list = modes.map((each) => `'${each}'`).join(' or ');
-    throw optionError(place, `${name} is for mode ${list}, and does nothing in mode '${mode}'. Leave it out`);
+    throw optionError(callSite, `${name} is for mode ${list}, and does nothing in mode '${mode}'. Leave it out`);
   }
 }

@@ -36,7 +36,7 @@ export type UseConnection = (work: (run: RunSql) => Promise<void>) => Promise<vo
 /** Locates, creates, verifies and restores the tables of a lock store or a record store. */
 export abstract class TableSetup<Settings extends SetupSettings = SetupSettings> {
   /** The function that has created the store, for error messages. */
-  protected readonly place: string;
+  protected readonly callSite: string;
   /** The tables, without their schema. */
   protected readonly set: TableSet;
   #located: { readonly user: TableUser; readonly names: LockTables; readonly schema: string } | undefined;
@@ -49,7 +49,7 @@ export abstract class TableSetup<Settings extends SetupSettings = SetupSettings>
     protected readonly settings: Settings,
     feature: Extract<SchemaFeature, 'locks' | 'records'>,
   ) {
-    this.place = `${dialect}${feature === 'locks' ? 'Store' : 'Records'}`;
+    this.callSite = `${dialect}${feature === 'locks' ? 'Store' : 'Records'}`;
     this.set = { dialect, feature, tables: settings.tables, mode: feature === 'locks' ? settings.mode : undefined };
   }
 
@@ -74,7 +74,7 @@ export abstract class TableSetup<Settings extends SetupSettings = SetupSettings>
       // Verified tables keep their schema, even if later connections select another.
       if (!this.#isVerified) {
         const quoted = Object.entries(tables).map(([key, name]) => [key, this.ddl.quote({ schema }, name as string)]);
-        const user = { place: this.place, set: { ...this.set, schema }, role };
+        const user = { callSite: this.callSite, set: { ...this.set, schema }, role };
         this.#located = { user, schema, names: Object.fromEntries(quoted) as LockTables };
       }
     } finally {

@@ -140,9 +140,9 @@ export function everyLibrary({ dialect, address, modes, direct, store, records, 
     });
 
     async function refusesOutsideTransaction(tx: unknown): Promise<void> {
-      const refusal = (place: string) => ({
+      const refusal = (callSite: string) => ({
         code: LockErrorCode.Options,
-        message: expect.stringMatching(new RegExp(`^${place}\\(\\): tx is .*\\. (Pass|Run) `)),
+        message: expect.stringMatching(new RegExp(`^${callSite}\\(\\): tx is .*\\. (Pass|Run) `)),
       });
       let runs = 0;
       await expect(onceInTransaction(tx as SqlClient, 'k', () => (runs += 1))).rejects.toMatchObject(

@@ -78,7 +78,7 @@ async function opened(store: LockStore): Promise<LockStore> {
   return store;
 }
 
-/** Requests a key from a store. `queued` resolves when the request has its place in the queue. */
+/** Requests a key from a store. `queued` resolves when the request has its position in the queue. */
 function request(store: LockStore, key: string, mode: LockMode): { queued: Promise<void>; hold: Promise<StoreHold> } {
   let onQueued!: () => void;
   const queued = new Promise<void>((resolve) => (onQueued = resolve));

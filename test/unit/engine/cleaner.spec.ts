@@ -12,7 +12,7 @@ async function tries(expiry: StoreGuarantees['expiry']): Promise<{ early: number
   Object.defineProperty(store, 'guarantees', { value: { ...store.guarantees, expiry } });
   store.abandon = () => {
     asked += 1;
-    return Promise.reject(new Error('no answer'));
+    return Promise.reject(new Error('no reply'));
   };
   const clock = manualClock();
   new Cleaner(clock).abandon(new Backend('default', store), 'k', 'owner', 1_000);

@@ -212,10 +212,9 @@ describe('extend', () => {
     await lock.extend('1m');
     const abandon = store.abandon.bind(store);
     const outage = Date.now() + 300;
-    store.abandon = (key, owner) =>
-      Date.now() < outage ? Promise.reject(new Error('no answer')) : abandon(key, owner);
+    store.abandon = (key, owner) => (Date.now() < outage ? Promise.reject(new Error('no reply')) : abandon(key, owner));
     const acquired = engine.holds[0]?.lease.storeHold;
-    Object.assign(acquired!, { release: () => Promise.reject(new Error('no answer')) });
+    Object.assign(acquired!, { release: () => Promise.reject(new Error('no reply')) });
     expect(await lock.release()).toBe(false);
     await (await locks.acquire('k', { wait: 5_000 })).release();
   });

@@ -31,7 +31,7 @@ it('renews locks together about three times per ttl, until they are released', a
 
 it('retries a failed renewal until the lease expires', async () => {
   let failures = 2;
-  const { fleet, locks } = start((renew) => (failures-- > 0 ? Promise.reject(new Error('no answer')) : renew()));
+  const { fleet, locks } = start((renew) => (failures-- > 0 ? Promise.reject(new Error('no reply')) : renew()));
   const { signal } = await locks.acquire('key', { ttl });
   await fleet.clock.advance(2 * ttl);
   expect(signal.aborted).toBe(false);
@@ -42,7 +42,7 @@ it('retries a failed renewal until the lease expires', async () => {
 
 it('keeps a key for a minHold beyond its ttl although a renewal fails', async () => {
   let failures = 1;
-  const { fleet, locks } = start((renew) => (failures-- > 0 ? Promise.reject(new Error('no answer')) : renew()));
+  const { fleet, locks } = start((renew) => (failures-- > 0 ? Promise.reject(new Error('no reply')) : renew()));
   await locks.withLock('key', { ttl, minHold: 3 * ttl }, () => undefined);
   await fleet.clock.advance(3 * ttl - 1);
   expect(await fleet.store.inspect('key')).toBeDefined();

@@ -26,7 +26,7 @@ describe('a key built by the application', () => {
       const key = lockKey`search:${value}`;
       expect(checkKey(key, 'withLock()')).toBe(key);
       const search = (text: string) => text;
-      const resolve = keyResolver('search:<0>', { method: search, named: new Map(), place: 'Search.run' });
+      const resolve = keyResolver('search:<0>', { method: search, named: new Map(), callSite: 'Search.run' });
       expect(resolve({ self: undefined, args: [value] as never[], request: () => undefined })).toEqual([key]);
     },
   );

@@ -10,7 +10,7 @@ function keysOf(
   args: unknown[],
   more: { self?: unknown; request?: unknown; named?: [string, number][] } = {},
 ) {
-  const resolve = keyResolver(source, { method, named: new Map(more.named), place: 'Orders.pay' });
+  const resolve = keyResolver(source, { method, named: new Map(more.named), callSite: 'Orders.pay' });
   return resolve({ self: more.self, args, request: () => more.request });
 }
 
@@ -211,7 +211,7 @@ describe('a key template', () => {
         void [orderId, dto];
       },
     });
-    expect(() => keyResolver(template, { method: pay, named: new Map(), place: 'Orders.pay' })).toThrow(message);
+    expect(() => keyResolver(template, { method: pay, named: new Map(), callSite: 'Orders.pay' })).toThrow(message);
   });
 });
 

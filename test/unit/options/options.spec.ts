@@ -19,7 +19,7 @@ describe('a duration', () => {
   });
 
   it.each([['soon'], [''], [NaN], [-1], ['-5s'], [Infinity], [null], [{}], ['1'.repeat(101)], [true]])(
-    '%p is refused with an error that names the option and the place',
+    '%p is refused with an error that names the option and the call site',
     (given) => {
       expect(() => parseDuration(given, { min: 0 }, 'ttl', '@DistributedLock on Orders.pay')).toThrow(
         expect.objectContaining({

@@ -53,7 +53,7 @@ export interface EtcdStoreOptions {
 }
 
 const SHAPE = {
-  place: 'etcdStore',
+  callSite: 'etcdStore',
   example: "{ hosts: 'http://localhost:2379' }, or { client } with a client of your own",
   either: ['client', 'hosts'],
   onlyWithAddress: {
@@ -102,27 +102,28 @@ export function readEtcdOptions(given: EtcdStoreOptions): EtcdSettings {
   const settings = readOptions(SHAPE, RULES, given);
   const { hosts = [], credentials } = settings;
   if (credentials !== undefined && !hosts.some(isTls) && hosts.some((host) => /^http:/i.test(host))) {
-    throw optionError(SHAPE.place, "credentials are for TLS, but hosts begin with 'http:'. Use 'https:'");
+    throw optionError(SHAPE.callSite, "credentials are for TLS, but hosts begin with 'http:'. Use 'https:'");
   }
   return settings;
 }
 
 /** Validates `hosts`. Errors never include a host, because it may contain a password. */
-function readHosts(value: unknown, name: string, place: string): readonly string[] {
+function readHosts(value: unknown, name: string, callSite: string): readonly string[] {
   const all: readonly unknown[] = Array.isArray(value) ? value : [value];
-  if (all.length === 0) throw optionError(place, `${name} is empty. Give at least one, such as http://localhost:2379`);
+  if (all.length === 0)
+    throw optionError(callSite, `${name} is empty. Give at least one, such as http://localhost:2379`);
   const checked = all.map((host) => {
     if (typeof host !== 'string' || !/^(https?:\/\/)?(\[[0-9a-f:]+\]|[^\s/:@]+):\d+\/?$/i.test(host)) {
       const what = typeof host === 'string' ? 'one that' : `${show(host)}, which`;
-      throw optionError(place, `${name} has ${what} is not like http://localhost:2379`);
+      throw optionError(callSite, `${name} has ${what} is not like http://localhost:2379`);
     }
     if (Number(/:(\d+)\/?$/.exec(host)?.[1]) > MAX_PORT) {
-      throw optionError(place, `${name} has a port above ${MAX_PORT}`);
+      throw optionError(callSite, `${name} has a port above ${MAX_PORT}`);
     }
     return host.replace(/\/$/, '');
   });
   if (checked.some(isTls) && !checked.every(isTls)) {
-    throw optionError(place, `${name} mixes https: with other schemes. Use https: for all hosts or for none`);
+    throw optionError(callSite, `${name} mixes https: with other schemes. Use https: for all hosts or for none`);
   }
   return [...new Set(checked)];
 }

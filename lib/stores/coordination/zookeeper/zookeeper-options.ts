@@ -64,7 +64,7 @@ export interface ZookeeperStoreOptions {
 }
 
 const SHAPE = {
-  place: 'zookeeperStore',
+  callSite: 'zookeeperStore',
   example: "{ connectionString: 'host:2181,host:2181' }, or { client } with a client of your own",
   either: ['client', 'connectionString'],
   onlyWithAddress: { sessionTimeout: 'A client has its own', auth: 'Call addAuthInfo() of your client' },
@@ -104,7 +104,7 @@ export function readZookeeperOptions(given: ZookeeperStoreOptions): ZookeeperSet
   const { client, sessionTimeout, tickTime = 0 } = settings;
   if (client === undefined && 2 * tickTime > sessionTimeout) {
     throw optionError(
-      SHAPE.place,
+      SHAPE.callSite,
       `tickTime is ${tickTime} ms, but no server grants a session shorter than twice that, and sessionTimeout is ${sessionTimeout} ms`,
     );
   }
@@ -115,8 +115,8 @@ export function readZookeeperOptions(given: ZookeeperStoreOptions): ZookeeperSet
 const HOSTS = /^[^\s,:/[\]@]+(:\d{1,5})?(,[^\s,:/[\]@]+(:\d{1,5})?)*$/;
 
 /** Validates `connectionString`. Errors never include an unparsable string, because it may contain a password. */
-function readConnectionString(value: unknown, name: string, place: string): string {
-  const wrong = (problem: string) => optionError(place, `${name} ${problem}`);
+function readConnectionString(value: unknown, name: string, callSite: string): string {
+  const wrong = (problem: string) => optionError(callSite, `${name} ${problem}`);
   const unreadable = (what: string) =>
     wrong(
       `${what}, but must look like 'host:2181,host:2181' or 'host:2181,host:2181/chroot', with names or IPv4 addresses`,
@@ -139,8 +139,8 @@ function readConnectionString(value: unknown, name: string, place: string): stri
   return value;
 }
 
-function readAuth(value: unknown, name: string, place: string): readonly ZookeeperAuth[] {
-  const wrong = (problem: string) => optionError(place, `${name}${problem}`);
+function readAuth(value: unknown, name: string, callSite: string): readonly ZookeeperAuth[] {
+  const wrong = (problem: string) => optionError(callSite, `${name}${problem}`);
   // The value is not shown, because it may be a password.
   if (!Array.isArray(value)) throw wrong(' must be an array of { scheme, auth }');
   for (const item of value as unknown[]) {

@@ -59,7 +59,7 @@ export type ClientSource<C extends RedisClient | RedisGroup> =
 
 interface OwnClientOptions {
   /** The factory that is named in error messages. @default 'redisStore' */
-  readonly place?: string;
+  readonly callSite?: string;
   readonly url: string;
   /** The user's options for the client library. */
   readonly options: Readonly<Record<string, unknown>>;
@@ -112,16 +112,16 @@ export async function closeDriver(driver: RedisDriver, timeout: number): Promise
 
 /** Creates an unconnected client from whichever package is installed, preferring ioredis. */
 export async function ownClient(options: OwnClientOptions, packages: ClientPackages = installed): Promise<RedisClient> {
-  const { place = 'redisStore' } = options;
+  const { callSite = 'redisStore' } = options;
   const advice = 'a url needs a client. Install ioredis or redis, or pass a client.';
-  const found = await findPackage(place, [packages.ioredis, packages.redis], advice);
+  const found = await findPackage(callSite, [packages.ioredis, packages.redis], advice);
   if (found instanceof LockOptionsError) throw found;
   const { name, names } = found;
   try {
     return name === 'ioredis' ? createIoredis(names, options) : createNodeRedis(names, options);
   } catch (error) {
     const reason = (error as Error).message.replaceAll(options.url, 'the url');
-    throw new LockOptionsError(`${place}: ${name} rejected the url or the options: ${reason}`);
+    throw new LockOptionsError(`${callSite}: ${name} rejected the url or the options: ${reason}`);
   }
 }
 

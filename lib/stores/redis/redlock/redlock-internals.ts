@@ -26,13 +26,13 @@ const isClient = rules.must<RedisClient>(ACCEPTED_CLIENTS, clientProblem);
  * Unlike the `clients` option, it accepts an even number of nodes and Sentinel clients: the running instances already lock there, and the
  * store can only exclude them on the same nodes.
  */
-export const clientsOfInstance: Rule<readonly RedisClient[]> = (value, name, place) => {
+export const clientsOfInstance: Rule<readonly RedisClient[]> = (value, name, callSite) => {
   const { servers, clients, scripts }: InstanceProperties = isObject(value) ? value : {};
   const nodes: unknown = clients instanceof Set ? [...clients] : servers;
   if (!Array.isArray(nodes) || nodes.length === 0) {
     const actual = typeof value === 'string' ? 'a string' : show(value);
     throw optionError(
-      place,
+      callSite,
       `${name} is ${actual}, but must be the result of new Redlock(clients), from redlock 4 or 5 or from @sesamecare-oss/redlock`,
     );
   }
@@ -40,14 +40,14 @@ export const clientsOfInstance: Rule<readonly RedisClient[]> = (value, name, pla
   const script = scripts?.lockScript ?? scripts?.acquireScript;
   if (script !== undefined && !BUILT_IN_SCRIPTS.includes(script.hash)) {
     throw optionError(
-      place,
+      callSite,
       `${name} has a custom acquire script, which may lock other Redis keys than the store would. ` +
         "Check which keys it writes, then pass { clients, prefix } instead, with prefix: '' for unchanged names",
     );
   }
 
   const path = `${name}.${nodes === servers ? 'servers' : 'clients'}`;
-  return nodes.map((node, index) => isClient(node, `${path}[${index}]`, place));
+  return nodes.map((node, index) => isClient(node, `${path}[${index}]`, callSite));
 };
 
 /** Returns the database that the scripts of `@sesamecare-oss/redlock` select, regardless of the client's. It defaults to 0. */

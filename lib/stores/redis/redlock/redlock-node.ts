@@ -17,7 +17,7 @@ import {
   slotsScript,
 } from '../client/server-checks.js';
 import type { RedlockKeys } from './redlock-keys.js';
-import { PLACE } from './redlock-options.js';
+import { CALL_SITE } from './redlock-options.js';
 import {
   databaseScript,
   identityScript,
@@ -209,7 +209,7 @@ export class RedlockNode {
     const other = seen.get(runId ?? '') ?? this;
     if (other !== this) {
       throw new LockOptionsError(
-        `${PLACE}: ${other.address} and ${this.address} are the same server. Each node must be a separate Redis server.`,
+        `${CALL_SITE}: ${other.address} and ${this.address} are the same server. Each node must be a separate Redis server.`,
       );
     }
     if (runId !== undefined) seen.set(runId, this);
@@ -218,7 +218,7 @@ export class RedlockNode {
     await this.#run(voteScript, [key], [owner, '0', owner, wholeMs(PROBE_TTL_MS)], probing);
     if (database !== undefined && !(await this.#run(databaseScript, [key], [String(database)], probing))) {
       throw new LockOptionsError(
-        `${PLACE}: redlock locks in database ${database} (its db setting), but its client for ${this.address} uses another, so the ` +
+        `${CALL_SITE}: redlock locks in database ${database} (its db setting), but its client for ${this.address} uses another, so the ` +
           `store would not see its locks. Pass { clients, prefix: '' } instead, with clients for database ${database}.`,
       );
     }

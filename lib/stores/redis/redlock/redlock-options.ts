@@ -51,9 +51,9 @@ export interface RedlockStoreOptions {
   readonly connectTimeout?: Duration | undefined;
 }
 
-export const PLACE = 'redlockStore';
+export const CALL_SITE = 'redlockStore';
 const SHAPE = {
-  place: PLACE,
+  callSite: CALL_SITE,
   example:
     "{ urls: ['redis://a:6379', 'redis://b:6379', 'redis://c:6379'] }, { clients } with your own client for each node, or { redlock } with an instance of the redlock package",
   either: ['clients', 'urls'],
@@ -86,16 +86,16 @@ export interface RedlockSettings extends Omit<
 
 /** Validates the options and applies the defaults. @throws LockOptionsError */
 export function readRedlockOptions(given: RedlockStoreOptions): RedlockSettings {
-  const raw = requireOptions(given, PLACE, SHAPE.example);
+  const raw = requireOptions(given, CALL_SITE, SHAPE.example);
   const hasInstance = raw['redlock'] !== undefined;
   const conflict = ['clients', 'urls', 'options'].find((name) => hasInstance && raw[name] !== undefined);
   if (conflict !== undefined) {
     throw optionError(
-      PLACE,
+      CALL_SITE,
       `both redlock and ${conflict} are given. Remove ${conflict}: the instance has its own clients`,
     );
   }
-  const shape = hasInstance ? { place: PLACE, example: SHAPE.example } : SHAPE;
+  const shape = hasInstance ? { callSite: CALL_SITE, example: SHAPE.example } : SHAPE;
   const { redlock, clients = redlock, urls = [], options, prefix, ...settings } = readOptions(shape, RULES, given);
   return {
     ...settings,
@@ -107,22 +107,22 @@ export function readRedlockOptions(given: RedlockStoreOptions): RedlockSettings 
 
 /** Returns a rule for an odd number of distinct nodes. */
 function nodes<T>(each: Rule<T>): Rule<readonly T[]> {
-  return (value, name, place) => {
+  return (value, name, callSite) => {
     if (!Array.isArray(value)) {
-      throw optionError(place, `${name} is ${show(value)}, but must be an array, with one entry for each node`);
+      throw optionError(callSite, `${name} is ${show(value)}, but must be an array, with one entry for each node`);
     }
-    const list = value.map((item, index) => each(item, `${name}[${index}]`, place));
+    const list = value.map((item, index) => each(item, `${name}[${index}]`, callSite));
     // A single node is allowed, to share locks with the redlock package during a migration.
     if (list.length % 2 === 0) {
       throw optionError(
-        place,
+        callSite,
         `${name} names ${list.length} nodes, but a quorum needs an odd number, 3 or more: ` +
           'an even number tolerates no more failures than one node fewer. For a single Redis server, use redisStore',
       );
     }
     const twice = list.findIndex((node, index) => list.indexOf(node) !== index);
     if (twice === -1) return list;
-    throw optionError(place, `${name}[${twice}] is in the list twice. Each node must be a separate Redis server`);
+    throw optionError(callSite, `${name}[${twice}] is in the list twice. Each node must be a separate Redis server`);
   };
 }
 

@@ -26,7 +26,7 @@ import { pollIntervalOf } from '../client/redis-subscriptions.js';
 import { RedlockKeys } from './redlock-keys.js';
 import { RedlockLocks, type QuorumGrant } from './redlock-locks.js';
 import { RedlockNode, type VoteCall } from './redlock-node.js';
-import { PLACE, type RedlockSettings } from './redlock-options.js';
+import { CALL_SITE, type RedlockSettings } from './redlock-options.js';
 import { broadcast, noQuorum } from './redlock-quorum.js';
 import { RedlockWakeUps } from './redlock-wake-ups.js';
 
@@ -184,7 +184,7 @@ class RedlockResources implements ClientResources {
   ): Promise<RedlockResources> {
     const { sources, prefix, database, nodeTimeout, pollInterval, connectTimeout } = settings;
     const keys = new RedlockKeys(prefix);
-    const clientSettings = { place: PLACE, connectTimeout };
+    const clientSettings = { callSite: CALL_SITE, connectTimeout };
     const drivers = await Promise.all(sources.map((source) => driverFor(source, 'borrowed', clientSettings)));
     const nodeSettings = { keys, database, nodeTimeout, pollInterval, warn, seen: new Map<string, RedlockNode>() };
     const nodes = drivers.map((driver) => new RedlockNode(driver, nodeSettings));

@@ -69,7 +69,7 @@ export interface RedisStoreOptions {
 }
 
 const SHAPE = {
-  place: 'redisStore',
+  callSite: 'redisStore',
   example: "{ url: 'redis://localhost:6379' }, or { client } with a client of your own",
   either: ['client', 'url'],
   onlyWithAddress: { options: 'A client has its own' },
@@ -88,7 +88,8 @@ const RULES = {
   pollInterval: rules.durationOr(1_000),
   reservationTtl: rules.durationOr(1_000),
   connectTimeout: rules.durationOr(5_000),
-  waitReplicas: (value, name, place) => (value === undefined || value === false ? value : replicas(value, name, place)),
+  waitReplicas: (value, name, callSite) =>
+    value === undefined || value === false ? value : replicas(value, name, callSite),
 } satisfies RulesFor<RedisStoreOptions>;
 
 export interface RedisSettings extends Omit<Values<typeof RULES>, 'client' | 'url' | 'options' | 'waitReplicas'> {
@@ -99,8 +100,8 @@ export interface RedisSettings extends Omit<Values<typeof RULES>, 'client' | 'ur
 }
 
 /** @throws LockOptionsError */
-export function readRedisOptions(given: RedisStoreOptions, place: string = SHAPE.place): RedisSettings {
-  const { client, url, options, waitReplicas, ...settings } = readOptions({ ...SHAPE, place }, RULES, given);
+export function readRedisOptions(given: RedisStoreOptions, callSite: string = SHAPE.callSite): RedisSettings {
+  const { client, url, options, waitReplicas, ...settings } = readOptions({ ...SHAPE, callSite }, RULES, given);
   if (waitReplicas) refuseKeyPrefix(client);
   return {
     ...settings,
@@ -116,13 +117,13 @@ function refuseKeyPrefix(client: object | undefined): void {
   else if (isNodeRedisCluster(client)) keyPrefix = keyPrefixOfGroup(client);
   if (keyPrefix === undefined) {
     throw optionError(
-      SHAPE.place,
+      SHAPE.callSite,
       'waitReplicas needs the keyPrefix of a cluster client, which cannot be read in this version of node-redis. Use the tested version, 6.3',
     );
   }
   if (!keyPrefix) return;
   throw optionError(
-    SHAPE.place,
+    SHAPE.callSite,
     `waitReplicas cannot be combined with the keyPrefix ${show(keyPrefix)} of a cluster client: waitReplicas sends commands directly ` +
       'to a node, which bypasses keyPrefix. Use the prefix option of the store, and a client without keyPrefix',
   );

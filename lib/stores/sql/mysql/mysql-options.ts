@@ -69,7 +69,7 @@ export interface MysqlStoreOptions extends SqlServerOptions {
 }
 
 const SHAPE = {
-  place: 'mysqlStore',
+  callSite: 'mysqlStore',
   example: "{ connection: 'mysql://user:password@host:3306/database' }, or { pool } with a pool of your own",
   either: ['pool', 'connection'],
 } as const;
@@ -109,10 +109,15 @@ export interface MysqlSettings extends Omit<Values<typeof RULES>, 'pool' | 'conn
 }
 
 /** @throws LockOptionsError */
-export function readMysqlOptions(given: MysqlStoreOptions, place: string = SHAPE.place): MysqlSettings {
-  const { pool, connection: config = {}, table: tables, ...settings } = readOptions({ ...SHAPE, place }, RULES, given);
+export function readMysqlOptions(given: MysqlStoreOptions, callSite: string = SHAPE.callSite): MysqlSettings {
+  const {
+    pool,
+    connection: config = {},
+    table: tables,
+    ...settings
+  } = readOptions({ ...SHAPE, callSite }, RULES, given);
   const { mode, connectTimeout, keepAlive } = settings;
-  refuseOtherModes(given, mode, { pollInterval: ['table'], keepAlive: ['row', 'named'] }, SHAPE.place);
+  refuseOtherModes(given, mode, { pollInterval: ['table'], keepAlive: ['row', 'named'] }, SHAPE.callSite);
   const template = pool?.pool && callbackPool(pool.pool);
   const limit = Number(config['connectionLimit']) || Infinity;
   const wanted = settings.maxConnections ?? (pool && mode === 'table' ? SIDE_POOL_SIZE : undefined);
@@ -136,7 +141,7 @@ function connectionsOf(given: number | undefined, mode: MysqlMode, limit: number
   const room = Math.min(MAX_CONNECTIONS, limit - spare);
   if (room < 1) {
     throw optionError(
-      SHAPE.place,
+      SHAPE.callSite,
       `the pool's connectionLimit is ${limit}, but must be ${1 + spare} or more in mode '${mode}': ` +
         'one connection to hold or wait for locks, and two to monitor and terminate it',
     );
@@ -144,7 +149,7 @@ function connectionsOf(given: number | undefined, mode: MysqlMode, limit: number
   if (given === undefined) return Math.min(10, room);
   if (given <= room) return given;
   throw optionError(
-    SHAPE.place,
+    SHAPE.callSite,
     `maxConnections is ${given}, but must be ${room} or less: the pool's connectionLimit is ${limit}` +
       (spare > 0 ? `, of which ${spare} are reserved for monitoring and terminating the others` : ''),
   );

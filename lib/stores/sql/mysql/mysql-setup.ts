@@ -30,8 +30,8 @@ export class MysqlSetup extends TableSetup<MysqlSettings> {
     // The reply shows whether the session is in a transaction, which a CREATE would commit.
     await run('DO 0', []);
     const { rows } = await run('SELECT VERSION() AS version, CURRENT_USER() AS account', []);
-    requireSupportedVersion(readText(rows[0]?.['version'], 'version'), this.settings.address, this.place);
-    const schema = await findDatabase(run, this.pool.database, this.place);
+    requireSupportedVersion(readText(rows[0]?.['version'], 'version'), this.settings.address, this.callSite);
+    const schema = await findDatabase(run, this.pool.database, this.callSite);
     return { schema, role: readText(rows[0]?.['account'], 'account') };
   }
 }
@@ -40,14 +40,14 @@ export class MysqlSetup extends TableSetup<MysqlSettings> {
  * @param version the result of `VERSION()`
  * @throws LockOptionsError if the server is older than MySQL 8.0 or MariaDB 10.6
  */
-export function requireSupportedVersion(version: string, address: string, place: string): void {
+export function requireSupportedVersion(version: string, address: string, callSite: string): void {
   const [product, minMajor, minMinor] = version.includes('MariaDB')
     ? (['MariaDB', 10, 6] as const)
     : (['MySQL', 8, 0] as const);
   const [major = 0, minor = 0] = version.split('.').map((part) => Number.parseInt(part, 10));
   if (major > minMajor || (major === minMajor && minor >= minMinor)) return;
   throw new LockOptionsError(
-    `${place}: the server at ${address} has version ${version}, which lacks SELECT … FOR UPDATE SKIP LOCKED. ` +
+    `${callSite}: the server at ${address} has version ${version}, which lacks SELECT … FOR UPDATE SKIP LOCKED. ` +
       `Upgrade to ${product} ${minMajor}.${minMinor} or later, or use another store.`,
   );
 }
@@ -58,13 +58,13 @@ export function requireSupportedVersion(version: string, address: string, place:
  * @param configured the database in the pool's configuration, if any
  * @throws LockOptionsError when no database is selected
  */
-export async function findDatabase(run: RunSql, configured: string | undefined, place: string): Promise<string> {
+export async function findDatabase(run: RunSql, configured: string | undefined, callSite: string): Promise<string> {
   const { rows } = await run('SELECT DATABASE() AS selected, @@lower_case_table_names AS folds', []);
   const { selected, folds } = rows[0] ?? {};
   const found = configured ?? unlessNull(selected, 'selected', readText);
   if (found === undefined) {
     throw new LockOptionsError(
-      `${place}: no database is selected. Add /database to the connection URL: mysql://user:password@host:3306/database, ` +
+      `${callSite}: no database is selected. Add /database to the connection URL: mysql://user:password@host:3306/database, ` +
         'or set the option database of the pool.',
     );
   }
@@ -72,6 +72,6 @@ export async function findDatabase(run: RunSql, configured: string | undefined, 
   const database = readNumber(folds, 'folds') === 0 ? found : found.toLowerCase();
   if (!UNSAFE_NAME.test(database)) return database;
   throw new LockOptionsError(
-    `${place}: the database is called '${database}', but its name must not contain ?, @ or consecutive spaces. Use another database.`,
+    `${callSite}: the database is called '${database}', but its name must not contain ?, @ or consecutive spaces. Use another database.`,
   );
 }

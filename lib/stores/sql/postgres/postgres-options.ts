@@ -86,7 +86,7 @@ export interface PostgresStoreOptions extends SqlServerOptions {
 }
 
 const SHAPE = {
-  place: 'postgresStore',
+  callSite: 'postgresStore',
   example: "{ connection: 'postgres://user:password@host:5432/database' }, or { pool } with a pool of your own",
   either: ['pool', 'connection'],
 } as const;
@@ -129,14 +129,19 @@ export interface PostgresSettings extends Omit<Values<typeof RULES>, 'pool' | 'c
 }
 
 /** @throws LockOptionsError */
-export function readPostgresOptions(given: PostgresStoreOptions, place: string = SHAPE.place): PostgresSettings {
-  const { pool, connection: config = {}, table: tables, ...settings } = readOptions({ ...SHAPE, place }, RULES, given);
+export function readPostgresOptions(given: PostgresStoreOptions, callSite: string = SHAPE.callSite): PostgresSettings {
+  const {
+    pool,
+    connection: config = {},
+    table: tables,
+    ...settings
+  } = readOptions({ ...SHAPE, callSite }, RULES, given);
   const { mode, connectTimeout, keepAlive } = settings;
-  refuseOtherModes(given, mode, { pollInterval: ['table'] }, SHAPE.place);
+  refuseOtherModes(given, mode, { pollInterval: ['table'] }, SHAPE.callSite);
   const size = Number(config['max']) || Infinity;
   if (mode !== 'table' && size < 2) {
     throw optionError(
-      SHAPE.place,
+      SHAPE.callSite,
       `mode '${mode}' needs a pool of at least 2: one session to hold locks, and one for other queries`,
     );
   }
@@ -147,7 +152,7 @@ export function readPostgresOptions(given: PostgresStoreOptions, place: string =
   const own = { keepAlive: true, ...pool?.settings, ...limits, ...config };
   return {
     ...settings,
-    schema: settings.schema ?? schemaName(pool?.schema, 'the schema of pool', place),
+    schema: settings.schema ?? schemaName(pool?.schema, 'the schema of pool', callSite),
     source: { config: own, template: pool?.pool, onConnect: pool?.onConnect },
     address: addressOf((pool?.pool && internalsOf(pool.pool)?.options) ?? own, 5432),
     tables,
@@ -164,12 +169,12 @@ function connectionsOf(given: number | undefined, mode: PostgresMode, max: numbe
   if (mode === 'table') {
     if (max === Infinity) return given ?? (hasPool ? SIDE_POOL_SIZE : 10);
     if (given === undefined) return max;
-    throw optionError(SHAPE.place, `maxConnections and connection.max both set the size of the pool. Leave one out`);
+    throw optionError(SHAPE.callSite, `maxConnections and connection.max both set the size of the pool. Leave one out`);
   }
   if (given === undefined) return Math.max(1, Math.min(10, max - 1));
   if (given < max) return given;
   throw optionError(
-    SHAPE.place,
+    SHAPE.callSite,
     `maxConnections is ${given}, but must be less than the pool's max (${max}): ` +
       'the store needs a session for queries while the others hold locks or wait',
   );

@@ -50,17 +50,17 @@ export class PostgresSetup extends TableSetup<PostgresSettings> {
   }
 
   #usable(schema: unknown): string {
-    const { place } = this;
+    const { callSite } = this;
     if (typeof schema !== 'string') {
       throw new LockOptionsError(
-        `${place}: no schema of the search_path at ${this.settings.address} exists and is accessible. ` +
-          `Set the schema for the tables: ${place}({ schema }).`,
+        `${callSite}: no schema of the search_path at ${this.settings.address} exists and is accessible. ` +
+          `Set the schema for the tables: ${callSite}({ schema }).`,
       );
     }
     if (!UNSAFE_SCHEMA_CHARACTERS.test(schema)) return schema;
     throw new LockOptionsError(
-      `${place}: the search_path selects the schema ${schema}, whose name is not a ` +
-        `plain identifier. Set another schema for the tables: ${place}({ schema }).`,
+      `${callSite}: the search_path selects the schema ${schema}, whose name is not a ` +
+        `plain identifier. Set another schema for the tables: ${callSite}({ schema }).`,
     );
   }
 }

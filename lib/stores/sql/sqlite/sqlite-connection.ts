@@ -164,7 +164,7 @@ export class SqliteConnection<Table> {
       });
     } catch (error) {
       if (resultCode(error) !== 'SQLITE_ERROR') throw error;
-      const user = { place: this.feature === 'locks' ? 'sqliteStore' : 'sqliteRecords', set };
+      const user = { callSite: this.feature === 'locks' ? 'sqliteStore' : 'sqliteRecords', set };
       const problem = `cannot use the tables of "${tables.lock}" in ${filename}: ${detailOf(error)}`;
       throw tableError(user, faultOf(error) ?? 'mismatch', problem, error);
     }

@@ -28,7 +28,7 @@ export type SqliteDriver = new (filename: string, options?: { timeout?: number }
 export const DRIVER_NAMES = ['better-sqlite3', 'node:sqlite'] as const;
 export type SqliteDriverName = (typeof DRIVER_NAMES)[number];
 
-const PLACE = 'sqliteStore';
+const CALL_SITE = 'sqliteStore';
 
 const betterSqlite3 = optionalPackage('better-sqlite3', 'default', async (rethrow) => {
   try {
@@ -52,11 +52,11 @@ export async function loadDriver(
     const driver = builtIn();
     if (driver) return driver;
     throw new LockOptionsError(
-      `${PLACE}: driver is 'node:sqlite', which needs Node 22.13 or later; this is ${process.version}.`,
+      `${CALL_SITE}: driver is 'node:sqlite', which needs Node 22.13 or later; this is ${process.version}.`,
     );
   }
   const advice = 'no SQLite driver found: install better-sqlite3, or run Node 22.13 or later.';
-  const found = await findPackage(PLACE, [library], advice);
+  const found = await findPackage(CALL_SITE, [library], advice);
   if (!(found instanceof LockOptionsError)) return (found.names as { default: SqliteDriver }).default;
   const driver = wanted === undefined ? builtIn() : undefined;
   if (driver) return driver;

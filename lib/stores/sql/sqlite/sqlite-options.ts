@@ -71,7 +71,7 @@ export interface SqliteStoreOptions {
 }
 
 const SHAPE = {
-  place: 'sqliteStore',
+  callSite: 'sqliteStore',
   example: "{ filename: '/var/lib/app/locks.db' }, or { database } with one that is open",
   either: ['database', 'filename'],
   onlyWithAddress: { driver: 'A database has its own' },
@@ -83,28 +83,28 @@ const plainPath = rules.check<string>(
   `a file's path, without a "file:" scheme and without blanks around it`,
   (value) => typeof value === 'string' && !/^file:|\0/i.test(value) && value.trim() === value,
 );
-const path: Rule<string> = (value, name, place) => {
-  if (value !== '' && value !== ':memory:') return resolve(plainPath(value, name, place));
+const path: Rule<string> = (value, name, callSite) => {
+  if (value !== '' && value !== ':memory:') return resolve(plainPath(value, name, callSite));
   throw optionError(
-    place,
+    callSite,
     `${name} is ${show(value)}, a database that no other process can see. ` +
       'Name a file, or use memoryStore() for the locks of one thread',
   );
 };
 
-const tables: Rule<LockTables> = (value, name, place) => {
-  const names = lockTables(value, name, place);
+const tables: Rule<LockTables> = (value, name, callSite) => {
+  const names = lockTables(value, name, callSite);
   if (!/^sqlite_/i.test(names.lock)) return names;
   throw optionError(
-    place,
+    callSite,
     `${name} is ${show(value)}, but must be a name that does not begin with sqlite_, which SQLite reserves`,
   );
 };
 
-const openDatabase: Rule<SqliteDatabase> = (value, name, place) => {
+const openDatabase: Rule<SqliteDatabase> = (value, name, callSite) => {
   if (methodsMissing(value, ['prepare', 'exec']).length === 0) return value as SqliteDatabase;
   throw optionError(
-    place,
+    callSite,
     `${name} is not a database of better-sqlite3 or node:sqlite, or of an ORM on better-sqlite3. Pass filename`,
   );
 };
@@ -131,8 +131,8 @@ export interface SqliteSettings extends Omit<Values<typeof RULES>, 'filename' | 
 }
 
 /** @throws LockOptionsError */
-export function readSqliteOptions(given: SqliteStoreOptions, place: string = SHAPE.place): SqliteSettings {
-  const { database, filename = '', driver, table, ...settings } = readOptions({ ...SHAPE, place }, RULES, given);
+export function readSqliteOptions(given: SqliteStoreOptions, callSite: string = SHAPE.callSite): SqliteSettings {
+  const { database, filename = '', driver, table, ...settings } = readOptions({ ...SHAPE, callSite }, RULES, given);
   const source = database === undefined ? { filename, driver } : sourceOf(database);
   return { ...settings, ...source, tables: table };
 }
@@ -144,9 +144,9 @@ export function readSqliteOptions(given: SqliteStoreOptions, place: string = SHA
 function sourceOf({ pool, settings }: PoolSource<SqliteDatabase>): { filename: string; driver: SqliteDriver } {
   const { filename, driver } = pool ? { filename: fileOf(pool), driver: pool.constructor } : { ...settings };
   if (filename !== '' && filename !== ':memory:')
-    return { filename: path(filename, 'filename', SHAPE.place), driver: driver as SqliteDriver };
+    return { filename: path(filename, 'filename', SHAPE.callSite), driver: driver as SqliteDriver };
   throw optionError(
-    SHAPE.place,
+    SHAPE.callSite,
     'database is in memory, where no other process can see it. Name a file, or use memoryStore()',
   );
 }
@@ -158,6 +158,10 @@ function fileOf(database: SqliteDatabase): string {
     const [, , file] = rows.map((row) => Object.values(row)).find(([, name]) => name === 'main') ?? [];
     return typeof file === 'string' ? file : '';
   } catch (cause) {
-    throw optionError(SHAPE.place, `the file name of database could not be read: ${(cause as Error).message}`, cause);
+    throw optionError(
+      SHAPE.callSite,
+      `the file name of database could not be read: ${(cause as Error).message}`,
+      cause,
+    );
   }
 }

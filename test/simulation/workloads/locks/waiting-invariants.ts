@@ -208,7 +208,7 @@ function demandOf({ calledAt, waitEndedAt, holder, options }: Call): Period {
   return { from: calledAt, to: holder ? Math.max(holder.releasedAt, holder.startedAt + options.minHold) : waitEndedAt };
 }
 
-/** A process keeps its place in the store's queue when an exclusive waiter or a reader gives up, and another of its kind is behind it. */
+/** A process keeps its position in the store's queue when an exclusive waiter or a reader gives up, and another of its kind is behind it. */
 function mayInheritPlace({ calls }: Records, call: Call): boolean {
   const wait = { from: call.calledAt, to: call.waitEndedAt };
   const gaveUp = calls.filter(

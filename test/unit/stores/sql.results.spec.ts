@@ -39,7 +39,7 @@ describe('what a database says is read in every form that a driver has for it', 
   });
 });
 
-describe('what is in no such form is no answer', () => {
+describe('a value of another type is not understood', () => {
   it.each([undefined, '', 'one', 1.5, 2 ** 53, NaN, true, {}, [1], Buffer.from('one')])('%p is no token', (value) => {
     expect(thrownBy(() => readBigint(value, 'column'))).toEqual(notUnderstood);
   });
