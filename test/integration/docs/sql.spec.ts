@@ -21,7 +21,7 @@ import { sharedMysql } from '../../support/servers/mysql-server.js';
 import { sharedPostgres } from '../../support/servers/postgres-server.js';
 import { RedisServer } from '../../support/servers/redis/redis-server.js';
 import { TestServices } from '../../support/test-services.js';
-import { TIMEOUTS } from '../stores/sql.fixture.js';
+import { TIMEOUTS } from '../stores/sql-fixture.js';
 import * as fencing from '../../../lib/fencing/index.js';
 
 type Dialect = 'postgres' | 'mysql' | 'sqlite';

@@ -13,7 +13,7 @@ import { EtcdServer } from '../../support/servers/etcd-server.js';
 import { MysqlServer } from '../../support/servers/mysql-server.js';
 import { PostgresServer } from '../../support/servers/postgres-server.js';
 import { RedisServer } from '../../support/servers/redis/redis-server.js';
-import { TIMEOUTS } from '../stores/sql.fixture.js';
+import { TIMEOUTS } from '../stores/sql-fixture.js';
 
 const servers = await Promise.all([
   RedisServer.start(),

@@ -11,7 +11,7 @@ import { sharedMysql } from '../../support/servers/mysql-server.js';
 import { sharedPostgres } from '../../support/servers/postgres-server.js';
 import { take } from '../../support/servers/redis/redis-requests.js';
 import { TestEngine } from '../../support/test-engine.js';
-import { HOUR, TIMEOUTS } from '../stores/sql.fixture.js';
+import { HOUR, TIMEOUTS } from '../stores/sql-fixture.js';
 import { excludes, openStores } from './excludes.js';
 
 const POOL_SIZE = 10;

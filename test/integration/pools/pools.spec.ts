@@ -22,7 +22,7 @@ import { hasServer } from '../../support/servers/available.js';
 import { sharedMysql } from '../../support/servers/mysql-server.js';
 import { sharedPostgres } from '../../support/servers/postgres-server.js';
 import { take } from '../../support/servers/redis/redis-requests.js';
-import { TIMEOUTS } from '../stores/sql.fixture.js';
+import { TIMEOUTS } from '../stores/sql-fixture.js';
 import { excludes, openStores } from './excludes.js';
 
 const { ends, endAll, opened } = openStores();

@@ -9,7 +9,7 @@ import { untilBlocked } from '../../support/servers/mysql-waits.js';
 import { newOwner, request, take } from '../../support/servers/redis/redis-requests.js';
 import { ReplicatedMysql } from '../../support/servers/replicated-mysql.js';
 import { until } from '../../support/time.js';
-import { HOUR, TIMEOUTS, untilQueued } from './sql.fixture.js';
+import { HOUR, TIMEOUTS, untilQueued } from './sql-fixture.js';
 
 const MODES = ['table', 'row', 'named'] as const;
 const SESSION_MODES = ['row', 'named'] as const;

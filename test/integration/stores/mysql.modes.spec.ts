@@ -21,7 +21,7 @@ import { MysqlServer, onMysql } from '../../support/servers/mysql-server.js';
 import { untilBlocked } from '../../support/servers/mysql-waits.js';
 import { newOwner, request, take } from '../../support/servers/redis/redis-requests.js';
 import { until } from '../../support/time.js';
-import { HOUR, TIMEOUTS, untilQueued } from './sql.fixture.js';
+import { HOUR, TIMEOUTS, untilQueued } from './sql-fixture.js';
 
 const MODES: readonly MysqlMode[] = ['table', 'row', 'named'];
 const SESSIONS = MODES.filter((mode) => mode !== 'table');

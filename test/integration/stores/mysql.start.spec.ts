@@ -14,7 +14,7 @@ import { useCleanUps } from '../../support/clean-ups.js';
 import { MysqlBackend } from '../../support/servers/mysql-backend.js';
 import { request, take } from '../../support/servers/redis/redis-requests.js';
 import { until } from '../../support/time.js';
-import { TIMEOUTS } from './sql.fixture.js';
+import { TIMEOUTS } from './sql-fixture.js';
 
 const MODES: readonly MysqlMode[] = ['table', 'row', 'named'];
 const TABLES = { table: ['', '_waiter', '_fence'], row: ['_hold', '_row'], named: ['_named'] } as const;

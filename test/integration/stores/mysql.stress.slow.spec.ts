@@ -10,7 +10,7 @@ import { blockedSessions } from '../../support/servers/mysql-waits.js';
 import { request, take } from '../../support/servers/redis/redis-requests.js';
 import { TcpProxy } from '../../support/servers/tcp-proxy.js';
 import { elapse } from '../../support/time.js';
-import { HOUR, TIMEOUTS } from './sql.fixture.js';
+import { HOUR, TIMEOUTS } from './sql-fixture.js';
 import {
   ends,
   engineOn,
@@ -22,7 +22,7 @@ import {
   lockCalls,
   recordCalls,
   STRESSED,
-} from './sql.stress.js';
+} from './sql-stress.js';
 
 const server = await MysqlServer.start();
 const admin = await mysql.createConnection(server.url);

@@ -1,3 +1,3 @@
-import { mysqlConformance } from './mysql.conformance.js';
+import { mysqlConformance } from './mysql-conformance.js';
 
 await mysqlConformance('table');

@@ -10,8 +10,8 @@ import { useCleanUps } from '../../support/clean-ups.js';
 import { failureOf } from '../../support/failure.js';
 import { findBinary } from '../../support/servers/binaries.mjs';
 import { hostedMysql, printedSchema } from '../../support/servers/hosted-sql.js';
-import { advisedArguments, inTransaction, locks, records, startAndUse, type Feature } from './sql.features.js';
-import { TIMEOUTS } from './sql.fixture.js';
+import { advisedArguments, inTransaction, locks, records, startAndUse, type Feature } from './sql-features.js';
+import { TIMEOUTS } from './sql-fixture.js';
 
 const { backend, urlOf, migrate, stop } = await hostedMysql();
 const admin = await mysql.createConnection(backend.directUrl);

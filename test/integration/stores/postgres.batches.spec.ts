@@ -6,7 +6,7 @@ import { postgresStore, type PostgresStoreOptions } from '../../../lib/stores/sq
 import { PostgresBackend } from '../../support/servers/postgres-backend.js';
 import { newOwner, request, take } from '../../support/servers/redis/redis-requests.js';
 import { until } from '../../support/time.js';
-import { HOUR, untilQueued } from './sql.fixture.js';
+import { HOUR, untilQueued } from './sql-fixture.js';
 
 const backend = await PostgresBackend.start();
 const ends: (() => unknown)[] = [];

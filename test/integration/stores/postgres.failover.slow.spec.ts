@@ -21,7 +21,7 @@ import { PgBouncer } from '../../support/servers/pgbouncer.js';
 import { ReplicatedPostgres } from '../../support/servers/replicated-postgres.js';
 import { TestEngine } from '../../support/test-engine.js';
 import { elapse, until } from '../../support/time.js';
-import { HOUR, TIMEOUTS, untilQueued } from './sql.fixture.js';
+import { HOUR, TIMEOUTS, untilQueued } from './sql-fixture.js';
 
 const MODES = ['table', 'row', 'advisory'] as const;
 

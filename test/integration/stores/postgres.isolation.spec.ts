@@ -2,7 +2,7 @@ import { afterAll, expect, test } from '@jest/globals';
 import { postgresStore, type PostgresMode } from '../../../lib/stores/sql/postgres/index.js';
 import { PostgresBackend } from '../../support/servers/postgres-backend.js';
 import { TestEngine } from '../../support/test-engine.js';
-import { TIMEOUTS } from './sql.fixture.js';
+import { TIMEOUTS } from './sql-fixture.js';
 
 const ENGINES = 4;
 const TRIES = 30;

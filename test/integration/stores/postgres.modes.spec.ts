@@ -15,8 +15,8 @@ import { PostgresServer } from '../../support/servers/postgres-server.js';
 import { take } from '../../support/servers/redis/redis-requests.js';
 import { TestEngine } from '../../support/test-engine.js';
 import { until } from '../../support/time.js';
-import { Fleet } from './postgres.fleet.js';
-import { HOUR, TIMEOUTS, untilQueued } from './sql.fixture.js';
+import { Fleet } from './postgres-fleet.js';
+import { HOUR, TIMEOUTS, untilQueued } from './sql-fixture.js';
 
 const MODES = ['table', 'row', 'advisory'] as const;
 const SESSION_MODES = ['row', 'advisory'] as const;

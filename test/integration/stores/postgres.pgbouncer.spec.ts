@@ -6,7 +6,7 @@ import { useCleanUps } from '../../support/clean-ups.js';
 import { PgBouncer, type PgBouncerOptions } from '../../support/servers/pgbouncer.js';
 import { PostgresBackend } from '../../support/servers/postgres-backend.js';
 import { TestEngine } from '../../support/test-engine.js';
-import { HOUR, TIMEOUTS, untilQueued } from './sql.fixture.js';
+import { HOUR, TIMEOUTS, untilQueued } from './sql-fixture.js';
 
 const SESSION_MODES = ['row', 'advisory'] as const;
 

@@ -8,7 +8,7 @@ import { useCleanUps } from '../../support/clean-ups.js';
 import { PostgresServer } from '../../support/servers/postgres-server.js';
 import { TestEngine } from '../../support/test-engine.js';
 import { until } from '../../support/time.js';
-import { TIMEOUTS, untilQueued } from './sql.fixture.js';
+import { TIMEOUTS, untilQueued } from './sql-fixture.js';
 
 const server = await PostgresServer.start();
 afterAll(() => server.stop());

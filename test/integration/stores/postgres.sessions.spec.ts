@@ -8,8 +8,8 @@ import { useCleanUps } from '../../support/clean-ups.js';
 import { PostgresBackend } from '../../support/servers/postgres-backend.js';
 import { TestEngine } from '../../support/test-engine.js';
 import { until } from '../../support/time.js';
-import { Fleet } from './postgres.fleet.js';
-import { TIMEOUTS } from './sql.fixture.js';
+import { Fleet } from './postgres-fleet.js';
+import { TIMEOUTS } from './sql-fixture.js';
 
 const MODES = ['table', 'row', 'advisory'] as const;
 

@@ -6,7 +6,7 @@ import { postgresSchema, postgresStore, type PostgresStoreOptions } from '../../
 import { useCleanUps } from '../../support/clean-ups.js';
 import { PostgresBackend } from '../../support/servers/postgres-backend.js';
 import { TestEngine } from '../../support/test-engine.js';
-import { TIMEOUTS } from './sql.fixture.js';
+import { TIMEOUTS } from './sql-fixture.js';
 
 const MODES = ['table', 'row', 'advisory'] as const;
 /** The tables of each mode, and the objects that all modes share. */

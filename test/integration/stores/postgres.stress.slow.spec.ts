@@ -9,7 +9,7 @@ import { PostgresServer } from '../../support/servers/postgres-server.js';
 import { request, take } from '../../support/servers/redis/redis-requests.js';
 import { TcpProxy } from '../../support/servers/tcp-proxy.js';
 import { elapse, until } from '../../support/time.js';
-import { HOUR, TIMEOUTS } from './sql.fixture.js';
+import { HOUR, TIMEOUTS } from './sql-fixture.js';
 import {
   ends,
   engineOn,
@@ -21,7 +21,7 @@ import {
   lockCalls,
   recordCalls,
   STRESSED,
-} from './sql.stress.js';
+} from './sql-stress.js';
 
 // Only the sessions of the role `replicated` wait for the standby, which does not exist.
 const server = await PostgresServer.start({ synchronous_standby_names: 'absent' });

@@ -16,8 +16,8 @@ import { binary, hasServer } from '../../support/servers/binaries.mjs';
 import { hostedPostgres, printedSchema } from '../../support/servers/hosted-sql.js';
 import { PgBouncer } from '../../support/servers/pgbouncer.js';
 import { until } from '../../support/time.js';
-import { advisedArguments, inTransaction, locks, records, startAndUse, type Feature } from './sql.features.js';
-import { TIMEOUTS } from './sql.fixture.js';
+import { advisedArguments, inTransaction, locks, records, startAndUse, type Feature } from './sql-features.js';
+import { TIMEOUTS } from './sql-fixture.js';
 
 const { backend, urlOf, migrate, stop } = await hostedPostgres();
 afterAll(stop);

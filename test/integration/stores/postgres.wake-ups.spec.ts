@@ -8,7 +8,7 @@ import { useCleanUps } from '../../support/clean-ups.js';
 import { PostgresBackend } from '../../support/servers/postgres-backend.js';
 import { take } from '../../support/servers/redis/redis-requests.js';
 import { until } from '../../support/time.js';
-import { HOUR, TIMEOUTS, untilQueued } from './sql.fixture.js';
+import { HOUR, TIMEOUTS, untilQueued } from './sql-fixture.js';
 
 const backend = await PostgresBackend.start();
 afterAll(() => backend.stop());

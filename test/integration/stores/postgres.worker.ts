@@ -1,4 +1,4 @@
-// One process of a fleet: runs its parent's commands on its own engine. See postgres.fleet.ts.
+// One process of a fleet: runs its parent's commands on its own engine. See postgres-fleet.ts.
 import { setTimeout as sleep } from 'node:timers/promises';
 import { DEFAULT_HAND_OFF } from '../../../lib/core/engine/hand-off.js';
 import type { Hold } from '../../../lib/core/engine/hold.js';
@@ -6,8 +6,8 @@ import { LockEngine } from '../../../lib/core/engine/lock-engine.js';
 import { readPostgresOptions } from '../../../lib/stores/sql/postgres/postgres-options.js';
 import { createStore } from '../../../lib/stores/sql/postgres/postgres-store.js';
 import { answerCalls } from '../../support/workers/answer-calls.js';
-import type { Start, Turn } from './postgres.fleet.js';
-import { TIMEOUTS } from './sql.fixture.js';
+import type { Start, Turn } from './postgres-fleet.js';
+import { TIMEOUTS } from './sql-fixture.js';
 
 const { url, mode, keepAlive, idleTimeout } = JSON.parse(process.argv[2] ?? '{}') as Start;
 const settings = readPostgresOptions({ ...TIMEOUTS, connection: url, mode, keepAlive });

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { LockOptionsError } from '../../../lib/core/errors/index.js';
 import { sqliteSchema, type SqliteStoreOptions } from '../../../lib/stores/sql/sqlite/index.js';
-import { count, filename, folder, hold, make, opened, request, stranger, useSqliteFile } from './sqlite.fixture.js';
+import { count, filename, folder, hold, make, opened, request, stranger, useSqliteFile } from './sqlite-fixture.js';
 
 useSqliteFile();
 

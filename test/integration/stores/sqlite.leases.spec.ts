@@ -4,8 +4,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { StoreHold } from '../../../lib/core/contract/index.js';
 import type { SqliteStoreOptions } from '../../../lib/stores/sql/sqlite/index.js';
 import { until } from '../../support/time.js';
-import { HOUR, untilQueued } from './sql.fixture.js';
-import { ageLeases, count, hold, opened, request, stranger, useSqliteFile } from './sqlite.fixture.js';
+import { HOUR, untilQueued } from './sql-fixture.js';
+import { ageLeases, count, hold, opened, request, stranger, useSqliteFile } from './sqlite-fixture.js';
 
 /** A ticket lasts ten poll intervals, so a waiter keeps its position through a stall. */
 const LASTING_TICKETS = { pollInterval: 1_000 };

@@ -6,9 +6,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { nodeRuntime } from '../../support/node-runtime.js';
-import { Fleet, type Member, type Turn } from './sqlite.fleet.js';
 import { until } from '../../support/time.js';
-import { HOUR } from './sql.fixture.js';
+import { HOUR } from './sql-fixture.js';
+import { Fleet, type Member, type Turn } from './sqlite-fleet.js';
 
 /** A ticket lasts ten poll intervals, so a waiter keeps its position through a stall. */
 const LASTING_TICKETS = { pollInterval: 1_000 };

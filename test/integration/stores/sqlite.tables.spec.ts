@@ -6,7 +6,7 @@ import { onceInTransaction } from '../../../lib/transaction/index.js';
 import { failureOf } from '../../support/failure.js';
 import { printedSchema } from '../../support/servers/hosted-sql.js';
 import { SqliteBackend } from '../../support/servers/sqlite-backend.js';
-import { advisedArguments, locks, records, type Feature } from './sql.features.js';
+import { advisedArguments, locks, records, type Feature } from './sql-features.js';
 
 const table = 'mine';
 let backend: SqliteBackend;

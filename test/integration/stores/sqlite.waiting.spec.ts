@@ -1,8 +1,8 @@
 import { describe, expect, it } from '@jest/globals';
 import type { AcquireRequest, LockStore, QueueStatus } from '../../../lib/core/contract/index.js';
 import { until } from '../../support/time.js';
-import { HOUR, untilQueued } from './sql.fixture.js';
-import { count, hold, opened, request, stranger, useSqliteFile } from './sqlite.fixture.js';
+import { HOUR, untilQueued } from './sql-fixture.js';
+import { count, hold, opened, request, stranger, useSqliteFile } from './sqlite-fixture.js';
 
 /** A ticket lasts ten poll intervals, so a waiter keeps its position through a stall. */
 const LASTING_TICKETS = { pollInterval: 1_000 };

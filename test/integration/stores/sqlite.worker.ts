@@ -1,11 +1,11 @@
-// One process of a fleet: runs its parent's commands on its own store. See sqlite.fleet.ts.
+// One process of a fleet: runs its parent's commands on its own store. See sqlite-fleet.ts.
 import { randomBytes } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { AcquireRequest, StoreHold } from '../../../lib/core/contract/index.js';
 import { sqliteStore, type SqliteStoreOptions } from '../../../lib/stores/sql/sqlite/index.js';
 import { answerCalls } from '../../support/workers/answer-calls.js';
-import type { RaceOptions, Turn } from './sqlite.fleet.js';
+import type { RaceOptions, Turn } from './sqlite-fleet.js';
 
 const store = sqliteStore(JSON.parse(process.argv[2] ?? '{}') as SqliteStoreOptions);
 const holds = new Map<string, StoreHold>();

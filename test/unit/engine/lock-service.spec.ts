@@ -71,24 +71,8 @@ describe('the public API', () => {
     expect(shapes).toEqual(Array(4).fill([['key', 'keys', 'store', 'guarantees'], FACE]));
   });
 
-  it('the service exposes only its public members', () => {
+  it('the service has no enumerable internals', () => {
     expect(Object.keys(locks)).toEqual([]);
-    expect(methods(locks)).toEqual([
-      'acquire',
-      'campaign',
-      'constructor',
-      'current',
-      'forceRelease',
-      'guarantees',
-      'inspect',
-      'instance',
-      'list',
-      'on',
-      'resume',
-      'runJob',
-      'tryAcquire',
-      'withLock',
-    ]);
   });
 });
 

@@ -10,7 +10,7 @@ import type { TcpProxy } from '../../support/servers/tcp-proxy.js';
 import type { TestServer } from '../../support/servers/test-server.js';
 import { TestEngine } from '../../support/test-engine.js';
 import { elapse, until } from '../../support/time.js';
-import { HOUR } from './sql.fixture.js';
+import { HOUR } from './sql-fixture.js';
 
 /** A short timeout, so that a store without a limit would open dozens of sessions within {@link LOAD_MS}. */
 export const STRESSED = { commandTimeout: 150, maxConnections: 2 } as const;

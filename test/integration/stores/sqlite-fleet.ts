@@ -2,7 +2,7 @@ import { fork, type ChildProcess } from 'node:child_process';
 import type { SqliteStoreOptions } from '../../../lib/stores/sql/sqlite/index.js';
 import { compiled } from '../../support/compiled.js';
 import { WorkerProcess } from '../../support/workers/worker-process.js';
-import { TIMEOUTS } from './sql.fixture.js';
+import { TIMEOUTS } from './sql-fixture.js';
 
 export interface RaceOptions {
   readonly key: string;
