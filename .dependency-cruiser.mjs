@@ -1,7 +1,10 @@
 // The import rules of lib. ARCHITECTURE.md explains the layers.
 import { ENTRY_POINTS } from './scripts/entry-points.mjs';
 
-/** Optional peers, and the only folder that may import each: users must not need a package that they do not use, even to type-check. */
+/**
+ * Optional peers, and the only folder that may import each: users must not need a package that they do not use, even to
+ * type-check.
+ */
 const PEERS = {
   'stores/redis/client': ['ioredis', 'iovalkey', 'redis', '@redis'],
   'stores/sql/postgres': ['pg'],
@@ -101,6 +104,12 @@ export default {
       severity: 'error',
       from: {},
       to: { circular: true, viaOnly: { dependencyTypesNot: ['type-only'] } },
+    },
+    {
+      name: 'dot-suffix-only-for-nest-roles',
+      severity: 'error',
+      from: {},
+      to: { path: '^lib/.*[.].*[.]ts$', pathNot: '[.](module|service|decorator|interceptor|controller|d)[.]ts$' },
     },
     { name: 'no-unresolvable', severity: 'error', from: {}, to: { couldNotResolve: true } },
     {

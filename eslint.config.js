@@ -15,6 +15,10 @@ export default defineConfig(
   ]),
   js.configs.recommended,
   {
+    // Prettier wraps code, but not comments.
+    rules: { 'max-len': ['error', { code: 100_000, comments: 120, ignoreUrls: true, ignorePattern: 'eslint-|@ts-' }] },
+  },
+  {
     files: ['**/*.ts'],
     extends: [tseslint.configs.strictTypeChecked],
     languageOptions: {

@@ -55,18 +55,18 @@ export interface LockModuleOptions extends Omit<
    */
   readonly lazyConnect?: boolean;
   /**
-   * How long a call may wait for a key, and how long it may hold one, once the shutdown has begun. After that, a waiter fails with
-   * `LockShutdownError`, and the `lock.signal` of a holder aborts. Default 10 s.
+   * How long a call may wait for a key, and how long it may hold one, once the shutdown has begun. After that, a waiter
+   * fails with `LockShutdownError`, and the `lock.signal` of a holder aborts. Default 10 s.
    */
   readonly shutdownTimeout?: Duration;
   /**
-   * Limits on local hand-off: passing a released lock directly to a waiter in the same process, without a request to the
-   * store. When a limit is reached, the lock returns to the store so that other processes get their turn.
+   * Limits on local hand-off: passing a released lock directly to a waiter in the same process, without a request to
+   * the store. When a limit is reached, the lock returns to the store so that other processes get their turn.
    */
   readonly handOff?: {
     /**
-     * The maximum number of additional callers that one lease may serve, in sequence or as a group of readers. From 0 (no
-     * hand-off) to 1023. Default 100.
+     * The maximum number of additional callers that one lease may serve, in sequence or as a group of readers. From 0
+     * (no hand-off) to 1023. Default 100.
      */
     readonly max?: number;
     /** The period after the store granted a lease during which it may be handed off. Default 25 ms. */
@@ -74,7 +74,8 @@ export interface LockModuleOptions extends Omit<
   };
   /**
    * Whether `lock.signal` of a decorated method also aborts when the client of its request disconnects. The lock is
-   * still held until the method ends. It applies to handlers that have `LockInterceptor`, and to the methods that they call. Default `false`.
+   * still held until the method ends. It applies to handlers that have `LockInterceptor`, and to the methods that they
+   * call. Default `false`.
    */
   readonly abortOnDisconnect?: boolean;
   /**

@@ -16,8 +16,9 @@ export interface StandaloneLockOptions extends Omit<LockModuleOptions, 'abortOnD
 /** A {@link LockService} that its creator must close. */
 export interface StandaloneLockService extends LockService, AsyncDisposable {
   /**
-   * Waits up to `shutdownTimeout` for the calls in progress. Then refuses calls, releases the remaining locks, and closes the stores. Clients and
-   * pools that were passed to a store stay open. Idempotent. `await using` calls it at the end of the block.
+   * Waits up to `shutdownTimeout` for the calls in progress. Then refuses calls, releases the remaining locks, and
+   * closes the stores. Clients and pools that were passed to a store stay open. Idempotent. `await using` calls it at
+   * the end of the block.
    */
   close(): Promise<void>;
 }

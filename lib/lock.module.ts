@@ -23,9 +23,9 @@ export interface LockModuleExtras {
   /** Whether the module is global, so that other modules can use locks without importing it. Default `true`. */
   readonly isGlobal?: boolean;
   /**
-   * Whether {@link LockInterceptor} wraps every handler. Handlers without a lock decorator then get `Retry-After` and the error format of
-   * their transport, and the services that they call can use `<ctx.…>` keys and `abortOnDisconnect`. This slows every request.
-   * Default `false`.
+   * Whether {@link LockInterceptor} wraps every handler. Handlers without a lock decorator then get `Retry-After` and
+   * the error format of their transport, and the services that they call can use `<ctx.…>` keys and
+   * `abortOnDisconnect`. This slows every request. Default `false`.
    */
   readonly interceptor?: boolean;
 }
@@ -66,7 +66,9 @@ const definition = new ConfigurableModuleBuilder<LockModuleOptions>({ moduleName
   )
   .build();
 
-/** The injection token of the module's options, for tests that replace them: `.overrideProvider(LOCK_MODULE_OPTIONS)`. */
+/**
+ * The injection token of the module's options, for tests that replace them: `.overrideProvider(LOCK_MODULE_OPTIONS)`.
+ */
 export const LOCK_MODULE_OPTIONS: string | symbol = definition.MODULE_OPTIONS_TOKEN;
 
 function configuredProviders(): Provider[] {
@@ -107,8 +109,8 @@ async function start(given: LockModuleOptions, ref: LockRuntimeRef, shutdown: Sh
  * Provides `LockService` and enables the lock decorators. Import `LockModule.forRoot({ store })` once, in the root
  * module. Feature modules need not import it, but may import `LockModule` without options.
  *
- * The module opens its stores before any provider that injects `LockService` is created. It grants locks throughout the shutdown, and closes
- * its stores after the application's last hook.
+ * The module opens its stores before any provider that injects `LockService` is created. It grants locks throughout the
+ * shutdown, and closes its stores after the application's last hook.
  */
 @Module({
   providers: [

@@ -29,13 +29,14 @@ export class LockService {
 
   /** @internal */
   constructor(runtime: LockRuntime) {
-    // Keeps the internals out of logs and snapshots. A `#private` field could not be read through an instrumentation's Proxy.
+    // Keeps the internals out of logs and snapshots. A `#private` field could not be read through an instrumentation's
+    // Proxy.
     Object.defineProperty(this, 'runtime', { value: runtime, enumerable: false });
   }
 
   /**
-   * Acquires a key that the caller must release, preferably with `await using lock = await locks.acquire(key)`. {@link withLock} releases
-   * automatically.
+   * Acquires a key that the caller must release, preferably with `await using lock = await locks.acquire(key)`.
+   * {@link withLock} releases automatically.
    *
    * @throws LockContendedError if another owner holds the key for longer than `wait`
    * @throws LockReentrancyError if that owner is the caller's own async call chain
@@ -57,11 +58,13 @@ export class LockService {
   }
 
   /**
-   * Takes over a lock from `lock.detach()`, in any process that uses the same store under the same name. The caller must release it, or detach
-   * it again. The lock gets a new lease and a larger fencing token. The call does not wait: it sends one request for each key.
+   * Takes over a lock from `lock.detach()`, in any process that uses the same store under the same name. The caller
+   * must release it, or detach it again. The lock gets a new lease and a larger fencing token. The call does not wait:
+   * it sends one request for each key.
    *
    * @throws LockLostError if the lock has expired or was released, or if the handle was already resumed
-   * @throws LockUnavailableError if the store does not reply. The handle may be spent, in which case the lock is released
+   * @throws LockUnavailableError if the store does not reply. The handle may be spent, in which case the lock is
+   *   released
    * @throws LockOptionsError for a malformed handle, or a store that cannot pass locks between processes
    */
   resume(handle: string, options?: ResumeOptions): Promise<Lock> {
@@ -69,8 +72,8 @@ export class LockService {
   }
 
   /**
-   * Runs `body` while holding one key, or all of several keys, and returns its result. A loss of the lock does not change the body's result
-   * or error, unless `onLost` is `'throw'`.
+   * Runs `body` while holding one key, or all of several keys, and returns its result. A loss of the lock does not
+   * change the body's result or error, unless `onLost` is `'throw'`.
    *
    * @throws LockContendedError if another owner holds a key for longer than `wait` (see `onContended`)
    * @throws LockReentrancyError if that owner is the caller's own async call chain (see `reentrant`)
@@ -98,7 +101,8 @@ export class LockService {
   }
 
   /**
-   * Runs one tick of a job on the first instance that claims it. This is `@OnOneInstance()` for jobs that are named at run time.
+   * Runs one tick of a job on the first instance that claims it. This is `@OnOneInstance()` for jobs that are named at
+   * run time.
    *
    * @returns the result of `body`, or `undefined` if this instance skipped the tick
    * @throws LockUnavailableError if the store fails until `maxDelay` after the scheduled time
@@ -142,7 +146,8 @@ export class LockService {
   }
 
   /**
-   * Returns the holders and waiters of a key, or `undefined` if the key is free. For the key of an election, the holder is the leader.
+   * Returns the holders and waiters of a key, or `undefined` if the key is free. For the key of an election, the holder
+   * is the leader.
    *
    * @throws LockUnavailableError if the store fails or does not reply
    */

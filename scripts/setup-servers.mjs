@@ -77,7 +77,8 @@ function installWithApt() {
   run(...(isRoot ? [] : ['sudo']), 'bash', '-c', APT_INSTALL, 'bash', ...names);
 }
 
-// Unpacks the packages of Debian 11 from the system's mirror, with a private configuration of apt, which leaves the system unchanged.
+// Unpacks the packages of Debian 11 from the system's mirror, with a private configuration of apt, which leaves the
+// system unchanged.
 const REDIS6_UNPACK = `
   set -e
   rm -rf "$1" && mkdir -p "$1/apt/lists/partial" && cd "$1/apt"

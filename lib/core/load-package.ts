@@ -13,8 +13,8 @@ export interface OptionalPackage {
 }
 
 /**
- * The oldest supported version of a package. `package.json` accepts every version of an optional peer, because a range would also block the
- * installation in an application that uses the package for something else.
+ * The oldest supported version of a package. `package.json` accepts every version of an optional peer, because a range
+ * would also block the installation in an application that uses the package for something else.
  */
 interface MinimumVersion {
   readonly version: string;
@@ -43,10 +43,12 @@ export function optionalPackage(
 }
 
 /**
- * Loads the first of `candidates` that is installed in a supported version. If there is none, returns the error for the caller to throw.
+ * Loads the first of `candidates` that is installed in a supported version. If there is none, returns the error for the
+ * caller to throw.
  *
  * @param advice the error message for when none is installed
- * @throws LockOptionsError if a candidate is installed but fails to load. The next one might read the user's options differently.
+ * @throws LockOptionsError if a candidate is installed but fails to load. The next one might read the user's options
+ *   differently.
  */
 export async function findPackage(
   callSite: string,
@@ -95,8 +97,8 @@ export async function loadPackage<Names extends object>(
 }
 
 /**
- * Returns whether the package itself is missing, as opposed to a module that it requires. Node, Yarn Plug'n'Play and bundlers agree on
- * the error codes, but not on the messages.
+ * Returns whether the package itself is missing, as opposed to a module that it requires. Node, Yarn Plug'n'Play and
+ * bundlers agree on the error codes, but not on the messages.
  */
 function isMissing(name: string, error: unknown): boolean {
   const { code, requireStack = [] } = Object(error) as { code?: unknown; requireStack?: readonly string[] };

@@ -19,8 +19,8 @@ export interface RemoteFence {
 }
 
 /**
- * Returns the headers that pass a lock's token and percent-encoded key to another service. Send them with the request that
- * reads, and with the request that writes.
+ * Returns the headers that pass a lock's token and percent-encoded key to another service. Send them with the request
+ * that reads, and with the request that writes.
  *
  * @throws LockOptionsError when the lock's store has no fencing tokens
  */

@@ -20,8 +20,9 @@ export interface FencedKeyOptions {
  */
 export interface FencedKey {
   /**
-   * Atomically stores the holder's token and runs a read command, such as `read('HGET', 'count')`. From then on, earlier
-   * holders cannot write the key. The key need not exist. Compute the write from this reply, never from an earlier read.
+   * Atomically stores the holder's token and runs a read command, such as `read('HGET', 'count')`. From then on,
+   * earlier holders cannot write the key. The key need not exist. Compute the write from this reply, never from an
+   * earlier read.
    *
    * @returns the reply of the command
    * @throws LockFencedError when a later holder has read the key
@@ -33,7 +34,8 @@ export interface FencedKey {
    * Runs a command, such as `write('HSET', 'count', 7)`, if the stored token is still the holder's.
    *
    * @returns the reply of the command
-   * @throws LockFencedError when a later holder has read the key, or the token is missing or has expired; nothing was written
+   * @throws LockFencedError when a later holder has read the key, or the token is missing or has expired; nothing was
+   *   written
    * @throws LockUnavailableError when the reply is not understood; the command may have run
    */
   write(command: string, ...args: (string | number)[]): Promise<unknown>;

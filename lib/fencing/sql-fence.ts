@@ -33,7 +33,8 @@ export interface FencedRow<Row extends object = Record<string, unknown>> {
   /**
    * Writes `values` if the row still has the holder's token. One `read()` allows any number of updates.
    *
-   * @throws LockFencedError when the row was read by a later holder, was not read with this token, or does not exist; nothing was written
+   * @throws LockFencedError when the row was read by a later holder, was not read with this token, or does not exist;
+   *   nothing was written
    * @throws LockOptionsError when `values` is empty, or contains `undefined`, an array or the fence column
    * @throws LockUnavailableError when the driver's result is not understood; the row may have been written
    */
@@ -106,7 +107,8 @@ class SqlFence<Row extends object> implements FencedRow<Row> {
         `UPDATE ${table} SET ${fence} = ${this.bindToken(bind)} ` +
         `WHERE ${this.bindKey(bind)} AND (${fence} IS NULL OR ${fence} <= ${this.bindToken(bind)})`,
     );
-    // No transaction is needed: a holder that gets in between the statements leaves its token, which is read with the data.
+    // No transaction is needed: a holder that gets in between the statements leaves its token, which is read with the
+    // data.
     const found = await this.select(quoted);
     if (!found) return undefined;
     if (found.token === token) {
@@ -122,8 +124,8 @@ class SqlFence<Row extends object> implements FencedRow<Row> {
   }
 
   async update(values: Partial<Row>): Promise<void> {
-    // pg serializes an object as JSON. MySQL's client-side escaping would expand it into SQL. An array is ambiguous: pg would
-    // send an array literal, which a JSON column reads as an object if it is empty.
+    // pg serializes an object as JSON. MySQL's client-side escaping would expand it into SQL. An array is ambiguous: pg
+    // would send an array literal, which a JSON column reads as an object if it is empty.
     const takesObjects = this.db.dialect === 'postgres';
     const changes = this.columnValues(
       values,

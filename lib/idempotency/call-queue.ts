@@ -46,8 +46,8 @@ interface Waiter extends Activity {
 }
 
 /**
- * The calls of one process for one key, in arrival order. Only the first polls the store, and a completed record serves all
- * of them. If a run leaves no record, the next call takes its turn.
+ * The calls of one process for one key, in arrival order. Only the first polls the store, and a completed record serves
+ * all of them. If a run leaves no record, the next call takes its turn.
  */
 export class CallQueue {
   readonly #waiters = new Set<Waiter>();
@@ -117,7 +117,9 @@ export class CallQueue {
     }
   }
 
-  /** Returns `undefined` if the request has failed after its caller was aborted, which says nothing about the next one. */
+  /**
+   * Returns `undefined` if the request has failed after its caller was aborted, which says nothing about the next one.
+   */
   async #acquire({ owner, fingerprint, lockTtl, signal, abandon }: Call): Promise<RecordState | undefined> {
     try {
       return await this.records.acquire(this.key, owner, fingerprint, lockTtl, signal);

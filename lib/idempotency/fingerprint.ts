@@ -16,11 +16,12 @@ interface Container {
 }
 
 /**
- * Returns the SHA-256 of plain data, regardless of the order of properties and of the entries of maps and sets. The cost is linear in the
- * size of the data, apart from sorting those. Clients choose its depth, so this is not recursive.
+ * Returns the SHA-256 of plain data, regardless of the order of properties and of the entries of maps and sets. The
+ * cost is linear in the size of the data, apart from sorting those. Clients choose its depth, so this is not recursive.
  *
  * @returns `''` for `undefined`, which stands for a call without a fingerprint
- * @throws LockOptionsError for a value that is not plain data, because its content may be hidden, as in `#private` fields
+ * @throws LockOptionsError for a value that is not plain data, because its content may be hidden, as in `#private`
+ *   fields
  */
 export function fingerprintOf(data: unknown, callSite: string): string {
   if (data === undefined) return '';
@@ -75,7 +76,9 @@ function containerOf(object: object, refuse: (problem: string) => never): Contai
   return { object, type, members: membersOf(object, type, refuse), encoded: [] };
 }
 
-/** Whether an array has neither holes, which form parsers can leave, nor named properties. Indexes are enumerated first. */
+/**
+ * Whether an array has neither holes, which form parsers can leave, nor named properties. Indexes are enumerated first.
+ */
 function isDense(array: readonly unknown[]): boolean {
   const names = Object.keys(array);
   return names.length === array.length && (names.length === 0 || names.at(-1) === String(array.length - 1));

@@ -8,11 +8,15 @@ import { hostParameters, routeConstraints } from '../nest/nest-internals.js';
 
 export interface HeaderKeyOptions {
   /**
-   * The owner of a key: a function of the Express or Fastify request that returns, for example, the user's id. If it returns
-   * none, the request is refused with status 400. With `'global'`, every client that sends a key receives that key's response.
+   * The owner of a key: a function of the Express or Fastify request that returns, for example, the user's id. If it
+   * returns none, the request is refused with status 400. With `'global'`, every client that sends a key receives that
+   * key's response.
    */
   readonly scope: 'global' | ((request: never) => string | number | undefined | Promise<string | number | undefined>);
-  /** Whether a request without the header is refused with status 400. Otherwise it runs without a record. @default false */
+  /**
+   * Whether a request without the header is refused with status 400. Otherwise it runs without a record.
+   * @default false
+   */
   readonly required?: boolean;
 }
 
@@ -67,7 +71,9 @@ export function header(name: string, options: Partial<HeaderKeyOptions> = {}): H
   };
 }
 
-/** Returns the record's key, made of the route, the scope and the header; `undefined` if an optional header is missing. */
+/**
+ * Returns the record's key, made of the route, the scope and the header; `undefined` if an optional header is missing.
+ */
 export async function readHeaderKey(
   { header: name, scope, required }: HeaderKey,
   context: ExecutionContext,
@@ -130,7 +136,10 @@ export async function payloadOf(context: ExecutionContext, callSite: string): Pr
   return [body, await Promise.all(contents)];
 }
 
-/** Whether a request has a body. If its length is not declared, this waits for its first byte or its end, and consumes nothing. */
+/**
+ * Whether a request has a body. If its length is not declared, this waits for its first byte or its end, and consumes
+ * nothing.
+ */
 async function hasContent(request: HttpRequest): Promise<boolean> {
   const { headers } = request;
   const stream = request.raw ?? (request as unknown as NodeRequest);

@@ -1,5 +1,6 @@
-// Reads and replaces responses of Express and Fastify, which have no public hook for one route. Only the objects of one request are patched, so other routes pay
-// nothing. Both happen after serialization, and before compression middleware and `onSend` hooks, which run for replays too.
+// Reads and replaces responses of Express and Fastify, which have no public hook for one route. Only the objects of one
+// request are patched, so other routes pay nothing. Both happen after serialization, and before compression middleware
+// and `onSend` hooks, which run for replays too.
 import { hasMethod, isObject } from '../core/options/index.js';
 import { notReplayable, type NotReplayable, type StoredResponse } from './outcome.js';
 
@@ -61,7 +62,9 @@ export function whenClosed(response: HttpResponse, listener: () => void): void {
   else raw.once('close', listener);
 }
 
-/** Calls `listener` once, when the response is sent. If it returns a promise, the end of the response waits for that. */
+/**
+ * Calls `listener` once, when the response is sent. If it returns a promise, the end of the response waits for that.
+ */
 export function observeResponse(
   response: HttpResponse,
   extraHeaders: readonly string[],

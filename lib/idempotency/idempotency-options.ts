@@ -29,12 +29,14 @@ export interface IdempotencyOptions<T = unknown> extends ResultCodec<T> {
   readonly retain?: Duration;
   /**
    * The lease time of a running call, at least 100 ms. The lease is renewed, so this is how long a crashed process
-   * blocks the key. @default '20s'
+   * blocks the key.
+   * @default '20s'
    */
   readonly lockTtl?: Duration;
   /**
-   * How long to wait for a call in flight before failing with `IdempotencyConflictError`. `0` fails at once. The default
-   * exceeds `lockTtl`, so that a repeated call outlasts the lease of a crashed process. @default '30s'
+   * How long to wait for a call in flight before failing with `IdempotencyConflictError`. `0` fails at once. The
+   * default exceeds `lockTtl`, so that a repeated call outlasts the lease of a crashed process.
+   * @default '30s'
    */
   readonly wait?: Duration;
   /**
@@ -62,8 +64,9 @@ export interface IdempotencyEncryption {
   /** The ID of the key that encrypts new records. */
   readonly current: string;
   /**
-   * Whether to replay records that were stored before encryption was enabled. Otherwise their repeats fail with status 410. Remove it once
-   * they have expired, because anyone who can write to the store can forge such a record. @default false
+   * Whether to replay records that were stored before encryption was enabled. Otherwise their repeats fail with status
+   * 410. Remove it once they have expired, because anyone who can write to the store can forge such a record.
+   * @default false
    */
   readonly allowUnencrypted?: boolean;
 }
@@ -74,11 +77,21 @@ export interface IdempotencyModuleOptions extends Pick<IdempotencyOptions, 'reta
    * includes `default`.
    */
   readonly records: RecordStore | Readonly<Record<string, RecordStore>>;
-  /** The largest result or response body that is stored, in bytes of UTF-8. A larger one is returned, and repeated calls fail with status 410. @default 1_000_000 */
+  /**
+   * The largest result or response body that is stored, in bytes of UTF-8. A larger one is returned, and repeated calls
+   * fail with status 410.
+   * @default 1_000_000
+   */
   readonly maxSize?: number;
-  /** Response headers to replay besides the standard ones, such as `Content-Type` and `Location`. `Set-Cookie` is refused. */
+  /**
+   * Response headers to replay besides the standard ones, such as `Content-Type` and `Location`. `Set-Cookie` is
+   * refused.
+   */
   readonly replayHeaders?: readonly string[];
-  /** How long a call may wait, and how long `app.close()` waits for a running callback, once the shutdown has begun. @default '10s' */
+  /**
+   * How long a call may wait, and how long `app.close()` waits for a running callback, once the shutdown has begun.
+   * @default '10s'
+   */
   readonly shutdownTimeout?: Duration;
   /** The keys for encrypting stored results with AES-256-GCM. Default: no encryption. */
   readonly encryption?: IdempotencyEncryption;
@@ -88,8 +101,9 @@ export interface IdempotencyModuleOptions extends Pick<IdempotencyOptions, 'reta
    */
   readonly clock?: Clock;
   /**
-   * Whether a method whose key comes from the request runs without a record if there is no request, for unit tests. Otherwise such a call
-   * fails. `testIdempotency()` sets it. @default false
+   * Whether a method whose key comes from the request runs without a record if there is no request, for unit tests.
+   * Otherwise such a call fails. `testIdempotency()` sets it.
+   * @default false
    */
   readonly allowDirectCalls?: boolean;
 }
@@ -181,7 +195,10 @@ const SIGNAL = rules.optional(rules.check<AbortSignal>('an AbortSignal', (value)
 
 const CALL_EXAMPLE = "{ retain: '24h' }";
 
-/** Returns the `fingerprint` option of `run()`. @throws LockOptionsError if it is a function or a promise, instead of their value */
+/**
+ * Returns the `fingerprint` option of `run()`.
+ * @throws LockOptionsError if it is a function or a promise, instead of their value
+ */
 export function readFingerprint(given: IdempotencyOptions, callSite: string): unknown {
   const { fingerprint } = requireOptions(given, callSite, CALL_EXAMPLE) as IdempotencyOptions;
   if (typeof fingerprint !== 'function' && !(fingerprint instanceof Promise)) return fingerprint;

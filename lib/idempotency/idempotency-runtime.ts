@@ -33,7 +33,10 @@ import { RecordLease } from './record-lease.js';
 
 /** What makes two calls the same. */
 export interface CallIdentity {
-  /** The name of a decorated method's operation. Operations share no records with each other, or with `run()`, which has none. */
+  /**
+   * The name of a decorated method's operation. Operations share no records with each other, or with `run()`, which has
+   * none.
+   */
   readonly operation?: string;
   readonly key: string;
   /** The digest that a repeated call must match. */

@@ -13,11 +13,12 @@ export class IdempotencyService {
   constructor(@Inject(IdempotencyRuntime) private readonly runtime: IdempotencyRuntime) {}
 
   /**
-   * Runs `callback`, or returns the recorded result of an earlier call with the same key. Concurrent calls wait for the first
-   * one. The result must be plain data, unless `serialize` and `deserialize` are set. Keys are separate from those of `@Idempotent()` methods.
+   * Runs `callback`, or returns the recorded result of an earlier call with the same key. Concurrent calls wait for the
+   * first one. The result must be plain data, unless `serialize` and `deserialize` are set. Keys are separate from
+   * those of `@Idempotent()` methods.
    *
-   * If the process crashes between the effect and the record, the next call runs the callback again. Pass the key to external
-   * services too, or use `onceInTransaction()` for effects in your database.
+   * If the process crashes between the effect and the record, the next call runs the callback again. Pass the key to
+   * external services too, or use `onceInTransaction()` for effects in your database.
    *
    * @throws IdempotencyConflictError if the first call does not end within `wait`
    * @throws IdempotencyMismatchError if the key was used with another fingerprint

@@ -33,19 +33,20 @@ import { isInsideAnyHandler, isInsideHandler, runRequest } from './route-handler
 
 export interface IdempotentOptions extends Omit<IdempotencyOptions, 'fingerprint' | 'signal'> {
   /**
-   * The name of the operation, which keeps its records apart from those of other methods. It is required for a key function. Default: the
-   * template, without the names of its arguments. If a class is provided several times, distinguish its instances with a property, as in
-   * `'sync:<this.region>'`. A new name starts without records.
+   * The name of the operation, which keeps its records apart from those of other methods. It is required for a key
+   * function. Default: the template, without the names of its arguments. If a class is provided several times,
+   * distinguish its instances with a property, as in `'sync:<this.region>'`. A new name starts without records.
    */
   readonly name?: string;
   /**
-   * Whether other methods, or other instances of the class, may have the same name, so that only one of them runs for a key. All of them
-   * must set it. Otherwise a repeated name is an error. @default false
+   * Whether other methods, or other instances of the class, may have the same name, so that only one of them runs for a
+   * key. All of them must set it. Otherwise a repeated name is an error.
+   * @default false
    */
   readonly shared?: boolean;
   /**
-   * A function of the method's arguments that returns the plain data that a repeated call must have in common with the first. For a
-   * `header()` key it replaces the default, the request's body and uploads; the URL is always compared.
+   * A function of the method's arguments that returns the plain data that a repeated call must have in common with the
+   * first. For a `header()` key it replaces the default, the request's body and uploads; the URL is always compared.
    */
   readonly fingerprint?: (...args: never[]) => unknown;
 }
@@ -86,7 +87,10 @@ const METADATA = Symbol.for('nestjs-distributed-lock:idempotent');
 export const idempotentMethodOf = (method: object): IdempotentMethod | undefined =>
   Reflect.getMetadata(METADATA, method) as IdempotentMethod | undefined;
 
-/** Like {@link idempotentMethodOf}, but also finds a use below a decorator that replaces the function without copying its metadata. */
+/**
+ * Like {@link idempotentMethodOf}, but also finds a use below a decorator that replaces the function without copying
+ * its metadata.
+ */
 export function idempotentMethodIn(prototype: object | null, name: string): IdempotentMethod | undefined {
   if (prototype === null) return undefined;
   if (!Object.hasOwn(prototype, name)) return idempotentMethodIn(Reflect.getPrototypeOf(prototype), name);
@@ -96,14 +100,15 @@ export function idempotentMethodIn(prototype: object | null, name: string): Idem
 const isHeaderKey = (key: unknown): key is HeaderKey => isObject(key) && 'header' in key;
 
 /**
- * Runs the method once per key. Concurrent calls wait for the first one. A route handler replays the response that was sent.
- * Any other method replays its result, which must be plain data unless `serialize` and `deserialize` are set.
+ * Runs the method once per key. Concurrent calls wait for the first one. A route handler replays the response that was
+ * sent. Any other method replays its result, which must be plain data unless `serialize` and `deserialize` are set.
  *
  * Each method has its own records. A template names the operation, and a key function needs the option `name`.
  *
  * Place it above `@DistributedLock()` and `@Transactional()`. Calls fail with the errors of `IdempotencyService.run()`.
  *
- * @param key a template (`'pay:<callback.id>'`) or a function, as for `@DistributedLock`, or {@link header} for a key that the client sends
+ * @param key a template (`'pay:<callback.id>'`) or a function, as for `@DistributedLock`, or {@link header} for a key
+ *   that the client sends
  * @throws LockKeyError, LockOptionsError when the class is defined or the application starts, for an unsupported use
  */
 export function Idempotent(
@@ -229,8 +234,8 @@ function byHeader(headerKey: HeaderKey, { name, shared, fingerprint }: Settings,
 }
 
 /**
- * Reads a key or a payload. If that of an HTTP request is unusable, the client receives a 4xx status, because it can send anything. The route
- * may be at fault too, so the first such request is logged.
+ * Reads a key or a payload. If that of an HTTP request is unusable, the client receives a 4xx status, because it can
+ * send anything. The route may be at fault too, so the first such request is logged.
  */
 async function readInput<T>(
   { runtime, request }: MethodCall,
@@ -252,7 +257,8 @@ async function readInput<T>(
 }
 
 function refusalFor(cause: unknown): HttpException | undefined {
-  // Thrown by a function such as `(request) => request.user.id`. Other TypeErrors, such as those of fetch(), are not the client's fault.
+  // Thrown by a function such as `(request) => request.user.id`. Other TypeErrors, such as those of fetch(), are not
+  // the client's fault.
   const isMissing = /^TypeError: Cannot (read|destructure) /.test(String(cause));
   if (isMissing || isLockError(cause, LockErrorCode.Key))
     return new BadRequestException('The request lacks a value that identifies it', { cause });

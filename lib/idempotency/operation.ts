@@ -19,8 +19,8 @@ export interface Operation {
 const MAX_NAMES = 10_000;
 
 /**
- * Remembers which method of which class uses each name. The start-up registers those that it can see, and each call its own, which covers
- * lazily loaded modules, `super` calls and the values of request-scoped objects.
+ * Remembers which method of which class uses each name. The start-up registers those that it can see, and each call its
+ * own, which covers lazily loaded modules, `super` calls and the values of request-scoped objects.
  */
 export class OperationNames {
   readonly #users = new Map<
@@ -29,7 +29,8 @@ export class OperationNames {
   >();
 
   /**
-   * @param module set at start-up, where each instance is registered once. A call cannot tell a second instance from one per request
+   * @param module set at start-up, where each instance is registered once. A call cannot tell a second instance from
+   *   one per request
    * @throws LockOptionsError if the name has another user, unless both share it
    */
   use(name: string, operation: Operation, instance: object, module?: string): void {
@@ -54,7 +55,8 @@ export class OperationNames {
 }
 
 /**
- * Returns the name of a method's operation. It is never derived from the class, whose name can change while its records are retained.
+ * Returns the name of a method's operation. It is never derived from the class, whose name can change while its records
+ * are retained.
  *
  * @throws LockOptionsError if the key does not name the operation, and there is no valid `name`
  */
@@ -81,8 +83,8 @@ export function operationName(key: string | KeyFunction, given: string | undefin
 }
 
 /**
- * Rejects a key that reads a header, and otherwise only the body, the URL or constants. Clients choose all of these, so one could receive the
- * response of another.
+ * Rejects a key that reads a header, and otherwise only the body, the URL or constants. Clients choose all of these, so
+ * one could receive the response of another.
  *
  * @param parameters the result of `routeParameters()`, once the method is known to be a route handler
  * @param instance the controller at start-up. A property that has a value by then does not identify a client

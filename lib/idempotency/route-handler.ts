@@ -22,8 +22,8 @@ import {
 const DISCONNECT_GRACE_MS = 2_000;
 
 /**
- * Ends a repeated HTTP request without a handler result. The client receives the recorded response, whatever interceptors
- * and filters make of this exception. Code that logs every exception should ignore it.
+ * Ends a repeated HTTP request without a handler result. The client receives the recorded response, whatever
+ * interceptors and filters make of this exception. Code that logs every exception should ignore it.
  */
 export class IdempotentReplay extends HttpException {
   constructor(status: number) {

@@ -45,7 +45,10 @@ export class DeclaredLocks implements OnModuleInit {
     }
   }
 
-  /** Returns the template of an event unless it may contain data: `campaign()`, for example, reports its key as the template. */
+  /**
+   * Returns the template of an event unless it may contain data: `campaign()`, for example, reports its key as the
+   * template.
+   */
   publicTemplate({ key, template }: LockEventSubject): string | undefined {
     if (template === undefined || this.templates.has(template)) return template;
     return literalsOf(template).length > 1 && !key.includes(template) ? template : undefined;
@@ -92,7 +95,10 @@ export class Templates {
   }
 }
 
-/** Matches in one pass. A regular expression would backtrack through every way of dividing the key among the placeholders. */
+/**
+ * Matches in one pass. A regular expression would backtrack through every way of dividing the key among the
+ * placeholders.
+ */
 function matches(key: string, [first = '', ...rest]: readonly string[]): boolean {
   if (!key.startsWith(first)) return false;
   let start = first.length;

@@ -59,7 +59,8 @@ export function inspectorController(path: string, guards: readonly InspectorGuar
 
     @Get()
     page(@Req() { url, originalUrl = url }: HttpRequest, @Res() response: unknown): void {
-      // Links are relative, because a proxy may strip the start of the path. They use the configured path, never the request's.
+      // Links are relative, because a proxy may strip the start of the path. They use the configured path, never the
+      // request's.
       const address = originalUrl.replace(/\?.*/s, '');
       const folder = address.endsWith('/') ? '' : `${path.slice(path.lastIndexOf('/') + 1)}/`;
       this.send(response, 200, 'html', PAGE_FILES['inspector.html'].replaceAll('{folder}', folder));

@@ -159,7 +159,10 @@ export class InspectorService {
     }
   }
 
-  /** Sends only a template's fixed text to the store as a prefix. Any other prefix would reveal keys one character at a time. */
+  /**
+   * Sends only a template's fixed text to the store as a prefix. Any other prefix would reveal keys one character at a
+   * time.
+   */
   private async findByTemplate(store: string, search: string): Promise<SearchResult> {
     const { templates } = this.declared;
     if (search !== '' && !templates.hasPrefix(search)) return this.findByKey(store, search);

@@ -10,7 +10,10 @@ const MAX_UNDECLARED_JOBS = 100;
 export interface LastTick {
   /** The scheduled time, in milliseconds since the epoch. */
   readonly time: number;
-  /** The instance that claimed the tick or, if it `overlapped`, the one that was still running. `null` if the store does not record it. */
+  /**
+   * The instance that claimed the tick or, if it `overlapped`, the one that was still running. `null` if the store does
+   * not record it.
+   */
   readonly instance: string | null;
   /** Whether the tick was skipped because an earlier run was in progress. */
   readonly overlapped: boolean;
@@ -25,8 +28,8 @@ interface JobState {
 }
 
 /**
- * Remembers the last tick of each job. Every instance that schedules a job learns who has claimed its tick, so this needs no request to the
- * store, and outlasts the claim.
+ * Remembers the last tick of each job. Every instance that schedules a job learns who has claimed its tick, so this
+ * needs no request to the store, and outlasts the claim.
  */
 @Injectable()
 export class JobHistory implements OnModuleInit {

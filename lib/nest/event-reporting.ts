@@ -140,7 +140,10 @@ export function channelOf(event: string): string {
   return `nestjs-distributed-lock:${event.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`)}`;
 }
 
-/** Publishes every event on a channel of `node:diagnostics_channel`, for code that has no access to the application's `LockService`. */
+/**
+ * Publishes every event on a channel of `node:diagnostics_channel`, for code that has no access to the application's
+ * `LockService`.
+ */
 export function publishLockEvents(events: LockEventHub): void {
   for (const name of LOCK_EVENT_NAMES) events.channels.set(name, channel(channelOf(name)));
 }

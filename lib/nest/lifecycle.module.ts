@@ -21,8 +21,10 @@ interface ShutdownParticipant {
  * Shuts down the locks and the idempotency records of an application around its own hooks:
  *
  * 1. Before the first `onModuleDestroy()`, leaders and ticks stop, because such a hook may await a leader's work.
- * 2. After the last `beforeApplicationShutdown()`, running work can finish while the application's connections are usually still open.
- * 3. After the last `onApplicationShutdown()`, the stores close. Until then, a consumer such as BullMQ still starts work.
+ * 2. After the last `beforeApplicationShutdown()`, running work can finish while the application's connections are
+ *    usually still open.
+ * 3. After the last `onApplicationShutdown()`, the stores close. Until then, a consumer such as BullMQ still starts
+ *    work.
  */
 export class Shutdown {
   private readonly participants: ShutdownParticipant[] = [];
@@ -68,8 +70,9 @@ class HookOrder {
 }
 
 /**
- * Nest calls a hook on one module after the other, sorted by their distance from the root, in a direction that depends on its version.
- * With one sentinel at each end, the first to be called precedes all other modules, and the second follows them.
+ * Nest calls a hook on one module after the other, sorted by their distance from the root, in a direction that depends
+ * on its version. With one sentinel at each end, the first to be called precedes all other modules, and the second
+ * follows them.
  */
 abstract class SentinelModule
   implements OnModuleInit, OnModuleDestroy, BeforeApplicationShutdown, OnApplicationShutdown

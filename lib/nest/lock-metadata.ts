@@ -24,7 +24,10 @@ export function addLockMetadata(prototype: object, name: string | symbol, method
   Reflect.defineMetadata(LOCKS, locks, method);
 }
 
-/** Records the locks of a method on its final function, which a decorator may have replaced without copying its metadata. */
+/**
+ * Records the locks of a method on its final function, which a decorator may have replaced without copying its
+ * metadata.
+ */
 export function restoreLockMetadata(prototype: object | null, name: string, method: object): void {
   let owner = prototype;
   // An override is not locked, so the search ends at the class that declares the method.

@@ -1,4 +1,5 @@
-// What this package knows about Nest beyond its public API. ARCHITECTURE.md gives the reasons, and the effect if Nest changes it.
+// What this package knows about Nest beyond its public API. ARCHITECTURE.md gives the reasons, and the effect if Nest
+// changes it.
 import 'reflect-metadata';
 import { Controller, Headers, Sse, Version, type ExecutionContext } from '@nestjs/common';
 import type { DiscoveryService, ModulesContainer } from '@nestjs/core';
@@ -91,7 +92,9 @@ export function routeParameters(type: object, method: string): RouteParameters {
   );
 }
 
-/** Returns the parameters of `@Controller({ host })`, or the whole host name if Nest has not left them on the request. */
+/**
+ * Returns the parameters of `@Controller({ host })`, or the whole host name if Nest has not left them on the request.
+ */
 export function hostParameters(context: ExecutionContext): unknown {
   const { hosts, hostname } = context.getArgByIndex<{ readonly hosts?: unknown; readonly hostname?: string }>(0);
   return hosts ?? (Reflect.getMetadata('host', context.getClass()) ? hostname : undefined);

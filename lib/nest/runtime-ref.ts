@@ -5,16 +5,19 @@ import { LockOptionsError } from '../core/errors/index.js';
 import { optionError } from '../core/options/index.js';
 import type { LockRuntime } from '../core/runtime/lock-runtime.js';
 
-/** How long a call during start-up waits for the options of its module. If they depend on that call, they never arrive. */
+/**
+ * How long a call during start-up waits for the options of its module. If they depend on that call, they never arrive.
+ */
 const OPTIONS_TIMEOUT_MS = 10_000;
 
 const BRAND = Symbol.for('nestjs-distributed-lock:runtime-ref');
 
 /**
- * What Nest injects into a class with decorated methods. It has no dependencies, so the module's options can depend on such a class
- * without a cycle.
+ * What Nest injects into a class with decorated methods. It has no dependencies, so the module's options can depend on
+ * such a class without a cycle.
  *
- * Like every provider, it has no `#private` members: instrumentation wraps providers in a Proxy, through which those cannot be read.
+ * Like every provider, it has no `#private` members: instrumentation wraps providers in a Proxy, through which those
+ * cannot be read.
  */
 export abstract class RuntimeRef<T> {
   readonly [BRAND] = true;
@@ -100,7 +103,10 @@ export function injectedRef(self: unknown, { property, module, advice }: Runtime
   );
 }
 
-/** Returns a provider that fails the start-up if Nest would create a module's options, and therefore its stores, for each request. */
+/**
+ * Returns a provider that fails the start-up if Nest would create a module's options, and therefore its stores, for
+ * each request.
+ */
 export function requireSingletonOptions(module: string, options: InjectionToken): FactoryProvider {
   return {
     provide: Symbol(`${module}:singleton-options`),
@@ -120,8 +126,8 @@ export function requireSingletonOptions(module: string, options: InjectionToken)
 }
 
 /**
- * Returns the provider for a module that is imported without `forRoot()`, as in a feature module. It passes on the service of the
- * configured module, which must be global.
+ * Returns the provider for a module that is imported without `forRoot()`, as in a feature module. It passes on the
+ * service of the configured module, which must be global.
  *
  * @param configured the token under which the configured module exports the service
  * @param ref the token of its {@link RuntimeRef}
@@ -144,7 +150,8 @@ export function forwardService(
             'import the module that this call returns wherever you need it.',
         );
       }
-      // Nest injects `undefined` for an optional dependency that failed to start. `started()` then rejects with that failure.
+      // Nest injects `undefined` for an optional dependency that failed to start. `started()` then rejects with that
+      // failure.
       return found ?? runtimeRef?.started(module);
     },
   };

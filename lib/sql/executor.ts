@@ -19,7 +19,10 @@ export interface Executor {
   readonly schema: string | undefined;
   /** Runs a statement, and returns what the library reports as its rows. */
   query(sql: string, values?: readonly unknown[]): Promise<unknown>;
-  /** Runs a statement without rows. For an `UPDATE` on MySQL, returns what the library reports as the number of affected rows. */
+  /**
+   * Runs a statement without rows. For an `UPDATE` on MySQL, returns what the library reports as the number of affected
+   * rows.
+   */
   execute(sql: string, values?: readonly unknown[]): Promise<unknown>;
 }
 
@@ -40,9 +43,11 @@ export function executorOf(db: unknown, callSite: string): Executor {
 }
 
 /**
- * Returns the executor of the argument `tx`. Its rows are parsed in the driver's default way, where the library allows that.
+ * Returns the executor of the argument `tx`. Its rows are parsed in the driver's default way, where the library allows
+ * that.
  *
- * @throws LockOptionsError when the library or its database is not supported, or `tx` is known not to be an open transaction
+ * @throws LockOptionsError when the library or its database is not supported, or `tx` is known not to be an open
+ *   transaction
  */
 export function transactionOf(tx: unknown, callSite: string): TransactionExecutor {
   // `tx` may be a proxy that forwards to the current request's transaction, as in nestjs-cls. valueOf() unwraps it.

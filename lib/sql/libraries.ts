@@ -1,6 +1,6 @@
 /**
- * Everything that the package knows about SQL libraries: one function for each. The libraries are not dependencies, so their objects are
- * recognized and typed by shape.
+ * Everything that the package knows about SQL libraries: one function for each. The libraries are not dependencies, so
+ * their objects are recognized and typed by shape.
  */
 import { promisify } from 'node:util';
 import { LockOptionsError } from '../core/errors/index.js';
@@ -11,24 +11,27 @@ import { MYSQL_PLAIN, PG_PLAIN } from './results.js';
 export type SqlDialect = 'postgres' | 'mysql' | 'sqlite';
 
 /**
- * Connects `lockInTransaction()`, `onceInTransaction()` and `fencedRow()` to a library that is not supported directly. Both methods must use
- * the primary server, and let the driver's errors pass. Placeholders are `$1`, `$2`, … on PostgreSQL, and `?` otherwise. Create one adapter
- * for each transaction.
+ * Connects `lockInTransaction()`, `onceInTransaction()` and `fencedRow()` to a library that is not supported directly.
+ * Both methods must use the primary server, and let the driver's errors pass. Placeholders are `$1`, `$2`, … on
+ * PostgreSQL, and `?` otherwise. Create one adapter for each transaction.
  */
 export interface SqlAdapter {
   /** The dialect of the statements. */
   readonly dialect: SqlDialect;
   /** Runs a statement that returns rows, and returns them as objects. */
   query(sql: string, values: unknown[]): PromiseLike<readonly unknown[]> | readonly unknown[];
-  /** Runs a statement without rows, and returns the number of affected rows. On MySQL, it must not prepare one that has no values. */
+  /**
+   * Runs a statement without rows, and returns the number of affected rows. On MySQL, it must not prepare one that has
+   * no values.
+   */
   execute(sql: string, values: unknown[]): PromiseLike<number | bigint> | number | bigint;
 }
 
 type Having<Method extends string> = Method extends unknown ? Record<Method, (...args: never[]) => unknown> : never;
 
 /**
- * A pool, connection or transaction of pg, mysql2, better-sqlite3, `node:sqlite`, TypeORM, Prisma, Drizzle, Knex, Kysely, MikroORM or
- * Sequelize, or an {@link SqlAdapter}.
+ * A pool, connection or transaction of pg, mysql2, better-sqlite3, `node:sqlite`, TypeORM, Prisma, Drizzle, Knex,
+ * Kysely, MikroORM or Sequelize, or an {@link SqlAdapter}.
  */
 export type SqlClient =
   | SqlAdapter
@@ -38,8 +41,8 @@ export type SqlClient =
   | { readonly em: object };
 
 /**
- * An initialized TypeORM `DataSource`, a Drizzle database, a Knex instance, a `MikroORM` or its `EntityManager`, or a `Sequelize`. A store
- * connects with the same settings.
+ * An initialized TypeORM `DataSource`, a Drizzle database, a Knex instance, a `MikroORM` or its `EntityManager`, or a
+ * `Sequelize`. A store connects with the same settings.
  */
 export type PoolOwner =
   Having<'createQueryRunner' | '$with' | 'raw' | 'getDriver' | 'getDialect'> | { readonly em: object };
@@ -239,7 +242,10 @@ function sqlite(db: unknown): Client | undefined {
   };
 }
 
-/** Reads the rows from a result that a library passes on from its driver: `{ rows }`, mysql2's `[rows, fields]`, or the rows. */
+/**
+ * Reads the rows from a result that a library passes on from its driver: `{ rows }`, mysql2's `[rows, fields]`, or the
+ * rows.
+ */
 function driverRows(result: unknown): unknown {
   if (!Array.isArray(result)) return (Object(result) as { rows?: unknown }).rows;
   return Array.isArray(result[0]) ? result[0] : result;
@@ -758,7 +764,8 @@ function numberOf(code: unknown): number | undefined {
   return typeof number === 'number' && number > 0 ? number : undefined;
 }
 
-// Only Prisma has a code for an ended transaction. Knex, Kysely, TypeORM and Sequelize are recognized by their messages.
+// Only Prisma has a code for an ended transaction. Knex, Kysely, TypeORM and Sequelize are recognized by their
+// messages.
 const TRANSACTION_API = 'P2028';
 const ENDED =
   /^(Transaction query already complete|Transaction is already (committed|rolled back)|Query runner already released|(commit|rollback) has been called on this transaction)/;

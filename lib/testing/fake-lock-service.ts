@@ -36,8 +36,8 @@ export function fakeLockService(options: LockModuleOptions = {}): LockService {
 }
 
 /**
- * Makes the decorated methods of an object work when Nest has not created it. Its `@Idempotent` methods get records of their own, with the
- * options of {@link testIdempotency}.
+ * Makes the decorated methods of an object work when Nest has not created it. Its `@Idempotent` methods get records of
+ * their own, with the options of {@link testIdempotency}.
  *
  * @param instance an object created with `new`; it is modified and returned
  * @param locks the service to lock with; objects that share one exclude each other. Default: a new {@link

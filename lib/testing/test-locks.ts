@@ -87,12 +87,14 @@ export function testLocks(options?: TestLocksOptions): TestLocks {
 }
 
 /**
- * Returns the `IdempotencyModule` options for a module under test. Records are kept in memory. A test can call a handler whose key comes
- * from the request, such as one with `header()`: the handler then runs without a record. Requests are served as in production.
+ * Returns the `IdempotencyModule` options for a module under test. Records are kept in memory. A test can call a
+ * handler whose key comes from the request, such as one with `header()`: the handler then runs without a record.
+ * Requests are served as in production.
  *
  * @example
  * ```ts
- * Test.createTestingModule({ imports: [IdempotencyModule.forRoot(testIdempotency())], controllers: [OrdersController] });
+ * const imports = [IdempotencyModule.forRoot(testIdempotency())];
+ * Test.createTestingModule({ imports, controllers: [OrdersController] });
  * ```
  */
 export function testIdempotency(): IdempotencyModuleOptions {

@@ -38,8 +38,8 @@ const calls = new WeakMap<object, Promise<unknown>>();
  *
  * The lock excludes only other `lockInTransaction()` calls in the same mode, not the users of a lock store.
  *
- * @param tx an open transaction on PostgreSQL, MySQL or MariaDB: a driver's connection after `BEGIN`, or what an ORM passes to its
- *   transaction callback
+ * @param tx an open transaction on PostgreSQL, MySQL or MariaDB: a driver's connection after `BEGIN`, or what an ORM
+ *   passes to its transaction callback
  * @param key the key to lock, compared byte by byte
  * @throws LockContendedError when another transaction held the key for longer than `wait`; the transaction remains
  *   usable
@@ -115,7 +115,10 @@ async function acquire(lock: TransactionLock, dialect: LockingDialect): Promise<
   }
 }
 
-/** Whether an error is already the one that the caller receives. A reply that was not understood is still to be reported as an outage. */
+/**
+ * Whether an error is already the one that the caller receives. A reply that was not understood is still to be reported
+ * as an outage.
+ */
 function isForCaller(error: unknown): error is LockError {
   return isLockError(error) && error.code !== LockErrorCode.Store;
 }

@@ -7,7 +7,8 @@ import { readBigint, readBoolean, readNumber, readText } from '../sql/results.js
 import { deadlock, LockTransactionError, notInTransaction } from './transaction-errors.js';
 import { SET_SAVEPOINT, UNDO_TO_SAVEPOINT, type LockingDialect, type TransactionLock } from './transaction-lock.js';
 
-// https://dev.mysql.com/doc/mysql-errors/8.0/en/server-error-reference.html and https://mariadb.com/kb/en/mariadb-error-codes/
+// https://dev.mysql.com/doc/mysql-errors/8.0/en/server-error-reference.html and
+// https://mariadb.com/kb/en/mariadb-error-codes/
 const CHANGED_SINCE_SNAPSHOT = 1020;
 const LOCK_WAIT_TIMEOUT = 1205;
 const DEADLOCK = 1213;
@@ -48,8 +49,8 @@ export const mysqlDialect: LockingDialect = {
   },
 
   /**
-   * Takes the token from the table's counter while the lock is held. The row has a random key, so that no other transaction waits
-   * for it.
+   * Takes the token from the table's counter while the lock is held. The row has a random key, so that no other
+   * transaction waits for it.
    */
   async nextToken(lock: TransactionLock): Promise<bigint> {
     const table = `\`${lock.settings.tables.fence}\``;

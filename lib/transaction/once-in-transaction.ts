@@ -55,7 +55,8 @@ export interface OnceOptions<T = unknown>
   extends ResultCodec<T>, Pick<TransactionLockOptions, 'schema' | 'wait' | 'commandTimeout'> {
   /**
    * How long the record is valid. After that, the callback runs again for the same key. The default is longer than that
-   * of `@Idempotent()`, whose records may take memory in Redis. @default '30d'
+   * of `@Idempotent()`, whose records may take memory in Redis.
+   * @default '30d'
    */
   readonly retain?: Duration;
   /**
@@ -85,9 +86,9 @@ export type PlainData =
   | { readonly [name: string]: PlainData };
 
 /**
- * The result of `onceInTransaction()`: whether this call ran the callback, and what the callback returned. A repeated call receives
- * `undefined` in place of a result that is not plain data. TypeScript cannot distinguish an interface from a class, so the type includes
- * `undefined` for both.
+ * The result of `onceInTransaction()`: whether this call ran the callback, and what the callback returned. A repeated
+ * call receives `undefined` in place of a result that is not plain data. TypeScript cannot distinguish an interface
+ * from a class, so the type includes `undefined` for both.
  */
 export type OnceResult<T, Replayed = T extends PlainData ? T : T | undefined> =
   { readonly first: true; readonly result: T } | { readonly first: false; readonly result: Replayed };
@@ -126,8 +127,8 @@ const enclosingCalls = new AsyncContext<
  * rollback cannot undo a charge made through another service.
  *
  * @param tx the same as for `lockInTransaction()`, or a transaction of SQLite
- * @param body its result is stored for repeated calls if it is plain data, or if `serialize` and `deserialize` are set. For any other
- *   result, such as an entity or TypeORM's `UpdateResult`, they receive `undefined`
+ * @param body its result is stored for repeated calls if it is plain data, or if `serialize` and `deserialize` are set.
+ *   For any other result, such as an entity or TypeORM's `UpdateResult`, they receive `undefined`
  * @throws LockOptionsError when a table is missing or unusable, or `serialize` does not return plain data; roll back
  * @throws LockContendedError when the first transaction did not end within `wait`; the transaction remains usable
  * @throws LockTransactionError when another transaction has committed the same key meanwhile (`REPEATABLE READ`,

@@ -45,7 +45,8 @@ export const postgresDialect: LockingDialect = {
   },
 
   /**
-   * Takes the token from a sequence while the lock is held, so tokens follow the order of holders. A rollback does not reset it.
+   * Takes the token from a sequence while the lock is held, so tokens follow the order of holders. A rollback does not
+   * reset it.
    */
   async nextToken(lock: TransactionLock): Promise<bigint> {
     const { tables, schema } = lock.settings;

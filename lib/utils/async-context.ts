@@ -17,7 +17,10 @@ export class AsyncContext<T> {
 /** The async context in which the library was loaded, which belongs to no request. */
 const background = new AsyncResource('DistributedLockBackground');
 
-/** Starts work that outlasts its caller or serves others too. It neither joins the caller's trace nor keeps its context in memory. */
+/**
+ * Starts work that outlasts its caller or serves others too. It neither joins the caller's trace nor keeps its context
+ * in memory.
+ */
 export function inBackground<R>(start: () => R): R {
   return background.runInAsyncScope(start);
 }

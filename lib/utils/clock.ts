@@ -43,7 +43,10 @@ class SystemTimer implements Timer {
   }
 }
 
-/** The monotonic clock of the process. Its timers run in the background context, whereas an awaited sleep keeps that of its caller. */
+/**
+ * The monotonic clock of the process. Its timers run in the background context, whereas an awaited sleep keeps that of
+ * its caller.
+ */
 export const systemClock: Clock = {
   now: () => performance.now(),
   after: (delay, callback, keepAlive = false) => inBackground(() => new SystemTimer(delay, callback, keepAlive)),
@@ -54,7 +57,10 @@ export function sleep(clock: Clock, delay: number, { keepAlive = true } = {}): P
   return new Promise((resolve) => void clock.after(delay, resolve, keepAlive));
 }
 
-/** Keeps the process alive until `promise` settles. Stores unref their timers, so Node could otherwise exit during start-up or shutdown. */
+/**
+ * Keeps the process alive until `promise` settles. Stores unref their timers, so Node could otherwise exit during
+ * start-up or shutdown.
+ */
 export async function keepAliveUntil<T>(promise: Promise<T>): Promise<T> {
   const timer = setTimeout(() => undefined, MAX_TIMEOUT_MS);
   try {

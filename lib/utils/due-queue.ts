@@ -9,7 +9,9 @@ export interface Due {
 
 const MIN_DELAY_MS = 1;
 
-/** A binary heap ordered by due time, with one timer for all items. Items know their index, so removal needs no search. */
+/**
+ * A binary heap ordered by due time, with one timer for all items. Items know their index, so removal needs no search.
+ */
 export class DueQueue<T extends Due> {
   /** The root is at index 1. */
   readonly #items: (T | undefined)[] = [undefined];

@@ -55,8 +55,9 @@ export class Fifo<T extends Queued<T>> {
 const OLDEST_EVERY = 10;
 
 /**
- * A queue of requests that may arrive faster than they are served. In the order of arrival, each would then be sent just before its
- * caller times out, and nearly all would fail. See "adaptive LIFO" in B. Maurer, *Fail at Scale*, ACM Queue 13(8), 2015.
+ * A queue of requests that may arrive faster than they are served. In the order of arrival, each would then be sent
+ * just before its caller times out, and nearly all would fail. See "adaptive LIFO" in B. Maurer, *Fail at Scale*, ACM
+ * Queue 13(8), 2015.
  */
 export class Backlog<T extends Queued<T>> extends Fifo<T> {
   #turns = 0;

@@ -1,4 +1,6 @@
-/** Converts a value to a string, and escapes the characters with which it could forge a log line or control a terminal. */
+/**
+ * Converts a value to a string, and escapes the characters with which it could forge a log line or control a terminal.
+ */
 export function printable(value: unknown): string {
   return String(value).replace(
     /[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}]/gu,

@@ -1,6 +1,8 @@
 import { systemClock, type Clock } from './clock.js';
 
-/** An interruptible sleep for one sleeper. A notification that arrives while it is awake ends its next sleep at once. */
+/**
+ * An interruptible sleep for one sleeper. A notification that arrives while it is awake ends its next sleep at once.
+ */
 export class WakeSignal {
   readonly #clock: Clock;
   readonly #keepAlive: boolean;

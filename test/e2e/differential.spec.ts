@@ -1,4 +1,5 @@
-// Runs one application without the package and with a lock on a free key, and compares what can be observed from the outside.
+// Runs one application without the package and with a lock on a free key, and compares what can be observed from the
+// outside.
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { ApolloDriver, type ApolloDriverConfig } from '@nestjs/apollo';
 import { BullModule, getQueueToken, Processor, WorkerHost } from '@nestjs/bullmq';

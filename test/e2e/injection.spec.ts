@@ -1,4 +1,5 @@
-// Adding a decorator or importing a module must not break an application's dependency graph, or fail without naming the fix.
+// Adding a decorator or importing a module must not break an application's dependency graph, or fail without naming the
+// fix.
 import { describe, expect, it, jest } from '@jest/globals';
 import { Inject, Injectable, Module, Scope, type DynamicModule, type ModuleMetadata, type Type } from '@nestjs/common';
 import { Test } from '@nestjs/testing';

@@ -139,7 +139,10 @@ class Storage<Source> {
   }
 }
 
-/** Methods run with the Proxy as `this`, so `#private` members throw. Maps, such as Nest's own container, cannot be wrapped like that. */
+/**
+ * Methods run with the Proxy as `this`, so `#private` members throw. Maps, such as Nest's own container, cannot be
+ * wrapped like that.
+ */
 function bareProxy(instance: unknown): unknown {
   return typeof instance === 'object' && instance !== null && !types.isMap(instance)
     ? new Proxy(instance, {})

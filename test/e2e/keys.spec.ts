@@ -1,4 +1,5 @@
-// Keys of decorated methods, where another decorator, a bundler or the database disagrees about what a name or a value is.
+// Keys of decorated methods, where another decorator, a bundler or the database disagrees about what a name or a value
+// is.
 import { afterEach, describe, expect, it, jest } from '@jest/globals';
 import { Injectable, Logger, type Type } from '@nestjs/common';
 import { Test } from '@nestjs/testing';

@@ -1,4 +1,5 @@
-// Runs the suite's workloads and verdict on deliberately broken stores. Virtual time and fixed seeds make each run repeat exactly.
+// Runs the suite's workloads and verdict on deliberately broken stores. Virtual time and fixed seeds make each run
+// repeat exactly.
 import 'reflect-metadata';
 import { afterEach, expect, jest, test } from '@jest/globals';
 import { NestFactory } from '@nestjs/core';

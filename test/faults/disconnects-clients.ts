@@ -14,7 +14,9 @@ export type Outcomes = Readonly<Record<string, number>>;
 
 const HOT = 3;
 
-/** Requests for keys of which a few are hot, by clients of which two in five disconnect while they wait or are served. */
+/**
+ * Requests for keys of which a few are hot, by clients of which two in five disconnect while they wait or are served.
+ */
 export function planRequests(
   random: SeededRandom,
   count: number,

@@ -1,5 +1,5 @@
-// Thousands of requests of which two in five are given up, while they wait for their lock or in the middle of their body.
-// Nothing may be left of them: no lock, no position in a queue, no scope, no listener, no timer, no memory.
+// Thousands of requests of which two in five are given up, while they wait for their lock or in the middle of their
+// body. Nothing may be left of them: no lock, no position in a queue, no scope, no listener, no timer, no memory.
 import { afterAll, expect, test } from '@jest/globals';
 import { Redis } from 'ioredis';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -64,7 +64,8 @@ test(
     expect(Math.min(served, contended, left)).toBeGreaterThan(0);
     for (const { gone } of after) {
       expect(Math.min(gone.waiting, gone.inBody)).toBeGreaterThan(0);
-      // A client that leaves a held key gives up its position, unless the key is handed over before the disconnect is noticed.
+      // A client that leaves a held key gives up its position, unless the key is handed over before the disconnect is
+      // noticed.
       expect(gone.before).toBeLessThan(gone.waiting / 20);
     }
 

@@ -22,7 +22,10 @@ export interface Report {
   /** Keys that have a holder or a waiter. */
   readonly taken: readonly string[];
   readonly bodies: { readonly begun: number; readonly ended: number };
-  /** Clients that disconnected: while waiting for the lock, during the handler, and while their key was held here, but whose handler ran nevertheless. */
+  /**
+   * Clients that disconnected: while waiting for the lock, during the handler, and while their key was held here, but
+   * whose handler ran nevertheless.
+   */
   readonly gone: { readonly waiting: number; readonly inBody: number; readonly before: number };
   /** Responses that were not garbage collected, and so retain their requests, scopes and listeners. */
   readonly answersAlive: number;

@@ -50,7 +50,8 @@ test('forty callers in four processes take turns on one hot key, without overlap
 
   const holds = all.filter(({ from }) => from > start && from < end).sort((a, b) => a.from - b.from);
   expect(new Set(holds.map(({ worker, caller }) => `${worker} ${caller}`)).size).toBe(PROCESSES * CALLERS);
-  // A turn is a series of holds in one process. Its length depends on the CPU, but the order of turns depends on the queue.
+  // A turn is a series of holds in one process. Its length depends on the CPU, but the order of turns depends on the
+  // queue.
   const turns = holds.map(({ worker }) => worker).filter((worker, index, workers) => worker !== workers[index - 1]);
   const shares = names.map((name) => turns.filter((turn) => turn === name).length);
   const inRotation = turns.filter((worker, index) => worker === turns[index - PROCESSES]).length / turns.length;

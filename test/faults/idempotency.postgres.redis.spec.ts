@@ -1,4 +1,5 @@
-// Ten callbacks, each delivered fifty times and more, to three processes that are killed and paused meanwhile. Both servers restart too.
+// Ten callbacks, each delivered fifty times and more, to three processes that are killed and paused meanwhile. Both
+// servers restart too.
 import { expect, test } from '@jest/globals';
 import { Redis } from 'ioredis';
 import { setTimeout as sleep } from 'node:timers/promises';

@@ -21,7 +21,8 @@ export type Commands = typeof commands;
 const config = JSON.parse(process.argv[2]!) as Config;
 const pool = new pg.Pool({ connectionString: config.postgres, max: 20 });
 pool.on('error', () => undefined);
-// A connection that breaks while it is in use tells only its client, and nobody who listens there means the end of the process.
+// A connection that breaks while it is in use tells only its client, and nobody who listens there means the end of the
+// process.
 pool.on('connect', (client) => client.on('error', () => undefined));
 const INSERT = 'INSERT INTO effect (callback, answer) VALUES ($1, $2)';
 

@@ -1,5 +1,6 @@
-// Three processes with different clocks schedule a job every second. The one that is ahead, and so wins the claims, is suspended, killed
-// and shut down. A stalled scheduler omits ticks, so the test counts those that at least one process has fired.
+// Three processes with different clocks schedule a job every second. The one that is ahead, and so wins the claims, is
+// suspended, killed and shut down. A stalled scheduler omits ticks, so the test counts those that at least one process
+// has fired.
 import { describe, expect, test } from '@jest/globals';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';

@@ -1,4 +1,5 @@
-// The short load profile of the fault suite. `npm run test:faults -- --load` runs every nemesis, for longer and at a higher rate.
+// The short load profile of the fault suite. `npm run test:faults -- --load` runs every nemesis, for longer and at a
+// higher rate.
 import { expect, test } from '@jest/globals';
 import { join } from 'node:path';
 import { hasServer } from '../support/servers/available.js';
@@ -7,7 +8,10 @@ import { runLoad } from './suite/load.js';
 import { LOAD_TABLE, RESULTS_FOLDER } from './suite/results.js';
 import { NETWORKED_TARGETS } from './suite/targets.js';
 
-/** Other specs share the CPU, so the rate is low and the time to recover is generous. A fault outlasts two request timeouts. */
+/**
+ * Other specs share the CPU, so the rate is low and the time to recover is generous. A fault outlasts two request
+ * timeouts.
+ */
 const OPTIONS = { seed: 1, seconds: 5, rate: 10, maxRecoveryMs: 20_000 };
 /** A gRPC request takes several times the CPU of the other clients' requests. */
 const ETCD_RATE = 3;

@@ -110,7 +110,10 @@ describe.each(['ioredis6', 'redis6'])('%s: a failover to a replica that has not 
   }, 60_000);
 });
 
-/** Sentinels wait for four times this before they turn a master that they have replaced into a replica: 2 s unless configured otherwise. */
+/**
+ * Sentinels wait for four times this before they turn a master that they have replaced into a replica: 2 s unless
+ * configured otherwise.
+ */
 async function tellOthersEvery(ms: number): Promise<void> {
   for (const { port } of set.sentinels) await ask(port, 'SENTINEL', 'DEBUG', 'PUBLISH-PERIOD', String(ms));
 }
@@ -128,7 +131,8 @@ describe('a master that is replaced while it lives, and does not know of it for 
     const holder = await b.acquire(key, { ttl: TTL, wait: 0 });
     expect(stale.held).toBe(true);
     expect(holder.held).toBe(true);
-    // It is a token of this moment on either side: the resource accepts whoever has the larger one, and then nobody else.
+    // It is a token of this moment on either side: the resource accepts whoever has the larger one, and then nobody
+    // else.
     expect(holder.fencingToken).toBeGreaterThan(stale.fencingToken);
     await holder.release();
   }, 60_000);

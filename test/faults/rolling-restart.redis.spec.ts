@@ -59,7 +59,8 @@ test.each([
           instances[turn % instances.length]!.port,
           `/${turn % 7 < 4 ? 'handler' : 'service'}/${turn % ACCOUNTS}`,
         );
-        // A request that connects only after the server has closed never reaches the application, with or without the lock.
+        // A request that connects only after the server has closed never reaches the application, with or without the
+        // lock.
         if (status === 'ECONNREFUSED' || status === 'ECONNRESET') requests -= 1;
         else if (status !== 200) failures.push(status);
       }

@@ -1,4 +1,5 @@
-// The short profile of the fault suite. Redis holds its counters. `npm run test:faults` runs every nemesis, for as long as you like.
+// The short profile of the fault suite. Redis holds its counters. `npm run test:faults` runs every nemesis, for as long
+// as you like.
 import { expect, test } from '@jest/globals';
 import { join } from 'node:path';
 import { hasServer } from '../support/servers/available.js';

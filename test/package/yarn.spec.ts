@@ -1,4 +1,5 @@
-// Yarn Plug'n'Play has its own module loader, with its own errors. It refuses every import that a package has not declared.
+// Yarn Plug'n'Play has its own module loader, with its own errors. It refuses every import that a package has not
+// declared.
 import { beforeAll, describe, expect, jest, test } from '@jest/globals';
 import { cpSync, mkdirSync, writeFileSync } from 'node:fs';
 import { hasServer } from '../support/servers/available.js';

@@ -1,4 +1,5 @@
-// The safety checkers of both the simulation and the fault suite. Each of the two decides which findings a fault explains.
+// The safety checkers of both the simulation and the fault suite. Each of the two decides which findings a fault
+// explains.
 
 /** The time for which one caller relied on a lock. */
 export interface Interval {

@@ -1,8 +1,8 @@
 import { jest } from '@jest/globals';
 
 /**
- * Lets a spec import CommonJS packages that require Nest, such as nestjs-cls. Jest cannot require() Nest's ES modules before Node 24, so
- * those packages receive the real ones from here.
+ * Lets a spec import CommonJS packages that require Nest, such as nestjs-cls. Jest cannot require() Nest's ES modules
+ * before Node 24, so those packages receive the real ones from here.
  */
 export async function shareNestWithCommonJs(): Promise<void> {
   const names = ['common', 'core', 'core/injector/injector', 'core/errors/exceptions/unknown-dependencies.exception'];

@@ -8,8 +8,8 @@ const FOLDER = join(process.cwd(), 'test/node_modules/.cache');
 const files = new Map<string, string>();
 
 /**
- * Compiles a program of the tests and all of ours that it imports into one file, once for each spec: a process that compiles its modules
- * itself takes two seconds of a processor to start.
+ * Compiles a program of the tests and all of ours that it imports into one file, once for each spec: a process that
+ * compiles its modules itself takes two seconds of a processor to start.
  *
  * @param source from the root of the project
  * @returns what to start; it needs no loader

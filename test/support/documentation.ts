@@ -114,7 +114,8 @@ export function around({ kind, body }: Pick<Fragment, 'kind' | 'body'>, self = '
 /**
  * Makes an example run, with `scope` for what it imports or takes as given.
  *
- * @returns a class that has its members, or a function that runs its statements and resolves to the classes that they declare
+ * @returns a class that has its members, or a function that runs its statements and resolves to the classes that they
+ *   declare
  */
 export function runnable(example: Example, scope: Readonly<Record<string, unknown>>): Runnable {
   const [fragment, ...others] = fragments(example);
@@ -142,7 +143,9 @@ export function compiled(fragment: Fragment, scope: Readonly<Record<string, unkn
   return new Function(...Object.keys(scope), `${outputText}; return ${name};`)(...Object.values(scope));
 }
 
-/** Where names come from that some code imports or exports, but for types: `[name, what it is called there, package]`. */
+/**
+ * Where names come from that some code imports or exports, but for types: `[name, what it is called there, package]`.
+ */
 export function importedNames(code: string): readonly (readonly [string, string, string])[] {
   return ts.createSourceFile('x.ts', code, ts.ScriptTarget.ES2022).statements.flatMap((statement) => {
     const isImport = ts.isImportDeclaration(statement);

@@ -1,4 +1,5 @@
-// What the examples of the documentation take for granted: names that their reader has, or that another example has imported.
+// What the examples of the documentation take for granted: names that their reader has, or that another example has
+// imported.
 import type { DynamicModule, MessageEvent } from '@nestjs/common';
 import type { Locks } from '@nestjs/locks';
 import type { LockService } from 'nestjs-distributed-lock';

@@ -1,5 +1,5 @@
-// What the documentation's examples use of packages that the tests do not have, or that have no types. test/support/workers/migrating.process.ts
-// runs them against the real ones.
+// What the documentation's examples use of packages that the tests do not have, or that have no types.
+// test/support/workers/migrating.process.ts runs them against the real ones.
 declare module '@nestjs/locks' {
   export class LocksStorage {
     registerSource(source: object): void;

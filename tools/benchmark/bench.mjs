@@ -114,7 +114,8 @@ function installServers(names) {
 }
 
 /**
- * Starts private servers, unless the environment names others, and a proxy for each round trip. SQL commits are durable, as in production.
+ * Starts private servers, unless the environment names others, and a proxy for each round trip. SQL commits are
+ * durable, as in production.
  *
  * @returns the direct `urls`, and `networks`: the same URLs for each round trip
  */

@@ -2,7 +2,8 @@ import { basename } from 'node:path';
 import { parseArgs } from 'node:util';
 
 /**
- * Reads a script's options. Ends the script after the usage when asked for help, and after one line about what is wrong.
+ * Reads a script's options. Ends the script after the usage when asked for help, and after one line about what is
+ * wrong.
  *
  * @param words the name under which words that belong to no option are returned; without it there must be none
  */

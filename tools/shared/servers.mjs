@@ -10,7 +10,9 @@ const entry = (name, protocol, start = (options) => startPrivateServer(name, opt
   variable: `TEST_${name.toUpperCase()}_URL`,
 });
 
-/** For each store with a server: its URL scheme, how to start a private server, and the variable for an external one. */
+/**
+ * For each store with a server: its URL scheme, how to start a private server, and the variable for an external one.
+ */
 export const SERVERS = {
   redis: entry('redis', /^rediss?:/, startRedis),
   redlock: entry('redlock', /^redlock:/, () => startRedisNodes(3)),

@@ -9,7 +9,10 @@ const { name: packageName } = JSON.parse(readFileSync(join(root, 'package.json')
 /** Its page is named after what is imported, as those of the subpaths are. */
 const mainPage = packageName;
 
-/** Writes the reference of everything that can be imported, a page for each subpath and an index, in place of what is in `folder`. */
+/**
+ * Writes the reference of everything that can be imported, a page for each subpath and an index, in place of what is in
+ * `folder`.
+ */
 export async function writeApiReference(folder) {
   const { app, project, pages } = await readApi(folder);
   rmSync(folder, { recursive: true, force: true });

@@ -96,8 +96,8 @@ export interface AcquireRequest {
    */
   readonly wait: boolean;
   /**
-   * Aborts when no caller is waiting any longer. `acquire()` should then resolve or reject promptly, and drop what it has
-   * not sent yet.
+   * Aborts when no caller is waiting any longer. `acquire()` should then resolve or reject promptly, and drop what it
+   * has not sent yet.
    */
   readonly signal: AbortSignal;
   /**
@@ -223,9 +223,9 @@ export interface ListedKey extends StoreInspection {
  * For each key, the engine runs at most one exclusive acquisition at a time; shared and permit acquisitions can be
  * concurrent. It renews leases in batches, and cleans up after requests with an unknown outcome.
  *
- * A store must apply a timeout to each request, so that no method hangs on a dead server. It may throw any error, such as
- * `LockStoreError`: the engine reports it as the `cause` of a `LockUnavailableError`. An error with `retryable: false`, such as a wrong
- * password, ends a wait immediately.
+ * A store must apply a timeout to each request, so that no method hangs on a dead server. It may throw any error, such
+ * as `LockStoreError`: the engine reports it as the `cause` of a `LockUnavailableError`. An error with
+ * `retryable: false`, such as a wrong password, ends a wait immediately.
  */
 export interface LockStore {
   /** The name of the backend, such as `redis` or `sqlite`. Used in messages. */
@@ -291,9 +291,9 @@ export interface LockStore {
   renew?(requests: readonly RenewRequest[]): Promise<RenewOutcome[]>;
 
   /**
-   * Gives an exclusive lock to a new owner, with a new lease and a new fencing token, ahead of any waiter. The comparison of the owner and its
-   * replacement must be atomic, so that only one of two transfers from the same owner succeeds. Absent where locks end with a session or a
-   * connection; `detach()` and `resume()` are then refused.
+   * Gives an exclusive lock to a new owner, with a new lease and a new fencing token, ahead of any waiter. The
+   * comparison of the owner and its replacement must be atomic, so that only one of two transfers from the same owner
+   * succeeds. Absent where locks end with a session or a connection; `detach()` and `resume()` are then refused.
    *
    * Unless it succeeds, the engine calls {@link abandon} for the new owner.
    *
@@ -320,8 +320,9 @@ export interface LockStore {
   close(options?: { readonly keepHolds?: boolean }): Promise<void>;
 
   /**
-   * Returns a new, unopened store with the same configuration. It is called for each application after the first that is given this
-   * object. Without it, applications share the object: each calls `open()`, and the last one to end calls `close()`.
+   * Returns a new, unopened store with the same configuration. It is called for each application after the first that
+   * is given this object. Without it, applications share the object: each calls `open()`, and the last one to end calls
+   * `close()`.
    */
   duplicate?(): LockStore;
 }

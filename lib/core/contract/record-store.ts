@@ -56,6 +56,8 @@ export interface RecordStore {
    */
   onWarning?: ((warning: string) => void) | undefined;
   close(): Promise<void>;
-  /** Returns a new, unopened store with the same configuration, for a further application. See `LockStore.duplicate()`. */
+  /**
+   * Returns a new, unopened store with the same configuration, for a further application. See `LockStore.duplicate()`.
+   */
   duplicate?(): RecordStore;
 }

@@ -10,8 +10,9 @@ const users = new WeakMap<object, number>();
 /**
  * One application's use of a configured store.
  *
- * `forRoot({ store })` is evaluated once per process, but tests start many applications from it, in sequence or at once. The first one
- * uses the given object, and each later one a duplicate. A store without `duplicate()` is shared, and closed by its last user.
+ * `forRoot({ store })` is evaluated once per process, but tests start many applications from it, in sequence or at
+ * once. The first one uses the given object, and each later one a duplicate. A store without `duplicate()` is shared,
+ * and closed by its last user.
  */
 export class StoreUse<S extends Reusable<S>> {
   readonly store: S;

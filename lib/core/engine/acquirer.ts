@@ -35,7 +35,10 @@ interface AcquirerListener {
   onEnded(lease: Lease | undefined): void;
 }
 
-/** An identity in the store. Retries reuse it, to keep its position in the queue and to find a grant whose reply was lost. */
+/**
+ * An identity in the store. Retries reuse it, to keep its position in the queue and to find a grant whose reply was
+ * lost.
+ */
 interface Owner {
   readonly token: string;
   /** The ttl of all of this owner's requests. It is fixed, so that their order of arrival does not matter. */
@@ -259,8 +262,9 @@ const LAZY_SIGNAL: PropertyDescriptor = {
 };
 
 /**
- * Adds `signal` as an own property, which survives `{ ...request }`. It is a getter because Node creates a signal on first use, which is slow,
- * and a free key needs none. All requests share that getter: V8 would keep one per request until a major garbage collection.
+ * Adds `signal` as an own property, which survives `{ ...request }`. It is a getter because Node creates a signal on
+ * first use, which is slow, and a free key needs none. All requests share that getter: V8 would keep one per request
+ * until a major garbage collection.
  */
 function withLazySignal(controller: AbortController, request: Omit<AcquireRequest, 'signal'>): AcquireRequest {
   Object.assign(request, { [CONTROLLER]: controller });

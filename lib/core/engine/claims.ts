@@ -33,7 +33,10 @@ export class Claims {
 
   constructor(private readonly context: EngineContext) {}
 
-  /** @throws LockUnavailableError if the store fails until the claim is overdue; LockShutdownError if the engine closes first */
+  /**
+   * @throws LockUnavailableError if the store fails until the claim is overdue; LockShutdownError if the engine closes
+   *   first
+   */
   async claim(backend: Backend, { key, template, ttl, isOverdue }: ClaimRequest): Promise<ClaimResult> {
     const { clock, label, cleaner, events } = this.context;
     const startedAt = clock.now();

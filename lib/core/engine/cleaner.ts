@@ -47,7 +47,8 @@ export class Cleaner {
    *
    * @param ttl the lease time in ms. Retries stop after twice that time, except on session stores, where nothing
    *   expires while the process lives.
-   * @param wasGranted whether the store has granted the lease. It may then keep state for it, and gets one call even after the expiry.
+   * @param wasGranted whether the store has granted the lease. It may then keep state for it, and gets one call even
+   *   after the expiry.
    */
   abandon(backend: Cleanable, key: string, owner: string, ttl: number, wasGranted = false): void {
     if (this.#closed) return;

@@ -13,9 +13,9 @@ export interface Activity {
 }
 
 /**
- * The time from the start of a shutdown until the stores close. Servers and consumers still start work in it, so calls are served as
- * usual, but each activity is interrupted after `timeout`. That time counts from the start of the shutdown or of the activity,
- * whichever is later.
+ * The time from the start of a shutdown until the stores close. Servers and consumers still start work in it, so calls
+ * are served as usual, but each activity is interrupted after `timeout`. That time counts from the start of the
+ * shutdown or of the activity, whichever is later.
  *
  * It uses the system clock, because an injected clock does not advance while its application closes.
  */
@@ -33,7 +33,10 @@ export class GracePeriod {
     this.#watch();
   }
 
-  /** Waits until all periods are idle at once, because work in one may start work in another. Each waits at most its `timeout`. */
+  /**
+   * Waits until all periods are idle at once, because work in one may start work in another. Each waits at most its
+   * `timeout`.
+   */
   static async idle(periods: readonly GracePeriod[]): Promise<void> {
     const start = systemClock.now();
     const isBusy = (period: GracePeriod): boolean =>
@@ -43,7 +46,10 @@ export class GracePeriod {
     for (const period of periods) if (period.timeout > 0) period.#interruptOverdue();
   }
 
-  /** Waits for the work that is running now, but not for work that starts later: under steady load, there always is some. */
+  /**
+   * Waits for the work that is running now, but not for work that starts later: under steady load, there always is
+   * some.
+   */
   async finishRunning(): Promise<void> {
     const running = new Set(this.activities().filter(({ isRunningWork }) => isRunningWork));
     while (this.activities().some((each) => running.has(each) && this.#hasTime(each)))

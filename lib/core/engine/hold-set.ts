@@ -139,7 +139,9 @@ export class HoldSet implements HeldLock {
     }
   }
 
-  /** Gives up this call's share of each hold. A key that a reentrant call also uses stays locked until that call ends. */
+  /**
+   * Gives up this call's share of each hold. A key that a reentrant call also uses stays locked until that call ends.
+   */
   release(): Promise<boolean> {
     this.beforeRelease?.();
     // A `released` listener can call this again before the first call has returned.
@@ -159,7 +161,10 @@ export class HoldSet implements HeldLock {
     return this.holds.length === 1 ? this.holds[0] : undefined;
   }
 
-  /** Unlike `AbortSignal.any()`, which Node keeps in memory while it has a listener, this signal is detached at the release. */
+  /**
+   * Unlike `AbortSignal.any()`, which Node keeps in memory while it has a listener, this signal is detached at the
+   * release.
+   */
   #combine(sources: readonly AbortSignal[]): AbortSignal {
     if (sources.length === 1 && this.#onlyHold !== undefined) return this.#onlyHold.signal;
     const controller = new AbortController();

@@ -17,7 +17,8 @@ import { detachedOwner, requireTransfer, transfer } from './transfer.js';
  * reserved ──▶ held ──▶ released
  *                └────▶ lost
  * ```
- * A hold is `reserved` until its call has all of its keys; `minHold` and `maxHold` do not apply yet. It can be released or lost in that state too.
+ * A hold is `reserved` until its call has all of its keys; `minHold` and `maxHold` do not apply yet. It can be released
+ * or lost in that state too.
  */
 type HoldState = 'reserved' | 'held' | 'released' | 'lost';
 
@@ -197,7 +198,8 @@ export class Hold implements LeaseListener, Activity {
   }
 
   /**
-   * Ends the hold, but keeps the key taken in the store for `ttl` ms; by default for at least as long as it would have been.
+   * Ends the hold, but keeps the key taken in the store for `ttl` ms; by default for at least as long as it would have
+   * been.
    *
    * @returns the secret that resumes the key
    * @throws LockLostError, LockUnavailableError; the key is then released in the background
@@ -253,7 +255,9 @@ export class Hold implements LeaseListener, Activity {
     return this.request.endless !== true;
   }
 
-  /** Asks the callback to stop because of a shutdown. The key stays locked, because the callback may go on regardless. */
+  /**
+   * Asks the callback to stop because of a shutdown. The key stays locked, because the callback may go on regardless.
+   */
   interrupt(): void {
     if (this.#isActive) this.#caller.run(() => this.#controller.abort(new LockShutdownError(this.key)));
   }

@@ -20,11 +20,14 @@ interface Dispatch {
 /**
  * The holders and waiters of one key in one process.
  *
- * Waiters of all modes enter one FIFO, so that none passes an earlier exclusive waiter. The load on the store does not grow with their number:
+ * Waiters of all modes enter one FIFO, so that none passes an earlier exclusive waiter. The load on the store does not
+ * grow with their number:
  *
  * - Consecutive exclusive waiters share one acquirer, and get the key in turn.
- * - A permit waiter is dispatched to the store only while the process has fewer leases and acquisitions than there are permits.
- * - A reader joins the pending acquisition of earlier readers. It never joins a lease that was already granted, which could starve a writer.
+ * - A permit waiter is dispatched to the store only while the process has fewer leases and acquisitions than there are
+ *   permits.
+ * - A reader joins the pending acquisition of earlier readers. It never joins a lease that was already granted, which
+ *   could starve a writer.
  */
 export class KeyQueue implements WaiterQueue, HoldQueue {
   readonly #queue = new Fifo<Waiter>();
@@ -85,7 +88,10 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
     this.#advance();
   }
 
-  /** Grants a resumed lease. Local waiters treat it like the lock of another process, because they may already wait in the store. */
+  /**
+   * Grants a resumed lease. Local waiters treat it like the lock of another process, because they may already wait in
+   * the store.
+   */
   adopt(waiter: Waiter, lease: Lease): void {
     const { caller, request } = waiter;
     this.#leases.set(lease, undefined);
@@ -372,7 +378,10 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
     return Math.max(0, limit - this.#leases.size);
   }
 
-  /** Refuses surplus waiters once the store has shown that they have to wait. Without a local holder, the first one does not count. */
+  /**
+   * Refuses surplus waiters once the store has shown that they have to wait. Without a local holder, the first one does
+   * not count.
+   */
   #enforceMaxWaiters(): void {
     const blocked = [...this.#dispatched.keys()].filter(
       (waiter) => this.#acquirerOf(waiter)?.status?.kind === 'contended',
@@ -413,8 +422,8 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
       const freeAt = Math.min(...this.leases.map(({ minHoldEnd }) => minHoldEnd));
       return { kind: 'contended', holder: this.context.label, retryIn: freeAt - now };
     }
-    // The store does not know a holder's `minHold`, so the waiter's own stands in for it. The lease alone would be misleading: most
-    // locks are released long before it expires.
+    // The store does not know a holder's `minHold`, so the waiter's own stands in for it. The lease alone would be
+    // misleading: most locks are released long before it expires.
     const acquirer = this.#acquirerOf(waiter);
     const retryIn = Math.min(waiter.request.minHold, (acquirer?.holderExpiresAt ?? Infinity) - now);
     return { kind: 'contended', holder: acquirer?.holder?.label, retryIn };

@@ -34,10 +34,11 @@ export interface LeaseListener {
 }
 
 /**
- * One grant of the store, from acquisition to release. With hand-off it serves several holds in turn, and a group of readers together.
+ * One grant of the store, from acquisition to release. With hand-off it serves several holds in turn, and a group of
+ * readers together.
  *
- * Only this class changes a lease in the store. A renewal *sets* the expiry and can therefore shorten it, so three rules keep
- * {@link validUntil} at or below the store's expiry:
+ * Only this class changes a lease in the store. A renewal *sets* the expiry and can therefore shorten it, so three
+ * rules keep {@link validUntil} at or below the store's expiry:
  *
  * 1. At most one renewal is in flight.
  * 2. A shorter lease counts from when it is sent, a longer one from when it is confirmed.
@@ -146,7 +147,10 @@ export class Lease implements Due {
     return !this.#ended;
   }
 
-  /** Sets the lease to `ttl` ms from now, after any renewal in flight. Without `ttl`, renews it as the watchdog does. Never rejects. */
+  /**
+   * Sets the lease to `ttl` ms from now, after any renewal in flight. Without `ttl`, renews it as the watchdog does.
+   * Never rejects.
+   */
   renew(ttl?: number): Promise<Renewal> {
     return this.#renewInTurn(() => ttl ?? this.#renewalTtl);
   }
@@ -164,7 +168,10 @@ export class Lease implements Due {
     return renewal;
   }
 
-  /** Keeps the lease for `duration` ms without a holder. It expires soon afterwards, even if this process is gone by then. */
+  /**
+   * Keeps the lease for `duration` ms without a holder. It expires soon afterwards, even if this process is gone by
+   * then.
+   */
   retain(duration: number, listener: LeaseListener): void {
     const { clock, pending } = this.context;
     this.#isRetained = true;
@@ -215,7 +222,10 @@ export class Lease implements Due {
     this.context.watchdog.forget(this);
   }
 
-  /** The ttl that an automatic renewal requests. It neither undoes an extension nor prolongs a retained lease by a whole ttl. */
+  /**
+   * The ttl that an automatic renewal requests. It neither undoes an extension nor prolongs a retained lease by a whole
+   * ttl.
+   */
   get #renewalTtl(): number {
     const promised = Math.ceil(this.#promisedUntil - this.context.clock.now());
     return this.#isRetained ? Math.max(0, promised) + RETENTION_MARGIN_MS : Math.max(this.#ttl, promised);

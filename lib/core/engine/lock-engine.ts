@@ -54,8 +54,9 @@ interface EngineOptions {
 /**
  * Implements everything that is the same for all stores.
  *
- * A call takes its keys in order, and requests free keys together (`KeyBatch`). For each, a `Waiter` joins the `KeyQueue`, whose `Acquirer` obtains a `Lease` from the store. The waiter then
- * becomes a `Hold`, and the holds of the call form its `HoldSet`.
+ * A call takes its keys in order, and requests free keys together (`KeyBatch`). For each, a `Waiter` joins the
+ * `KeyQueue`, whose `Acquirer` obtains a `Lease` from the store. The waiter then becomes a `Hold`, and the holds of the
+ * call form its `HoldSet`.
  */
 export class LockEngine implements LockTelemetrySource {
   readonly clock: Clock;
@@ -215,7 +216,8 @@ export class LockEngine implements LockTelemetrySource {
   }
 
   /**
-   * Takes over a detached lock. Keys are transferred in order, so of two concurrent calls only the one that gets the first key continues.
+   * Takes over a detached lock. Keys are transferred in order, so of two concurrent calls only the one that gets the
+   * first key continues.
    *
    * @param owners the owner token of each key of the call
    */
@@ -327,13 +329,19 @@ export class LockEngine implements LockTelemetrySource {
     this.#announcement.abort(new LockShutdownError());
   }
 
-  /** Announces the shutdown, and limits every wait and hold to `timeout` ms from now on. Later calls return the same period. */
+  /**
+   * Announces the shutdown, and limits every wait and hold to `timeout` ms from now on. Later calls return the same
+   * period.
+   */
   beginShutdown(timeout: number): GracePeriod {
     this.announceShutdown();
     return (this.#gracePeriod ??= new GracePeriod(timeout, () => this.#activities()));
   }
 
-  /** Serves calls for up to `timeout` ms, until none is left. Then refuses calls, revokes the remaining locks, and closes the stores. */
+  /**
+   * Serves calls for up to `timeout` ms, until none is left. Then refuses calls, revokes the remaining locks, and
+   * closes the stores.
+   */
   close(timeout: number): Promise<void> {
     return keepAliveUntil(this.#close(timeout));
   }
@@ -376,7 +384,10 @@ export class LockEngine implements LockTelemetrySource {
     return waiter.promise;
   }
 
-  /** Reserves connections for a call with several keys, if the store needs one per key. Resolves to the function that returns them. */
+  /**
+   * Reserves connections for a call with several keys, if the store needs one per key. Resolves to the function that
+   * returns them.
+   */
   #admit(call: LockCall, keys: readonly string[]): Promise<() => void> | undefined {
     const { backend, options } = call;
     const admission = this.#admissions.get(backend);

@@ -23,7 +23,10 @@ export interface LockEvents {
   contended: LockEventSubject & { readonly waited: number; readonly holder: string | undefined };
   /** A call gave up because the store failed or did not respond. */
   unavailable: LockEventSubject & { readonly waited: number; readonly cause: unknown };
-  /** A call has waited for one second for a key that its own async call chain holds. If the holder awaits that call, it cannot succeed. */
+  /**
+   * A call has waited for one second for a key that its own async call chain holds. If the holder awaits that call, it
+   * cannot succeed.
+   */
   nestedWait: LockEventSubject & { readonly waited: number };
   /** A holder released its lock. */
   released: LockEventSubject & { readonly held: number };

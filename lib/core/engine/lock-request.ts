@@ -23,9 +23,15 @@ export interface LockRequest extends KeyOptions {
   readonly handOff: boolean;
   /** Cancels the wait. */
   readonly signal?: AbortSignal | undefined;
-  /** Aborts when nobody awaits the result any longer. Unlike `signal`, it cancels only a call that cannot get its key at once. */
+  /**
+   * Aborts when nobody awaits the result any longer. Unlike `signal`, it cancels only a call that cannot get its key at
+   * once.
+   */
   readonly callerGone?: AbortSignal | Cancellation | undefined;
-  /** Whether the hold may last until a server disconnects its client. The shutdown does not wait for it before the servers close. */
+  /**
+   * Whether the hold may last until a server disconnects its client. The shutdown does not wait for it before the
+   * servers close.
+   */
   readonly endless?: boolean | undefined;
   /** The key template for events and telemetry, such as `order:<orderId>`. */
   readonly template?: string | undefined;
@@ -49,8 +55,8 @@ export interface BodyCall<T> extends LockCall {
   /** Called before the keys are released, whether by the callback or after it. Must be idempotent. */
   readonly beforeRelease?: (() => void) | undefined;
   /**
-   * Takes over the release after the body has ended, to hold the keys for longer. With `onLost: 'throw'`, `release` rejects if the lock
-   * was lost.
+   * Takes over the release after the body has ended, to hold the keys for longer. With `onLost: 'throw'`, `release`
+   * rejects if the lock was lost.
    */
   readonly deferRelease?: ((release: () => Promise<void>) => void) | undefined;
 }

@@ -22,7 +22,8 @@ export interface Lock extends AsyncDisposable {
   readonly fencingToken: bigint;
   /**
    * A signal that aborts with a `LockLostError` when the lock is lost, or with a `LockShutdownError` when it outlasts
-   * `shutdownTimeout` during a shutdown. It cannot fire while the event loop is blocked, so call {@link throwIfLost} after long synchronous work.
+   * `shutdownTimeout` during a shutdown. It cannot fire while the event loop is blocked, so call {@link throwIfLost}
+   * after long synchronous work.
    */
   readonly signal: AbortSignal;
   /** Whether the lock is still held. It reads the clock, so it is accurate even after the event loop was blocked. */
@@ -60,13 +61,15 @@ export interface Lock extends AsyncDisposable {
    */
   release(): Promise<boolean>;
   /**
-   * Gives up the lock without freeing its keys, so that another process or request can continue with `locks.resume(handle)`. From then on
-   * the lock is not renewed, and neither `release()`, the end of the callback nor a shutdown frees it.
+   * Gives up the lock without freeing its keys, so that another process or request can continue with
+   * `locks.resume(handle)`. From then on the lock is not renewed, and neither `release()`, the end of the callback nor
+   * a shutdown frees it.
    *
-   * @param ttl how long the keys stay taken unless they are resumed. Default: the lock's `ttl`, or {@link remaining} if that is longer
+   * @param ttl how long the keys stay taken unless they are resumed. Default: the lock's `ttl`, or {@link remaining} if
+   *   that is longer
    * @returns an opaque, URL-safe handle that can be resumed once
-   * @throws LockOptionsError for a shared, permit, reentered, leader or `minHold` lock, or a store whose locks end with a session or a
-   * connection. The lock is still held
+   * @throws LockOptionsError for a shared, permit, reentered, leader or `minHold` lock, or a store whose locks end with
+   *   a session or a connection. The lock is still held
    * @throws LockLostError if the lock is no longer held
    * @throws LockUnavailableError if the store does not reply. The lock is released in the background
    */

@@ -17,8 +17,8 @@ interface DetachedLock {
 const SECRET = /^[0-9a-f]{32}$/;
 
 /**
- * Returns the owner token under which the store keeps a detached key. It is a hash, because owner tokens can be read from the store: a
- * handle built from one would take the lock from a running holder.
+ * Returns the owner token under which the store keeps a detached key. It is a hash, because owner tokens can be read
+ * from the store: a handle built from one would take the lock from a running holder.
  */
 export function detachedOwner(secret: string): string {
   return createHash('sha256').update(secret).digest('hex').slice(0, 32);
@@ -57,8 +57,8 @@ export function requireTransfer({ name, store }: Backend, callSite: string): voi
 }
 
 /**
- * Moves a key to a new owner token. Both `detach()` and `resume()` do so: a handle can then be used only once, and no request of the
- * previous holder that is still in flight can affect the lock.
+ * Moves a key to a new owner token. Both `detach()` and `resume()` do so: a handle can then be used only once, and no
+ * request of the previous holder that is still in flight can affect the lock.
  *
  * @throws LockLostError if `from` does not hold the key
  * @throws LockUnavailableError if the outcome is unknown

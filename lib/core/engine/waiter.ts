@@ -245,8 +245,9 @@ export class Waiter implements Queued<Waiter>, Activity {
 /**
  * The waiters of one call for consecutive keys, which are requested together so that free keys take one round trip.
  *
- * As soon as one key is blocked, the call gives up all later keys. It therefore holds keys out of order only until the store
- * replies, so calls cannot deadlock. It keeps its position in the queue of the first blocked key, so it cannot starve either.
+ * As soon as one key is blocked, the call gives up all later keys. It therefore holds keys out of order only until the
+ * store replies, so calls cannot deadlock. It keeps its position in the queue of the first blocked key, so it cannot
+ * starve either.
  */
 export class KeyBatch {
   /** In the order of their keys. A waiter that is withdrawn is removed. */

@@ -33,7 +33,8 @@ export class Watchdog {
       else due.push(lease);
     }
     for (const [backend, all] of groupBy(due, ({ backend }) => backend)) {
-      // A batch ends with its slowest renewal. A shared or permit key can contend with its other holders, so it gets a batch of its own.
+      // A batch ends with its slowest renewal. A shared or permit key can contend with its other holders, so it gets a
+      // batch of its own.
       const batches = groupBy(all, ({ mode, storeHold }) => (mode.limit === 1 ? undefined : storeHold.key));
       for (const batch of batches.values()) Lease.renewAll(backend, batch);
     }

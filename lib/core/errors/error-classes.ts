@@ -4,8 +4,8 @@ import { brandOf, LockErrorCode, LockException, PlainLockError, type LockError }
 export class LockContendedError extends LockException {
   readonly code = LockErrorCode.Contended;
   /**
-   * The suggested delay before a retry, in whole seconds; sent as `Retry-After`. For a lock with `minHold`, it estimates the rest of that
-   * time. Otherwise it is 1, because the holder may release at any moment.
+   * The suggested delay before a retry, in whole seconds; sent as `Retry-After`. For a lock with `minHold`, it
+   * estimates the rest of that time. Otherwise it is 1, because the holder may release at any moment.
    */
   override readonly retryAfter: number;
   /** The label of the process that holds the lock, if the store reports it. */
@@ -70,8 +70,8 @@ export class LockUnavailableError extends LockException {
 }
 
 /**
- * A store failed: it could not be reached, refused a request or sent an unexpected reply. It prevents the application from starting.
- * Afterwards, callers receive a {@link LockUnavailableError} with this error as its `cause`.
+ * A store failed: it could not be reached, refused a request or sent an unexpected reply. It prevents the application
+ * from starting. Afterwards, callers receive a {@link LockUnavailableError} with this error as its `cause`.
  */
 export class LockStoreError extends PlainLockError {
   readonly code = LockErrorCode.Store;
@@ -115,9 +115,7 @@ export class LockLostError extends PlainLockError {
   }
 }
 
-/**
- * The key is invalid or could not be derived from the arguments. Nothing was locked, and the callback did not run.
- */
+/** The key is invalid or could not be derived from the arguments. Nothing was locked, and the callback did not run. */
 export class LockKeyError extends PlainLockError {
   readonly code = LockErrorCode.Key;
 }
@@ -212,7 +210,8 @@ export interface LockErrorsByCode {
 
 /**
  * Returns whether `error` was thrown by this package and, if `code` is given, whether it has that code. Unlike
- * `instanceof`, it also recognizes errors from another copy of the package. Another error with the same `code` does not match.
+ * `instanceof`, it also recognizes errors from another copy of the package. Another error with the same `code` does not
+ * match.
  */
 export function isLockError(error: unknown): error is LockError;
 export function isLockError<C extends LockErrorCode>(error: unknown, code: C): error is LockErrorsByCode[C];

@@ -1,7 +1,9 @@
 import { HttpException } from '@nestjs/common';
 import { printable } from '../../utils/printable.js';
 
-/** The stable error codes. Check them with `isLockError()`, because an application's own error can have the same `code`. */
+/**
+ * The stable error codes. Check them with `isLockError()`, because an application's own error can have the same `code`.
+ */
 export const LockErrorCode = {
   Contended: 'LOCK_CONTENDED',
   Unavailable: 'LOCK_UNAVAILABLE',
@@ -27,12 +29,16 @@ export interface LockError extends Error {
   readonly key: string | undefined;
 }
 
-/** Marks the errors of this package with their kind. The symbol is global, so that other copies of the package recognize them. */
+/**
+ * Marks the errors of this package with their kind. The symbol is global, so that other copies of the package recognize
+ * them.
+ */
 const BRAND = Symbol.for('nestjs-distributed-lock:error');
 
 /**
- * The base class of the errors that a correct application can expect, such as contention or an outage. It is an `HttpException`, and
- * its `message` and response are safe to send to a client. {@link detail}, `stack` and `toString()` are for logs.
+ * The base class of the errors that a correct application can expect, such as contention or an outage. It is an
+ * `HttpException`, and its `message` and response are safe to send to a client. {@link detail}, `stack` and
+ * `toString()` are for logs.
  */
 export abstract class LockException extends HttpException implements LockError {
   abstract readonly code: LockErrorCode;
@@ -40,7 +46,10 @@ export abstract class LockException extends HttpException implements LockError {
   readonly key: string | undefined;
   /** The suggested delay before a retry, in whole seconds, or `undefined` if a retry cannot help. */
   readonly retryAfter: number | undefined;
-  /** The description for the developer. It can contain the key, the holder and the address of the store. Control characters are escaped. */
+  /**
+   * The description for the developer. It can contain the key, the holder and the address of the store. Control
+   * characters are escaped.
+   */
   declare readonly detail: string;
 
   protected constructor(
@@ -70,7 +79,10 @@ export abstract class LockException extends HttpException implements LockError {
   }
 }
 
-/** The base class of the errors that need a developer's attention. They have no status, so Nest logs them and responds with 500. */
+/**
+ * The base class of the errors that need a developer's attention. They have no status, so Nest logs them and responds
+ * with 500.
+ */
 export abstract class PlainLockError extends Error implements LockError {
   abstract readonly code: LockErrorCode;
   /** The key that the error concerns, if any. */

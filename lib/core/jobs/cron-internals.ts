@@ -1,4 +1,5 @@
-// `CronJob` does not report for which time it has fired. Its `cronTime` can compute that, with members that are typed but not documented.
+// `CronJob` does not report for which time it has fired. Its `cronTime` can compute that, with members that are typed
+// but not documented.
 import { hasMethod, optionError } from '../options/index.js';
 
 /** A `CronJob` of the `cron` package, which `@nestjs/schedule` uses. */
@@ -22,8 +23,8 @@ interface CronTime {
 const CRON_RESOLUTION_MS = 1_000;
 
 /**
- * Returns the last scheduled time at or before `now`, in ms since the epoch. `cron` can fire late, but not early: it checks the wall clock
- * and sets its timer again.
+ * Returns the last scheduled time at or before `now`, in ms since the epoch. `cron` can fire late, but not early: it
+ * checks the wall clock and sets its timer again.
  *
  * @throws LockOptionsError for a version of `cron` that lacks the members
  */
@@ -50,8 +51,8 @@ export function previousCronTime(job: Pick<CronJobLike, 'cronTime'>, now: number
 }
 
 /**
- * Returns the next scheduled time of a running job, in ms since the epoch, if it is known. `job.nextDate()` would throw for a single
- * date that has just passed.
+ * Returns the next scheduled time of a running job, in ms since the epoch, if it is known. `job.nextDate()` would throw
+ * for a single date that has just passed.
  */
 export function nextCronTime(job: Pick<CronJobLike, 'cronTime'>): number | undefined {
   const schedule = scheduleOf(job);

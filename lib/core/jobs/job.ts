@@ -7,9 +7,9 @@ import { cronTick, tickAt, type Tick } from './tick.js';
 /** Options common to both job decorators. On a method that has both, they can be set on either one. */
 export interface JobOptions {
   /**
-   * The job's key. Default: `Class.method`, with the class that declares the method. Set it for a job that must not run twice: renaming or minifying the class changes the default,
-   * and both versions then run the job during a deploy. If a class is provided several times, distinguish its instances with a property,
-   * as in `'sync:<this.region>'`.
+   * The job's key. Default: `Class.method`, with the class that declares the method. Set it for a job that must not run
+   * twice: renaming or minifying the class changes the default, and both versions then run the job during a deploy. If
+   * a class is provided several times, distinguish its instances with a property, as in `'sync:<this.region>'`.
    */
   readonly key?: string;
   /** The name of the store, if the module has several. */
@@ -20,7 +20,10 @@ export interface JobOptions {
 export interface OnOneInstanceOptions extends JobOptions {
   /** The maximum clock skew between instances at which a tick still starts only once. Default: `'1m'`. */
   readonly maxClockSkew?: Duration;
-  /** How long after its scheduled time a tick may still start, after a pause or a store outage. At least 1 s. Default: `'1m'`. */
+  /**
+   * How long after its scheduled time a tick may still start, after a pause or a store outage. At least 1 s. Default:
+   * `'1m'`.
+   */
   readonly maxDelay?: Duration;
 }
 
@@ -34,9 +37,14 @@ export interface WithoutOverlappingOptions extends JobOptions {
 
 /** The options of `LockService.runJob()`. */
 export interface RunJobOptions extends Omit<OnOneInstanceOptions, 'key'>, Omit<WithoutOverlappingOptions, 'key'> {
-  /** The `CronJob` that has just fired, or the scheduled time. It must be the same on every instance, so never pass the current time. */
+  /**
+   * The `CronJob` that has just fired, or the scheduled time. It must be the same on every instance, so never pass the
+   * current time.
+   */
   readonly tick: CronJobLike | Date;
-  /** Whether to skip the tick while an earlier run is in progress. Required for `ttl` and `maxHold`. Default: `false`. */
+  /**
+   * Whether to skip the tick while an earlier run is in progress. Required for `ttl` and `maxHold`. Default: `false`.
+   */
   readonly withoutOverlapping?: boolean;
   /** The name of the job in metrics, such as `'report:<tenant>'`. */
   readonly template?: string;

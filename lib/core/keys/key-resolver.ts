@@ -128,7 +128,10 @@ function reader(placeholder: Placeholder, info: MethodInfo, parameters: () => Pa
   return ({ args }) => follow(parameter(args));
 }
 
-/** Rejects `<ctx.…>` if a parameter whose name was lost may be called `ctx`. Reading the request instead would give one argument two keys. */
+/**
+ * Rejects `<ctx.…>` if a parameter whose name was lost may be called `ctx`. Reading the request instead would give one
+ * argument two keys.
+ */
 function refuseHiddenContext({ text }: Placeholder, { method, named, arity, callSite }: MethodInfo): void {
   const { names, isComplete } = declaredParameters(method);
   const marked = new Set(named.values());

@@ -27,8 +27,8 @@ export function parametersOf(method: AnyFunction, callSite: string): Parameters 
 }
 
 /**
- * Returns the names that each position declares, and whether those are all of the function's parameters. A wrapper takes a rest parameter
- * or reads `arguments`, and a Proxy has no source.
+ * Returns the names that each position declares, and whether those are all of the function's parameters. A wrapper
+ * takes a rest parameter or reads `arguments`, and a Proxy has no source.
  */
 export function declaredParameters(method: AnyFunction): { readonly names: string[][]; readonly isComplete: boolean } {
   const source = String(wrapped.get(method) ?? method);

@@ -54,7 +54,10 @@ export function parseTemplate(template: string, callSite: string): Template {
 /** Matches the placeholders that read an argument or the request. */
 const CALL_PLACEHOLDERS = /<(?!this\.)[^<>]+>/g;
 
-/** The name of a job or of an idempotent operation. `<this.…>` placeholders give each instance of a class a name of its own. */
+/**
+ * The name of a job or of an idempotent operation. `<this.…>` placeholders give each instance of a class a name of its
+ * own.
+ */
 export class NameTemplate {
   readonly #start: string;
   readonly #values: readonly ((instance: unknown) => string)[];
@@ -87,7 +90,9 @@ export class NameTemplate {
     return this.#start + this.#values.map((value) => value(instance)).join('');
   }
 
-  /** Like {@link resolve}, but returns `undefined` if a value is not available. A getter may throw outside a request. */
+  /**
+   * Like {@link resolve}, but returns `undefined` if a value is not available. A getter may throw outside a request.
+   */
   tryResolve(instance: unknown): string | undefined {
     try {
       return this.resolve(instance);

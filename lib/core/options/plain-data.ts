@@ -1,8 +1,8 @@
 import { types } from 'node:util';
 import { func, optionError } from './rules.js';
 
-// Plain data is what a structured clone preserves: primitives, object literals, arrays, dates, regular expressions, binary data, maps and sets.
-// Clients choose its depth, so nothing here is recursive.
+// Plain data is what a structured clone preserves: primitives, object literals, arrays, dates, regular expressions,
+// binary data, maps and sets. Clients choose its depth, so nothing here is recursive.
 
 const BUILT_IN = /^(Array|Date|RegExp|Map|Set|Buffer|ArrayBuffer|(Big)?(Int|Uint|Float)\d+(Clamped)?Array)$/;
 
@@ -42,7 +42,10 @@ export function findNonData(value: unknown, path: string): string | undefined {
   return undefined;
 }
 
-/** Returns the size of plain data in bytes: that of its binary data, and of its other values and its property names as UTF-8. */
+/**
+ * Returns the size of plain data in bytes: that of its binary data, and of its other values and its property names as
+ * UTF-8.
+ */
 export function sizeOf(data: unknown): number {
   let size = 0;
   for (const { name, value } of partsOf(data, '')) {

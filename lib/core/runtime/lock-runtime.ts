@@ -22,9 +22,11 @@ type LockDefaults = ResolvedLockOptions & { readonly store: string };
 type CallControls = Pick<BodyCall<unknown>, 'callerGone' | 'bodySignal' | 'deferRelease' | 'endless'>;
 
 /**
- * The internal provider behind `LockService` and the decorators: validates calls, applies the module's defaults, and passes them to the engine.
+ * The internal provider behind `LockService` and the decorators: validates calls, applies the module's defaults, and
+ * passes them to the engine.
  *
- * Like every provider, it has no `#private` members: instrumentation wraps providers in a Proxy, through which those cannot be read.
+ * Like every provider, it has no `#private` members: instrumentation wraps providers in a Proxy, through which those
+ * cannot be read.
  */
 export class LockRuntime {
   readonly jobs: JobRunner;

@@ -106,7 +106,10 @@ export class NestjsLockStore {
     return hold.release();
   }
 
-  /** Closes the store. Leases that are still held expire by themselves: `@nestjs/locks` keeps them at shutdown to cover clock skew. */
+  /**
+   * Closes the store. Leases that are still held expire by themselves: `@nestjs/locks` keeps them at shutdown to cover
+   * clock skew.
+   */
   async close(): Promise<void> {
     for (const { lease } of this.holds.values()) lease.lose('its store was closed');
     await this.engine.close(0);

@@ -54,12 +54,14 @@ export interface DistributedLockOptions<
   /**
    * The kind of value that the method returns. By default it is inferred from the declared return type, which requires
    * `emitDecoratorMetadata`. Set it if the method returns an Observable that its signature does not declare, or returns
-   * an async iterable without being an async generator. With `'promise'`, any result is returned as it is, after the release.
+   * an async iterable without being an async generator. With `'promise'`, any result is returned as it is, after the
+   * release.
    */
   readonly returns?: 'promise' | 'observable' | 'asyncIterable';
   /**
-   * Whether the returned Observable is a feed that ends only when its subscriber leaves. It then releases the lock as soon as that happens.
-   * Otherwise, the lock is held until the work in flight has ended. Default: `true` for a handler with `@Sse()`, otherwise `false`.
+   * Whether the returned Observable is a feed that ends only when its subscriber leaves. It then releases the lock as
+   * soon as that happens. Otherwise, the lock is held until the work in flight has ended. Default: `true` for a handler
+   * with `@Sse()`, otherwise `false`.
    */
   readonly endless?: boolean;
 }

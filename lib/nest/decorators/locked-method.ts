@@ -32,7 +32,9 @@ interface LockedMethod {
 interface LockedCall {
   /** The handler's scope, if this call is the handler itself. The lock is then held until that scope releases it. */
   readonly scope: LockScope | undefined;
-  /** @param unsubscribed aborts when the caller no longer awaits the result. A handler's scope reports that by itself */
+  /**
+   * @param unsubscribed aborts when the caller no longer awaits the result. A handler's scope reports that by itself
+   */
   withLock(body: () => unknown, unsubscribed?: AbortSignal): Promise<unknown>;
 }
 
@@ -136,8 +138,8 @@ const RAN = Symbol('ran');
 /**
  * Wraps a method so that each subscription acquires the lock, and holds it until the stream completes or fails.
  *
- * An unsubscription does not stop a step that is in flight, such as a query. The stream therefore keeps its lock until that step has
- * produced a value, unless it is declared `endless`.
+ * An unsubscription does not stop a step that is in flight, such as a query. The stream therefore keeps its lock until
+ * that step has produced a value, unless it is declared `endless`.
  */
 export function lockedObservable(locked: LockedMethod): Method {
   return function (this: unknown, ...args: never[]): Observable<unknown> {

@@ -67,8 +67,8 @@ export function returnShape(target: object, name: string | symbol, method: Metho
 }
 
 /**
- * Returns the kind of stream that a result is, if its code runs only when the caller consumes it. Any other object is a value, even if it
- * has a `subscribe()` method or can be iterated, like a `Readable`.
+ * Returns the kind of stream that a result is, if its code runs only when the caller consumes it. Any other object is a
+ * value, even if it has a `subscribe()` method or can be iterated, like a `Readable`.
  */
 export function streamShapeOf(result: unknown): Exclude<ReturnShape, 'promise'> | undefined {
   if (isObservable(result)) return 'observable';
@@ -87,7 +87,8 @@ export function layersOf(method: object): object[] {
 export function keepIdentity(locked: Method, method: Method): Method {
   keepParameters(locked, method);
   wrappedMethods.set(locked, method);
-  // Besides the name and the length, these are the marks of other decorators: Sentry would wrap an unmarked method again.
+  // Besides the name and the length, these are the marks of other decorators: Sentry would wrap an unmarked method
+  // again.
   for (const property of Reflect.ownKeys(method)) {
     if (property === 'prototype' || property === 'arguments' || property === 'caller') continue;
     Object.defineProperty(locked, property, Object.getOwnPropertyDescriptor(method, property) as PropertyDescriptor);

@@ -11,7 +11,10 @@ import { decoratedClasses } from './decorated-classes.js';
 
 const logger = new Logger('LockModule');
 
-/** Positions `LockInterceptor` on the handlers of an application, and reports where it is missing. Locks and idempotency share it. */
+/**
+ * Positions `LockInterceptor` on the handlers of an application, and reports where it is missing. Locks and idempotency
+ * share it.
+ */
 @Module({ imports: [DiscoveryModule] })
 export class LockInterceptorBindingModule implements OnModuleInit {
   constructor(
@@ -29,7 +32,10 @@ export class LockInterceptorBindingModule implements OnModuleInit {
     }
   }
 
-  /** Warns of methods that need a request, unless the application binds the interceptor itself. Who calls them cannot be known. */
+  /**
+   * Warns of methods that need a request, unless the application binds the interceptor itself. Who calls them cannot be
+   * known.
+   */
   onModuleInit(): void {
     const classes = [...decoratedClasses(this.discovery, this.scanner)];
     const targets = classes.flatMap(({ type, methods }) => [type, ...methods.map(({ method }) => method)]);

@@ -79,7 +79,10 @@ export class JobRegistry implements StartupParticipant, OnApplicationBootstrap {
     return this.keys.has(key);
   }
 
-  /** Returns the jobs whose keys are known outside a request, each with its next tick on this instance, in ms since the epoch. */
+  /**
+   * Returns the jobs whose keys are known outside a request, each with its next tick on this instance, in ms since the
+   * epoch.
+   */
   list(): { readonly key: string; readonly job: Job; readonly nextTick: number | undefined }[] {
     return this.jobs.flatMap(({ job, instance }) => {
       const key = job.key.tryResolve(instance);
@@ -156,7 +159,9 @@ function jobInstancesOf({ type, registrations, methods }: DecoratedClass): JobIn
   return found;
 }
 
-/** Whether two jobs with one key exclude each other on purpose. Those that would compete for the same ticks never do. */
+/**
+ * Whether two jobs with one key exclude each other on purpose. Those that would compete for the same ticks never do.
+ */
 function mayShare(one: JobInstance, other: JobInstance): boolean {
   const shareTicks = one.job === other.job && one.hasTicks && other.hasTicks;
   const shareClaims = one.hasClaims && other.hasClaims;

@@ -9,7 +9,10 @@ import { LockInterceptor } from './lock.interceptor.js';
 
 const REQUIRES_SCOPE = Symbol.for('nestjs-distributed-lock:requires-scope');
 
-/** The interceptor that a decorator binds. Each position has an instance of its own, by which a scope recognizes a retry. */
+/**
+ * The interceptor that a decorator binds. Each position has an instance of its own, by which a scope recognizes a
+ * retry.
+ */
 class MethodInterceptor extends LockInterceptor {}
 
 /** Leaves the other handlers of its class as they are. */
@@ -42,8 +45,8 @@ export function requireScope(prototype: object, name: string | symbol, callSite:
 }
 
 /**
- * Puts the interceptor before each interceptor of a locked handler, and before the handler. One at the outside would not suffice: after a
- * timeout in between, it could not tell when the transaction further in has committed.
+ * Puts the interceptor before each interceptor of a locked handler, and before the handler. One at the outside would
+ * not suffice: after a timeout in between, it could not tell when the transaction further in has committed.
  */
 export function encloseInterceptors(type: object, methods: readonly object[]): void {
   const locked = methods.filter((method) => locksOf(method).length > 0);

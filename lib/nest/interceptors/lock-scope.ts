@@ -28,12 +28,15 @@ const waiting = new DueQueue<LockScope>(systemClock, (now) => {
 });
 
 /**
- * One pass of a handler call through `LockInterceptor`: its request, its client connection, and the locks that it still holds.
+ * One pass of a handler call through `LockInterceptor`: its request, its client connection, and the locks that it still
+ * holds.
  *
- * If the interceptor is bound several times, the scopes nest. The handler's locks belong to the innermost one. Each scope that closes passes
- * them to the next one out, and the outermost releases them. They therefore cover all interceptors in between, such as a transaction.
+ * If the interceptor is bound several times, the scopes nest. The handler's locks belong to the innermost one. Each
+ * scope that closes passes them to the next one out, and the outermost releases them. They therefore cover all
+ * interceptors in between, such as a transaction.
  *
- * A scope aborts when nobody awaits the response any longer. Every locked request creates one, so its members are allocated lazily.
+ * A scope aborts when nobody awaits the response any longer. Every locked request creates one, so its members are
+ * allocated lazily.
  */
 export class LockScope implements Cancellation, Due {
   static #retainsContexts = false;
@@ -87,7 +90,10 @@ export class LockScope implements Cancellation, Due {
     return scopes.get();
   }
 
-  /** Makes every scope keep its context after it closes, for methods that read the request after the response has been sent. */
+  /**
+   * Makes every scope keep its context after it closes, for methods that read the request after the response has been
+   * sent.
+   */
   static retainContexts(): void {
     LockScope.#retainsContexts = true;
   }
@@ -100,7 +106,8 @@ export class LockScope implements Cancellation, Due {
       while (scope !== undefined && scope.#isClosed && !scope.#isAbandoned) scope = scope.#outer;
       return scope;
     }
-    // This is the first scope, or an interceptor with callbacks has lost the async context. A position that recurs is a retry.
+    // This is the first scope, or an interceptor with callbacks has lost the async context. A position that recurs is a
+    // retry.
     for (scope = call.latest; scope !== undefined; scope = scope.#outer)
       if (scope.#opener === opener) return scope.#outer;
     return call.latest;
@@ -130,10 +137,11 @@ export class LockScope implements Cancellation, Due {
   }
 
   /**
-   * Registers a lock with this scope, which then holds it until it closes. Succeeds only for Nest's call of the handler itself.
+   * Registers a lock with this scope, which then holds it until it closes. Succeeds only for Nest's call of the handler
+   * itself.
    *
-   * @throws the abort reason if an interceptor is still waiting for the handler of an abandoned request. Nothing would report
-   *   the end of its work, so the lock could not cover it
+   * @throws the abort reason if an interceptor is still waiting for the handler of an abandoned request. Nothing would
+   *   report the end of its work, so the lock could not cover it
    */
   register(lock: symbol): boolean {
     if (this.#isClosed && !this.#isAbandoned) return false;
@@ -156,7 +164,10 @@ export class LockScope implements Cancellation, Due {
     else (holder.#releases ??= []).push(release);
   }
 
-  /** Releases the locks of an earlier attempt, for which the next one would otherwise wait. Returns `undefined` if there are none. */
+  /**
+   * Releases the locks of an earlier attempt, for which the next one would otherwise wait. Returns `undefined` if there
+   * are none.
+   */
   releaseEarlierAttempt(): Promise<unknown> | undefined {
     return this.#release()?.catch(() => undefined);
   }
@@ -169,8 +180,8 @@ export class LockScope implements Cancellation, Due {
   }
 
   /**
-   * Closes the scope, and releases its locks or passes them to the outer scope. Returns `undefined` unless it releases any. Idempotent.
-   * With `onLost: 'throw'`, the promise rejects if a lock was lost.
+   * Closes the scope, and releases its locks or passes them to the outer scope. Returns `undefined` unless it releases
+   * any. Idempotent. With `onLost: 'throw'`, the promise rejects if a lock was lost.
    */
   close(): Promise<unknown> | undefined {
     this.#isClosed = true;
@@ -242,7 +253,10 @@ export class LockScope implements Cancellation, Due {
     else this.#unwatchClient = onClientGone(this.#context, () => this.#abort());
   }
 
-  /** The scope that holds this one's locks from now on. An attempt that was superseded must not keep its successor waiting. */
+  /**
+   * The scope that holds this one's locks from now on. An attempt that was superseded must not keep its successor
+   * waiting.
+   */
   get #holder(): LockScope | undefined {
     if (!this.#isClosed) return this;
     const outer = this.#outer;

@@ -9,12 +9,13 @@ import { exceptionFor, sendsEveryValue } from './transports.js';
 /**
  * Connects locks with the request that a handler serves:
  *
- * - The handler's own locks are held until the interceptors inside this one have finished, and are released before the response is sent.
+ * - The handler's own locks are held until the interceptors inside this one have finished, and are released before the
+ *   response is sent.
  * - The methods that the handler calls can use `<ctx.…>` keys and `abortOnDisconnect`.
  * - A `LockException` gets its `Retry-After` header, or becomes the exception of a gateway or a microservice.
  *
- * `@DistributedLock` and `@Idempotent` bind it to their handler. Bind it to other handlers with `@UseInterceptors()`, or to all with the
- * `interceptor` option of `LockModule`.
+ * `@DistributedLock` and `@Idempotent` bind it to their handler. Bind it to other handlers with `@UseInterceptors()`,
+ * or to all with the `interceptor` option of `LockModule`.
  */
 @Injectable()
 export class LockInterceptor implements NestInterceptor {
@@ -37,8 +38,9 @@ export class LockInterceptor implements NestInterceptor {
 /**
  * Passes the outcome of the inner interceptors on to `subscriber`, and closes the scope when their work has ended.
  *
- * Nest unsubscribes when a client disconnects, but that does not stop a query or a commit that is in flight. Work under a lock therefore
- * remains subscribed until it completes. A stream of messages may never do so, and ends with its next value instead.
+ * Nest unsubscribes when a client disconnects, but that does not stop a query or a commit that is in flight. Work under
+ * a lock therefore remains subscribed until it completes. A stream of messages may never do so, and ends with its next
+ * value instead.
  */
 function relay(
   scope: LockScope,
@@ -56,8 +58,8 @@ function relay(
     else void exceptionFor(context, error).then((exception) => subscriber.error(exception));
   };
   let isSettled = false;
-  // A value waits for a completion that follows at once. The last one is then sent after the release, and together with the completion,
-  // on which the clients of microservices depend.
+  // A value waits for a completion that follows at once. The last one is then sent after the release, and together with
+  // the completion, on which the clients of microservices depend.
   const pending: unknown[] = [];
   const flush = (): void => {
     if (pending.length > 0) subscriber.next(pending.pop());

@@ -9,8 +9,9 @@ import { isEventHandler } from '../nest-internals.js';
 const logger = new Logger('LockInterceptor');
 
 /**
- * Returns Node's response to an HTTP request, or `undefined` for any other call. The type of a context does not prove a request:
- * `'http'` is also the default of `ExternalContextCreator`, with which libraries call handlers with arbitrary arguments.
+ * Returns Node's response to an HTTP request, or `undefined` for any other call. The type of a context does not prove a
+ * request: `'http'` is also the default of `ExternalContextCreator`, with which libraries call handlers with arbitrary
+ * arguments.
  */
 export function httpResponseOf(context: ExecutionContext): ServerResponse | Http2ServerResponse | undefined {
   if (context.getType() !== 'http') return undefined;
@@ -22,8 +23,9 @@ export function httpResponseOf(context: ExecutionContext): ServerResponse | Http
 }
 
 /**
- * Prepares an exception for the client of a handler, and returns the exception to throw. HTTP and GraphQL understand it as it is.
- * Gateways and microservices would report an `HttpException` as an internal error, so they get their own exception class.
+ * Prepares an exception for the client of a handler, and returns the exception to throw. HTTP and GraphQL understand it
+ * as it is. Gateways and microservices would report an `HttpException` as an internal error, so they get their own
+ * exception class.
  */
 export async function exceptionFor(context: ExecutionContext, exception: LockException): Promise<Error> {
   const response = httpResponseOf(context);

@@ -13,15 +13,16 @@ import { injectService, runtimeRefOf } from '../runtime-ref.js';
 import { takeScheduledTime } from './scheduler.js';
 
 /**
- * Starts each tick of a scheduled method on one instance: the first that claims it in the store. On the others, the method is not called. If
- * an instance dies after its claim, that run is lost.
+ * Starts each tick of a scheduled method on one instance: the first that claims it in the store. On the others, the
+ * method is not called. If an instance dies after its claim, that run is lost.
  *
  * - `@Cron()`: one run per scheduled time.
  * - `@Interval()`: at most one run per period, counted from the epoch.
  * - `@Timeout()`: at most one run within `maxDelay + maxClockSkew`.
  *
- * Only the scheduler's own call claims a tick. Every other call runs, on whichever instance makes it. The order of the decorators does not
- * matter. A run holds no lock and can overlap another one, unless you add {@link WithoutOverlapping}.
+ * Only the scheduler's own call claims a tick. Every other call runs, on whichever instance makes it. The order of the
+ * decorators does not matter. A run holds no lock and can overlap another one, unless you add
+ * {@link WithoutOverlapping}.
  *
  * @param options the options, or only the key
  * @throws LockOptionsError, LockKeyError when the class is defined or the application starts
@@ -31,8 +32,8 @@ export function OnOneInstance(options: OnOneInstanceOptions | string = {}): Meth
 }
 
 /**
- * Allows one run of a job at a time, across all instances. A call during a run resolves to `undefined`, emits `jobSkipped` and logs a
- * warning. A run holds the lock of the job's key, which is `locks.current()` in the method.
+ * Allows one run of a job at a time, across all instances. A call during a run resolves to `undefined`, emits
+ * `jobSkipped` and logs a warning. A run holds the lock of the job's key, which is `locks.current()` in the method.
  *
  * @param options the options, or only the key
  * @throws LockOptionsError, LockKeyError when the class is defined or the application starts

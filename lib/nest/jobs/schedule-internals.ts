@@ -1,4 +1,5 @@
-// What this package knows about `@nestjs/schedule` beyond its public API. It is matched by structure, because the package is optional.
+// What this package knows about `@nestjs/schedule` beyond its public API. It is matched by structure, because the
+// package is optional.
 import 'reflect-metadata';
 import { randomUUID } from 'node:crypto';
 import type { DiscoveryService } from '@nestjs/core';
@@ -44,16 +45,16 @@ interface ScheduleExplorer {
 }
 
 /**
- * Whether a method has `@Cron()`, `@Interval()` or `@Timeout()`. The match is loose on purpose: a job whose metadata has been renamed
- * must fail the start-up, and not count as unscheduled.
+ * Whether a method has `@Cron()`, `@Interval()` or `@Timeout()`. The match is loose on purpose: a job whose metadata
+ * has been renamed must fail the start-up, and not count as unscheduled.
  */
 export function isScheduled(method: object): boolean {
   return Reflect.getMetadataKeys(method).some((key) => String(key).startsWith('SCHEDULE'));
 }
 
 /**
- * Copies the metadata of a scheduled method to the function that replaces it. An unnamed schedule gets a random name, as it would from
- * the scheduler, so that it can be found in the registry.
+ * Copies the metadata of a scheduled method to the function that replaces it. An unnamed schedule gets a random name,
+ * as it would from the scheduler, so that it can be found in the registry.
  *
  * @returns the schedule, or `undefined` if the metadata is not understood
  */
@@ -78,8 +79,8 @@ export function copySchedule(method: object, replacement: object): DeclaredSched
 }
 
 /**
- * Lets `replace` choose the function that the scheduler receives for each method. The scheduler has no hook for this, so
- * `lookupSchedulers()` is replaced on the instance of its explorer. That must precede `onModuleInit`.
+ * Lets `replace` choose the function that the scheduler receives for each method. The scheduler has no hook for this,
+ * so `lookupSchedulers()` is replaced on the instance of its explorer. That must precede `onModuleInit`.
  *
  * @param replace returns `undefined` to leave the method as it is
  */

@@ -36,10 +36,16 @@ export interface ScheduledJob {
   readonly schedule: Schedule;
 }
 
-/** The tick in progress, and the jobs that have not reported it yet. It only labels events, and never decides whether a call runs. */
+/**
+ * The tick in progress, and the jobs that have not reported it yet. It only labels events, and never decides whether a
+ * call runs.
+ */
 const unreported = new AsyncContext<{ readonly time: number; readonly jobs: Set<Job> }>();
 
-/** Returns the job to which the ticks of a method belong. A method inherits `@OnOneInstance()` from the method that it overrides. */
+/**
+ * Returns the job to which the ticks of a method belong. A method inherits `@OnOneInstance()` from the method that it
+ * overrides.
+ */
 export function tickOwner(jobs: readonly Job[]): Job | undefined {
   return jobs.find(({ onOneInstance }) => onOneInstance !== undefined) ?? jobs[0];
 }
@@ -51,8 +57,8 @@ export function takeScheduledTime(job: Job): number | undefined {
 }
 
 /**
- * Gives the scheduler, in place of each scheduled job, a function that claims the tick and then calls the job. Nothing else has that
- * function, so no other call can claim a tick.
+ * Gives the scheduler, in place of each scheduled job, a function that claims the tick and then calls the job. Nothing
+ * else has that function, so no other call can claim a tick.
  *
  * @param instances the providers and controllers that have jobs. The scheduler receives all others untouched
  */
@@ -100,7 +106,10 @@ async function runTick({ instance, job, jobs }: ScheduledJob, tick: Tick, call: 
 class CronSchedule implements Schedule {
   readonly description: string;
   #cronJob: CronJob | undefined;
-  /** The latest `lastDate()` that is accounted for. Only the timer sets that date, so `fireOnTick()` leaves it unchanged. */
+  /**
+   * The latest `lastDate()` that is accounted for. Only the timer sets that date, so `fireOnTick()` leaves it
+   * unchanged.
+   */
   #seen: Date | null | undefined;
 
   constructor(
@@ -116,7 +125,8 @@ class CronSchedule implements Schedule {
   }
 
   async fire(run: (tick: Tick | undefined) => unknown): Promise<unknown> {
-    // If a tick passes while `cron` 4 computes its first timeout, the job fires from its constructor, before it is registered.
+    // If a tick passes while `cron` 4 computes its first timeout, the job fires from its constructor, before it is
+    // registered.
     if (this.#cronJob === undefined && !this.registry.doesExist('cron', this.name)) await Promise.resolve();
     const cronJob = (this.#cronJob ??= this.registry.getCronJob(this.name));
     const firedAt = cronJob.lastDate();

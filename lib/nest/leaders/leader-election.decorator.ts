@@ -17,8 +17,8 @@ export interface LeaderElectionOptions {
 /** A hook of a {@link LeaderElection} provider that runs when this instance is elected. */
 export interface OnLeadershipAcquired {
   /**
-   * Called when this instance becomes the leader. It leads until `lock.signal` aborts, even if this method has returned. To step down, call
-   * `lock.release()` or throw. An `AbortError` after the signal has aborted is not logged.
+   * Called when this instance becomes the leader. It leads until `lock.signal` aborts, even if this method has
+   * returned. To step down, call `lock.release()` or throw. An `AbortError` after the signal has aborted is not logged.
    *
    * @param lock the leader's lock. Its fencing token is greater than that of every earlier leader.
    */
@@ -28,8 +28,8 @@ export interface OnLeadershipAcquired {
 /** A hook of a {@link LeaderElection} provider that runs when this instance stops leading. */
 export interface OnLeadershipLost {
   /**
-   * Called once per term, as soon as `lock.signal` aborts. `onLeadershipAcquired()` may still be running. The next leader waits for both methods,
-   * unless the lock was lost or released.
+   * Called once per term, as soon as `lock.signal` aborts. `onLeadershipAcquired()` may still be running. The next
+   * leader waits for both methods, unless the lock was lost or released.
    */
   onLeadershipLost(lock: Lock): unknown;
 }

@@ -19,7 +19,10 @@ import {
 /** A provider that takes part in an election. */
 export type Participant = object & Partial<OnLeadershipAcquired & OnLeadershipLost>;
 
-/** The pause between two campaigns, as a fraction of the ttl. It lets others lead, and keeps a persistent error from flooding the log. */
+/**
+ * The pause between two campaigns, as a fraction of the ttl. It lets others lead, and keeps a persistent error from
+ * flooding the log.
+ */
 const PAUSE_TTL_FRACTION = 1 / 3;
 
 const IDENTITY = Symbol('nestjs-distributed-lock:participant');

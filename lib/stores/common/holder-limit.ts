@@ -1,6 +1,6 @@
 /**
- * The admission rule of all lock modes: a key may have no more holders than the limit of each of them allows, and shared holders admit only
- * each other. Redis applies it in Lua.
+ * The admission rule of all lock modes: a key may have no more holders than the limit of each of them allows, and
+ * shared holders admit only each other. Redis applies it in Lua.
  *
  * @param limits the limit of each request, in queue order
  * @returns how many requests at the front of the queue hold the key together

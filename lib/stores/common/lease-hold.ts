@@ -1,7 +1,9 @@
 import { leaseDeadline, type RenewOutcome, type RenewRequest, type StoreHold } from '../../core/contract/index.js';
 import { inChunks } from '../../utils/in-chunks.js';
 
-/** Releases a store's locks. Holds share this object instead of each having a closure, because there may be thousands. */
+/**
+ * Releases a store's locks. Holds share this object instead of each having a closure, because there may be thousands.
+ */
 export interface Releaser {
   release(key: string, owner: string): Promise<boolean>;
 }

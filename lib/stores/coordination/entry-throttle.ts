@@ -16,7 +16,9 @@ export class EntryThrottle {
 
   constructor(private readonly limit: number) {}
 
-  /** Runs `request` when there is room. Rejects without running it if `signal` aborts, or if a request in flight fails. */
+  /**
+   * Runs `request` when there is room. Rejects without running it if `signal` aborts, or if a request in flight fails.
+   */
   async run<T>(signal: AbortSignal, request: () => Promise<T>): Promise<T> {
     if (this.#inFlight < this.limit) this.#inFlight += 1;
     else await this.#turn(signal);

@@ -78,8 +78,8 @@ export function memoryStore(options?: MemoryStoreOptions): LockStore {
  * Leases expire, holders lose their keys and waiters queue exactly as they would on a server. Engines that share one
  * `memoryStore()` contend with one another as processes do.
  *
- * It has no `Lifecycle`, whose `close()` is final. Applications share this object instead of duplicating it, so that they
- * contend, and one that starts after the last has closed it must find it empty and usable.
+ * It has no `Lifecycle`, whose `close()` is final. Applications share this object instead of duplicating it, so that
+ * they contend, and one that starts after the last has closed it must find it empty and usable.
  */
 export class MemoryStore implements LockStore {
   readonly name = 'memory';

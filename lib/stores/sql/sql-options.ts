@@ -26,7 +26,10 @@ export interface SqlServerOptions {
    * @default true
    */
   readonly createTable?: boolean | undefined;
-  /** The timeout of one statement, after which the server counts as unavailable and the session is terminated. @default '1s' */
+  /**
+   * The timeout of one statement, after which the server counts as unavailable and the session is terminated.
+   * @default '1s'
+   */
   readonly commandTimeout?: Duration | undefined;
   /** The timeout for obtaining a connection, including the wait in the store's pool. @default '4s' */
   readonly connectTimeout?: Duration | undefined;

@@ -1,6 +1,9 @@
 import type { LockMode, LockStore, StoreGuarantees } from '../../core/contract/index.js';
 
-/** A hook, or the reason why it does not apply to a store. The reason is required, so that no hook is omitted by mistake. */
+/**
+ * A hook, or the reason why it does not apply to a store. The reason is required, so that no hook is omitted by
+ * mistake.
+ */
 export type Hook<T> = T | `not applicable: ${string}`;
 
 /** Ends a fault. */
@@ -44,14 +47,20 @@ export interface StoreConformance {
    * as strings, rows as arrays.
    */
   readonly clientSettings: Hook<Readonly<Record<string, CreateWithSettings>>>;
-  /** `store` omits the tests that run through the engine, which a second client of the same store need not repeat. Default `all`. */
+  /**
+   * `store` omits the tests that run through the engine, which a second client of the same store need not repeat.
+   * Default `all`.
+   */
   readonly groups?: 'all' | 'store';
   /**
    * The factor for every lease, wait and timeout: 1 if the backend supports leases of 100 ms, 20 if it needs whole
    * seconds and at least two. Default 1.
    */
   readonly timeScale?: number;
-  /** The session timeout in ms, for a store whose sessions do not follow the `ttl` of a lock. Default 2500, times `timeScale`. */
+  /**
+   * The session timeout in ms, for a store whose sessions do not follow the `ttl` of a lock. Default 2500, times
+   * `timeScale`.
+   */
   readonly sessionTime?: number;
 }
 

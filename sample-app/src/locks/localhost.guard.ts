@@ -1,7 +1,10 @@
 import { Injectable, type CanActivate, type ExecutionContext } from '@nestjs/common';
 import type { Request } from 'express';
 
-/** Admits requests from this machine. In production, authenticate instead: a reverse proxy makes every request look local. */
+/**
+ * Admits requests from this machine. In production, authenticate instead: a reverse proxy makes every request look
+ * local.
+ */
 @Injectable()
 export class LocalhostGuard implements CanActivate {
   canActivate(context: ExecutionContext): boolean {

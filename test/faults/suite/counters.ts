@@ -4,8 +4,8 @@ import { isLockError, type Lock } from '../../../lib/index.js';
 import type { Counter } from '../../support/checkers.js';
 
 /**
- * A fenced counter and its unfenced twin, in a Redis that no fault affects. Each is a list of the values that were written, so that the
- * database counts the accepted increments, also those of a process that was killed.
+ * A fenced counter and its unfenced twin, in a Redis that no fault affects. Each is a list of the values that were
+ * written, so that the database counts the accepted increments, also those of a process that was killed.
  */
 export class Counters {
   readonly #redis: Redis;
@@ -14,7 +14,9 @@ export class Counters {
     this.#redis = new Redis(url, { disconnectTimeout: 100 });
   }
 
-  /** Reads both counters, runs `work`, and writes both. Does not check the lock: only the fence can stop a stale holder. */
+  /**
+   * Reads both counters, runs `work`, and writes both. Does not check the lock: only the fence can stop a stale holder.
+   */
   async increment(lock: Lock, work: () => Promise<void>): Promise<void> {
     const fenced = lock.guarantees.fencing === 'none' ? undefined : fencedKey(this.#redis, lock, 'fenced');
     const [unfencedValue, fencedValue] = await Promise.all([

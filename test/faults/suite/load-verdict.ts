@@ -17,7 +17,10 @@ export interface LoadVerdict {
   readonly violations: readonly string[];
 }
 
-/** Judges whether a store under load has stayed within its limits on the server, and has recovered from each fault in time. */
+/**
+ * Judges whether a store under load has stayed within its limits on the server, and has recovered from each fault in
+ * time.
+ */
 export function judgeLoad({ history, guarantees }: Observations, maxRecoveryMs: number): LoadVerdict {
   const violations: string[] = [];
   const faults = faultsOf(history);

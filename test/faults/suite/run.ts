@@ -154,7 +154,10 @@ class Schedule {
     }
   }
 
-  /** Waits until every worker has acquired every key again, leadership aside. Returns the longest time that this took, in ms. */
+  /**
+   * Waits until every worker has acquired every key again, leadership aside. Returns the longest time that this took,
+   * in ms.
+   */
   async #recover(fault: string, healedAt: number): Promise<number> {
     let longest = 0;
     for (const { name, workloads, startedAt } of this.fleet.workers) {

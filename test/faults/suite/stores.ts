@@ -80,7 +80,10 @@ async function ioredis(config: Topology) {
   return client;
 }
 
-/** The recipe of docs/stores/redis.md. Without it, ioredis ends for good if a failover is announced while it asks for the master. */
+/**
+ * The recipe of docs/stores/redis.md. Without it, ioredis ends for good if a failover is announced while it asks for
+ * the master.
+ */
 export function reconnectAfterInterruptedLookup(client: Redis): void {
   client.on('error', ({ message }: Error) => {
     if (message === 'Connection is closed.') client.once('end', () => void client.connect().catch(() => undefined));

@@ -128,7 +128,8 @@ async function redis(library: RedisLibrary): Promise<Deployment> {
   const servers = await ReplicatedRedis.start();
   return replicated(servers, 'data loss', (url) => ({ kind: 'redis', url, library }), {
     outages: [],
-    // The locks and the records each have a connection for requests, one for notifications, and one that is being replaced.
+    // The locks and the records each have a connection for requests, one for notifications, and one that is being
+    // replaced.
     gauges: [redisConnections([clientList(servers.primary)], 3 + 3)],
   });
 }
@@ -156,7 +157,8 @@ async function mysql(mode: MysqlMode): Promise<Deployment> {
 /**
  * Sentinel and Cluster announce one proxy for each node, which the other servers use as well.
  *
- * @param reconnect renews the connections between the servers, which would notice a half-open socket only after a minute
+ * @param reconnect renews the connections between the servers, which would notice a half-open socket only after a
+ *   minute
  */
 function nodeNetworkNemeses(
   choose: (random: SeededRandom) => Promise<{ readonly proxy: TcpProxy }>,

@@ -15,7 +15,9 @@ const COLORS = {
   fault: '#ccbb44',
 };
 
-/** Draws a history as SVG: one lane for each key and worker slot, over a band for each fault. Each hold has a tooltip. */
+/**
+ * Draws a history as SVG: one lane for each key and worker slot, over a band for each fault. Each hold has a tooltip.
+ */
 export function drawTimeline(title: string, history: readonly HistoryEntry[], verdict: Verdict): string {
   const holds = holdsOf(history).filter(({ from, to }) => to > from);
   const faults = faultsOf(history).sort((a, b) => a.from - b.from);

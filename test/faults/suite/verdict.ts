@@ -36,7 +36,8 @@ export function judge({ history, guarantees, counters }: Observations): Verdict 
   });
 
   const regressions = (guarantees.fencing === 'none' ? [] : findings.regressions).filter(({ earlier, later }) => {
-    // A holder can learn of its grant after a fault has ended it, and after its successor has started. The store issued those tokens in order.
+    // A holder can learn of its grant after a fault has ended it, and after its successor has started. The store issued
+    // those tokens in order.
     const isLate = later.requestedAt < earlier.from && excuses.some((fault) => isExposed(later, fault));
     return later.token === earlier.token || !isLate;
   });

@@ -1,4 +1,5 @@
-// Runs the examples of the documentation: statements are run, methods are called, modules are started with real servers.
+// Runs the examples of the documentation: statements are run, methods are called, modules are started with real
+// servers.
 import { afterAll, afterEach, beforeAll, expect, it } from '@jest/globals';
 import { Module, type DynamicModule } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';

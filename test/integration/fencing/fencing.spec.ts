@@ -60,7 +60,9 @@ interface Bank {
 /** A read-modify-write that sends each request through `step`. */
 type Deposit = (token: bigint, amount: number, step: Step) => Promise<unknown>;
 
-/** Returns the orders of requests in which the balance is not the sum of the accepted deposits. A is the stale holder. */
+/**
+ * Returns the orders of requests in which the balance is not the sum of the accepted deposits. A is the stale holder.
+ */
 async function lostUpdates(bank: Bank, deposit: Deposit): Promise<string[]> {
   const lost: string[] = [];
   const staleOutcomes = new Set<string>();

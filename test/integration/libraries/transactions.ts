@@ -23,7 +23,8 @@ export function concurrentTransactions(
   const afterDeadlock = dialect === 'postgres' ? 'usable' : 'rolled-back';
   const transaction: Opened['transaction'] = (body) => library().transaction(body);
 
-  // What `@InjectTransaction()` of nestjs-cls injects: one object that forwards to the transaction of the current request.
+  // What `@InjectTransaction()` of nestjs-cls injects: one object that forwards to the transaction of the current
+  // request.
   const current = new AsyncLocalStorage<object>();
   const proxy = new Proxy(
     {},

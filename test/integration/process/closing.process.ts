@@ -1,4 +1,5 @@
-// An application at its end, with a store that needs a while and leaves nothing but timers that do not keep a process alive.
+// An application at its end, with a store that needs a while and leaves nothing but timers that do not keep a process
+// alive.
 import { systemClock } from '../../../lib/core/contract/index.js';
 import { LockEngine } from '../../../lib/core/engine/lock-engine.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';

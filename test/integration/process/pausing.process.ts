@@ -1,4 +1,5 @@
-// A worker without a server, whose store keeps no process alive. Its first term fails, and it shuts down during a later pause.
+// A worker without a server, whose store keeps no process alive. Its first term fails, and it shuts down during a later
+// pause.
 import { Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { LeaderElection, LockModule } from '../../../lib/index.js';

@@ -121,7 +121,8 @@ describe('waiting', () => {
       expect(await hold.release()).toBe(true);
       hold = await granted(waiting);
     }
-    // Each wake-up without a grant reports a status. A waiter has at most two per watched entry: before and after the watch starts.
+    // Each wake-up without a grant reports a status. A waiter has at most two per watched entry: before and after the
+    // watch starts.
     for (const [position, { asked }] of waiters.entries())
       expect(asked.statuses.length).toBeLessThanOrEqual(position === 2 ? 4 : 2);
     expect(await hold.release()).toBe(true);

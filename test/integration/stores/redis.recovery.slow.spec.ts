@@ -78,7 +78,10 @@ async function withoutIoredis<T>(open: () => Promise<T>): Promise<T> {
 
 let count = 0;
 
-/** A process that holds a lock of each mode, a vote and a record. With a url it never polls, so only a message can wake it. */
+/**
+ * A process that holds a lock of each mode, a vote and a record. With a url it never polls, so only a message can wake
+ * it.
+ */
 async function startProcess(family?: string, commandTimeout = TIMEOUT, options?: object) {
   const prefix = `recovery${(count += 1)}`;
   const user = family === undefined ? undefined : await connect(family, servers.url, options);

@@ -88,7 +88,8 @@ describe.each(['stopped', 'black-holed'])('while calls keep arriving and the ser
       expect(holds.map(({ held }) => held)).toEqual([true, true]);
       expect(commands.filter((command) => /^H?SET \S*gone-/.test(command)).length).toBe(0);
     }
-    // With a url, each store has a connection for requests and one to replace it. The lock stores also have a subscriber.
+    // With a url, each store has a connection for requests and one to replace it. The lock stores also have a
+    // subscriber.
     expect(connections[0]).toBeLessThanOrEqual(8);
     expect(connections.slice(1)).toEqual([3, 3]);
   });

@@ -151,8 +151,8 @@ describe('the redlock package beside the store', () => {
 });
 
 /**
- * Requirements of a store, checked against the package (with a timeout added to its clients) and against the store. The package fails
- * each of them. If a later version passes, the store could delegate to it.
+ * Requirements of a store, checked against the package (with a timeout added to its clients) and against the store. The
+ * package fails each of them. If a later version passes, the store could delegate to it.
  */
 describe.each(['the package', 'the store'] as const)('%s', (name) => {
   const ours = name === 'the store';

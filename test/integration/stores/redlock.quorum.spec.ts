@@ -204,7 +204,8 @@ describe('unconfirmed votes', () => {
     for (let index = 0; index < 200; index += 1) await (await take(store, `late-${index}`)).release();
     third.server.resume();
     await until(async () => (await calls()) > before && (await peek.keys('lock:*')).length === 0);
-    // Of 800 requests, the node receives only those sent before the first timeout, their withdrawals, and periodic probes.
+    // Of 800 requests, the node receives only those sent before the first timeout, their withdrawals, and periodic
+    // probes.
     expect((await calls()) - before).toBeLessThan(100);
   });
 });
@@ -282,7 +283,10 @@ describe('the validity of a lock', () => {
 });
 
 describe('a split vote', () => {
-  /** Starts one contender for each running node, with that node's vote and no reply from the others yet. @param down the number of nodes that are down */
+  /**
+   * Starts one contender for each running node, with that node's vote and no reply from the others yet.
+   * @param down the number of nodes that are down
+   */
   async function split(wait: boolean, down = 0) {
     const backend = await fixture.backend(3);
     const alive = backend.nodes.slice(down);

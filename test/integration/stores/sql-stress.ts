@@ -52,8 +52,8 @@ export async function recordCalls(records: RecordStore): Promise<Call> {
 }
 
 /**
- * Starts calls at a fixed rate while the server is blocked. Expects that the sessions on the server stay within `limit`, that none is left
- * waiting when the callers have gone, and that calls succeed when the block ends.
+ * Starts calls at a fixed rate while the server is blocked. Expects that the sessions on the server stay within
+ * `limit`, that none is left waiting when the callers have gone, and that calls succeed when the block ends.
  */
 export async function expectNoHarm({
   call,
@@ -99,8 +99,8 @@ export async function expectNoHarm({
 }
 
 /**
- * Locks the rows of more held keys than the store has connections, and keeps renewing and requesting them. Expects that they leave
- * connections to other keys.
+ * Locks the rows of more held keys than the store has connections, and keeps renewing and requesting them. Expects that
+ * they leave connections to other keys.
  */
 export async function expectBlockedRowsApart(
   store: LockStore,

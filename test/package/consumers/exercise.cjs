@@ -1,4 +1,5 @@
-// What an application does with the package. The two formats differ in how they come by these names, and in nothing else.
+// What an application does with the package. The two formats differ in how they come by these names, and in nothing
+// else.
 const assert = require('node:assert/strict');
 
 /** By hand, as a compiler does it for `@DistributedLock(…)`. */

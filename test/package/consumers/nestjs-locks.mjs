@@ -1,4 +1,5 @@
-// An application of `@nestjs/locks`, whose registry of stores is played by one of the same shape, with a store of ours behind it.
+// An application of `@nestjs/locks`, whose registry of stores is played by one of the same shape, with a store of ours
+// behind it.
 import 'reflect-metadata';
 import assert from 'node:assert/strict';
 import { Module } from '@nestjs/common';

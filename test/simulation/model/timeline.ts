@@ -3,7 +3,10 @@ import FakeTimers from '@sinonjs/fake-timers';
 import type { Timer } from '../../../lib/core/contract/index.js';
 import { SeededRandom } from '../../support/workers/seeded-random.js';
 
-/** The virtual time, the randomness and the history of one run. Replaces `setTimeout`, `performance` and `Math.random` until restored. */
+/**
+ * The virtual time, the randomness and the history of one run. Replaces `setTimeout`, `performance` and `Math.random`
+ * until restored.
+ */
 export class Timeline {
   readonly history: string[] = [];
   readonly random: SeededRandom;

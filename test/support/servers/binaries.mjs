@@ -1,4 +1,5 @@
-// Locates the servers that tests start. Plain JavaScript, because the Jest configuration and the set-up scripts load it.
+// Locates the servers that tests start. Plain JavaScript, because the Jest configuration and the set-up scripts load
+// it.
 import { accessSync, constants, existsSync, readdirSync, statSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { delimiter, join } from 'node:path';
@@ -56,7 +57,9 @@ export function findMysqld() {
   return env.MYSQLD || installed.find(isExecutable) || (findBinary('mariadbd') ? undefined : findBinary('mysqld'));
 }
 
-/** Finds Redis 6.0, the oldest supported version. It is not in a `bin` folder, where {@link findBinary} would find it. */
+/**
+ * Finds Redis 6.0, the oldest supported version. It is not in a `bin` folder, where {@link findBinary} would find it.
+ */
 export function findRedis6() {
   return env.REDIS6_SERVER || [join(CONDA_FOLDER, 'redis6/redis-server')].find(isExecutable);
 }

@@ -4,7 +4,10 @@ import type { StoreConformance } from '../../../lib/testing/index.js';
 
 const { BOOL, INT8, INT4, TEXT, FLOAT8 } = pg.types.builtins;
 
-/** pg set up in every way that changes what it makes of a row: for a pool, or for the whole process once the store is there. */
+/**
+ * pg set up in every way that changes what it makes of a row: for a pool, or for the whole process once the store is
+ * there.
+ */
 export function pgSettings(
   connectionString: string,
   store: (pool: pg.Pool) => LockStore,

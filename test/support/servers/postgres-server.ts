@@ -126,7 +126,9 @@ function parentOf(pid: string): number | undefined {
   }
 }
 
-/** The server that TEST_POSTGRES_URL names, or else one of one's own. `settings` and `stop` apply only to the latter. */
+/**
+ * The server that TEST_POSTGRES_URL names, or else one of one's own. `settings` and `stop` apply only to the latter.
+ */
 export async function sharedPostgres(
   settings: Readonly<Record<string, string>> = {},
 ): Promise<{ readonly url: string; stop(): Promise<void> }> {

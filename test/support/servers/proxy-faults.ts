@@ -7,7 +7,10 @@ export interface PausableServer {
   resume(): void;
 }
 
-/** The faults that a proxy can cause in front of any server. Without a server of one's own, the proxy plays a frozen one. */
+/**
+ * The faults that a proxy can cause in front of any server. Without a server of one's own, the proxy plays a frozen
+ * one.
+ */
 export function proxyFaults(proxy: TcpProxy, server: PausableServer | undefined): Omit<ConformanceHooks, 'loseData'> {
   const heal = (): void => proxy.heal();
   return {

@@ -94,7 +94,10 @@ export class ReplicatedMysql implements ReplicatedServer {
     await Promise.all([this.proxy.stop(), this.primary.stop(), this.standby.stop()]);
   }
 
-  /** Rebuilds the standby from a copy of the primary. The copy need not be consistent: the binlog is replayed over it idempotently. */
+  /**
+   * Rebuilds the standby from a copy of the primary. The copy need not be consistent: the binlog is replayed over it
+   * idempotently.
+   */
   async #ensureReplica(): Promise<void> {
     if (this.#replication !== 'none') return;
     if (this.standby.pid === 0) await this.standby.run();
@@ -165,7 +168,10 @@ async function copyDatabase(source: Connection, target: Connection): Promise<voi
   }
 }
 
-/** Sets `read_only`. That waits for running writes, so statements that are queued for a row lock are cancelled, as failover tools do. */
+/**
+ * Sets `read_only`. That waits for running writes, so statements that are queued for a row lock are cancelled, as
+ * failover tools do.
+ */
 function demote(server: MysqlServer): Promise<void> {
   return asRoot(server, async (root) => {
     const demoted = execute(server, 'SET GLOBAL read_only = ON').then(() => true);

@@ -13,8 +13,9 @@ const SETTINGS = {
 /**
  * A PostgreSQL primary and a streaming replica behind one address. Needs PostgreSQL 13 or later.
  *
- * PostgreSQL cannot turn a running primary into a standby, so a switchover demotes it with `default_transaction_read_only`. Each
- * promotion builds a new replica, and stops the server that the previous one demoted.
+ * PostgreSQL cannot turn a running primary into a standby, so a switchover demotes it with
+ * `default_transaction_read_only`. Each promotion builds a new replica, and stops the server that the previous one
+ * demoted.
  */
 export class ReplicatedPostgres implements ReplicatedServer {
   #primary: PostgresServer;

@@ -1,7 +1,10 @@
 import type { TcpProxy } from './tcp-proxy.js';
 import type { TestServer } from './test-server.js';
 
-/** A primary and an asynchronous replica behind one address, like a managed database. Its operations can be repeated in any order. */
+/**
+ * A primary and an asynchronous replica behind one address, like a managed database. Its operations can be repeated in
+ * any order.
+ */
 export interface ReplicatedServer {
   /** The URL of {@link proxy}. */
   readonly url: string;
@@ -13,8 +16,8 @@ export interface ReplicatedServer {
   stopReplication(): Promise<void>;
 
   /**
-   * Demotes the primary, promotes the replica and points the proxy at it. Open connections stay on the old primary, which is read-only from
-   * now on. No write is lost, unless {@link stopReplication} was called.
+   * Demotes the primary, promotes the replica and points the proxy at it. Open connections stay on the old primary,
+   * which is read-only from now on. No write is lost, unless {@link stopReplication} was called.
    */
   switchover(): Promise<void>;
 

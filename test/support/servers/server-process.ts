@@ -69,7 +69,8 @@ export class ServerProcess {
 
   /** Freezes it: connections stay, nothing is answered. Resolves when the last of its threads has stopped. */
   async pause(): Promise<void> {
-    // Threads stop one by one, and PostgreSQL may fork a backend after its processes were listed. Either could still reply.
+    // Threads stop one by one, and PostgreSQL may fork a backend after its processes were listed. Either could still
+    // reply.
     do {
       this.#signal('SIGSTOP');
       await sleep(1);

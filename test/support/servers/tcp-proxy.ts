@@ -67,7 +67,10 @@ export class TcpProxy {
     return this.#accepted;
   }
 
-  /** Sends new connections to another server, as the address of a managed database does. Open connections stay where they are. */
+  /**
+   * Sends new connections to another server, as the address of a managed database does. Open connections stay where
+   * they are.
+   */
   pointAt(port: number): void {
     this.targetPort = port;
   }
@@ -100,8 +103,8 @@ export class TcpProxy {
   }
 
   /**
-   * Silences the open connections for good, as a NAT gateway does that has dropped their state. The server sees them close, and the clients
-   * see nothing. New connections work.
+   * Silences the open connections for good, as a NAT gateway does that has dropped their state. The server sees them
+   * close, and the clients see nothing. New connections work.
    */
   halfOpen(): void {
     for (const connection of this.#connections) {

@@ -1,5 +1,5 @@
-// Runs the examples of docs/guides/migrating.md against the real packages, and prints as JSON what is in Redis meanwhile. Not in Jest, which
-// cannot load Nest 12 from the CommonJS of these packages.
+// Runs the examples of docs/guides/migrating.md against the real packages, and prints as JSON what is in Redis
+// meanwhile. Not in Jest, which cannot load Nest 12 from the CommonJS of these packages.
 import 'reflect-metadata';
 import { Injectable } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
@@ -82,7 +82,8 @@ const murlock = load('murlock');
 const OrderService = runnable(below('murlock')[0]!, murlock) as new () => object;
 const WithBoth = runnable(below('murlock')[2]!, { ...murlock, DistributedLock }) as new () => object;
 for (const each of [OrderService, WithBoth]) common.Injectable()(each);
-// This application runs on another copy of Nest, so it cannot import LockModule. It receives what that module would inject.
+// This application runs on another copy of Nest, so it cannot import LockModule. It receives what that module would
+// inject.
 const ref = Reflect.get(withTestLocks(new WithBoth(), locks), LOCK_RUNTIME.property) as object;
 class MurLockApp {}
 common.Module({

@@ -3,7 +3,10 @@ import { Etcd3 } from 'etcd3';
 import { etcdStore } from 'nestjs-distributed-lock/etcd';
 import { oursOn } from '../support/locks-app.mjs';
 
-/** The least that a lock in etcd can do, under a lease that is there already: a transaction that puts a key, and its deletion. It cannot wait. */
+/**
+ * The least that a lock in etcd can do, under a lease that is there already: a transaction that puts a key, and its
+ * deletion. It cannot wait.
+ */
 export async function bareEtcd({ etcdUrl }) {
   const client = new Etcd3({ hosts: etcdUrl });
   const lease = client.lease(60);

@@ -9,7 +9,10 @@ const hostsOf = ({ redlockUrl }) => redlockUrl.slice('redlock:'.length).split(',
 const clientsOf = (context) => hostsOf(context).map((host) => new Redis(`redis://${host}`));
 const quitAll = (clients) => Promise.all(clients.map((client) => client.quit()));
 
-/** The least that a quorum can do: SET NX PX on all nodes, then compare and delete on all, each time until all have answered. */
+/**
+ * The least that a quorum can do: SET NX PX on all nodes, then compare and delete on all, each time until all have
+ * answered.
+ */
 export async function bareQuorum(context) {
   const clients = clientsOf(context);
   const [sha] = await Promise.all(clients.map((client) => client.script('LOAD', COMPARE_AND_DELETE)));

@@ -4,9 +4,7 @@ const WIDTH = 760;
 const BAR = 26;
 const FONT = 'system-ui, sans-serif';
 
-/**
- * Everyone can distinguish blue from grey, also in print; the base has an outline only. Okabe and Ito's blues.
- */
+/** Everyone can distinguish blue from grey, also in print; the base has an outline only. Okabe and Ito's blues. */
 export const THEMES = {
   light: { text: '#1f2328', ours: '#0072b2', others: '#9a9a9a', base: '#ffffff00' },
   dark: { text: '#e6edf3', ours: '#56b4e9', others: '#7d8590', base: '#ffffff00' },

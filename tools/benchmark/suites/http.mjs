@@ -20,8 +20,8 @@ const SAMPLE_INTERVAL_MS = 20;
 const BACKGROUND_RATE = 20;
 
 /**
- * Each application is a process of its own, because before Node 24 the first use of an AsyncLocalStorage slows every later promise.
- * `without` has no LockModule, `idle` has it but never locks, and `locking` takes locks.
+ * Each application is a process of its own, because before Node 24 the first use of an AsyncLocalStorage slows every
+ * later promise. `without` has no LockModule, `idle` has it but never locks, and `locking` takes locks.
  */
 const APPLICATIONS = ['without', 'idle', 'locking'];
 

@@ -1,8 +1,8 @@
 const WITH_PERMITS = ['redis', 'postgres', 'mysql', 'etcd', 'zookeeper'];
 
 /**
- * The suites, in the order in which they run: the `servers` that each needs, whether it repeats for each of the `roundTrips`, and whether
- * it runs only `onRequest`. All others have a section in docs/performance.md.
+ * The suites, in the order in which they run: the `servers` that each needs, whether it repeats for each of the
+ * `roundTrips`, and whether it runs only `onRequest`. All others have a section in docs/performance.md.
  */
 export const SUITES = {
   stores: { servers: [...WITH_PERMITS, 'redlock'] },

@@ -40,7 +40,10 @@ export async function run({ failovers = 10 }) {
   return { failovers, results };
 }
 
-/** Two processes, as far as Redis can tell. What the first was granted when the master died, the second then tries to get. */
+/**
+ * Two processes, as far as Redis can tell. What the first was granted when the master died, the second then tries to
+ * get.
+ */
 async function failOver(set, { lag, calls, waitReplicas = false }) {
   await set.call('heal');
   const [first, second] = [await processOf(set, waitReplicas), await processOf(set, waitReplicas)];

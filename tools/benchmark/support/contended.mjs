@@ -7,11 +7,12 @@ const LEAD_NS = 20_000_000n;
 /**
  * Worker processes that contend for one key.
  *
- * A *load* is what one process does: `{ callers, pause }` for callers that call again after each call, or `{ perSecond }` for calls that
- * arrive at a fixed rate, whether or not earlier ones have finished. Both take `hold` in ms, and `options` for the lock.
+ * A *load* is what one process does: `{ callers, pause }` for callers that call again after each call, or
+ * `{ perSecond }` for calls that arrive at a fixed rate, whether or not earlier ones have finished. Both take `hold` in
+ * ms, and `options` for the lock.
  *
- * A *call* is `{ called, from, to, limit }`, or `{ called, error }` if it failed. Times are ms since the start, on the machine's monotonic
- * clock. `limit` is the number of holders that the call allows.
+ * A *call* is `{ called, from, to, limit }`, or `{ called, error }` if it failed. Times are ms since the start, on the
+ * machine's monotonic clock. `limit` is the number of holders that the call allows.
  */
 export class Workers {
   /** Violations of mutual exclusion by this library. */

@@ -1,4 +1,5 @@
-// A Redis behind Sentinel with a process to itself, so that its proxies do not wait for those who lock. Needs `--import tsx`.
+// A Redis behind Sentinel with a process to itself, so that its proxies do not wait for those who lock. Needs
+// `--import tsx`.
 import { RedisSentinel } from '../../../test/support/servers/redis/redis-sentinel.ts';
 
 const set = await RedisSentinel.start({ downAfter: 500 });

@@ -4,7 +4,8 @@ import { onEnd } from '../../shared/cleanup.mjs';
 import { root } from '../../shared/root.mjs';
 
 /**
- * Puts servers behind a proxy that adds `roundTrip` ms. It has a process of its own, so that a busy caller does not delay its timers.
+ * Puts servers behind a proxy that adds `roundTrip` ms. It has a process of its own, so that a busy caller does not
+ * delay its timers.
  *
  * @param urls server URLs by their name in the context
  * @returns the URLs to use instead. With a round trip of 0 there is no proxy.

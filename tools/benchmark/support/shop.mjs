@@ -2,7 +2,8 @@ import { Controller, Get, Param } from '@nestjs/common';
 import { DistributedLock } from 'nestjs-distributed-lock';
 
 /**
- * Returns the controller of the HTTP benchmark. Express tries routes in order, so every application has the same routes.
+ * Returns the controller of the HTTP benchmark. Express tries routes in order, so every application has the same
+ * routes.
  *
  * @param locked whether the handlers have `@DistributedLock`
  * @param withBareLock locks with the two bare Redis commands

@@ -1,5 +1,5 @@
-// A Nest application on a free port: `node shop.process.mjs <express | fastify> <without | idle | locking> <redis URL> <postgres URL>`.
-// It sends its address, and replies to every message with its CPU usage.
+// A Nest application on a free port: `node shop.process.mjs <express | fastify> <without | idle | locking> <redis URL>
+// <postgres URL>`. It sends its address, and replies to every message with its CPU usage.
 import { Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { ExpressAdapter } from '@nestjs/platform-express';

@@ -2,7 +2,10 @@ import { table } from '../../shared/table.mjs';
 
 const WIDTH = 100;
 
-/** Shows the current step on one line of a terminal, and erases it after the run. A pipe gets only the logs of failed runs. */
+/**
+ * Shows the current step on one line of a terminal, and erases it after the run. A pipe gets only the logs of failed
+ * runs.
+ */
 export class Progress {
   #stream;
   #title = '';

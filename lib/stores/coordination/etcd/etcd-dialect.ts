@@ -238,7 +238,10 @@ async function probe(
   }
 }
 
-/** etcd 3.2 ignores the range of a comparison, and would grant a held key again. etcd 3.3 cannot report the progress of a watch. */
+/**
+ * etcd 3.2 ignores the range of a comparison, and would grant a held key again. etcd 3.3 cannot report the progress of
+ * a watch.
+ */
 async function checkVersion(requests: EtcdRequests, timeout: number): Promise<void> {
   let version: string;
   try {

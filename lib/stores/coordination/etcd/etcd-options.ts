@@ -41,11 +41,15 @@ export interface EtcdStoreOptions {
    * 'lock'
    */
   readonly prefix?: string | undefined;
-  /** The timeout of a request, including retries on other members. After it, etcd counts as unavailable. The default leaves time for a replicated write and for a leader election. @default '2s' */
+  /**
+   * The timeout of a request, including retries on other members. After it, etcd counts as unavailable. The default
+   * leaves time for a replicated write and for a leader election.
+   * @default '2s'
+   */
   readonly commandTimeout?: Duration | undefined;
   /**
-   * The interval at which a waiter polls. Watches wake waiters and resume after a reconnect, so polling is only a fallback and can be slow. @default
-   * '5s'
+   * The interval at which a waiter polls. Watches wake waiters and resume after a reconnect, so polling is only a
+   * fallback and can be slow. @default '5s'
    */
   readonly pollInterval?: Duration | undefined;
   /** The timeout of the first connection. @default '5s' */

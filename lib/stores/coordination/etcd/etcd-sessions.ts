@@ -64,7 +64,9 @@ export class EtcdSessions {
     );
   }
 
-  /** Finds the state of the owner's entry, including in a session that has ended locally but may still exist in etcd. */
+  /**
+   * Finds the state of the owner's entry, including in a session that has ended locally but may still exist in etcd.
+   */
   stateOf(owner: string): EtcdEntryState | undefined {
     for (const { states } of this.#existing) {
       const state = states.get(owner);
@@ -159,7 +161,9 @@ export class EtcdSession extends LiveSession {
   /** Part of every entry name. It is incremented when a name is unsafe to reuse. */
   #generation = 0;
   usedAt = systemClock.now();
-  /** The modification revision of the marker key. When it changes, etcd refuses enter requests that were sent earlier. */
+  /**
+   * The modification revision of the marker key. When it changes, etcd refuses enter requests that were sent earlier.
+   */
   epoch = '0';
   /** Whether etcd ended the session, as opposed to a local timeout. */
   endedByEtcd = false;
@@ -185,8 +189,8 @@ export class EtcdSession extends LiveSession {
   }
 
   /**
-   * Chooses a name for the owner's entry, unless it has one. Entry names are reused, because a range read scans every name that was used since the last
-   * compaction.
+   * Chooses a name for the owner's entry, unless it has one. Entry names are reused, because a range read scans every
+   * name that was used since the last compaction.
    */
   add(owner: string, key: string, names: EtcdNames): EtcdEntryState {
     const known = this.states.get(owner);

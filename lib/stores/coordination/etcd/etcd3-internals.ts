@@ -1,5 +1,5 @@
-// The private API of etcd3. Its public API has no keep-alive with a reply, no lease with a chosen ID, and no watch stream
-// whose liveness can be checked, so the store calls the gRPC services underneath.
+// The private API of etcd3. Its public API has no keep-alive with a reply, no lease with a chosen ID, and no watch
+// stream whose liveness can be checked, so the store calls the gRPC services underneath.
 import { hasMethod } from '../../../core/options/index.js';
 import type { EtcdClient } from './etcd-client.js';
 import type { EtcdKeepAliveReply, EtcdTimeToLiveReply, EtcdTxnReply, EtcdWatchReply } from './etcd-protocol.js';
@@ -79,7 +79,9 @@ export class EtcdRpc {
   }
 }
 
-/** Describes the first private member that the client lacks, for an error message. Returns `undefined` if it has all. */
+/**
+ * Describes the first private member that the client lacks, for an error message. Returns `undefined` if it has all.
+ */
 export function internalsProblem(client: EtcdClient): string | undefined {
   for (const [service, methods] of Object.entries(SERVICES)) {
     const missing = methods.find((method) => !hasMethod(Reflect.get(client, service), method));

@@ -1,5 +1,5 @@
-// The private API of node-zookeeper-client. Its public API neither reports nor limits a connection attempt, cannot close a
-// disconnected client, and predates the requests of ZooKeeper 3.5.
+// The private API of node-zookeeper-client. Its public API neither reports nor limits a connection attempt, cannot
+// close a disconnected client, and predates the requests of ZooKeeper 3.5.
 import { LockOptionsError } from '../../../core/errors/index.js';
 import { hasMethod } from '../../../core/options/index.js';
 import type { RawClient, Stat } from './zookeeper-client.js';

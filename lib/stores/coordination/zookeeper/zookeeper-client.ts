@@ -162,7 +162,9 @@ export class ZookeeperConnection {
     dropSocket(this.client, reason);
   }
 
-  /** Whether the connection attempt has lasted over `limit` ms. The library has no timeout for the session handshake. */
+  /**
+   * Whether the connection attempt has lasted over `limit` ms. The library has no timeout for the session handshake.
+   */
   connectingFor(limit: number): boolean {
     const connecting = phaseOf(this.client) === 'connecting';
     return !this.connected && connecting && performance.now() - this.#since > limit;

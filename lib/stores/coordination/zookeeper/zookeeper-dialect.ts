@@ -29,7 +29,8 @@ const MAX_ATTEMPTS = 5;
  * @example
  * ```ts
  * const [clause] = store.guardTxn(lock);
- * client.transaction().check(...clause).setData('/balance', Buffer.from('90')).commit((error) => …); // NO_NODE: it was lost
+ * // The commit fails with NO_NODE if the lock was lost.
+ * client.transaction().check(...clause).setData('/balance', Buffer.from('90')).commit((error) => …);
  * ```
  */
 export type ZookeeperClause = readonly [path: string, version: -1];

@@ -27,7 +27,9 @@ type Appended = readonly [EntryNode, readonly EntryName[]];
 class ZookeeperEntryState extends EntryState {
   constructor(
     readonly key: string,
-    /** `undefined` if the create got no reply or the node was not found. Only the queue then shows whether it exists. */
+    /**
+     * `undefined` if the create got no reply or the node was not found. Only the queue then shows whether it exists.
+     */
     public node: EntryNode | undefined,
   ) {
     super();

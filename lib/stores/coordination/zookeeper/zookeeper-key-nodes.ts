@@ -29,7 +29,10 @@ export class KeyNodes {
     return (await requests.children(this.root)).map((name) => `${this.root}/${name}`);
   }
 
-  /** Creates the root below the chroot. Then creates and removes an entry, to check the permissions and the server's version. */
+  /**
+   * Creates the root below the chroot. Then creates and removes an entry, to check the permissions and the server's
+   * version.
+   */
   async open(connection: ZookeeperConnection): Promise<void> {
     await this.#makeRoot(connection);
     const probe = `${this.root}/probe-${randomBytes(8).toString('hex')}-`;

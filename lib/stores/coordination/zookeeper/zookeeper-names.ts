@@ -41,7 +41,9 @@ export function namePrefix({ owner, mode: { limit } }: Pick<EntryRequest, 'owner
   return limit === 1 ? `${owner}-` : `${owner}-${Number.isFinite(limit) ? limit : 0}-`;
 }
 
-/** Compares by 32-bit difference, which stays correct when the server's counter wraps from 2147483647 to -2147483648. */
+/**
+ * Compares by 32-bit difference, which stays correct when the server's counter wraps from 2147483647 to -2147483648.
+ */
 function inOrder(a: EntryName, b: EntryName): number {
   return (a.sequence - b.sequence) | 0;
 }

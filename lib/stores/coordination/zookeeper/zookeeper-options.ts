@@ -46,13 +46,17 @@ export interface ZookeeperStoreOptions {
   readonly acl?: readonly ZookeeperAcl[] | undefined;
   /** The parent path of all locks, relative to the chroot. It is created if it is missing. @default '/locks' */
   readonly root?: string | undefined;
-  /** The timeout of a request. After it, ZooKeeper counts as unavailable. The default leaves time for a replicated write and for a leader election. @default '2s' */
+  /**
+   * The timeout of a request. After it, ZooKeeper counts as unavailable. The default leaves time for a replicated write
+   * and for a leader election.
+   * @default '2s'
+   */
   readonly commandTimeout?: Duration | undefined;
   /** The timeout of the first connection. @default '5s' */
   readonly connectTimeout?: Duration | undefined;
   /**
-   * The interval at which a waiter polls. Watches wake waiters and resume after a reconnect, so polling is only a fallback and can be slow. @default
-   * '5s'
+   * The interval at which a waiter polls. Watches wake waiters and resume after a reconnect, so polling is only a
+   * fallback and can be slow. @default '5s'
    */
   readonly pollInterval?: Duration | undefined;
   /**

@@ -65,7 +65,9 @@ export class ZookeeperRequests {
     throw this.#malformedReply('getChildren()', show(names));
   }
 
-  /** Reads the up-to-date queue. The preceding write makes a lagging server catch up, which matters after a reconnect. */
+  /**
+   * Reads the up-to-date queue. The preceding write makes a lagging server catch up, which matters after a reconnect.
+   */
   async freshQueue(parent: string): Promise<EntryName[]> {
     const [, queue] = await Promise.all([this.barrier(), this.queue(parent)]);
     return queue;

@@ -29,8 +29,9 @@ export function refreshSlotMap(cluster: IoredisCluster): void {
 
 /**
  * Makes a duplicate use the current credentials in `source()` whenever it connects. ioredis has no credentials
- * provider, so an application with short-lived tokens changes the options of its client, which `duplicate()` copies once.
- * No event announces the first connection of a lazy client or a cluster's node in time, so the options become getters.
+ * provider, so an application with short-lived tokens changes the options of its client, which `duplicate()` copies
+ * once. No event announces the first connection of a lazy client or a cluster's node in time, so the options become
+ * getters.
  */
 export function followCredentials<C extends Pick<IoredisClient, 'options'>>(
   duplicate: C,

@@ -107,8 +107,8 @@ export class NodeRedisGroupDriver implements RedisDriver, RedisNode {
   }
 
   /**
-   * Gives each subscriber a client of its own. The pub/sub connection of a client cannot be replaced, and would stay deaf
-   * if it missed a failover or the network dropped it.
+   * Gives each subscriber a client of its own. The pub/sub connection of a client cannot be replaced, and would stay
+   * deaf if it missed a failover or the network dropped it.
    */
   subscriber(receive: Receive): Subscriber {
     const own = new NodeRedisGroupDriver(this.template, true);

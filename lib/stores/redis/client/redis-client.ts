@@ -42,7 +42,8 @@ export interface NodeRedisClient {
 }
 
 /**
- * The members of a node-redis Sentinel client (`redis` 6 or later) or Cluster client (6.2 or later) that the store uses.
+ * The members of a node-redis Sentinel client (`redis` 6 or later) or Cluster client (6.2 or later) that the store
+ * uses.
  */
 export interface NodeRedisGroup extends Omit<NodeRedisClient, 'options' | 'sendCommand'> {
   sendCommand(...args: unknown[]): Promise<unknown>;

@@ -88,7 +88,8 @@ export class RedisConnection {
   }
 
   /**
-   * Publishes a message at the node that serves `key`. With sharded pub/sub, that redirects it to the node of the channel.
+   * Publishes a message at the node that serves `key`. With sharded pub/sub, that redirects it to the node of the
+   * channel.
    *
    * @throws LockStoreError if that fails
    */

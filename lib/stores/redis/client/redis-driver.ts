@@ -100,8 +100,9 @@ export interface RedisDriver extends Connection, Pick<RedisNode, 'evalsha' | 'ev
 }
 
 /**
- * Returns the delay in ms before a reconnection attempt, counted from 1. The store's own clients never stop reconnecting.
- * The delay grows linearly, so that a server that is back after a few seconds is found before the leases expire.
+ * Returns the delay in ms before a reconnection attempt, counted from 1. The store's own clients never stop
+ * reconnecting. The delay grows linearly, so that a server that is back after a few seconds is found before the leases
+ * expire.
  */
 export function reconnectDelay(attempt: number): number {
   return Math.min(attempt * 100, 2_000);

@@ -101,9 +101,9 @@ const OUTBOX = 'outbox';
  * publish(channel, message, clustered) sends a notification, and never fails. It returns the number of subscribers, or
  * nil if that is unknown.
  *
- * Some services that enforce hash slots refuse a script's channel unless it is in the slot of the keys. So if `clustered`
- * is '1', a refused message goes to an outbox, and the client publishes it after the reply. The client sends PUBLISH in no
- * other case, because a proxy without pub/sub may close the application's connection for it.
+ * Some services that enforce hash slots refuse a script's channel unless it is in the slot of the keys. So if
+ * `clustered` is '1', a refused message goes to an outbox, and the client publishes it after the reply. The client
+ * sends PUBLISH in no other case, because a proxy without pub/sub may close the application's connection for it.
  *
  * with_outbox(reply) must wrap every reply that can follow a call of publish().
  */

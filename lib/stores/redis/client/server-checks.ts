@@ -32,8 +32,8 @@ return 1`,
 const existsScript = script('exists', flagOf, `return redis.call('PEXPIRE', KEYS[1], ${PROBE_TTL_MS})`);
 
 /**
- * Waits for the first connection, and then runs a store's start-up checks. Fails with the reason if the server is twemproxy.
- * It closes the connection at each command that it does not know, which a client cannot tell from an outage.
+ * Waits for the first connection, and then runs a store's start-up checks. Fails with the reason if the server is
+ * twemproxy. It closes the connection at each command that it does not know, which a client cannot tell from an outage.
  */
 export function connectAndCheck<T>(
   { driver, readiness }: RedisConnection,
@@ -58,8 +58,8 @@ export function connectAndCheck<T>(
 }
 
 /**
- * Finds out whether the server behind a plain client refuses scripts whose keys are in different hash slots, and marks the driver as
- * clustered if it does.
+ * Finds out whether the server behind a plain client refuses scripts whose keys are in different hash slots, and marks
+ * the driver as clustered if it does.
  *
  * @param run runs {@link slotsScript} on the names of the given lock keys
  * @throws LockStoreError if the server is one of several nodes of a cluster

@@ -7,13 +7,15 @@ export type { RedlockInstance } from './redlock-internals.js';
 export type { RedlockStoreOptions } from './redlock-options.js';
 
 /**
- * Creates a store that locks on a majority of 3, 5 or more independent Redis servers (6.0 or later), using the Redlock algorithm.
+ * Creates a store that locks on a majority of 3, 5 or more independent Redis servers (6.0 or later), using the Redlock
+ * algorithm.
  *
- * Locking continues while a minority of the servers is unavailable. To share locks with code that still uses the `redlock` package, pass
- * its instance as {@link RedlockStoreOptions.redlock}.
+ * Locking continues while a minority of the servers is unavailable. To share locks with code that still uses the
+ * `redlock` package, pass its instance as {@link RedlockStoreOptions.redlock}.
  *
- * There are **no fencing tokens**, because the servers share no counter. A server that loses its data must stay down for as long as the
- * longest lease, or a key can have two holders. If that matters, use `redisStore` with a fenced resource, or a consensus-based store.
+ * There are **no fencing tokens**, because the servers share no counter. A server that loses its data must stay down
+ * for as long as the longest lease, or a key can have two holders. If that matters, use `redisStore` with a fenced
+ * resource, or a consensus-based store.
  *
  * The guide "Hosted services" lists the permissions that the Redis user needs.
  *
@@ -21,7 +23,8 @@ export type { RedlockStoreOptions } from './redlock-options.js';
  * ```ts
  * LockModule.forRoot({ store: redlockStore({ urls: ['redis://a:6379', 'redis://b:6379', 'redis://c:6379'] }) })
  * ```
- * @throws LockOptionsError if an option is missing, unknown or invalid, or if `clients` or `urls` has an even number of nodes
+ * @throws LockOptionsError if an option is missing, unknown or invalid, or if `clients` or `urls` has an even number of
+ *   nodes
  */
 export function redlockStore(options: RedlockStoreOptions): LockStore {
   return duplicable(() => new RedlockStore(readRedlockOptions(options)));

@@ -13,12 +13,17 @@ export class RedlockKeys {
     return this.#prefix + key;
   }
 
-  /** Returns the channel on which releases of the key are published. Clients do not add their `keyPrefix` to channels. */
+  /**
+   * Returns the channel on which releases of the key are published. Clients do not add their `keyPrefix` to channels.
+   */
   channel(key: string): string {
     return `${this.#prefix}released:${key}`;
   }
 
-  /** Returns the stored value of a vote: `owner:round:label`, `owner:round` without a label, or `owner` if the round is also 0. */
+  /**
+   * Returns the stored value of a vote: `owner:round:label`, `owner:round` without a label, or `owner` if the round is
+   * also 0.
+   */
   value(owner: string, round: number, label: string): string {
     if (!this.#isPlain && label !== '') return `${owner}:${round}:${label}`;
     return round === 0 ? owner : `${owner}:${round}`;

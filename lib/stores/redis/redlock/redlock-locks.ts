@@ -13,7 +13,10 @@ import { NodeFailure, type RedlockNode, type VoteCall } from './redlock-node.js'
 import { broadcast, contention, holderSeen, noQuorum, type NodeCall, type QuorumCall } from './redlock-quorum.js';
 import type { VoteReply, WithdrawReply } from './redlock-scripts.js';
 
-/** The leader of a split vote doubles its pause between rounds up to this, and up to half of `nodeTimeout`, while the others withdraw. */
+/**
+ * The leader of a split vote doubles its pause between rounds up to this, and up to half of `nodeTimeout`, while the
+ * others withdraw.
+ */
 const MAX_SPLIT_PAUSE_MS = 256;
 
 const NO_VOTE: WithdrawReply = { had: false, listeners: 0 };
@@ -23,7 +26,9 @@ export interface QuorumGrant {
   readonly won: true;
   readonly round: number;
   readonly validUntil: number;
-  /** The rounds of voting, including late replies. Absent after a transfer or a renewal, when any node may have a vote. */
+  /**
+   * The rounds of voting, including late replies. Absent after a transfer or a renewal, when any node may have a vote.
+   */
   quorums?: readonly QuorumCall<VoteReply>[] | undefined;
 }
 
@@ -50,8 +55,8 @@ interface Holder {
  */
 export class RedlockLocks {
   /**
-   * The round number stored with new votes. It grows after an unconfirmed withdrawal, which may still reach its node at any time and
-   * must not delete a later vote of the same owner.
+   * The round number stored with new votes. It grows after an unconfirmed withdrawal, which may still reach its node at
+   * any time and must not delete a later vote of the same owner.
    */
   #round = 0;
   readonly #retakes: Retakes;
@@ -120,7 +125,8 @@ export class RedlockLocks {
   }
 
   /**
-   * Moves the votes of `from` to a new owner. Each node moves its vote once, so two transfers cannot both reach a majority.
+   * Moves the votes of `from` to a new owner. Each node moves its vote once, so two transfers cannot both reach a
+   * majority.
    *
    * @returns `undefined` if `from` has no majority
    * @throws LockStoreError if too few nodes reply
@@ -300,7 +306,9 @@ class Retakes {
   }
 }
 
-/** Returns whether a node may have, or may still grant, a vote for the owner. A later reply overrides earlier outcomes. */
+/**
+ * Returns whether a node may have, or may still grant, a vote for the owner. A later reply overrides earlier outcomes.
+ */
 function mayHaveVoted(quorums: readonly QuorumCall<VoteReply>[], index: number): boolean {
   let may = false;
   for (const { votes } of quorums) {

@@ -84,7 +84,10 @@ export class NodeFailure extends Error {
   }
 }
 
-/** One independent Redis server: its lock operations, its start-up check, and the withdrawals that it has yet to confirm. */
+/**
+ * One independent Redis server: its lock operations, its start-up check, and the withdrawals that it has yet to
+ * confirm.
+ */
 export class RedlockNode {
   readonly subscriptions: Subscriptions;
   readonly #connection: RedisConnection;
@@ -126,7 +129,10 @@ export class RedlockNode {
     );
   }
 
-  /** Requests the node's vote within `timeout` ms. The request is dropped if `wanted` returns `false` by the time it can be sent. */
+  /**
+   * Requests the node's vote within `timeout` ms. The request is dropped if `wanted` returns `false` by the time it can
+   * be sent.
+   */
   vote(
     { key, owner, label, ttl }: VoteCall,
     round: number,
@@ -193,8 +199,8 @@ export class RedlockNode {
   }
 
   /**
-   * Identifies the server, and runs the lock commands once on a temporary key, so that a missing permission or a read-only replica is
-   * detected at start-up.
+   * Identifies the server, and runs the lock commands once on a temporary key, so that a missing permission or a
+   * read-only replica is detected at start-up.
    */
   async #selfTest(timeout: number): Promise<void> {
     const { keys, database, seen } = this.settings;

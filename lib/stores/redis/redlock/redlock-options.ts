@@ -17,25 +17,29 @@ import { clientsOfInstance, databaseOfInstance, type RedlockInstance } from './r
 /** The options of `redlockStore()`. Exactly one of `clients`, `urls` and `redlock` is required. */
 export interface RedlockStoreOptions {
   /**
-   * Your own clients, one for each independent Redis server: ioredis 5 or 6, iovalkey, or node-redis (`redis`) 5 or later. The store
-   * never closes or replaces them, or changes their options. It opens one more connection to each node with `duplicate()`.
+   * Your own clients, one for each independent Redis server: ioredis 5 or 6, iovalkey, or node-redis (`redis`) 5 or
+   * later. The store never closes or replaces them, or changes their options. It opens one more connection to each node
+   * with `duplicate()`.
    */
   readonly clients?: readonly RedisClient[] | undefined;
-  /** One `redis://` or `rediss://` URL for each node. The store creates its own clients, and closes them at shutdown. */
+  /**
+   * One `redis://` or `rediss://` URL for each node. The store creates its own clients, and closes them at shutdown.
+   */
   readonly urls?: readonly (string | URL)[] | undefined;
   /**
-   * An existing instance of `redlock` 4 or 5, or of `@sesamecare-oss/redlock`. The store uses its clients and its key names, so code that
-   * locks through the instance and code that locks through the store exclude each other.
+   * An existing instance of `redlock` 4 or 5, or of `@sesamecare-oss/redlock`. The store uses its clients and its key
+   * names, so code that locks through the instance and code that locks through the store exclude each other.
    *
-   * The store does not call the instance, and ignores its retry, drift and extension settings. It rejects an instance with a Cluster
-   * client or a custom acquire script, and does not open if its `db` setting differs from the database of its clients.
+   * The store does not call the instance, and ignores its retry, drift and extension settings. It rejects an instance
+   * with a Cluster client or a custom acquire script, and does not open if its `db` setting differs from the database
+   * of its clients.
    */
   readonly redlock?: RedlockInstance | undefined;
   /** Additional options for the clients created from `urls`, such as `tls`, in the format of the client library. */
   readonly options?: Readonly<Record<string, unknown>> | undefined;
   /**
-   * The prefix of every Redis key, which is followed by a colon. Processes with the same prefix share locks. With `''`, the Redis key is
-   * the lock key itself, as in the `redlock` package, and the holder's label is not stored.
+   * The prefix of every Redis key, which is followed by a colon. Processes with the same prefix share locks. With `''`,
+   * the Redis key is the lock key itself, as in the `redlock` package, and the holder's label is not stored.
    *
    * @default 'lock', or '' with `redlock`
    */
@@ -43,8 +47,9 @@ export interface RedlockStoreOptions {
   /** The timeout of one request to one node. Keep it well below the shortest `ttl`. @default '200ms' */
   readonly nodeTimeout?: Duration | undefined;
   /**
-   * The interval at which a waiting process polls. Waiters are normally woken by a pub/sub message; polling covers lost messages, and
-   * releases by the `redlock` package, which publishes none. @default '1s'
+   * The interval at which a waiting process polls. Waiters are normally woken by a pub/sub message; polling covers lost
+   * messages, and releases by the `redlock` package, which publishes none.
+   * @default '1s'
    */
   readonly pollInterval?: Duration | undefined;
   /** The timeout for the first connection to a majority of the nodes. @default '5s' */

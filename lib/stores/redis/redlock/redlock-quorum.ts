@@ -4,7 +4,10 @@ import { NodeFailure, type RedlockNode } from './redlock-node.js';
 import type { SeenVote, VoteReply } from './redlock-scripts.js';
 
 export interface NodeCall<T> {
-  /** Sends the request to one node. `wanted` returns `false` once the outcome is decided, for requests that wait for a connection. */
+  /**
+   * Sends the request to one node. `wanted` returns `false` once the outcome is decided, for requests that wait for a
+   * connection.
+   */
   readonly request: (node: RedlockNode, index: number, wanted: () => boolean) => Promise<T>;
   /** Returns whether the replies so far decide the outcome, so that the remaining nodes need not be awaited. */
   readonly decided: (quorum: QuorumCall<T>) => boolean;
@@ -62,7 +65,10 @@ export class QuorumCall<T> {
     return this.replies.filter(matches).length;
   }
 
-  /** Returns whether a majority of the nodes gave a matching reply, or `undefined` if that depends on nodes without a reply. */
+  /**
+   * Returns whether a majority of the nodes gave a matching reply, or `undefined` if that depends on nodes without a
+   * reply.
+   */
   majorityMatches(matches: (reply: T) => boolean): boolean | undefined {
     const votes = this.count(matches);
     if (votes >= this.majority) return true;
@@ -100,7 +106,8 @@ export function contention(quorum: QuorumCall<VoteReply>, owner: string): Conten
   const own = quorum.replies.length - taken.length;
   const others = byOwner(taken);
   const [, first = []] = others[0] ?? [];
-  // Nodes without a reply are not counted for another owner. Otherwise, concurrent callers would all give up while one node is down.
+  // Nodes without a reply are not counted for another owner. Otherwise, concurrent callers would all give up while one
+  // node is down.
   const split = first.length < quorum.majority;
   const leads = own > 0 && others.every(([other, { length }]) => own > length || (own === length && owner < other));
   // The time until enough votes have expired for a majority, unless they are renewed or released first.

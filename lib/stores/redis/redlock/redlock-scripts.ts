@@ -40,8 +40,8 @@ end
 /**
  * Grants the node's vote if the key is free or already belongs to the owner.
  *
- * A delayed request from an earlier round does not replace a later vote, because the withdrawal of that earlier round would then
- * delete it.
+ * A delayed request from an earlier round does not replace a later vote, because the withdrawal of that earlier round
+ * would then delete it.
  *
  * KEYS: 1 lock
  * ARGV: 1 owner · 2 round · 3 value to store, which begins with the owner · 4 ttl in ms
@@ -137,7 +137,8 @@ return with_outbox(1 + (publish(ARGV[3], owner, ARGV[4]) or 0))
 );
 
 /**
- * Looks for a vote as the scripts of `@sesamecare-oss/redlock` would. SELECT in a script does not affect the connection.
+ * Looks for a vote as the scripts of `@sesamecare-oss/redlock` would. SELECT in a script does not affect the
+ * connection.
  *
  * KEYS: 1 lock · ARGV: 1 database
  * Returns: 1 if the key exists there, otherwise 0.

@@ -40,11 +40,17 @@ const GUARANTEES: StoreGuarantees = Object.freeze({
   wakeUp: 'push',
 });
 
-/** The delay before a waiter's first retry. It shrinks by 1 ms with each retry, which favors those that have waited longer. */
+/**
+ * The delay before a waiter's first retry. It shrinks by 1 ms with each retry, which favors those that have waited
+ * longer.
+ */
 const NEW_WAITER_DELAY_MS = 3;
 /** The backoff after a split vote. The next poll limits it. */
 const SPLIT_BACKOFF = { initial: 10, max: Infinity };
-/** The minimum time for which a process yields after a release, so that other waiters can be notified and request their votes. */
+/**
+ * The minimum time for which a process yields after a release, so that other waiters can be notified and request their
+ * votes.
+ */
 const MIN_YIELD_MS = 5;
 
 /** How long start-up waits for the remaining nodes once a majority is ready. */
@@ -93,7 +99,8 @@ export class RedlockStore extends ClientStore<RedlockResources> implements LockS
       const now = systemClock.now();
       const interval = pollIntervalOf(this.settings, resources.wakeUps.isLive, now - (firstRefusedAt ??= now));
       const nextPoll = untilNextPoll(interval, holder.remaining);
-      // After a split vote the key is probably free, so retry soon. Only full jitter spreads the owners enough to avoid another split.
+      // After a split vote the key is probably free, so retry soon. Only full jitter spreads the owners enough to avoid
+      // another split.
       const nextVote = splits > 0 ? Math.random() * backoff(splits - 1, SPLIT_BACKOFF) : Infinity;
       return { holder, retryIn: Math.min(nextPoll, nextVote) };
     };
@@ -138,8 +145,8 @@ export class RedlockStore extends ClientStore<RedlockResources> implements LockS
   }
 
   /**
-   * Releases a key, and delays this process's next request for it if other processes are waiting. Otherwise a busy process would always
-   * reacquire the key before they are notified, and starve them.
+   * Releases a key, and delays this process's next request for it if other processes are waiting. Otherwise a busy
+   * process would always reacquire the key before they are notified, and starve them.
    */
   async #release(resources: RedlockResources, key: string, owner: string, grant: QuorumGrant): Promise<boolean> {
     const start = systemClock.now();
@@ -176,7 +183,10 @@ class RedlockResources implements ClientResources {
     this.wakeUps = new RedlockWakeUps(subscriptions, Math.floor(nodes.length / 2) + 1, (key) => keys.channel(key));
   }
 
-  /** Connects to a majority of the nodes and runs their start-up checks. On failure, it closes every connection that it opened. */
+  /**
+   * Connects to a majority of the nodes and runs their start-up checks. On failure, it closes every connection that it
+   * opened.
+   */
   static async open(
     settings: RedlockSettings,
     { signal, onRetry }: Opening,

@@ -9,8 +9,8 @@ const LINGER_MS = 1_000;
 const GRACE_MS = 2;
 
 /**
- * Wakes the waiters for a key once a majority of the nodes has published its release. Each key has its own channel, so a process only
- * receives messages for the keys that it waits for.
+ * Wakes the waiters for a key once a majority of the nodes has published its release. Each key has its own channel, so
+ * a process only receives messages for the keys that it waits for.
  */
 export class RedlockWakeUps implements Waiters {
   readonly #topics = new Map<string, Topic>();
@@ -98,7 +98,8 @@ class Topic {
     this.#released[node] = owner;
     const count = this.#released.filter((released) => released === owner).length;
     if (count >= this.size) this.notify();
-    // Wait briefly for the other nodes, because a lock with a bare majority cannot survive the failure of one of its nodes.
+    // Wait briefly for the other nodes, because a lock with a bare majority cannot survive the failure of one of its
+    // nodes.
     else if (count === this.majority) this.#grace ??= systemClock.after(GRACE_MS, () => this.notify());
   }
 

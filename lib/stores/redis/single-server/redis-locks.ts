@@ -37,7 +37,9 @@ interface AcquireCall extends Lease {
 
 /** Typed wrappers around the lock scripts. */
 export class RedisLocks implements Releaser {
-  /** Whether this process has ever requested a shared lock or a permit. If not, clean-up can skip the shared scripts. */
+  /**
+   * Whether this process has ever requested a shared lock or a permit. If not, clean-up can skip the shared scripts.
+   */
   #shares = false;
   /** Releases shared locks and permits. */
   readonly shared: Releaser = {
@@ -195,7 +197,9 @@ export class RedisLocks implements Releaser {
     );
   }
 
-  /** Packs the owner and the queue settings into one argument, because each argument costs the client time and memory. */
+  /**
+   * Packs the owner and the queue settings into one argument, because each argument costs the client time and memory.
+   */
   #caller(owner: string): string {
     return `${owner}:${this.queue()}`;
   }

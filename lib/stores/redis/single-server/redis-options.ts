@@ -44,7 +44,10 @@ export interface RedisStoreOptions {
    * @default 'lock'
    */
   readonly prefix?: string | undefined;
-  /** How long a request waits for the connection, and then for its reply, before Redis counts as unavailable. @default '1s' */
+  /**
+   * How long a request waits for the connection, and then for its reply, before Redis counts as unavailable.
+   * @default '1s'
+   */
   readonly commandTimeout?: Duration | undefined;
   /**
    * The interval at which a waiter polls. Messages wake waiters; polling limits the delay after a lost message.

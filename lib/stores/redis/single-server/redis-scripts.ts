@@ -81,9 +81,11 @@ end
  *
  * settings_of(text): channel id, reservation ttl, queue ttl, clustered, prefix of the wake-up channels
  *
- * An entry is `owner:channel id:expiry in ms`. That of a shared lock or a permit continues with `:limit:reservation expiry`.
+ * An entry is `owner:channel id:expiry in ms`. That of a shared lock or a permit continues with
+ * `:limit:reservation expiry`.
  *
- * enqueue(queue, settings, me, suffix): appends a waiter, or renews its entry. Returns the number of entries ahead of it.
+ * enqueue(queue, settings, me, suffix): appends a waiter, or renews its entry. Returns the number of entries ahead of
+ * it.
  *
  * dequeue(queue, me): removes a waiter
  *
@@ -94,12 +96,13 @@ end
  * unlimited.
  * - An exclusive waiter, `owner:channel id`, is popped and woken. The lock is reserved for it for the reservation ttl.
  * - A shared waiter, `owner:channel id:limit:reserved until`, is woken and stays in the queue until its own script call
- *   joins the holders. Until its reservation expires it counts as a holder, so those behind it need not wait for it to join.
+ *   joins the holders. Until its reservation expires it counts as a holder, so those behind it need not wait for it to
+ *   join.
  * - `me`, if given, is admitted if it fits at its position, or at the end if it is not queued. The caller then takes
  *   the lock.
  * - A waiter whose process is no longer subscribed (PUBLISH reaches nobody) is dropped. That is unknown in a cluster,
- *   for a waiter that polls, and if PUBLISH is refused. A dead waiter then delays the queue until its reservation expires,
- *   unless its entry has expired.
+ *   for a waiter that polls, and if PUBLISH is refused. A dead waiter then delays the queue until its reservation
+ *   expires, unless its entry has expired.
  *
  * An unsubscribed waiter that does not fit may only have lost its connection. It keeps its position, but others may
  * pass it.
@@ -242,7 +245,8 @@ end
  * Tokens always increase while the counter exists, and do not restart at 1 after a data loss. All keys depend on the
  * counter, so an invalid value is treated as a lost counter instead of an error.
  *
- * Needs `serverTime`. Returns the token as a string and as a number, because Lua would format a number of this size with an exponent.
+ * Needs `serverTime`. Returns the token as a string and as a number, because Lua would format a number of this size
+ * with an exponent.
  */
 export const nextFence = `
 local function next_fence(counter)
@@ -271,8 +275,8 @@ end
  * read_holders(hash, now, me) returns a summary of the live holders other than `me` (count, smallest limit, first and
  * last expiry, one label), and the entry of `me`. It removes expired and malformed entries.
  *
- * At `maxmemory`, Redis refuses SET and HSET only as the first write of a script. Renewal and release must work then, so they write with
- * PEXPIRE first.
+ * At `maxmemory`, Redis refuses SET and HSET only as the first write of a script. Renewal and release must work then,
+ * so they write with PEXPIRE first.
  *
  * Each script reads all holders, so its cost grows with their number.
  */
@@ -407,7 +411,10 @@ return with_outbox(mine and 1 or 0)
 `,
 );
 
-/** Runs acquisitions and releases. Only the first fencing token is read from the server's clock; later ones increment it. */
+/**
+ * Runs acquisitions and releases. Only the first fencing token is read from the server's clock; later ones increment
+ * it.
+ */
 export const lockBatch = batchOf([acquireScript, releaseScript], {
   before: `${serverTime}${nextFence}
 local read_fence, counter, first, last = next_fence

@@ -47,7 +47,8 @@ export class RedisWakeUps implements Waiters {
   subscribe(prefix: string): Promise<void> {
     return this.subscriptions.open(prefix + this.channelId, {
       onMessage: (message) => this.#receive(message),
-      // A waiter whose turn came while this process was unsubscribed has been dropped from the queue, and must rejoin it.
+      // A waiter whose turn came while this process was unsubscribed has been dropped from the queue, and must rejoin
+      // it.
       onSubscribed: () => {
         for (const { wakeSignal } of this.#waits.values()) wakeSignal.notify();
       },

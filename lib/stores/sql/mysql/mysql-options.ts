@@ -26,9 +26,9 @@ export type MysqlMode = 'table' | 'row' | 'named';
 /** The options of `mysqlStore()`. Set exactly one of `pool` and `connection`. */
 export interface MysqlStoreOptions extends SqlServerOptions {
   /**
-   * A mysql2 3 pool (promise or callback API), or an object of TypeORM, Drizzle, Knex, MikroORM or Sequelize. The store opens
-   * its own pool with the same settings and connect hooks (see {@link maxConnections}). It takes no connection from
-   * your pool, and never closes it. The tables are in the pool's configured database, or else in the one that a
+   * A mysql2 3 pool (promise or callback API), or an object of TypeORM, Drizzle, Knex, MikroORM or Sequelize. The store
+   * opens its own pool with the same settings and connect hooks (see {@link maxConnections}). It takes no connection
+   * from your pool, and never closes it. The tables are in the pool's configured database, or else in the one that a
    * listener selects.
    */
   readonly pool?: MysqlPool | PoolOwner | undefined;
@@ -48,7 +48,10 @@ export interface MysqlStoreOptions extends SqlServerOptions {
    * @default 'table'
    */
   readonly mode?: MysqlMode | undefined;
-  /** Mode `table`: the interval at which the first waiter polls for the key. In a long wait, it grows to 500 ms. @default '20ms' */
+  /**
+   * Mode `table`: the interval at which the first waiter polls for the key. In a long wait, it grows to 500 ms.
+   * @default '20ms'
+   */
   readonly pollInterval?: Duration | undefined;
   /**
    * Modes `row` and `named`: the interval at which a session that holds locks verifies that its server is reachable and

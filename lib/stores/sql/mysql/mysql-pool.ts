@@ -89,8 +89,8 @@ async function terminateSessions(run: RunSql, sessions: readonly SessionId[]): P
 }
 
 /**
- * Returns whether the connection still existed, in which case it may still hold locks. The process list is no substitute: MySQL removes a
- * session from it before releasing the session's locks.
+ * Returns whether the connection still existed, in which case it may still hold locks. The process list is no
+ * substitute: MySQL removes a session from it before releasing the session's locks.
  */
 export async function terminateConnection(run: RunSql, connection: number): Promise<boolean> {
   try {

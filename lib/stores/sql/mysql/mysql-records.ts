@@ -22,7 +22,8 @@ const sql = (source: string) => statement('question', source);
 /**
  * Creates a store for idempotency records in a MySQL or MariaDB table.
  *
- * @param options those of `mysqlStore()` that concern the connection and the table; `table` defaults to `'idempotency_record'`
+ * @param options those of `mysqlStore()` that concern the connection and the table; `table` defaults to
+ *   `'idempotency_record'`
  * @throws LockOptionsError when an option is missing, unknown or out of range
  */
 export function mysqlRecords(options: MysqlRecordsOptions): RecordStore {

@@ -96,7 +96,8 @@ export class MysqlTableDialect implements TableDialect {
     // Each owner has one key, so the two lists cannot match a pair that is not in `leases`.
     const live = `${ON_PRIMARY} AND id IN (${placeholders(leases)}) AND owner IN (${placeholders(leases)}) AND expires_at > ${NOW}`;
     const which = [...leases.map(({ id }) => id), ...leases.map(({ owner }) => owner)];
-    // The insert id carries the new expiry, by which the rows that were renewed can be told from those that were skipped.
+    // The insert id carries the new expiry, by which the rows that were renewed can be told from those that were
+    // skipped.
     const { changes, insertId: expiry } = await run(
       `UPDATE (SELECT id FROM ${table} AS scanned FORCE INDEX (PRIMARY) WHERE ${live} ` +
         // Without a limit, MySQL merges the subquery into the update, which waits for locked rows.
@@ -208,7 +209,8 @@ function tableStatements(tables: LockTables): TableStatements {
       AND (LENGTH(@exclude) = 0 OR HEX(held.lock_key) NOT LIKE CONCAT(HEX(@exclude), '%'))`)} LIMIT @limit`,
     ),
 
-    // Rows exist only while a key is held or wanted, so a scan is cheap. It must not wait for one row while it has locked others.
+    // Rows exist only while a key is held or wanted, so a scan is cheap. It must not wait for one row while it has
+    // locked others.
     sweep: [sweep(lock, 'id'), sweep(waiter, 'ticket')],
   };
 }
@@ -224,9 +226,9 @@ function sweep(table: string, primaryKey: string): Statement {
  *
  * The statement writes two rows for the same key. The first is an expired placeholder: it locks the key's row, and
  * raises the counter to the clock (see {@link TOKEN_ROWS}). The second is the lease. So the token is issued while the
- * key is locked, and an acquisition that waits for a locked row holds nothing that other keys need. If the key is free but has
- * waiters, the placeholder stays until the next acquisition or sweep. It expired in 1970, so a clock that steps back
- * cannot turn it into a lease.
+ * key is locked, and an acquisition that waits for a locked row holds nothing that other keys need. If the key is free
+ * but has waiters, the placeholder stays until the next acquisition or sweep. It expired in 1970, so a clock that steps
+ * back cannot turn it into a lease.
  *
  * Assignments run from left to right and see earlier assignments, except in MariaDB's SIMULTANEOUS_ASSIGNMENT mode. The
  * condition has the same value either way, because `expires_at` is assigned last.

@@ -31,7 +31,9 @@ export function socketOf(client: object): { destroy?(): unknown } | undefined {
   return (client as { stream?: { destroy?(): unknown } }).stream;
 }
 
-/** Creates a pool with the class and the settings of the application's pool, whose {@link optionsOf} must be readable. */
+/**
+ * Creates a pool with the class and the settings of the application's pool, whose {@link optionsOf} must be readable.
+ */
 export function poolLike(template: object, { connectionLimit, connectTimeout }: PoolLimits): unknown {
   const { config } = template as { config: PoolConfig };
   const { maxIdle = config.connectionLimit } = config;

@@ -38,8 +38,9 @@ interface Checkout extends Expirable {
 /**
  * Manages the store's own connection pool, which is created on first use.
  *
- * However its statements fail, the server has at most `poolSize + 1` of its sessions. Each connection takes one of `poolSize` slots. If it is closed while a
- * statement runs, its slot stays taken until the {@link Reaper} has terminated the session, over the one further connection.
+ * However its statements fail, the server has at most `poolSize + 1` of its sessions. Each connection takes one of
+ * `poolSize` slots. If it is closed while a statement runs, its slot stays taken until the {@link Reaper} has
+ * terminated the session, over the one further connection.
  */
 export abstract class ClientPool<
   Pool,
@@ -141,7 +142,10 @@ export abstract class ClientPool<
     for (const socket of this.#sockets) socket.unref();
   }
 
-  /** Registers a new client of the store's pool, and runs the listeners that the application's pool has for `event` on it. */
+  /**
+   * Registers a new client of the store's pool, and runs the listeners that the application's pool has for `event` on
+   * it.
+   */
   protected initialize(client: Client, hooks: ConnectHooks, event: string): void {
     const socket = this.socketOf(client);
     if (socket instanceof Socket) this.#sockets.add(socket.once('close', () => this.#sockets.delete(socket)));
@@ -246,8 +250,8 @@ export abstract class ClientPool<
   }
 
   /**
-   * Waits for the connect listeners, which may select the schema or the role, and identifies the session. Destroys the connection if a
-   * listener fails.
+   * Waits for the connect listeners, which may select the schema or the role, and identifies the session. Destroys the
+   * connection if a listener fails.
    *
    * @param left returns the remaining time, in ms
    */

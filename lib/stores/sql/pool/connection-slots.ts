@@ -14,8 +14,8 @@ interface Waiter extends Queued<Waiter>, Expirable {
 }
 
 /**
- * Counts the sessions that a store may have on the server, and gives a free slot to the most urgent caller. It is the only place where
- * statements queue.
+ * Counts the sessions that a store may have on the server, and gives a free slot to the most urgent caller. It is the
+ * only place where statements queue.
  */
 export class ConnectionSlots {
   /** In the order of priority. */
@@ -27,7 +27,9 @@ export class ConnectionSlots {
     cleanup: new Backlog(),
   };
   #free: number;
-  /** How many more slots each priority may take. Some get only a share, so that other work rarely has to wait for them. */
+  /**
+   * How many more slots each priority may take. Some get only a share, so that other work rarely has to wait for them.
+   */
   readonly #allowance: Record<Priority, number>;
   #lastReplyAt = -Infinity;
 

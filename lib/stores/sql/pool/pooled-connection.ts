@@ -88,7 +88,9 @@ export abstract class PooledConnection<Client extends PooledClient, Reply = unkn
   /** Whether an error says that the server, or the session, is read-only. */
   protected abstract isReadOnly(error: unknown): boolean;
 
-  /** Whether the error of a statement means that the socket has failed, so that the server may still be executing it. */
+  /**
+   * Whether the error of a statement means that the socket has failed, so that the server may still be executing it.
+   */
   protected abstract isSocketError(error: unknown): boolean;
 
   /**

@@ -19,8 +19,9 @@ interface ReaperHost {
 }
 
 /**
- * Terminates the sessions of connections that were closed locally. A session that waits for a lock, a standby or the disk does not notice
- * that its socket has closed: it keeps its locks, counts against `max_connections`, and executes its statement later.
+ * Terminates the sessions of connections that were closed locally. A session that waits for a lock, a standby or the
+ * disk does not notice that its socket has closed: it keeps its locks, counts against `max_connections`, and executes
+ * its statement later.
  */
 export class Reaper {
   readonly #pending = new Map<SessionId, { readonly until: number; readonly resolve: () => void }>();
@@ -47,7 +48,9 @@ export class Reaper {
     });
   }
 
-  /** Tries again now if the server could not be reached, because a caller needs a slot or the reason why there is none. */
+  /**
+   * Tries again now if the server could not be reached, because a caller needs a slot or the reason why there is none.
+   */
   retry(): void {
     if (this.#isUnreachable) this.#pause.notify();
   }

@@ -24,8 +24,9 @@ export class NotPrimaryError extends Error {
 }
 
 /**
- * The order in which callers get a connection: renewals, whose leases would expire; releases, which free a key; statements that will
- * probably wait for a locked row, and get few connections; calls that somebody waits for; and clean-up.
+ * The order in which callers get a connection: renewals, whose leases would expire; releases, which free a key;
+ * statements that will probably wait for a locked row, and get few connections; calls that somebody waits for; and
+ * clean-up.
  */
 export type Priority = 'renewal' | 'release' | 'blocked' | 'call' | 'cleanup';
 
@@ -53,7 +54,8 @@ export interface SessionId {
   /** The process id or connection id. */
   readonly id: number;
   /**
-   * Tells the session from one with the same id after a restart or a failover. `undefined` if the server does not reveal it to this role.
+   * Tells the session from one with the same id after a restart or a failover. `undefined` if the server does not
+   * reveal it to this role.
    */
   readonly epoch: string | undefined;
   /** Whether the client got this id in its handshake. If not, a proxy may run each statement in another session. */
@@ -64,7 +66,10 @@ export interface SessionId {
 export interface SqlConnection {
   /** `undefined` if the server has refused to identify the session. */
   readonly session: SessionId | undefined;
-  /** Set if the session may hold locks. It is then terminated on the server even if the connection ends while it is idle. */
+  /**
+   * Set if the session may hold locks. It is then terminated on the server even if the connection ends while it is
+   * idle.
+   */
   holdsLocks: boolean;
   /** Set when the connection has failed or was destroyed. Resolves when its session has ended on the server. */
   readonly terminated: Promise<void> | undefined;
@@ -96,8 +101,8 @@ export interface SqlPool {
   /** Checks out a connection. Rejects after `timeout` ms. */
   connect(timeout: number, turn?: Turn): Promise<SqlConnection>;
   /**
-   * Resolves when no statement that has failed so far can still be executed, because its session has ended. Rejects if that takes longer
-   * than the command timeout.
+   * Resolves when no statement that has failed so far can still be executed, because its session has ended. Rejects if
+   * that takes longer than the command timeout.
    */
   terminated(): Promise<void>;
   /**

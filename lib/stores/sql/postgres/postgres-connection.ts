@@ -15,7 +15,10 @@ export interface Preparing {
   on: boolean;
 }
 
-/** How long a cancelled statement has to end. Without a reply by then, the pooler has not passed it on, or the connection is dead. */
+/**
+ * How long a cancelled statement has to end. Without a reply by then, the pooler has not passed it on, or the
+ * connection is dead.
+ */
 const CANCEL_GRACE_MS = 500;
 const CANCEL_REQUEST_CODE = 80_877_102;
 const CANCEL_TIMEOUT_MS = 1_000;
@@ -112,8 +115,9 @@ function resetSocket(client: PostgresClient): void {
 }
 
 /**
- * Cancels the statement of a client, and returns whether the request was delivered. Only this request finds the statement behind a pooler.
- * See https://www.postgresql.org/docs/current/protocol-flow.html#PROTOCOL-FLOW-CANCELING-REQUESTS
+ * Cancels the statement of a client, and returns whether the request was delivered. Only this request finds the
+ * statement behind a pooler. See
+ * https://www.postgresql.org/docs/current/protocol-flow.html#PROTOCOL-FLOW-CANCELING-REQUESTS
  */
 async function requestCancel(client: PostgresClient): Promise<boolean> {
   const { host, port } = client;

@@ -26,8 +26,8 @@ export type PostgresMode = 'table' | 'row' | 'advisory';
 /** The options of `postgresStore()`. Set exactly one of `pool` and `connection`. Requires PostgreSQL 12 or later. */
 export interface PostgresStoreOptions extends SqlServerOptions {
   /**
-   * A pg 8 `Pool`, or an object of TypeORM, Drizzle, Knex, MikroORM or Sequelize. The store opens its own pool with the same
-   * settings and connect hooks (see `maxConnections`). It takes no connection from your pool, and never closes it.
+   * A pg 8 `Pool`, or an object of TypeORM, Drizzle, Knex, MikroORM or Sequelize. The store opens its own pool with the
+   * same settings and connect hooks (see `maxConnections`). It takes no connection from your pool, and never closes it.
    */
   readonly pool?: PostgresPool | PoolOwner | undefined;
   /**
@@ -61,7 +61,8 @@ export interface PostgresStoreOptions extends SqlServerOptions {
   readonly schema?: string | undefined;
   /**
    * Mode `table`: the interval at which a waiter polls in addition to being notified. It limits the delay after a lost
-   * notification, so the default is longer than in the stores that only poll. A crashed waiter blocks the queue for up to four intervals (at least 1 s).
+   * notification, so the default is longer than in the stores that only poll. A crashed waiter blocks the queue for up
+   * to four intervals (at least 1 s).
    *
    * @default '500ms'
    */

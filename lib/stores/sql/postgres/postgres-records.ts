@@ -23,7 +23,8 @@ const sql = (text: string) => statement('dollar', text);
 /**
  * Creates a store for idempotency records in a PostgreSQL table.
  *
- * @param options those of `postgresStore()` that concern the connection and the table; `table` defaults to `'idempotency_record'`
+ * @param options those of `postgresStore()` that concern the connection and the table; `table` defaults to
+ *   `'idempotency_record'`
  * @throws LockOptionsError when an option is missing, unknown or out of range
  */
 export function postgresRecords(options: PostgresRecordsOptions): RecordStore {

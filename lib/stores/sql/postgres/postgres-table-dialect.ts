@@ -38,8 +38,8 @@ interface PostgresStatements extends TableStatements {
    */
   readonly renewal: string;
   /**
-   * Acquires many keys: arrays of hashes, keys, owners, labels and lease times in ms. Returns `id` (hex) and `fence` for
-   * each acquisition that has won.
+   * Acquires many keys: arrays of hashes, keys, owners, labels and lease times in ms. Returns `id` (hex) and `fence`
+   * for each acquisition that has won.
    *
    * This is the only batch that waits for rows, because an insert cannot skip an uncommitted one. It takes them in the
    * order of their ids, so batches cannot deadlock, and it fails after {@link BATCH_LOCK_TIMEOUT}.
@@ -118,7 +118,8 @@ function tableStatements(names: LockTables, channel: string): PostgresStatements
   const { lock, waiter } = names;
   const later = (span: string): string => `${NOW} + ${span}::float8 * interval '1 millisecond'`;
 
-  // A live row decides before the queue does: its owner may have missed the reply, and others must not lock it, or a renewal would skip it.
+  // A live row decides before the queue does: its owner may have missed the reply, and others must not lock it, or a
+  // renewal would skip it.
   const mayAcquire = (id: string, owner: string, blocks: string): string => `
     COALESCE(
       (SELECT live.owner = ${owner} FROM ${lock} AS live WHERE live.id = ${id} AND live.expires_at > ${NOW}),
@@ -127,8 +128,8 @@ function tableStatements(names: LockTables, channel: string): PostgresStatements
         WHERE queued.id = ${id} AND queued.expires_at > ${NOW} AND ${blocks}
       )
     )`;
-  // The token is issued in RETURNING, with the row locked. A token issued earlier could be lower than that of a previous
-  // holder.
+  // The token is issued in RETURNING, with the row locked. A token issued earlier could be lower than that of a
+  // previous holder.
   const upsert = (rows: string): string => `
     INSERT INTO ${lock} AS held (id, key, owner, label, acquired_at, expires_at) ${rows}
     ON CONFLICT (id) DO UPDATE SET key = excluded.key, owner = excluded.owner, label = excluded.label,

@@ -142,7 +142,8 @@ export class SessionLocks {
     const isQueued = session.load > 0;
     const taken = session.run(async (query) => {
       if (isQueued) requireWanted(request);
-      // An attempt that has timed out may have won meanwhile. The server would grant the name twice, and one release would leave it held.
+      // An attempt that has timed out may have won meanwhile. The server would grant the name twice, and one release
+      // would leave it held.
       if (session.holds.has(name)) return undefined;
       let fence: bigint | undefined;
       try {

@@ -23,7 +23,8 @@ type StatementName = keyof ReturnType<typeof recordStatements>;
 /**
  * Creates a store for idempotency records in an SQLite file, for the processes of one host.
  *
- * @param options those of `sqliteStore()` that concern the connection and the table; `table` defaults to `'idempotency_record'`
+ * @param options those of `sqliteStore()` that concern the connection and the table; `table` defaults to
+ *   `'idempotency_record'`
  * @throws LockOptionsError when an option is missing, unknown or out of range
  */
 export function sqliteRecords(options: SqliteRecordsOptions): RecordStore {

@@ -224,8 +224,8 @@ function tableStatements({ lock, waiter, fence }: LockTables) {
     dequeue: `DELETE FROM "${waiter}" WHERE owner = @owner`,
 
     /**
-     * Issues `@tokens` tokens and returns the last. They follow the clock, so they increase even after lost commits or a
-     * lost file.
+     * Issues `@tokens` tokens and returns the last. They follow the clock, so they increase even after lost commits or
+     * a lost file.
      */
     nextFence: `
       INSERT INTO "${fence}" (id, last) VALUES (1, @now * 1000 + @tokens - 1)

@@ -128,8 +128,8 @@ export class Batcher<Call extends { readonly key: string }, Result> {
 }
 
 /**
- * The keys whose last write has failed, as it does when another transaction has locked the row. Each further write would occupy a
- * connection for a whole timeout, so a few such keys could leave none for the others.
+ * The keys whose last write has failed, as it does when another transaction has locked the row. Each further write
+ * would occupy a connection for a whole timeout, so a few such keys could leave none for the others.
  */
 export class BlockedKeys {
   readonly #until = new Map<string, number>();

@@ -285,7 +285,9 @@ export class SharedLocks {
     return this.table.replace({ before, next, tokens }, priority);
   }
 
-  /** A renewal waits for the batch in flight, so every batch of a key that this process holds is as urgent as a renewal. */
+  /**
+   * A renewal waits for the batch in flight, so every batch of a key that this process holds is as urgent as a renewal.
+   */
   #priority(key: string, batch: readonly Change[]): Priority {
     if (this.#held.has(key)) return 'renewal';
     return batch.some(({ kind }) => kind === 'update') ? 'release' : 'call';

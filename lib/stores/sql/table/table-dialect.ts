@@ -57,7 +57,10 @@ export interface TableStatements {
    * `@id`. Returns `owner`, `label`, `age`, `remaining`, `waiters` and, if stored, `fence`; no row if the key is free.
    */
   readonly inspect: Statement;
-  /** `@prefix @exclude @limit`. Like {@link inspect}, for the keys of a `ListRequest`, and with the column `key`. `@exclude` may be empty. */
+  /**
+   * `@prefix @exclude @limit`. Like {@link inspect}, for the keys of a `ListRequest`, and with the column `key`.
+   * `@exclude` may be empty.
+   */
   readonly list: Statement;
   /** `@limit`. Each deletes up to `@limit` expired rows or tickets. */
   readonly sweep: readonly Statement[];
@@ -86,8 +89,8 @@ export interface HashedAcquisition extends HashedLease {
  */
 export interface TableBatches {
   /**
-   * Does {@link TableStatements.acquire} for each key. Returns the fencing token, or `undefined` for an acquisition that was
-   * refused.
+   * Does {@link TableStatements.acquire} for each key. Returns the fencing token, or `undefined` for an acquisition
+   * that was refused.
    */
   acquire(run: RunSql, acquisitions: readonly HashedAcquisition[]): Promise<(bigint | undefined)[]>;
   /**
@@ -119,7 +122,10 @@ export interface TableDialect {
   abandon(run: RunSql, owner: HashedOwner): Promise<void>;
   /** Extends the leases that are still live and still belong to their owners. Skips locked rows, as `unknown`. */
   renew(run: RunSql, leases: readonly HashedLease[]): Promise<Renewals>;
-  /** Waits for the row of a lease, and returns whether it was extended. Needed where a refused acquisition also locks the row. */
+  /**
+   * Waits for the row of a lease, and returns whether it was extended. Needed where a refused acquisition also locks
+   * the row.
+   */
   renewWaiting?(run: RunSql, lease: HashedLease): Promise<boolean>;
   /** Whether the statement was rolled back by a deadlock or a serialization failure, and can be retried. */
   isConflict(error: unknown): boolean;

@@ -32,8 +32,9 @@ const MAX_RENEWAL_BATCH = 500;
  * A store in which each lock is a table row with a lease, measured on the table's clock.
  *
  * Waiting processes are served in arrival order: each has a numbered ticket, and a live ticket is never overtaken. A
- * ticket expires `ticketLife` (at least a second; two after a long wait) after its last renewal, so a crashed waiter blocks the queue no
- * longer than that. A process that stalls for longer may be overtaken, but regains its position when it resumes.
+ * ticket expires `ticketLife` (at least a second; two after a long wait) after its last renewal, so a crashed waiter
+ * blocks the queue no longer than that. A process that stalls for longer may be overtaken, but regains its position
+ * when it resumes.
  */
 export class TableStore implements LockStore {
   readonly name: string;
@@ -153,8 +154,8 @@ export class TableStore implements LockStore {
   }
 
   /**
-   * Returns the poll of one waiter. It slows down while the waiter's position and the holder stay the same, as for a leader's candidate,
-   * so that it delays a hand-off by a small part of the time that the key was held.
+   * Returns the poll of one waiter. It slows down while the waiter's position and the holder stay the same, as for a
+   * leader's candidate, so that it delays a hand-off by a small part of the time that the key was held.
    */
   #poller(request: AcquireRequest): Attempt {
     let last: Refused | undefined;

@@ -186,12 +186,18 @@ const handOffsOf = ({ token }: Holder): number => Number(token % (1n << HAND_OFF
 const areLocalRivals = (one: Call, other: Call): boolean =>
   one !== other && one.process === other.process && shareKey(one, other);
 
-/** Returns the time in which a key changes hands: round trips for a request in flight, the release, the acquire and a new ttl. */
+/**
+ * Returns the time in which a key changes hands: round trips for a request in flight, the release, the acquire and a
+ * new ttl.
+ */
 function transferTime({ world }: Records): number {
   return 4 * 2 * world.environment.latency + TIMER_TOLERANCE_MS;
 }
 
-/** Returns the time limit of a call with `wait: 0`: one request per key, after those that local callers ahead of it have left in flight. */
+/**
+ * Returns the time limit of a call with `wait: 0`: one request per key, after those that local callers ahead of it have
+ * left in flight.
+ */
 function singleAttemptTime({ calls, world }: Records, call: Call): number {
   const { timeout } = world.environment;
   const gaveUp = calls.filter((other) => {
@@ -208,7 +214,10 @@ function demandOf({ calledAt, waitEndedAt, holder, options }: Call): Period {
   return { from: calledAt, to: holder ? Math.max(holder.releasedAt, holder.startedAt + options.minHold) : waitEndedAt };
 }
 
-/** A process keeps its position in the store's queue when an exclusive waiter or a reader gives up, and another of its kind is behind it. */
+/**
+ * A process keeps its position in the store's queue when an exclusive waiter or a reader gives up, and another of its
+ * kind is behind it.
+ */
 function mayInheritPlace({ calls }: Records, call: Call): boolean {
   const wait = { from: call.calledAt, to: call.waitEndedAt };
   const gaveUp = calls.filter(

@@ -10,8 +10,8 @@ const SLOTS = 16_384;
 const HEALTH_LIMIT = 30_000;
 
 /**
- * ms after which members take another for dead. So long that one that is stopped for a while, or a machine that stands still,
- * makes nobody vote: an election while a slot moves leaves members of Redis 7 at odds over the slot for good.
+ * ms after which members take another for dead. So long that one that is stopped for a while, or a machine that stands
+ * still, makes nobody vote: an election while a slot moves leaves members of Redis 7 at odds over the slot for good.
  */
 const CALM = 15_000;
 /** While a death is to be noticed. */
@@ -100,8 +100,8 @@ export class RedisCluster {
   }
 
   /**
-   * Kills the master of a key once its replica has all that it had, and returns it to be started again. Until then the others
-   * are quick to take a silent member for dead.
+   * Kills the master of a key once its replica has all that it had, and returns it to be started again. Until then the
+   * others are quick to take a silent member for dead.
    */
   async killMasterOf(key: string): Promise<RedisClusterNode> {
     const master = await this.masterOf(key);
@@ -134,8 +134,8 @@ export class RedisCluster {
   }
 
   /**
-   * Begins to move a slot, and takes `keys` of its keys along. Until {@link finishMoving} its old master answers ASK for
-   * what it has not got, and TRYAGAIN where it has got only some of a request's keys.
+   * Begins to move a slot, and takes `keys` of its keys along. Until {@link finishMoving} its old master answers ASK
+   * for what it has not got, and TRYAGAIN where it has got only some of a request's keys.
    */
   async startMoving(slot: number, to: RedisClusterNode, keys = 0): Promise<void> {
     const from = await this.masterOfSlot(slot);

@@ -76,7 +76,10 @@ export class SentinelFixture {
     }
   }
 
-  /** All connections to nodes and sentinels, those among themselves as well: how many these are does not depend on who is master. */
+  /**
+   * All connections to nodes and sentinels, those among themselves as well: how many these are does not depend on who
+   * is master.
+   */
   async connections(): Promise<number> {
     let count = 0;
     for (const { proxy } of this.set.nodes) count += proxy.connections;

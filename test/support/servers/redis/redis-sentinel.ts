@@ -65,7 +65,10 @@ export class RedisSentinel {
     return node!;
   }
 
-  /** Has the sentinels replace a master that is silent or has become a replica, until one is promoted or the set is healed. */
+  /**
+   * Has the sentinels replace a master that is silent or has become a replica, until one is promoted or the set is
+   * healed.
+   */
   async alert(): Promise<void> {
     await this.#giveUpAfter(ALERT);
   }
@@ -80,7 +83,9 @@ export class RedisSentinel {
     return master;
   }
 
-  /** Has a replica promoted while the master is well. The old master goes on as a master until its sentinels see to it. */
+  /**
+   * Has a replica promoted while the master is well. The old master goes on as a master until its sentinels see to it.
+   */
   async failover(): Promise<RedisSentinelNode> {
     const old = await this.master();
     const { port } = this.watchers[0]!;
@@ -188,8 +193,9 @@ export class RedisSentinel {
 }
 
 /**
- * Has a sentinel do several times a second what it does once in seconds: look, tell the others, set right a node that has another role,
- * and connect again where a failover has closed its own connection as well. It takes this for the node's silence.
+ * Has a sentinel do several times a second what it does once in seconds: look, tell the others, set right a node that
+ * has another role, and connect again where a failover has closed its own connection as well. It takes this for the
+ * node's silence.
  */
 async function hurry({ port }: RedisSentinelProcess): Promise<void> {
   await eventually('a sentinel to start', async () => (await ask(port, 'PING')) === 'PONG');

@@ -56,11 +56,13 @@ export class RedisServer extends TestServer {
   }
 }
 
-// Below those that systems give to outgoing connections, which would take a port again before its server listens, or restarts.
+// Below those that systems give to outgoing connections, which would take a port again before its server listens, or
+// restarts.
 const FIRST_PORT = 10_000;
 const LAST_PORT = 32_000;
 
-// Each worker has ports of its own, and takes one after the other: a port may be free only because its server does not listen yet, or restarts.
+// Each worker has ports of its own, and takes one after the other: a port may be free only because its server does not
+// listen yet, or restarts.
 const MOST_WORKERS = 16;
 const PORTS = Math.floor((LAST_PORT - FIRST_PORT) / MOST_WORKERS);
 const FIRST_OF_WORKER = FIRST_PORT + (Number(process.env['JEST_WORKER_ID'] ?? 0) % MOST_WORKERS) * PORTS;

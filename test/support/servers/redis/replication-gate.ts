@@ -40,8 +40,8 @@ class ReplicaStream {
 }
 
 /**
- * A way to a Redis on which what goes to its replicas can be late, and nothing else. Whatever is on its way when the server dies is lost
- * with it, as it is in the memory of a machine that loses its power.
+ * A way to a Redis on which what goes to its replicas can be late, and nothing else. Whatever is on its way when the
+ * server dies is lost with it, as it is in the memory of a machine that loses its power.
  */
 export class ReplicationGate {
   readonly #server: Server;

@@ -20,7 +20,9 @@ export interface TickReport {
   readonly firedAt: number;
 }
 
-/** Instances of the application, all behind one port: `node:cluster` gives each connection to an instance that is free. */
+/**
+ * Instances of the application, all behind one port: `node:cluster` gives each connection to an instance that is free.
+ */
 export class Cluster {
   /** The most recent reports of all instances. */
   readonly tickReports: TickReport[] = [];
@@ -89,7 +91,10 @@ export class Cluster {
     clearTimeout(limit);
   }
 
-  /** Pauses an instance between its writes. During a write it would keep the SQLite file locked, and block all other instances. */
+  /**
+   * Pauses an instance between its writes. During a write it would keep the SQLite file locked, and block all other
+   * instances.
+   */
   pause(name: string): void {
     withWriteLocks(this.sqliteFiles, () => {
       this.#worker(name).process.kill('SIGSTOP');

@@ -102,7 +102,9 @@ export type DemoEvent =
     }
   | { readonly type: 'finished'; readonly result: RunResult };
 
-/** The application in several processes, its database, and the scenarios that can be run on them. Made by `openDemo()`. */
+/**
+ * The application in several processes, its database, and the scenarios that can be run on them. Made by `openDemo()`.
+ */
 export interface Demo {
   readonly scenarios: readonly Scenario[];
   /** The running and paused instances. */

@@ -103,8 +103,8 @@ async function disturbedTicks(run: Run, job: string, period: Period, disrupt: Di
 }
 
 /**
- * Waits until the run of the current tick has ended and the next tick is not imminent, and returns that run. A process that is killed after
- * its claim loses the run.
+ * Waits until the run of the current tick has ended and the next tick is not imminent, and returns that run. A process
+ * that is killed after its claim loses the run.
  */
 async function betweenRuns(run: Run, job: string): Promise<JobRun> {
   for (;;) {
@@ -149,7 +149,8 @@ function reportsOf({ cluster }: Run, job: string, { from, until }: Period): Tick
 }
 
 /**
- * Assigns each run to the tick of its timer. A second in which no timer fired, because the whole machine stalled, is not a tick.
+ * Assigns each run to the tick of its timer. A second in which no timer fired, because the whole machine stalled, is
+ * not a tick.
  *
  * @param takenOut an instance that may have ended between its timer and its claim
  */
