@@ -51,7 +51,9 @@ it('without its interceptor, a handler still runs under its lock', async () => {
     }
   }
   const imports = [LockModule.forRoot({ store: memoryStore() })];
-  const module = await Test.createTestingModule({ imports, controllers: [Orders] }).setLogger(silent).compile();
+  const module = await Test.createTestingModule({ imports, controllers: [Orders] })
+    .setLogger(silent)
+    .compile();
   expect(Reflect.deleteMetadata('__interceptors__', Orders.prototype.list)).toBe(true);
   const app = await module.createNestApplication().init();
   try {

@@ -49,7 +49,8 @@ export interface EtcdStoreOptions {
   readonly commandTimeout?: Duration | undefined;
   /**
    * The interval at which a waiter polls. Watches wake waiters and resume after a reconnect, so polling is only a
-   * fallback and can be slow. @default '5s'
+   * fallback and can be slow.
+   * @default '5s'
    */
   readonly pollInterval?: Duration | undefined;
   /** The timeout of the first connection. @default '5s' */

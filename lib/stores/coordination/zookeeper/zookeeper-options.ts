@@ -56,7 +56,8 @@ export interface ZookeeperStoreOptions {
   readonly connectTimeout?: Duration | undefined;
   /**
    * The interval at which a waiter polls. Watches wake waiters and resume after a reconnect, so polling is only a
-   * fallback and can be slow. @default '5s'
+   * fallback and can be slow.
+   * @default '5s'
    */
   readonly pollInterval?: Duration | undefined;
   /**
