@@ -57,7 +57,7 @@ export const clientsOfInstance: Rule<readonly RedisClient[]> = (value, name, cal
 };
 
 /**
- * Returns the database that the scripts of `@sesamecare-oss/redlock` select, regardless of the client's. It defaults to 0.
+ * Returns the database that the scripts of `@sesamecare-oss/redlock` select, regardless of the client's. Default 0.
  */
 export function databaseOfInstance(instance: unknown): number | undefined {
   const { settings }: InstanceProperties = isObject(instance) ? instance : {};
