@@ -78,6 +78,8 @@ export class IdempotencyRuntime {
   private readonly leases = new Set<RecordLease>();
   private readonly warned = new Set<string>();
   private gracePeriod: GracePeriod | undefined;
+  private opening: Promise<unknown> | undefined;
+  private isOpen = false;
   private isClosed = false;
 
   constructor(readonly settings: IdempotencySettings) {
@@ -120,6 +122,8 @@ export class IdempotencyRuntime {
       signal: options.signal,
       abandon: () => this.cleaner.abandon(this.cleanableOf(records), recordKey, owner, lockTtl),
     };
+    // The factory or the hook of a provider can call before the module's own onModuleInit().
+    if (!this.isOpen && !this.isClosed) await this.open();
     call.signal?.throwIfAborted();
     if (this.isClosed) throw new LockShutdownError(key);
 
@@ -178,11 +182,12 @@ export class IdempotencyRuntime {
     ]));
   }
 
-  /** Opens the record stores. */
+  /** Opens the record stores, once. */
   async open(): Promise<void> {
     const stores = [...this.stores.values()].map(({ store }) => store);
     for (const store of stores) store.onWarning = (warning) => this.logger.warn(warning);
-    await Promise.all(stores.map((store) => store.open()));
+    await (this.opening ??= Promise.all(stores.map((store) => store.open())));
+    this.isOpen = true;
   }
 
   /** Refuses waiting and new calls, and closes the record stores. */

@@ -37,11 +37,21 @@ const factoryOf =
     return options();
   };
 
+/** Makes a memory store refuse to acquire before it is open, like the stores with a server. */
+function openedFirst<S extends { open(): Promise<void>; acquire: (...args: never[]) => Promise<unknown> }>(
+  store: S,
+): S {
+  const [open, acquire] = [store.open.bind(store), store.acquire.bind(store)];
+  store.acquire = () => Promise.reject(Object.assign(new Error('it is not open'), { retryable: false }));
+  store.open = () => open().then(() => void (store.acquire = acquire));
+  return store;
+}
+
 const locks = {
   module: LockModule,
   service: LockService,
   configure: ({ before, ...rest }: AsyncOptions = {}) =>
-    LockModule.forRootAsync({ ...rest, useFactory: factoryOf(before, () => ({ store: memoryStore() })) }),
+    LockModule.forRootAsync({ ...rest, useFactory: factoryOf(before, () => ({ store: openedFirst(memoryStore()) })) }),
 };
 
 describe.each<[string, Feature]>([
@@ -56,7 +66,7 @@ describe.each<[string, Feature]>([
       configure: ({ before, ...rest } = {}) =>
         IdempotencyModule.forRootAsync({
           ...rest,
-          useFactory: factoryOf(before, () => ({ records: memoryRecords() })),
+          useFactory: factoryOf(before, () => ({ records: openedFirst(memoryRecords()) })),
         }),
     },
   ],

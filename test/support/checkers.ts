@@ -25,6 +25,8 @@ export function checkHolds<Hold extends Interval>(holds: readonly Hold[]): Findi
   const overlaps: Findings<Hold>['overlaps'][number][] = [];
   const regressions: Findings<Hold>['regressions'][number][] = [];
   const keys = new Map<string, { active: Hold[]; highest?: Hold; highestExclusive?: Hold }>();
+  const malformed = holds.find(({ from, to }) => !Number.isFinite(from) || !(to > -Infinity));
+  if (malformed) throw new Error(`A hold of ${malformed.key} lasts from ${malformed.from} to ${malformed.to}.`);
   // A hold that expired before it began was never relied on.
   for (const hold of holds.filter(({ from, to }) => from < to).sort((a, b) => a.from - b.from)) {
     const history = keys.get(hold.key) ?? { active: [] };

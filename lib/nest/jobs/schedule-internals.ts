@@ -45,11 +45,11 @@ interface ScheduleExplorer {
 }
 
 /**
- * Whether a method has `@Cron()`, `@Interval()` or `@Timeout()`. The match is loose on purpose: a job whose metadata
- * has been renamed must fail the start-up, and not count as unscheduled.
+ * Whether a method has `@Cron()`, `@Interval()` or `@Timeout()`. One of its keys suffices: a job whose other metadata
+ * has changed must fail the start-up, and not count as unscheduled.
  */
 export function isScheduled(method: object): boolean {
-  return Reflect.getMetadataKeys(method).some((key) => String(key).startsWith('SCHEDULE'));
+  return [TYPE, NAME, CRON_OPTIONS, ...Object.values(TIMER_OPTIONS)].some((key) => Reflect.hasMetadata(key, method));
 }
 
 /**

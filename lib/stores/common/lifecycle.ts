@@ -23,7 +23,8 @@ export interface LifecycleSteps<T> {
 /** Manages the resources that a store opens once and keeps until it is closed. A failed `open()` may be retried. */
 export class Lifecycle<T> {
   #opening: Promise<T> | undefined;
-  #current: T | undefined;
+  /** Wrapped, because a store may have no resources of its own. */
+  #opened: { readonly resources: T } | undefined;
   #closing: Promise<void> | undefined;
   readonly #closed = new AbortController();
 
@@ -31,7 +32,7 @@ export class Lifecycle<T> {
 
   /** The resources, or `undefined` until the store is open. They remain readable after `close()`. */
   get current(): T | undefined {
-    return this.#current;
+    return this.#opened?.resources;
   }
 
   /** Aborted when the store is closed, with the error for later calls. */
@@ -42,8 +43,8 @@ export class Lifecycle<T> {
   /** @throws LockStoreError if the store is closed or not open yet */
   get(): T {
     if (this.#closing) throw closedError(this.steps.name);
-    if (this.#current === undefined) throw notOpenError(this.steps.name);
-    return this.#current;
+    if (this.#opened === undefined) throw notOpenError(this.steps.name);
+    return this.#opened.resources;
   }
 
   /** Runs `work` with the resources. Rejects if the store is closed or not open yet. */
@@ -56,7 +57,7 @@ export class Lifecycle<T> {
     this.#opening ??= this.steps.open({ signal: this.#closed.signal, onRetry });
     const opening = this.#opening;
     try {
-      this.#current = await opening;
+      this.#opened = { resources: await opening };
     } catch (error) {
       if (this.#opening === opening) this.#opening = undefined;
       throw error;
@@ -70,8 +71,10 @@ export class Lifecycle<T> {
 
   async #close(): Promise<void> {
     this.#closed.abort(closedError(this.steps.name));
-    const resources = await this.#opening?.catch(() => undefined);
-    if (resources !== undefined) await this.steps.close?.(resources, closedError(this.steps.name));
+    await this.#opening?.then(
+      (resources) => this.steps.close?.(resources, closedError(this.steps.name)),
+      () => undefined,
+    );
     await this.steps.dispose?.(closedError(this.steps.name));
   }
 }

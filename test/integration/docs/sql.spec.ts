@@ -216,7 +216,7 @@ if (hasServer('postgres')) {
         );
         await redis.set('stock:42', 8);
         await run(example('docs/safety.md', 'fencedKey'), { redis });
-        expect(await redis.mget('stock:42', '{stock:42}:token')).toEqual(['7', '5']);
+        expect(await redis.mget('stock:42', '{stock:42}:fencing-token')).toEqual(['7', '5']);
       });
     }
 

@@ -449,8 +449,8 @@ if (hasServer('redis')) {
       await expect(fencedKey(redis, NEW, 'balance').read('HGETALL')).rejects.toThrow(/WRONGTYPE/);
       const key = fencedKey(redis, OLD, 'balance', { retain: '1h' });
       await key.read('GET');
-      expect(Math.ceil((await redis.ttl('{balance}:token')) / 60)).toBe(60);
-      await redis.pexpire('{balance}:token', 0);
+      expect(Math.ceil((await redis.ttl('{balance}:fencing-token')) / 60)).toBe(60);
+      await redis.pexpire('{balance}:fencing-token', 0);
       await expect(key.write('SET', 1)).rejects.toMatchObject(refusal(/not read with/));
     });
 

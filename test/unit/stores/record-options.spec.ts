@@ -10,11 +10,18 @@ it.each<[string, (options: never) => unknown, object]>([
   ['mode', postgresRecords, { connection: 'postgres://localhost/app', mode: 'advisory' }],
   ['keepAlive', mysqlRecords, { connection: 'mysql://localhost/app', keepAlive: '10s' }],
   ['pollInterval', sqliteRecords, { filename: 'records.db', pollInterval: 50 }],
-])('a record store refuses %s, which it would ignore', (name, create, options) => {
-  expect(() => create(options as never)).toThrow(`${name} applies only to locks`);
+])('a record store refuses %s, an option of its lock store', (name, create, options) => {
+  expect(() => create(options as never)).toThrow(`${name} is an option of the lock store`);
 });
 
 it('an option that is undefined gets the default of records, not that of locks', () => {
   const given: { table?: string | undefined } = { table: undefined };
   expect(recordOptions(given, 'test', { table: 'records' })).toEqual({ table: 'records' });
 });
+
+it.each([redisRecords, postgresRecords, mysqlRecords, sqliteRecords])(
+  '%p refuses a string as its options',
+  (create) => {
+    expect(() => create('address' as never)).toThrow("the options are 'address', but must be an object");
+  },
+);

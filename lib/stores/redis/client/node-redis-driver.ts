@@ -1,3 +1,4 @@
+import { appliedKeyPrefix } from './node-redis-internals.js';
 import type { NodeRedisClient, NodeRedisGroup, Subscribable } from './redis-client.js';
 import {
   listenTo,
@@ -85,8 +86,8 @@ export class NodeRedisDriver implements RedisDriver, RedisNode {
     );
   }
 
-  get keyPrefix(): string {
-    return this.#options.keyPrefix?.toString() ?? '';
+  get keyPrefix(): string | undefined {
+    return this.#options.keyPrefix === undefined ? '' : appliedKeyPrefix(this.client);
   }
 
   get status(): string {

@@ -2,7 +2,7 @@ import { EventEmitter } from 'node:events';
 import { systemClock, type Timer } from '../../../core/contract/index.js';
 import { bounded } from '../../common/deadline.js';
 import { NodeRedisDriver, withDefaultTypes, type NodeRedisSubscribable } from './node-redis-driver.js';
-import { keyPrefixOfGroup } from './node-redis-internals.js';
+import { appliedKeyPrefix } from './node-redis-internals.js';
 import { isNodeRedisCluster, slotOf, type NodeRedisGroup } from './redis-client.js';
 import {
   listenTo,
@@ -48,7 +48,7 @@ export class NodeRedisGroupDriver implements RedisDriver, RedisNode {
   }
 
   get keyPrefix(): string | undefined {
-    return keyPrefixOfGroup(this.template);
+    return appliedKeyPrefix(this.template);
   }
 
   get status(): string {

@@ -1,10 +1,8 @@
-import type { NodeRedisGroup } from './redis-client.js';
-
 /**
- * Returns the `keyPrefix` option of a Cluster or Sentinel client, or `undefined` if it cannot be read. Unlike a
- * single-node client, these do not expose their options.
+ * Returns the key prefix that a client applies, or `undefined` if it cannot be read. Cluster and Sentinel clients do
+ * not expose their options, and versions before 6.1 keep the option `keyPrefix` without applying it.
  */
-export function keyPrefixOfGroup(client: NodeRedisGroup): string | undefined {
+export function appliedKeyPrefix(client: object): string | undefined {
   if (!('_keyPrefix' in client)) return undefined;
   return (client._keyPrefix as string | Buffer | undefined)?.toString() ?? '';
 }

@@ -56,9 +56,7 @@ export const clientsOfInstance: Rule<readonly RedisClient[]> = (value, name, cal
   return nodes.map((node, index) => isClient(node, `${path}[${index}]`, callSite));
 };
 
-/**
- * Returns the database that the scripts of `@sesamecare-oss/redlock` select, regardless of the client's. Default 0.
- */
+/** Returns the database that the scripts of `@sesamecare-oss/redlock` select, regardless of the client's. Default 0. */
 export function databaseOfInstance(instance: unknown): number | undefined {
   const { settings }: InstanceProperties = isObject(instance) ? instance : {};
   return typeof settings?.db === 'number' ? settings.db : undefined;

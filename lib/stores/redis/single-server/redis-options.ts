@@ -10,7 +10,7 @@ import {
   type Values,
 } from '../../../core/options/index.js';
 import { REDIS_URL, type ClientSource } from '../client/driver-factory.js';
-import { keyPrefixOfGroup } from '../client/node-redis-internals.js';
+import { appliedKeyPrefix } from '../client/node-redis-internals.js';
 import {
   ACCEPTED_GROUPS,
   groupProblem,
@@ -117,7 +117,7 @@ export function readRedisOptions(given: RedisStoreOptions, callSite: string = SH
 function refuseKeyPrefix(client: object | undefined): void {
   let keyPrefix: unknown = '';
   if (isIoredisCluster(client)) keyPrefix = (client.options as { keyPrefix?: unknown }).keyPrefix ?? '';
-  else if (isNodeRedisCluster(client)) keyPrefix = keyPrefixOfGroup(client);
+  else if (isNodeRedisCluster(client)) keyPrefix = appliedKeyPrefix(client);
   if (keyPrefix === undefined) {
     throw optionError(
       SHAPE.callSite,

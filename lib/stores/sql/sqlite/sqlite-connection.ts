@@ -251,7 +251,9 @@ export async function retryWhileBusy<T>(work: () => T, timeout: number, filename
         );
       }
       // This timer keeps the process alive, so that it cannot exit with a release pending.
-      await (attempts < 2 ? new Promise(setImmediate) : sleep(systemClock, 1 + Math.random() * 4));
+      await (attempts < 2
+        ? new Promise((resolve) => setImmediate(resolve))
+        : sleep(systemClock, 1 + Math.random() * 4));
     }
   }
 }
