@@ -1,7 +1,7 @@
 // The module
 export { LOCK_MODULE_OPTIONS, LockModule, type LockModuleExtras, type LockOptionsFactory } from './lock.module.js';
 export type { LockModuleOptions } from './lock-module-options.js';
-export type { LockStore, StoreGuarantees } from './core/contract/index.js';
+export type { Clock, LockStore, StoreGuarantees } from './core/contract/index.js';
 export type { LockTelemetry } from './core/engine/lock-telemetry.js';
 
 // Decorators
@@ -27,6 +27,7 @@ export type { ResumeOptions } from './core/runtime/lock-runtime.js';
 // Jobs and leaders
 export { OnOneInstance, WithoutOverlapping } from './nest/jobs/job.decorator.js';
 export type { OnOneInstanceOptions, RunJobOptions, WithoutOverlappingOptions } from './core/jobs/job.js';
+export type { CronJobLike } from './core/jobs/cron-internals.js';
 export {
   LeaderElection,
   type LeaderElectionOptions,
@@ -46,6 +47,7 @@ export {
   LockOptionsError,
   LockReentrancyError,
   LockShutdownError,
+  LockStoreError,
   LockUnavailableError,
   type LockError,
 } from './core/errors/index.js';

@@ -182,11 +182,15 @@ export class IdempotencyRuntime {
     ]));
   }
 
-  /** Opens the record stores, once. */
+  /** Opens the record stores, unless they are open or opening. */
   async open(): Promise<void> {
     const stores = [...this.stores.values()].map(({ store }) => store);
     for (const store of stores) store.onWarning = (warning) => this.logger.warn(warning);
-    await (this.opening ??= Promise.all(stores.map((store) => store.open())));
+    this.opening ??= Promise.all(stores.map((store) => store.open())).catch((error: unknown) => {
+      this.opening = undefined;
+      throw error;
+    });
+    await this.opening;
     this.isOpen = true;
   }
 

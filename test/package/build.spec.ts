@@ -1,5 +1,6 @@
 // Reads the bundles in dist.
 import { describe, expect, test } from '@jest/globals';
+import { spawnSync } from 'node:child_process';
 import { readdirSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path/posix';
 import ts from 'typescript';
@@ -67,6 +68,25 @@ describe.each(['dist/esm', 'dist/cjs'])('%s', (folder) => {
     expect(declarations).toMatch(/\*\/\s+declare class LockService\b/);
     expect(declarations).not.toContain('@internal');
   });
+});
+
+test.each([
+  ['sqlite', { filename: '/missing/locks.db', driver: 'better-sqlite3' }],
+  ['redis', { url: 'redis://127.0.0.1:1', connectTimeout: 50 }],
+  ['postgres', { connection: 'postgres://127.0.0.1:1/locks' }],
+  ['mysql', { connection: 'mysql://127.0.0.1:1/locks' }],
+  ['etcd', { hosts: 'http://127.0.0.1:1', connectTimeout: 50 }],
+  ['zookeeper', { connectionString: '127.0.0.1:1', connectTimeout: 50 }],
+])('the CommonJS build of %s loads its client, and fails only to connect', (name, options) => {
+  const script = `
+    const store = require('./dist/cjs/${name}.js').${name}Store(${JSON.stringify(options)});
+    setInterval(() => {}, 1000);
+    store.open().catch((error) => { console.log(error.name); process.exit(); });`;
+  const { stdout } = spawnSync(process.execPath, ['--input-type=commonjs', '-e', script], {
+    encoding: 'utf8',
+    timeout: 30_000,
+  });
+  expect(stdout.trim()).toBe('LockStoreError');
 });
 
 function filesIn(folder: string, extension: string): string[] {

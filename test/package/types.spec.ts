@@ -1,8 +1,9 @@
 // No optional peer is installed: an application must compile without the clients that it does not use.
 import { beforeAll, describe, jest, test } from '@jest/globals';
-import { mkdtempSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { NEST_MAJORS, type NestMajor, pinned, run, SUBPATHS, TIMEOUT_MS, useSandbox } from './project.js';
+import { ENTRY_POINTS } from '../../scripts/entry-points.mjs';
+import { NEST_MAJORS, pinned, run, SUBPATHS, TIMEOUT_MS, useSandbox, type NestMajor } from './project.js';
 
 jest.setTimeout(TIMEOUT_MS);
 const sandbox = useSandbox();
@@ -57,7 +58,24 @@ describe.each([...NEST_MAJORS])('Nest %i', (nest) => {
   );
 
   test('the main entry compiles alone', () => compile(nest, NODENEXT, MAIN_ENTRY));
+
+  test.each(ENTRY_POINTS)('an application can declare the options of $specifier as inferred types', (entry) =>
+    compile(nest, NODENEXT, copiesOfOptions(entry)),
+  );
 });
+
+/**
+ * Returns a module that copies each options type of an entry point, so that its declarations must name every member.
+ */
+function copiesOfOptions({ name, specifier }: (typeof ENTRY_POINTS)[number]): string {
+  const types = readFileSync(`etc/${name}.api.md`, 'utf8').matchAll(
+    /^export (?:interface|type|\{ \w+ as) (\w+Options)\b/gm,
+  );
+  const copies = [...types].map(
+    ([, type]) => `export const copy${type} = (options: entry.${type}) => ({ ...options });`,
+  );
+  return [`import 'nestjs-distributed-lock';`, `import type * as entry from '${specifier}';`, ...copies].join('\n');
+}
 
 async function compile(nest: NestMajor, { typescript, file, ...resolution }: Setup, source: string): Promise<void> {
   const compilerOptions = {
