@@ -66,9 +66,6 @@ storeConformance('a store for a key-value database', {
 });
 
 test("the store contract page shows this store's code", () => {
-  const source = readFileSync('test/support/fakes/key-value-store.ts', 'utf8').replace(
-    '../../../lib/index.js',
-    'nestjs-distributed-lock',
-  );
+  const source = readFileSync('test/support/fakes/key-value-store.ts', 'utf8');
   expect(readFileSync('docs/reference/contract.md', 'utf8')).toContain(`\`\`\`ts\n${source}\`\`\``);
 });

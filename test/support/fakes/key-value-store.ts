@@ -1,10 +1,11 @@
-import type { LockStore, StoreGuarantees } from '../../../lib/index.js';
 import {
   leaseDeadline,
   type AcquireRequest,
   type AcquireResult,
+  type LockStore,
   type RenewRequest,
-} from '../../../lib/stores/index.js';
+  type StoreGuarantees,
+} from 'nestjs-distributed-lock/store';
 
 /** The operations that the database must provide. Each rejects on a timeout. */
 export interface KeyValue {
