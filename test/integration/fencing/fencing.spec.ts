@@ -458,7 +458,7 @@ if (hasServer('redis')) {
       const key = fencedKey(closing(new Redis(redisUrl, { keyPrefix: 'app:' }), 'quit'), OLD, '{a}:b');
       await key.read('GET');
       await key.write('SET', 1);
-      expect(await redis.mget('app:{a}:b', 'app:{a}:b.token')).toEqual(['1', String(OLD)]);
+      expect(await redis.mget('app:{a}:b', 'app:{a}:b.fencing-token')).toEqual(['1', String(OLD)]);
     });
   });
 }
