@@ -1,5 +1,6 @@
 // The import rules of lib. ARCHITECTURE.md explains the layers.
-import { ENTRY_POINTS } from './scripts/entry-points.mjs';
+import { dirname, relative } from 'node:path/posix';
+import { STORE_ENTRY_POINTS } from './scripts/entry-points.mjs';
 
 /**
  * Optional peers, and the only folder that may import each: users must not need a package that they do not use, even to
@@ -17,7 +18,7 @@ const PEERS = {
 };
 
 /** The folders of the stores. The other files of `redis`, `sql` and `coordination` are shared within that family. */
-const STORES = ENTRY_POINTS.map(({ source }) => /^lib\/(stores\/.+)\/index/.exec(source)?.[1]).filter(Boolean);
+const STORES = STORE_ENTRY_POINTS.map(({ source }) => relative('lib', dirname(source)));
 
 const FOUNDATION = ['utils', 'core/(contract|errors|keys|options|load-package)'];
 

@@ -36,8 +36,8 @@ const sourceMaps = {
 
 /**
  * Renders `import()` in CommonJS as a bare `require()`. Rollup would put it into a callback, but an application's
- * bundler tolerates a missing optional peer only if the `require()` is directly inside the `try` block. As
- * in Node, the default export of a CommonJS package is its `module.exports`.
+ * bundler tolerates a missing optional peer only if the `require()` is directly inside the `try` block. As in Node,
+ * the default export of a CommonJS package is its `module.exports`.
  */
 const bareRequire = {
   name: 'bare-require',

@@ -8,3 +8,6 @@ export const ENTRY_POINTS = Object.entries(JSON.parse(tsconfig).compilerOptions.
   name: specifier.split('/')[1] ?? 'index',
   source: path.replace('./', ''),
 }));
+
+/** The entry points of the stores. `lib/stores/index.ts` is not one: it exports their contract. */
+export const STORE_ENTRY_POINTS = ENTRY_POINTS.filter(({ source }) => /^lib\/stores\/.+\/index\.ts$/.test(source));

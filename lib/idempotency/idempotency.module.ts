@@ -106,12 +106,14 @@ function checkIdempotentMethods(
   scanner: MetadataScanner,
   runtime: IdempotencyRuntime,
 ): void {
+  let isMetadataVerified = false;
   for (const { type, registrations, methods } of decoratedClasses(discovery, scanner)) {
     for (const { name, method } of methods) {
       const idempotent = idempotentMethodOf(method) ?? idempotentMethodIn(type.prototype, name);
       if (idempotent === undefined) continue;
       const { operation, options, callSite } = idempotent;
-      verifyRouteMetadata(callSite);
+      if (!isMetadataVerified) verifyRouteMetadata(callSite);
+      isMetadataVerified = true;
       runtime.recordsOf(options.store ?? DEFAULT_STORE, callSite);
 
       if (isRouteHandler(method) && idempotentMethodOf(method) === undefined) {

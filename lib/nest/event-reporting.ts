@@ -3,7 +3,7 @@ import { inspect } from 'node:util';
 import { Logger, type LoggerService } from '@nestjs/common';
 import type { StoreGuarantees } from '../core/contract/index.js';
 import { LOCK_EVENT_NAMES, type LockEventHub } from '../core/engine/lock-events.js';
-import { detailOf } from '../core/errors/lock-error.js';
+import { detailOf } from '../core/errors/index.js';
 import { printable } from '../utils/printable.js';
 
 /**

@@ -9,9 +9,12 @@ import { optionError } from '../core/options/index.js';
 /** The metadata that `@UseInterceptors()` writes. */
 const INTERCEPTORS = '__interceptors__';
 
+/** The metadata that `@Get()` and the other route decorators write. */
+const ROUTE_PATH = 'path';
+
 /** The metadata by which Nest recognizes routes, message handlers, gateway handlers and resolvers. */
 const HANDLER_METADATA = [
-  'path',
+  ROUTE_PATH,
   'microservices:pattern',
   'websockets:message_mapping',
   'graphql:resolver_type',
@@ -69,7 +72,7 @@ const REQUEST_PATHS: Readonly<Record<string, readonly string[] | undefined>> = {
 
 /** Whether Nest calls a method as the handler of an HTTP route. */
 export function isRouteHandler(method: object): boolean {
-  return Reflect.hasMetadata('path', method);
+  return Reflect.hasMetadata(ROUTE_PATH, method);
 }
 
 /** Returns what distinguishes routes with the same method and path: their version, host and Fastify constraints. */
@@ -106,8 +109,8 @@ export function isClsTransactional(method: object, discovery: DiscoveryService):
 }
 
 /**
- * Applies Nest's decorators to a sample route and reads their metadata back. If it were missed, two routes could share
- * their records.
+ * Applies Nest's decorators to a sample route and reads their metadata back. If the metadata could not be read, two
+ * routes could share their records.
  *
  * @throws LockOptionsError if this version of Nest keeps it elsewhere
  */

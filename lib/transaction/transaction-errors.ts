@@ -75,7 +75,11 @@ export function ended(callSite: string, cause: unknown): LockOptionsError {
   );
 }
 
-/** Reports a failed statement as an outage. @param permanent the error codes for which a retry cannot help */
+/**
+ * Reports a failed statement as an outage.
+ *
+ * @param permanent the error codes for which a retry cannot help
+ */
 export function unavailable(cause: unknown, key: string, permanent: readonly unknown[]): LockUnavailableError {
   const { state, errno } = serverError(cause);
   const retryable = !permanent.includes(state) && !permanent.includes(errno);

@@ -4,7 +4,7 @@ import { spawnSync } from 'node:child_process';
 import { readdirSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path/posix';
 import ts from 'typescript';
-import { ENTRY_POINTS } from '../../scripts/entry-points.mjs';
+import { ENTRY_POINTS, STORE_ENTRY_POINTS } from '../../scripts/entry-points.mjs';
 
 /** The entry points that may load each optional peer. Any may load Nest's transports, when a handler needs them. */
 const USERS_OF_PEERS = {
@@ -18,8 +18,6 @@ const USERS_OF_PEERS = {
   '@opentelemetry/api': ['opentelemetry'],
   '@nestjs/terminus': ['terminus'],
 };
-
-const STORES = ENTRY_POINTS.filter(({ source }) => /^lib\/stores\/.+\/index\.ts$/.test(source));
 
 const read = (file: string) => readFileSync(file, 'utf8');
 
@@ -57,8 +55,8 @@ describe.each(['dist/esm', 'dist/cjs'])('%s', (folder) => {
     );
   });
 
-  test.each(STORES)('$name loads neither the engine nor another store', ({ name }) => {
-    const others = STORES.filter((store) => store.name !== name).map(({ source }) => `${dirname(source)}/`);
+  test.each(STORE_ENTRY_POINTS)('$name loads neither the engine nor another store', ({ name }) => {
+    const others = STORE_ENTRY_POINTS.filter((store) => store.name !== name).map(({ source }) => `${dirname(source)}/`);
     const foreign = ['lib/core/engine/', 'lib/nest/', ...others];
     expect(sourcesLoadedBy(name).filter((source) => foreign.some((path) => source.startsWith(path)))).toEqual([]);
   });

@@ -2,6 +2,7 @@ import type { LockEventListener, LockEventName } from './lock-events.js';
 
 /** The value of the module's `telemetry` option. Create it with `openTelemetry()`. */
 export interface LockTelemetry {
+  /** The name of the integration. It keeps the published type from matching any object. */
   readonly integration: 'opentelemetry';
   /**
    * Subscribes to the module's locks. Called once, before the stores are opened. An error from this method fails the

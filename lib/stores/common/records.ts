@@ -14,20 +14,22 @@ export function recordState(owner: string | null | undefined, fingerprint: strin
 const LOCK_ONLY = ['mode', 'keepAlive', 'pollInterval', 'reservationTtl', 'waitReplicas'];
 
 /**
- * Prepares the options of a record store for the validation of the backend's lock store.
+ * Validates the options of a record store. They are a subset of the options of the backend's lock store.
  *
+ * @param read validates the options of the lock store
  * @param defaults the defaults that differ from those of the lock store
- * @throws LockOptionsError for an option of the lock store alone
+ * @throws LockOptionsError if an option is invalid, or only the lock store takes it
  */
-export function recordOptions<Options extends object>(
+export function readRecordOptions<Options extends object, Settings>(
+  read: (options: Options, callSite: string) => Settings,
   given: Options,
   callSite: string,
   defaults: Partial<Options>,
-): Options {
-  if (!isObject(given)) return given;
-  const entries = Object.entries({ ...given }).filter(([, value]) => value !== undefined);
-  const [unused] = entries.find(([name]) => LOCK_ONLY.includes(name)) ?? [];
-  if (unused !== undefined)
-    throw optionError(callSite, `${unused} is an option of the lock store, but not of records. Remove it`);
-  return { ...defaults, ...Object.fromEntries(entries) } as Options;
+): Settings {
+  if (!isObject(given)) return read(given, callSite);
+  const entries = Object.entries(given).filter(([, value]) => value !== undefined);
+  const [lockOnly] = entries.find(([name]) => LOCK_ONLY.includes(name)) ?? [];
+  if (lockOnly !== undefined)
+    throw optionError(callSite, `${lockOnly} is an option of the lock store, but not of records. Remove it`);
+  return read({ ...defaults, ...Object.fromEntries(entries) } as Options, callSite);
 }

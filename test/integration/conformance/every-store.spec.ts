@@ -1,9 +1,9 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from '@jest/globals';
-import { ENTRY_POINTS } from '../../../scripts/entry-points.mjs';
+import { STORE_ENTRY_POINTS } from '../../../scripts/entry-points.mjs';
 
-const stores = ENTRY_POINTS.filter(({ source }) => /^lib\/stores\/.+\//.test(source)).map(({ name }) => name);
+const stores = STORE_ENTRY_POINTS.map(({ name }) => name);
 
 test('finds the stores', () => {
   expect(stores).toEqual(expect.arrayContaining(['memory', 'redis', 'sqlite']));

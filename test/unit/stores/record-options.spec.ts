@@ -1,5 +1,5 @@
 import { expect, it } from '@jest/globals';
-import { recordOptions } from '../../../lib/stores/common/records.js';
+import { readRecordOptions } from '../../../lib/stores/common/records.js';
 import { redisRecords } from '../../../lib/stores/redis/single-server/index.js';
 import { mysqlRecords } from '../../../lib/stores/sql/mysql/index.js';
 import { postgresRecords } from '../../../lib/stores/sql/postgres/index.js';
@@ -16,7 +16,7 @@ it.each<[string, (options: never) => unknown, object]>([
 
 it('an option that is undefined gets the default of records, not that of locks', () => {
   const given: { table?: string | undefined } = { table: undefined };
-  expect(recordOptions(given, 'test', { table: 'records' })).toEqual({ table: 'records' });
+  expect(readRecordOptions((options) => options, given, 'test', { table: 'records' })).toEqual({ table: 'records' });
 });
 
 it.each([redisRecords, postgresRecords, mysqlRecords, sqliteRecords])(

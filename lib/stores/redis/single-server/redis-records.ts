@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { duplicable, type RecordState, type RecordStore, type RecordWatch } from '../../../core/contract/index.js';
 import { KeyListeners } from '../../common/key-listeners.js';
 import { Lifecycle } from '../../common/lifecycle.js';
-import { recordOptions } from '../../common/records.js';
+import { readRecordOptions } from '../../common/records.js';
 import { trackingUnsent } from '../../common/store-errors.js';
 import { batchOf } from '../client/redis-batches.js';
 import type { CallOptions } from '../client/redis-connection.js';
@@ -114,10 +114,7 @@ const recordBatch = batchOf([acquireScript, extendScript, releaseScript, complet
  */
 export function redisRecords(options: RedisRecordsOptions): RecordStore {
   return duplicable(
-    () =>
-      new RedisRecords(
-        readRedisOptions(recordOptions(options, 'redisRecords', { prefix: 'idempotency' }), 'redisRecords'),
-      ),
+    () => new RedisRecords(readRecordOptions(readRedisOptions, options, 'redisRecords', { prefix: 'idempotency' })),
   );
 }
 

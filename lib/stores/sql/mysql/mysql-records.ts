@@ -1,7 +1,7 @@
 import { duplicable, type RecordStore } from '../../../core/contract/index.js';
 import { NOW, ON_PRIMARY, text } from '../../../sql/mysql-fragments.js';
 import { DEFAULT_TABLES } from '../../../sql/table-names.js';
-import { recordOptions } from '../../common/records.js';
+import { readRecordOptions } from '../../common/records.js';
 import type { SqlResult } from '../pool/sql-connection.js';
 import { SqlRecords, type RecordStatements } from '../sql-records.js';
 import { statement } from '../statement.js';
@@ -31,10 +31,7 @@ export function mysqlRecords(options: MysqlRecordsOptions): RecordStore {
 }
 
 function createRecords(options: MysqlRecordsOptions): RecordStore {
-  const settings = readMysqlOptions(
-    recordOptions(options, 'mysqlRecords', { table: DEFAULT_TABLES.records }),
-    'mysqlRecords',
-  );
+  const settings = readRecordOptions(readMysqlOptions, options, 'mysqlRecords', { table: DEFAULT_TABLES.records });
   const pool = new MysqlClientPool(settings);
   const setup = new MysqlSetup(settings, pool, 'records');
   return new SqlRecords(

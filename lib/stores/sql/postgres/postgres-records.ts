@@ -1,7 +1,7 @@
 import { duplicable, type RecordStore } from '../../../core/contract/index.js';
 import { deleteUnlocked } from '../../../sql/postgres-fragments.js';
 import { DEFAULT_TABLES } from '../../../sql/table-names.js';
-import { recordOptions } from '../../common/records.js';
+import { readRecordOptions } from '../../common/records.js';
 import { SqlRecords, type RecordStatements } from '../sql-records.js';
 import { statement } from '../statement.js';
 import { isConflict, toLockError } from './postgres-errors.js';
@@ -32,10 +32,9 @@ export function postgresRecords(options: PostgresRecordsOptions): RecordStore {
 }
 
 function createRecords(options: PostgresRecordsOptions): RecordStore {
-  const settings = readPostgresOptions(
-    recordOptions(options, 'postgresRecords', { table: DEFAULT_TABLES.records }),
-    'postgresRecords',
-  );
+  const settings = readRecordOptions(readPostgresOptions, options, 'postgresRecords', {
+    table: DEFAULT_TABLES.records,
+  });
   const pool = new PostgresClientPool(settings);
   const dialect = {
     name: 'postgres',

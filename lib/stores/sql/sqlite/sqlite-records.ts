@@ -1,6 +1,6 @@
 import { duplicable, type RecordState, type RecordStore } from '../../../core/contract/index.js';
 import { DEFAULT_TABLES, type LockTables } from '../../../sql/table-names.js';
-import { recordOptions, recordState } from '../../common/records.js';
+import { readRecordOptions, recordState } from '../../common/records.js';
 import { hostClock } from './host-clock.js';
 import { prepareAll, SqliteConnection, type Transaction } from './sqlite-connection.js';
 import type { SqliteDatabase, SqliteStatement } from './sqlite-driver.js';
@@ -32,10 +32,7 @@ export function sqliteRecords(options: SqliteRecordsOptions): RecordStore {
 }
 
 function createRecords(options: SqliteRecordsOptions): RecordStore {
-  const settings = readSqliteOptions(
-    recordOptions(options, 'sqliteRecords', { table: DEFAULT_TABLES.records }),
-    'sqliteRecords',
-  );
+  const settings = readRecordOptions(readSqliteOptions, options, 'sqliteRecords', { table: DEFAULT_TABLES.records });
   const connection = new SqliteConnection(settings, 'records', RecordTable);
   const change = (name: StatementName, values: object) => connection.run((table) => table.change(name, values));
   return {
