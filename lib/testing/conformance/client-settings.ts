@@ -12,7 +12,7 @@ export function clientSettings(suite: ConformanceSuite): void {
   suite.stores('settings of the client', ({ test }) => {
     for (const [name, create] of Object.entries(settings)) {
       test(`${name}: results are the same as with the default settings`, async (context, key, plain) => {
-        const shaped: LockStore = await create((undo) => context.onEnd(undo));
+        const shaped: LockStore = await create(context.commandTimeout, (undo) => context.onEnd(undo));
         context.onEnd(() => shaped.close());
         await shaped.open();
 

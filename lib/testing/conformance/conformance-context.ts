@@ -23,6 +23,10 @@ interface StartOptions extends ProcessOptions {
 
 /** How long a test waits for an expected event. It detects hangs and is not a performance limit. */
 const TIMEOUT_MS = 20_000;
+/** Outlasts a stall of the test's process or of the server on a busy machine. */
+const COMMAND_TIMEOUT_MS = 10_000;
+/** Short, because a test that injects a fault waits for its requests to time out. */
+const FAULT_COMMAND_TIMEOUT_MS = 2_000;
 const DEFAULT_RETRY_MS = 50;
 
 let keys = 0;
@@ -31,9 +35,15 @@ let keys = 0;
 export class ConformanceContext {
   readonly #cleanUps: (() => unknown)[] = [];
   readonly timeScale: number;
+  /** The command timeout of the test's stores, in ms. */
+  readonly commandTimeout: number;
 
-  constructor(private readonly options: StoreConformance) {
+  constructor(
+    private readonly options: StoreConformance,
+    injectsFault: boolean,
+  ) {
     this.timeScale = options.timeScale ?? 1;
+    this.commandTimeout = this.ms(injectsFault ? FAULT_COMMAND_TIMEOUT_MS : COMMAND_TIMEOUT_MS);
   }
 
   /** A ttl in ms that a test can wait out, and that survives a stall of one second between two renewals. */
@@ -60,7 +70,7 @@ export class ConformanceContext {
   }
 
   async unopened(): Promise<LockStore> {
-    const store = waitingStore(await this.options.createStore());
+    const store = waitingStore(await this.options.createStore(this.commandTimeout));
     this.onEnd(() => store.close());
     return store;
   }
@@ -78,7 +88,8 @@ export class ConformanceContext {
 
   /** Starts an engine on its own store. With `open: false` it connects on first use. */
   async process({ open = true, store, ...options }: StartOptions = {}): Promise<EngineProcess> {
-    const started = new EngineProcess(store ?? (await this.options.createStore()), this.timeScale, options);
+    store ??= await this.options.createStore(this.commandTimeout);
+    const started = new EngineProcess(store, this.timeScale, options);
     this.onEnd(() => started.engine.close(0));
     if (open) await started.engine.open();
     return started;

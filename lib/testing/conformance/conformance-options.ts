@@ -23,15 +23,24 @@ export interface ConformanceHooks {
   readonly loseData: Hook<() => Promise<void> | void>;
 }
 
-/** Creates an unopened store with non-default client settings. A function passed to `onEnd` runs after the test. */
-export type CreateWithSettings = (onEnd: (undo: () => unknown) => void) => LockStore | Promise<LockStore>;
+/**
+ * Creates an unopened store with non-default client settings. `timeout` is that of
+ * {@link StoreConformance.createStore}. A function passed to `onEnd` runs after the test.
+ */
+export type CreateWithSettings = (
+  timeout: number,
+  onEnd: (undo: () => unknown) => void,
+) => LockStore | Promise<LockStore>;
 
 /** The description of a store for {@link storeConformance}. */
 export interface StoreConformance {
   /**
    * Creates an unopened store, always on the same backend. Each represents one process; the suite opens and closes it.
+   *
+   * @param timeout the command timeout to give the store, in ms. It is short in a test that injects a fault and waits
+   * for it, and otherwise long enough for a busy machine.
    */
-  createStore(): LockStore | Promise<LockStore>;
+  createStore(timeout: number): LockStore | Promise<LockStore>;
   /** The expected guarantees. The suite checks that the store both declares and meets them. */
   readonly guarantees: StoreGuarantees;
   /** The lock modes that the store must support. Default: `['exclusive']`. */

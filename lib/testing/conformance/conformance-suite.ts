@@ -66,9 +66,9 @@ export class ConformanceSuite {
     this.#groupOf(name, (context, count) => context.processes(count), body);
   }
 
-  test(name: string, body: (context: ConformanceContext) => Promise<void>): void {
+  test(name: string, body: (context: ConformanceContext) => Promise<void>, injectsFault = false): void {
     const run = async (): Promise<void> => {
-      const context = new ConformanceContext(this.options);
+      const context = new ConformanceContext(this.options, injectsFault);
       try {
         await context.completes(body(context), 'the test to end', BODY_TIMEOUT_MS);
       } finally {
@@ -89,7 +89,7 @@ export class ConformanceSuite {
     const faultTest: GroupOf<Client>['faultTest'] = (fault, name, body) => {
       const hook = this.options.hooks[fault];
       if (!isApplicable(hook)) return;
-      this.test(name, async (context) => {
+      const run = async (context: ConformanceContext): Promise<void> => {
         const cause: InjectFault = async () => {
           const end = await hook();
           let ended = false;
@@ -102,7 +102,8 @@ export class ConformanceSuite {
           return endOnce;
         };
         return body(context, cause, context.key(), ...(await clients(context, body.length - 3)));
-      });
+      };
+      this.test(name, run, true);
     };
     this.group(name, () => body({ test, faultTest }));
   }

@@ -35,7 +35,7 @@ const STORE_GROUPS = [
  * @example
  * ```ts
  * storeConformance('my store', {
- *   createStore: () => myStore({ url }),
+ *   createStore: (timeout) => myStore({ url, commandTimeout: timeout }),
  *   guarantees: { ownership: true, fencing: 'global', survivesFailover: false, fifo: true,
  *                 reach: 'network', expiry: 'lease', wakeUp: 'push' },
  *   createRefused: () => myStore({ url: 'my://127.0.0.1:1' }),

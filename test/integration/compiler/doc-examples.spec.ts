@@ -30,7 +30,7 @@ const GIVEN: Readonly<Record<string, string>> = {
   'docs/safety.md': `declare const lock: Lock; declare const db: Queryable; declare const redis: Redis;
     declare const id: number; declare const url: string;`,
   'docs/guides/testing.md': `import type { LockStore } from 'nestjs-distributed-lock';
-    declare const myStore: (options: { url: string }) => LockStore; declare const url: string;
+    declare const myStore: (options: { url: string; commandTimeout?: number }) => LockStore; declare const url: string;
     declare const server: { stop(): void; continue(): void };`,
   'docs/guides/transactions.md': `declare const dataSource: DataSource; declare const id: number; declare const amount: number;`,
   'docs/stores/etcd.md': `import { Etcd3 } from 'etcd3'; declare const hosts: string[]; declare const client: Etcd3;

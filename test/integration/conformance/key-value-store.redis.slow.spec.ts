@@ -14,11 +14,11 @@ class PlainRedis implements KeyValue {
   readonly #client: Redis;
   #trouble: Error | undefined;
 
-  constructor(url: string) {
+  constructor(url: string, timeout: number) {
     this.#client = new Redis(url, {
       lazyConnect: true,
-      commandTimeout: 2_000,
-      connectTimeout: 2_000,
+      commandTimeout: timeout,
+      connectTimeout: timeout,
       keyPrefix: 'key-value:',
       retryStrategy: () => 50,
     });
@@ -54,10 +54,10 @@ class PlainRedis implements KeyValue {
   }
 }
 
-const create = (url: string) => new KeyValueStore(new PlainRedis(url));
+const create = (url: string, timeout = 2_000) => new KeyValueStore(new PlainRedis(url, timeout));
 
 storeConformance('a store for a key-value database', {
-  createStore: () => create(backend.url),
+  createStore: (timeout) => create(backend.url, timeout),
   guarantees: create(backend.url).guarantees,
   transfers: false,
   clientSettings: 'not applicable: the client is its own',

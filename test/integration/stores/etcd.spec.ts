@@ -8,8 +8,8 @@ const backend = await EtcdBackend.start();
 afterAll(() => backend.stop());
 
 storeConformance('etcd', {
-  createStore: () =>
-    etcdStore({ hosts: backend.url, prefix: 'conformance', commandTimeout: '2s', connectTimeout: '3s' }),
+  createStore: (timeout) =>
+    etcdStore({ hosts: backend.url, prefix: 'conformance', commandTimeout: timeout, connectTimeout: 1.5 * timeout }),
   clientSettings: 'not applicable: etcd3 has no option that changes the form of a reply',
   guarantees: {
     ownership: true,

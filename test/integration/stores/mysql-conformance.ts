@@ -37,30 +37,30 @@ export async function mysqlConformance(
   const guarantees = variants[mode];
   const table = `conformance_${mode}`;
 
-  const options = {
+  const options = (timeout: number) => ({
     mode,
     table,
-    commandTimeout: '2s',
-    connectTimeout: '3s',
-    ...(mode === 'table' ? {} : { keepAlive: '9s' }),
-  } as const;
+    commandTimeout: timeout,
+    connectTimeout: 1.5 * timeout,
+    ...(mode === 'table' ? {} : { keepAlive: '9s' as const }),
+  });
 
   const hooks = backend.hooks(table);
 
   storeConformance(`mysql ${mode}${hosted ? ', restricted' : ''}`, {
-    createStore: () =>
+    createStore: (timeout) =>
       mysqlStore({
-        ...options,
+        ...options(timeout),
         connection: hosted?.urlOf('app') ?? backend.url,
         // The suite holds dozens of keys at once.
         maxConnections: 30,
       }),
     clientSettings: hosted
       ? 'not applicable: parsing does not depend on privileges'
-      : mysqlSettings(backend.url, (pool) => mysqlStore({ ...options, pool })),
+      : mysqlSettings(backend.url, (pool, timeout) => mysqlStore({ ...options(timeout), pool })),
     guarantees,
     modes: mode === 'table' ? ['exclusive', 'shared', 'permits'] : ['exclusive'],
     createRefused: () => mysqlStore({ connection: `mysql://${REFUSED.host}:${REFUSED.port}/app`, mode }),
-    hooks: hosted ? await migratedHooks(hosted, hooks, 'mysql', '--mode', mode, '--table', options.table) : hooks,
+    hooks: hosted ? await migratedHooks(hosted, hooks, 'mysql', '--mode', mode, '--table', table) : hooks,
   });
 }

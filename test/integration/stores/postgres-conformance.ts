@@ -45,26 +45,27 @@ export async function postgresConformance(
   const backend = hosted?.backend ?? (await PostgresBackend.start());
   if (!hosted) afterAll(() => backend.stop());
   const { fifo, expiry, tables, maxConnections } = variants[mode];
-  const options = {
+  const table = `conformance_${mode}`;
+  const options = (timeout: number) => ({
     mode,
-    table: `conformance_${mode}`,
-    commandTimeout: '2s',
-    connectTimeout: '3s',
-    keepAlive: '9s',
-  } as const;
+    table,
+    commandTimeout: timeout,
+    connectTimeout: 1.5 * timeout,
+    keepAlive: '9s' as const,
+  });
 
   const hooks = backend.hooks(tables);
 
   storeConformance(`postgres ${mode}${hosted ? ', restricted' : ''}`, {
-    createStore: () =>
+    createStore: (timeout) =>
       postgresStore({
-        ...options,
+        ...options(timeout),
         connection: hosted?.urlOf('app') ?? backend.url,
         ...(maxConnections === undefined ? {} : { maxConnections }),
       }),
     clientSettings: hosted
       ? 'not applicable: parsing does not depend on privileges'
-      : pgSettings(backend.url, (pool) => postgresStore({ ...options, pool })),
+      : pgSettings(backend.url, (pool, timeout) => postgresStore({ ...options(timeout), pool })),
     guarantees: {
       ownership: true,
       fencing: 'global',
@@ -76,6 +77,6 @@ export async function postgresConformance(
     },
     modes: MODES[mode],
     createRefused: () => postgresStore({ connection: `postgres://${REFUSED.host}:${REFUSED.port}/app`, mode }),
-    hooks: hosted ? await migratedHooks(hosted, hooks, 'postgres', '--mode', mode, '--table', options.table) : hooks,
+    hooks: hosted ? await migratedHooks(hosted, hooks, 'postgres', '--mode', mode, '--table', table) : hooks,
   });
 }

@@ -10,7 +10,7 @@ import {
 } from '../../support/servers/redis/redis-cluster-clients.js';
 import type { Address } from '../../support/servers/redis/redis-cluster.js';
 import { ALL_MAPPED } from '../../support/servers/redis/redis-settings.js';
-import { REFUSED } from '../../support/servers/refused.js';
+import { REFUSED, REFUSED_TIMEOUT_MS } from '../../support/servers/refused.js';
 
 interface Variant {
   readonly family: ClusterFamily;
@@ -33,7 +33,7 @@ describe.each(Object.entries(variants))('%s', (name, { family, keyPrefix, option
   // Otherwise, each of them would reconnect at every fault.
   afterEach(() => clients.splice(0).forEach((client) => client.close()));
 
-  async function createStore(nodes: readonly Address[] = backend.cluster.nodes): Promise<LockStore> {
+  async function createStore(timeout: number, nodes: readonly Address[] = backend.cluster.nodes): Promise<LockStore> {
     const connect = clusterClients[family];
     const connected = await connect({
       nodes,
@@ -44,7 +44,7 @@ describe.each(Object.entries(variants))('%s', (name, { family, keyPrefix, option
     return redisStore({
       client: connected.client,
       prefix: `conformance-${name}`,
-      commandTimeout: '2s',
+      commandTimeout: timeout,
       reservationTtl: '3s',
     });
   }
@@ -52,8 +52,8 @@ describe.each(Object.entries(variants))('%s', (name, { family, keyPrefix, option
   storeConformance('redis', {
     groups: name === 'ioredis' ? 'all' : 'store',
     clientSettings: 'not applicable: a reply is read as that of a single server, with which this is tried',
-    createStore: () => createStore(),
-    createRefused: () => createStore([REFUSED]),
+    createStore,
+    createRefused: () => createStore(REFUSED_TIMEOUT_MS, [REFUSED]),
     modes: ['exclusive', 'shared', 'permits'],
     guarantees: {
       ownership: true,

@@ -5,7 +5,7 @@ import { storeConformance } from '../../../lib/testing/index.js';
 import type { RedisBackend } from '../../support/servers/redis/redis-backend.js';
 import { clientFamily, type TestClient } from '../../support/servers/redis/redis-clients.js';
 import { redisSettings } from '../../support/servers/redis/redis-settings.js';
-import { REFUSED } from '../../support/servers/refused.js';
+import { REFUSED, REFUSED_TIMEOUT_MS } from '../../support/servers/refused.js';
 import { REDIS_GUARANTEES } from './redis-guarantees.js';
 
 interface Variant {
@@ -20,25 +20,28 @@ export function redisConformance(backend: RedisBackend, { family, keyPrefix, gro
   // Otherwise, each of them would reconnect at every fault.
   afterEach(() => clients.splice(0).forEach((client) => client.close()));
 
-  async function createStore(options: object = {}, url = backend.url): Promise<LockStore> {
+  async function createStore(timeout: number, options: object = {}, url = backend.url): Promise<LockStore> {
     const settings = { url, options, ...(keyPrefix === undefined ? {} : { keyPrefix }) };
     const connected = await clientFamily(family).connect(settings);
     clients.push(connected);
     return redisStore({
       client: connected.client,
       prefix: `conformance-${family}`,
-      commandTimeout: '2s',
+      commandTimeout: timeout,
       reservationTtl: '3s',
     });
   }
 
   storeConformance(`redis with ${family}`, {
     groups,
-    createStore: () => createStore(),
+    createStore,
     clientSettings: Object.fromEntries(
-      Object.entries(redisSettings(family)).map(([setting, options]) => [setting, () => createStore(options)]),
+      Object.entries(redisSettings(family)).map(([setting, options]) => [
+        setting,
+        (timeout) => createStore(timeout, options),
+      ]),
     ),
-    createRefused: () => createStore({}, `redis://127.0.0.1:${REFUSED.port}`),
+    createRefused: () => createStore(REFUSED_TIMEOUT_MS, {}, `redis://127.0.0.1:${REFUSED.port}`),
     modes: ['exclusive', 'shared', 'permits'],
     guarantees: REDIS_GUARANTEES,
     hooks: backend.hooks(),

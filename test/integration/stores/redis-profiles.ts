@@ -37,8 +37,8 @@ export function lockContract(
     storeConformance('redisStore', {
       ...common,
       groups,
-      createStore: async () =>
-        redisStore({ client: await clientOf('locks'), commandTimeout: '2s', reservationTtl: '3s' }),
+      createStore: async (timeout) =>
+        redisStore({ client: await clientOf('locks'), commandTimeout: timeout, reservationTtl: '3s' }),
       modes: ['exclusive', 'shared', 'permits'],
       guarantees: { ...REDIS_GUARANTEES, fencing },
     });
@@ -47,7 +47,7 @@ export function lockContract(
     storeConformance('redlockStore', {
       ...common,
       groups: 'store',
-      createStore: async () => redlockStore({ clients: [await clientOf('redlock')], nodeTimeout: '2s' }),
+      createStore: async (timeout) => redlockStore({ clients: [await clientOf('redlock')], nodeTimeout: timeout }),
       guarantees: { ...REDIS_GUARANTEES, fencing: 'none', fifo: false },
     });
   });

@@ -9,7 +9,7 @@ import {
   type SentinelSet,
 } from '../../support/servers/redis/redis-sentinel-backend.js';
 import { ALL_MAPPED } from '../../support/servers/redis/redis-settings.js';
-import { REFUSED } from '../../support/servers/refused.js';
+import { REFUSED, REFUSED_TIMEOUT_MS } from '../../support/servers/refused.js';
 import { REDIS_GUARANTEES } from './redis-guarantees.js';
 
 interface Variant {
@@ -33,7 +33,7 @@ describe.each(Object.entries(variants))('%s', (name, { family, keyPrefix, option
   // Otherwise, each of them would reconnect at every fault.
   afterEach(() => clients.splice(0).forEach((client) => client.close()));
 
-  async function createStore(set: SentinelSet = backend.set): Promise<LockStore> {
+  async function createStore(timeout: number, set: SentinelSet = backend.set): Promise<LockStore> {
     const connected = await connectBySentinel(family, set, {
       ...(keyPrefix === undefined ? {} : { keyPrefix }),
       ...(options === undefined ? {} : { options }),
@@ -42,7 +42,7 @@ describe.each(Object.entries(variants))('%s', (name, { family, keyPrefix, option
     return redisStore({
       client: connected.client,
       prefix: `conformance-${name}`,
-      commandTimeout: '2s',
+      commandTimeout: timeout,
       reservationTtl: '3s',
     });
   }
@@ -50,8 +50,8 @@ describe.each(Object.entries(variants))('%s', (name, { family, keyPrefix, option
   storeConformance('redis', {
     groups: name === 'ioredis' ? 'all' : 'store',
     clientSettings: 'not applicable: a reply is read as that of a single server, with which this is tried',
-    createStore: () => createStore(),
-    createRefused: () => createStore({ name: 'main', sentinels: [REFUSED] }),
+    createStore,
+    createRefused: () => createStore(REFUSED_TIMEOUT_MS, { name: 'main', sentinels: [REFUSED] }),
     modes: ['exclusive', 'shared', 'permits'],
     guarantees: REDIS_GUARANTEES,
     hooks: backend.hooks(),

@@ -5,7 +5,7 @@ import { storeConformance } from '../../../lib/testing/index.js';
 import { clientFamily, type TestClient } from '../../support/servers/redis/redis-clients.js';
 import { redisSettings } from '../../support/servers/redis/redis-settings.js';
 import { RedlockBackend } from '../../support/servers/redis/redlock-backend.js';
-import { REFUSED } from '../../support/servers/refused.js';
+import { REFUSED, REFUSED_TIMEOUT_MS } from '../../support/servers/refused.js';
 
 interface Variant {
   readonly nodes: number;
@@ -23,7 +23,7 @@ export async function redlockConformance({ nodes, families, prefix, groups }: Va
   // Each of them would connect again at each fault.
   afterEach(() => clients.splice(0).forEach((client) => client.close()));
 
-  async function createStore(shaped = false, urls = backend.urls): Promise<LockStore> {
+  async function createStore(timeout: number, shaped = false, urls = backend.urls): Promise<LockStore> {
     const connected = await Promise.all(
       urls.map((url, index) => {
         const family = families[index % families.length]!;
@@ -32,15 +32,16 @@ export async function redlockConformance({ nodes, families, prefix, groups }: Va
       }),
     );
     clients.push(...connected);
-    return redlockStore({ clients: connected.map(({ client }) => client), prefix, nodeTimeout: '2s' });
+    return redlockStore({ clients: connected.map(({ client }) => client), prefix, nodeTimeout: timeout });
   }
 
   storeConformance('redlock', {
     groups,
-    createStore: () => createStore(),
-    clientSettings: { 'all that change a reply': () => createStore(true) },
+    createStore,
+    clientSettings: { 'all that change a reply': (timeout) => createStore(timeout, true) },
     createRefused: () =>
       createStore(
+        REFUSED_TIMEOUT_MS,
         false,
         backend.urls.map((_url, node) => `redis://127.0.0.1:${REFUSED.port + node}`),
       ),

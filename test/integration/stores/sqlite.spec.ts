@@ -8,7 +8,7 @@ import { SqliteBackend } from '../../support/servers/sqlite-backend.js';
 const backend = new SqliteBackend();
 afterAll(() => backend.stop());
 
-function withDriver(setUp: (database: Database.Database) => unknown): LockStore {
+function withDriver(timeout: number, setUp: (database: Database.Database) => unknown): LockStore {
   class Configured extends Database {
     constructor(filename: string, options?: Database.Options) {
       super(filename, options);
@@ -18,12 +18,13 @@ function withDriver(setUp: (database: Database.Database) => unknown): LockStore 
   return sqliteStore({
     filename: backend.filename,
     driver: Configured as unknown as SqliteDriver,
-    commandTimeout: '2s',
+    commandTimeout: timeout,
   });
 }
 
 storeConformance('sqlite', {
-  createStore: () => sqliteStore({ filename: backend.filename, driver: 'better-sqlite3', commandTimeout: '2s' }),
+  createStore: (timeout) =>
+    sqliteStore({ filename: backend.filename, driver: 'better-sqlite3', commandTimeout: timeout }),
   guarantees: {
     ownership: true,
     fencing: 'global',
@@ -35,7 +36,7 @@ storeConformance('sqlite', {
   },
   modes: ['exclusive', 'shared', 'permits'],
   clientSettings: {
-    'safe integers': () => withDriver((database) => database.defaultSafeIntegers(true)),
+    'safe integers': (timeout) => withDriver(timeout, (database) => database.defaultSafeIntegers(true)),
   },
   createRefused: 'not applicable: it is a file',
   hooks: backend.hooks(),

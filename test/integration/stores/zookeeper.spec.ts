@@ -11,13 +11,13 @@ afterAll(() => backend.stop());
 const SESSION = 12 * TICK_TIME;
 
 storeConformance('zookeeper', {
-  createStore: () =>
+  createStore: (timeout) =>
     zookeeperStore({
       connectionString: backend.url,
       root: '/conformance/locks',
       sessionTimeout: SESSION,
       tickTime: TICK_TIME,
-      commandTimeout: '2s',
+      commandTimeout: timeout,
     }),
   clientSettings: 'not applicable: node-zookeeper-client has no option that changes the form of a reply',
   guarantees: {

@@ -10,7 +10,10 @@ function byNames(text: string, values: object): string {
 }
 
 /** mysql2 set up in every way that changes what it makes of a row. */
-export function mysqlSettings(uri: string, store: (pool: mysql.Pool) => LockStore): StoreConformance['clientSettings'] {
+export function mysqlSettings(
+  uri: string,
+  store: (pool: mysql.Pool, timeout: number) => LockStore,
+): StoreConformance['clientSettings'] {
   const settings: Record<string, mysql.PoolOptions> = {
     'typeCast: false': { typeCast: false },
     'a typeCast function': { typeCast: () => ({}) },
@@ -29,13 +32,13 @@ export function mysqlSettings(uri: string, store: (pool: mysql.Pool) => LockStor
   return Object.fromEntries(
     Object.entries(settings).map(([name, options]) => [
       name,
-      (onEnd: (undo: () => unknown) => void) => {
+      (timeout, onEnd) => {
         const pool = mysql.createPool({ uri, connectionLimit: 10, ...options });
         onEnd(() => pool.promise().end());
         // A process that has read the same columns before reads them by what was made of them then.
         mysql.clearParserCache();
         onEnd(() => mysql.clearParserCache());
-        return store(pool);
+        return store(pool, timeout);
       },
     ]),
   );
