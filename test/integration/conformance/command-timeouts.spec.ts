@@ -6,11 +6,15 @@ import { storeConformance, type Hook } from '../../../lib/testing/index.js';
 /** Returns, by test, the timeout with which the suite creates the test's stores. */
 async function timeoutsWith(hook: Hook<() => never>): Promise<Map<string, number>> {
   const tests = new Map<string, () => Promise<void>>();
+  const timeouts = new Map<string, number>();
+  let running = '';
   storeConformance(
     'store',
     {
-      // Ends the test, and reports the timeout.
-      createStore: (timeout) => Promise.reject(timeout),
+      createStore: (timeout) => {
+        timeouts.set(running, timeout);
+        return Promise.reject(new Error('ends the test'));
+      },
       guarantees: memoryStore().guarantees,
       modes: ['exclusive', 'shared', 'permits'],
       clientSettings: 'not applicable: no store is created',
@@ -19,8 +23,10 @@ async function timeoutsWith(hook: Hook<() => never>): Promise<Map<string, number
     },
     { describe: (_name, body) => body(), test: (name, body) => tests.set(name, body) },
   );
-  const timeouts = new Map<string, number>();
-  for (const [name, run] of tests) await run().catch((timeout: number) => timeouts.set(name, timeout));
+  for (const [name, run] of tests) {
+    running = name;
+    await run().catch(() => undefined);
+  }
   return timeouts;
 }
 
