@@ -37,8 +37,8 @@ export interface StoreConformance {
   /**
    * Creates an unopened store, always on the same backend. Each represents one process; the suite opens and closes it.
    *
-   * @param timeout the command timeout to give the store, in ms. It is short in a test that injects a fault and waits
-   * for it, and otherwise long enough for a busy machine.
+   * @param timeout the command timeout to give the store, in ms. It is 2000 in a test that injects a fault, because
+   * the test waits for requests to time out, and otherwise 10000. Both are multiplied by `timeScale`.
    */
   createStore(timeout: number): LockStore | Promise<LockStore>;
   /** The expected guarantees. The suite checks that the store both declares and meets them. */

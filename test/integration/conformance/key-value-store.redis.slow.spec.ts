@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs';
 import { storeConformance } from '../../../lib/testing/index.js';
 import { KeyValueStore, type KeyValue } from '../../support/fakes/key-value-store.js';
 import { RedisBackend } from '../../support/servers/redis/redis-backend.js';
-import { REFUSED } from '../../support/servers/refused.js';
+import { REFUSED, REFUSED_TIMEOUT_MS } from '../../support/servers/refused.js';
 
 const backend = await RedisBackend.start();
 afterAll(() => backend.stop());
@@ -54,7 +54,7 @@ class PlainRedis implements KeyValue {
   }
 }
 
-const create = (url: string, timeout = 2_000) => new KeyValueStore(new PlainRedis(url, timeout));
+const create = (url: string, timeout = REFUSED_TIMEOUT_MS) => new KeyValueStore(new PlainRedis(url, timeout));
 
 storeConformance('a store for a key-value database', {
   createStore: (timeout) => create(backend.url, timeout),
