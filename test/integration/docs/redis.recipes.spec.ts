@@ -1,5 +1,14 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it, jest } from '@jest/globals';
-import { Controller, Injectable, Param, ParseIntPipe, Post, type INestApplication, type Type } from '@nestjs/common';
+import {
+  Controller,
+  Injectable,
+  Module,
+  Param,
+  ParseIntPipe,
+  Post,
+  type INestApplication,
+  type Type,
+} from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { Redis } from 'ioredis';
 import request from 'supertest';
@@ -13,8 +22,8 @@ import { until } from '../../support/time.js';
 class Catalog {}
 class Shop {}
 class Mailer {}
-const NEST = { Controller, Injectable, Param, ParseIntPipe, Post };
-const SCOPE = { ...NEST, DistributedLock, lockKey, LockService, Redis, Catalog, Shop, Mailer };
+const NEST = { Controller, Injectable, Module, Param, ParseIntPipe, Post };
+const SCOPE = { ...NEST, DistributedLock, lockKey, LockModule, LockService, redisStore, Redis, Catalog, Shop, Mailer };
 
 let server: RedisServer;
 let redis: Redis;
@@ -63,6 +72,18 @@ function gate() {
   const opened = new Promise<void>((resolve) => (open = resolve));
   return { open, opened };
 }
+
+it('the transfer recipe holds both keys, and opposite transfers do not deadlock', async () => {
+  const recipe = await start('TransferService', Shop, {});
+  const services = apps.map((app) => app.get<{ transfer(...args: unknown[]): Promise<void> }>(recipe));
+  const keys: string[] = [];
+  for (const app of apps) app.get(LockService).on('acquired', ({ key }) => void keys.push(key));
+  await services[0]!.transfer('2', '1', 10);
+  expect(keys.sort()).toEqual(['account:1', 'account:2']);
+
+  const opposite = () => [services[0]!.transfer('1', '2', 10), services[1]!.transfer('2', '1', 10)];
+  await Promise.all(Array.from({ length: 10 }, opposite).flat());
+});
 
 describe('the cache recipe', () => {
   /** Starts ten calls on each instance, and returns once one is loading and the others wait for the lock. */

@@ -10,7 +10,7 @@ import { join } from 'node:path';
 import pg from 'pg';
 import { DataSource } from 'typeorm';
 import type { LockStore } from '../../../lib/core/contract/index.js';
-import { LockErrorCode } from '../../../lib/index.js';
+import { LockErrorCode, lockKey, LockService } from '../../../lib/index.js';
 import { mysqlSchema, mysqlStore } from '../../../lib/stores/sql/mysql/index.js';
 import { postgresSchema } from '../../../lib/stores/sql/postgres/index.js';
 import { sqliteStore } from '../../../lib/stores/sql/sqlite/index.js';
@@ -181,12 +181,16 @@ if (hasServer('postgres')) {
     });
     afterAll(() => services.close());
 
-    describe.each(['README.md', 'README.zh-CN.md'])('%s', (file) => {
-      const readme = (computeBalance: (balance: number) => unknown): Promise<unknown> =>
-        run(example(file, 'fencedRow'), {}, { locks: services.start(locks), dataSource, computeBalance });
+    describe('docs/guides/recipes.md: a long task', () => {
+      type Recipe = new (...dependencies: unknown[]) => { recalculate(id: number): Promise<void> };
+      async function recalculate(overrides: { computeBalance?: () => unknown } = {}): Promise<void> {
+        const classes = await run(example('docs/guides/recipes.md', 'fencedRow'), { DataSource, lockKey, LockService });
+        const { BalanceService } = classes as { BalanceService: Recipe };
+        await Object.assign(new BalanceService(services.start(locks), dataSource), overrides).recalculate(1);
+      }
 
       it('writes', async () => {
-        await readme((balance) => balance + 10);
+        await recalculate();
         expect(await rows('SELECT balance, fence FROM account')).toEqual([
           { balance: 110, fence: String(locks.taken[0]!.fencingToken) },
         ]);
@@ -194,7 +198,8 @@ if (hasServer('postgres')) {
 
       it('fails when a later holder has read the row but not yet written', async () => {
         const later = fencing.fencedRow(dataSource, 2n ** 62n, { table: 'account', where: { id: 1 } });
-        await expect(readme(() => later.read(['balance']).then(() => 7))).rejects.toMatchObject({
+        const computeBalance = () => later.read(['balance']).then(() => 7);
+        await expect(recalculate({ computeBalance })).rejects.toMatchObject({
           code: LockErrorCode.Fenced,
         });
         expect(await rows('SELECT balance FROM account')).toEqual([{ balance: 100 }]);
