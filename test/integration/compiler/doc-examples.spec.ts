@@ -51,6 +51,11 @@ const GIVEN: Readonly<Record<string, string>> = {
 const [tested = ''] = readFileSync('docs/guides/testing.md', 'utf8').split('\n## A store of your own');
 const checked = examples('ts').filter(({ file, code }) => file !== 'docs/guides/testing.md' || !tested.includes(code));
 
+/** The pages whose first example is a whole file, which takes nothing for granted. */
+const OPENS_WITH_FILE = /^docs\/(guides|zh)\/production\.md$/;
+const isWholeFile = (example: Example): boolean =>
+  OPENS_WITH_FILE.test(example.file) && checked.find(({ file }) => file === example.file) === example;
+
 const preludeNames = ts
   .createSourceFile(PRELUDE, readFileSync(PRELUDE, 'utf8'), ts.ScriptTarget.ES2022)
   .statements.flatMap((statement) => {
@@ -78,7 +83,7 @@ it('each example of the documentation is valid TypeScript', () => {
   for (const example of checked) {
     fragments(example).forEach((fragment, part) => {
       const path = resolve(`test/${example.file.replaceAll('/', '.')}.${example.line}.${part}.ts`);
-      files.set(path, fileOf(example, fragment));
+      files.set(path, isWholeFile(example) ? '\n'.repeat(example.line - 1) + example.code : fileOf(example, fragment));
       pageOf.set(path, example.file);
     });
   }

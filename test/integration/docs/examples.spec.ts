@@ -40,6 +40,8 @@ const NOT_HERE: Readonly<Record<string, string>> = {
   'docs/stores': 'test/integration/stores and test/integration/pools: they have clients of all kinds',
   'docs/zh/redis.md': 'the same',
   'docs/zh/mysql.md': 'the same',
+  'docs/guides/production.md': 'it listens on a fixed port, and installs signal handlers',
+  'docs/zh/production.md': 'the same',
   Sampler: 'test/integration/docs/tracing.spec.ts',
   fetchToken: 'test/integration/docs/redis.credentials.spec.ts',
   runJob: 'test/e2e/jobs.spec.ts',
