@@ -35,14 +35,8 @@ const GIVEN: Readonly<Record<string, string>> = {
   'docs/guides/transactions.md': `declare const dataSource: DataSource; declare const id: number; declare const amount: number;`,
   'docs/stores/etcd.md': `import { Etcd3 } from 'etcd3'; declare const hosts: string[]; declare const client: Etcd3;
     declare const locks: LockService;`,
-  'docs/stores/mysql.md': `import { createPool } from 'mysql2/promise'; const pool = createPool({});
-    const connection = await pool.getConnection();`,
-  'docs/stores/postgres.md': `import { Pool } from 'pg'; const pool = new Pool(); declare const app: INestApplication;`,
-  'docs/stores/redis.md': `declare const client: Redis; declare const sentinels: { host: string; port: number }[];
-    declare const nodes: { host: string; port: number }[];`,
-  'docs/stores/redlock.md': `declare const a: Redis; declare const b: Redis; declare const c: Redis;
-    declare const redlock: import('redlock').default;`,
-  'docs/stores/sqlite.md': `import Database from 'better-sqlite3'; const database = new Database('');`,
+  'docs/stores/redis.md': 'declare const sentinels: { host: string; port: number }[];',
+  'docs/stores/redlock.md': `declare const redlock: import('redlock').default;`,
   'docs/stores/zookeeper.md': `import { createClient } from 'node-zookeeper-client'; const client = createClient('');
     declare const locks: LockService; declare const done: (error: unknown) => void;`,
 };
@@ -52,7 +46,7 @@ const [tested = ''] = readFileSync('docs/guides/testing.md', 'utf8').split('\n##
 const checked = examples('ts').filter(({ file, code }) => file !== 'docs/guides/testing.md' || !tested.includes(code));
 
 /** The pages whose first example is a whole file, which takes nothing for granted. */
-const OPENS_WITH_FILE = /^docs\/(guides|zh)\/production\.md$/;
+const OPENS_WITH_FILE = /^docs\/(stores\/.+|(guides|zh)\/(hosted-services|mysql|production|redis|sql-libraries))\.md$/;
 const isWholeFile = (example: Example): boolean =>
   OPENS_WITH_FILE.test(example.file) && checked.find(({ file }) => file === example.file) === example;
 

@@ -42,6 +42,7 @@ const NOT_HERE: Readonly<Record<string, string>> = {
   'docs/zh/mysql.md': 'the same',
   'docs/guides/production.md': 'it listens on a fixed port, and installs signal handlers',
   'docs/zh/production.md': 'the same',
+  'sslmode=verify-full': 'test/integration/stores/postgres.tables.spec.ts',
   Sampler: 'test/integration/docs/tracing.spec.ts',
   fetchToken: 'test/integration/docs/redis.credentials.spec.ts',
   runJob: 'test/e2e/jobs.spec.ts',

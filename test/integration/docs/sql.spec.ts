@@ -1,19 +1,13 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import * as common from '@nestjs/common';
 import { Test } from '@nestjs/testing';
-import Database from 'better-sqlite3';
 import { Redis } from 'ioredis';
 import mysql from 'mysql2/promise';
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import pg from 'pg';
 import { DataSource } from 'typeorm';
-import type { LockStore } from '../../../lib/core/contract/index.js';
 import { LockErrorCode, lockKey, LockService } from '../../../lib/index.js';
-import { mysqlSchema, mysqlStore } from '../../../lib/stores/sql/mysql/index.js';
+import { mysqlSchema } from '../../../lib/stores/sql/mysql/index.js';
 import { postgresSchema } from '../../../lib/stores/sql/postgres/index.js';
-import { sqliteStore } from '../../../lib/stores/sql/sqlite/index.js';
 import { testLocks } from '../../../lib/testing/index.js';
 import { examples, pages, runnable, statements, type Example } from '../../support/documentation.js';
 import { hasServer } from '../../support/servers/available.js';
@@ -21,10 +15,9 @@ import { sharedMysql } from '../../support/servers/mysql-server.js';
 import { sharedPostgres } from '../../support/servers/postgres-server.js';
 import { RedisServer } from '../../support/servers/redis/redis-server.js';
 import { TestServices } from '../../support/test-services.js';
-import { TIMEOUTS } from '../stores/sql-fixture.js';
 import * as fencing from '../../../lib/fencing/index.js';
 
-type Dialect = 'postgres' | 'mysql' | 'sqlite';
+type Dialect = 'postgres' | 'mysql';
 type Run = (sql: string, values?: readonly unknown[]) => Promise<{ readonly rowCount: number | null }>;
 
 /** What the pages take for granted. */
@@ -40,10 +33,8 @@ const SQL = /^(SELECT|UPDATE|INSERT|DELETE|CREATE|WITH|DROP|MERGE|REPLACE)\b[^â€
 const cleanUps: (() => unknown)[] = [];
 const databases = {} as Record<Dialect, Run>;
 let dataSource: DataSource;
-/** Stores on the tables that the documentation has, by their modes. */
-const stores = {} as Record<Dialect, Readonly<Record<string, () => LockStore>>>;
 
-const setUp: Record<Dialect, () => Promise<void> | void> = {
+const setUp: Record<Dialect, () => Promise<void>> = {
   async postgres() {
     const { url, stop } = await sharedPostgres();
     const client = new pg.Client(url);
@@ -73,27 +64,9 @@ const setUp: Record<Dialect, () => Promise<void> | void> = {
       const [result] = await connection.query<mysql.ResultSetHeader>(sql, [...values]);
       return { rowCount: result.affectedRows };
     };
-    const options = { ...TIMEOUTS, connection: { uri: url, database: 'docs' }, createTable: false };
-    stores.mysql = {
-      table: () => mysqlStore(options),
-      row: () => mysqlStore({ ...options, mode: 'row' }),
-      named: () => mysqlStore({ ...options, mode: 'named' }),
-    };
-  },
-
-  sqlite() {
-    const folder = mkdtempSync(join(tmpdir(), 'lock-docs-'));
-    const filename = join(folder, 'locks.db');
-    const file = new Database(filename);
-    cleanUps.push(
-      () => rmSync(folder, { recursive: true }),
-      () => file.close(),
-    );
-    databases.sqlite = (sql, values = []) => Promise.resolve({ rowCount: file.prepare(sql).run(...values).changes });
-    stores.sqlite = { table: () => sqliteStore({ filename, createTable: false }) };
   },
 };
-const dialects = (['postgres', 'mysql', 'sqlite'] as const).filter((dialect) => hasServer(dialect));
+const dialects = (['postgres', 'mysql'] as const).filter((dialect) => hasServer(dialect));
 
 beforeAll(async () => {
   for (const dialect of dialects) await setUp[dialect]();
@@ -106,9 +79,9 @@ afterAll(async () => {
 const sqlBlocks = examples('sql');
 
 it('says of each block of SQL whose it is', () => {
-  const unknown = sqlBlocks.filter(({ info }) => !['postgres', 'mysql', 'sqlite'].includes(info));
+  const unknown = sqlBlocks.filter(({ info }) => !['postgres', 'mysql'].includes(info));
   expect(unknown.map(({ file, line }) => `${file}:${line}`)).toEqual([]);
-  expect(sqlBlocks.length).toBeGreaterThan(10);
+  expect(sqlBlocks.length).toBeGreaterThan(5);
 });
 
 for (const dialect of dialects) {
@@ -138,15 +111,6 @@ for (const dialect of dialects) {
         );
       },
     );
-
-    // The page of PostgreSQL shows no DDL.
-    if (dialect === 'postgres') return;
-    const modes = { mysql: ['table', 'row', 'named'], sqlite: ['table'] };
-    it.each(modes[dialect])('is all that mode %s needs', async (mode) => {
-      const store = stores[dialect][mode]!();
-      await store.open();
-      await store.close();
-    });
   });
 }
 
