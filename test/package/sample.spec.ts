@@ -5,7 +5,7 @@ import { once } from 'node:events';
 import { cpSync, readFileSync } from 'node:fs';
 import { basename } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
-import { run, TIMEOUT_MS, useSandbox } from './project.js';
+import { outputPattern, run, TIMEOUT_MS, useSandbox } from './project.js';
 
 const readme = readFileSync('sample-app/README.md', 'utf8');
 
@@ -68,9 +68,7 @@ it.each(examples)('example $#: $path responds as documented', async ({ command, 
     '-c',
     command.replace('localhost:3000', host).replace('curl', "curl --noproxy '*'"),
   ]);
-  // An ellipsis in the README stands for any text.
-  const pattern = output.replaceAll(/[\\^$.*+?()[\]{}|]/g, '\\$&').replaceAll('…', '.+');
-  expect(response.trim()).toMatch(new RegExp(`^${pattern}$`));
+  expect(response.trim()).toMatch(outputPattern(output));
 });
 
 it('serves the lock inspector', async () => {

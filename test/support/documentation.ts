@@ -36,17 +36,21 @@ export function pages(): readonly { readonly file: string; readonly text: string
 }
 
 export function examples(...languages: readonly string[]): readonly Example[] {
-  return pages().flatMap(({ file, text }) => {
-    const blocks = text.matchAll(/^( *)```(\w+) *(.*)\n([^]*?)^ *```$/gm);
-    return [...blocks]
-      .filter(([, , language]) => languages.includes(language!))
-      .map(([, indent, language, info, code], number, all) => ({
-        file,
-        line: text.slice(0, all[number]!.index).split('\n').length + 1,
-        language: language!,
-        info: info!,
-        code: code!.replaceAll(new RegExp(`^${indent}`, 'gm'), ''),
-      }));
+  return pages()
+    .flatMap(blocksOf)
+    .filter(({ language }) => languages.includes(language));
+}
+
+export function blocksOf({ file, text }: { readonly file: string; readonly text: string }): Example[] {
+  return [...text.matchAll(/^( *)```(\w+) *(.*)\n([^]*?)^ *```$/gm)].map((block) => {
+    const [, indent, language, info, code] = block;
+    return {
+      file,
+      line: text.slice(0, block.index).split('\n').length + 1,
+      language: language!,
+      info: info!,
+      code: code!.replaceAll(new RegExp(`^${indent}`, 'gm'), ''),
+    };
   });
 }
 

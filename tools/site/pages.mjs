@@ -29,7 +29,14 @@ const item = (text, file) => ({ text: text.replaceAll('`', ''), link: addressOf(
 export function sidebar() {
   const sections = read('docs/README.md').split('\n## ').slice(1);
   return [
-    { text: 'Start', items: [item('Read me first', 'README.md'), item('All pages', 'docs/README.md')] },
+    {
+      text: 'Start',
+      items: [
+        item('Read me first', 'README.md'),
+        item('Tutorial', 'docs/tutorial.md'),
+        item('All pages', 'docs/README.md'),
+      ],
+    },
     ...sections.map((section) => ({
       text: section.split('\n')[0],
       items: [...section.matchAll(/\[([^\]]+)\]\(([^)#]+\.md)\)/g)].map(([, text, file]) =>
@@ -46,6 +53,10 @@ export function sidebar() {
 }
 
 export function chineseSidebar() {
-  const files = ['README.zh-CN.md', ...pages.filter((file) => file.startsWith('docs/zh/'))];
-  return files.map((file) => item(/^# (.+)$/m.exec(read(file))[1], file));
+  const files = new Set([
+    'README.zh-CN.md',
+    'docs/zh/tutorial.md',
+    ...pages.filter((file) => file.startsWith('docs/zh/')),
+  ]);
+  return [...files].map((file) => item(/^# (.+)$/m.exec(read(file))[1], file));
 }

@@ -43,7 +43,10 @@ const GIVEN: Readonly<Record<string, string>> = {
 
 // Those before it are in a test that runs them: test/e2e/testing.spec.ts.
 const [tested = ''] = readFileSync('docs/guides/testing.md', 'utf8').split('\n## A store of your own');
-const checked = examples('ts').filter(({ file, code }) => file !== 'docs/guides/testing.md' || !tested.includes(code));
+const checked = examples('ts')
+  .filter(({ file, code }) => file !== 'docs/guides/testing.md' || !tested.includes(code))
+  // Its files import one another. test/package/tutorial.postgres.redis.spec.ts builds them.
+  .filter(({ file }) => !file.endsWith('/tutorial.md'));
 
 /** The pages whose first example is a whole file, which takes nothing for granted. */
 const OPENS_WITH_FILE = /^docs\/(stores\/.+|(guides|zh)\/(hosted-services|mysql|production|redis|sql-libraries))\.md$/;

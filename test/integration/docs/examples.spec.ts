@@ -28,6 +28,8 @@ import { hasServer } from '../../support/servers/available.js';
 
 /** Examples that another test runs, or that need what no test has. A page stands for all of its examples. */
 const NOT_HERE: Readonly<Record<string, string>> = {
+  'docs/tutorial.md': 'test/package/tutorial.postgres.redis.spec.ts',
+  'docs/zh/tutorial.md': 'the same',
   'docs/reference/contract.md': 'test/integration/conformance/key-value-store.redis.slow.spec.ts',
   'docs/guides/detach.md': 'test/faults/detach.redis.spec.ts',
   'docs/guides/migrating.md': 'test/integration/docs/redis.migrating.slow.spec.ts',

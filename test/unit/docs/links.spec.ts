@@ -2,7 +2,7 @@ import { expect, it } from '@jest/globals';
 import { existsSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { slug } from '../../../tools/site/slug.mjs';
-import { pages } from '../../support/documentation.js';
+import { blocksOf, pages } from '../../support/documentation.js';
 
 /** What the package has, and the site. */
 const PUBLISHED =
@@ -69,10 +69,13 @@ it('Chinese pages mark each link to an English page', () => {
   expect(links.length).toBeGreaterThan(50);
 });
 
-it('README.md and README.zh-CN.md have the same examples, but for their comments', () => {
+it.each([
+  ['README.md', 'README.zh-CN.md'],
+  ['docs/tutorial.md', 'docs/zh/tutorial.md'],
+])('%s and %s have the same examples, but for their comments', (english, chinese) => {
   const examplesOf = (file: string) =>
-    [...readFileSync(file, 'utf8').matchAll(/^```(?:ts|sh)\n([^]*?)^```$/gm)].map(([, code]) =>
-      code!.replaceAll(/ *(\/\/|#) .*$/gm, '').replaceAll(/'[^'\n]*\p{Script=Han}[^'\n]*'|'Sold out'/gu, "'…'"),
+    blocksOf({ file, text: readFileSync(file, 'utf8') }).map(({ code }) =>
+      code.replaceAll(/ *\/\/ (?!src\/).*$/gm, '').replaceAll(/'[^'\n]*\p{Script=Han}[^'\n]*'|'Sold out'/gu, "'…'"),
     );
-  expect(examplesOf('README.zh-CN.md')).toEqual(examplesOf('README.md'));
+  expect(examplesOf(chinese)).toEqual(examplesOf(english));
 });
