@@ -50,6 +50,29 @@ class OrderController {
 })
 class AppModule {}
 
+@Injectable()
+class StockService {
+  @DistributedLock('stock:<sku>', { wait: 0 })
+  async buy(sku: string) {
+    return `bought ${sku}`;
+  }
+}
+
+it('refuses a purchase while the item is locked', async () => {
+  const locks = testLocks();
+  const app = await Test.createTestingModule({
+    imports: [LockModule.forRoot(locks.options)],
+    providers: [StockService],
+  }).compile();
+  const stock = app.get(StockService);
+
+  const rival = locks.contend('stock:tea');
+  await expect(stock.buy('tea')).rejects.toMatchObject({ code: 'LOCK_CONTENDED' });
+  rival.release();
+  await expect(stock.buy('tea')).resolves.toBe('bought tea');
+  await app.close();
+});
+
 describe('a unit test', () => {
   const locks = testLocks();
   const shop = new Shop();

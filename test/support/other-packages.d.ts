@@ -1,6 +1,11 @@
 // What the documentation's examples use of packages that the tests do not have, or that have no types.
 // test/support/workers/migrating.process.ts runs them against the real ones.
 declare module '@nestjs/locks' {
+  import type { DynamicModule } from '@nestjs/common';
+
+  export class LocksModule {
+    static forRoot(): DynamicModule;
+  }
   export class LocksStorage {
     registerSource(source: object): void;
   }
