@@ -86,8 +86,6 @@ export declare class Surroundings {
   transfer(...accounts: unknown[]): Promise<void>;
   report(...about: unknown[]): Promise<unknown>;
   computeTotal(signal: AbortSignal): Promise<number>;
-  readCatalogue(): Promise<unknown>;
-  replaceCatalogue(): Promise<void>;
   computeBalance(balance: number): Promise<number>;
   work(tick: number): Promise<void>;
 }

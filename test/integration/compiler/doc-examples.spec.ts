@@ -2,7 +2,7 @@ import { expect, it } from '@jest/globals';
 import { readFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import ts from 'typescript';
-import { around, examples, fragments, type Example, type Fragment } from '../../support/documentation.js';
+import { around, examples, fragments, pages, type Example, type Fragment } from '../../support/documentation.js';
 
 // Of packages that have none of their own.
 const DECLARATIONS = [
@@ -18,21 +18,18 @@ const GIVEN: Readonly<Record<string, string>> = {
     'declare const dataSource: DataSource; declare const id: number; declare const typeOrmOptions: object;',
   'docs/reference/faq.md': 'declare const url: string; declare const connection: string;',
   'docs/reference/lock-service.md': 'declare const dataSource: DataSource;',
-  'docs/guides/detach.md': 'declare const job: Job<{ handle: string }>;',
   'docs/guides/hosted-services.md': `declare const url: string; declare const fetchToken: () => Promise<string>;
     declare const logger: { warn(text: string): void };`,
   'docs/guides/idempotency.md': 'declare const dataSource: DataSource; declare const id: number;',
   'docs/guides/migrating.md': `declare const redis: Redis; declare const redlock: import('redlock').default;`,
   'docs/guides/recipes.md': `declare class Catalog { load(sku: string): Promise<string> }
     declare class Mailer { sendCode(userId: number): Promise<void> }`,
-  'docs/guides/observability.md': `declare const pager: { page(text: string): void }; declare const locks: LockService;
-    declare const id: number; declare const from: number; declare const to: number;`,
+  'docs/guides/observability.md': 'declare const id: number;',
   'docs/safety.md': `declare const lock: Lock; declare const db: Queryable; declare const redis: Redis;
     declare const id: number; declare const url: string;`,
   'docs/guides/testing.md': `import type { LockStore } from 'nestjs-distributed-lock';
     declare const myStore: (options: { url: string; commandTimeout?: number }) => LockStore; declare const url: string;
     declare const server: { stop(): void; continue(): void };`,
-  'docs/guides/transactions.md': `declare const dataSource: DataSource; declare const id: number; declare const amount: number;`,
   'docs/stores/etcd.md': `import { Etcd3 } from 'etcd3'; declare const hosts: string[]; declare const client: Etcd3;
     declare const locks: LockService;`,
   'docs/stores/redis.md': 'declare const sentinels: { host: string; port: number }[];',
@@ -41,17 +38,18 @@ const GIVEN: Readonly<Record<string, string>> = {
     declare const locks: LockService; declare const done: (error: unknown) => void;`,
 };
 
+/** The pages whose first example is a whole file, which takes nothing for granted. */
+const OPENS_WITH_FILE = /^docs\/(guides\/.+|stores\/.+|zh\/(jobs|mysql|production|redis))\.md$/;
+const all = examples('ts');
+const wholeFiles = all.filter(({ file }, index) => OPENS_WITH_FILE.test(file) && all[index - 1]?.file !== file);
+
 // Those before it are in a test that runs them: test/e2e/testing.spec.ts.
 const [tested = ''] = readFileSync('docs/guides/testing.md', 'utf8').split('\n## A store of your own');
-const checked = examples('ts')
+const parts = all
+  .filter((example) => !wholeFiles.includes(example))
   .filter(({ file, code }) => file !== 'docs/guides/testing.md' || !tested.includes(code))
   // Its files import one another. test/package/tutorial.postgres.redis.spec.ts builds them.
   .filter(({ file }) => !file.endsWith('/tutorial.md'));
-
-/** The pages whose first example is a whole file, which takes nothing for granted. */
-const OPENS_WITH_FILE = /^docs\/(stores\/.+|(guides|zh)\/(hosted-services|mysql|production|redis|sql-libraries))\.md$/;
-const isWholeFile = (example: Example): boolean =>
-  OPENS_WITH_FILE.test(example.file) && checked.find(({ file }) => file === example.file) === example;
 
 const preludeNames = ts
   .createSourceFile(PRELUDE, readFileSync(PRELUDE, 'utf8'), ts.ScriptTarget.ES2022)
@@ -74,16 +72,14 @@ function fileOf({ file, line }: Example, fragment: Fragment): string {
   return `${'\n'.repeat(line - 2)}${head} ${fragment.imports}\n${body}\nexport {};`;
 }
 
-it('each example of the documentation is valid TypeScript', () => {
-  const files = new Map<string, string>();
-  const pageOf = new Map<string, string>();
-  for (const example of checked) {
-    fragments(example).forEach((fragment, part) => {
-      const path = resolve(`test/${example.file.replaceAll('/', '.')}.${example.line}.${part}.ts`);
-      files.set(path, isWholeFile(example) ? '\n'.repeat(example.line - 1) + example.code : fileOf(example, fragment));
-      pageOf.set(path, example.file);
-    });
-  }
+interface Source {
+  readonly example: Example;
+  readonly text: string;
+}
+
+/** Compiles each source as a file, and returns the errors with their places in the pages. */
+function problemsOf(sources: readonly Source[], overrides: ts.CompilerOptions): readonly string[] {
+  const files = new Map(sources.map((source, index) => [resolve(`test/example.${index}.ts`), source]));
   const { config } = ts.readConfigFile('tsconfig.json', (path) => ts.sys.readFile(path));
   const { options } = ts.parseJsonConfigFileContent({ ...config, include: [], files: ['x.ts'] }, ts.sys, process.cwd());
   const shown = {
@@ -92,25 +88,51 @@ it('each example of the documentation is valid TypeScript', () => {
     noImplicitReturns: false,
     noImplicitOverride: false,
   };
-  const checks = { ...options, ...shown, isolatedModules: false, emitDecoratorMetadata: false };
+  const checks = { ...options, ...shown, ...overrides };
   const host = ts.createCompilerHost(checks);
   const program = ts.createProgram([...files.keys(), ...DECLARATIONS], checks, {
     ...host,
     fileExists: (path) => files.has(path) || host.fileExists(path),
-    readFile: (path) => files.get(path) ?? host.readFile(path),
+    readFile: (path) => files.get(path)?.text ?? host.readFile(path),
     getSourceFile: (path, language) => {
-      const text = files.get(path);
+      const text = files.get(path)?.text;
       return text === undefined ? host.getSourceFile(path, language) : ts.createSourceFile(path, text, language);
     },
   });
-  const problems = [...files.keys()].flatMap((path) => {
+  return [...files].flatMap(([path, { example }]) => {
     const source = program.getSourceFile(path);
     return [...program.getSyntacticDiagnostics(source), ...program.getSemanticDiagnostics(source)].map((problem) => {
       const { line } = ts.getLineAndCharacterOfPosition(problem.file!, problem.start!);
       const text = ts.flattenDiagnosticMessageText(problem.messageText, ' ');
-      return `${pageOf.get(path)}:${line + 1}: ${text}`;
+      return `${example.file}:${line + 1}: ${text}`;
     });
   });
-  expect(problems).toEqual([]);
-  expect(files.size).toBeGreaterThan(40);
+}
+
+it('the first example of each guide and store page compiles as a file of its own', () => {
+  const sources = wholeFiles.map((example) => ({ example, text: '\n'.repeat(example.line - 1) + example.code }));
+  // As in a project of `nest new`, where a type in a decorated signature needs `import type`.
+  expect(problemsOf(sources, { isolatedModules: true, emitDecoratorMetadata: true })).toEqual([]);
+  expect(sources.length).toBeGreaterThan(20);
 }, 120_000);
+
+it('each other example of the documentation is valid TypeScript', () => {
+  const sources = parts.flatMap((example) =>
+    fragments(example).map((part) => ({ example, text: fileOf(example, part) })),
+  );
+  expect(problemsOf(sources, { isolatedModules: false, emitDecoratorMetadata: false })).toEqual([]);
+  expect(sources.length).toBeGreaterThan(40);
+}, 120_000);
+
+const guides = pages().filter(({ file }) => /^docs\/(guides\/.+|zh\/(jobs|production))\.md$/.test(file));
+
+it.each(guides)('$file opens with code, after at most two sentences and no list or table', ({ text }) => {
+  expect(text).toContain('\n```ts\n');
+  const introduction = text
+    .slice(0, text.indexOf('\n```ts\n'))
+    .replaceAll(/^(#.*|\[(中文|English)\]\(.*\))$/gm, '')
+    .trim();
+  expect(introduction).not.toMatch(/^([-*|>] |\d+\. |```|<)/m);
+  const sentences = introduction.replaceAll(/`[^`]*`/g, 'code').split(/(?<=[.!?]\**)\s+|(?<=[。！？])|\n\n/);
+  expect(sentences.filter((sentence) => sentence.trim() !== '').slice(2)).toEqual([]);
+});

@@ -31,13 +31,13 @@ const NOT_HERE: Readonly<Record<string, string>> = {
   'docs/tutorial.md': 'test/package/tutorial.postgres.redis.spec.ts',
   'docs/zh/tutorial.md': 'the same',
   'docs/reference/contract.md': 'test/integration/conformance/key-value-store.redis.slow.spec.ts',
-  'docs/guides/detach.md': 'test/faults/detach.redis.spec.ts',
+  'docs/guides/detach.md': 'test/integration/docs/redis.postgres.guides.spec.ts',
   'docs/guides/migrating.md': 'test/integration/docs/redis.migrating.slow.spec.ts',
   'docs/guides/recipes.md': 'test/integration/docs/redis.recipes.spec.ts and postgres.recipes.spec.ts',
   'docs/safety.md': 'test/integration/docs/sql.spec.ts',
   'INSERT INTO job': 'test/integration/docs/sql.spec.ts',
   'docs/guides/testing.md': 'test/e2e/testing.spec.ts',
-  'docs/guides/transactions.md': 'test/integration/transaction',
+  'docs/guides/transactions.md': 'test/integration/docs/redis.postgres.guides.spec.ts',
   'docs/guides/sql-libraries.md': 'test/integration/libraries',
   'docs/stores': 'test/integration/stores and test/integration/pools: they have clients of all kinds',
   'docs/zh/redis.md': 'the same',
@@ -130,7 +130,7 @@ function declared(locks: LockService): Record<string, unknown> {
   const self = {
     ...{ locks, dataSource, db: { query }, database: { query }, feed: of({ data: 1 }), computeBalance: done },
     ...{ stock: { count: async () => 1, take: done }, shop: { charge: done }, importFiles: done, report: done },
-    ...{ computeTotal: done, readCatalogue: done, replaceCatalogue: done, transfer: done, book: done },
+    ...{ computeTotal: done, transfer: done, book: done },
   };
   return {
     ...{
@@ -149,7 +149,6 @@ function declared(locks: LockService): Record<string, unknown> {
     ...{
       Transactional: () => () => undefined,
       TransactionInterceptor: PassThrough,
-      pager: { page: done },
       consumePrices: () => sleep(5),
     },
     ...{ OrderService, OrderDto: Declared, Order: Declared, OrderPaid: Declared, PayOrder: Declared, Shop: Declared },

@@ -1,0 +1,118 @@
+// Runs the first examples of the guides whose effect needs requests, a queue or a table. examples.spec.ts starts the
+// others.
+import { afterAll, afterEach, beforeAll, expect, it } from '@jest/globals';
+import { getQueueToken } from '@nestjs/bullmq';
+import type { INestApplication, Type } from '@nestjs/common';
+import { Test } from '@nestjs/testing';
+import type { Queue } from 'bullmq';
+import { LockService } from 'nestjs-distributed-lock';
+import { IdempotencyService } from 'nestjs-distributed-lock/idempotency';
+import request from 'supertest';
+import { DataSource } from 'typeorm';
+import { examples, importedNames, runnable } from '../../support/documentation.js';
+import { silent } from '../../support/fakes/silent-logger.js';
+import { sharedPostgres } from '../../support/servers/postgres-server.js';
+import { RedisServer } from '../../support/servers/redis/redis-server.js';
+import { until } from '../../support/time.js';
+
+const cleanUps: (() => unknown)[] = [];
+const apps: INestApplication[] = [];
+let redis: RedisServer;
+let dataSource: DataSource;
+
+beforeAll(async () => {
+  redis = await RedisServer.start();
+  cleanUps.push(() => redis.stop());
+  const { url, stop } = await sharedPostgres();
+  cleanUps.push(stop);
+  dataSource = await new DataSource({
+    type: 'postgres',
+    url,
+    extra: { options: '-c search_path=guides' },
+  }).initialize();
+  cleanUps.push(() => dataSource.destroy());
+  await dataSource.query('DROP SCHEMA IF EXISTS guides CASCADE; CREATE SCHEMA guides');
+}, 90_000);
+afterEach(() => Promise.all(apps.splice(0).map((app) => app.close())));
+afterAll(async () => {
+  for (const cleanUp of cleanUps.reverse()) await cleanUp();
+});
+
+/** Returns the classes of a guide's first example that contains `text`. It gets nothing but its own imports. */
+async function load(guide: string, text = ''): Promise<Record<string, Type>> {
+  const example = examples('ts').find(({ file, code }) => file === `docs/guides/${guide}.md` && code.includes(text))!;
+  const code = example.code.replaceAll('redis://localhost:6379', redis.url);
+  const scope: Record<string, unknown> = {};
+  for (const [name, original, from] of importedNames(code))
+    scope[name] = ((await import(from)) as Record<string, unknown>)[original];
+  return (runnable({ ...example, code }, scope) as () => Promise<Record<string, Type>>)();
+}
+
+async function start(root: Type): Promise<INestApplication> {
+  const database = {
+    module: class {},
+    global: true,
+    providers: [{ provide: DataSource, useValue: dataSource }],
+    exports: [DataSource],
+  };
+  const module = await Test.createTestingModule({ imports: [database, root] })
+    .setLogger(silent)
+    .compile();
+  const app = module.createNestApplication();
+  apps.push(app);
+  await app.listen(0, '127.0.0.1');
+  return app;
+}
+
+const startGuide = async (guide: string, text?: string) => start((await load(guide, text)).AppModule!);
+const post = (app: INestApplication, path: string) => request(app.getHttpServer()).post(path);
+
+it('idempotency.md: another instance replays the refund of an order, but not for another order', async () => {
+  const [one, other] = [await startGuide('idempotency'), await startGuide('idempotency')];
+  const { body } = await post(one, '/orders/7/refund').expect(201);
+  await post(other, '/orders/7/refund').expect(201, body).expect('Idempotent-Replayed', 'true');
+  expect((await post(other, '/orders/8/refund').expect(201)).body.refundId).not.toBe(body.refundId);
+});
+
+it('idempotency.md: two instances share the records in the database of an injected DataSource', async () => {
+  const [one, other] = [
+    await startGuide('idempotency', '[DataSource]'),
+    await startGuide('idempotency', '[DataSource]'),
+  ];
+  expect(await one.get(IdempotencyService).run('refund:7', async () => 'first')).toBe('first');
+  expect(await other.get(IdempotencyService).run('refund:7', async () => 'second')).toBe('first');
+  expect(await dataSource.query('SELECT 1 FROM guides.idempotency_record')).toHaveLength(1);
+});
+
+it('migrating.md: the decorator and withLock() lock the same key', async () => {
+  const { AppModule, OrderService } = await load('migrating');
+  const app = await start(AppModule!);
+  const keys: string[] = [];
+  app.get(LockService).on('acquired', ({ key }) => void keys.push(key));
+  await app.get(OrderService!).pay('7');
+  await app.get(OrderService!).cancel('7');
+  expect(keys).toEqual(['order:7', 'order:7']);
+});
+
+it('nest.md: the route responds', async () => {
+  await post(await startGuide('nest'), '/orders/7/pay').expect(201, { paid: 7 });
+});
+
+it('detach.md: the key stays locked until the worker has run', async () => {
+  const app = await startGuide('detach');
+  const queue = app.get<Queue>(getQueueToken('exports'));
+  await queue.pause();
+  await post(app, '/exports/7').expect(201);
+  await post(app, '/exports/7').expect(423);
+  await queue.resume();
+  await until(async () => (await queue.getCompletedCount()) === 1);
+  expect(await app.get(LockService).list({ prefix: 'export:' })).toEqual([]);
+});
+
+it('transactions.md: concurrent withdrawals do not overdraw the account', async () => {
+  await dataSource.query('CREATE TABLE account (id int PRIMARY KEY, balance int); INSERT INTO account VALUES (1, 100)');
+  const { AccountService } = await load('transactions');
+  const accounts = new AccountService!(dataSource) as { withdraw(id: number, amount: number): Promise<void> };
+  await Promise.allSettled(Array.from({ length: 5 }, () => accounts.withdraw(1, 40)));
+  expect(await dataSource.query('SELECT balance FROM account')).toEqual([{ balance: 20 }]);
+});
