@@ -34,9 +34,9 @@ export async function writePage(run, docs) {
   writeFileSync(page, text);
 }
 
-/** Aligns the first column to the left and the others to the right. */
+/** Aligns the first column to the left and the others to the right. Omits targets, which are for contributors. */
 function markdownTable(head, rows) {
-  const line = (cells) => `| ${cells.join(' | ')} |`;
+  const line = (cells) => `| ${cells.filter((_, column) => head[column] !== 'target').join(' | ')} |`;
   return [line(head), line(head.map((_, column) => (column === 0 ? '---' : '--:'))), ...rows.map(line)].join('\n');
 }
 
