@@ -15,15 +15,10 @@ export {
   Module,
   NotFoundException,
   Param,
-  ParseIntPipe,
   Post,
-  Sse,
   UseInterceptors,
   type ArgumentsHost,
-  type CanActivate,
   type ExceptionFilter,
-  type ExecutionContext,
-  type INestApplication,
   type MessageEvent,
 } from '@nestjs/common';
 export { expect } from '@jest/globals';
@@ -33,11 +28,9 @@ export { CommandHandler, type ICommandHandler } from '@nestjs/cqrs';
 export { OnEvent } from '@nestjs/event-emitter';
 export { Args, Int, Mutation } from '@nestjs/graphql';
 export { EventPattern, MessagePattern, Payload, RpcException } from '@nestjs/microservices';
-export { Cron, Interval } from '@nestjs/schedule';
-export { HealthCheck, HealthCheckService, TerminusModule } from '@nestjs/terminus';
+export { Cron } from '@nestjs/schedule';
 export { MessageBody, SubscribeMessage } from '@nestjs/websockets';
-export type { Job } from 'bullmq';
-export { Cluster, Redis } from 'ioredis';
+export { Redis } from 'ioredis';
 export type { Observable } from 'rxjs';
 export { DataSource } from 'typeorm';
 
@@ -50,16 +43,13 @@ export {
   LockKey,
   LockModule,
   LockService,
-  LeaderElection,
   OnOneInstance,
   WithoutOverlapping,
   type Lock,
-  type OnLeadershipAcquired,
 } from 'nestjs-distributed-lock';
 export { etcdStore } from 'nestjs-distributed-lock/etcd';
 export { memoryStore } from 'nestjs-distributed-lock/memory';
-export { mysqlSchema, mysqlStore } from 'nestjs-distributed-lock/mysql';
-export { openTelemetry } from 'nestjs-distributed-lock/opentelemetry';
+export { mysqlStore } from 'nestjs-distributed-lock/mysql';
 export { postgresStore } from 'nestjs-distributed-lock/postgres';
 export { redisStore } from 'nestjs-distributed-lock/redis';
 export { lockInTransaction } from 'nestjs-distributed-lock/transaction';
@@ -86,7 +76,6 @@ export declare class Surroundings {
   transfer(...accounts: unknown[]): Promise<void>;
   report(...about: unknown[]): Promise<unknown>;
   computeTotal(signal: AbortSignal): Promise<number>;
-  computeBalance(balance: number): Promise<number>;
   work(tick: number): Promise<void>;
 }
 
@@ -106,7 +95,6 @@ export declare class TypeOrmModule {
 export declare class Shop {
   charge(orderId: string): Promise<void>;
 }
-export declare function consumePrices(options: { signal: AbortSignal }): Promise<void>;
 export interface OrderDto {
   readonly id: number;
   readonly sku: string;

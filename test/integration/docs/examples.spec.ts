@@ -10,7 +10,6 @@ import { fakeLockService, withTestLocks } from 'nestjs-distributed-lock/testing'
 import { postgresSchema } from 'nestjs-distributed-lock/postgres';
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { readFileSync } from 'node:fs';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { of } from 'rxjs';
 import { DataSource } from 'typeorm';
 import {
@@ -128,7 +127,7 @@ function declared(locks: LockService): Record<string, unknown> {
     }
   }
   const self = {
-    ...{ locks, dataSource, db: { query }, database: { query }, feed: of({ data: 1 }), computeBalance: done },
+    ...{ locks, dataSource, db: { query }, database: { query }, feed: of({ data: 1 }) },
     ...{ stock: { count: async () => 1, take: done }, shop: { charge: done }, importFiles: done, report: done },
     ...{ computeTotal: done, transfer: done, book: done },
   };
@@ -149,7 +148,6 @@ function declared(locks: LockService): Record<string, unknown> {
     ...{
       Transactional: () => () => undefined,
       TransactionInterceptor: PassThrough,
-      consumePrices: () => sleep(5),
     },
     ...{ OrderService, OrderDto: Declared, Order: Declared, OrderPaid: Declared, PayOrder: Declared, Shop: Declared },
   };
