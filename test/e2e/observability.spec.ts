@@ -155,6 +155,15 @@ describe('openTelemetry()', () => {
     expect(hold?.boundaries).toEqual(LOCK_METRICS['distributed_lock.hold.duration'].buckets);
   });
 
+  it('starts the counters of failures at zero, so that an alert sees the first increase', async () => {
+    await start();
+    await locks.withLock(KEY, { template: 'order:<id>' }, async () => undefined);
+    for (const name of ['contended', 'unavailable', 'lost', 'renewal_failures', 'release_failures'] as const) {
+      const points = await at(`distributed_lock.${name}`, 'order:<id>');
+      expect(points).toMatchObject([{ value: 0, attributes: lockAttributes('order:<id>') }]);
+    }
+  });
+
   it('records contention as an outcome, not as an error', async () => {
     await start();
     await locks.withLock(KEY, async () => expect((await request(`pay/${SECRET}`)).status).toBe(423));

@@ -76,6 +76,7 @@ const COUNTED = [
   ['renewalFailed', 'distributed_lock.renewal_failures'],
   ['releaseFailed', 'distributed_lock.release_failures'],
 ] as const;
+const FAILURES = ['contended', 'unavailable', 'lost', 'renewal_failures', 'release_failures'] as const;
 
 /** Records counters and histograms from lock events. */
 export function meterEvents(source: LockTelemetrySource, meter: Meter, describe: Describe): void {
@@ -91,8 +92,19 @@ export function meterEvents(source: LockTelemetrySource, meter: Meter, describe:
   const record = (duration: Histogram, ms: number, attributes: Attributes, outcome: string): void =>
     duration.record(ms / 1000, { ...attributes, [ATTRIBUTE.outcome]: outcome });
 
+  const failures = FAILURES.map((name) => counter(`distributed_lock.${name}`));
+  const initialized = new Set<string>();
+  // Prometheus sees no increase in a series that first appears with the value 1, so an alert would miss that failure.
+  const initializeFailures = ({ store, template }: TracedLock, attributes: Attributes): void => {
+    const series = `${store}\n${template}`;
+    if (initialized.has(series)) return;
+    initialized.add(series);
+    for (const failure of failures) failure.add(0, attributes);
+  };
+
   source.on('acquired', (event) => {
     const attributes = describe(event);
+    initializeFailures(event, attributes);
     acquired.add(1, { ...attributes, [ATTRIBUTE.handedOff]: event.handedOff });
     record(waits, event.waited, attributes, 'acquired');
   });
