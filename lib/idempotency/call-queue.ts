@@ -1,3 +1,4 @@
+import type { LoggerService } from '@nestjs/common';
 import type { Clock, RecordState, RecordStore, RecordWatch, Timer } from '../core/contract/index.js';
 import type { Activity } from '../core/engine/grace-period.js';
 import {
@@ -10,6 +11,7 @@ import {
   LockUnavailableError,
 } from '../core/errors/index.js';
 import { backoff, jitter } from '../utils/backoff.js';
+import { throttledLog } from '../utils/throttled-log.js';
 import { WakeSignal } from '../utils/wake-signal.js';
 
 const POLL_BACKOFF = { initial: 20, max: 250 };
@@ -63,6 +65,7 @@ export class CallQueue {
     private readonly records: RecordStore,
     private readonly key: string,
     private readonly onEmpty: () => void,
+    private readonly reportOutage: ReportOutage,
   ) {
     this.#wakeSignal = new WakeSignal({ clock, keepAlive: true });
   }
@@ -111,7 +114,7 @@ export class CallQueue {
       this.onEmpty();
     } catch (error) {
       this.onEmpty();
-      for (const waiter of this.#waiters) this.#reject(waiter, recordOutage(this.records, waiter.call.key, error));
+      for (const waiter of this.#waiters) this.#reject(waiter, this.reportOutage(this.records, waiter.call.key, error));
     } finally {
       watch?.stop();
     }
@@ -191,8 +194,16 @@ export class CallQueue {
   }
 }
 
-/** Returns the error that a caller receives when a record store has failed. */
-export function recordOutage(records: RecordStore, key: string, cause: unknown): LockUnavailableError {
-  const detail = `The call for "${key}" did not run: the record store (${records.name}) failed: ${detailOf(cause)}`;
-  return new LockUnavailableError(detail, { key, cause, retryable: isRetryable(cause) });
+/** Logs that a record store has failed a call, and returns the error for the caller. */
+export type ReportOutage = (records: RecordStore, key: string, cause: unknown) => LockUnavailableError;
+
+/** Nest does not log an `HttpException`, so without these warnings an outage would leave no trace. */
+export function outageReporter(logger: LoggerService): ReportOutage {
+  const warn = throttledLog((line) => void logger.warn(line));
+  return (records, key, cause) => {
+    const detail = `The call for "${key}" did not run: the record store (${records.name}) failed: ${detailOf(cause)}`;
+    const error = new LockUnavailableError(detail, { key, cause, retryable: isRetryable(cause) });
+    warn(records.name, () => error.detail);
+    return error;
+  };
 }

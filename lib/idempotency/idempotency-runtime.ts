@@ -8,7 +8,7 @@ import { optionError, show } from '../core/options/index.js';
 import { sizeOf } from '../core/options/plain-data.js';
 import { RuntimeRef, runtimeSlot } from '../nest/runtime-ref.js';
 import { printable } from '../utils/printable.js';
-import { CallQueue } from './call-queue.js';
+import { CallQueue, outageReporter } from './call-queue.js';
 import {
   DEFAULT_STORE,
   readCallOptions,
@@ -69,6 +69,7 @@ export interface Acquisition {
 export class IdempotencyRuntime {
   readonly operations = new OperationNames();
   private readonly logger = new Logger('IdempotencyModule');
+  private readonly reportOutage = outageReporter(this.logger);
   private readonly codec: RecordCodec;
   private readonly stores = new Map<string, StoreUse<RecordStore>>();
   private readonly cleaner: Cleaner;
@@ -220,7 +221,7 @@ export class IdempotencyRuntime {
   private queueFor(store: string, records: RecordStore, key: string): CallQueue {
     const id = JSON.stringify([store, key]);
     const onEmpty = (): void => void this.queues.delete(id);
-    const queue = this.queues.get(id) ?? new CallQueue(this.settings.clock, records, key, onEmpty);
+    const queue = this.queues.get(id) ?? new CallQueue(this.settings.clock, records, key, onEmpty, this.reportOutage);
     this.queues.set(id, queue);
     return queue;
   }

@@ -5,24 +5,19 @@ import type { StoreGuarantees } from '../core/contract/index.js';
 import { LOCK_EVENT_NAMES, type LockEventHub } from '../core/engine/lock-events.js';
 import { detailOf } from '../core/errors/index.js';
 import { printable } from '../utils/printable.js';
-
-/**
- * The minimum time between two log lines of one kind. An outage fails every call and renewal, which would flood the
- * log.
- */
-const LOG_INTERVAL_MS = 10_000;
+import { throttledLog } from '../utils/throttled-log.js';
 
 /** Logs lock events with Nest's logger: lost locks as errors, outages as warnings, and contention at debug level. */
 export function logLockEvents(
   events: LockEventHub,
   logger: LoggerService = new Logger('LockModule'),
-  now = () => performance.now(),
+  now?: () => number,
 ): void {
   // Keys can come from clients, and must not forge log lines.
   const write = (level: 'debug' | 'log' | 'warn' | 'error', line: string): void =>
     void logger[level]?.(printable(line));
-  const warn = throttledLog(LOG_INTERVAL_MS, now, (line) => write('warn', line));
-  const fail = throttledLog(LOG_INTERVAL_MS, now, (line) => write('error', line));
+  const warn = throttledLog((line) => write('warn', line), now);
+  const fail = throttledLog((line) => write('error', line), now);
 
   // Stores with a logged outage, so that their recovery is logged too.
   const unavailableStores = new Set<string>();
@@ -108,28 +103,6 @@ function describeReach({ reach, survivesFailover }: StoreGuarantees): string {
 function describeCause(cause: unknown): string {
   if (cause === undefined) return 'no response in time';
   return cause instanceof Error ? detailOf(cause) : inspect(cause);
-}
-
-/**
- * Logs at most one line of each kind per interval, with the number of lines suppressed since the previous one. Kinds
- * are never evicted, so there must be few.
- */
-function throttledLog(
-  intervalMs: number,
-  now: () => number,
-  write: (line: string) => void,
-): (kind: string, line: () => string) => void {
-  const history = new Map<string, { readonly since: number; suppressed: number }>();
-  return (kind, line) => {
-    const last = history.get(kind);
-    if (last !== undefined && now() - last.since < intervalMs) {
-      last.suppressed += 1;
-      return;
-    }
-    history.set(kind, { since: now(), suppressed: 0 });
-    const suppressed = last?.suppressed ?? 0;
-    write(suppressed === 0 ? line() : `${line()} (${suppressed} more suppressed since the last such message)`);
-  };
 }
 
 /**

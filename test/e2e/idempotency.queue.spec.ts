@@ -14,11 +14,11 @@ afterEach(async () => {
   for (const close of closing.splice(0)) await close();
 });
 
-async function start(options: Partial<IdempotencyModuleOptions> = {}) {
+async function start(options: Partial<IdempotencyModuleOptions> = {}, logger = silent) {
   const module = Test.createTestingModule({
     imports: [IdempotencyModule.forRoot({ records: memoryRecords(), ...options })],
   });
-  const app = await (await module.setLogger(silent).compile()).init();
+  const app = await (await module.setLogger(logger).compile()).init();
   closing.push(() => app.close());
   return { app, idempotency: app.get(IdempotencyService) };
 }
@@ -38,6 +38,22 @@ it('serves a hundred calls with two store requests', async () => {
   const calls = Array.from({ length: 100 }, () => idempotency.run('k', body));
   expect(new Set(await Promise.all(calls))).toEqual(new Set(['done']));
   expect([body.mock.calls.length, acquire.mock.calls.length]).toEqual([1, 2]);
+});
+
+it('logs an outage of the record store with its cause, at most once in ten seconds', async () => {
+  const { records, acquire } = counted();
+  const warnings: string[] = [];
+  const { idempotency } = await start({ records }, { ...silent, warn: (line: string) => warnings.push(line) });
+  acquire.mockRejectedValue(new Error('no reply'));
+  const fail = (key: string) =>
+    expect(idempotency.run(key, () => 1)).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE' });
+  for (const key of ['a', 'b', 'c']) await fail(key);
+  await elapse(10_000);
+  await fail('d');
+  expect(warnings).toEqual([
+    'The call for "a" did not run: the record store (memory) failed: no reply',
+    expect.stringMatching(/^The call for "d" .* \(2 more suppressed /),
+  ]);
 });
 
 it('runs the next queued call after a failure, while the others keep waiting', async () => {

@@ -1,7 +1,7 @@
 import { Logger, type FactoryProvider, type OnApplicationShutdown, type Type } from '@nestjs/common';
 import { StoreUse, type RecordStore } from '../../core/contract/index.js';
 import { ownerToken } from '../../core/engine/owner-token.js';
-import { recordOutage } from '../../idempotency/call-queue.js';
+import { outageReporter, type ReportOutage } from '../../idempotency/call-queue.js';
 
 /** The part of `IdempotencyStorage` from `@nestjs/idempotency` that this package uses. */
 interface RecordSourceRegistry {
@@ -29,7 +29,7 @@ export function provideIdempotencyStore(
       const logger = new Logger('IdempotencyStore');
       const use = new StoreUse(records);
       use.store.onWarning = (warning) => logger.warn(warning);
-      registry.registerSource(nonReentrant(use.store));
+      registry.registerSource(nonReentrant(use.store, outageReporter(logger)));
       await use.store.open();
       // The store itself is not the provider: its #private members would throw behind an instrument's Proxy.
       return { onApplicationShutdown: () => use.close() };
@@ -41,10 +41,10 @@ export function provideIdempotencyStore(
  * Adapts a repeated `acquire()` by the same owner: a `RecordStore` grants it, but `@nestjs/idempotency` expects
  * `in-flight`.
  */
-function nonReentrant(records: RecordStore): RecordStore {
+function nonReentrant(records: RecordStore, reportOutage: ReportOutage): RecordStore {
   const requested = new Set<string>();
   const acquire: RecordStore['acquire'] = (key, ...rest) =>
-    records.acquire(key, ...rest).catch((error: unknown) => Promise.reject(recordOutage(records, key, error)));
+    records.acquire(key, ...rest).catch((error: unknown) => Promise.reject(reportOutage(records, key, error)));
   const idOf = (key: string, owner: string): string => JSON.stringify([key, owner]);
   return {
     name: records.name,
