@@ -34,17 +34,28 @@ const problem = (): Locator => page.getByRole('alert');
 
 /** Starts the renewed settlement, which lasts longer than a ttl on any machine. */
 async function startSlowRun(): Promise<void> {
-  await openScenario(page, 'Points');
-  await runButtons(page).nth(4).click();
+  await openScenario(page, 'Settlement');
+  await runButtons(page).nth(1).click();
   await page.locator('tr.running').waitFor();
   await page.getByText('waits for the partner').waitFor();
+}
+
+async function startShortRun(): Promise<void> {
+  await openScenario(page, 'Transfer');
+  await runButtons(page).nth(2).click();
+}
+
+/** Sends a request as the page does, and returns the status. */
+async function post(path: string, body: object = {}): Promise<number> {
+  const headers = { 'content-type': 'application/json', 'sec-fetch-site': 'same-origin' };
+  return (await fetch(`${demo.url}/${path}`, { method: 'POST', headers, body: JSON.stringify(body) })).status;
 }
 
 it('"Run all" continues its scenario when another is opened, and after a reload', async () => {
   // Its runs take longer than the reload, however slow the machine is.
   await page.locator('#all').click();
   await page.locator('tr.running').waitFor();
-  await openScenario(page, 'Points');
+  await openScenario(page, 'Transfer');
   await page.reload();
   await page.locator('#stop:enabled').waitFor();
   await free(page);
@@ -57,7 +68,7 @@ it('"Run all" continues its scenario when another is opened, and after a reload'
 });
 
 it('a second click starts no run in any tab, and the first run can still be stopped', async () => {
-  const other = await open('points');
+  const other = await open('transfer');
   await openScenario(page, 'Cluster cron');
   await page.locator('#all').dblclick();
   for (const tab of [page, other]) {
@@ -80,9 +91,13 @@ it('shows that it is waiting for a paused instance, and resumes it for the next 
     .first()
     .click();
   await page.getByText(/^Waiting for instance-\d+ \(paused\)$/).waitFor();
-  await page.locator('#stop').click();
+  // No connection goes to the paused instance.
+  const inspector = await browser.open(await demo.inspector());
+  await inspector.locator('#jobs li').first().waitFor();
+  await inspector.close();
+  await page.evaluate("document.getElementById('stop').click()");
   await free(page);
-  await runButtons(page).nth(2).click();
+  await startShortRun();
   await page.locator('#instances .paused').waitFor({ state: 'detached' });
   await free(page);
 });
@@ -96,12 +111,34 @@ it('shows a visible error when all instances have exited, and links to the inspe
     await kill.nth(others).waitFor({ state: 'detached' });
   }
   await page.getByText('All instances have exited').waitFor();
+  const refused = await fetch(`${demo.url}/inspector`);
+  expect(await refused.text()).toMatch(/^The instances serve the inspector, and none is running/);
+  expect(await post('instances/instance-1/pause')).toBe(409);
   await page.locator('#source').scrollIntoViewIfNeeded();
   expect((await problem().boundingBox())!.y).toBeGreaterThanOrEqual(0);
-  await runButtons(page).nth(2).click();
+  await startShortRun();
   await free(page);
   expect(await demo.inspector()).not.toBe(before);
   expect((await fetch(await demo.inspector())).status).toBe(200);
+});
+
+it('while the store is switching, refuses actions and makes the inspector wait', async () => {
+  expect(await post('store', { name: 'sqlite' })).toBe(202);
+  const [inspector, ...statuses] = await Promise.all([
+    fetch(`${demo.url}/inspector`),
+    post('store', { name: 'sqlite' }),
+    post('instances/instance-1/kill'),
+    post('run', { scenario: 'flash-sale', protections: ['update'] }),
+  ]);
+  expect(statuses).toEqual([409, 503, 503]);
+  expect([inspector.status, new URL(inspector.url).pathname]).toEqual([200, expect.stringMatching(/^\/locks/)]);
+  await free(page);
+});
+
+it('responds with 404 to unknown names', async () => {
+  const paths = ['store', 'instances/instance-1/close', 'pitfalls/none'];
+  expect(await Promise.all(paths.map((path) => post(path, { name: 'none' })))).toEqual([404, 404, 404]);
+  expect((await fetch(`${demo.url}/code/none/none`)).status).toBe(404);
 });
 
 it('shows the "timed out" column only if a buyer timed out', async () => {
@@ -124,6 +161,6 @@ it('an open tab reconnects when the demo is restarted', async () => {
   demo = await DemoPage.start(new URL(demo.url).port);
   await problem().waitFor({ state: 'hidden' });
   await free(page);
-  await runButtons(page).nth(2).click();
+  await startShortRun();
   await page.locator('#rows .good').waitFor();
 });

@@ -26,7 +26,7 @@ const accounts = (last: number): string => `(SELECT id FROM account ORDER BY row
 const TRUTH: Readonly<Record<string, () => number>> = {
   sold: () => count("purchase WHERE item LIKE (SELECT substr(id, 1, 13) || '%' FROM item ORDER BY rowid DESC LIMIT 1)"),
   shipments: () => count('shipment'),
-  transfers: () => count(`transfer WHERE from_account IN ${accounts(2)}`),
+  completed: () => count(`transfer WHERE from_account IN ${accounts(2)}`),
   vouchers: () => count(`voucher WHERE account IN ${accounts(1)}`),
 };
 
@@ -49,14 +49,15 @@ async function run(row: Locator): Promise<Record<string, string>> {
 it.each([
   ['Flash sale', { 0: '✗', 2: '✓' }, 'sold'],
   ['Payment callback', { 0: '✗', 4: '✓' }, 'shipments'],
-  ['Points', { 2: '✓', 3: '✗' }, 'transfers'],
+  ['Transfer', { 2: '✓' }, 'completed'],
+  ['Settlement', { 0: '✗' }, 'vouchers'],
 ])('%s: shows a fault, its fix, and results that match the database', async (name, verdicts, column) => {
   await openScenario(page, name);
   for (const [index, verdict] of Object.entries(verdicts)) {
     const row = page.locator('#rows tr').nth(Number(index));
     const figures = await run(row);
-    const shown = figures[column] === '' ? 'vouchers' : column;
-    expect({ ...figures, [shown]: Number(figures[shown]) }).toMatchObject({ [shown]: TRUTH[shown]!() });
+    expect(Number(figures[column])).toBe(TRUTH[column]!());
+    expect(await row.locator('td:not([hidden])').allInnerTexts()).not.toContain('');
     expect(await row.locator('.bad, .good').innerText()).toMatch(verdict);
     expect((await page.locator('#code').innerText()).length).toBeGreaterThan(100);
   }
@@ -67,6 +68,8 @@ it.each([
 
 it('Cluster cron: shows a fault, its fix, and results that match the database', async () => {
   await openScenario(page, 'Cluster cron');
+  const unrelatedRuns = (): number => count("job_run WHERE job LIKE '%import'");
+  const before = unrelatedRuns();
   for (const [index, job] of ['plain', 'report'].entries()) {
     const row = page.locator('#rows tr').nth(index);
     const { runs } = await run(row);
@@ -74,6 +77,8 @@ it('Cluster cron: shows a fault, its fix, and results that match the database', 
     expect(await row.locator('.bad, .good').innerText()).toMatch(index === 0 ? '✗' : '✓');
     expect(count(`job_run WHERE job = '${job}'`)).toBeGreaterThanOrEqual(Number(runs));
   }
+  // Jobs that these strategies do not observe are not scheduled, so they log nothing.
+  expect(unrelatedRuns()).toBe(before);
 });
 
 it('shows who takes over from a holder that is killed, and lets a visitor kill another one', async () => {
@@ -82,7 +87,7 @@ it('shows who takes over from a holder that is killed, and lets a visitor kill a
   const rows = page.locator('#rows tr');
   await rows.nth(3).getByRole('button', { name: /^Run/ }).click();
   await page.getByText('buyers for').waitFor();
-  const takeover = /takes over stock:item-\w+ from instance-\d+, which is killed/;
+  const takeover = /takes over the lock from the killed instance-\d+/;
   const takenOver = page.getByText(takeover);
   while (!(await takenOver.isVisible()) && (await page.locator('tr.running').count()) > 0)
     film.push(await page.screenshot());
@@ -90,6 +95,9 @@ it('shows who takes over from a holder that is killed, and lets a visitor kill a
   film.push(await page.screenshot());
   await page.locator('tr.running').waitFor({ state: 'detached' });
   film.push(await page.screenshot());
+  expect(await page.locator('#steps').innerText()).toContain('90 buyers');
+  expect(await page.locator('#answered-text').innerText()).toBe('90 of 90 requests completed');
+  expect(await page.locator('#source-title').innerText()).toBe('Code: @DistributedLock, holder killed');
   writePicture('docs/demo/takeover.png', spread(film, 10), 700);
 
   await rows.nth(2).getByRole('button', { name: /^Run/ }).click();
@@ -123,13 +131,15 @@ it('runs pitfalls, and shows lists, numbers and booleans in their results', asyn
 });
 
 it('switches to another lock store, and links to the inspector', async () => {
-  await openScenario(page, 'Points');
+  await openScenario(page, 'Transfer');
   await page.getByLabel('Lock store').selectOption('redis');
   await page.getByText('Opening redis').waitFor();
   await page.getByText('Opening redis').waitFor({ state: 'detached' });
-  expect(await run(page.locator('#rows tr').nth(2))).toMatchObject({ deadlocked: '0', 'balance error': '0' });
+  expect(await run(page.locator('#rows tr').nth(2))).toMatchObject({ 'timed out': '0', 'balance error': '0' });
+  await openScenario(page, 'Cluster cron');
+  await run(page.locator('#rows tr').nth(1));
   const inspector = await browser.open(await demo.inspector());
-  await inspector.locator('#jobs li', { hasText: /^report.*last tick .* on instance-\d+\s+next tick/s }).waitFor();
+  await inspector.locator('#jobs li', { hasText: /^report.*last tick .* on instance-\d+/s }).waitFor();
   expect(await inspector.locator('#rows').innerText()).not.toContain('report');
   expect(await barriersOf(inspector)).toEqual([]);
   // A tab opened later shows the section that its URL names.
@@ -138,8 +148,7 @@ it('switches to another lock store, and links to the inspector', async () => {
 });
 
 if (process.env['WRITE_PICTURES']) {
-  it('pictures the inspector during a sale, once the demo has run for as long as a claim lasts', async () => {
-    await page.waitForTimeout(120_000);
+  it('pictures the inspector during a sale', async () => {
     const inspector = await browser.open(await demo.inspector(), { viewport: { width: 1280, height: 590 } });
     await openScenario(page, 'Flash sale');
     const sale = { isPictured: false };
@@ -158,8 +167,8 @@ if (process.env['WRITE_PICTURES']) {
 }
 
 it('is accessible on a phone, and makes no requests to other hosts', async () => {
-  const phone = await browser.open(`${demo.url}/#points`, { viewport: { width: 375, height: 740 } });
-  await phone.locator('#rows tr', { hasText: 'transfer: no lock' }).waitFor();
+  const phone = await browser.open(`${demo.url}/#settlement`, { viewport: { width: 375, height: 740 } });
+  await phone.locator('#rows tr', { hasText: 'no renewal' }).waitFor();
   expect(await barriersOf(phone)).toEqual([]);
   expect(browser.problems).toEqual([]);
 });

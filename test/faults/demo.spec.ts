@@ -26,18 +26,20 @@ const EXPECTED = {
     plain: 'fault',
     'one-instance': 'right',
     'without-overlapping': 'right',
-    'owner-killed': 'right',
-    'owner-paused': 'right',
-    'owner-stopped': 'right',
+    'instance-killed': 'right',
+    'instance-paused': 'right',
+    'instance-stopped': 'right',
   },
-  points: {
-    'transfer-unprotected': 'fault',
-    'transfer-one-by-one': 'fault',
-    'transfer-together': 'right',
-    'settle-fixed-ttl': 'fault',
-    'settle-renewed': 'right',
-    'settle-paused': 'fault',
-    'settle-fenced': 'right',
+  transfer: {
+    unprotected: 'fault',
+    'one-by-one': 'fault',
+    together: 'right',
+  },
+  settlement: {
+    'fixed-ttl': 'fault',
+    renewed: 'right',
+    paused: 'fault',
+    fenced: 'right',
   },
 };
 
@@ -48,7 +50,7 @@ const SMOKE_RUNS = [
   ['mysql', ['flash-sale/lock']],
   ['etcd', ['flash-sale/lock']],
   // The session timeout, not the ttl, releases the lock of a paused holder.
-  ['zookeeper', ['points/settle-fenced']],
+  ['zookeeper', ['settlement/fenced']],
   // PostgreSQL also holds the data, so these runs cover the SQL of each module.
   [
     'postgres',
@@ -57,8 +59,8 @@ const SMOKE_RUNS = [
       'flash-sale/update',
       'payment-callback/without-lock',
       'cluster-cron/one-instance',
-      'points/transfer-together',
-      'points/settle-fenced',
+      'transfer/together',
+      'settlement/fenced',
     ],
   ],
 ] as const;
@@ -66,16 +68,28 @@ const SMOKE_RUNS = [
 interface Run {
   readonly scenario: string;
   readonly protection: string;
+  readonly figures: Readonly<Record<string, number>>;
   readonly faults: number;
   readonly problems: readonly string[];
 }
 
 it('on SQLite, every fault occurs without protection and none with it', async () => {
   const verdicts: Record<string, Record<string, string>> = {};
-  for (const { scenario, protection, faults } of await runs()) {
+  const columns: Record<string, string[]> = {};
+  for (const { scenario, protection, figures, faults } of await runs()) {
     (verdicts[scenario] ??= {})[protection] = faults > 0 ? 'fault' : 'right';
+    // No table has blank cells.
+    expect(Object.keys(figures)).toEqual((columns[scenario] ??= Object.keys(figures)));
   }
   expect(verdicts).toEqual(EXPECTED);
+});
+
+it('--help lists every strategy', async () => {
+  const { stdout } = await demo('--help');
+  const listed = [...stdout.matchAll(/^ {2}([\w-]+): .*\n {4}(.*)/gm)];
+  expect(listed.map(([, scenario, names]) => [scenario, names!.split(' ').sort()])).toEqual(
+    Object.entries(EXPECTED).map(([scenario, verdicts]) => [scenario, Object.keys(verdicts).sort()]),
+  );
 });
 
 for (const [store, strategies] of SMOKE_RUNS.filter(([name]) => hasServer(name))) {
@@ -88,7 +102,7 @@ for (const [store, strategies] of SMOKE_RUNS.filter(([name]) => hasServer(name))
 
 it('writes the table to a pipe, but no progress', async () => {
   const { stdout, stderr } = await demo('flash-sale/update');
-  expect(stdout).toMatch(/^one UPDATE, no lock +30 +30 +60 .* 0 ✓$/m);
+  expect(stdout).toMatch(/^one UPDATE, no lock +90 +30 +30 +60 .* 0 ✓$/m);
   expect(stdout + stderr).not.toContain('buyers for');
 });
 

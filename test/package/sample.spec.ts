@@ -20,6 +20,7 @@ const examples = [...readme.matchAll(/^```console\n([^]*?)^```$/gm)]
 let app: ChildProcess | undefined;
 let closed: Promise<unknown>;
 let host: string;
+let log = '';
 
 // Registered first, so that the application stops before its folder is removed.
 afterAll(async () => {
@@ -47,7 +48,6 @@ function start(cwd: string): Promise<string> {
   app = child;
   closed = once(child, 'close');
   return new Promise((resolve, reject) => {
-    let log = '';
     const append = (data: Buffer) => {
       log += data.toString();
       const address = /Listening on http:\/\/([\d.]+:\d+)\D/.exec(log)?.[1];
@@ -69,6 +69,12 @@ it.each(examples)('example $#: $path responds as documented', async ({ command, 
     command.replace('localhost:3000', host).replace('curl', "curl --noproxy '*'"),
   ]);
   expect(response.trim()).toMatch(outputPattern(output));
+});
+
+it('logs no warnings while its jobs run', async () => {
+  const runs = async () => ((await (await fetch(`http://${host}/jobs/report/runs`)).json()) as unknown[]).length;
+  while ((await runs()) < 3) await setTimeout(100);
+  expect(log).not.toMatch(/WARN.*\[Lock/);
 });
 
 it('serves the lock inspector', async () => {

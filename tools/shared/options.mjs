@@ -26,6 +26,6 @@ export function readOptions(usage, options, check = () => undefined, words = und
     problem = error.message.split('. To specify')[0];
   }
   const script = basename(process.argv[1], '.mjs');
-  console.error(`${problem}\nnpm run ${script} -- --help says what there is.`);
+  console.error(`${problem}\nFor usage, run: npm run ${script} -- --help`);
   process.exit(2);
 }

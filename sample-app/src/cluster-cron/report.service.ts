@@ -16,10 +16,11 @@ export class ReportService {
     await this.runs.record('report', () => setTimeout(20));
   }
 
-  /** Runs on any instance, one run at a time. Ticks during a run are skipped. */
-  @Cron(CronExpression.EVERY_SECOND)
-  @WithoutOverlapping('import')
+  /** Also runs once per tick. While a slow run is in progress, further ticks are skipped with a warning. */
+  @Cron(CronExpression.EVERY_10_SECONDS, { name: 'import' })
+  @OnOneInstance('import')
+  @WithoutOverlapping()
   async importOrders(): Promise<void> {
-    await this.runs.record('import', () => setTimeout(1_300));
+    await this.runs.record('import', () => setTimeout(500));
   }
 }

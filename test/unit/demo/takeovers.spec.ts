@@ -17,8 +17,8 @@ const said = (...events: DemoEvent[]): (string | undefined)[] => {
 
 it('reports a takeover from a paused or killed instance', () => {
   expect(said(is('a', 'running'), held('a'), is('a', 'paused'), held('b'), is('b', 'killed'), held('a'))).toEqual([
-    'b takes over stock from a, which is paused',
-    'a takes over stock from b, which is killed',
+    'b takes over the lock from the paused a',
+    'a takes over the lock from the killed b',
   ]);
 });
 
@@ -30,6 +30,6 @@ it('reports nothing when a lock is released, or passes between running instances
 
 it('reports a takeover even if the key was seen free in between', () => {
   expect(said(held('a'), is('a', 'killed'), held(null), held('b'), held('c'))).toEqual([
-    'b takes over stock from a, which is killed',
+    'b takes over the lock from the killed a',
   ]);
 });

@@ -7,16 +7,29 @@ import { printResults, Progress } from './print.mjs';
 import { readOptions } from '../../shared/options.mjs';
 import { SERVERS } from '../../shared/servers.mjs';
 
-const SCENARIOS = ['flash-sale', 'payment-callback', 'cluster-cron', 'points'];
+/** The description and the strategies of each scenario. */
+const SCENARIOS = {
+  'flash-sale': ['300 buyers for 100 items', 'unprotected local-mutex lock lock-holder-killed buckets update'],
+  'payment-callback': [
+    '13 notices for one paid order',
+    'unprotected without-lock without-record without-constraint all-layers',
+  ],
+  'cluster-cron': [
+    'a job every second, on three instances',
+    'plain one-instance instance-killed instance-paused instance-stopped without-overlapping',
+  ],
+  transfer: ['concurrent transfers between two accounts', 'unprotected one-by-one together'],
+  settlement: ['a slow or paused holder outlasts its lease', 'fixed-ttl renewed paused fenced'],
+};
+const EXPECTED = 'As expected, every flawed strategy showed its fault (✗), and no other did';
 const STORES = ['sqlite', ...Object.keys(SERVERS)];
 
 const usage = `Usage: npm run demo [-- scenario … options]
 
-Scenarios (default: all). Append /<strategy> to run one row of a table, as in flash-sale/lock.
-  flash-sale        300 buyers for 100 items: no lock, a local mutex, a distributed lock, buckets, one UPDATE
-  payment-callback  one payment, many notices: a lock, an idempotency record, a unique constraint
-  cluster-cron      a job in three instances: @Cron, @OnOneInstance, @WithoutOverlapping
-  points            opposite transfers, slow settlements, a paused holder
+Scenarios and their strategies (default: all). To run one strategy, name both: flash-sale/lock.
+${Object.entries(SCENARIOS)
+  .map(([name, [description, strategies]]) => `  ${name}: ${description}\n    ${strategies}`)
+  .join('\n')}
 
 Options:
   --open            run the scenarios in a browser (the same as npm start); PORT sets the port
@@ -27,7 +40,7 @@ Options:
   --json            print one JSON object; use npm run --silent to omit npm's own output
   --help            print this text
 
-The exit status is 0 if every fault occurred without protection, and none with it.`;
+The exit status is 0 if every flawed strategy showed its fault, and no other did.`;
 
 const options = readOptions(
   usage,
@@ -39,9 +52,9 @@ const options = readOptions(
     json: { type: 'boolean', default: false },
   },
   ({ store, url, scenarios }) => {
-    const unknown = scenarios.find((name) => !SCENARIOS.includes(name.split('/')[0]));
-    if (unknown !== undefined) return `There is no scenario "${unknown}". There are: ${SCENARIOS.join(', ')}.`;
-    if (!STORES.includes(store)) return `There is no store "${store}" here. There are: ${STORES.join(', ')}.`;
+    const problem = scenarios.map(checkScenario).find((each) => each !== undefined);
+    if (problem !== undefined) return problem;
+    if (!STORES.includes(store)) return `There is no store "${store}". There are: ${STORES.join(', ')}.`;
     if (url === undefined) return undefined;
     const { protocol } = SERVERS[store] ?? {};
     if (protocol === undefined) return `--url requires --store ${Object.keys(SERVERS).join(', ')}.`;
@@ -52,6 +65,16 @@ const options = readOptions(
   },
   'scenarios',
 );
+
+/** Returns what is wrong with a `scenario` or `scenario/strategy` argument, if anything. */
+function checkScenario(path) {
+  const [name] = path.split('/');
+  if (!Object.hasOwn(SCENARIOS, name))
+    return `There is no scenario "${name}". There are: ${Object.keys(SCENARIOS).join(', ')}.`;
+  const paths = SCENARIOS[name][1].split(' ').map((strategy) => `${name}/${strategy}`);
+  if (path === name || paths.includes(path)) return undefined;
+  return `There is no strategy "${path}". There are: ${paths.join(', ')}.`;
+}
 
 const progress = new Progress(process.stderr);
 
@@ -71,9 +94,6 @@ function select(scenarios, names) {
   if (names.length === 0) return scenarios;
   return scenarios.flatMap((scenario) => {
     const pathOf = ({ name }) => `${scenario.name}/${name}`;
-    const paths = scenario.protections.map(pathOf);
-    const unknown = names.find((name) => name.startsWith(`${scenario.name}/`) && !paths.includes(name));
-    if (unknown) throw new Error(`There is no strategy "${unknown}". There are: ${paths.join(', ')}.`);
     if (names.includes(scenario.name)) return [scenario];
     const protections = scenario.protections.filter((each) => names.includes(pathOf(each)));
     return protections.length > 0 ? [{ ...scenario, protections }] : [];
@@ -105,7 +125,7 @@ async function main({ store, url, quick, json, open, scenarios }) {
   const ok = runs.every((run) => run.ok);
   const seconds = Number(((performance.now() - start) / 1_000).toFixed(1));
   if (json) console.log(JSON.stringify({ ok, store, seconds, runs }));
-  else console.log(`\n${ok ? 'All results are as expected' : 'Unexpected results: see PROBLEM above'} (${seconds} s).`);
+  else console.log(`\n${ok ? EXPECTED : 'Unexpected results: see PROBLEM above'} (${seconds} s).`);
   return ok ? 0 : 1;
 }
 

@@ -23,7 +23,8 @@ export async function showPage({ store, url, quick }) {
   const port = Number(process.env.PORT ?? PORT);
   const page = await servePage({ stores, store, quick, port, needRedis: () => binary('redis-server') });
   onEnd(() => page.close());
-  if (page.url !== `http://127.0.0.1:${port}`) console.log(`Port ${port} is in use, so the demo uses another one.`);
+  if (port !== 0 && page.url !== `http://127.0.0.1:${port}`)
+    console.log(`Port ${port} is in use, so the demo uses another one.`);
   console.log(`The demo is at ${page.url} (press Ctrl+C to stop).`);
   openBrowser(page.url);
   await new Promise(() => undefined);

@@ -53,8 +53,8 @@ export class Progress {
 }
 
 /** Prints the table of a scenario and its conclusion. */
-export function printResults({ title, lesson, settings, protections, figures, fault }, results) {
-  const shown = figures.filter(({ name }) => results.some((result) => name in result.figures));
+export function printResults({ title, why, lesson, settings, protections, figures, fault }, results) {
+  const shown = figures.filter(({ name, rare }) => !rare || results.some((result) => result.figures[name] > 0));
   const rows = results.map((result) => {
     return [
       titleOf(result.protection, protections),
@@ -62,9 +62,9 @@ export function printResults({ title, lesson, settings, protections, figures, fa
       verdict(result),
     ];
   });
-  console.log(`\n${title}\n\n${table(['', ...shown.map(({ title }) => title), fault], rows)}\n`);
+  console.log(`\n${title}\n${wrap(why)}\n\n${table(['strategy', ...shown.map(({ title }) => title), fault], rows)}\n`);
   for (const { title, unavailable } of protections) if (unavailable) console.log(`Skipped: ${title}: ${unavailable}.`);
-  console.log(`${wrap(lesson)}\n${wrap(settings)}`);
+  console.log(`${wrap(settings)}\n${wrap(`Takeaway: ${lesson}`)}`);
   for (const result of results) {
     for (const problem of problemsOf(result))
       console.log(`PROBLEM ${titleOf(result.protection, protections)}: ${problem}`);
@@ -74,7 +74,6 @@ export function printResults({ title, lesson, settings, protections, figures, fa
 const titleOf = (protection, protections) => protections.find(({ name }) => name === protection).title;
 
 function cell(value, { unit }) {
-  if (value === undefined) return '';
   return unit === undefined ? value : `${value}${unit.startsWith('/') ? '' : ' '}${unit}`;
 }
 

@@ -14,7 +14,7 @@ if (spawnSync(process.execPath, [bootstrap, '--demo', '--build'], { stdio: 'inhe
 const { startRedis } = await import('./support.mjs');
 for (const name of chosen === undefined ? NAMES : [chosen]) {
   const { default: tryBoth } = await import(`./${name}.mjs`);
-  const redis = await startRedis();
+  const redis = await startRedis().catch((error) => end(error.message));
   try {
     const { wrong, right } = await tryBoth(redis);
     console.log(`\n${name}\n  wrong  ${JSON.stringify(wrong)}\n  right  ${JSON.stringify(right)}`);
@@ -22,6 +22,7 @@ for (const name of chosen === undefined ? NAMES : [chosen]) {
     await redis.stop();
   }
 }
+console.log('\nEach mistake and its fix are explained in docs/concepts/pitfalls.md.');
 
 function end(problem) {
   console.error(problem);

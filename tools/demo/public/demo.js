@@ -11,7 +11,8 @@ let running;
 /** Whether a run was requested but has not started yet. */
 let requested = false;
 
-const chosen = () => location.hash.slice(1) || 'flash-sale';
+const links = [...document.querySelectorAll('nav a')];
+const chosen = () => (links.find(({ hash }) => hash === location.hash) ?? links[0]).hash.slice(1);
 const scenarioNow = () => state.scenarios.find(({ name }) => name === chosen());
 
 /** Runs strategies of the selected scenario. They continue if the user selects another scenario. */
@@ -29,8 +30,7 @@ function show() {
   const pitfalls = chosen() === 'pitfalls';
   byId('pitfalls').hidden = !pitfalls;
   byId('scenario').hidden = pitfalls || scenario === undefined;
-  for (const link of document.querySelectorAll('nav a'))
-    link.ariaCurrent = link.hash === `#${chosen()}` ? 'page' : null;
+  for (const link of links) link.ariaCurrent = link.hash === `#${chosen()}` ? 'page' : null;
   const busy = state.busy || requested || state.waiting !== null;
   byId('stop').disabled = !state.busy;
   byId('all').disabled = busy;
@@ -40,13 +40,15 @@ function show() {
 }
 
 function showState() {
-  const { store, stores, waiting, instances } = state;
+  const { store, stores, waiting, scenarios, instances } = state;
   const select = byId('store');
   if (select.options.length === 0) select.append(...stores.map((name) => make('option', {}, name)));
   select.value = store;
   select.disabled = waiting !== null;
-  write(byId('waiting'), waiting ?? '');
-  byId('inspector').hidden = waiting !== null;
+  write(
+    byId('waiting'),
+    waiting ?? (scenarios.length > 0 ? '' : `Could not open ${store}. Select another lock store.`),
+  );
   running = undefined;
   requested = false;
   stage.reset(instances);
@@ -70,11 +72,11 @@ const ON = {
     if (event.scenario === chosen()) queueMicrotask(() => strategies.choose(event.protection));
     const { title, protections } = state.scenarios.find(({ name }) => name === event.scenario);
     const strategy = protections.find(({ name }) => name === event.protection);
-    stage.step({ text: `${title.split(':')[0]}, ${strategy.title}` });
+    stage.step({ text: `${title.split(':')[0]}: ${strategy.title}` });
   },
   finished({ result }) {
     running = undefined;
-    stage.finished();
+    stage.finished(result);
     const others = state.results.filter(
       (each) => each.scenario !== result.scenario || each.protection !== result.protection,
     );

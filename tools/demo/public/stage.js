@@ -1,6 +1,6 @@
 import { byId, make, showAll, write } from './dom.js';
 import { send } from './send.js';
-import { number } from './words.js';
+import { count, number } from './words.js';
 
 const GONE = ['killed', 'stopped'];
 
@@ -34,7 +34,8 @@ export class Stage {
     this.#show();
   }
 
-  finished() {
+  finished({ problems }) {
+    for (const problem of problems) this.#say(make('p', { class: 'log' }, `Unexpected: ${problem}`));
     this.#runs = false;
     this.#show();
   }
@@ -102,8 +103,8 @@ export class Stage {
         item.className = `${state}${held.length > 0 && !gone ? ' holds' : ''}`;
         write(pause, state === 'paused' ? 'Resume' : 'Pause');
         pause.ariaLabel = `${pause.textContent} ${name}`;
-        pause.hidden = kill.hidden = gone;
-        write(work, `${state}${answered ? `, ${number(answered)} served` : ''}`);
+        pause.hidden = kill.hidden = state !== 'running' && state !== 'paused';
+        write(work, `${state}${answered ? `, ${count(answered, 'request')} served` : ''}`);
         write(holds, held.length === 0 ? '' : `${gone ? 'still ' : ''}holds the lock${tokenOf(held[0])}`);
       },
     });
@@ -111,7 +112,10 @@ export class Stage {
       idOf: ({ key }) => key,
       create: ({ key }) => make('li', {}, make('strong', {}, key), make('span')),
       update: (item, { holder, waiters }) =>
-        write(item.lastChild, ` ${holder ? `held by ${holder}` : 'free'}, ${number(waiters)} waiting`),
+        write(
+          item.lastChild,
+          ` ${holder ? `held by ${holder}` : 'free'}${waiters > 0 ? `, ${count(waiters, 'instance')} waiting` : ''}`,
+        ),
     });
   }
 }

@@ -20,7 +20,7 @@ export class Strategies {
     if (this.#scenario?.name !== scenario.name) this.#begin(scenario);
     const { protections, figures } = scenario;
     const isEmpty = ({ name, rare }) =>
-      rare && !results.some((result) => result.scenario === scenario.name && name in result.figures);
+      rare && !results.some((result) => result.scenario === scenario.name && result.figures[name] > 0);
     figures.forEach((figure, index) => (byId('columns').cells[index + 1].hidden = isEmpty(figure)));
     showAll(byId('rows'), protections, {
       idOf: ({ name }) => `${scenario.name} ${name}`,
@@ -97,5 +97,4 @@ function textOf(value, { unit }) {
 function showVerdict(cell, result) {
   cell.className = result === undefined ? '' : result.faults > 0 ? 'bad' : 'good';
   write(cell, result === undefined ? '' : `${number(result.faults)} ${result.faults > 0 ? '✗' : '✓'}`);
-  cell.title = result?.problems.join('; ') ?? '';
 }

@@ -5,6 +5,7 @@ import { setTimeout } from 'node:timers/promises';
 import { within } from './time-limit.js';
 
 const MAX_ATTEMPTS = 8;
+const PROBE_TIMEOUT_MS = 20_000;
 
 interface Reply {
   readonly status: number;
@@ -41,6 +42,18 @@ export async function post(
       throw new Error(`${url} failed after ${tries} attempts: ${answer?.body ?? 'no connection'}`);
     await setTimeout(50);
   }
+}
+
+/**
+ * Sends one request per instance, and returns whether any gets a response. Like a health check, this takes paused
+ * instances out of rotation: `node:cluster` gives an instance no further connection until it has accepted the last one.
+ */
+export async function anyResponds(url: string, instances: number): Promise<boolean> {
+  const probe = async (): Promise<true> => {
+    if (await tryPost(url, {}, AbortSignal.timeout(PROBE_TIMEOUT_MS))) return true;
+    throw new Error('No response');
+  };
+  return Promise.any(Array.from({ length: instances }, probe)).catch(() => false);
 }
 
 async function tryPost(url: string, body: object, signal: AbortSignal): Promise<Reply | undefined> {

@@ -20,6 +20,11 @@ export interface TickReport {
   readonly firedAt: number;
 }
 
+/** The message that tells an instance which cron job to run, if any. */
+export interface JobSchedule {
+  readonly job?: string;
+}
+
 /**
  * Instances of the application, all behind one port: `node:cluster` gives each connection to an instance that is free.
  */
@@ -29,6 +34,7 @@ export class Cluster {
   readonly #workers = new Map<string, { readonly worker: Worker; state: InstanceState }>();
   #started = 0;
   #port: number | undefined;
+  #schedule: JobSchedule = {};
 
   /**
    * @param sqliteFiles the SQLite databases that the instances share
@@ -76,7 +82,14 @@ export class Cluster {
     const exited = once(worker, 'exit').then(() => Promise.reject(new Error(`${name} exited during start-up`)));
     const [{ port }] = (await Promise.race([listening, exited])) as [{ port: number }];
     this.#port = port;
+    this.#sendSchedule(worker);
     return this.#became(name, 'running');
+  }
+
+  /** Runs only this cron job, or none, on all current and future instances. */
+  schedule(job: string | undefined): void {
+    this.#schedule = { job };
+    for (const { worker } of this.#workers.values()) this.#sendSchedule(worker);
   }
 
   async kill(name: string): Promise<void> {
@@ -103,13 +116,19 @@ export class Cluster {
     this.#became(name, 'paused');
   }
 
+  /** Does nothing if the instance has exited. */
   resume(name: string): void {
-    this.#worker(name).process.kill('SIGCONT');
+    this.#workers.get(name)?.worker.process.kill('SIGCONT');
     if (this.#workers.get(name)?.state === 'paused') this.#became(name, 'running');
   }
 
   async stopAll(): Promise<void> {
     await Promise.all([...this.#workers.keys()].map((name) => this.stop(name)));
+  }
+
+  #sendSchedule(worker: Worker): void {
+    // The callback ignores the error of an instance that has just exited.
+    worker.send(this.#schedule, () => undefined);
   }
 
   async #end(name: string, state: InstanceState, signal: NodeJS.Signals): Promise<void> {

@@ -22,12 +22,13 @@ export interface Scenario {
   readonly fault: string;
 }
 
-export type ScenarioName = 'flash-sale' | 'payment-callback' | 'cluster-cron' | 'points';
+export type ScenarioName = 'flash-sale' | 'payment-callback' | 'cluster-cron' | 'transfer' | 'settlement';
 
 /** One strategy for the problem of a scenario. */
 export interface Protection {
   /** Unique within its scenario. */
   readonly name: string;
+  /** Also used as a heading, so it must be clear without the neighbouring rows. */
   readonly title: string;
   /** Whether the strategy is flawed, so that the run must show the fault. Other strategies must never show it. */
   readonly faultExpected: boolean;
@@ -42,7 +43,7 @@ export interface Figure {
   readonly title: string;
   /** The unit. Omitted for a plain count. */
   readonly unit?: 'ms' | 's' | '/s';
-  /** Whether the column is hidden unless a result has a value for it. */
+  /** Whether the column is hidden while all of its values are 0. */
   readonly rare?: boolean;
 }
 
@@ -50,7 +51,7 @@ export interface Figure {
 export interface RunResult {
   readonly scenario: ScenarioName;
   readonly protection: string;
-  /** A number for each {@link Figure} that applies to this protection. */
+  /** A number for each {@link Figure} of the scenario. */
   readonly figures: Readonly<Record<string, number>>;
   /** The number of faults: see {@link Scenario.fault}. */
   readonly faults: number;

@@ -8,7 +8,7 @@ export interface PartnerCall {
   answer(): void;
 }
 
-/** The mock partner service of the "points" scenario. It responds only when the scenario tells it to. */
+/** The mock partner service of the settlement scenario. It responds only when the scenario tells it to. */
 export class Partner {
   readonly #calls: PartnerCall[] = [];
   readonly #server = createServer((request, response) => {

@@ -8,7 +8,8 @@ import { Reporter } from './reporter.js';
 import { clusterCron } from '../scenarios/cluster-cron.js';
 import { flashSale } from '../scenarios/flash-sale.js';
 import { paymentCallback } from '../scenarios/payment-callback.js';
-import { points } from '../scenarios/points.js';
+import { settlement } from '../scenarios/settlement.js';
+import { transfer } from '../scenarios/transfer.js';
 
 const INSTANCES = 3;
 const RUN_TIMEOUT_MS = 180_000;
@@ -33,7 +34,7 @@ export class PlayedDemo implements Demo {
     private readonly end: () => Promise<void>,
   ) {
     const { fencing } = parts.locks.guarantees();
-    this.#plays = [flashSale, paymentCallback, clusterCron, points].map((play) => ({
+    this.#plays = [flashSale, paymentCallback, clusterCron, transfer, settlement].map((play) => ({
       ...play,
       protections: play.protections.map(({ needsFencing, ...protection }) =>
         needsFencing && fencing === 'none'

@@ -69,7 +69,8 @@ export class Reporter {
   async #pollLock(key: string): Promise<void> {
     // A paused instance may block the store for a while.
     const found = await this.locks.inspect(key).catch(() => null);
-    if (found === null) return;
+    // A strategy without a lock must not appear to have a free one.
+    if (found === null || (found === undefined && !this.#last.has(key))) return;
     const { holder = null, fencingToken, waiters = 0 } = found ?? {};
     this.#reportIfChanged(key, { type: 'lock', key, holder, fencingToken: fencingToken?.toString() ?? null, waiters });
   }

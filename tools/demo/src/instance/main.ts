@@ -9,7 +9,7 @@ import { LockConfigService } from '../../../../sample-app/src/locks/lock-config.
 import { PartnerService } from '../../../../sample-app/src/points/partner.service.js';
 import { FlawedModule } from './flawed.module.js';
 import { lockOptions } from './lock-options.js';
-import { reportTimers, TickReportingRepository } from './tick-reporting.repository.js';
+import { controlJobs, reportTimers, TickReportingRepository } from './tick-reporting.repository.js';
 
 const { INSTANCE, LOCKS, PARTNER_URL } = process.env as Record<'INSTANCE' | 'LOCKS' | 'PARTNER_URL', string>;
 
@@ -38,4 +38,5 @@ app.use((_request: Request, response: Response, next: NextFunction) => {
 });
 await app.init();
 reportTimers(app.get(SchedulerRegistry));
+controlJobs(app.get(SchedulerRegistry));
 await app.listen(0, '127.0.0.1');

@@ -1,7 +1,7 @@
 import type { SchedulerRegistry } from '@nestjs/schedule';
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { JobRunRepository } from '../../../../sample-app/src/cluster-cron/job-run.repository.js';
-import type { TickReport } from '../harness/cluster.js';
+import type { JobSchedule, TickReport } from '../harness/cluster.js';
 
 const firedAt = new AsyncLocalStorage<number>();
 
@@ -20,6 +20,18 @@ export function reportTimers(registry: SchedulerRegistry): void {
         return fire();
       });
   }
+}
+
+/** Stops all cron jobs, and from then on runs only the one that the harness names. */
+export function controlJobs(registry: SchedulerRegistry): void {
+  const apply = ({ job }: JobSchedule): void => {
+    for (const [name, cronJob] of registry.getCronJobs()) {
+      if (name === job) cronJob.start();
+      else void cronJob.stop();
+    }
+  };
+  apply({});
+  process.on('message', apply);
 }
 
 /** Tells the harness which timer each run belongs to, however late the run starts. */

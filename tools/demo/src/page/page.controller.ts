@@ -1,20 +1,26 @@
 import {
   Body,
+  ConflictException,
   Controller,
   Get,
   HttpCode,
+  NotFoundException,
   Param,
   Post,
-  Redirect,
-  ServiceUnavailableException,
+  Res,
   Sse,
   type MessageEvent,
 } from '@nestjs/common';
+import type { Response } from 'express';
 import { map, type Observable } from 'rxjs';
+import { anyResponds } from '../harness/client.js';
 import type { ScenarioName } from '../harness/demo-contract.js';
 import { readPitfalls, tryPitfall, type Pitfall, type PitfallResult } from './pitfalls.js';
 import { codeOf } from './shown-code.js';
 import { Stage } from './stage.js';
+
+const NO_INSPECTOR =
+  'The instances serve the inspector, and none is running. On the demo page, resume an instance or run a strategy. Then reload this page.';
 
 @Controller()
 export class PageController {
@@ -26,7 +32,7 @@ export class PageController {
   }
 
   @Get('code/:scenario/:protection')
-  code(@Param('scenario') scenario: ScenarioName, @Param('protection') protection: string): Promise<string> {
+  code(@Param('scenario') scenario: string, @Param('protection') protection: string): Promise<string> {
     return codeOf(scenario, protection);
   }
 
@@ -46,23 +52,29 @@ export class PageController {
   @Post('store')
   @HttpCode(202)
   store(@Body('name') name: string): void {
-    void this.stage.open(name);
+    this.stage.open(name);
   }
 
   @Post('instances/:name/:action')
-  async act(@Param('name') name: string, @Param('action') action: 'kill' | 'pause' | 'resume'): Promise<void> {
-    await this.stage.demo[action](name);
+  async act(@Param('name') name: string, @Param('action') action: string): Promise<void> {
+    if (action !== 'kill' && action !== 'pause' && action !== 'resume') throw new NotFoundException();
+    const { demo } = this.stage;
+    const state = demo.instances.find((each) => each.name === name)?.state;
+    if (state !== 'running' && state !== 'paused') throw new ConflictException(`${name} is not running.`);
+    await demo[action](name);
   }
 
-  /** Redirects to the application's inspector, whose port changes once all instances have exited. */
+  /**
+   * Redirects to the application's inspector, whose port changes once all instances have exited. The browser displays
+   * the response, so a failure is plain text.
+   */
   @Get('inspector')
-  @Redirect()
-  inspector(): { url: string } {
-    const { instances, url } = this.stage.demo;
-    if (instances.length === 0) {
-      throw new ServiceUnavailableException('No instance is running. The next run starts new ones.');
-    }
-    return { url: `${url}/locks` };
+  async inspector(@Res() response: Response): Promise<void> {
+    const demo = await this.stage.openedDemo().catch(() => undefined);
+    const instances = demo?.instances ?? [];
+    const isServed = instances.some(({ state }) => state === 'running');
+    if (demo && isServed && (await anyResponds(demo.url, instances.length))) response.redirect(`${demo.url}/locks`);
+    else response.status(503).type('text').send(NO_INSPECTOR);
   }
 
   @Get('pitfalls')
@@ -72,6 +84,8 @@ export class PageController {
 
   @Post('pitfalls/:name')
   async pitfall(@Param('name') name: string): Promise<PitfallResult> {
+    const isKnown = (await readPitfalls()).some((each) => each.name === name);
+    if (!isKnown) throw new NotFoundException(`There is no pitfall "${name}".`);
     this.stage.needRedis();
     return tryPitfall(name);
   }

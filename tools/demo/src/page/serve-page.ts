@@ -35,7 +35,7 @@ export async function servePage(settings: PageSettings): Promise<{ readonly url:
   });
   for (const folder of FOLDERS) app.useStaticAssets(folder);
   await app.listen(await freePort(settings.port), '127.0.0.1');
-  void stage.open(settings.store);
+  stage.open(settings.store);
   return {
     url: await app.getUrl(),
     close: async () => {

@@ -1,3 +1,4 @@
+import { NotFoundException } from '@nestjs/common';
 import { readFile } from 'node:fs/promises';
 import type { ScenarioName } from '../harness/demo-contract.js';
 
@@ -34,25 +35,29 @@ export const METHODS: Readonly<Record<ScenarioName, Readonly<Record<string, read
   'cluster-cron': {
     plain: [`${FLAWED_JOBS}#sendEverywhere`],
     'one-instance': [`${JOBS}#sendReport`],
-    'without-overlapping': [`${JOBS}#importOrders`],
-    'owner-killed': [`${JOBS}#sendReport`],
-    'owner-paused': [`${JOBS}#sendReport`],
-    'owner-stopped': [`${JOBS}#sendReport`],
+    'without-overlapping': [`${FLAWED_JOBS}#importSlowly`],
+    'instance-killed': [`${JOBS}#sendReport`],
+    'instance-paused': [`${JOBS}#sendReport`],
+    'instance-stopped': [`${JOBS}#sendReport`],
   },
-  points: {
-    'transfer-unprotected': [`${FLAWED_POINTS}#transferUnprotected`],
-    'transfer-one-by-one': [`${FLAWED_POINTS}#transferOneByOne`],
-    'transfer-together': [`${TRANSFER}#transfer`],
-    'settle-fixed-ttl': [`${FLAWED_POINTS}#settleWithFixedTtl`, `${FLAWED_POINTS}#settleUnfenced`],
-    'settle-renewed': [`${FLAWED_POINTS}#settleWithRenewal`, `${FLAWED_POINTS}#settleUnfenced`],
-    'settle-paused': [`${FLAWED_POINTS}#settleWithRenewal`, `${FLAWED_POINTS}#settleUnfenced`],
-    'settle-fenced': [`${SETTLEMENT}#settle`, `${ACCOUNTS}#readPointsFenced`, `${ACCOUNTS}#exchange`],
+  transfer: {
+    unprotected: [`${FLAWED_POINTS}#transferUnprotected`],
+    'one-by-one': [`${FLAWED_POINTS}#transferOneByOne`],
+    together: [`${TRANSFER}#transfer`],
+  },
+  settlement: {
+    'fixed-ttl': [`${FLAWED_POINTS}#settleWithFixedTtl`, `${FLAWED_POINTS}#settleUnfenced`],
+    renewed: [`${FLAWED_POINTS}#settleWithRenewal`, `${FLAWED_POINTS}#settleUnfenced`],
+    paused: [`${FLAWED_POINTS}#settleWithRenewal`, `${FLAWED_POINTS}#settleUnfenced`],
+    fenced: [`${SETTLEMENT}#settle`, `${ACCOUNTS}#readPointsFenced`, `${ACCOUNTS}#exchange`],
   },
 };
 
 /** Reads the source code of the methods that implement a strategy. */
-export async function codeOf(scenario: ScenarioName, protection: string): Promise<string> {
-  const methods = (METHODS[scenario][protection] ?? []).map(async (place) => {
+export async function codeOf(scenario: string, protection: string): Promise<string> {
+  const places = (METHODS as Partial<Record<string, (typeof METHODS)[ScenarioName]>>)[scenario]?.[protection];
+  if (places === undefined) throw new NotFoundException(`There is no strategy "${scenario}/${protection}".`);
+  const methods = places.map(async (place) => {
     const [file, name] = place.split('#') as [string, string];
     return methodIn(await readFile(file, 'utf8'), name);
   });

@@ -1,4 +1,4 @@
-import { ConflictException, ServiceUnavailableException } from '@nestjs/common';
+import { ConflictException, NotFoundException, ServiceUnavailableException } from '@nestjs/common';
 import { LockException } from 'nestjs-distributed-lock';
 import { concat, defer, from, Subject, type Observable } from 'rxjs';
 import type { Demo, DemoEvent, RunResult, ScenarioName } from '../harness/demo-contract.js';
@@ -21,6 +21,8 @@ export class Stage {
   #end: AbortController | undefined;
   #store: string;
   #waiting: string | null = null;
+  /** Resolves when the last switch of the store has succeeded or failed. */
+  #opened = Promise.resolve();
 
   constructor(private readonly settings: PageSettings) {
     this.#store = settings.store;
@@ -43,9 +45,16 @@ export class Stage {
     };
   }
 
+  /** @throws ServiceUnavailableException while a store is being opened, or if that has failed */
   get demo(): Demo {
-    if (this.#demo === undefined) throw new Error('No store is open yet.');
-    return this.#demo;
+    if (this.#demo !== undefined) return this.#demo;
+    throw new ServiceUnavailableException(this.#waiting ?? `Could not open ${this.#store}. Select another lock store.`);
+  }
+
+  /** Returns {@link demo} once the store is no longer being opened. */
+  async openedDemo(): Promise<Demo> {
+    await this.#opened;
+    return this.demo;
   }
 
   /** @throws ServiceUnavailableException with installation advice if Redis is missing */
@@ -57,17 +66,26 @@ export class Stage {
     }
   }
 
-  /** Switches to another lock store, and discards the previous results. */
-  async open(store: string): Promise<void> {
+  /**
+   * Starts switching to another lock store, and discards the previous results.
+   *
+   * @throws ConflictException if a store is already being opened
+   */
+  open(store: string): void {
     const start = this.settings.stores[store];
-    if (start === undefined) throw new Error(`There is no store "${store}".`);
-    if (this.#waiting !== null) throw new Error(this.#waiting);
+    if (start === undefined) throw new NotFoundException(`There is no store "${store}".`);
+    if (this.#waiting !== null) throw new ConflictException(this.#waiting);
     this.#store = store;
-    await this.#during(`Opening ${store} …`, async () => {
-      await this.close();
+    this.#opened = this.#during(`Opening ${store} …`, async () => {
+      await this.#closeDemo();
       const demo = await openDemo({ store, url: await start(), quick: this.settings.quick });
       demo.listen((event) => this.#seen(event));
-      await Promise.all(Array.from({ length: INSTANCES }, () => demo.start()));
+      try {
+        await Promise.all(Array.from({ length: INSTANCES }, () => demo.start()));
+      } catch (error) {
+        await demo.close();
+        throw error;
+      }
       this.#demo = demo;
     });
   }
@@ -79,15 +97,15 @@ export class Stage {
    */
   start(scenario: ScenarioName, protections: readonly string[]): void {
     if (this.#end !== undefined) throw new ConflictException('Another run is in progress.');
-    if (this.#waiting !== null) throw new ConflictException(this.#waiting);
+    const { demo } = this;
     this.#end = new AbortController();
     this.#liveEvents.next({ type: 'busy', busy: true });
-    void this.#run(scenario, protections, this.#end.signal);
+    void this.#run(demo, scenario, protections, this.#end.signal);
   }
 
-  async #run(scenario: ScenarioName, protections: readonly string[], signal: AbortSignal): Promise<void> {
+  async #run(demo: Demo, scenario: ScenarioName, protections: readonly string[], signal: AbortSignal): Promise<void> {
     try {
-      for (const protection of protections) await this.demo.run(scenario, protection, signal);
+      for (const protection of protections) await demo.run(scenario, protection, signal);
       this.#end = undefined;
       this.#liveEvents.next({ type: 'busy', busy: false });
     } catch (error) {
@@ -104,6 +122,11 @@ export class Stage {
   }
 
   async close(): Promise<void> {
+    await this.#opened;
+    await this.#closeDemo();
+  }
+
+  async #closeDemo(): Promise<void> {
     this.stop();
     const demo = this.#demo;
     this.#demo = undefined;
@@ -133,7 +156,7 @@ export class Stage {
   #seen(happened: DemoEvent): void {
     const takeover = this.#takeovers.after(happened);
     if (takeover !== undefined) this.#show({ type: 'step', text: takeover });
-    const event = happened.type === 'log' ? shownLog(happened, this.#past[0]) : happened;
+    const event = happened.type === 'log' ? shownLog(happened) : happened;
     if (event !== undefined) this.#show(event);
   }
 

@@ -16,7 +16,7 @@ export class Takeovers {
     // The key is free for a moment between the end of the lease and its next holder.
     if (holder !== null || !isGone) this.#holders.set(key, holder);
     return isGone && holder !== null && holder !== before
-      ? `${holder} takes over ${key} from ${before}, which is ${state}`
+      ? `${holder} takes over the lock from the ${state} ${before}`
       : undefined;
   }
 }

@@ -7,30 +7,31 @@ import type { Outcome, Play, Run } from '../harness/play.js';
 
 const TICK_MS = 1_000;
 const TICKS = 3;
+const SLOW_JOB = 'slow-import';
 /** How long a run may be outstanding before its tick counts as missed. */
 const RUN_TIMEOUT_MS = 15_000;
 
 export const clusterCron: Play = {
   name: 'cluster-cron',
   title: 'Cluster cron: a job every second, on three instances',
-  why: '@Cron knows only its own process. With three instances, the report is sent three times per tick.',
+  why: '@Cron schedules a job in every process. With three instances, the report is sent three times per tick.',
   lesson:
-    '@Cron runs in every instance. @OnOneInstance starts each tick on exactly one of them. @WithoutOverlapping skips the ticks during a slow run.',
+    '@OnOneInstance starts each tick on one instance, even if another crashes, pauses or shuts down. Add @WithoutOverlapping to skip the ticks during a slow run.',
   protections: [
-    { name: 'plain', title: '@Cron', faultExpected: true },
-    { name: 'one-instance', title: '… @OnOneInstance', faultExpected: false },
-    { name: 'without-overlapping', title: '… @WithoutOverlapping', faultExpected: false },
-    { name: 'owner-killed', title: 'last runner killed', faultExpected: false },
-    { name: 'owner-paused', title: 'last runner paused', faultExpected: false },
-    { name: 'owner-stopped', title: 'last runner stopped', faultExpected: false },
+    { name: 'plain', title: '@Cron alone', faultExpected: true },
+    { name: 'one-instance', title: '@OnOneInstance', faultExpected: false },
+    { name: 'instance-killed', title: '@OnOneInstance, instance killed', faultExpected: false },
+    { name: 'instance-paused', title: '@OnOneInstance, instance paused', faultExpected: false },
+    { name: 'instance-stopped', title: '@OnOneInstance, instance stopped', faultExpected: false },
+    { name: 'without-overlapping', title: '@WithoutOverlapping, slow job', faultExpected: false },
   ],
-  fault: 'extra or missed runs',
-  settings: settings(),
+  fault: 'extra or lost runs',
+  settings: settings('the report takes 20 ms', 'the slow job 1.3 s'),
   figures: [
     { name: 'ticks', title: 'ticks' },
     { name: 'runs', title: 'runs' },
-    { name: 'atOnce', title: 'concurrent' },
-    { name: 'missed', title: 'missed' },
+    { name: 'atOnce', title: 'concurrent runs' },
+    { name: 'skipped', title: 'skipped ticks' },
   ],
 
   async play(run, protection) {
@@ -39,56 +40,63 @@ export const clusterCron: Play = {
     // The live counter and the final table share this period, so that they agree.
     const period: Period = { from: Date.now(), until: Infinity };
     run.watch({
-      locks: job === 'import' ? [job] : [],
+      locks: job === SLOW_JOB ? [job] : [],
       data: () => Promise.resolve({ runs: countTicks(reportsOf(run, job, period)).runs }),
     });
-    return disrupt ? disturbedTicks(run, job, period, disrupt) : regularTicks(run, job, period);
+    run.cluster.schedule(job);
+    try {
+      return await (disrupt ? disturbedTicks(run, job, period, disrupt) : regularTicks(run, job, period));
+    } finally {
+      run.cluster.schedule(undefined);
+    }
   },
 };
 
 /** The job that each strategy observes. The default is `report`. */
-const JOBS: Readonly<Record<string, string>> = { plain: 'plain', 'without-overlapping': 'import' };
+const JOBS: Readonly<Record<string, string>> = { plain: 'plain', 'without-overlapping': SLOW_JOB };
 
-/** Whether a log line names one of the jobs or their claims. */
-export const isAboutJobs = (text: string): boolean => /"(import|report|<tick>:report:\d+)"/.test(text);
-
-type Disruption = (cluster: Cluster, owner: string) => unknown;
+interface Disruption {
+  readonly description: string;
+  apply(cluster: Cluster, instance: string): unknown;
+}
 
 // An instance that exits is replaced, as an orchestrator would do.
 const DISRUPTIONS: Readonly<Record<string, Disruption>> = {
-  'owner-killed': (cluster, owner) => cluster.kill(owner).then(() => cluster.start()),
-  'owner-paused': (cluster, owner) => cluster.pause(owner),
-  'owner-stopped': (cluster, owner) => cluster.stop(owner).then(() => cluster.start()),
+  'instance-killed': {
+    description: 'killed',
+    apply: (cluster, name) => cluster.kill(name).then(() => cluster.start()),
+  },
+  'instance-paused': { description: 'paused', apply: (cluster, name) => cluster.pause(name) },
+  'instance-stopped': {
+    description: 'shut down gracefully',
+    apply: (cluster, name) => cluster.stop(name).then(() => cluster.start()),
+  },
 };
 
-/** The most recently observed period of each cluster. */
-const lastTicks = new WeakMap<Cluster, Period>();
-
-/** Observes a few ticks. All jobs run concurrently, so a strategy that directly follows another reuses its period. */
+/** Observes a few ticks. */
 async function regularTicks(run: Run, job: string, period: Period): Promise<Outcome> {
-  const last = lastTicks.get(run.cluster);
-  if (last !== undefined && Date.now() - last.until < TICK_MS) {
-    Object.assign(period, last);
-  } else {
-    const { started } = await nextRun(run, job);
-    period.from = tickOf(started);
-    period.until = period.from + TICKS * TICK_MS;
-    await setTimeout(period.until - Date.now(), undefined, { signal: run.signal });
-    lastTicks.set(run.cluster, period);
-  }
-  // The import skips ticks on purpose.
-  if (job !== 'import') return oneRunPerTick(run, job, period);
+  run.step(`The job is scheduled on every instance for ${TICKS} ticks`);
+  period.from = tickOf((await nextRun(run, job)).started);
+  period.until = period.from + TICKS * TICK_MS;
+  // Stops the job between its last tick and the next one.
+  await setTimeout(Math.max(0, period.until - TICK_MS / 2 - Date.now()), undefined, { signal: run.signal });
+  run.cluster.schedule(undefined);
+  await setTimeout(TICK_MS / 2, undefined, { signal: run.signal });
+  if (job !== SLOW_JOB) return oneRunPerTick(run, job, period);
+  // The last run must not extend into the next strategy.
+  while (await run.locks.inspect(job)) await setTimeout(20, undefined, { signal: run.signal });
   const atOnce = maxConcurrency(await jobRuns(run, job, period));
-  const { runs } = countTicks(reportsOf(run, job, period));
-  return { figures: { ticks: TICKS, runs, atOnce }, faults: Math.max(0, atOnce - 1) };
+  const { ticks, runs, missed } = countTicks(reportsOf(run, job, period));
+  // This job skips ticks on purpose.
+  return { figures: { ticks, runs, atOnce, skipped: missed.length }, faults: Math.max(0, atOnce - 1) };
 }
 
 /** Disrupts the instance that ran the last tick, and observes the following ticks. */
 async function disturbedTicks(run: Run, job: string, period: Period, disrupt: Disruption): Promise<Outcome> {
   const { instance: owner, started } = await betweenRuns(run, job);
   period.from = tickOf(started);
-  run.step(`${owner} ran the last tick and is taken down`);
-  const going = disrupt(run.cluster, owner);
+  run.step(`${owner} ran the last tick and is ${disrupt.description}`);
+  const going = disrupt.apply(run.cluster, owner);
   const next = await nextRun(run, job, owner);
   run.step(`${next.instance} runs the next tick`);
   await going;
@@ -173,7 +181,7 @@ async function oneRunPerTick(run: Run, job: string, period: Period, takenOut?: s
   const atOnce = maxConcurrency(await jobRuns(run, job, period));
   const { ticks, runs, extra, missed } = count();
   return {
-    figures: { ticks, runs, atOnce, missed: missed.length },
+    figures: { ticks, runs, atOnce, skipped: missed.length },
     faults: missed.length + extra,
     problems: ticks === 0 ? ['no tick was observed'] : [],
   };

@@ -21,19 +21,22 @@ export const flashSale: Play = {
     { name: 'unprotected', title: 'no lock', faultExpected: true },
     { name: 'local-mutex', title: 'a mutex in each process', faultExpected: true },
     { name: 'lock', title: '@DistributedLock', faultExpected: false },
-    { name: 'lock-holder-killed', title: '… holder killed', faultExpected: false },
-    { name: 'buckets', title: `${BUCKETS} buckets, ${BUCKETS} locks`, faultExpected: false },
+    { name: 'lock-holder-killed', title: '@DistributedLock, holder killed', faultExpected: false },
+    { name: 'buckets', title: `${BUCKETS} stock buckets, a lock each`, faultExpected: false },
     { name: 'update', title: 'one UPDATE, no lock', faultExpected: false },
   ],
   fault: 'oversold',
-  settings: settings('a payment takes 10 ms'),
+  settings: settings(
+    'a payment takes 10 ms',
+    `a buyer retries after ${REQUEST_TIMEOUT_MS / 1_000} s without a response`,
+  ),
   figures: [
-    { name: 'stock', title: 'stock' },
+    { name: 'buyers', title: 'buyers' },
+    { name: 'stock', title: 'items' },
     { name: 'sold', title: 'sold' },
-    { name: 'refused', title: 'refused' },
+    { name: 'refused', title: 'rejected' },
     { name: 'gaveUp', title: 'timed out', rare: true },
-    { name: 'rate', title: 'rate', unit: '/s' },
-    { name: 'median', title: 'median', unit: 'ms' },
+    { name: 'rate', title: 'throughput', unit: '/s' },
     { name: 'p99', title: 'p99', unit: 'ms' },
   ],
 
@@ -41,40 +44,43 @@ export const flashSale: Play = {
     const [buyers, stock] = run.quick ? [90, 30] : [300, 100];
     const kills = protection === 'lock-holder-killed';
     const strategy = kills ? 'lock' : protection;
-    run.step(`${WARM_UP} requests for another item warm up the code`);
-    await buy(run, await newItem(run, 0), strategy, purchaseIds(WARM_UP));
+    run.step('Warming up (not counted)');
+    await buy(run, await newItem(run, 0), strategy, WARM_UP);
 
     const item = await newItem(run, stock, protection === 'buckets' ? BUCKETS : undefined);
-    run.watch({ locks: [`stock:${item}`], data: async () => ({ ...(await stateOf(run, item)) }) });
+    run.watch({
+      locks: [`stock:${item}`],
+      data: async () => {
+        const { stock: left, sold } = await stateOf(run, item);
+        return { 'in stock': left, sold };
+      },
+    });
     run.step(`${buyers} buyers for ${stock} items`);
-    const ids = purchaseIds(buyers);
     const start = performance.now();
     const [answers, killed] = await Promise.all([
-      buy(run, item, strategy, ids),
+      buy(run, item, strategy, buyers),
       // The page polls every 100 ms, so enough of the sale must remain to show the next holder.
       kills && killInMidSale(run, item, 0.3 * stock),
     ]);
     const seconds = (performance.now() - start) / 1_000;
-    if (kills) await buy(run, item, strategy, idsOf(answers, ids));
 
     const { sold } = await stateOf(run, item);
-    const confirmed = idsOf(answers, ids).length;
     const times = answers.map(({ time }) => time);
     const answered = (wanted: number): number => answers.filter(({ status }) => status === wanted).length;
-    const gaveUp = answered(423);
+    const confirmed = answered(201);
     return {
       figures: {
+        buyers,
         stock,
         sold,
         refused: answered(409),
-        ...(gaveUp > 0 && { gaveUp }),
+        gaveUp: answered(423),
         rate: Math.round(buyers / seconds),
-        median: Math.round(quantile(times, 0.5)),
         p99: Math.round(quantile(times, 0.99)),
       },
       faults: Math.max(0, sold - stock),
       problems: [
-        ...(kills && !killed ? ['nobody held the lock'] : []),
+        ...(kills && !killed ? ['no holder was found to kill'] : []),
         ...(sold < stock ? [`only ${sold} of ${stock} items were sold`] : []),
         ...(confirmed === sold ? [] : [`${confirmed} purchases were confirmed, but ${sold} were recorded`]),
       ],
@@ -91,19 +97,16 @@ async function newItem({ db }: Run, stock: number, buckets?: number): Promise<st
   return item;
 }
 
-const purchaseIds = (count: number): string[] => Array.from({ length: count }, () => randomUUID());
-
-function buy(run: Run, item: string, strategy: string, ids: readonly string[]): Promise<FinalReply[]> {
-  return Promise.all(ids.map((id) => run.post(`flash-sale/${item}/${strategy}`, { id }, REQUEST_TIMEOUT_MS)));
+function buy(run: Run, item: string, strategy: string, buyers: number): Promise<FinalReply[]> {
+  const purchase = (): Promise<FinalReply> =>
+    run.post(`flash-sale/${item}/${strategy}`, { id: randomUUID() }, REQUEST_TIMEOUT_MS);
+  return Promise.all(Array.from({ length: buyers }, purchase));
 }
 
 async function killInMidSale(run: Run, item: string, sold: number): Promise<boolean> {
   while ((await stateOf(run, item)).sold < sold) await setTimeout(10, undefined, { signal: run.signal });
   return killHolder(run, `stock:${item}`);
 }
-
-const idsOf = (answers: readonly FinalReply[], ids: readonly string[]): string[] =>
-  ids.filter((_, index) => answers[index]!.status === 201);
 
 async function stateOf({ db }: Run, item: string): Promise<{ stock: number; sold: number }> {
   const of = sql`LIKE ${`${item}%`}`;

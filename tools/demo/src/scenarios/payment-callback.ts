@@ -15,25 +15,24 @@ const STRATEGIES: Readonly<Record<string, readonly [route: string, constraint: b
 
 export const paymentCallback: Play = {
   name: 'payment-callback',
-  title: 'Payment callback: one paid order, many concurrent notices',
+  title: 'Payment callback: 13 notices for one paid order',
   why: 'The payment provider delivers its notice to several instances at once. Each of them finds an unshipped order and ships it.',
   lesson:
-    'Use all three layers: the lock serializes the notices, the record detects a redelivery, and the constraint holds if both fail.',
+    'Use all three layers: the lock serializes the notices, the idempotency record detects a redelivery, and the unique constraint holds if both fail.',
   protections: [
     { name: 'unprotected', title: 'no protection', faultExpected: true },
-    { name: 'without-lock', title: 'record, constraint', faultExpected: false },
-    { name: 'without-record', title: 'lock, constraint', faultExpected: false },
-    { name: 'without-constraint', title: 'lock, record', faultExpected: false },
-    { name: 'all-layers', title: 'lock, record, constraint', faultExpected: false },
+    { name: 'without-lock', title: 'record and constraint', faultExpected: false },
+    { name: 'without-record', title: 'lock and constraint', faultExpected: false },
+    { name: 'without-constraint', title: 'lock and record', faultExpected: false },
+    { name: 'all-layers', title: 'all three layers', faultExpected: false },
   ],
-  fault: 'duplicates',
+  fault: 'extra shipments',
   settings: settings('an address check takes 100 ms'),
   figures: [
-    { name: 'notices', title: 'notices' },
     { name: 'shipments', title: 'shipments' },
     { name: 'foundShipped', title: 'already shipped' },
-    { name: 'noticeKnown', title: 'redelivered' },
-    { name: 'refused', title: 'refused' },
+    { name: 'noticeKnown', title: 'duplicate notice' },
+    { name: 'refused', title: 'unique violation' },
   ],
 
   async play(run, protection) {
@@ -45,21 +44,20 @@ export const paymentCallback: Play = {
       data: async () => ({ shipments: await shipmentsOf(run, orderId) }),
     });
 
-    run.step('The provider sends two notices for one payment, six times each, concurrently');
+    run.step('The provider sends 12 notices at once: two IDs, six times each');
     const ids = [randomUUID(), randomUUID()];
     const send = async (id: string): Promise<Found> => {
       const { body } = await run.post(`payment-callback/${route}`, { id, orderId });
       return (JSON.parse(body) as { outcome: Found }).outcome;
     };
     const outcomes = await Promise.all(Array.from({ length: 12 }, (_, index) => send(ids[index % 2]!)));
-    run.step('… and redelivers one of them later');
+    run.step('The provider redelivers one notice later');
     outcomes.push(await send(ids[0]!));
 
     const shipments = await shipmentsOf(run, orderId);
     const count = (outcome: Found): number => outcomes.filter((each) => each === outcome).length;
     return {
       figures: {
-        notices: outcomes.length,
         shipments,
         foundShipped: count('already shipped'),
         noticeKnown: count('duplicate notice'),
