@@ -105,23 +105,24 @@ export class Stage {
         pause.ariaLabel = `${pause.textContent} ${name}`;
         pause.hidden = kill.hidden = state !== 'running' && state !== 'paused';
         write(work, `${state}${answered ? `, ${count(answered, 'request')} served` : ''}`);
-        write(holds, held.length === 0 ? '' : `${gone ? 'still ' : ''}holds the lock${tokenOf(held[0])}`);
+        write(holds, held.length === 0 ? '' : `${gone ? 'still ' : ''}holds the lock`);
       },
     });
     showAll(byId('locks'), locks, {
       idOf: ({ key }) => key,
       create: ({ key }) => make('li', {}, make('strong', {}, key), make('span')),
-      update: (item, { holder, waiters }) =>
-        write(
-          item.lastChild,
-          ` ${holder ? `held by ${holder}` : 'free'}${waiters > 0 ? `, ${count(waiters, 'instance')} waiting` : ''}`,
-        ),
+      update: (item, lock) => write(item.lastChild, ` ${describeLock(lock)}`),
     });
   }
 }
 
-/** Shows only the last digits, because the leading ones stay the same for days. */
-const tokenOf = ({ fencingToken }) => (fencingToken ? `, token …${fencingToken.slice(-9)}` : '');
+function describeLock({ holder, fencingToken, waiters }) {
+  const parts = [holder ? `held by ${holder}` : 'free'];
+  // Only the last digits, because the leading ones stay the same for days.
+  if (fencingToken) parts.push(`fencing token …${fencingToken.slice(-9)}`);
+  if (waiters > 0) parts.push(`${count(waiters, 'instance')} waiting`);
+  return parts.join(', ');
+}
 
 function instanceCard(name) {
   const pause = make('button', { type: 'button' });
