@@ -35,7 +35,7 @@ const EXCEPTIONS = [
 
 const PLAIN_ERRORS = [
   new errors.LockStoreError(detail, { key, cause }),
-  new errors.LockLostError(key, 'its lease ran out'),
+  new errors.LockLostError(key, 'its lease has expired'),
   new errors.LockKeyError(detail),
   new errors.LockReentrancyError(key),
   new errors.LockOptionsError(detail),

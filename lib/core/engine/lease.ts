@@ -141,7 +141,7 @@ export class Lease implements Due {
 
   /** Returns whether the lease is valid, and reports it as lost if it has expired. */
   check(now = this.context.clock.now()): boolean {
-    if (now >= this.validUntil) this.lose('its lease ran out before it could be renewed');
+    if (now >= this.validUntil) this.lose('its lease has expired');
     // The abort listener of one reader can ask before the others have been notified.
     this.#notifyOfLoss();
     return !this.#ended;

@@ -158,7 +158,7 @@ describe('a lost lock', () => {
     const lock = await locks.acquire('k', { ttl: 50, renew: false });
     const { signal } = lock;
     await elapse(80);
-    expect(signal.reason).toMatchObject({ code: 'LOCK_LOST', message: expect.stringContaining('lease ran out') });
+    expect(signal.reason).toMatchObject({ code: 'LOCK_LOST', message: expect.stringContaining('lease has expired') });
     expect(lock.signal).toBe(signal);
     const late = await locks.acquire('late', { ttl: 30, renew: false });
     await elapse(50);

@@ -101,7 +101,7 @@ describe('a malformed reply to renew() is unconfirmed: the lock is held until it
     await elapse(150);
     expect(hold.held).toBe(false);
     expect(asked).toBeLessThan(7);
-    expect(lost.map(({ error }) => error.message)).toEqual([expect.stringContaining('lease ran out')]);
+    expect(lost.map(({ error }) => error.message)).toEqual([expect.stringContaining('lease has expired')]);
     expect(await hold.release()).toBe(false);
     await elapse(5);
     expect(store.inspectSync(name)).toBeUndefined();
