@@ -5,7 +5,7 @@ import { hasServer, serverUrl } from './test/support/servers/binaries.mjs';
 const SERVERS = ['redis', 'redis6', 'redlock', 'postgres', 'pgbouncer', 'mysql', 'etcd', 'zookeeper', 'sqlite'];
 
 const SLOW = '[.]slow[.]spec[.]ts$';
-const CONTRACT = '([.](table|row|advisory|named|node-redis))?[.]spec';
+const CONTRACT = '([.]node-redis)?[.]spec';
 
 /** Matches the specs whose file name mentions a missing server. Contract tests can use an external server instead. */
 function unavailable(servers) {

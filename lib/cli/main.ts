@@ -32,7 +32,6 @@ Options:
 
 Options of schema:
   --feature NAME  locks, records, transaction (lockInTransaction) or once (onceInTransaction). Default locks
-  --mode MODE     the mode of the lock store. Default table
   --table NAME    the table option of the feature
   --schema NAME   postgres: the schema option of the feature
   --grant ROLE    also grant this role the privileges that it needs. On MySQL, USER or USER@HOST`;
@@ -48,7 +47,6 @@ const OPTIONS = {
   json: { type: 'boolean', default: false },
   yes: { type: 'boolean', default: false },
   feature: { type: 'string' },
-  mode: { type: 'string' },
   table: { type: 'string' },
   schema: { type: 'string' },
   grant: { type: 'string' },
@@ -60,7 +58,7 @@ const OPTIONS_BY_COMMAND = {
   jobs: ['url', 'options', 'json'],
   inspect: ['url', 'options', 'json'],
   release: ['url', 'options', 'yes'],
-  schema: ['feature', 'mode', 'table', 'schema', 'grant'],
+  schema: ['feature', 'table', 'schema', 'grant'],
 };
 
 type Command = keyof typeof OPTIONS_BY_COMMAND;
@@ -87,8 +85,8 @@ async function main(args: string[]): Promise<number> {
     tokens.flatMap((token) => (token.kind === 'option' ? [token.name] : [])),
   );
   if (command === 'schema') {
-    const { feature, mode, table, schema, grant: grantTo } = values;
-    return printSchema(key, { feature, mode, table, schema, grantTo });
+    const { feature, table, schema, grant: grantTo } = values;
+    return printSchema(key, { feature, table, schema, grantTo });
   }
   const limit = Number(values.limit);
   if (!Number.isSafeInteger(limit) || limit < 1)

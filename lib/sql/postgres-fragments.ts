@@ -10,7 +10,7 @@ export const IS_READ_ONLY = "(pg_is_in_recovery() OR current_setting('default_tr
 export const READ_ONLY = 'this server is read-only, connect to the primary';
 
 /** The quoted names of the sequence and of the function that issues tokens from it. */
-export interface TokenNames {
+interface TokenNames {
   readonly fence: string;
   readonly nextToken: string;
 }

@@ -12,12 +12,6 @@ export interface LockTables {
   readonly nextToken: string;
   /** SQLite: the table that stores the origin of the host clock. */
   readonly clock: string;
-  /** The rows that row locks are taken on. */
-  readonly row: string;
-  /** MySQL: the holders in mode `row`. */
-  readonly hold: string;
-  /** MySQL: the holders in mode `named`. */
-  readonly named: string;
 }
 
 /** The default of the `table` option, by feature. */
@@ -45,9 +39,6 @@ export const lockTables: Rule<LockTables> = (value, name, callSite) => {
     fence: `${table}_fence`,
     nextToken: `${table}_next_token`,
     clock: `${table}_clock`,
-    row: `${table}_row`,
-    hold: `${table}_hold`,
-    named: `${table}_named`,
   };
 };
 

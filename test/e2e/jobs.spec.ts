@@ -514,10 +514,6 @@ describe('at start-up', () => {
     );
   });
 
-  it('a store that needs a connection per claim is refused', async () => {
-    await expect(instance('a', [Report], { store: storeWith({ capacity: 10 }) })).rejects.toThrow(/mode 'table'/);
-  });
-
   it('a session store logs one warning about its claims', async () => {
     locks = testLocks({ guarantees: { expiry: 'session' } });
     await instance('a', [Report, jobWith(Cron(EVERY_MINUTE), OnOneInstance())]);

@@ -12,7 +12,6 @@ import {
   type OnLeadershipLost,
 } from '../../lib/index.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
-import { postgresStore } from '../../lib/stores/sql/postgres/index.js';
 import { fakeLockService, testLocks } from '../../lib/testing/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
 import { elapse, Gate, until } from '../support/time.js';
@@ -272,18 +271,17 @@ describe('the start of an application with elections', () => {
     await expect(instance({ options }, 'a', leader(idle, 'feed', election))).rejects.toThrow(message);
   });
 
-  it.each([{ ttl: 'soon' }, { ttl: 0 }, { store: 1 }, { wait: 0 }])('is not reached with %j', (options) => {
-    expect(() => leader(idle, 'feed', options)).toThrow('@LeaderElection("feed")');
-  });
-
-  it.each(['advisory', 'row'] as const)('fails and closes the store if no %s connection is left', async (mode) => {
-    const store = postgresStore({ connection: 'postgres://user@localhost/app', mode });
+  it('closes the store when it fails', async () => {
+    const store = memoryStore();
     const close = jest.spyOn(store, 'close');
-    const leaders = Array.from({ length: 10 }, (_, index) => leader(idle, `feed:${index}`));
-    await expect(instance({ options: { store, lazyConnect: true } }, 'a', ...leaders)).rejects.toThrow(
-      'Set maxConnections to more than 10',
+    await expect(instance({ options: { store } }, 'a', leader(idle, 'feed', { store: 'typo' }))).rejects.toThrow(
+      'typo',
     );
     expect(close).toHaveBeenCalled();
+  });
+
+  it.each([{ ttl: 'soon' }, { ttl: 0 }, { store: 1 }, { wait: 0 }])('is not reached with %j', (options) => {
+    expect(() => leader(idle, 'feed', options)).toThrow('@LeaderElection("feed")');
   });
 });
 

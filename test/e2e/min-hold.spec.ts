@@ -50,8 +50,7 @@ describe('minHold at shutdown', () => {
   it.each([
     ['etcd', 1, () => etcdStore({ hosts: 'localhost:2379' })],
     ['ZooKeeper', 1, () => zookeeperStore({ connectionString: 'localhost:2181' })],
-    ['advisory locks', 1, () => postgresStore({ connection, mode: 'advisory' })],
-    ['a lock table', 0, () => postgresStore({ connection })],
+    ['PostgreSQL', 0, () => postgresStore({ connection })],
   ])('on %s causes %i warnings at start-up', async (_, count, store) => {
     const decorated = await start({ store: store(), lazyConnect: true }, Reports);
     const configured = await start({ store: store(), lazyConnect: true, minHold: '1m' });

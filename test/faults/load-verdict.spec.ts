@@ -72,7 +72,7 @@ test('a fault that no call notices fails the run', () => {
 });
 
 test('the loss of a long-held lock fails the run if it is a lease', () => {
-  const lock = { key: 'long-held:p0', token: '1', limit: 1, validUntil: null };
+  const lock = { key: 'long-held:p0', token: '1', limit: 1, validUntil: Infinity };
   const lost: HistoryEntry[] = [
     { type: 'acquired', id: '1', worker: 'p0', caller: 0, ...lock, requestedAt: 0, at: 0 },
     { type: 'lost', id: '1', at: 12_000 },

@@ -14,13 +14,12 @@ const LEASE: StoreGuarantees = {
 };
 const STORES = {
   lease: LEASE,
-  connection: { ...LEASE, expiry: 'connection' },
   consensus: { ...LEASE, expiry: 'session', survivesFailover: true },
 } as const;
 
 function hold(token: number, at: number, to: number, requestedAt = at): HistoryEntry[] {
   const id = String(at);
-  const lock = { key: 'mutex', token: String(token), limit: 1, validUntil: null };
+  const lock = { key: 'mutex', token: String(token), limit: 1, validUntil: Infinity };
   return [
     { type: 'acquired', id, worker: id, caller: 0, ...lock, requestedAt, at },
     { type: 'released', id, at: to },
@@ -39,9 +38,7 @@ function symptoms(entries: HistoryEntry[][], more: Partial<Observations> = {}): 
 describe('an overlap', () => {
   test.each<[keyof typeof STORES, Effect | undefined, string[]]>([
     ['lease', 'data loss', []],
-    ['lease', 'disconnect', ['overlap']],
-    ['connection', 'disconnect', []],
-    ['connection', undefined, ['overlap']],
+    ['lease', undefined, ['overlap']],
     ['consensus', 'data loss', ['overlap']],
   ])('on a %s store, after a fault with the effect %s, yields %j', (store, effect, expected) => {
     expect(symptoms([hold(1, 0, 500), fault(effect), hold(2, 300, 400)], { guarantees: STORES[store] })).toEqual(

@@ -142,16 +142,14 @@ if (hasServer('redis')) {
 if (hasServer('postgres')) {
   const server = await sharedPostgres();
   afterAll(() => server.stop());
-  for (const mode of ['table', 'row', 'advisory'] as const)
-    lockStore(`postgres ${mode}`, () => postgresStore({ connection: server.url, mode }));
+  lockStore('postgres', () => postgresStore({ connection: server.url }));
   recordStore('postgres', () => postgresRecords({ connection: server.url }));
 }
 
 if (hasServer('mysql')) {
   const server = await sharedMysql();
   afterAll(() => server.stop());
-  for (const mode of ['table', 'row', 'named'] as const)
-    lockStore(`mysql ${mode}`, () => mysqlStore({ connection: server.url, mode }));
+  lockStore('mysql', () => mysqlStore({ connection: server.url }));
   recordStore('mysql', () => mysqlRecords({ connection: server.url }));
 }
 

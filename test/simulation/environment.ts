@@ -8,8 +8,6 @@ export interface Environment {
    * - `session`: a queue, and holds that last as long as the heartbeats of their process. There is no `renew()`.
    */
   readonly store: 'queue' | 'polling' | 'session';
-  /** The number of keys that a process can hold or wait for at once. */
-  readonly capacity: number | undefined;
   readonly processes: number;
   readonly handOff: { readonly max: number; readonly time: number };
   /** The one-way delay of an undisturbed message. */
@@ -66,7 +64,6 @@ const faults = fc.oneof(
 
 export const environments = fc.record<Environment>({
   store: fc.constantFrom('queue', 'queue', 'polling', 'session'),
-  capacity: fc.oneof({ arbitrary: fc.constant(undefined), weight: 6 }, fc.integer({ min: 2, max: 4 })),
   processes: fc.constantFrom(1, 2, 2, 2, MAX_PROCESSES),
   handOff: fc.record({ max: fc.constantFrom(16, 16, 2, 0), time: fc.constantFrom(10_000, 10_000, 100) }),
   latency: fc.constantFrom(1, 0, 3, 10),

@@ -123,7 +123,7 @@ function* leakedState({ server, processes }: World): Iterable<string> {
   for (const { host, store, queueCount, shutdownAt } of processes) {
     if (queueCount > 0) yield `${host.name} still has ${queueCount} queues`;
     if (shutdownAt !== Infinity) continue;
-    for (const { name } of store.connections) yield `${name} was neither released nor abandoned`;
+    for (const { name } of store.activeOwners) yield `${name} was neither released nor abandoned`;
   }
 }
 

@@ -20,7 +20,7 @@ it.each(['en', 'zh'] as const)(
 
 it('names the stores that are polled', async () => {
   const polled = (await stores()).filter(({ guarantees }) => guarantees.wakeUp === 'poll').map(({ name }) => name);
-  expect(polled).toEqual(['mysql table', 'sqlite']);
+  expect(polled).toEqual(['mysql', 'sqlite']);
   for (const name of polled) expect(read(READMES.en)).toMatch(new RegExp(`only .*\`${name}\`.* poll`));
 });
 

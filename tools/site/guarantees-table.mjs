@@ -5,7 +5,7 @@ const LANGUAGES = {
     no: 'no',
     reach: { thread: 'one thread', process: 'one process', host: 'one host', network: 'all processes' },
     fencing: { none: 'no', global: 'global', 'per-key': 'per key' },
-    expiry: { lease: '`ttl` expiry', session: 'session timeout', connection: 'connection close' },
+    expiry: { lease: '`ttl` expiry', session: 'session timeout' },
   },
   zh: {
     heads: ['存储', '互斥范围', 'fencing token', '故障转移后仍有效', '公平（先到先得）', '进程崩溃后何时释放'],
@@ -13,7 +13,7 @@ const LANGUAGES = {
     no: '否',
     reach: { thread: '单个线程', process: '单个进程', host: '单台机器', network: '所有进程' },
     fencing: { none: '无', global: '全局递增', 'per-key': '按 key 递增' },
-    expiry: { lease: '`ttl` 到期', session: '会话超时', connection: '连接断开' },
+    expiry: { lease: '`ttl` 到期', session: '会话超时' },
   },
 };
 

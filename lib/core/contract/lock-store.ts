@@ -21,9 +21,8 @@ export interface StoreGuarantees {
    *
    * - `lease`: when its `ttl` elapses.
    * - `session`: when the process has been silent for the session timeout. A session survives a reconnection.
-   * - `connection`: when the connection that acquired it closes.
    */
-  readonly expiry: 'lease' | 'session' | 'connection';
+  readonly expiry: 'lease' | 'session';
   /** How a waiting process learns that the key is free. `push` also polls slowly, in case a notification is lost. */
   readonly wakeUp: 'push' | 'poll';
 }
@@ -147,9 +146,7 @@ export interface StoreHold {
    * of the lease or the session.
    */
   readonly validUntil: number;
-  /**
-   * Set by the engine. The store calls it once if it detects a loss, such as an expired session or a closed connection.
-   */
+  /** Set by the engine. The store calls it once if it detects a loss, such as an expired session. */
   onLost?: ((cause: unknown) => void) | undefined;
   /**
    * Releases the key if this owner still holds it, and returns whether it did. Rejects if the outcome is unknown; the
@@ -231,23 +228,10 @@ export interface LockStore {
   /** The name of the backend, such as `redis` or `sqlite`. Used in messages. */
   readonly name: string;
   readonly guarantees: StoreGuarantees;
-  /**
-   * The store's mode and server for the start-up log, such as `mode row, db.internal:5432`. Must not contain secrets.
-   */
+  /** The store's server for the start-up log, such as `db.internal:5432/shop`. Must not contain secrets. */
   readonly description?: string | undefined;
   /** The kinds of {@link LockMode} that the store supports. */
   readonly modes: readonly LockMode['kind'][];
-
-  /**
-   * The maximum number of keys that one process can hold or wait for, if each needs a connection. Default: no limit.
-   */
-  readonly capacity?: number | undefined;
-
-  /**
-   * The maximum number of keys that one process can wait for, if each wait needs a connection. Default:
-   * {@link capacity}.
-   */
-  readonly waitCapacity?: number | undefined;
 
   /**
    * Warnings from `open()` about server settings under which locks can be lost, each with its fix. The module logs them
@@ -293,7 +277,7 @@ export interface LockStore {
   /**
    * Gives an exclusive lock to a new owner, with a new lease and a new fencing token, ahead of any waiter. The
    * comparison of the owner and its replacement must be atomic, so that only one of two transfers from the same owner
-   * succeeds. Absent where locks end with a session or a connection; `detach()` and `resume()` are then refused.
+   * succeeds. Absent where locks end with a session; `detach()` and `resume()` are then refused.
    *
    * Unless it succeeds, the engine calls {@link abandon} for the new owner.
    *

@@ -35,12 +35,11 @@ export class Backend {
   /** Warns once if the store cannot keep a key for `minHold` after this process has exited. */
   checkMinHold({ minHold, enabled }: ResolvedLockOptions, callSite: string): void {
     if (minHold === 0 || !enabled || this.#hasWarnedOfMinHold) return;
-    const { expiry } = this.store.guarantees;
-    if (expiry === 'lease') return;
+    if (this.store.guarantees.expiry === 'lease') return;
     this.#hasWarnedOfMinHold = true;
     const warning =
-      `${callSite} has a minHold of ${minHold} ms, but these ${this.store.name} locks end with their ${expiry}. If this process stops sooner, ` +
-      "the key is free early and the work can run again. Use a store with leases, such as redisStore() or an SQL store in mode 'table'.";
+      `${callSite} has a minHold of ${minHold} ms, but these ${this.store.name} locks end with their session. If this process stops sooner, ` +
+      'the key is free early and the work can run again. Use a store with leases, such as redisStore() or postgresStore().';
     this.events.emit('storeWarning', { store: this.name, warning });
   }
 
@@ -89,7 +88,7 @@ export function requireSupport(
     const requested = mode.kind === 'permits' ? `permits is ${mode.limit}` : `mode is '${mode.kind}'`;
     throw new LockOptionsError(
       `${callSite}: ${requested}, but the store "${name}" (${store.name}) supports only: ${store.modes.join(', ')}. ` +
-        "Use an exclusive lock, or a store that supports this mode, such as redisStore() or postgresStore() in mode 'table'.",
+        'Use an exclusive lock, or a store that supports this mode, such as redisStore() or postgresStore().',
     );
   }
   if (guarantee === 'efficiency') return;

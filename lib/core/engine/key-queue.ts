@@ -157,7 +157,7 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
     for (const lease of this.leases) {
       if (evicted.includes(lease)) {
         lease.lose('it was released by force');
-        // A retained lease has no holder left to release it, and may occupy a connection.
+        // A retained lease has no holder left to release it, and the store may keep local state for it.
         if (this.#leases.get(lease) !== undefined) lease.abandon();
         this.onLeaseEnded(lease);
       } else {

@@ -96,7 +96,7 @@ export class Lease implements Due {
     return this.#listeners;
   }
 
-  /** `false` where the store keeps the lock alive with a session or a connection. */
+  /** `false` where the store keeps the lock alive with a session. */
   get isRenewable(): boolean {
     return this.backend.store.renew !== undefined;
   }

@@ -19,7 +19,6 @@ import {
   LockShutdownError,
   LockUnavailableError,
 } from '../errors/index.js';
-import { Admission } from './admission.js';
 import { Backend } from './backend.js';
 import { CallChain } from './call-chain.js';
 import { Claims } from './claims.js';
@@ -68,7 +67,6 @@ export class LockEngine implements LockTelemetrySource {
   readonly #context: EngineContext;
   readonly #backends = new Map<string, Backend>();
   readonly #queues = new Map<Backend, KeyMap<KeyQueue>>();
-  readonly #admissions = new Map<Backend, Admission>();
   readonly #announcement = new AbortController();
   readonly #tasks = new Set<Activity>();
   readonly #currentTask = new AsyncContext<Activity>();
@@ -98,7 +96,6 @@ export class LockEngine implements LockTelemetrySource {
       const backend = new Backend(name, store, this.events);
       this.#backends.set(name, backend);
       this.#queues.set(backend, new KeyMap());
-      if (store.capacity !== undefined) this.#admissions.set(backend, new Admission(clock, backend, store.capacity));
     }
   }
 
@@ -264,8 +261,6 @@ export class LockEngine implements LockTelemetrySource {
     if (!options.enabled) return holds;
 
     try {
-      const admitted = this.#admit(call, keys);
-      if (admitted !== undefined) holds.onReleased(await admitted);
       for (let size = keys.length; holds.holds.length < keys.length;) {
         const from = holds.holds.length;
         const reentered = this.#reenter(call, keys[from] as string);
@@ -352,7 +347,6 @@ export class LockEngine implements LockTelemetrySource {
     this.#gracePeriod?.end();
     this.#isClosed = true;
     this.claims.close();
-    for (const admission of this.#admissions.values()) admission.close();
     // Waiters first, so that a lock that an abort listener releases is not handed off to one.
     for (const queue of this.#allQueues()) queue.shutDown();
     for (const hold of this.holds) hold.shutDown();
@@ -384,22 +378,6 @@ export class LockEngine implements LockTelemetrySource {
     return waiter.promise;
   }
 
-  /**
-   * Reserves connections for a call with several keys, if the store needs one per key. Resolves to the function that
-   * returns them.
-   */
-  #admit(call: LockCall, keys: readonly string[]): Promise<() => void> | undefined {
-    const { backend, options } = call;
-    const admission = this.#admissions.get(backend);
-    if (admission === undefined) return undefined;
-    const needed = keys.filter((key) => this.chain.holdsOf(backend, key).length === 0);
-    // A call that queues behind its own ancestor must time out on that key, not on the ancestor's connections.
-    const waitsForAncestor = !options.reentrant && needed.length < keys.length;
-    if (needed.length < 2 || waitsForAncestor) return undefined;
-    this.#refuseIfClosed(needed[0]);
-    return admission.enter(needed, options.wait, call);
-  }
-
   /** Enters the call chain's own hold of the key, if there is one and the call is reentrant. */
   #reenter({ backend, options }: LockCall, key: string): Hold | undefined {
     const hold = options.reentrant ? this.chain.holdsOf(backend, key)[0] : undefined;
@@ -422,10 +400,8 @@ export class LockEngine implements LockTelemetrySource {
     // A waiter behind other callers of this process is not told that it is blocked.
     const isInUse = (key: string): boolean =>
       this.#queuesOf(backend).get(key) !== undefined || this.chain.holdsOf(backend, key).length > 0;
-    // Concurrent requests would queue on a shared connection, or spread over those that waits need.
-    const sharesConnections = backend.store.waitCapacity !== undefined && backend.store.capacity === undefined;
     // Two single attempts could each get one of the other's keys, and both be refused.
-    if (next.length === 1 || options.wait === 0 || sharesConnections || isInUse(first)) {
+    if (next.length === 1 || options.wait === 0 || isInUse(first)) {
       return [this.#enqueue(backend, requestFor(call, first, keys), caller)];
     }
     const batch = new KeyBatch();
@@ -454,10 +430,9 @@ export class LockEngine implements LockTelemetrySource {
 
   #activities(): Activity[] {
     const waiters = this.#allQueues().flatMap((queue) => queue.allWaiters);
-    const admissions = [...this.#admissions.values()].flatMap((admission) => admission.waiters);
     // A caller that awaits its release may go on to the next lock.
     const releases = this.pendingCount > 0 ? [{ isRunningWork: false }] : [];
-    return [...waiters, ...admissions, ...this.holds, ...this.#tasks, ...releases];
+    return [...waiters, ...this.holds, ...this.#tasks, ...releases];
   }
 
   #createQueue(backend: Backend, key: string): KeyQueue {

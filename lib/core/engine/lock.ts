@@ -30,7 +30,7 @@ export interface Lock extends AsyncDisposable {
   readonly held: boolean;
   /**
    * Returns the number of milliseconds for which the lock is guaranteed without a further renewal: 0 if it is no longer
-   * held, and `Infinity` if nothing but its connection limits it.
+   * held, and `Infinity` if locking is disabled.
    */
   remaining(): number;
   /**
@@ -41,8 +41,8 @@ export interface Lock extends AsyncDisposable {
   throwIfLost(): void;
   /**
    * Extends the lease once, so that it lasts at least `duration` from now. Automatic renewal continues as before. A
-   * lock that is bound to a session or a connection already lasts as long as that does, so only a limit set by
-   * `renew: false` is extended.
+   * lock that is bound to a session already lasts as long as that does, so only a limit set by `renew: false` is
+   * extended.
    *
    * @param duration milliseconds, or a string such as `'30s'`. Default: the lock's `ttl`.
    * @returns the new value of {@link remaining}. It is less than `duration` if `maxHold` ends sooner, or if an
@@ -69,7 +69,7 @@ export interface Lock extends AsyncDisposable {
    *   that is longer
    * @returns an opaque, URL-safe handle that can be resumed once
    * @throws LockOptionsError for a shared, permit, reentered, leader or `minHold` lock, or a store whose locks end with
-   *   a session or a connection. The lock is still held
+   *   a session. The lock is still held
    * @throws LockLostError if the lock is no longer held
    * @throws LockUnavailableError if the store does not reply. The lock is released in the background
    */

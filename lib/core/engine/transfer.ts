@@ -49,10 +49,10 @@ export function decodeHandle(handle: unknown, callSite: string): DetachedLock {
 export function requireTransfer({ name, store }: Backend, callSite: string): void {
   if (store.transfer !== undefined) return;
   const { expiry } = store.guarantees;
-  const reason = expiry === 'lease' ? 'it does not implement transfer()' : `its locks end with the holder's ${expiry}`;
+  const reason = expiry === 'lease' ? 'it does not implement transfer()' : "its locks end with the holder's session";
   throw new LockOptionsError(
     `${callSite}: the store "${name}" (${store.name}) cannot pass a lock to another process, because ${reason}. ` +
-      "Use Redis, Redlock, SQLite, or PostgreSQL or MySQL with mode: 'table'.",
+      'Use Redis, Redlock, PostgreSQL, MySQL or SQLite.',
   );
 }
 

@@ -2,7 +2,7 @@ import type { Backend } from '../engine/backend.js';
 import type { LockEvents, LockEventSubject } from '../engine/lock-events.js';
 import type { JobSettings } from '../jobs/job.js';
 import { claimKey, type Tick } from '../jobs/tick.js';
-import { optionError, UNTIL_RELEASED, type ContendedInfo, type LockOptions } from '../options/index.js';
+import { UNTIL_RELEASED, type ContendedInfo, type LockOptions } from '../options/index.js';
 import type { LockRuntime } from './lock-runtime.js';
 
 type Skip = Pick<LockEvents['jobSkipped'], 'reason' | 'holder'>;
@@ -26,19 +26,11 @@ export class JobRunner {
     const { runtime } = this;
     const backend = runtime.backendFor(runtime.resolve(lockOptions(job), job.name), job.name);
     if (job.onOneInstance === undefined || !runtime.defaults.enabled) return backend;
-    const { name, capacity, guarantees } = backend.store;
-    if (capacity !== undefined) {
-      throw optionError(
-        job.name,
-        `the store "${backend.name}" (${name}) needs a connection for each key, so the claims of past ticks would use up its ` +
-          `${capacity} connections. Add a store in mode 'table' to the module, and name it in the job's store option`,
-      );
-    }
-    if (guarantees.expiry !== 'lease' && !this.#warned.has(backend)) {
+    if (backend.store.guarantees.expiry === 'session' && !this.#warned.has(backend)) {
       this.#warned.add(backend);
       const warning =
-        `the claim of a job's tick ends with the ${guarantees.expiry} that made it. If an instance stops or disconnects just after a ` +
-        "tick, one whose clock is behind can run that tick again. To rule this out, give jobs a Redis store or an SQL store in mode 'table'.";
+        "the claim of a job's tick ends with the session that made it. If an instance stops or disconnects just after a " +
+        'tick, one whose clock is behind can run that tick again. To rule this out, give jobs a Redis store or an SQL store.';
       runtime.engine.events.emit('storeWarning', { store: backend.name, warning });
     }
     return backend;

@@ -14,8 +14,7 @@ interface LockSourceRegistry {
  * shutdown.
  *
  * @param storage the class `LocksStorage` of `@nestjs/locks`
- * @param store a store with per-lock ttls and fencing tokens: Redis, etcd, SQLite, memory, or Postgres or MySQL in mode
- * `table`
+ * @param store a store with per-lock ttls and fencing tokens: Redis, etcd, PostgreSQL, MySQL, SQLite or memory
  * @throws LockOptionsError when the store lacks either
  * @example
  * ```ts

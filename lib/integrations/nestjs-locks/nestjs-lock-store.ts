@@ -138,10 +138,10 @@ export function checkStore(given: LockStore): LockStore {
   const { expiry, fencing } = store.guarantees;
   if ((expiry !== 'lease' && !hasSessions(store)) || fencing === 'none') {
     const missing =
-      expiry === 'lease' ? 'no fencing tokens' : `locks that last as long as a ${expiry}, and no ttl of their own`;
+      expiry === 'lease' ? 'no fencing tokens' : 'locks that last as long as a session, and no ttl of their own';
     throw optionError(
       'lockStoreOf()',
-      `the ${store.name} store has ${missing}, which @nestjs/locks needs. Use redisStore(), etcdStore(), sqliteStore(), or postgresStore() and mysqlStore() in mode 'table'`,
+      `the ${store.name} store has ${missing}, which @nestjs/locks needs. Use redisStore(), etcdStore(), postgresStore(), mysqlStore() or sqliteStore()`,
     );
   }
   return store;

@@ -122,7 +122,6 @@ export class LeaderElections implements OnModuleInit, OnApplicationBootstrap {
   async onModuleInit(): Promise<void> {
     try {
       this.discover();
-      this.checkConnections();
     } catch (error) {
       // Nest does not close an application that failed to start, and open connections would keep the process alive.
       await this.runtime.engine.close(0);
@@ -180,23 +179,5 @@ export class LeaderElections implements OnModuleInit, OnApplicationBootstrap {
     });
     this.candidates.set(election.key, candidate);
     return candidate;
-  }
-
-  /**
-   * Checks that elections leave a connection for other locks. Each candidate occupies one for as long as the
-   * application runs.
-   */
-  private checkConnections(): void {
-    if (!this.runtime.defaults.enabled) return;
-    const backends = [...this.candidates.values()].map(({ campaign }) => campaign.call.backend);
-    for (const { name, store } of new Set(backends)) {
-      const elections = backends.filter((backend) => backend.store === store).length;
-      const limit = store.waitCapacity ?? store.capacity ?? Infinity;
-      if (elections < limit) continue;
-      throw new LockOptionsError(
-        `@LeaderElection(): the store "${name}" (${store.name}) has maxConnections: ${limit}, and elections occupy ${elections} ` +
-          `(one each), which leaves none for other locks. Set maxConnections to more than ${elections}, or use mode 'table'.`,
-      );
-    }
   }
 }

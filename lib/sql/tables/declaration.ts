@@ -16,8 +16,6 @@ export interface TableSet {
   readonly dialect: SqlDialect;
   readonly feature: SchemaFeature;
   readonly tables: LockTables;
-  /** The mode of a lock store. */
-  readonly mode?: string | undefined;
   /** The PostgreSQL schema or the MySQL database. Without it, names resolve as the session resolves them. */
   readonly schema?: string | undefined;
 }
@@ -60,8 +58,6 @@ export type TableFault = 'missing' | 'denied' | 'mismatch';
 
 /** Turns declarations into the statements of one dialect. */
 export interface Ddl<O extends SqlObject = SqlObject> {
-  /** The lock modes. The first is the default. */
-  readonly modes: readonly string[];
   /** Declares the objects of a feature. */
   objects(set: TableSet): readonly O[];
   /** Returns idempotent statements that create `objects`. Several processes can run them at once. */

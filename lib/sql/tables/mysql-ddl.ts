@@ -5,27 +5,21 @@ import { READ_WRITE, table, tableBody, type ServerDdl, type Table, type TableSet
 // Keys are compared only by their hash.
 const ID = `BINARY(32) NOT NULL PRIMARY KEY COMMENT 'SHA-256 of the key'`;
 const KEY = `VARCHAR(1000) NOT NULL COMMENT 'the key, for people to read'`;
-const FENCE = `BIGINT UNSIGNED NOT NULL AUTO_INCREMENT COMMENT 'fencing token'`;
 const OWNER = 'CHAR(32) CHARACTER SET ascii COLLATE ascii_bin NOT NULL';
 const TIME = `DATETIME(6) NOT NULL COMMENT 'UTC'`;
-const HOLDER = { id: ID, fence: FENCE, lock_key: KEY, owner: OWNER };
-const WITHOUT_UPDATE = ['SELECT', 'INSERT', 'DELETE'];
 
 /** Declares the tables of a feature on MySQL and MariaDB. */
-function mysqlObjects({ feature, mode, tables }: TableSet): Table[] {
+function mysqlObjects({ feature, tables }: TableSet): Table[] {
   switch (feature) {
     case 'locks':
-      // Each session mode has its own table, because mode `row` treats every entry as a current holder.
-      if (mode === 'named') return [sessionHolders(tables.named)];
-      if (mode === 'row') {
-        const rows = table(tables.row, { id: ID, lock_key: KEY, created_at: TIME }, { privileges: WITHOUT_UPDATE });
-        return [sessionHolders(tables.hold), rows];
-      }
       return [
         table(
           tables.lock,
           {
-            ...HOLDER,
+            id: ID,
+            fence: `BIGINT UNSIGNED NOT NULL AUTO_INCREMENT COMMENT 'fencing token'`,
+            lock_key: KEY,
+            owner: OWNER,
             label: `MEDIUMTEXT NOT NULL COMMENT 'of a shared lock all its holders'`,
             acquired_at: TIME,
             expires_at: TIME,
@@ -69,7 +63,7 @@ function mysqlObjects({ feature, mode, tables }: TableSet): Table[] {
         table(
           tables.fence,
           { id: 'BINARY(16) NOT NULL PRIMARY KEY', fence: 'BIGINT NOT NULL AUTO_INCREMENT' },
-          { index: 'fence', privileges: WITHOUT_UPDATE },
+          { index: 'fence', privileges: ['SELECT', 'INSERT', 'DELETE'] },
         ),
       ];
     case 'once':
@@ -83,15 +77,6 @@ function mysqlObjects({ feature, mode, tables }: TableSet): Table[] {
         transactionLocks(DEFAULT_TABLES.transaction),
       ];
   }
-}
-
-/** Records the holders of session locks, and generates their fencing tokens. */
-function sessionHolders(name: string): Table {
-  return table(
-    name,
-    { ...HOLDER, label: 'VARCHAR(255) NOT NULL', connection: 'BIGINT UNSIGNED NOT NULL', acquired_at: TIME },
-    { index: 'fence', privileges: WITHOUT_UPDATE },
-  );
 }
 
 function transactionLocks(name: string): Table {
@@ -114,7 +99,6 @@ function literal(text: string): string {
 }
 
 export const mysqlDdl: ServerDdl<Table> = {
-  modes: ['table', 'row', 'named'],
   // https://dev.mysql.com/doc/mysql-errors/8.0/en/server-error-reference.html
   faults: { 1146: 'missing', 1142: 'denied', 1143: 'denied', 1054: 'mismatch' },
   objects: mysqlObjects,

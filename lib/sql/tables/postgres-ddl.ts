@@ -8,15 +8,13 @@ const TIME = 'timestamptz NOT NULL';
 const storage = 'WITH (fillfactor = 70)';
 
 /** Declares the objects of a feature on PostgreSQL. */
-function postgresObjects({ feature, mode, tables }: TableSet): SqlObject[] {
+function postgresObjects({ feature, tables }: TableSet): SqlObject[] {
   const tokens: SqlObject[] = [
     { kind: 'SEQUENCE', name: tables.fence },
     { kind: 'FUNCTION', name: tables.nextToken },
   ];
   switch (feature) {
     case 'locks':
-      if (mode === 'advisory') return tokens;
-      if (mode === 'row') return [...tokens, table(tables.row, { id: ID, key: TEXT })];
       return [
         ...tokens,
         table(
@@ -161,7 +159,6 @@ $lock$`;
 }
 
 export const postgresDdl: ServerDdl = {
-  modes: ['table', 'row', 'advisory'],
   // https://www.postgresql.org/docs/current/errcodes-appendix.html
   faults: { '42P01': 'missing', '42883': 'missing', '3F000': 'missing', '42501': 'denied', '42703': 'mismatch' },
   objects: postgresObjects,

@@ -1,4 +1,4 @@
-import { optionError, readOptions, rules } from '../../core/options/index.js';
+import { readOptions, rules } from '../../core/options/index.js';
 import type { SqlDialect } from '../libraries.js';
 import { DEFAULT_TABLES, lockTables, schemaName } from '../table-names.js';
 import type { Ddl, SchemaFeature } from './declaration.js';
@@ -15,8 +15,6 @@ export interface SchemaOptions {
    * @default 'locks'
    */
   readonly feature?: SchemaFeature | undefined;
-  /** PostgreSQL and MySQL: the `mode` option of the lock store. @default 'table' */
-  readonly mode?: 'table' | 'row' | 'advisory' | 'named' | undefined;
   /** The `table` option of the feature, with the same default. */
   readonly table?: string | undefined;
   /** PostgreSQL: the `schema` option of the feature. The schema is created if it is missing. */
@@ -32,7 +30,7 @@ const DDL: Readonly<Record<SqlDialect, Ddl>> = { postgres: postgresDdl, mysql: m
 
 const role = rules.text('the name of a role, without quotes', /^[^"'`\\\p{Cc}]+$/u);
 
-/** @throws LockOptionsError when an option is invalid, or does not apply to the dialect or the feature */
+/** @throws LockOptionsError when an option is invalid, or does not apply to the dialect */
 export function schemaStatements(dialect: SqlDialect, options: unknown, callSite = `${dialect}Schema()`): string[] {
   const ddl = DDL[dialect];
   const features: SchemaFeature[] = ['locks', 'records', 'once'];
@@ -42,21 +40,16 @@ export function schemaStatements(dialect: SqlDialect, options: unknown, callSite
     {
       feature: rules.withDefault('locks', rules.oneOf(...features)),
       table: rules.optional(lockTables),
-      ...(ddl.modes.length > 0 && { mode: rules.optional(rules.oneOf(...ddl.modes)) }),
       ...(dialect === 'postgres' && { schema: schemaName }),
       ...(ddl.grant && { grantTo: rules.optional(role) }),
     },
     options,
   );
   const { feature } = given;
-  const { mode, schema, grantTo } = given as SchemaOptions;
-  if (mode !== undefined && feature !== 'locks') {
-    throw optionError(callSite, `mode is for the feature 'locks', and does nothing for '${feature}'. Leave it out`);
-  }
+  const { schema, grantTo } = given as SchemaOptions;
   const set = {
     dialect,
     feature,
-    mode,
     schema,
     tables: given.table ?? lockTables(DEFAULT_TABLES[feature], 'table', callSite),
   };

@@ -41,7 +41,6 @@ function sqliteObjects({ feature, tables }: TableSet): Table[] {
 }
 
 export const sqliteDdl: Ddl<Table> = {
-  modes: [],
   objects: sqliteObjects,
   create: (_set, tables) =>
     tables.flatMap((each) => {

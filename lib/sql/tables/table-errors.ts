@@ -13,10 +13,9 @@ export interface TableUser {
 
 /** Creates the error for an object that cannot be used, with the call and the command that fix it. */
 export function tableError(user: TableUser, fault: TableFault, problem: string, cause?: unknown): LockOptionsError {
-  const { dialect, feature, mode, tables, schema } = user.set;
+  const { dialect, feature, tables, schema } = user.set;
   const options = Object.entries({
     feature: feature === 'locks' ? undefined : feature,
-    mode,
     table: tables.lock,
     // On MySQL, a migration uses the database of its connection.
     schema: dialect === 'postgres' ? schema : undefined,

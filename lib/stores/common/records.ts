@@ -11,7 +11,7 @@ export function recordState(owner: string | null | undefined, fingerprint: strin
 }
 
 /** The options of lock stores that record stores do not take. */
-const LOCK_ONLY = ['mode', 'keepAlive', 'pollInterval', 'reservationTtl', 'waitReplicas'];
+const LOCK_ONLY = ['keepAlive', 'pollInterval', 'reservationTtl', 'waitReplicas'];
 
 /**
  * Validates the options of a record store. They are a subset of the options of the backend's lock store.

@@ -33,9 +33,19 @@ export interface SqlServerOptions {
   readonly commandTimeout?: Duration | undefined;
   /** The timeout for obtaining a connection, including the wait in the store's pool. @default '4s' */
   readonly connectTimeout?: Duration | undefined;
+  /**
+   * The size of the store's pool. A lock needs a connection only while one of its statements runs. One further
+   * connection terminates the sessions of statements that have timed out.
+   *
+   * @default 10; 5 with `pool`
+   */
+  readonly maxConnections?: number | undefined;
 }
 
-const MIN_IDLE_TIMEOUT_MS = 60_000;
+const POOL_SIZE = 10;
+/** The size of a pool that is opened beside the application's. */
+const SIDE_POOL_SIZE = 5;
+const MAX_POOL_SIZE = 10_000;
 
 export const SQL_SERVER_RULES = {
   table: rules.withDefault(DEFAULT_TABLES.locks, lockTables),
@@ -44,6 +54,7 @@ export const SQL_SERVER_RULES = {
   // Shorter than the default `wait`, so that a call reports an exhausted pool or a connection error before it times
   // out.
   connectTimeout: rules.durationOr(4_000),
+  maxConnections: rules.optional(rules.count(1, MAX_POOL_SIZE)),
 };
 
 type DriverConfig = Readonly<Record<string, unknown>>;
@@ -73,24 +84,24 @@ export function addressOf(config: unknown, usualPort: number): string {
   return `${socketPath ?? `${host || 'localhost'}:${port || usualPort}`}${database ? `/${database}` : ''}`;
 }
 
-/** Returns the idle time after which the server terminates a session that holds locks, in ms. */
-export function idleTimeoutOf(keepAlive: number): number {
-  return Math.max(MIN_IDLE_TIMEOUT_MS, 6 * keepAlive);
-}
-
 /**
- * @param onlyIn for each option, the modes in which it applies
- * @throws LockOptionsError for an option that would do nothing in this mode
+ * Returns the size of the store's pool.
+ *
+ * @param driverOption the option in `connection` with which the driver sets that size
+ * @throws LockOptionsError if both that option and `maxConnections` are set
  */
-export function refuseOtherModes<Mode extends string>(
-  given: object,
-  mode: Mode,
-  onlyIn: Readonly<Record<string, readonly Mode[]>>,
+export function poolSizeOf(
+  options: { readonly pool: unknown; readonly config: DriverConfig; readonly maxConnections: number | undefined },
+  driverOption: string,
   callSite: string,
-): void {
-  for (const [name, modes] of Object.entries(onlyIn)) {
-    if ((given as Record<string, unknown>)[name] === undefined || modes.includes(mode)) continue;
-    const list = modes.map((each) => `'${each}'`).join(' or ');
-    throw optionError(callSite, `${name} is for mode ${list}, and does nothing in mode '${mode}'. Leave it out`);
-  }
+): number {
+  const { pool, config, maxConnections } = options;
+  const size = Number(config[driverOption]);
+  const isLimited = size > 0 && size < Infinity;
+  if (!isLimited) return maxConnections ?? (pool ? SIDE_POOL_SIZE : POOL_SIZE);
+  if (maxConnections === undefined) return size;
+  throw optionError(
+    callSite,
+    `maxConnections and connection.${driverOption} both set the size of the pool. Leave one out`,
+  );
 }

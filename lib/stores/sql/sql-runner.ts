@@ -2,7 +2,6 @@ import type { LockError } from '../../core/errors/index.js';
 import {
   droppedError,
   READ_ONLY_RETRIES,
-  type Caller,
   type RunSql,
   type SqlPool,
   type SqlResult,
@@ -72,7 +71,7 @@ export class SqlRunner {
         this.closed.throwIfAborted();
         const connection = await this.pool.connect(connectTimeout, turn);
         try {
-          requireWanted(turn.caller);
+          if (turn.caller?.signal?.aborted) throw droppedError();
           return await work((text, params) => connection.query(text, params, commandTimeout));
         } finally {
           connection.release();
@@ -87,9 +86,4 @@ export class SqlRunner {
   #mayRepeat(error: unknown): boolean | Promise<boolean> {
     return this.dialect.isConflict(error) || this.dialect.setup.repair(error, this.#useForSetup);
   }
-}
-
-/** @throws LockStoreError if the caller has gone */
-export function requireWanted(caller: Caller | undefined): void {
-  if (caller?.signal?.aborted) throw droppedError();
 }

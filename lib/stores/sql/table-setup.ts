@@ -1,4 +1,3 @@
-import type { StoreGuarantees } from '../../core/contract/index.js';
 import { isLockError, LockErrorCode, LockStoreError } from '../../core/errors/index.js';
 import type { LockTables } from '../../sql/table-names.js';
 import type { SchemaFeature, ServerDdl, TableSet } from '../../sql/tables/declaration.js';
@@ -7,18 +6,8 @@ import type { TableUser } from '../../sql/tables/table-errors.js';
 import { notOpenError } from '../common/store-errors.js';
 import type { RunSql, SqlPool, StatementLimits } from './pool/sql-connection.js';
 
-/** The guarantees that all PostgreSQL and MySQL modes have in common. */
-export const SERVER_GUARANTEES = {
-  ownership: true,
-  fencing: 'global',
-  // A promoted replica has none of the old sessions, and lacks the writes that were not yet replicated.
-  survivesFailover: false,
-  reach: 'network',
-} as const satisfies Partial<StoreGuarantees>;
-
 interface SetupSettings extends StatementLimits {
   readonly tables: LockTables;
-  readonly mode: string;
   readonly createTable: boolean;
   readonly address: string;
 }
@@ -39,7 +28,7 @@ export abstract class TableSetup<Settings extends SetupSettings = SetupSettings>
   protected readonly callSite: string;
   /** The tables, without their schema. */
   protected readonly set: TableSet;
-  #located: { readonly user: TableUser; readonly names: LockTables; readonly schema: string } | undefined;
+  #located: { readonly user: TableUser; readonly names: LockTables } | undefined;
   #isVerified = false;
   #repairing: Promise<void> | undefined;
 
@@ -50,7 +39,7 @@ export abstract class TableSetup<Settings extends SetupSettings = SetupSettings>
     feature: Extract<SchemaFeature, 'locks' | 'records'>,
   ) {
     this.callSite = `${dialect}${feature === 'locks' ? 'Store' : 'Records'}`;
-    this.set = { dialect, feature, tables: settings.tables, mode: feature === 'locks' ? settings.mode : undefined };
+    this.set = { dialect, feature, tables: settings.tables };
   }
 
   /** Finds the schema of the tables. Rejects if the server is unsuitable. */
@@ -59,10 +48,6 @@ export abstract class TableSetup<Settings extends SetupSettings = SetupSettings>
   /** The quoted, qualified names. */
   get names(): LockTables {
     return this.#current.names;
-  }
-
-  protected get schema(): string {
-    return this.#current.schema;
   }
 
   /** @throws LockOptionsError when the server is unsuitable, or an object or a privilege is missing */
@@ -75,7 +60,7 @@ export abstract class TableSetup<Settings extends SetupSettings = SetupSettings>
       if (!this.#isVerified) {
         const quoted = Object.entries(tables).map(([key, name]) => [key, this.ddl.quote({ schema }, name as string)]);
         const user = { callSite: this.callSite, set: { ...this.set, schema }, role };
-        this.#located = { user, schema, names: Object.fromEntries(quoted) as LockTables };
+        this.#located = { user, names: Object.fromEntries(quoted) as LockTables };
       }
     } finally {
       connection.release();

@@ -90,10 +90,8 @@ export function engine(suite: ConformanceSuite): void {
   });
 
   suite.processes('several keys through the engine', ({ test }) => {
-    test('calls that together need more connections than the pool has all complete', async (context, key, process) => {
-      const { capacity } = process.store;
-      // A store without a capacity does not use a connection per key, so any number of calls will do.
-      const calls = capacity ?? 20;
+    test('many concurrent calls with two keys each all complete', async (context, key, process) => {
+      const calls = 20;
       let ran = 0;
       const body = async (): Promise<void> => {
         ran += 1;
@@ -104,17 +102,6 @@ export function engine(suite: ConformanceSuite): void {
       );
       await context.completes(Promise.all(running), 'all calls');
       assert.equal(ran, calls);
-    });
-
-    test("a call with more keys than the store's capacity fails at once", async (context, key, process) => {
-      const { capacity } = process.store;
-      if (capacity === undefined) return;
-      const keys = Array.from({ length: capacity + 1 }, (_, index) => `${key}:${index}`);
-      const refused = assert.rejects(
-        process.run(keys, () => assert.fail('the callback ran')),
-        { code: LockErrorCode.Unavailable, retryable: false, detail: new RegExp(`${capacity} keys at once`) },
-      );
-      await context.completes(refused, 'the refusal');
     });
 
     test('calls that request keys in opposite orders do not deadlock', async (context) => {
@@ -220,10 +207,8 @@ export function engine(suite: ConformanceSuite): void {
         // The wait outlasts the timeout of a request whose reply was cut off by the outage.
         const calls = Promise.all([duringOutage(), isUnavailable(waiter, key, context.ms(5_000))]);
         const [end] = await context.completes(calls, 'all calls to fail');
-        if (suite.guarantees.expiry !== 'connection') {
-          await context.eventually(() => expiring.signal.aborted, 'the lease to expire');
-          assert.equal(expiring.held, false);
-        }
+        await context.eventually(() => expiring.signal.aborted, 'the lease to expire');
+        assert.equal(expiring.held, false);
 
         await end();
         // The key is free only if the failed release is repeated.
@@ -253,28 +238,6 @@ export function engine(suite: ConformanceSuite): void {
       );
     }
 
-    if (suite.guarantees.expiry === 'connection') {
-      faultTest(
-        'breakConnections',
-        'a broken session loses its lock, and waiters recover',
-        async (context, cause, key) => {
-          const [a, b, c] = await context.processes(3);
-          const hold = await a.acquire(key);
-          const { signal } = hold;
-          const waiting = [b, c].map((process) => process.run(key, () => context.sleep(20), { wait: Infinity }));
-          await context.waiters(a.store, key, 2);
-          await cause();
-          await context.eventually(() => signal.aborted, 'the signal');
-          assert.ok(isLockError(signal.reason, LockErrorCode.Lost));
-          assert.equal(hold.held, false);
-          await context.completes(Promise.all(waiting), 'both waiters');
-          assert.equal(await hold.release(), false);
-          await (await context.completes(a.acquire(key), 'the key to be free')).release();
-        },
-      );
-      return;
-    }
-
     faultTest(
       'breakConnections',
       'a hold and its waiters survive broken connections',
@@ -285,7 +248,7 @@ export function engine(suite: ConformanceSuite): void {
         await cause();
         const { storeHold } = hold.lease;
         const { validUntil } = storeHold;
-        await context.eventually(() => validUntil === Infinity || storeHold.validUntil > validUntil, 'a renewal');
+        await context.eventually(() => storeHold.validUntil > validUntil, 'a renewal');
         await context.eventually(() => succeeds(a.store.inspect(key)), 'the store to recover');
         await context.waiters(a.store, key, 2);
         assert.ok(hold.held);

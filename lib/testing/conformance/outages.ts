@@ -15,18 +15,16 @@ export const OUTAGES = [
 ] as const satisfies readonly (readonly [keyof ConformanceHooks, string])[];
 
 export function outages(suite: ConformanceSuite): void {
-  const outlivesConnections = suite.guarantees.expiry !== 'connection';
   suite.stores('outages', ({ faultTest }) => {
     for (const [fault, name] of OUTAGES) {
       faultTest(fault, `${name}: every call settles, and the store recovers`, async (context, cause, key, store) => {
         const hold = await context.take(store, key);
-        // A connection-bound lock ends with its connection, so abandon() can succeed without a reply from the server.
-        const given = outlivesConnections ? await context.take(store, context.key()) : undefined;
+        const given = await context.take(store, context.key());
         const end = await cause();
         const calls: Record<string, () => Promise<unknown>> = {
           'acquire()': () => store.acquire(context.request(context.key())),
           'renew()': () => store.renew?.([{ hold, ttl: context.longTtl }]) ?? Promise.reject(new Error('no renewal')),
-          ...(given && { 'abandon()': () => store.abandon(given.key, given.owner) }),
+          'abandon()': () => store.abandon(given.key, given.owner),
           'forceRelease()': () => store.forceRelease(context.key()),
         };
         const outcomes = Object.entries(calls).map(([name, call]) =>
@@ -39,12 +37,8 @@ export function outages(suite: ConformanceSuite): void {
         assert.deepEqual(wrong.flat(), [], 'these calls reported an outcome during the outage');
         await end();
         await context.eventually(() => context.getsKey(store, context.key()), 'the store to recover');
-        // A lock that lives as long as its connection ends with it, and the key is free.
-        const survives = outlivesConnections || fault === 'pauseServer';
-        const taken = async (): Promise<boolean> => (await context.isTaken(store, key)) === survives;
-        await context.eventually(taken, survives ? 'the lock to remain' : 'the lock to be free');
-        assert.equal(await hold.release(), survives);
-        if (given === undefined) return;
+        await context.eventually(() => context.isTaken(store, key), 'the lock to remain');
+        assert.equal(await hold.release(), true);
         await store.abandon(given.key, given.owner);
         assert.equal(await context.isTaken(store, given.key), false);
       });

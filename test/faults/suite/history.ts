@@ -1,11 +1,9 @@
 import { closeSync, openSync, readFileSync, writeSync } from 'node:fs';
 import type { Interval } from '../../support/checkers.js';
 
-/** What a fault does to a store, beyond delaying it. */
+/** What a fault does to a store, beyond delaying it and closing its connections. */
 export type Effect =
-  /** The server sees connections end before their clients do. */
-  | 'disconnect'
-  /** The store forgets writes that it has confirmed. Connections end as well. */
+  /** The store forgets writes that it has confirmed. */
   | 'data loss'
   /** A documented defect of this version of the server ends locks early. */
   | 'server defect';
@@ -31,8 +29,8 @@ export interface Acquired {
   /** The store cannot have granted the lock before this time. */
   readonly requestedAt: number;
   readonly at: number;
-  /** The end of the first lease; `null` if the lock lasts as long as its connection. */
-  readonly validUntil: number | null;
+  /** The end of the first lease. */
+  readonly validUntil: number;
 }
 
 /** One line of a history. Times are in ms since the start of the run. */
@@ -127,7 +125,7 @@ export function holdsOf(history: readonly HistoryEntry[]): Hold[] {
     .filter((entry) => entry.type === 'acquired')
     .map(({ id, worker, caller, key, token, limit, requestedAt, at, validUntil }) => {
       const end = ends.get(id);
-      const to = end?.at ?? Math.min(validUntil ?? Infinity, deaths.get(worker) ?? Infinity);
+      const to = end?.at ?? Math.min(validUntil, deaths.get(worker) ?? Infinity);
       const hold = { id, worker, caller, key, requestedAt, token: BigInt(token), limit: limit ?? Infinity };
       return { ...hold, from: at, to, outcome: end?.type ?? 'killed' };
     });

@@ -43,7 +43,7 @@ export function judgeLoad({ history, guarantees }: Observations, maxRecoveryMs: 
     return { fault: fault.name, ms: ms ?? null };
   });
 
-  // A lease outlasts the faults of this profile. A session or a connection need not.
+  // A lease outlasts the faults of this profile. A session need not.
   if (guarantees.expiry === 'lease') {
     const lost = holdsOf(history).filter(({ key, outcome }) => key.startsWith(LONG_HELD_PREFIX) && outcome === 'lost');
     violations.push(

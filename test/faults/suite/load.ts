@@ -27,7 +27,7 @@ export interface LoadOptions extends Omit<RunOptions, 'seconds'> {
 
 /** Runs the open-loop workload on a target, causes each of its long faults once, and checks the history. */
 export async function runLoad(target: Target, options: LoadOptions): Promise<LoadResult> {
-  const { seed, seconds, folder } = options;
+  const { seed, seconds, rate, folder } = options;
   rmSync(folder, { recursive: true, force: true });
   mkdirSync(folder, { recursive: true });
   const cleanUps: (() => unknown)[] = [];
@@ -37,7 +37,6 @@ export async function runLoad(target: Target, options: LoadOptions): Promise<Loa
     const { stores, load } = deployment;
     if (!load) throw new Error(`${target.name} has no server to put under load.`);
     const outages = select(load.outages, options.nemeses, target);
-    const rate = Math.min(options.rate, load.maxRate ?? Infinity);
     for (const proxy of load.proxies) proxy.roundTrip = ROUND_TRIP_MS;
     const file = new HistoryFile(join(folder, 'history.jsonl'));
     // With this ttl, a renewal falls due during each fault, and the lease outlasts the fault by at least its length.

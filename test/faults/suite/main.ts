@@ -49,7 +49,7 @@ function parseOptions() {
   };
 }
 
-/** Accepts a target, such as `postgres-row`, or a store with all its targets, such as `postgres`. */
+/** Accepts a target, such as `redis-cluster`, or a store with all its targets, such as `redis`. */
 function findTargets(store: string, all: readonly Target[]): Target[] {
   const found = all.filter(({ name, server }) => store === name || store === server);
   if (found.length > 0) return found;

@@ -47,13 +47,8 @@ export const CLIENT_NEMESES: readonly Nemesis[] = [
 
 /** @param choose returns the proxies that one fault affects */
 export function networkNemeses(choose: Choose<readonly TcpProxy[]>): Nemesis[] {
-  const nemesis = (
-    name: string,
-    effect: Effect | undefined,
-    fault: (proxy: TcpProxy, over: Promise<void>) => unknown,
-  ): Nemesis => ({
+  const nemesis = (name: string, fault: (proxy: TcpProxy, over: Promise<void>) => unknown): Nemesis => ({
     name,
-    effect,
     async run({ random }) {
       const proxies = await choose(random);
       const over = outage(random);
@@ -61,29 +56,29 @@ export function networkNemeses(choose: Choose<readonly TcpProxy[]>): Nemesis[] {
     },
   });
   return [
-    nemesis('partition', undefined, async (proxy, over) => {
+    nemesis('partition', async (proxy, over) => {
       proxy.blackHole();
       await over;
       proxy.heal();
     }),
-    nemesis('latency', undefined, async (proxy, over) => {
+    nemesis('latency', async (proxy, over) => {
       proxy.roundTrip = TTL_MS / 4;
       await over;
       proxy.roundTrip = 0;
     }),
-    nemesis('lost-replies', 'disconnect', async (proxy, over) => {
+    nemesis('lost-replies', async (proxy, over) => {
       proxy.dropReplies();
       await over;
       // TCP never continues a stream after a gap.
       proxy.cut();
       proxy.heal();
     }),
-    nemesis('reset', 'disconnect', async (proxy, over) => {
+    nemesis('reset', async (proxy, over) => {
       proxy.cut();
       await over;
       proxy.heal();
     }),
-    nemesis('half-open', 'disconnect', (proxy) => proxy.halfOpen()),
+    nemesis('half-open', (proxy) => proxy.halfOpen()),
   ];
 }
 
@@ -101,9 +96,9 @@ export function pauseServer(choose: Choose<TestServer>, effect?: Effect): Nemesi
 }
 
 /** Kills a server, and starts it again after a while. */
-export function restartServer(choose: Choose<TestServer>, effect: Effect, name = 'restart'): Nemesis {
+export function restartServer(choose: Choose<TestServer>, effect?: Effect): Nemesis {
   return {
-    name,
+    name: 'restart',
     effect,
     async run({ random }) {
       const server = await choose(random);
@@ -115,11 +110,11 @@ export function restartServer(choose: Choose<TestServer>, effect: Effect, name =
 }
 
 /** @param restart the effect of a restart, which depends on whether the server persists its data */
-export function replicationNemeses(servers: ReplicatedServer, restart: Effect): Nemesis[] {
+export function replicationNemeses(servers: ReplicatedServer, restart?: Effect): Nemesis[] {
   return [
     pauseServer(() => servers.primary),
     restartServer(() => servers.primary, restart),
-    { name: 'switchover', effect: 'disconnect', run: () => servers.switchover() },
+    { name: 'switchover', run: () => servers.switchover() },
     {
       name: 'failover',
       effect: 'data loss',

@@ -58,8 +58,8 @@ const MYSQL_BLOCK_ROW = `INSERT INTO distributed_lock (id, lock_key, owner, labe
 export const BLOCKER = 'blocker';
 
 /**
- * Keeps a statement's locks until the fault is healed. It does not wait for them: in mode `row`, a held lock keeps the
- * statement waiting, and all later statements queue behind it, as they do behind a migration.
+ * Keeps a statement's locks until the fault is healed. It does not wait for them: later statements already queue behind
+ * one that waits, as they do behind a migration.
  *
  * @param kill ends the statement's session
  */
@@ -72,8 +72,7 @@ function holdOpen(statement: Promise<unknown>, kill: () => Promise<unknown>): ()
   };
 }
 
-/** @param mode only `table` has a row to block. In mode `row`, a blocked row is an ordinary holder. */
-export function postgresBlocks(server: TestServer, mode: string): Outage[] {
+export function postgresBlocks(server: TestServer): Outage[] {
   const connect = async () => {
     const client = new pg.Client({ connectionString: server.url, application_name: BLOCKER });
     await client.on('error', () => undefined).connect();
@@ -92,14 +91,10 @@ export function postgresBlocks(server: TestServer, mode: string): Outage[] {
       });
     },
   });
-  return [
-    block('block-table', POSTGRES_BLOCK_TABLES),
-    ...(mode === 'table' ? [block('block-row', POSTGRES_BLOCK_ROW)] : []),
-  ];
+  return [block('block-table', POSTGRES_BLOCK_TABLES), block('block-row', POSTGRES_BLOCK_ROW)];
 }
 
-/** @see postgresBlocks */
-export function mysqlBlocks(server: TestServer, mode: string): Outage[] {
+export function mysqlBlocks(server: TestServer): Outage[] {
   const connect = async () => (await mysql.createConnection(server.url)).on('error', () => undefined);
   const block = (name: string, statement: (blocker: Connection) => Promise<unknown>): Outage => ({
     name,
@@ -111,7 +106,7 @@ export function mysqlBlocks(server: TestServer, mode: string): Outage[] {
       });
     },
   });
-  return [block('block-table', lockMysqlTables), ...(mode === 'table' ? [block('block-row', lockMysqlRow)] : [])];
+  return [block('block-table', lockMysqlTables), block('block-row', lockMysqlRow)];
 }
 
 async function lockMysqlTables(blocker: Connection): Promise<void> {

@@ -6,8 +6,8 @@ import { etcdStore } from '../../../lib/stores/coordination/etcd/index.js';
 import { zookeeperStore } from '../../../lib/stores/coordination/zookeeper/index.js';
 import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
 import { redisRecords, redisStore } from '../../../lib/stores/redis/single-server/index.js';
-import { mysqlRecords, mysqlStore, type MysqlMode } from '../../../lib/stores/sql/mysql/index.js';
-import { postgresRecords, postgresStore, type PostgresMode } from '../../../lib/stores/sql/postgres/index.js';
+import { mysqlRecords, mysqlStore } from '../../../lib/stores/sql/mysql/index.js';
+import { postgresRecords, postgresStore } from '../../../lib/stores/sql/postgres/index.js';
 import { sqliteStore } from '../../../lib/stores/sql/sqlite/index.js';
 import type { Address } from '../../support/servers/redis/redis-cluster.js';
 
@@ -19,8 +19,7 @@ export type StoreConfig =
   | { readonly kind: 'sentinel'; readonly name: string; readonly sentinels: Address[]; readonly library: RedisLibrary }
   | { readonly kind: 'cluster'; readonly nodes: Address[]; readonly library: RedisLibrary }
   | { readonly kind: 'redlock' | 'etcd' | 'zookeeper'; readonly urls: readonly string[] }
-  | { readonly kind: 'postgres'; readonly url: string; readonly mode: PostgresMode }
-  | { readonly kind: 'mysql'; readonly url: string; readonly mode: MysqlMode }
+  | { readonly kind: 'postgres' | 'mysql'; readonly url: string }
   | { readonly kind: 'sqlite'; readonly filename: string };
 
 /**
@@ -28,7 +27,6 @@ export type StoreConfig =
  * @param shortSessions makes sessions time out about as soon as a lease of one second
  */
 export async function createStore(config: StoreConfig, shortSessions = true): Promise<LockStore> {
-  const keepAlive = shortSessions ? '1s' : undefined;
   switch (config.kind) {
     case 'redis':
       if (config.library === 'node-redis') hideIoredis();
@@ -39,13 +37,9 @@ export async function createStore(config: StoreConfig, shortSessions = true): Pr
     case 'redlock':
       return redlockStore({ urls: config.urls });
     case 'postgres':
-      return postgresStore({ connection: config.url, mode: config.mode, keepAlive });
+      return postgresStore({ connection: config.url, keepAlive: shortSessions ? '1s' : undefined });
     case 'mysql':
-      return mysqlStore({
-        connection: config.url,
-        mode: config.mode,
-        ...(config.mode !== 'table' && { keepAlive }),
-      });
+      return mysqlStore({ connection: config.url });
     case 'etcd':
       return etcdStore({ hosts: config.urls });
     case 'zookeeper':
@@ -59,11 +53,11 @@ export async function createStore(config: StoreConfig, shortSessions = true): Pr
   }
 }
 
-/** Creates the store for idempotency records on the same server. Of the modes of a SQL store, only `table` gets one. */
+/** Creates the store for idempotency records on the same server. */
 export function createRecords(config: StoreConfig): RecordStore | undefined {
   if (config.kind === 'redis') return redisRecords({ url: config.url });
-  if (config.kind === 'postgres' && config.mode === 'table') return postgresRecords({ connection: config.url });
-  if (config.kind === 'mysql' && config.mode === 'table') return mysqlRecords({ connection: config.url });
+  if (config.kind === 'postgres') return postgresRecords({ connection: config.url });
+  if (config.kind === 'mysql') return mysqlRecords({ connection: config.url });
   return undefined;
 }
 

@@ -1,6 +1,4 @@
 import { execFileSync } from 'node:child_process';
-import type { MysqlMode } from '../../../lib/stores/sql/mysql/index.js';
-import type { PostgresMode } from '../../../lib/stores/sql/postgres/index.js';
 import { binary } from '../../support/servers/binaries.mjs';
 import { EtcdCluster } from '../../support/servers/etcd-cluster.js';
 import { RedisCluster } from '../../support/servers/redis/redis-cluster.js';
@@ -48,8 +46,6 @@ interface Load {
   readonly proxies: readonly TcpProxy[];
   readonly outages: readonly Outage[];
   readonly gauges: readonly Gauge[];
-  /** The calls a second that one process sustains with room to spare, if its connections limit that. */
-  readonly maxRate?: number;
 }
 
 export interface Target {
@@ -60,8 +56,6 @@ export interface Target {
 }
 
 const WORKERS = 3;
-/** In the SQL modes whose locks belong to a session, a lock occupies a connection for several round trips. */
-const SESSION_MODE_RATE = 10;
 /** The clients of the workers on Sentinel and Cluster. */
 const LIBRARIES: readonly RedisLibrary[] = ['ioredis', 'node-redis', 'ioredis'];
 
@@ -71,12 +65,8 @@ export const TARGETS: readonly Target[] = [
   { name: 'redis-sentinel', server: 'redis', deploy: sentinel },
   { name: 'redis-cluster', server: 'redis', deploy: cluster },
   { name: 'redlock', server: 'redlock', deploy: redlock },
-  { name: 'postgres-table', server: 'postgres', deploy: () => postgres('table') },
-  { name: 'postgres-row', server: 'postgres', deploy: () => postgres('row') },
-  { name: 'postgres-advisory', server: 'postgres', deploy: () => postgres('advisory') },
-  { name: 'mysql-table', server: 'mysql', deploy: () => mysql('table') },
-  { name: 'mysql-row', server: 'mysql', deploy: () => mysql('row') },
-  { name: 'mysql-named', server: 'mysql', deploy: () => mysql('named') },
+  { name: 'postgres', server: 'postgres', deploy: postgres },
+  { name: 'mysql', server: 'mysql', deploy: mysql },
   { name: 'etcd', server: 'etcd', deploy: etcd },
   { name: 'zookeeper', server: 'zookeeper', deploy: zookeeper },
   { name: 'sqlite', server: 'sqlite', deploy: sqlite },
@@ -107,9 +97,8 @@ async function behindProxies(
 
 function replicated(
   servers: ReplicatedServer,
-  restart: Effect,
   store: (url: string) => StoreConfig,
-  load: Omit<Load, 'proxies'>,
+  { restart, ...load }: Omit<Load, 'proxies'> & { readonly restart?: Effect },
 ) {
   const { port } = servers.proxy;
   return behindProxies([port], ([address]) => store(servers.url.replace(`127.0.0.1:${port}`, address!)), {
@@ -126,7 +115,8 @@ const clientList =
 
 async function redis(library: RedisLibrary): Promise<Deployment> {
   const servers = await ReplicatedRedis.start();
-  return replicated(servers, 'data loss', (url) => ({ kind: 'redis', url, library }), {
+  return replicated(servers, (url) => ({ kind: 'redis', url, library }), {
+    restart: 'data loss',
     outages: [],
     // The locks and the records each have a connection for requests, one for notifications, and one that is being
     // replaced.
@@ -134,23 +124,21 @@ async function redis(library: RedisLibrary): Promise<Deployment> {
   });
 }
 
-async function postgres(mode: PostgresMode): Promise<Deployment> {
+async function postgres(): Promise<Deployment> {
   const servers = await ReplicatedPostgres.start();
-  return replicated(servers, 'disconnect', (url) => ({ kind: 'postgres', url, mode }), {
-    outages: postgresBlocks(servers.primary, mode),
-    // In mode `table`, the locks and the records each have a pool.
-    gauges: [postgresSessions(servers.primary, mode === 'table' ? 11 + 11 : 13)],
-    ...(mode !== 'table' && { maxRate: SESSION_MODE_RATE }),
+  return replicated(servers, (url) => ({ kind: 'postgres', url }), {
+    outages: postgresBlocks(servers.primary),
+    // The locks and the records each have a pool.
+    gauges: [postgresSessions(servers.primary, 11 + 11)],
   });
 }
 
-async function mysql(mode: MysqlMode): Promise<Deployment> {
+async function mysql(): Promise<Deployment> {
   const servers = await ReplicatedMysql.start();
-  return replicated(servers, 'disconnect', (url) => ({ kind: 'mysql', url, mode }), {
-    outages: mysqlBlocks(servers.primary, mode),
-    // In mode `table`, the locks and the records each have a pool.
-    gauges: [mysqlSessions(servers.primary, mode === 'table' ? 11 + 11 : 14)],
-    ...(mode !== 'table' && { maxRate: SESSION_MODE_RATE }),
+  return replicated(servers, (url) => ({ kind: 'mysql', url }), {
+    outages: mysqlBlocks(servers.primary),
+    // The locks and the records each have a pool.
+    gauges: [mysqlSessions(servers.primary, 11 + 11)],
   });
 }
 
@@ -239,7 +227,7 @@ async function cluster(): Promise<Deployment> {
       ),
       pauseServer(async (random) => (await hotMaster(random)).server),
       { name: 'flush-scripts', run: () => servers.onMasters('SCRIPT', 'FLUSH') },
-      { name: 'switchover', effect: 'disconnect', run: ({ random }) => servers.failover(hotKey(random)) },
+      { name: 'switchover', run: ({ random }) => servers.failover(hotKey(random)) },
       {
         name: 'move-slot',
         async run({ random }) {
@@ -290,10 +278,7 @@ async function redlock(): Promise<Deployment> {
     nodes.map(({ port }) => port),
     (addresses) => ({ kind: 'redlock', urls: addresses.map((address) => `redis://${address}`) }),
     {
-      nemeses: [
-        pauseServer((random) => random.pick(nodes)),
-        restartServer((random) => random.pick(nodes), 'disconnect'),
-      ],
+      nemeses: [pauseServer((random) => random.pick(nodes)), restartServer((random) => random.pick(nodes))],
       load: () => ({ outages: [stall(nodes)], gauges: [redisConnections(nodes.map(clientList), 3)] }),
       stop: () => Promise.all(nodes.map((node) => node.stop())),
     },
@@ -310,8 +295,8 @@ async function etcd(): Promise<Deployment> {
     {
       nemeses: [
         pauseServer(leader, pauseEffect),
-        restartServer((random) => random.pick(servers.members), 'disconnect'),
-        restartServer(leader, 'disconnect', 'failover'),
+        restartServer((random) => random.pick(servers.members)),
+        { ...restartServer(leader), name: 'failover' },
         {
           name: 'pause-followers',
           async run({ random }) {
@@ -348,8 +333,8 @@ async function zookeeper(): Promise<Deployment> {
     {
       nemeses: [
         pauseServer(leader),
-        restartServer((random) => random.pick(servers.members), 'disconnect'),
-        restartServer(leader, 'disconnect', 'failover'),
+        restartServer((random) => random.pick(servers.members)),
+        { ...restartServer(leader), name: 'failover' },
       ],
       load: () => ({ outages: [stall(servers.members)], gauges: zookeeperGauges(servers.members) }),
       stop: () => servers.stop(),

@@ -60,9 +60,8 @@ export function judge({ history, guarantees, counters }: Observations): Verdict 
 }
 
 /** Returns whether the store's guarantees allow a fault to end a lock before its holder knows. */
-function mayEndLocks({ effect }: Fault, { survivesFailover, expiry }: StoreGuarantees): boolean {
+function mayEndLocks({ effect }: Fault, { survivesFailover }: StoreGuarantees): boolean {
   if (effect === 'data loss') return !survivesFailover;
-  if (effect === 'disconnect') return expiry === 'connection';
   return effect === 'server defect';
 }
 

@@ -110,7 +110,6 @@ export class Client {
       return { at, validUntil: at + remaining, isHeld: remaining > 0 };
     };
     let last = sample();
-    const validUntil = last.validUntil === Infinity ? null : last.validUntil;
     history.record({
       type: 'acquired',
       id,
@@ -120,7 +119,7 @@ export class Client {
       token: String(token),
       requestedAt,
       at: last.at,
-      validUntil,
+      validUntil: last.validUntil,
     });
 
     const end = last.at + duration;

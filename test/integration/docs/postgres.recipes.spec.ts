@@ -13,7 +13,7 @@ afterAll(async () => {
   for (const cleanUp of cleanUps.reverse()) await cleanUp();
 });
 
-it('the migration recipe runs a migration once, and no instance continues before it is committed', async () => {
+it('the migration recipe runs each migration once, also CREATE INDEX CONCURRENTLY, before any instance continues', async () => {
   Logger.overrideLogger(false);
   const { url, stop } = await sharedPostgres();
   cleanUps.push(stop);
@@ -31,13 +31,22 @@ it('the migration recipe runs a migration once, and no instance continues before
   const connection = Object.assign(new URL(url), { pathname: '/recipes' }).href;
   const lockSessions = `SELECT pid FROM pg_stat_activity
     WHERE datname = 'recipes' AND backend_type = 'client backend' AND application_name <> 'orm'`;
-  let runs = 0;
+  const runs: string[] = [];
   class CreateOrders1700000000000 {
     async up(runner: QueryRunner): Promise<void> {
-      runs += 1;
+      runs.push('table');
       await runner.query('CREATE TABLE orders (id int)');
-      const waiting = `SELECT 1 FROM pg_locks WHERE locktype = 'advisory' AND NOT granted AND pid IN (${lockSessions})`;
-      await until(async () => (await admin.query(waiting)).length === 2, 30_000);
+      const waiting = 'SELECT FROM distributed_lock_waiter WHERE expires_at > clock_timestamp()';
+      await until(async () => (await runner.query(waiting)).length === 2, 30_000);
+    }
+    async down(): Promise<void> {}
+  }
+  // This statement waits for every older snapshot, so it would deadlock with an instance that waits in a statement.
+  class IndexOrders1700000000001 {
+    readonly transaction = false;
+    async up(runner: QueryRunner): Promise<void> {
+      runs.push('index');
+      await runner.query('CREATE INDEX CONCURRENTLY ON orders (id)');
     }
     async down(): Promise<void> {}
   }
@@ -47,7 +56,7 @@ it('the migration recipe runs a migration once, and no instance continues before
       type: 'postgres',
       url: connection,
       applicationName: 'orm',
-      migrations: [CreateOrders1700000000000],
+      migrations: [CreateOrders1700000000000, IndexOrders1700000000001],
     });
     instances.push(await dataSource.initialize());
     cleanUps.push(() => dataSource.destroy());
@@ -55,9 +64,9 @@ it('the migration recipe runs a migration once, and no instance continues before
 
   const boot = async (dataSource: DataSource): Promise<unknown> => {
     await migrate(dataSource, connection);
-    return dataSource.query('SELECT * FROM orders');
+    return dataSource.query("SELECT indisvalid FROM pg_index WHERE indrelid = 'orders'::regclass");
   };
-  expect(await Promise.all(instances.map(boot))).toEqual([[], [], []]);
-  expect(runs).toBe(1);
+  expect(await Promise.all(instances.map(boot))).toEqual(instances.map(() => [{ indisvalid: true }]));
+  expect(runs).toEqual(['table', 'index']);
   await until(async () => (await admin.query(lockSessions)).length === 0);
 }, 90_000);

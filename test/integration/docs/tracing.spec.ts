@@ -9,8 +9,8 @@ import type { Agent, Commands, Target } from './tracing.worker.js';
 
 const SERVERS = [
   { name: 'redis', start: () => RedisServer.start(), targets: ['ioredis', 'node-redis'] },
-  { name: 'postgres', start: () => PostgresServer.start(), targets: ['postgres table', 'postgres advisory'] },
-  { name: 'mysql', start: () => MysqlServer.start(), targets: ['mysql table', 'mysql named'] },
+  { name: 'postgres', start: () => PostgresServer.start(), targets: ['postgres'] },
+  { name: 'mysql', start: () => MysqlServer.start(), targets: ['mysql'] },
 ] as const;
 
 /** Longer than the intervals of the worker's renewals, polls and connection checks. */

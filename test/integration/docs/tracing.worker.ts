@@ -70,7 +70,6 @@ for (const client of ['ioredis', 'pg', 'mysql2']) require(client);
 const { createClient } = require('redis') as typeof import('redis');
 
 const closers: (() => Promise<unknown>)[] = [];
-const keepAlive = '500ms';
 
 const STORES = {
   ioredis: (url) => redisStore({ url }),
@@ -79,10 +78,8 @@ const STORES = {
     closers.push(() => client.close());
     return redisStore({ client });
   },
-  'postgres table': (connection) => postgresStore({ connection }),
-  'postgres advisory': (connection) => postgresStore({ connection, mode: 'advisory', keepAlive }),
-  'mysql table': (connection) => mysqlStore({ connection }),
-  'mysql named': (connection) => mysqlStore({ connection, mode: 'named', keepAlive }),
+  postgres: (connection) => postgresStore({ connection, keepAlive: '500ms' }),
+  mysql: (connection) => mysqlStore({ connection }),
 } satisfies Record<string, (url: string) => LockStore | Promise<LockStore>>;
 
 const terms = new EventTarget();

@@ -26,12 +26,8 @@ const db = new pg.Pool({ connectionString: postgres.url });
 
 const STORES = {
   redis: () => redisStore({ ...TIMEOUTS, url: redis.url }),
-  'postgres table': () => postgresStore({ ...TIMEOUTS, connection: postgres.url }),
-  'postgres row': () => postgresStore({ ...TIMEOUTS, connection: postgres.url, mode: 'row' }),
-  'postgres advisory': () => postgresStore({ ...TIMEOUTS, connection: postgres.url, mode: 'advisory' }),
-  'mysql table': () => mysqlStore({ ...TIMEOUTS, connection: mysql.url }),
-  'mysql row': () => mysqlStore({ ...TIMEOUTS, connection: mysql.url, mode: 'row' }),
-  'mysql named': () => mysqlStore({ ...TIMEOUTS, connection: mysql.url, mode: 'named' }),
+  postgres: () => postgresStore({ ...TIMEOUTS, connection: postgres.url }),
+  mysql: () => mysqlStore({ ...TIMEOUTS, connection: mysql.url }),
   etcd: () => etcdStore({ ...TIMEOUTS, hosts: etcd.url }),
 };
 
@@ -87,14 +83,10 @@ async function balance(): Promise<number> {
 }
 
 it.each([
-  ['redis', 'postgres table'],
-  ['redis', 'postgres row'],
-  ['redis', 'postgres advisory'],
-  ['redis', 'mysql table'],
-  ['redis', 'mysql row'],
-  ['redis', 'mysql named'],
-  ['postgres table', 'redis'],
-  ['mysql table', 'postgres table'],
+  ['redis', 'postgres'],
+  ['redis', 'mysql'],
+  ['postgres', 'redis'],
+  ['mysql', 'postgres'],
 ] as const)('a rolling deploy from %s to %s keeps the fence column', async (from, to) => {
   const before = await start(STORES[from]());
   const during = await start(STORES[to](), STORES[from]());

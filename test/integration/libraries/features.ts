@@ -19,7 +19,6 @@ export interface Database {
   readonly dialect: SqlDialect;
   /** The tables of {@link applicationTables}, transaction locks and `onceInTransaction()` must exist. */
   readonly address: () => Address;
-  readonly modes: readonly (string | undefined)[];
   /** The options of a store that connects without a library. */
   readonly direct: (library: string) => object;
   readonly store: (options: object) => LockStore;
@@ -38,7 +37,7 @@ const OLD = 2n ** 62n + 1n;
 const NEW = OLD + 1n;
 
 /** Defines the tests of every feature for every library on one database. */
-export function everyLibrary({ dialect, address, modes, direct, store, records, except = [] }: Database): void {
+export function everyLibrary({ dialect, address, direct, store, records, except = [] }: Database): void {
   const libraries = Object.entries(LIBRARIES[dialect]).filter(([name]) => !except.includes(name));
   describe.each(libraries)('%s', (name, open) => {
     const { ends, endAll, opened } = openStores();
@@ -51,9 +50,9 @@ export function everyLibrary({ dialect, address, modes, direct, store, records, 
     afterEach(endAll);
     afterAll(() => library.close());
 
-    it.each(modes)('locks: a store in mode %s excludes one that connects directly', async (mode) => {
-      const mine = await opened(store({ ...library.storeOptions, ...(mode && { mode }) }));
-      await excludes(mine, await opened(store({ ...direct(name), ...(mode && { mode }) })));
+    it('locks: a store excludes one that connects directly', async () => {
+      const mine = await opened(store(library.storeOptions));
+      await excludes(mine, await opened(store(direct(name))));
       await mine.close();
       await run('SELECT 1 AS one');
     });

@@ -30,7 +30,6 @@ afterAll(() => server?.stop());
 everyLibrary({
   dialect: 'mysql',
   address: () => address,
-  modes: ['table', 'row', 'named'],
   direct: () => ({ connection: urlOf('mysql', address) }),
   store: (options) => mysqlStore({ ...TIMEOUTS, ...options }),
   records: (options) => mysqlRecords({ ...TIMEOUTS, ...options }),

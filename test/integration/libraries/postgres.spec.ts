@@ -39,7 +39,6 @@ afterAll(() => server?.stop());
 everyLibrary({
   dialect: 'postgres',
   address: () => address,
-  modes: ['table', 'row', 'advisory'],
   direct: () => ({ connection: urlOf('postgres', address), schema: 'sales' }),
   store: (options) => postgresStore({ ...TIMEOUTS, ...options }),
   records: (options) => postgresRecords({ ...TIMEOUTS, ...options }),

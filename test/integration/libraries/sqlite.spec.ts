@@ -19,7 +19,6 @@ database.close();
 everyLibrary({
   dialect: 'sqlite',
   address: () => ({ host: '', port: 0, user: '', password: '', database: filename }),
-  modes: [undefined],
   // Two copies of SQLite in one process would cancel each other's file locks.
   direct: (library) => ({ filename, driver: library.includes('node:sqlite') ? DatabaseSync : Database }),
   store: sqliteStore,

@@ -170,10 +170,6 @@ describe.each(available)('%s as a store of @nestjs/locks', (_, start) => {
 });
 
 it('a store without leases or tokens is rejected by name', () => {
-  const connection = 'postgres://user@localhost/app';
-  expect(() => lockStoreOf(postgresStore({ connection, mode: 'row' }))).toThrow(
-    /the postgres store has locks that last as long as a connection/,
-  );
   expect(() => lockStoreOf(zookeeperStore({ connectionString: 'localhost:2181' }))).toThrow(
     /the zookeeper store has locks that last as long as a session/,
   );

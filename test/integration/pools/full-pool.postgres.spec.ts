@@ -44,7 +44,6 @@ const servers = [
   {
     name: 'postgres' as const,
     start: sharedPostgres,
-    modes: ['table', 'row', 'advisory'],
     store: (options: object) => postgresStore({ ...TIMEOUTS, ...options }),
     records: (options: object) => postgresRecords({ ...TIMEOUTS, ...options }),
     application(connectionString: string): Application {
@@ -55,7 +54,6 @@ const servers = [
   {
     name: 'mysql' as const,
     start: sharedMysql,
-    modes: ['table', 'row', 'named'],
     store: (options: object) => mysqlStore({ ...TIMEOUTS, ...options }),
     records: (options: object) => mysqlRecords({ ...TIMEOUTS, ...options }),
     application(uri: string): Application {
@@ -90,53 +88,51 @@ function engineOver(store: LockStore): TestEngine {
   return locks;
 }
 
-for (const { name, start, modes, store, records, application } of servers.filter(({ name }) => hasServer(name))) {
+for (const { name, start, store, records, application } of servers.filter(({ name }) => hasServer(name))) {
   describe(name, () => {
     let server: Awaited<ReturnType<typeof start>>;
     beforeAll(async () => void (server = await start()), 90_000);
     afterEach(endAll);
     afterAll(() => server?.stop());
 
-    describe.each(modes)('mode %s', (mode) => {
-      it('serves 30 requests that each open a transaction and then lock a key of their own', async () => {
-        const app = application(server.url);
-        const locks = engineOver(await opened(store({ pool: app.pool, mode })));
-        const released = await times(30, async () => {
-          const connection = await app.connect();
-          try {
-            await connection.query('BEGIN');
-            return await (await locks.acquire(randomUUID(), { ttl: HOUR, wait: 20_000 })).release();
-          } finally {
-            await connection.query('COMMIT').finally(() => connection.release());
-          }
-        });
-        expect(released).toEqual(Array<boolean>(30).fill(true));
+    it('serves 30 requests that each open a transaction and then lock a key of their own', async () => {
+      const app = application(server.url);
+      const locks = engineOver(await opened(store({ pool: app.pool })));
+      const released = await times(30, async () => {
+        const connection = await app.connect();
+        try {
+          await connection.query('BEGIN');
+          return await (await locks.acquire(randomUUID(), { ttl: HOUR, wait: 20_000 })).release();
+        } finally {
+          await connection.query('COMMIT').finally(() => connection.release());
+        }
       });
+      expect(released).toEqual(Array<boolean>(30).fill(true));
+    });
 
-      it('starts, acquires, renews, waits and releases while the pool is full', async () => {
-        const app = application(server.url);
-        await whileFull(app, async () => {
-          const options = { pool: app.pool, mode };
-          const [holder, waiter, key] = [await opened(store(options)), await opened(store(options)), randomUUID()];
-          const hold = await take(holder, key, { ttl: HOUR });
-          let waiting!: ReturnType<typeof take>;
-          await new Promise((onStatus, reject) => {
-            waiting = take(waiter, key, { ttl: HOUR, wait: true, onStatus });
-            waiting.catch(reject);
-          });
-          if (mode === 'table') expect(await holder.renew?.([{ hold, ttl: HOUR }])).toEqual(['renewed']);
-          expect(await hold.release()).toBe(true);
-          expect(await (await waiting).release()).toBe(true);
+    it('starts, acquires, renews, waits and releases while the pool is full', async () => {
+      const app = application(server.url);
+      await whileFull(app, async () => {
+        const options = { pool: app.pool };
+        const [holder, waiter, key] = [await opened(store(options)), await opened(store(options)), randomUUID()];
+        const hold = await take(holder, key, { ttl: HOUR });
+        let waiting!: ReturnType<typeof take>;
+        await new Promise((onStatus, reject) => {
+          waiting = take(waiter, key, { ttl: HOUR, wait: true, onStatus });
+          waiting.catch(reject);
         });
+        expect(await holder.renew?.([{ hold, ttl: HOUR }])).toEqual(['renewed']);
+        expect(await hold.release()).toBe(true);
+        expect(await (await waiting).release()).toBe(true);
       });
+    });
 
-      it('leaves the whole pool to the application while it holds ten locks', async () => {
-        const app = application(server.url);
-        const locks = engineOver(await opened(store({ pool: app.pool, mode })));
-        const holds = await times(POOL_SIZE, () => locks.acquire(randomUUID(), { ttl: HOUR, wait: 20_000 }));
-        await whileFull(app, async () => undefined);
-        for (const hold of holds) expect(await hold.release()).toBe(true);
-      });
+    it('leaves the whole pool to the application while it holds ten locks', async () => {
+      const app = application(server.url);
+      const locks = engineOver(await opened(store({ pool: app.pool })));
+      const holds = await times(POOL_SIZE, () => locks.acquire(randomUUID(), { ttl: HOUR, wait: 20_000 }));
+      await whileFull(app, async () => undefined);
+      for (const hold of holds) expect(await hold.release()).toBe(true);
     });
 
     it('acquires, extends and completes idempotency records while the pool is full', async () => {

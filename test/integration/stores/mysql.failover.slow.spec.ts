@@ -11,8 +11,6 @@ import { ReplicatedMysql } from '../../support/servers/replicated-mysql.js';
 import { until } from '../../support/time.js';
 import { HOUR, TIMEOUTS, untilQueued } from './sql-fixture.js';
 
-const MODES = ['table', 'row', 'named'] as const;
-const SESSION_MODES = ['row', 'named'] as const;
 /** `read_only` does not stop root, so the store has to check it. */
 const USERS = ['app', 'root'] as const;
 const POOL_SIZE = 10;
@@ -49,12 +47,6 @@ async function renew(store: LockStore, hold: StoreHold): Promise<string | undefi
   return (await store.renew!([{ hold, ttl: HOUR }]).catch(() => ['unknown']))[0];
 }
 
-function lossOf(hold: StoreHold): () => unknown {
-  let cause: unknown;
-  hold.onLost = (reason) => (cause = reason);
-  return () => cause;
-}
-
 async function connectToPrimary(): Promise<mysql.Connection> {
   const connection = await mysql.createConnection(servers.primary.url);
   cleanups.push(() => connection.destroy());
@@ -67,7 +59,7 @@ async function serverClock(): Promise<bigint> {
   return BigInt(String(row!['clock']));
 }
 
-describe.each(['own', 'supplied'])('mode table with ten idle connections in its %s pool', (source) => {
+describe.each(['own', 'supplied'])('a store with ten idle connections in its %s pool', (source) => {
   it.each(USERS)('renews on the new primary at the first attempt after a switchover, as %s', async (user) => {
     const store = await openWithIdleConnections(source, user);
     const hold = await take(store, newKey(), { ttl: HOUR / 2 });
@@ -97,22 +89,14 @@ describe.each(USERS)('after a switchover, as %s', (user) => {
     expect(await renew(store, hold)).toBe('lost');
   });
 
-  it.each(SESSION_MODES)('notifies a holder in mode %s', async (mode) => {
-    const loss = lossOf(await take(await open({ mode, keepAlive: 200 }, user), newKey()));
-    await servers.switchover();
-
-    await until(() => loss() !== undefined);
-    expect(String(loss())).toMatch(/read-only/);
-  });
-
-  it.each(MODES)('acquires on the new primary over idle connections to the old one in mode %s', async (mode) => {
-    const store = await open({ mode, pool: userPool(user) });
+  it('acquires on the new primary over idle connections to the old one', async () => {
+    const store = await open({ pool: userPool(user) });
     await Promise.all(Array.from({ length: POOL_SIZE }, () => store.inspect('any')));
     await (await take(store, newKey(), { ttl: HOUR })).release();
     await servers.switchover();
 
     const { key } = await take(store, newKey(), { ttl: HOUR });
-    expect(await (await open({ mode })).acquire(request(key))).toMatchObject({ acquired: false });
+    expect(await (await open({})).acquire(request(key))).toMatchObject({ acquired: false });
   });
 
   it('writes idempotency records to the new primary', async () => {
@@ -130,48 +114,47 @@ describe.each(USERS)('after a switchover, as %s', (user) => {
   });
 });
 
-describe.each(SESSION_MODES)('mode %s, while a holder stays on the old primary', (mode) => {
-  let key: string;
-
-  async function holdForEver(): Promise<void> {
-    key = newKey();
-    await take(await open({ mode, keepAlive: HOUR }), key);
+describe('a lease that only the old primary has', () => {
+  async function unreplicatedKey(store: LockStore): Promise<string> {
+    await servers.stopReplication();
+    return (await take(store, newKey(), { ttl: HOUR })).key;
   }
 
-  it('does not report the key as contended', async () => {
-    await holdForEver();
-    const store = await open({ mode, keepAlive: HOUR });
-    await take(store, newKey());
+  it('does not make its key contended', async () => {
+    const store = await open({});
+    const key = await unreplicatedKey(store);
     await servers.switchover();
 
     expect(await store.acquire(request(key))).toMatchObject({ acquired: true });
   });
 
-  it('moves a queued waiter to the new primary', async () => {
-    await holdForEver();
-    const waiter = new EngineProcess(await open({ mode, keepAlive: 200 }), 1);
+  it('does not keep a queued waiter from moving to the new primary', async () => {
+    const holder = await open({});
+    const key = await unreplicatedKey(holder);
+    const waiter = new EngineProcess(await open({}), 1);
     cleanups.push(() => waiter.engine.close(0));
     const acquired = waiter.acquire(key);
-    await untilBlocked(await connectToPrimary());
+    await untilQueued(holder, key);
     await servers.switchover();
 
     await expect(acquired).resolves.toBeDefined();
   });
 });
 
-describe.each(SESSION_MODES)('a waiter in mode %s', (mode) => {
+describe('a waiter', () => {
   // Both statements wait for running writes, and block all other writes of the server meanwhile.
   it.each([
     ['SET GLOBAL read_only = ON', 'SET GLOBAL read_only = OFF'],
     ['FLUSH TABLES WITH READ LOCK', 'UNLOCK TABLES'],
   ])('does not block %s until its turn comes', async (freeze, thaw) => {
-    const hold = await take(await open({ mode, keepAlive: HOUR }), newKey());
-    const waiter = new EngineProcess(await open({ mode, keepAlive: 200 }), 1);
+    const holder = await open({});
+    const hold = await take(holder, newKey(), { ttl: HOUR });
+    const waiter = new EngineProcess(await open({}), 1);
     cleanups.push(() => waiter.engine.close(0));
     const acquired = waiter.acquire(hold.key);
     acquired.catch(() => undefined);
     const admin = await connectToPrimary();
-    await untilBlocked(admin);
+    await untilQueued(holder, hold.key);
 
     await admin.query('SET SESSION lock_wait_timeout = 20');
     await admin.query(freeze);
@@ -183,7 +166,7 @@ describe.each(SESSION_MODES)('a waiter in mode %s', (mode) => {
 
 const PERMITS = { mode: { kind: 'permits', limit: 2 }, ttl: HOUR } as const;
 
-describe.each(MODES)('fencing tokens in mode %s', (mode) => {
+describe('fencing tokens', () => {
   async function nextToken(store: LockStore, key: string): Promise<bigint> {
     const hold = await take(store, key, { ttl: HOUR });
     await hold.release();
@@ -191,18 +174,18 @@ describe.each(MODES)('fencing tokens in mode %s', (mode) => {
   }
 
   it('grow after a failover that loses writes', async () => {
-    const [store, key] = [await open({ mode }), newKey()];
+    const [store, key] = [await open({}), newKey()];
     await servers.stopReplication();
     let last = 0n;
     for (let count = 0; count < 100; count += 1) last = await nextToken(store, key);
     await servers.failover();
 
-    expect(await nextToken(await open({ mode }), key)).toBeGreaterThan(last);
+    expect(await nextToken(await open({}), key)).toBeGreaterThan(last);
   });
 
   // A pooler keeps the connections open during a failover, and Redis issues tokens on the same scale.
   it('follow the clock on connections that stay open', async () => {
-    const [store, key] = [await open({ mode, maxConnections: 1 }), newKey()];
+    const [store, key] = [await open({ maxConnections: 1 }), newKey()];
     await nextToken(store, key);
     const clock = await serverClock();
 
@@ -210,10 +193,9 @@ describe.each(MODES)('fencing tokens in mode %s', (mode) => {
   });
 
   it('grow while the clock is behind the last token', async () => {
-    const [store, key] = [await open({ mode, table: 'ahead' }), newKey()];
+    const [store, key] = [await open({ table: 'ahead' }), newKey()];
     const last = (await serverClock()) + BigInt(HOUR) * 1_000n;
-    const table = { table: 'ahead', row: 'ahead_hold', named: 'ahead_named' }[mode];
-    await (await connectToPrimary()).query(`ALTER TABLE ${table} AUTO_INCREMENT = ${last + 1n}`);
+    await (await connectToPrimary()).query(`ALTER TABLE ahead AUTO_INCREMENT = ${last + 1n}`);
 
     const first = await nextToken(store, key);
     expect(first).toBeGreaterThan(last);
@@ -221,7 +203,7 @@ describe.each(MODES)('fencing tokens in mode %s', (mode) => {
   });
 });
 
-describe('mode table', () => {
+describe('the store', () => {
   it('follows the clock when it takes over an expired row or adds a holder', async () => {
     const [store, expired, shared] = [await open({ maxConnections: 1 }), newKey(), newKey()];
     await take(store, expired, { ttl: 1 });
@@ -249,7 +231,7 @@ describe('mode table', () => {
   });
 });
 
-describe('mode table, while a foreign transaction has locked the row of one key', () => {
+describe('while a foreign transaction has locked the row of one key', () => {
   async function lockRowOf(key: string): Promise<mysql.Connection> {
     const connection = await connectToPrimary();
     await connection.query('START TRANSACTION');

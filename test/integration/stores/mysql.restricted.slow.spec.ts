@@ -8,7 +8,7 @@ import { mysqlConformance } from './mysql-conformance.js';
 const hosted = await hostedMysql();
 afterAll(() => hosted.stop());
 
-for (const mode of ['table', 'row', 'named'] as const) await mysqlConformance(mode, hosted);
+await mysqlConformance(hosted);
 
 await hosted.migrate(await printedSchema('mysql', '--feature', 'records', '--grant', 'app'));
 recordConformance('mysql, restricted', () => mysqlRecords({ connection: hosted.urlOf('app') }));

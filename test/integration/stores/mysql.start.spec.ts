@@ -1,14 +1,8 @@
-import { createHash } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import mysql, { type Connection, type Pool, type PoolConnection } from 'mysql2/promise';
 import type { LockStore } from '../../../lib/core/contract/index.js';
-import {
-  mysqlSchema,
-  mysqlStore,
-  type MysqlMode,
-  type MysqlStoreOptions,
-} from '../../../lib/stores/sql/mysql/index.js';
+import { mysqlSchema, mysqlStore, type MysqlStoreOptions } from '../../../lib/stores/sql/mysql/index.js';
 import { EngineProcess } from '../../../lib/testing/conformance/engine-process.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { MysqlBackend } from '../../support/servers/mysql-backend.js';
@@ -16,13 +10,8 @@ import { request, take } from '../../support/servers/redis/redis-requests.js';
 import { until } from '../../support/time.js';
 import { TIMEOUTS } from './sql-fixture.js';
 
-const MODES: readonly MysqlMode[] = ['table', 'row', 'named'];
-const TABLES = { table: ['', '_waiter', '_fence'], row: ['_hold', '_row'], named: ['_named'] } as const;
-const RIGHTS = {
-  table: 'SELECT, INSERT, UPDATE, DELETE',
-  row: 'SELECT, INSERT, DELETE',
-  named: 'SELECT, INSERT, DELETE',
-};
+const SUFFIXES = ['', '_waiter', '_fence'];
+const RIGHTS = ['SELECT', 'INSERT', 'UPDATE', 'DELETE'];
 
 const backend = await MysqlBackend.start();
 let admin: Connection;
@@ -39,7 +28,7 @@ afterAll(async () => {
 });
 const ends = useCleanUps();
 
-async function open(options: Partial<MysqlStoreOptions>): Promise<LockStore> {
+async function open(options: Partial<MysqlStoreOptions> = {}): Promise<LockStore> {
   const source = options.pool ? {} : { connection: backend.url };
   const store = mysqlStore({ ...TIMEOUTS, ...source, ...options });
   ends.push(() => store.close());
@@ -85,15 +74,15 @@ async function numberOf(text: string): Promise<number> {
   return Number(Object.values((rows as object[])[0]!)[0]);
 }
 
-async function migrate(mode: MysqlMode, table: string): Promise<void> {
-  for (const statement of mysqlSchema({ mode, table })) await admin.query(statement);
+async function migrate(table: string): Promise<void> {
+  for (const statement of mysqlSchema({ table })) await admin.query(statement);
 }
 
-describe.each(MODES)('the database of the tables in mode %s', (mode) => {
+describe('the database of the tables', () => {
   it('stays the same when sessions of the pool have selected another database', async () => {
-    await open({ mode, connection: url((to) => (to.pathname = '/other')) });
+    await open({ connection: url((to) => (to.pathname = '/other')) });
     const pool = newPool();
-    const [inPool, beside] = [await open({ mode, pool }), await open({ mode })];
+    const [inPool, beside] = [await open({ pool }), await open()];
     await onEach(pool, 4, 'USE other');
     const hold = await take(inPool, 'same');
     expect((await beside.acquire(request('same'))).acquired).toBe(false);
@@ -104,7 +93,7 @@ describe.each(MODES)('the database of the tables in mode %s', (mode) => {
 
   it('is the one that the first session selects if the pool configures none', async () => {
     const pool = newPool({ uri: url((to) => (to.pathname = '')) }, ['USE test']);
-    const [inPool, beside] = [await open({ mode, pool }), await open({ mode })];
+    const [inPool, beside] = [await open({ pool }), await open()];
     await onEach(pool, 4, 'USE other');
     await take(inPool, 'selected');
     expect((await beside.acquire(request('selected'))).acquired).toBe(false);
@@ -112,7 +101,7 @@ describe.each(MODES)('the database of the tables in mode %s', (mode) => {
 
   it('is required', async () => {
     const connection = url((to) => (to.pathname = ''));
-    expect(await refusal({ mode, connection })).toMatchObject({
+    expect(await refusal({ connection })).toMatchObject({
       code: 'LOCK_OPTIONS',
       message: expect.stringContaining('Add /database to the connection URL'),
     });
@@ -122,7 +111,7 @@ describe.each(MODES)('the database of the tables in mode %s', (mode) => {
     await admin.query("CREATE DATABASE `it's ``odd``-ü`");
     ends.push(() => admin.query("DROP DATABASE `it's ``odd``-ü`"));
     const connection = url((to) => (to.pathname = `/${encodeURIComponent("it's `odd`-ü")}`));
-    const [one, two] = [await open({ mode, connection }), await open({ mode, connection })];
+    const [one, two] = [await open({ connection }), await open({ connection })];
     const hold = await take(one, 'odd');
     expect((await two.acquire(request('odd'))).acquired).toBe(false);
     expect(await hold.release()).toBe(true);
@@ -130,20 +119,13 @@ describe.each(MODES)('the database of the tables in mode %s', (mode) => {
   });
 });
 
-it('derives the name of a named lock from the database, the table and the key', async () => {
-  await take(await open({ mode: 'named' }), 'name');
-  const hash = createHash('sha256').update('name').digest('hex').toUpperCase();
-  const name = createHash('sha256').update(`test.distributed_lock.${hash}`).digest('hex');
-  expect(await numberOf(`SELECT IS_USED_LOCK('${name}')`)).toBeGreaterThan(0);
-});
-
-describe.each(MODES)('the tables of mode %s', (mode) => {
-  it.each(TABLES[mode])('must be InnoDB: "%s"', async (suffix) => {
-    const table = `isam${suffix}_${mode}`;
-    await migrate(mode, table);
+describe('the tables', () => {
+  it.each(SUFFIXES)('must be InnoDB: "%s"', async (suffix) => {
+    const table = `isam${suffix}_lock`;
+    await migrate(table);
     await admin.query(`ALTER TABLE ${table}${suffix} ENGINE = MyISAM`);
     for (const createTable of [true, false]) {
-      expect(await refusal({ mode, table, createTable })).toMatchObject({
+      expect(await refusal({ table, createTable })).toMatchObject({
         code: 'LOCK_OPTIONS',
         message: expect.stringMatching(
           new RegExp(`"${table}${suffix}" is MyISAM.*ALTER TABLE \`${table}${suffix}\` ENGINE=InnoDB`),
@@ -151,90 +133,84 @@ describe.each(MODES)('the tables of mode %s', (mode) => {
       });
     }
     await admin.query(`ALTER TABLE ${table}${suffix} ENGINE = InnoDB`);
-    await take(await open({ mode, table }), 'innodb');
+    await take(await open({ table }), 'innodb');
   });
 
-  it.each(TABLES[mode])('are checked at start-up: "%s"', async (suffix) => {
-    const table = `absent${suffix}_${mode}`;
-    await migrate(mode, table);
+  it.each(SUFFIXES)('are checked at start-up: "%s"', async (suffix) => {
+    const table = `absent${suffix}_lock`;
+    await migrate(table);
     await admin.query(`DROP TABLE ${table}${suffix}`);
-    expect(await refusal({ mode, table, createTable: false })).toMatchObject({
+    expect(await refusal({ table, createTable: false })).toMatchObject({
       code: 'LOCK_OPTIONS',
       message: expect.stringMatching(new RegExp(`cannot find .test.\\..${table}${suffix}. at .* mysqlSchema\\(`)),
     });
-    await take(await open({ mode, table }), 'made');
+    await take(await open({ table }), 'made');
   });
 
   it('are rejected if they belong to another application', async () => {
-    const [suffix] = TABLES[mode];
-    await admin.query(`CREATE TABLE foreign_${mode}${suffix} (id INT PRIMARY KEY) ENGINE = InnoDB`);
-    expect(await refusal({ mode, table: `foreign_${mode}` })).toMatchObject({
+    await admin.query(`CREATE TABLE foreign_app (id INT PRIMARY KEY) ENGINE = InnoDB`);
+    expect(await refusal({ table: 'foreign_app' })).toMatchObject({
       code: 'LOCK_OPTIONS',
       message: expect.stringMatching(/`foreign_.*Unknown column .* match mysqlSchema\(/),
     });
   });
 });
 
-describe.each(MODES)('a user with limited privileges, in mode %s', (mode) => {
-  const table = `rights_${mode}`;
+describe('a user with limited privileges', () => {
+  const table = 'rights';
   // Every user has all privileges in a database named test.
   const limited = url((to) => {
     to.pathname = '/other';
-    to.username = `limited_${mode}`;
+    to.username = 'limited';
     to.password = 'secret';
   });
 
-  async function grant(rights: string): Promise<void> {
+  async function grant(rights: readonly string[]): Promise<void> {
     await admin.query('USE other');
     ends.push(() => admin.query('USE test'));
-    await migrate(mode, table);
-    await admin.query(`DROP USER IF EXISTS limited_${mode}`);
-    await admin.query(`CREATE USER limited_${mode} IDENTIFIED BY 'secret'`);
-    for (const suffix of TABLES[mode]) await admin.query(`GRANT ${rights} ON ${table}${suffix} TO limited_${mode}`);
+    await migrate(table);
+    await admin.query('DROP USER IF EXISTS limited');
+    await admin.query(`CREATE USER limited IDENTIFIED BY 'secret'`);
+    for (const suffix of SUFFIXES) await admin.query(`GRANT ${rights.join(', ')} ON ${table}${suffix} TO limited`);
   }
 
   it.each([true, false])('can do everything with the documented privileges (createTable: %s)', async (createTable) => {
-    await grant(RIGHTS[mode]);
+    await grant(RIGHTS);
     const [one, two] = [
-      await open({ mode, table, connection: limited, createTable }),
-      await open({ mode, table, connection: limited, createTable }),
+      await open({ table, connection: limited, createTable }),
+      await open({ table, connection: limited, createTable }),
     ];
     const first = await take(one, 'key');
     const waiting = two.acquire(request('key', { wait: true }));
     await until(async () => (await two.inspect('key'))?.owner === first.owner);
-    if (one.renew) expect(await one.renew([{ hold: first, ttl: 5_000 }])).toEqual(['renewed']);
+    expect(await one.renew!([{ hold: first, ttl: 5_000 }])).toEqual(['renewed']);
     expect(await two.forceRelease('key')).toBe(true);
     const second = await waiting;
     expect(second.acquired && (await second.hold.release())).toBe(true);
   });
 
-  it.each(RIGHTS[mode].split(', '))('is told at start-up that %s is missing', async (right) => {
-    await grant(
-      RIGHTS[mode]
-        .split(', ')
-        .filter((other) => other !== right)
-        .join(', '),
-    );
+  it.each(RIGHTS)('is told at start-up that %s is missing', async (right) => {
+    await grant(RIGHTS.filter((other) => other !== right));
     for (const createTable of [true, false]) {
-      const { message } = await refusal({ mode, table, connection: limited, createTable });
-      expect(message).toMatch(new RegExp(`${right}.* command denied.* grantTo: 'limited_${mode}@%'`));
+      const { message } = await refusal({ table, connection: limited, createTable });
+      expect(message).toMatch(new RegExp(`${right}.* command denied.* grantTo: 'limited@%'`));
     }
   });
 
   it('is told what to do without the CREATE privilege', async () => {
-    await grant(RIGHTS[mode]);
-    expect(await refusal({ mode, table: `${table}_none`, connection: limited })).toMatchObject({
+    await grant(RIGHTS);
+    expect(await refusal({ table: `${table}_none`, connection: limited })).toMatchObject({
       code: 'LOCK_OPTIONS',
       message: expect.stringMatching(/CREATE command denied.* mysqlSchema\(/),
     });
   });
 
   it('is told that the server is read-only', async () => {
-    await grant(RIGHTS[mode]);
+    await grant(RIGHTS);
     await admin.query('SET GLOBAL read_only = 1');
     ends.push(() => admin.query('SET GLOBAL read_only = 0'));
     for (const createTable of [true, false]) {
-      expect(await refusal({ mode, table, connection: limited, createTable })).toMatchObject({
+      expect(await refusal({ table, connection: limited, createTable })).toMatchObject({
         code: 'LOCK_STORE',
         message: expect.stringContaining('This server is read-only: connect to the primary'),
       });
@@ -242,18 +218,18 @@ describe.each(MODES)('a user with limited privileges, in mode %s', (mode) => {
   });
 });
 
-describe.each(MODES)('a misconfigured application pool, in mode %s', (mode) => {
+describe('a misconfigured application pool', () => {
   const WITHIN = { code: 'LOCK_STORE', message: expect.stringContaining('within a transaction') };
 
   it.each(['SET autocommit = 0', 'START TRANSACTION'])('is rejected at start-up: %s', async (set) => {
-    expect(await refusal({ mode, pool: newPool({}, [set]) })).toMatchObject(WITHIN);
+    expect(await refusal({ pool: newPool({}, [set]) })).toMatchObject(WITHIN);
   });
 
   it.each(['START TRANSACTION', 'SET autocommit = 0'])(
     'never has its open transactions used or committed: %s',
     async (begin) => {
       const pool = newPool({ connectionLimit: 6 });
-      const [store, other] = [await open({ mode, pool }), await open({ mode })];
+      const [store, other] = [await open({ pool }), await open()];
       await onEach(pool, 6, begin, 'INSERT INTO data VALUES (CONNECTION_ID())');
       const hold = await take(store, `free: ${begin}`);
       expect(await numberOf('SELECT COUNT(*) FROM data')).toBe(0);
@@ -265,7 +241,7 @@ describe.each(MODES)('a misconfigured application pool, in mode %s', (mode) => {
 
   it('is left with no open transaction, whatever its completion_type', async () => {
     const pool = newPool({}, ['SET completion_type = 1']);
-    const store = await open({ mode, pool });
+    const store = await open({ pool });
     const hold = await take(store, 'chained');
     expect((await store.inspect('chained'))?.owner).toBe(hold.owner);
     expect((await store.acquire(request('chained'))).acquired).toBe(false);
@@ -279,8 +255,8 @@ describe.each(MODES)('a misconfigured application pool, in mode %s', (mode) => {
   });
 
   it('reports contention even at the minimum pool size', async () => {
-    await take(await open({ mode }), 'small');
-    const waiting = new EngineProcess(await open({ mode, pool: newPool(), maxConnections: 1 }), 1);
+    await take(await open(), 'small');
+    const waiting = new EngineProcess(await open({ pool: newPool(), maxConnections: 1 }), 1);
     ends.push(() => waiting.engine.close(0));
     await expect(waiting.acquire('small', { wait: 1_500 })).rejects.toMatchObject({ code: 'LOCK_CONTENDED' });
   });
@@ -288,8 +264,10 @@ describe.each(MODES)('a misconfigured application pool, in mode %s', (mode) => {
 
 it('reuses the session that ran a sweep', async () => {
   const table = 'swept';
-  await (await take(await open({ mode: 'row', table }), 'old')).release();
-  await admin.query(`UPDATE ${table}_row SET created_at = NOW() - INTERVAL 1 DAY`);
+  const crashed = await open({ table });
+  await take(crashed, 'old');
+  await crashed.close();
+  await admin.query(`UPDATE ${table} SET expires_at = UTC_TIMESTAMP() - INTERVAL 1 DAY`);
   const pool = newPool();
   let destroyed = 0;
   pool.pool.on('connection', (connection) => {
@@ -299,8 +277,8 @@ it('reuses the session that ran a sweep', async () => {
       destroy();
     };
   });
-  const store = await open({ mode: 'row', table, pool });
-  await until(async () => (await numberOf(`SELECT COUNT(*) FROM ${table}_row`)) === 0);
+  const store = await open({ table, pool });
+  await until(async () => (await numberOf(`SELECT COUNT(*) FROM ${table}`)) === 0);
   await store.inspect('old');
   expect(destroyed).toBe(0);
 });

@@ -88,17 +88,6 @@ describe('the sessions on the server stay within the limit', () => {
     await expectNoHarm({ call, sessions, limit, unblock: await block(`SELECT * FROM ${table} FOR UPDATE`) });
   });
 
-  it.each(['row', 'named'] as const)('while mode %s is blocked', async (mode) => {
-    const table = newTable();
-    const call = await lockCalls(mysqlStore({ ...STRESSED, keepAlive: 150, connection, table, mode }));
-    await expectNoHarm({
-      call,
-      sessions,
-      limit: limit + 3,
-      unblock: await block(`LOCK TABLES ${table}_${mode} WRITE`),
-    });
-  });
-
   it('while one row is blocked', async () => {
     const table = newTable();
     const call = await lockCalls(mysqlStore({ ...STRESSED, connection, table }));
@@ -224,9 +213,9 @@ it('keeps connections for other keys while many rows are locked', async () => {
   );
 });
 
-it.each(['row', 'named'] as const)('shuts down in mode %s while the server does not reply', async (mode) => {
+it('shuts down while the server does not reply', async () => {
   const proxy = await slowProxy();
-  const store = mysqlStore({ connection: urlOf(proxy.port), table: newTable(), mode, keepAlive: HOUR });
+  const store = mysqlStore({ connection: urlOf(proxy.port), table: newTable() });
   await expectShutdownDuringStall(store, proxy);
 });
 

@@ -26,13 +26,13 @@ let table: string;
 beforeEach(() => void (table = `t${randomBytes(4).toString('hex')}`));
 const cleanUps = useCleanUps();
 
-const STORES = [{ mode: 'table' }, { mode: 'row' }, { mode: 'named' }, { feature: 'records' }] as const;
+const STORES = [{ feature: 'locks' }, { feature: 'records' }] as const;
 const FEATURES = [...STORES, { feature: 'transaction' }, { feature: 'once' }] as const;
 
 function featureOf(variant: (typeof FEATURES)[number], connection: string, createTable = true): Feature {
   const options = { ...TIMEOUTS, connection, table, createTable };
   const create = (): Feature => {
-    if ('mode' in variant) return locks(mysqlStore({ ...options, ...variant }));
+    if (variant.feature === 'locks') return locks(mysqlStore(options));
     if (variant.feature === 'records') return records(mysqlRecords(options));
     return inTransaction(
       () => mysql.createConnection(connection),
@@ -129,6 +129,6 @@ if (client) {
     const input = await printedSchema('mariadb', '--table', table, '--grant', 'app');
     const { port } = new URL(backend.directUrl);
     execFileSync(client, ['--no-defaults', '--host=127.0.0.1', `--port=${port}`, '--user=root', 'shop'], { input });
-    await started({ mode: 'table' }, urlOf('app'), false);
+    await started({ feature: 'locks' }, urlOf('app'), false);
   });
 }

@@ -1,4 +1,4 @@
-// A process that acquires a lock, reports that, and holds it until it is killed. See mysql.modes.spec.ts.
+// A process that acquires a lock, reports that, and holds it until it is killed. See mysql.leases.spec.ts.
 import { randomBytes } from 'node:crypto';
 import { mysqlStore, type MysqlStoreOptions } from '../../../lib/stores/sql/mysql/index.js';
 

@@ -1,16 +1,6 @@
 import { fork, type ChildProcess } from 'node:child_process';
-import type { PostgresMode } from '../../../lib/stores/sql/postgres/index.js';
 import { compiled } from '../../support/compiled.js';
 import { WorkerProcess } from '../../support/workers/worker-process.js';
-
-export interface Start {
-  readonly url: string;
-  readonly mode: PostgresMode;
-  /** In ms. */
-  readonly keepAlive?: number;
-  /** The idle time after which the server terminates a session that holds locks, in ms. */
-  readonly idleTimeout?: number;
-}
 
 /** One hold; times in ms on the host's monotonic clock. */
 export interface Turn {
@@ -47,8 +37,8 @@ export class Member extends WorkerProcess {
 export class Fleet {
   readonly #members: Member[] = [];
 
-  async start(options: Start): Promise<Member> {
-    const child = fork(compiled('test/integration/stores/postgres.worker.ts'), [JSON.stringify(options)], {
+  async start(url: string): Promise<Member> {
+    const child = fork(compiled('test/integration/stores/postgres.worker.ts'), [url], {
       execArgv: ['--disable-warning=ExperimentalWarning'],
       env: { ...process.env, NODE_OPTIONS: '' },
       stdio: ['ignore', 'inherit', 'inherit', 'ipc'],

@@ -23,8 +23,6 @@ import { TestEngine } from '../../support/test-engine.js';
 import { elapse, until } from '../../support/time.js';
 import { HOUR, TIMEOUTS, untilQueued } from './sql-fixture.js';
 
-const MODES = ['table', 'row', 'advisory'] as const;
-
 const cluster = await ReplicatedPostgres.start();
 afterAll(() => cluster.stop());
 
@@ -88,49 +86,47 @@ async function begin(config: pg.ClientConfig = {}): Promise<pg.Client> {
   return client;
 }
 
-describe.each(MODES)('fencing tokens in mode %s', (mode) => {
+describe('fencing tokens', () => {
   test('increase after the promotion of a replica that missed 100 locks', async () => {
     const table = newName();
-    const store = await open({ mode, table });
+    const store = await open({ table });
     await cluster.stopReplication();
     let last = 0n;
     for (let count = 0; count < 100; count += 1) last = await nextToken(store);
     await cluster.failover();
-    expect(await nextToken(await open({ mode, table }))).toBeGreaterThan(last);
+    expect(await nextToken(await open({ table }))).toBeGreaterThan(last);
   });
 
   test('increase after a crash while the 34th is held', async () => {
     const table = newName();
-    const store = await open({ mode, table });
+    const store = await open({ table });
     // One WAL record of a sequence covers 33 values.
     for (let count = 0; count < 33; count += 1) await nextToken(store);
     const { fence } = await take(store, 'held');
     await cluster.primary.restart();
-    expect(await nextToken(await open({ mode, table }))).toBeGreaterThan(fence!);
+    expect(await nextToken(await open({ table }))).toBeGreaterThan(fence!);
   });
 
   test('keep counting while the clock is behind the last token', async () => {
     const table = newName();
-    const store = await open({ mode, table });
+    const store = await open({ table });
     const ahead = (await nextToken(store)) + BigInt(HOUR) * 1_000n;
     await cluster.primary.query(`SELECT setval('${table}_fence', ${ahead})`);
     expect([await nextToken(store), await nextToken(store)]).toEqual([ahead + 1n, ahead + 2n]);
   });
 
   test('are not below the server clock in microseconds, as those of Redis', async () => {
-    const store = await open({ mode, table: newName() });
+    const store = await open({ table: newName() });
     const [now] = await cluster.primary.query('SELECT (extract(epoch FROM now()) * 1e6)::bigint::text AS us');
     expect(await nextToken(store)).toBeGreaterThanOrEqual(BigInt(String(now?.['us'])));
   });
-});
 
-describe('fencing tokens', () => {
   test('are unique, and never set the sequence back, when sessions issue them concurrently', async () => {
     const table = newName();
     await open({ table });
-    const nextToken = `SELECT ${table}_next_token('${table}_fence')::text AS token,
+    const sql = `SELECT ${table}_next_token('${table}_fence')::text AS token,
       pg_sequence_last_value('${table}_fence')::text AS last FROM generate_series(1, 10000)`;
-    const rows = (await Promise.all([1, 2, 3, 4].map(() => cluster.primary.query(nextToken)))).flat();
+    const rows = (await Promise.all([1, 2, 3, 4].map(() => cluster.primary.query(sql)))).flat();
     expect(new Set(rows.map(({ token }) => token)).size).toBe(rows.length);
     expect(rows.filter(({ token, last }) => BigInt(String(last)) < BigInt(String(token)))).toEqual([]);
   });
@@ -149,7 +145,7 @@ describe('fencing tokens', () => {
   }
 });
 
-describe('mode table', () => {
+describe('the store', () => {
   test('grants a key again to the owner whose winning reply was lost, although another queues', async () => {
     const table = newName();
     const [a, b] = [await open({ table }), await open({ table, connection: cluster.primary.url })];
@@ -184,41 +180,29 @@ describe('mode table', () => {
 });
 
 describe('a switchover that keeps connections on the demoted server', () => {
-  describe.each(['own', 'supplied'] as const)('with its %s pool', (source) => {
-    test.each(['row', 'advisory'] as const)('notifies a holder in mode %s, and recovers', async (mode) => {
+  test.each(['own', 'supplied'])(
+    'notifies the holder of a lost lease, and recovers, with its %s pool',
+    async (source) => {
       const pool = source === 'supplied' ? userPool() : undefined;
       const table = newName();
-      const locks = engineOf(await open({ mode, table, pool, keepAlive: 500 }));
+      const locks = engineOf(await open({ table, pool }));
       await fill((key) => locks.store.inspect(key));
-      const hold = await locks.acquire('key');
+      await cluster.stopReplication();
+      const hold = await locks.acquire('key', { ttl: 5_000 });
       await cluster.switchover();
       await until(() => hold.signal.aborted);
       const next = await locks.acquire('key', { wait: 30_000 });
       expect(next.fencingToken).toBeGreaterThan(hold.fencingToken);
-      const other = await open({ mode, table });
+      const other = await open({ table });
       expect(await other.acquire(request('key'))).toMatchObject({ acquired: false });
-    });
-  });
+    },
+  );
 
-  test.each(['row', 'advisory'] as const)('grants nothing to a waiter on that server in mode %s', async (mode) => {
+  test('inspects and releases on the new primary', async () => {
     const table = newName();
-    const [holder, waiter] = [
-      await open({ mode, table, keepAlive: HOUR }),
-      await open({ mode, table, keepAlive: HOUR }),
-    ];
-    await take(holder, 'key');
-    const outcome = waiter.acquire(request('key', { wait: true })).catch((error: unknown) => error);
-    await untilQueued(holder, 'key');
+    const [inspector, releaser] = [await open({ table }), await open({ table })];
     await cluster.switchover();
-    await holder.close();
-    expect(await outcome).toMatchObject({ code: LockErrorCode.Store, retryable: true });
-  });
-
-  test.each(['row', 'advisory'] as const)('inspects and releases on the new primary in mode %s', async (mode) => {
-    const table = newName();
-    const [inspector, releaser] = [await open({ mode, table }), await open({ mode, table })];
-    await cluster.switchover();
-    await take(await open({ mode, table }), 'key');
+    await take(await open({ table }), 'key');
     expect(await inspector.inspect('key')).toMatchObject({ label: 'spec' });
     expect(await releaser.forceRelease('key')).toBe(true);
   });
@@ -241,7 +225,7 @@ describe('a switchover that keeps connections on the demoted server', () => {
     expect(await store.renew?.([{ hold, ttl: HOUR }])).toEqual(['lost']);
   });
 
-  test('does not read the state of a key from that server in mode table', async () => {
+  test('does not read the state of a key from that server', async () => {
     const table = newName();
     const [renewer, inspector] = [await open({ table }), await open({ table })];
     await cluster.switchover();
@@ -381,8 +365,8 @@ describe('a server older than PostgreSQL 12', () => {
   }
   const refusal = { code: LockErrorCode.Options, message: expect.stringMatching(/11\.22.*Upgrade.* 12 or later/) };
 
-  test.each(MODES)('is refused at start-up in mode %s', async (mode) => {
-    await expect(open({ mode, connection: await oldServer() })).rejects.toMatchObject(refusal);
+  test('is refused at start-up', async () => {
+    await expect(open({ connection: await oldServer() })).rejects.toMatchObject(refusal);
   });
 
   test('is refused at start-up by the idempotency records', async () => {

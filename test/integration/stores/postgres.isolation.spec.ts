@@ -1,5 +1,5 @@
 import { afterAll, expect, test } from '@jest/globals';
-import { postgresStore, type PostgresMode } from '../../../lib/stores/sql/postgres/index.js';
+import { postgresStore } from '../../../lib/stores/sql/postgres/index.js';
 import { PostgresBackend } from '../../support/servers/postgres-backend.js';
 import { TestEngine } from '../../support/test-engine.js';
 import { TIMEOUTS } from './sql-fixture.js';
@@ -10,30 +10,17 @@ const TRIES = 30;
 const backend = await PostgresBackend.start();
 afterAll(() => backend.stop());
 
-const modes: readonly PostgresMode[] = ['table', 'row', 'advisory'];
-const cases = modes.flatMap((mode) =>
-  ['repeatable read', 'serializable'].map((isolation) => [mode, isolation] as const),
-);
-
-test.each(cases)(
-  '%s: contention is not reported as an outage when the default isolation level is %s',
-  async (mode, isolation) => {
-    const database = `isolation_${mode}_${isolation.replace(' ', '_')}`;
+test.each(['repeatable read', 'serializable'])(
+  'contention is not reported as an outage when the default isolation level is %s',
+  async (isolation) => {
+    const database = `isolation_${isolation.replace(' ', '_')}`;
     await backend.query(`CREATE DATABASE ${database}`);
     await backend.query(`ALTER DATABASE ${database} SET default_transaction_isolation = '${isolation}'`);
     const connection = new URL(backend.directUrl);
     connection.pathname = `/${database}`;
     const engines = Array.from(
       { length: ENGINES },
-      () =>
-        new TestEngine(
-          postgresStore({
-            connection: connection.href,
-            mode,
-            maxConnections: mode === 'table' ? undefined : 4,
-            ...TIMEOUTS,
-          }),
-        ),
+      () => new TestEngine(postgresStore({ connection: connection.href, ...TIMEOUTS })),
     );
     const outcomes = { held: 0, contended: 0 };
     let holders = 0;

@@ -6,9 +6,9 @@ import { PostgresBackend } from '../../support/servers/postgres-backend.js';
 const backend = await PostgresBackend.start();
 afterAll(() => backend.stop());
 
-it('keeps more claims than it has connections in advisory mode', async () => {
+it('keeps more claims than it has connections', async () => {
   const instances = [0, 1].map(() =>
-    fakeLockService({ store: postgresStore({ connection: backend.url, mode: 'advisory', maxConnections: 4 }) }),
+    fakeLockService({ store: postgresStore({ connection: backend.url, maxConnections: 4 }) }),
   );
   const keys = Array.from({ length: 30 }, (_, index) => `job:${index}`).sort();
   const tick = new Date();

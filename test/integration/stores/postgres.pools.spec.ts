@@ -96,18 +96,15 @@ async function endingProxy(): Promise<{ readonly url: string; ended: () => numbe
   return { url: url.href, ended: () => ended };
 }
 
-test.each(['table', 'row', 'advisory'] as const)(
-  '%s: a session that the server terminates right after connecting does not crash the process',
-  async (mode) => {
-    const { url, ended } = await endingProxy();
-    // An error that nobody handles fails the test.
-    const locks = await engine({ mode, connection: url });
-    const [held, key] = [`doomed:${mode}`, `doomed:too:${mode}`];
-    const hold = await locks.acquire(held, { wait: 0 });
-    const waiting = locks.acquire(held);
-    await (await locks.acquire(key, { wait: 0 })).release();
-    expect(await hold.release()).toBe(true);
-    expect(await (await waiting).release()).toBe(true);
-    expect(ended()).toBeGreaterThan(1);
-  },
-);
+test('a session that the server terminates right after connecting does not crash the process', async () => {
+  const { url, ended } = await endingProxy();
+  // An error that nobody handles fails the test.
+  const locks = await engine({ connection: url });
+  const [held, key] = ['doomed', 'doomed:too'];
+  const hold = await locks.acquire(held, { wait: 0 });
+  const waiting = locks.acquire(held);
+  await (await locks.acquire(key, { wait: 0 })).release();
+  expect(await hold.release()).toBe(true);
+  expect(await (await waiting).release()).toBe(true);
+  expect(ended()).toBeGreaterThan(1);
+});

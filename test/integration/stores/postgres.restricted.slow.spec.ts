@@ -8,7 +8,7 @@ import { postgresConformance } from './postgres-conformance.js';
 const hosted = await hostedPostgres();
 afterAll(() => hosted.stop());
 
-for (const mode of ['table', 'row', 'advisory'] as const) await postgresConformance(mode, hosted);
+await postgresConformance(hosted);
 
 await hosted.migrate(await printedSchema('postgres', '--feature', 'records', '--grant', 'app'));
 recordConformance('postgres, restricted', () => postgresRecords({ connection: hosted.urlOf('app') }));

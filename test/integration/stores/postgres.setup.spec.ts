@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import { afterAll, describe, expect, test } from '@jest/globals';
+import { afterAll, expect, test } from '@jest/globals';
 import pg from 'pg';
 import { LockErrorCode } from '../../../lib/core/errors/index.js';
 import { postgresSchema, postgresStore, type PostgresStoreOptions } from '../../../lib/stores/sql/postgres/index.js';
@@ -7,10 +7,6 @@ import { useCleanUps } from '../../support/clean-ups.js';
 import { PostgresBackend } from '../../support/servers/postgres-backend.js';
 import { TestEngine } from '../../support/test-engine.js';
 import { TIMEOUTS } from './sql-fixture.js';
-
-const MODES = ['table', 'row', 'advisory'] as const;
-/** The tables of each mode, and the objects that all modes share. */
-const MAIN = { table: '', row: '_row', advisory: '_fence' } as const;
 
 const backend = await PostgresBackend.start();
 afterAll(() => backend.stop());
@@ -58,146 +54,143 @@ const schemasWith = async (relation: string): Promise<string[]> => {
   return rows.map((row) => String(row['name']));
 };
 
-describe.each(MODES)('%s', (mode) => {
-  test('a search_path that the application has SET on pooled sessions is ignored', async () => {
-    const [tenant, table] = [await newSchema(), newName('lock')];
-    const shared = new pg.Pool({ connectionString: backend.directUrl, max: 2 });
-    cleanUps.push(() => shared.end());
-    const [locks, others] = [await engine({ mode, table, pool: shared }), await engine({ mode, table })];
-    const excludes = async (holder: TestEngine): Promise<void> => {
-      const hold = await holder.acquire('one');
-      await expect(others.acquire('one', { wait: 0 })).rejects.toMatchObject({ code: LockErrorCode.Contended });
-      expect(await hold.release()).toBe(true);
-    };
-    await excludes(locks);
-    const clients = await Promise.all([shared.connect(), shared.connect()]);
-    for (const client of clients) {
-      await client.query(`SET search_path = ${tenant}`);
-      client.release();
-    }
-    await excludes(locks);
-    await excludes(await engine({ mode, table, pool: shared }));
-    expect(await schemasWith(`${table}${MAIN[mode]}`)).toEqual(['public']);
-    for (const client of clients) {
-      expect((await client.query('SHOW search_path')).rows).toEqual([{ search_path: tenant }]);
-    }
-  });
-
-  test('the default search_path of a role or a connection is used', async () => {
-    const [schema, table] = [await newSchema('with-a-dash'), newName('lock')];
-    const { role, connection } = await newRole(`search_path = nowhere, "${schema}", public`);
-    await backend.query(`GRANT USAGE, CREATE ON SCHEMA "${schema}" TO ${role}`);
-    const locks = await engine({ mode, table, connection });
-    await (await locks.acquire('one')).release();
-    expect(await schemasWith(`${table}${MAIN[mode]}`)).toEqual([`"${schema}"`]);
-    const other = newName('lock');
-    const options = `-c search_path=${schema}`;
-    await engine({ mode, table: other, connection: { connectionString: backend.directUrl, options } });
-    expect(await schemasWith(`${other}${MAIN[mode]}`)).toEqual([`"${schema}"`]);
-  });
-
-  test('tables in a later schema of the search_path are found', async () => {
-    const [first, second, table] = [await newSchema(), await newSchema(), newName('lock')];
-    await backend.query(postgresSchema({ mode, table, schema: second }).join(';'));
-    const options = `-c search_path=${first},${second}`;
-    const locks = await engine({ mode, table, connection: { connectionString: backend.directUrl, options } });
-    await (await locks.acquire('one')).release();
-    expect(await schemasWith(`${table}${MAIN[mode]}`)).toEqual([second]);
-  });
-
-  test('an empty search_path is reported, with the option to set', async () => {
-    const connection = { connectionString: backend.directUrl, options: '-c search_path=' };
-    expect(await failure({ mode, connection })).toMatchObject({
-      code: LockErrorCode.Options,
-      message: expect.stringMatching(/no schema of the search_path.*postgresStore\(\{ schema \}\)/),
-    });
-    const schema = await newSchema();
-    await (await (await engine({ mode, connection, schema })).acquire('one')).release();
-  });
-
-  test('missing privileges are reported at start-up, and granting them is enough', async () => {
-    const table = newName('lock');
-    const { role, connection } = await newRole();
-    await backend.query(postgresSchema({ mode, table }).join(';'));
-    for (const createTable of [true, false]) {
-      expect(await failure({ mode, table, connection, createTable })).toMatchObject({
-        code: LockErrorCode.Options,
-        message: expect.stringContaining(`lacks UPDATE on "public"."${table}_fence"`),
-      });
-    }
-    await backend.query(`GRANT UPDATE ON SEQUENCE ${table}_fence TO ${role}`);
-    expect(await failure({ mode, table, connection })).toMatchObject({
-      message: expect.stringContaining(`lacks EXECUTE on "public"."${table}_next_token"`),
-    });
-    await backend.query(`GRANT EXECUTE ON FUNCTION ${table}_next_token TO ${role}`);
-    const tables = { table: [table, `${table}_waiter`], row: [`${table}_row`], advisory: [] }[mode];
-    for (const name of tables) {
-      await backend.query(`GRANT SELECT, INSERT, UPDATE ON ${name} TO ${role}`);
-      expect(await failure({ mode, table, connection })).toMatchObject({
-        message: expect.stringContaining(`DELETE on "public"."${name}"`),
-      });
-      await backend.query(`GRANT DELETE ON ${name} TO ${role}`);
-    }
-    const [locks, others] = [await engine({ mode, table, connection }), await engine({ mode, table })];
-    const hold = await locks.acquire('one');
-    const waiting = others.acquire('one');
+test('a search_path that the application has SET on pooled sessions is ignored', async () => {
+  const [tenant, table] = [await newSchema(), newName('lock')];
+  const shared = new pg.Pool({ connectionString: backend.directUrl, max: 2 });
+  cleanUps.push(() => shared.end());
+  const [locks, others] = [await engine({ table, pool: shared }), await engine({ table })];
+  const excludes = async (holder: TestEngine): Promise<void> => {
+    const hold = await holder.acquire('one');
+    await expect(others.acquire('one', { wait: 0 })).rejects.toMatchObject({ code: LockErrorCode.Contended });
     expect(await hold.release()).toBe(true);
-    expect(await (await waiting).release()).toBe(true);
-  });
+  };
+  await excludes(locks);
+  const clients = await Promise.all([shared.connect(), shared.connect()]);
+  for (const client of clients) {
+    await client.query(`SET search_path = ${tenant}`);
+    client.release();
+  }
+  await excludes(locks);
+  await excludes(await engine({ table, pool: shared }));
+  expect(await schemasWith(table)).toEqual(['public']);
+  for (const client of clients) {
+    expect((await client.query('SHOW search_path')).rows).toEqual([{ search_path: tenant }]);
+  }
+});
 
-  test('a missing schema or database is an options error', async () => {
-    for (const options of [
-      { schema: 'nowhere', connection: backend.directUrl },
-      { connection: backend.directUrl.replace(/[^/]*$/, 'nowhere') },
-    ]) {
-      expect(await failure({ mode, ...options })).toMatchObject({
-        code: LockErrorCode.Options,
-        retryable: false,
-        message: expect.stringContaining('nowhere'),
-      });
-    }
-  });
+test('the default search_path of a role or a connection is used', async () => {
+  const [schema, table] = [await newSchema('with-a-dash'), newName('lock')];
+  const { role, connection } = await newRole(`search_path = nowhere, "${schema}", public`);
+  await backend.query(`GRANT USAGE, CREATE ON SCHEMA "${schema}" TO ${role}`);
+  const locks = await engine({ table, connection });
+  await (await locks.acquire('one')).release();
+  expect(await schemasWith(table)).toEqual([`"${schema}"`]);
+  const other = newName('lock');
+  const options = `-c search_path=${schema}`;
+  await engine({ table: other, connection: { connectionString: backend.directUrl, options } });
+  expect(await schemasWith(other)).toEqual([`"${schema}"`]);
+});
 
-  test('the description contains the mode and the server, but no password', async () => {
-    const { port, username, password } = new URL(backend.directUrl);
-    const store = postgresStore({ mode, connection: backend.directUrl });
-    expect(store.description).toMatch(new RegExp(`^mode ${mode}, [^ ]*:${port}`));
-    for (const secret of [username, password].filter(Boolean)) expect(store.description).not.toContain(`${secret}@`);
-    await store.close();
-  });
+test('tables in a later schema of the search_path are found', async () => {
+  const [first, second, table] = [await newSchema(), await newSchema(), newName('lock')];
+  await backend.query(postgresSchema({ table, schema: second }).join(';'));
+  const options = `-c search_path=${first},${second}`;
+  const locks = await engine({ table, connection: { connectionString: backend.directUrl, options } });
+  await (await locks.acquire('one')).release();
+  expect(await schemasWith(table)).toEqual([second]);
+});
 
-  test('a schema in the search_path may have a dot in its name', async () => {
-    const [schema, table] = [await newSchema('with.a.dot'), newName('lock')];
-    const { role, connection } = await newRole(`search_path = "${schema}"`);
-    await backend.query(`GRANT USAGE, CREATE ON SCHEMA "${schema}" TO ${role}`);
-    const locks = await engine({ mode, table, connection });
-    expect(await (await locks.acquire('one')).release()).toBe(true);
-    expect(await schemasWith(`${table}${MAIN[mode]}`)).toEqual([`"${schema}"`]);
+test('an empty search_path is reported, with the option to set', async () => {
+  const connection = { connectionString: backend.directUrl, options: '-c search_path=' };
+  expect(await failure({ connection })).toMatchObject({
+    code: LockErrorCode.Options,
+    message: expect.stringMatching(/no schema of the search_path.*postgresStore\(\{ schema \}\)/),
   });
+  const schema = await newSchema();
+  await (await (await engine({ connection, schema })).acquire('one')).release();
+});
 
-  test('the schema option accepts any name that the search_path does', async () => {
-    const [schema, table] = [await newSchema('b5d63f44-9304 é'), newName('lock')];
-    const locks = await engine({ mode, schema, table, connection: backend.directUrl });
-    expect(await (await locks.acquire('one')).release()).toBe(true);
-    expect(await schemasWith(`${table}${MAIN[mode]}`)).toEqual([`"${schema}"`]);
-  });
-
-  test('a role without the CREATE privilege is told what to do', async () => {
-    const schema = await newSchema();
-    const { role, connection } = await newRole();
-    await backend.query(`GRANT USAGE ON SCHEMA ${schema} TO ${role}`);
-    expect(await failure({ mode, schema, connection })).toMatchObject({
+test('missing privileges are reported at start-up, and granting them is enough', async () => {
+  const table = newName('lock');
+  const { role, connection } = await newRole();
+  await backend.query(postgresSchema({ table }).join(';'));
+  for (const createTable of [true, false]) {
+    expect(await failure({ table, connection, createTable })).toMatchObject({
       code: LockErrorCode.Options,
-      message: expect.stringMatching(`permission denied for schema.*postgresSchema.*grantTo: '${role}'`),
+      message: expect.stringContaining(`lacks UPDATE on "public"."${table}_fence"`),
     });
+  }
+  await backend.query(`GRANT UPDATE ON SEQUENCE ${table}_fence TO ${role}`);
+  expect(await failure({ table, connection })).toMatchObject({
+    message: expect.stringContaining(`lacks EXECUTE on "public"."${table}_next_token"`),
   });
-
-  test('a read-only server is reported as such', async () => {
-    const table = newName('lock');
-    const { connection } = await newRole('default_transaction_read_only = on');
-    expect(await failure({ mode, table, connection })).toMatchObject({
-      code: LockErrorCode.Store,
-      message: expect.stringContaining('this server is read-only, connect to the primary'),
+  await backend.query(`GRANT EXECUTE ON FUNCTION ${table}_next_token TO ${role}`);
+  for (const name of [table, `${table}_waiter`]) {
+    await backend.query(`GRANT SELECT, INSERT, UPDATE ON ${name} TO ${role}`);
+    expect(await failure({ table, connection })).toMatchObject({
+      message: expect.stringContaining(`DELETE on "public"."${name}"`),
     });
+    await backend.query(`GRANT DELETE ON ${name} TO ${role}`);
+  }
+  const [locks, others] = [await engine({ table, connection }), await engine({ table })];
+  const hold = await locks.acquire('one');
+  const waiting = others.acquire('one');
+  expect(await hold.release()).toBe(true);
+  expect(await (await waiting).release()).toBe(true);
+});
+
+test('a missing schema or database is an options error', async () => {
+  for (const options of [
+    { schema: 'nowhere', connection: backend.directUrl },
+    { connection: backend.directUrl.replace(/[^/]*$/, 'nowhere') },
+  ]) {
+    expect(await failure(options)).toMatchObject({
+      code: LockErrorCode.Options,
+      retryable: false,
+      message: expect.stringContaining('nowhere'),
+    });
+  }
+});
+
+test('the description contains the server, but no password', async () => {
+  const { port, username, password } = new URL(backend.directUrl);
+  const store = postgresStore({ connection: backend.directUrl });
+  expect(store.description).toMatch(new RegExp(`^[^ ]*:${port}`));
+  for (const secret of [username, password].filter(Boolean)) expect(store.description).not.toContain(`${secret}@`);
+  await store.close();
+});
+
+test('a schema in the search_path may have a dot in its name', async () => {
+  const [schema, table] = [await newSchema('with.a.dot'), newName('lock')];
+  const { role, connection } = await newRole(`search_path = "${schema}"`);
+  await backend.query(`GRANT USAGE, CREATE ON SCHEMA "${schema}" TO ${role}`);
+  const locks = await engine({ table, connection });
+  expect(await (await locks.acquire('one')).release()).toBe(true);
+  expect(await schemasWith(table)).toEqual([`"${schema}"`]);
+});
+
+test('the schema option accepts any name that the search_path does', async () => {
+  const [schema, table] = [await newSchema('b5d63f44-9304 é'), newName('lock')];
+  const locks = await engine({ schema, table, connection: backend.directUrl });
+  expect(await (await locks.acquire('one')).release()).toBe(true);
+  expect(await schemasWith(table)).toEqual([`"${schema}"`]);
+});
+
+test('a role without the CREATE privilege is told what to do', async () => {
+  const schema = await newSchema();
+  const { role, connection } = await newRole();
+  await backend.query(`GRANT USAGE ON SCHEMA ${schema} TO ${role}`);
+  expect(await failure({ schema, connection })).toMatchObject({
+    code: LockErrorCode.Options,
+    message: expect.stringMatching(`permission denied for schema.*postgresSchema.*grantTo: '${role}'`),
+  });
+});
+
+test('a read-only server is reported as such', async () => {
+  const table = newName('lock');
+  const { connection } = await newRole('default_transaction_read_only = on');
+  expect(await failure({ table, connection })).toMatchObject({
+    code: LockErrorCode.Store,
+    message: expect.stringContaining('this server is read-only, connect to the primary'),
   });
 });

@@ -85,13 +85,10 @@ describe('the sessions on the server stay within the limit', () => {
     await expectNoHarm({ call, sessions, limit, unblock: await block(`LOCK TABLE ${table}`) });
   });
 
-  it.each([
-    ['row', (table: string) => `LOCK TABLE ${table}_row`],
-    ['advisory', (table: string) => `ALTER SEQUENCE ${table}_fence CACHE 1`],
-  ] as const)('while mode %s is blocked', async (mode, statement) => {
+  it('while the sequence of the tokens is locked', async () => {
     const table = newTable();
-    const call = await lockCalls(postgresStore({ ...STRESSED, keepAlive: 150, connection, table, mode }));
-    await expectNoHarm({ call, sessions, limit: limit + 2, unblock: await block(statement(table)) });
+    const call = await lockCalls(postgresStore({ ...STRESSED, connection, table }));
+    await expectNoHarm({ call, sessions, limit, unblock: await block(`ALTER SEQUENCE ${table}_fence CACHE 1`) });
   });
 
   it('while one row is blocked', async () => {
@@ -218,23 +215,6 @@ it('neither sends nor cleans up the calls that gave up while the server was sile
   expect(abandoned).toEqual([]);
 });
 
-it('does not send the calls that gave up while they waited for a session in mode advisory', async () => {
-  const proxy = await startProxy();
-  const options = { ...TIMEOUTS, connection: urlOf(proxy.port), table: newTable(), maxConnections: 1 };
-  const store = postgresStore({ ...options, mode: 'advisory' });
-  await engineOn(store);
-  await take(store, 'keeps the session');
-  const callers = new AbortController();
-
-  const calls = ['first', 'second', 'third'].map((key) => store.acquire(request(key, { signal: callers.signal })));
-  proxy.blackHole();
-  await elapse(0);
-  callers.abort();
-  proxy.heal();
-
-  expect((await Promise.allSettled(calls)).map(({ status }) => status)).toEqual(['fulfilled', 'rejected', 'rejected']);
-});
-
 const waiting = async (): Promise<number> => (await sessions()).waiting;
 
 it('keeps connections for other keys while many rows are locked', async () => {
@@ -243,9 +223,9 @@ it('keeps connections for other keys while many rows are locked', async () => {
   await expectBlockedRowsApart(store, () => block(`SELECT * FROM ${table} FOR UPDATE`), waiting);
 });
 
-it.each(['row', 'advisory'] as const)('shuts down in mode %s while the server does not reply', async (mode) => {
+it('shuts down while the server does not reply', async () => {
   const proxy = await startProxy();
-  const store = postgresStore({ connection: urlOf(proxy.port), table: newTable(), mode, keepAlive: HOUR });
+  const store = postgresStore({ connection: urlOf(proxy.port), table: newTable(), keepAlive: HOUR });
   await expectShutdownDuringStall(store, proxy);
 });
 
@@ -260,27 +240,4 @@ it('leaves no session behind at a shutdown while the table is locked', async () 
     () => block(`LOCK TABLE ${table}`),
     waiting,
   );
-});
-
-it('frees a key that two owners requested on one blocked session', async () => {
-  const table = newTable();
-  const options = { connection, table, mode: 'advisory', keepAlive: 60_000, maxConnections: 2 } as const;
-  const [store, other] = [postgresStore(options), postgresStore({ ...options, ...TIMEOUTS })];
-  await engineOn(store);
-  await engineOn(other);
-  await take(store, 'keeps the session');
-  const unblock = await block(`ALTER SEQUENCE ${table}_fence CACHE 1`);
-  const requests = [request('k'), request('k')];
-
-  for (const each of requests) await expect(store.acquire(each)).rejects.toThrow(/no reply/);
-  await unblock();
-  for (const { key, owner } of requests)
-    await until(() =>
-      store.abandon(key, owner).then(
-        () => true,
-        () => false,
-      ),
-    );
-
-  expect(await other.acquire(request('k'))).toMatchObject({ acquired: true });
 });

@@ -26,7 +26,7 @@ let table: string;
 beforeEach(() => void (table = `t${randomBytes(4).toString('hex')}`));
 const cleanUps = useCleanUps();
 
-const STORES = [{ mode: 'table' }, { mode: 'row' }, { mode: 'advisory' }, { feature: 'records' }] as const;
+const STORES = [{ feature: 'locks' }, { feature: 'records' }] as const;
 const FEATURES = [...STORES, { feature: 'transaction' }, { feature: 'once' }] as const;
 type Variant = (typeof FEATURES)[number];
 
@@ -40,7 +40,7 @@ function featureOf(variant: Variant, role: string, more: { schema?: string; crea
   const names = { table, ...more };
   const options = { ...TIMEOUTS, connection: urlOf(role), ...names };
   const create = (): Feature => {
-    if ('mode' in variant) return locks(postgresStore({ ...options, ...variant }));
+    if (variant.feature === 'locks') return locks(postgresStore(options));
     if (variant.feature === 'records') return records(postgresRecords(options));
     return inTransaction(
       () => connect(role),
@@ -121,26 +121,24 @@ describe.each(FEATURES)('%j', (variant) => {
     await expectClosed();
   });
 
-  if (!('mode' in variant && variant.mode === 'advisory')) {
-    it('refuses row-level security, unless the role bypasses it', async () => {
-      await runSchema({ ...variant, grantTo: 'app' });
-      await onEachTable('ENABLE ROW LEVEL SECURITY');
-      const refusal = { code: LockErrorCode.Options, message: expect.stringContaining('DISABLE ROW LEVEL SECURITY') };
-      await expect(featureOf(variant, 'app').start()).rejects.toMatchObject(refusal);
-      await started(variant, 'migrator');
-      await onEachTable('FORCE ROW LEVEL SECURITY');
-      await expect(featureOf(variant, 'migrator').start()).rejects.toMatchObject(refusal);
-    });
+  it('refuses row-level security, unless the role bypasses it', async () => {
+    await runSchema({ ...variant, grantTo: 'app' });
+    await onEachTable('ENABLE ROW LEVEL SECURITY');
+    const refusal = { code: LockErrorCode.Options, message: expect.stringContaining('DISABLE ROW LEVEL SECURITY') };
+    await expect(featureOf(variant, 'app').start()).rejects.toMatchObject(refusal);
+    await started(variant, 'migrator');
+    await onEachTable('FORCE ROW LEVEL SECURITY');
+    await expect(featureOf(variant, 'migrator').start()).rejects.toMatchObject(refusal);
+  });
 
-    it('refuses a table that lacks a column', async () => {
-      await runSchema(variant);
-      await onEachTable('DROP COLUMN IF EXISTS key, DROP COLUMN IF EXISTS lock_key');
-      await expect(featureOf(variant, 'migrator').start()).rejects.toMatchObject({
-        code: LockErrorCode.Options,
-        message: expect.stringMatching(/key" .*does not exist.*Set the option table to another name/),
-      });
+  it('refuses a table that lacks a column', async () => {
+    await runSchema(variant);
+    await onEachTable('DROP COLUMN IF EXISTS key, DROP COLUMN IF EXISTS lock_key');
+    await expect(featureOf(variant, 'migrator').start()).rejects.toMatchObject({
+      code: LockErrorCode.Options,
+      message: expect.stringMatching(/key" .*does not exist.*Set the option table to another name/),
     });
-  }
+  });
 });
 
 describe.each(STORES)('the store for %j', (variant) => {
@@ -178,18 +176,15 @@ describe.each(STORES)('the store for %j', (variant) => {
   });
 });
 
-it.each([{ mode: 'table' }, { mode: 'row' }, { feature: 'records' }] as const)(
-  'the store for %j grants nothing once row-level security is enabled under it',
-  async (variant) => {
-    await runSchema({ ...variant, grantTo: 'app' });
-    const feature = await started(variant, 'app');
-    await onEachTable('ENABLE ROW LEVEL SECURITY');
-    await expect(feature.use()).rejects.toMatchObject({
-      code: LockErrorCode.Store,
-      message: expect.stringContaining('DISABLE ROW LEVEL SECURITY'),
-    });
-  },
-);
+it.each(STORES)('the store for %j grants nothing once row-level security is enabled under it', async (variant) => {
+  await runSchema({ ...variant, grantTo: 'app' });
+  const feature = await started(variant, 'app');
+  await onEachTable('ENABLE ROW LEVEL SECURITY');
+  await expect(feature.use()).rejects.toMatchObject({
+    code: LockErrorCode.Store,
+    message: expect.stringContaining('DISABLE ROW LEVEL SECURITY'),
+  });
+});
 
 it('records are found in a later schema of the search_path, and keep it', async () => {
   await runSchema({ feature: 'records' });

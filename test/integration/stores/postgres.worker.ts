@@ -3,15 +3,12 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { DEFAULT_HAND_OFF } from '../../../lib/core/engine/hand-off.js';
 import type { Hold } from '../../../lib/core/engine/hold.js';
 import { LockEngine } from '../../../lib/core/engine/lock-engine.js';
-import { readPostgresOptions } from '../../../lib/stores/sql/postgres/postgres-options.js';
-import { createStore } from '../../../lib/stores/sql/postgres/postgres-store.js';
+import { postgresStore } from '../../../lib/stores/sql/postgres/index.js';
 import { answerCalls } from '../../support/workers/answer-calls.js';
-import type { Start, Turn } from './postgres-fleet.js';
+import type { Turn } from './postgres-fleet.js';
 import { TIMEOUTS } from './sql-fixture.js';
 
-const { url, mode, keepAlive, idleTimeout } = JSON.parse(process.argv[2] ?? '{}') as Start;
-const settings = readPostgresOptions({ ...TIMEOUTS, connection: url, mode, keepAlive });
-const store = createStore({ ...settings, idleTimeout: idleTimeout ?? settings.idleTimeout });
+const store = postgresStore({ ...TIMEOUTS, connection: process.argv[2]! });
 const engine = new LockEngine({
   stores: new Map([['default', store]]),
   label: `worker:${process.pid}`,

@@ -97,7 +97,7 @@ function request(store: LockStore, key: string, mode: LockMode): { queued: Promi
 const times = <T>(length: number, make: (index: number) => T): T[] => Array.from({ length }, (_, index) => make(index));
 
 /** Defines the tests in which the callers of several processes load one key. */
-function servesEveryCaller(backend: () => Backend, createStore: () => LockStore, { permits = true } = {}): void {
+function servesEveryCaller(backend: () => Backend, createStore: () => LockStore): void {
   /** Returns a function that spreads callers over the processes. */
   async function startProcesses(roundTrip: number, max: number): Promise<(caller: number) => LockService> {
     const services = [];
@@ -156,8 +156,6 @@ function servesEveryCaller(backend: () => Backend, createStore: () => LockStore,
       const key = ownerToken();
       await expectServed(times(200, (index) => processOf(index).withLock(key, { mode: 'shared' }, () => sleep(10))));
     });
-
-    if (!permits) return;
 
     it('serves many callers with 5 permits', async () => {
       const processOf = await startProcesses(0, max);
@@ -308,15 +306,9 @@ if (hasServer('redis')) {
 if (hasServer('postgres')) {
   describe('postgres', () => {
     const backend = useBackend(() => PostgresBackend.start());
-    describe('table', () => {
-      const createStore = (): LockStore => postgresStore({ connection: backend().url, ...PATIENT });
-      servesEveryCaller(backend, createStore);
-      batchesChanges(createStore, ServerTable.prototype);
-    });
-    describe('advisory', () => {
-      const createStore = (): LockStore => postgresStore({ connection: backend().url, mode: 'advisory', ...PATIENT });
-      servesEveryCaller(backend, createStore, { permits: false });
-    });
+    const createStore = (): LockStore => postgresStore({ connection: backend().url, ...PATIENT });
+    servesEveryCaller(backend, createStore);
+    batchesChanges(createStore, ServerTable.prototype);
   });
 }
 

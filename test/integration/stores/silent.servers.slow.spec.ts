@@ -53,28 +53,17 @@ const stores: Record<string, Silent> = {
     call: ANSWER,
     open: ANSWER,
   },
-  ...Object.fromEntries(
-    (['table', 'row', 'advisory'] as const).map((mode) => [
-      `postgres ${mode}`,
-      {
-        make: (connectTimeout: number) =>
-          postgresStore({ connection: `postgres://${host()}/app`, mode, connectTimeout }),
-        call: NOT_MADE,
-        open: /no connection to PostgreSQL at 127.0.0.1:\d+\/app within 1500 ms/,
-      },
-    ]),
-  ),
-  ...Object.fromEntries(
-    (['table', 'row', 'named'] as const).map((mode) => [
-      `mysql ${mode}`,
-      {
-        make: (connectTimeout: number) => mysqlStore({ connection: `mysql://${host()}/app`, mode, connectTimeout }),
-        call: NOT_MADE,
-        // The library may be the first to give up.
-        open: /mysql at 127.0.0.1:\d+\/app( within 1500 ms|: connect ETIMEDOUT)/,
-      },
-    ]),
-  ),
+  postgres: {
+    make: (connectTimeout: number) => postgresStore({ connection: `postgres://${host()}/app`, connectTimeout }),
+    call: NOT_MADE,
+    open: /no connection to PostgreSQL at 127.0.0.1:\d+\/app within 1500 ms/,
+  },
+  mysql: {
+    make: (connectTimeout: number) => mysqlStore({ connection: `mysql://${host()}/app`, connectTimeout }),
+    call: NOT_MADE,
+    // The library may be the first to give up.
+    open: /mysql at 127.0.0.1:\d+\/app( within 1500 ms|: connect ETIMEDOUT)/,
+  },
   etcd: {
     make: (connectTimeout: number) => etcdStore({ hosts: `http://${host()}`, connectTimeout }),
     call: NOT_MADE,

@@ -140,11 +140,7 @@ export async function expectCleanShutdown(
   await until(async () => (await waiting()) === 0);
 }
 
-/**
- * Expects that a store with an idle session closes while the server does not reply.
- *
- * @param store must have a long `keepAlive`, so that waiting for it fails the test
- */
+/** Expects that a store with an idle connection closes while the server does not reply. */
 export async function expectShutdownDuringStall(store: LockStore, proxy: TcpProxy): Promise<void> {
   const engine = await engineOn(store);
   await (await engine.acquire(ownerToken(), { wait: 20_000 })).release();

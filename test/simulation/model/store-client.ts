@@ -46,13 +46,12 @@ export class StoreClient implements LockStore {
   readonly name = 'model';
   readonly modes = ['exclusive', 'shared', 'permits'] as const;
   readonly guarantees: StoreGuarantees;
-  readonly capacity: number | undefined;
   readonly renew?: LockStore['renew'];
   readonly transfer?: LockStore['transfer'];
 
   readonly reports: StatusReport[] = [];
-  /** The owners that count against the capacity. */
-  readonly connections = new Set<Owner>();
+  /** The owners that hold a key or are requesting one. */
+  readonly activeOwners = new Set<Owner>();
   readonly #owners = new Map<string, Owner>();
   readonly #holds = new Map<Owner, ModelHold>();
   #heartbeat: Timer | undefined;
@@ -62,8 +61,7 @@ export class StoreClient implements LockStore {
     private readonly server: StoreServer,
     private readonly environment: Environment,
   ) {
-    const { store, capacity } = environment;
-    this.capacity = capacity;
+    const { store } = environment;
     this.guarantees = {
       ownership: true,
       fencing: 'global',
@@ -93,16 +91,13 @@ export class StoreClient implements LockStore {
   async acquire(request: AcquireRequest): Promise<AcquireResult> {
     const owner = this.#owner(request.owner);
     try {
-      if (!this.connections.has(owner) && this.connections.size === this.capacity) {
-        throw new Error('all connections are in use');
-      }
-      this.connections.add(owner);
+      this.activeOwners.add(owner);
       return await this.#acquire(owner, request);
     } catch (error) {
       if (!request.signal.aborted) this.#report(request, 'unreachable');
       throw error;
     } finally {
-      if (!this.#holds.has(owner)) this.connections.delete(owner);
+      if (!this.#holds.has(owner)) this.activeOwners.delete(owner);
     }
   }
 
@@ -261,7 +256,7 @@ export class StoreClient implements LockStore {
 
   #forget(owner: Owner): void {
     this.#holds.delete(owner);
-    this.connections.delete(owner);
+    this.activeOwners.delete(owner);
   }
 
   #report({ key, mode }: Pick<AcquireRequest, 'key' | 'mode'>, kind: StatusReport['kind']): void {

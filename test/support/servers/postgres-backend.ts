@@ -10,13 +10,13 @@ export class PostgresBackend extends ProxiedServer<PostgresServer> {
     return new PostgresBackend(...(await behindProxy('TEST_POSTGRES_URL', 5432, () => PostgresServer.start())));
   }
 
-  hooks(tables: readonly string[]): ConformanceHooks {
+  /** @param table the `table` option of the store */
+  hooks(table: string): ConformanceHooks {
     return {
       ...proxyFaults(this.proxy, this.server),
-      loseData:
-        tables.length > 0
-          ? () => this.query(tables.map((name) => `DROP ${name};`).join(' ')).then(() => undefined)
-          : 'not applicable: a database loses its sessions with its data, and what stands in it is not this mode’s',
+      loseData: async () => {
+        await this.query(`DROP TABLE ${table}, ${table}_waiter; DROP SEQUENCE ${table}_fence`);
+      },
     };
   }
 

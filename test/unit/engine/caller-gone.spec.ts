@@ -36,7 +36,7 @@ describe.each([
   });
 
   it('still runs if all of its keys are free', async () => {
-    const outcome = call(fleet.start({ ...fleet.remoteStore({ acquireDelay: 100 }), capacity: 2 }), ['a', 'b']);
+    const outcome = call(fleet.start(fleet.remoteStore({ acquireDelay: 100 })), ['a', 'b']);
     await fleet.clock.advance(1_000);
     expect(outcome).toEqual({ value: true, settledAt: 100 });
   });
@@ -98,19 +98,11 @@ describe('a blocked call whose caller goes', () => {
     await fleet.clock.advance(1_000);
     expect(outcome).toEqual({ error: GONE, settledAt: 200 });
   });
-
-  it('stops waiting for connections', async () => {
-    const locks = fleet.start(fleet.wrapStore({ capacity: 2 }));
-    void locks.withLock(['a', 'b'], () => fleet.sleep(500));
-    const outcome = call(locks, ['c', 'd']);
-    await fleet.clock.advance(1_000);
-    expect(outcome).toEqual({ error: GONE, settledAt: 200 });
-  });
 });
 
 it('a call that has ended no longer listens to its caller', async () => {
   await fleet.occupy('a', 100);
-  const outcome = call(fleet.start(fleet.wrapStore({ capacity: 2 })), ['a', 'b']);
+  const outcome = call(fleet.start(), ['a', 'b']);
   await fleet.clock.advance(100);
   expect(outcome.value).toBe(true);
   expect(getEventListeners(caller.signal, 'abort')).toEqual([]);

@@ -169,10 +169,10 @@ describe('detach() refuses, and keeps the lock', () => {
     await expect(sender.campaign('a', (lock) => lock.detach())).rejects.toThrow('lock of a leader');
   });
 
-  it('on a store whose locks end with a connection', async () => {
-    const locks = fleet.start(fleet.wrapStore({ guarantees: { ...fleet.store.guarantees, expiry: 'connection' } }));
+  it('on a store whose locks end with a session', async () => {
+    const locks = fleet.start(fleet.wrapStore({ guarantees: { ...fleet.store.guarantees, expiry: 'session' } }));
     const lock = await locks.acquire('a');
-    await expect(lock.detach()).rejects.toThrow("its locks end with the holder's connection. Use Redis");
+    await expect(lock.detach()).rejects.toThrow("its locks end with the holder's session. Use Redis");
     expect(lock.held).toBe(true);
   });
 });

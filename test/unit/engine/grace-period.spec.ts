@@ -24,7 +24,7 @@ let other: TestEngine;
 let origin: number;
 
 beforeEach(() => {
-  store = Object.assign(memoryStore(), { capacity: 2 });
+  store = memoryStore();
   ({ engine } = new TestEngine(store));
   runtime = new LockRuntime(engine, { ...DEFAULT_LOCK_OPTIONS, store: 'default', wait: Infinity });
   locks = new LockService(runtime);
@@ -133,8 +133,8 @@ describe('during the grace period', () => {
     await expect(other.acquire('k', { wait: 0 })).resolves.toBeDefined();
   });
 
-  it('a call for several keys that waits for connections ends after the timeout', async () => {
-    void locks.withLock(['a', 'b'], () => new Gate().pass());
+  it('a call for several keys that waits for one of them ends after the timeout', async () => {
+    await other.acquire('d');
     const body = jest.fn();
     const waiting = outcomeOf(locks.withLock(['c', 'd'], body));
     engine.beginShutdown(TIMEOUT);
@@ -189,7 +189,7 @@ describe('close()', () => {
 
   it('serves waiters and new calls until none is left', async () => {
     const work = (keys: string | string[]) => locks.withLock(keys, () => elapse(110, 'done'));
-    const calls = [work(['a', 'b']), work(['c', 'd']), elapse(200).then(() => work('c'))];
+    const calls = [work(['a', 'b']), work(['b', 'c']), elapse(200).then(() => work('c'))];
     await elapse(0);
     expect(await outcomeOf(engine.close(TIMEOUT))).toEqual({ at: 340 });
     expect(await Promise.all(calls)).toEqual(['done', 'done', 'done']);

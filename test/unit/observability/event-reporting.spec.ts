@@ -103,12 +103,12 @@ it('logs the reach and failover behaviour of a store when it opens', () => {
   const { guarantees } = memoryStore();
   const open = (backend: string, description: string | undefined, differ: Partial<StoreGuarantees>) =>
     events.emit('storeOpened', { store: 'main', backend, description, guarantees: { ...guarantees, ...differ } });
-  open('postgres', 'mode row, db:5432/app', { reach: 'network' });
+  open('postgres', 'db:5432/app', { reach: 'network' });
   open('etcd', 'a:2379, b:2379', { reach: 'network', survivesFailover: true });
   open('sqlite', '/data/locks.db', { reach: 'host' });
   open('memory', undefined, {});
   expect(lines.map(([level, line]) => `${level} ${line}`)).toEqual([
-    'log The store "main" is open: postgres, mode row, db:5432/app. Its locks may be lost in a failover of the servers.',
+    'log The store "main" is open: postgres, db:5432/app. Its locks may be lost in a failover of the servers.',
     'log The store "main" is open: etcd, a:2379, b:2379. Its locks survive a failover of the servers.',
     'log The store "main" is open: sqlite, /data/locks.db. Its locks are shared by the processes of this host only.',
     expect.stringMatching(/^log The store "main" is open: memory\. Its locks are visible to this thread only\.$/),

@@ -8,11 +8,15 @@ it.each([
   expect(toLockError(Object.assign(new Error(message), { code }), 'db:3306')).toMatchObject({ retryable });
 });
 
-it.each([
-  [3058, 'GET_LOCK() detected a deadlock'],
-  [1213, 'The server detected a deadlock'],
-])('the server error %i is a typed, retryable error', (errno, hint) => {
-  const error = toLockError(Object.assign(new Error('Deadlock found'), { errno, sql: 'SELECT secret' }), 'host:1/db');
-  expect(error).toMatchObject({ code: 'LOCK_STORE', retryable: true, message: expect.stringContaining(hint) });
+it('a deadlock is a typed, retryable error', () => {
+  const error = toLockError(
+    Object.assign(new Error('Deadlock found'), { errno: 1213, sql: 'SELECT secret' }),
+    'host:1/db',
+  );
+  expect(error).toMatchObject({
+    code: 'LOCK_STORE',
+    retryable: true,
+    message: expect.stringContaining('The server detected a deadlock'),
+  });
   expect(JSON.stringify(error.cause)).not.toContain('secret');
 });

@@ -28,29 +28,19 @@ describe('mysqlStore()', () => {
   it.each([
     [{}, 'neither pool nor connection'],
     [{ connection, pool: {} }, 'both pool and connection'],
-    [{ connection, tabel: 'x' }, 'mysqlStore: there is no option "tabel". Valid options: mode, pool,'],
-    [{ connection, mode: 'advisory' }, "mode is 'advisory', but must be 'table', 'row' or 'named'"],
+    [{ connection, tabel: 'x' }, 'mysqlStore: there is no option "tabel". Valid options: pool,'],
     [{ host: 'localhost', user: 'app' }, 'Did you mean "connection"?'],
     [{ connection, table: 'a`b' }, 'table'],
     [{ connection, createTable: 'no' }, 'createTable'],
     [{ connection, pollInterval: '0ms' }, 'pollInterval'],
-    [{ connection, mode: 'row', keepAlive: 10 }, 'keepAlive'],
     [{ connection, maxConnections: 0 }, 'maxConnections'],
-    [{ connection: { connectionLimit: 4 }, maxConnections: 5 }, '4 or less'],
-    [{ connection: { connectionLimit: 4 }, mode: 'row', maxConnections: 3 }, '2 or less'],
-    [{ connection: { connectionLimit: 2 }, mode: 'named' }, "must be 3 or more in mode 'named'"],
+    [{ connection: { connectionLimit: 4 }, maxConnections: 5 }, 'maxConnections and connection.connectionLimit'],
     [{ pool: { query: nothing } }, 'without a method getConnection(), but must be a pool of mysql2'],
     [
       { pool: { getConnection: nothing, query: nothing, end: nothing } },
       'without a method execute(), but must be a pool of mysql2',
     ],
     [{ pool: 'mysql://user:hunter2@localhost' }, 'pool is a string, but must be a pool of mysql2'],
-    [
-      { connection, mode: 'row', pollInterval: '1s' },
-      "pollInterval is for mode 'table', and does nothing in mode 'row'",
-    ],
-    [{ connection, mode: 'named', pollInterval: '1s' }, "pollInterval is for mode 'table'"],
-    [{ connection, keepAlive: '1s' }, "keepAlive is for mode 'row' or 'named', and does nothing in mode 'table'"],
     [{ connection: 'postgres://user:hunter2@localhost/app' }, "must begin with 'mysql://'"],
     [{ connection: 'user:hunter2@localhost' }, "must begin with 'mysql://'"],
   ])('refuses %j', (options, message) => {
@@ -60,10 +50,10 @@ describe('mysqlStore()', () => {
 
   it.each([
     { connection },
-    { connection: new URL(connection), mode: 'row' },
-    { connection: 'mariadb://localhost/app', mode: 'named' },
+    { connection: new URL(connection) },
+    { connection: 'mariadb://localhost/app' },
     { connection: { host: 'localhost', user: 'user', password: 'hunter2' }, table: 'locks', maxConnections: 3 },
-    { connection, mode: 'row', keepAlive: '1s', pollInterval: undefined },
+    { connection, pollInterval: undefined },
   ])('accepts %j without connecting', (options) => {
     expect(problem(options)).toBe('');
   });
@@ -79,7 +69,7 @@ describe('the pool option', () => {
   it("does not determine the size of the store's pool", () => {
     const limit = (options: MysqlStoreOptions) =>
       readMysqlOptions({ pool: pool(1), ...options }).source.config.connectionLimit;
-    expect([limit({}), limit({ maxConnections: 3 }), limit({ mode: 'row' })]).toEqual([5, 3, 13]);
+    expect([limit({}), limit({ maxConnections: 3 })]).toEqual([5, 3]);
   });
 
   it('rejects a wrapper that hides its settings', () => {
@@ -110,13 +100,11 @@ describe('the server address', () => {
 });
 
 describe('mysqlSchema()', () => {
-  it('returns the statements for a mode and a table name', () => {
+  it('returns the statements for a table name', () => {
     const create = (name: string) =>
       expect.stringMatching(new RegExp(`^CREATE TABLE IF NOT EXISTS \`${name}\` .*[^;]$`, 's'));
     expect(mysqlSchema()).toContainEqual(create('distributed_lock_waiter'));
-    expect(mysqlSchema({ mode: 'row', table: 'locks' })).toEqual([create('locks_hold'), create('locks_row')]);
-    expect(mysqlSchema({ mode: 'named' })).toEqual([create('distributed_lock_named')]);
+    expect(mysqlSchema({ table: 'locks' })).toEqual(['locks', 'locks_waiter', 'locks_fence'].map(create));
     expect(() => mysqlSchema({ table: 'no good' })).toThrow('table');
-    expect(() => mysqlSchema({ mode: 'other' as never })).toThrow('mode');
   });
 });

@@ -15,7 +15,6 @@ const wrong: [what: string, options: unknown, says: RegExp][] = [
   ['an option that is not known', { connection, polInterval: 1 }, /"polInterval".*pollInterval/],
   ['the address by another name', { url: connection }, /no option "url".*Did you mean "connection"\?/],
   ['a pool in place of the options', new pg.Pool(), /options are an object \(\w+\), but must be .* or \{ pool \}/],
-  ['a mode that is not known', { connection, mode: 'session' }, /mode is 'session'.*'table', 'row' or 'advisory'/],
   ['a pool without connect()', { pool: { on: () => undefined } }, /without a method connect/],
   ['a client for a pool', { pool: new pg.Client() }, /a single client/],
   ['a wrapper for a pool', { pool: { connect: () => undefined } }, /a wrapper .*pass the pool inside it/],
@@ -30,15 +29,8 @@ const wrong: [what: string, options: unknown, says: RegExp][] = [
   ['a schema that is no identifier', { connection, schema: 'a.b' }, /schema is 'a.b'/],
   ['a duration that is none', { connection, keepAlive: 'soon' }, /keepAlive is 'soon'/],
   ['no time at all', { connection, commandTimeout: 0 }, /commandTimeout is 0/],
-  ['no sessions', { connection, mode: 'row', maxConnections: 0 }, /maxConnections is 0/],
+  ['no connections', { connection, maxConnections: 0 }, /maxConnections is 0/],
   ['two sizes for one pool', { connection: { max: 4 }, maxConnections: 3 }, /maxConnections and connection.max/],
-  ['a poll where nobody polls', { connection, mode: 'advisory', pollInterval: 90 }, /pollInterval is for mode 'table'/],
-  ['a pool of its own of one for sessions', { connection: { max: 1 }, mode: 'row' }, /pool of at least 2/],
-  [
-    'as many sessions as its own pool has',
-    { connection: { max: 4 }, mode: 'advisory', maxConnections: 4 },
-    /less than the pool's max \(4\)/,
-  ],
   ['a switch that is none', { connection, createTable: 'no' }, /createTable is 'no'/],
 ];
 
@@ -63,28 +55,22 @@ test('accepts a pool, a URL, an URL object and options of pg', () => {
 test("the size of the store's pool does not depend on the application's pool", () => {
   const max = (options: PostgresStoreOptions) =>
     readPostgresOptions({ pool: pool(1), ...options }).source.config['max'];
-  expect([max({}), max({ maxConnections: 3 }), max({ mode: 'row' })]).toEqual([5, 3, 12]);
+  expect([max({}), max({ maxConnections: 3 })]).toEqual([5, 3]);
 });
 
-test('the max in connection limits maxConnections', () => {
-  const settings = (max?: number) => readPostgresOptions({ connection: max === undefined ? {} : { max }, mode: 'row' });
-  expect([settings(4).maxConnections, settings(30).maxConnections, settings().maxConnections]).toEqual([3, 10, 10]);
-  expect(readPostgresOptions({ connection: { max: 4 } }).maxConnections).toBe(4);
+test('the max in connection sets the size of the pool', () => {
+  expect(readPostgresOptions({ connection }).poolSize).toBe(10);
+  expect(readPostgresOptions({ connection: { max: 4 } }).poolSize).toBe(4);
   expect(readPostgresOptions({ connection: { max: 1 } }).listens).toBe(false);
   expect(readPostgresOptions({ connection }).listens).toBe(true);
 });
 
-test('each mode reports its guarantees', () => {
-  const promises = (mode: 'table' | 'row' | 'advisory') => postgresStore({ connection, mode }).guarantees;
-  expect(promises('table')).toMatchObject({ expiry: 'lease', fifo: true });
-  expect(promises('row')).toMatchObject({ expiry: 'connection', fifo: false });
-  expect(promises('advisory')).toMatchObject({ expiry: 'connection', fifo: true });
+test('the store reports its guarantees before it connects', () => {
+  expect(postgresStore({ connection }).guarantees).toMatchObject({ expiry: 'lease', fifo: true });
 });
 
-test('the schema contains only the objects that a mode needs', () => {
+test('postgresSchema() uses the given names', () => {
   expect(postgresSchema({ table: 'mine', schema: 'app' }).join()).toMatch(/"app"\."mine_waiter"/);
-  expect(postgresSchema({ mode: 'advisory' }).join()).not.toContain('CREATE TABLE');
-  expect(postgresSchema({ mode: 'row' }).join()).toContain('"distributed_lock_row"');
   expect(() => postgresSchema({ table: '1' })).toThrow(/plain identifier/);
 });
 

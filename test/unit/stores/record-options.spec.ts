@@ -7,8 +7,8 @@ import { sqliteRecords } from '../../../lib/stores/sql/sqlite/index.js';
 
 it.each<[string, (options: never) => unknown, object]>([
   ['waitReplicas', redisRecords, { url: 'redis://localhost', waitReplicas: { count: 1 } }],
-  ['mode', postgresRecords, { connection: 'postgres://localhost/app', mode: 'advisory' }],
-  ['keepAlive', mysqlRecords, { connection: 'mysql://localhost/app', keepAlive: '10s' }],
+  ['keepAlive', postgresRecords, { connection: 'postgres://localhost/app', keepAlive: '10s' }],
+  ['pollInterval', mysqlRecords, { connection: 'mysql://localhost/app', pollInterval: 50 }],
   ['pollInterval', sqliteRecords, { filename: 'records.db', pollInterval: 50 }],
 ])('a record store refuses %s, an option of its lock store', (name, create, options) => {
   expect(() => create(options as never)).toThrow(`${name} is an option of the lock store`);

@@ -3,8 +3,6 @@ import { schemaStatements } from '../../../lib/sql/tables/schema.js';
 
 it.each([
   ['postgres', { feature: 'jobs' }, /feature is 'jobs'/],
-  ['postgres', { mode: 'named' }, /mode is 'named', but must be 'table', 'row' or 'advisory'/],
-  ['postgres', { feature: 'once', mode: 'row' }, /mode is for the feature 'locks'/],
   ['postgres', { schema: 'a"b' }, /schema is/],
   ['postgres', { grantTo: 'a"; DROP TABLE b' }, /grantTo is/],
   ['mysql', { feature: 'transaction', table: 'a b' }, /plain identifier/],

@@ -13,12 +13,9 @@ describe('the options of sqliteStore()', () => {
       tables: {
         lock: 'distributed_lock',
         waiter: 'distributed_lock_waiter',
-        hold: 'distributed_lock_hold',
-        named: 'distributed_lock_named',
         fence: 'distributed_lock_fence',
         nextToken: 'distributed_lock_next_token',
         clock: 'distributed_lock_clock',
-        row: 'distributed_lock_row',
       },
       createTable: true,
       pollInterval: 20,

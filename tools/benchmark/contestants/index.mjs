@@ -1,9 +1,9 @@
 import { bareEtcd, oursEtcd } from './etcd.mjs';
 import { bareRedis } from './bare-redis.mjs';
 import { bareSqlite, oursSqlite } from './sqlite.mjs';
-import { bareMysqlRows, bareNamed, oursMysql } from './mysql.mjs';
+import { bareMysqlRows, oursMysql } from './mysql.mjs';
 import { ours, oursWithoutHandOff } from './ours.mjs';
-import { bareAdvisory, barePostgresRows, oursPostgres } from './postgres.mjs';
+import { barePostgresRows, oursPostgres } from './postgres.mjs';
 import { bareQuorum, oursRedlock } from './redlock-quorum.mjs';
 import { bareZookeeper, oursZookeeper } from './zookeeper.mjs';
 
@@ -28,15 +28,9 @@ export const contestants = {
   'bare rows': bareSqlite,
   'ours (sqlite)': oursSqlite,
   'bare upsert and delete (postgres)': barePostgresRows,
-  'ours (postgres table)': oursPostgres('table'),
-  'bare advisory pair (postgres)': bareAdvisory,
-  'ours (postgres advisory)': oursPostgres('advisory'),
-  'ours (postgres row)': oursPostgres('row'),
+  'ours (postgres)': oursPostgres,
   'bare upsert and delete (mysql)': bareMysqlRows,
-  'ours (mysql table)': oursMysql('table'),
-  'bare named pair (mysql)': bareNamed,
-  'ours (mysql named)': oursMysql('named'),
-  'ours (mysql row)': oursMysql('row'),
+  'ours (mysql)': oursMysql,
   'bare put and delete (etcd)': bareEtcd,
   'ours (etcd)': oursEtcd,
   'bare create, read and delete (zookeeper)': bareZookeeper,

@@ -27,24 +27,4 @@ export async function bareMysqlRows({ mysqlUrl }) {
   };
 }
 
-/** A bare `GET_LOCK` and `RELEASE_LOCK` on one warm connection. */
-export async function bareNamed({ mysqlUrl }) {
-  const connection = await mysql.createConnection(mysqlUrl);
-  return {
-    async withLock(key, body) {
-      const name = createHash('sha256').update(key).digest('hex');
-      await connection.execute('SELECT GET_LOCK(?, 5)', [name]);
-      try {
-        return await body();
-      } finally {
-        await connection.execute('SELECT RELEASE_LOCK(?)', [name]);
-      }
-    },
-    close: () => connection.end(),
-  };
-}
-
-export const oursMysql =
-  (mode) =>
-  ({ mysqlUrl }) =>
-    oursOn(mysqlStore({ connection: mysqlUrl, mode }));
+export const oursMysql = ({ mysqlUrl }) => oursOn(mysqlStore({ connection: mysqlUrl }));

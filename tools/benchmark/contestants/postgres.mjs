@@ -28,25 +28,4 @@ export async function barePostgresRows({ postgresUrl }) {
   };
 }
 
-/** A bare `pg_advisory_lock` and its unlock on one warm connection, prepared. */
-export async function bareAdvisory({ postgresUrl }) {
-  const client = new pg.Client({ connectionString: postgresUrl });
-  await client.connect();
-  return {
-    async withLock(key, body) {
-      const values = [createHash('sha256').update(key).digest().readBigInt64BE()];
-      await client.query({ name: 'bare-lock', text: 'SELECT pg_advisory_lock($1)', values });
-      try {
-        return await body();
-      } finally {
-        await client.query({ name: 'bare-unlock', text: 'SELECT pg_advisory_unlock($1)', values });
-      }
-    },
-    close: () => client.end(),
-  };
-}
-
-export const oursPostgres =
-  (mode) =>
-  ({ postgresUrl }) =>
-    oursOn(postgresStore({ connection: postgresUrl, mode }));
+export const oursPostgres = ({ postgresUrl }) => oursOn(postgresStore({ connection: postgresUrl }));

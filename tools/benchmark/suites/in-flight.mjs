@@ -11,8 +11,8 @@ const IN_FLIGHT = 64;
 const POSTGRES_TARGET = 3;
 const BASELINES = {
   'ours (redis)': 'bare pair',
-  'ours (postgres table)': 'bare upsert and delete (postgres)',
-  'ours (mysql table)': 'bare upsert and delete (mysql)',
+  'ours (postgres)': 'bare upsert and delete (postgres)',
+  'ours (mysql)': 'bare upsert and delete (mysql)',
 };
 
 export async function run(context) {
@@ -40,6 +40,6 @@ export const print = ({ rows }, render = table) =>
       whole(rate),
       whole(bareRate),
       times(ratio),
-      name === 'ours (postgres table)' ? atLeast(POSTGRES_TARGET, ratio) : '',
+      name === 'ours (postgres)' ? atLeast(POSTGRES_TARGET, ratio) : '',
     ]),
   );

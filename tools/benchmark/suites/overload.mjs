@@ -12,7 +12,7 @@ const WAIT = 500;
 /** Enough callers to keep the key busy and to use every local hand-off. They never time out. */
 const SATURATION = { callers: 20, hold: HOLD };
 const TARGET = 0.9;
-const NAMES = ['ours (redis)', 'ours (postgres table)'];
+const NAMES = ['ours (redis)', 'ours (postgres)'];
 
 export async function run(context) {
   const counted = context.quick ? 300 : 1_200;

@@ -13,8 +13,8 @@ const REDIS_TARGET = 4;
 const NAMES = [
   'ours (redis)',
   'redis-semaphore',
-  'ours (postgres table)',
-  'ours (mysql table)',
+  'ours (postgres)',
+  'ours (mysql)',
   'ours (sqlite)',
   'ours (etcd)',
   'ours (zookeeper)',

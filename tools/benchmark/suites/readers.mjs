@@ -12,15 +12,7 @@ const HOLD = 10;
 const WAIT = 1_000;
 const READERS = { perSecond: 150, hold: HOLD, options: { mode: 'shared', wait: WAIT } };
 const WRITER = { callers: 1, pause: 400, hold: HOLD, options: { wait: WAIT } };
-const NAMES = [
-  'ours (redis)',
-  'ours (postgres table)',
-  'ours (postgres advisory)',
-  'ours (mysql table)',
-  'ours (sqlite)',
-  'ours (etcd)',
-  'ours (zookeeper)',
-];
+const NAMES = ['ours (redis)', 'ours (postgres)', 'ours (mysql)', 'ours (sqlite)', 'ours (etcd)', 'ours (zookeeper)'];
 
 export async function run(context) {
   const workers = new Workers(2);

@@ -9,7 +9,7 @@ export const oneCaller = true;
 
 const KEYS = 10;
 const TARGET = 1.5;
-const NAMES = ['ours (redis)', 'ours (postgres table)', 'ours (mysql table)', 'ours (etcd)', 'ours (zookeeper)'];
+const NAMES = ['ours (redis)', 'ours (postgres)', 'ours (mysql)', 'ours (etcd)', 'ours (zookeeper)'];
 
 export async function run(context) {
   const rows = [];

@@ -10,9 +10,7 @@ import { socketOf } from './mysql2-internals.js';
 // Server status flags. mysql2 exposes them for every reply except a result set.
 const IN_TRANSACTION = 1;
 const AUTOCOMMIT = 2;
-const QUERY = /^\s*(SELECT|SHOW)\b/;
-/** Statements that would commit an open transaction, or fail in it. */
-const COMMITTING = /^\s*(START|CREATE|SET TRANSACTION)\b/;
+const QUERY = /^\s*SELECT\b/;
 const PLAIN_TEXT = /^[\w.-]*$/;
 
 /** A connection that is checked out of a mysql2 pool. */
@@ -20,10 +18,6 @@ export class MysqlConnection extends PooledConnection<MysqlClient, MysqlReply> {
   protected readonly isReadOnly = isReadOnly;
   protected readonly isSocketError = isSocketError;
   protected readonly readOnlyQuery = `SELECT ${IS_READ_ONLY} AS read_only`;
-  /**
-   * Whether the session is known to be in autocommit mode. Server defaults or a connection listener can disable that.
-   */
-  #clean = false;
 
   constructor(
     client: MysqlClient,
@@ -33,11 +27,6 @@ export class MysqlConnection extends PooledConnection<MysqlClient, MysqlReply> {
     private readonly prepared: Set<string>,
   ) {
     super(client, `mysql at ${address}`, lender);
-  }
-
-  override async query(text: string, params: readonly unknown[], timeout: number): Promise<SqlResult> {
-    if (!this.#clean && COMMITTING.test(text)) await super.query('DO 0', [], timeout);
-    return super.query(text, params, timeout);
   }
 
   protected send(text: string, params: readonly unknown[], done: (error: unknown, reply?: MysqlReply) => void): void {
@@ -64,15 +53,13 @@ export class MysqlConnection extends PooledConnection<MysqlClient, MysqlReply> {
 
   protected read(reply: MysqlReply, text: string): SqlResult {
     const { serverStatus } = Object(reply) as { serverStatus?: number };
-    // Only the first status is checked: later transactions are opened by the store itself.
-    if (!this.#clean && serverStatus !== undefined) this.#requireClean(serverStatus);
+    if (serverStatus !== undefined) this.#requireAutocommit(serverStatus);
     return readReply(reply, QUERY.test(text));
   }
 
   // Without autocommit, a lease would never become visible to other processes.
-  #requireClean(serverStatus: number): void {
-    this.#clean = (serverStatus & (IN_TRANSACTION | AUTOCOMMIT)) === AUTOCOMMIT;
-    if (this.#clean) return;
+  #requireAutocommit(serverStatus: number): void {
+    if ((serverStatus & (IN_TRANSACTION | AUTOCOMMIT)) === AUTOCOMMIT) return;
     this.destroy();
     throw new LockStoreError(
       `mysql at ${this.address}: a new connection is within a transaction, or has autocommit off. ` +

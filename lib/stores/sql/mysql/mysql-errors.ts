@@ -4,9 +4,6 @@ import { NotPrimaryError } from '../pool/sql-connection.js';
 /** Deadlock, lock wait timeout and snapshot conflict. The statement was rolled back, and can be retried. */
 const CONFLICTS = new Set([1213, 1205, 1020]);
 
-/** The errors for a server shutdown, a killed session and an exceeded `wait_timeout`. */
-const ENDED = new Set([1053, 1079, 1927, 3168, 4031]);
-
 // A retry cannot succeed until the configuration or the privileges change.
 const PERMANENT = new Set([
   1044, 1045, 1046, 1049, 1054, 1064, 1103, 1142, 1143, 1146, 1227, 1251, 1290, 1364, 1406, 1524, 1698, 1820, 1862,
@@ -53,14 +50,6 @@ export function isNotPrepared(error: unknown): boolean {
   return [1461, 1295, 1243].includes(errorNumber(error));
 }
 
-/**
- * Whether the error means that the server terminated the session. `PROTOCOL_CONNECTION_LOST` does not: over TLS, mysql2
- * reports it for any closed socket.
- */
-export function endedByServer(error: unknown): boolean {
-  return ENDED.has(errorNumber(error));
-}
-
 /** Converts a mysql2 error to a `LockError` that says whether a retry can help. */
 export function toLockError(error: unknown, address: string): LockError {
   if (isLockError(error)) return error;
@@ -96,7 +85,6 @@ function hintOf(error: unknown): string {
     return '. The session is read-only (transaction_read_only), as on a replica: connect to the primary';
   if (isReadOnly(error) && !isRefusedByGuard(error)) return '. This server is read-only: connect to the primary';
   if (number === 1524) return '. Check the user name first: MySQL 8.4 also says this for an unknown user';
-  if (number === 3058) return '. GET_LOCK() detected a deadlock: the lock was not acquired';
   if (number === 1213) return '. The server detected a deadlock: the lock was not acquired';
   return '';
 }

@@ -2,7 +2,7 @@ import { readNumber, readText } from '../../../sql/results.js';
 import { within } from '../../common/deadline.js';
 import { ClientPool } from '../pool/client-pool.js';
 import type { Lender } from '../pool/pooled-connection.js';
-import type { RunSql, SessionId, Turn } from '../pool/sql-connection.js';
+import type { RunSql, SessionId } from '../pool/sql-connection.js';
 import { MysqlConnection } from './mysql-connection.js';
 import { ownPool, type CallbackPool, type MysqlClient } from './mysql-driver.js';
 import { errorNumber, isReadOnly } from './mysql-errors.js';
@@ -10,10 +10,8 @@ import type { MysqlSettings } from './mysql-options.js';
 import { idleCountOf, optionsOf, poolLike, socketOf } from './mysql2-internals.js';
 
 /** Identifies one run of a server. The high bits of `UUID_SHORT()` are its id and the time at which it started. */
-export const SERVER_RUN = `CONCAT(@@hostname, ':', @@port, ':', UUID_SHORT() >> 24)`;
+const SERVER_RUN = `CONCAT(@@hostname, ':', @@port, ':', UUID_SHORT() >> 24)`;
 const NO_SUCH_THREAD = 1094;
-// More than the number of dead connections that a pool is likely to contain.
-const MAX_STALE_CONNECTIONS = 20;
 const CLOSE_TIMEOUT_MS = 1_000;
 
 /** Checks connections out of the store's mysql2 pool. */
@@ -34,19 +32,6 @@ export class MysqlClientPool extends ClientPool<CallbackPool, MysqlClient, Mysql
   get database(): string | undefined {
     const { database } = (this.pool && optionsOf(this.pool)) ?? {};
     return typeof database === 'string' && database !== '' ? database : undefined;
-  }
-
-  override connect(timeout: number, turn?: Turn): Promise<MysqlConnection> {
-    return this.settings.mode === 'table' ? super.connect(timeout, turn) : this.#connectSession(timeout);
-  }
-
-  async #connectSession(timeout: number): Promise<MysqlConnection> {
-    for (let attempt = 1; ; attempt += 1) {
-      const connection = await super.connect(timeout);
-      // Yields to the event loop, because the close event of a connection that died in the pool may still be pending.
-      await new Promise(setImmediate);
-      if (!connection.isEnded || attempt === MAX_STALE_CONNECTIONS) return connection;
-    }
   }
 
   protected async create(): Promise<CallbackPool> {
@@ -70,10 +55,10 @@ export class MysqlClientPool extends ClientPool<CallbackPool, MysqlClient, Mysql
   }
 }
 
-async function identifySession(run: RunSql, { threadId }: MysqlClient): Promise<SessionId> {
+async function identifySession(run: RunSql, { threadId }: MysqlClient): Promise<SessionId | undefined> {
   const { rows } = await run(`SELECT CONNECTION_ID() AS id, ${SERVER_RUN} AS epoch`, []);
   const id = readNumber(rows[0]?.['id'], 'id');
-  return { id, epoch: readText(rows[0]?.['epoch'], 'epoch'), isDirect: id === threadId };
+  return id === threadId ? { id, epoch: readText(rows[0]?.['epoch'], 'epoch') } : undefined;
 }
 
 /** Terminates sessions, and returns those that still existed. */
@@ -88,11 +73,8 @@ async function terminateSessions(run: RunSql, sessions: readonly SessionId[]): P
   return found;
 }
 
-/**
- * Returns whether the connection still existed, in which case it may still hold locks. The process list is no
- * substitute: MySQL removes a session from it before releasing the session's locks.
- */
-export async function terminateConnection(run: RunSql, connection: number): Promise<boolean> {
+/** Returns whether the connection still existed, in which case its statement may still be running. */
+async function terminateConnection(run: RunSql, connection: number): Promise<boolean> {
   try {
     await run(`KILL CONNECTION ${connection}`, []);
     return true;

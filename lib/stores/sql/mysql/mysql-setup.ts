@@ -1,5 +1,5 @@
 import { LockOptionsError } from '../../../core/errors/index.js';
-import { readNumber, readText, unlessNull } from '../../../sql/results.js';
+import { readText, unlessNull } from '../../../sql/results.js';
 import { mysqlDdl } from '../../../sql/tables/mysql-ddl.js';
 import type { RunSql } from '../pool/sql-connection.js';
 import { TableSetup, type Location } from '../table-setup.js';
@@ -17,12 +17,6 @@ export class MysqlSetup extends TableSetup<MysqlSettings> {
     feature: 'locks' | 'records',
   ) {
     super('mysql', mysqlDdl, settings, feature);
-  }
-
-  /** An SQL expression for the database and table name, which prefixes the names of named locks. */
-  get namespace(): string {
-    // A hexadecimal literal means the same in every character set.
-    return `CONVERT(X'${Buffer.from(`${this.schema}.${this.settings.tables.lock}.`).toString('hex')}' USING utf8mb4)`;
   }
 
   /** @throws LockOptionsError when the server is too old, or no database is selected */
@@ -59,17 +53,14 @@ export function requireSupportedVersion(version: string, address: string, callSi
  * @throws LockOptionsError when no database is selected
  */
 export async function findDatabase(run: RunSql, configured: string | undefined, callSite: string): Promise<string> {
-  const { rows } = await run('SELECT DATABASE() AS selected, @@lower_case_table_names AS folds', []);
-  const { selected, folds } = rows[0] ?? {};
-  const found = configured ?? unlessNull(selected, 'selected', readText);
-  if (found === undefined) {
+  const selected = async () => (await run('SELECT DATABASE() AS selected', [])).rows[0]?.['selected'];
+  const database = configured ?? unlessNull(await selected(), 'selected', readText);
+  if (database === undefined) {
     throw new LockOptionsError(
       `${callSite}: no database is selected. Add /database to the connection URL: mysql://user:password@host:3306/database, ` +
         'or set the option database of the pool.',
     );
   }
-  // The name is hashed into named locks, so all spellings of a case-insensitive name must be normalized.
-  const database = readNumber(folds, 'folds') === 0 ? found : found.toLowerCase();
   if (!UNSAFE_NAME.test(database)) return database;
   throw new LockOptionsError(
     `${callSite}: the database is called '${database}', but its name must not contain ?, @ or consecutive spaces. Use another database.`,

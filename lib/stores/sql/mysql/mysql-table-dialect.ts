@@ -31,7 +31,7 @@ interface Batch {
   readonly skipped: readonly HashedLease[];
 }
 
-/** Implements mode `table` for MySQL and MariaDB. */
+/** The lock table on MySQL and MariaDB. */
 export class MysqlTableDialect implements TableDialect {
   readonly name = 'mysql';
   readonly wakeUp = 'poll';

@@ -20,7 +20,7 @@ import {
 /** How long an idle connection has to reply when it is verified. A false alarm costs only a new connection. */
 const VERIFY_TIMEOUT_MS = 2_000;
 
-/** Sessions, the listener and the start-up need few connections, and must not wait behind a backlog of calls. */
+/** The listener and the start-up need few connections, and must not wait behind a backlog of calls. */
 const DEFAULT_TURN: Turn = { priority: 'release' };
 
 export interface PoolSettings extends StatementLimits {
@@ -64,7 +64,7 @@ export abstract class ClientPool<
   readonly #inUse = new WaitGroup();
   /** Tracked here because a closing pool may never call back. */
   readonly #checkouts = new Set<Checkout>();
-  /** The sessions of the clients that have been prepared; `undefined` where the server does not identify them. */
+  /** The sessions of the clients that have been prepared; `undefined` for those that cannot be terminated. */
   readonly #sessions = new WeakMap<Client, SessionId | undefined>();
   /** The connect listeners of the application, as they run for each new client. */
   readonly #listeners = new WeakMap<Client, Promise<unknown>>();
@@ -93,8 +93,11 @@ export abstract class ClientPool<
   protected abstract idleCount(pool: Pool): number;
   /** Whether an error of the driver says that the server, or the session, is read-only. */
   protected abstract isReadOnlyError(error: unknown): boolean;
-  /** Asks the server for the identity of a new client's session. */
-  protected abstract identify(run: RunSql, client: Client): Promise<SessionId>;
+  /**
+   * Asks the server for the identity of a new client's session. Returns `undefined` unless the client got the same id
+   * in its handshake: behind a pooler, the session may serve another client by the time that it would be terminated.
+   */
+  protected abstract identify(run: RunSql, client: Client): Promise<SessionId | undefined>;
   /** Terminates sessions, and returns those that still exist. */
   protected abstract terminate(run: RunSql, sessions: readonly SessionId[]): Promise<readonly SessionId[]>;
 

@@ -3,9 +3,6 @@
  * same settings, so that neither waits for the other's connections.
  */
 
-/** The size of the store's pool in mode `table` and for records, when it is opened beside the application's pool. */
-export const SIDE_POOL_SIZE = 5;
-
 type Listener = (client: unknown) => unknown;
 
 /** The part of `EventEmitter` that gives access to a pool's listeners. */

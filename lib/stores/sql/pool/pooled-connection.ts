@@ -37,13 +37,9 @@ const ignore = (): void => undefined;
 /** A connection from checkout to release. It runs one statement at a time. */
 export abstract class PooledConnection<Client extends PooledClient, Reply = unknown> implements SqlConnection {
   onEnded: ((cause: unknown) => void) | undefined;
+  /** `undefined` if the session cannot be terminated, as behind a pooler. */
   session: SessionId | undefined;
-  holdsLocks = false;
-  terminated: Promise<void> | undefined;
-  /**
-   * A query whose column `read_only` says whether the server is a replica or a demoted primary. It must work within a
-   * transaction.
-   */
+  /** A query whose column `read_only` says whether the server is a replica or a demoted primary. */
   protected abstract readonly readOnlyQuery: string;
   /** The reason why the connection can no longer be used. */
   #endReason: Error | undefined;
@@ -183,11 +179,10 @@ export abstract class PooledConnection<Client extends PooledClient, Reply = unkn
     // Later errors are ignored. Without a listener, they would crash the process.
     this.client.on('error', ignore);
     const statement = this.#takeStatement();
-    const { session, holdsLocks } = this;
-    // Behind a proxy that shares sessions, the one that was identified may be serving the application by now.
-    const terminates = session?.epoch !== undefined && (holdsLocks || (statement !== undefined && session.isDirect));
-    const closed = this.discard(statement !== undefined && !terminates);
-    this.terminated = this.lender.onDiscarded(closed, terminates ? session : undefined);
+    // An idle session ends with its socket, but one that runs a statement may not notice.
+    const session = statement && this.session;
+    const closed = this.discard(statement !== undefined && session === undefined);
+    void this.lender.onDiscarded(closed, session);
     statement?.reject(cause);
     this.onEnded?.(cause);
   }

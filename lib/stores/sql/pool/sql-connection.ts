@@ -49,30 +49,16 @@ export function droppedError(): LockStoreError {
   return new LockStoreError('the request was dropped, because its caller has gone');
 }
 
-/** The identity of a session on the server. */
+/** The identity of a session that serves one of the store's connections and no other client. */
 export interface SessionId {
   /** The process id or connection id. */
   readonly id: number;
-  /**
-   * Tells the session from one with the same id after a restart or a failover. `undefined` if the server does not
-   * reveal it to this role.
-   */
-  readonly epoch: string | undefined;
-  /** Whether the client got this id in its handshake. If not, a proxy may run each statement in another session. */
-  readonly isDirect: boolean;
+  /** Tells the session from one with the same id after a restart or a failover. */
+  readonly epoch: string;
 }
 
 /** A connection to an SQL server. */
 export interface SqlConnection {
-  /** `undefined` if the server has refused to identify the session. */
-  readonly session: SessionId | undefined;
-  /**
-   * Set if the session may hold locks. It is then terminated on the server even if the connection ends while it is
-   * idle.
-   */
-  holdsLocks: boolean;
-  /** Set when the connection has failed or was destroyed. Resolves when its session has ended on the server. */
-  readonly terminated: Promise<void> | undefined;
   /**
    * Runs one statement. Rejects if it fails. Also rejects if there is no reply within `timeout` ms, and then destroys
    * the connection and terminates its session.

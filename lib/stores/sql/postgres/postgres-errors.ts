@@ -30,16 +30,6 @@ export function isNotPrepared(error: unknown): boolean {
   return state === '26000' || state === '42P05';
 }
 
-/** Whether the server terminated the session: by an administrator's command, a shutdown, a crash or an idle timeout. */
-export function endedByServer(error: unknown): boolean {
-  return ['57P01', '57P02', '57P03', '57P05', '25P03'].includes(sqlState(error) ?? '');
-}
-
-/** Whether `NOWAIT` or `lock_timeout` failed the statement because another session holds the lock. */
-export function isLockNotAvailable(error: unknown): boolean {
-  return sqlState(error) === '55P03';
-}
-
 /**
  * Whether the statement was rolled back for a reason that may concern a single row: a bad value (classes 22 and 54), a
  * constraint (23), a trigger (P0), or another transaction (a conflict, a lock timeout, a statement timeout).

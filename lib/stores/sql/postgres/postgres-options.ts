@@ -1,27 +1,9 @@
-import {
-  optionError,
-  readOptions,
-  rules,
-  type Duration,
-  type RulesFor,
-  type Values,
-} from '../../../core/options/index.js';
+import { readOptions, rules, type Duration, type RulesFor, type Values } from '../../../core/options/index.js';
 import { poolSource, type PoolOwner } from '../../../sql/executor.js';
 import { schemaName, type LockTables } from '../../../sql/table-names.js';
-import { SIDE_POOL_SIZE } from '../pool/pool-template.js';
-import {
-  addressOf,
-  connection,
-  idleTimeoutOf,
-  refuseOtherModes,
-  SQL_SERVER_RULES,
-  type SqlServerOptions,
-} from '../sql-options.js';
+import { addressOf, connection, poolSizeOf, SQL_SERVER_RULES, type SqlServerOptions } from '../sql-options.js';
 import { internalsOf } from './pg-internals.js';
 import { poolProblem, type PostgresPool, type PostgresSource } from './postgres-driver.js';
-
-/** The locking mechanism of the store: see {@link PostgresStoreOptions.mode}. */
-export type PostgresMode = 'table' | 'row' | 'advisory';
 
 /** The options of `postgresStore()`. Set exactly one of `pool` and `connection`. Requires PostgreSQL 12 or later. */
 export interface PostgresStoreOptions extends SqlServerOptions {
@@ -36,19 +18,8 @@ export interface PostgresStoreOptions extends SqlServerOptions {
    */
   readonly connection?: string | URL | object | undefined;
   /**
-   * The locking mechanism.
-   *
-   * - `'table'`: a lease stored in a table row.
-   * - `'row'`: a row locked by a transaction on a dedicated session.
-   * - `'advisory'`: `pg_advisory_lock`, on sessions that several locks share.
-   *
-   * @default 'table'
-   */
-  readonly mode?: PostgresMode | undefined;
-  /**
-   * The name of the lock table. Related objects are named `<table>_waiter`, `<table>_fence`, `<table>_next_token` and
-   * `<table>_row`. Stores exclude each other when they use the same table and mode; advisory locks apply to the whole
-   * database, whatever the table.
+   * The name of the lock table. Related objects are named `<table>_waiter`, `<table>_fence` and `<table>_next_token`.
+   * Processes must use the same name to exclude each other.
    *
    * @default 'distributed_lock'
    */
@@ -60,30 +31,20 @@ export interface PostgresStoreOptions extends SqlServerOptions {
    */
   readonly schema?: string | undefined;
   /**
-   * Mode `table`: the interval at which a waiter polls in addition to being notified. It limits the delay after a lost
-   * notification, so the default is longer than in the stores that only poll. A crashed waiter blocks the queue for up
-   * to four intervals (at least 1 s).
+   * The interval at which a waiter polls in addition to being notified. It limits the delay after a lost notification,
+   * so the default is longer than in the stores that only poll. A crashed waiter blocks the queue for up to four
+   * intervals (at least 1 s).
    *
    * @default '500ms'
    */
   readonly pollInterval?: Duration | undefined;
   /**
-   * The interval at which a session that holds locks, or listens (mode `table`), verifies that its server is the
-   * primary. If it is not, or does not reply within another interval, the session is closed and its locks are lost. The
-   * server terminates a session with locks that has been idle for six intervals (at least one minute).
+   * The interval at which the connection that listens for releases verifies that its server is the primary. If it is
+   * not, or does not reply within another interval, the connection is replaced.
    *
    * @default '5s'
    */
   readonly keepAlive?: Duration | undefined;
-  /**
-   * Mode `table`: the size of the store's pool. Modes `row` and `advisory`: the maximum number of sessions for held
-   * locks and waits; the pool has two more. Each wait uses one session. A held lock uses one (`row`) or shares one
-   * (`advisory`). A call that finds no free session fails with `LockUnavailableError`. In every mode, one further
-   * connection terminates the sessions of statements that have timed out.
-   *
-   * @default 10; 5 in mode `table` with `pool`
-   */
-  readonly maxConnections?: number | undefined;
 }
 
 const SHAPE = {
@@ -93,7 +54,6 @@ const SHAPE = {
 } as const;
 
 const RULES = {
-  mode: rules.withDefault('table', rules.oneOf('table', 'row', 'advisory')),
   schema: schemaName,
   pool: rules.optional(
     poolSource(
@@ -111,19 +71,18 @@ const RULES = {
   ...SQL_SERVER_RULES,
   pollInterval: rules.durationOr(500),
   keepAlive: rules.durationOr(5_000),
-  maxConnections: rules.optional(rules.count(1)),
 } satisfies RulesFor<PostgresStoreOptions>;
 
-export interface PostgresSettings extends Omit<Values<typeof RULES>, 'pool' | 'connection' | 'table'> {
+export interface PostgresSettings extends Omit<
+  Values<typeof RULES>,
+  'pool' | 'connection' | 'table' | 'maxConnections'
+> {
   readonly source: PostgresSource;
   /** Host, port and database, for messages. */
   readonly address: string;
   readonly tables: LockTables;
   /** The NOTIFY channel on which waiters are told of releases. */
   readonly channel: string;
-  /** The idle time after which the server terminates a session that holds locks, in ms. */
-  readonly idleTimeout: number;
-  readonly maxConnections: number;
   readonly poolSize: number;
   /** Whether the pool is large enough for LISTEN, which occupies one connection while there are waiters. */
   readonly listens: boolean;
@@ -135,21 +94,12 @@ export function readPostgresOptions(given: PostgresStoreOptions, callSite: strin
     pool,
     connection: config = {},
     table: tables,
+    maxConnections,
     ...settings
   } = readOptions({ ...SHAPE, callSite }, RULES, given);
-  const { mode, connectTimeout, keepAlive } = settings;
-  refuseOtherModes(given, mode, { pollInterval: ['table'] }, SHAPE.callSite);
-  const size = Number(config['max']) || Infinity;
-  if (mode !== 'table' && size < 2) {
-    throw optionError(
-      SHAPE.callSite,
-      `mode '${mode}' needs a pool of at least 2: one session to hold locks, and one for other queries`,
-    );
-  }
-  const maxConnections = connectionsOf(settings.maxConnections, mode, size, pool !== undefined);
-  const max = mode === 'table' ? maxConnections : maxConnections + 2;
+  const poolSize = poolSizeOf({ pool, config, maxConnections }, 'max', callSite);
   // Slightly longer than the caller's timeout. Without it, pg would wait forever for an unresponsive server.
-  const limits = { max, min: 0, connectionTimeoutMillis: connectTimeout + 500 };
+  const limits = { max: poolSize, min: 0, connectionTimeoutMillis: settings.connectTimeout + 500 };
   const own = { keepAlive: true, ...pool?.settings, ...limits, ...config };
   return {
     ...settings,
@@ -158,25 +108,7 @@ export function readPostgresOptions(given: PostgresStoreOptions, callSite: strin
     address: addressOf((pool?.pool && internalsOf(pool.pool)?.options) ?? own, 5432),
     tables,
     channel: tables.lock,
-    idleTimeout: idleTimeoutOf(keepAlive),
-    maxConnections,
-    poolSize: size === Infinity ? max : size,
-    listens: size > 1 && max > 1,
+    poolSize,
+    listens: poolSize > 1,
   };
-}
-
-/** @param max the `max` in the option `connection` */
-function connectionsOf(given: number | undefined, mode: PostgresMode, max: number, hasPool: boolean): number {
-  if (mode === 'table') {
-    if (max === Infinity) return given ?? (hasPool ? SIDE_POOL_SIZE : 10);
-    if (given === undefined) return max;
-    throw optionError(SHAPE.callSite, `maxConnections and connection.max both set the size of the pool. Leave one out`);
-  }
-  if (given === undefined) return Math.max(1, Math.min(10, max - 1));
-  if (given < max) return given;
-  throw optionError(
-    SHAPE.callSite,
-    `maxConnections is ${given}, but must be less than the pool's max (${max}): ` +
-      'the store needs a session for queries while the others hold locks or wait',
-  );
 }

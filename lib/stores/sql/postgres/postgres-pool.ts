@@ -8,7 +8,7 @@ import { ownPool, poolLike, type CallbackPool, type PostgresClient, type Postgre
 import { isReadOnly } from './postgres-errors.js';
 
 /** The start of a session in seconds since 1970, which tells it from a later one with the same pid. */
-export const SESSION_START = 'extract(epoch FROM backend_start)::text';
+const SESSION_START = 'extract(epoch FROM backend_start)::text';
 
 /** Checks connections out of the store's pg pool. */
 export class PostgresClientPool extends ClientPool<CallbackPool, PostgresClient, PostgresConnection> {
@@ -63,7 +63,7 @@ export class PostgresClientPool extends ClientPool<CallbackPool, PostgresClient,
   }
 }
 
-export async function identifySession(run: RunSql, client: PostgresClient): Promise<SessionId> {
+async function identifySession(run: RunSql, client: PostgresClient): Promise<SessionId | undefined> {
   const { rows } = await run(
     `SELECT pid::text, ${SESSION_START} AS start FROM pg_stat_get_activity(pg_backend_pid())`,
     [],
@@ -71,14 +71,11 @@ export async function identifySession(run: RunSql, client: PostgresClient): Prom
   const id = readNumber(rows[0]?.['pid'], 'pid');
   // The start is NULL after SET ROLE, and such a role cannot terminate the session either.
   const epoch = unlessNull(rows[0]?.['start'], 'start', readText);
-  return { id, epoch, isDirect: id === backendKeyOf(client).processID };
+  return epoch !== undefined && id === backendKeyOf(client).processID ? { id, epoch } : undefined;
 }
 
-/** Terminates sessions, and returns those that still existed. A session has released its locks when it is gone. */
-export async function terminateSessions<Session extends Pick<SessionId, 'id' | 'epoch'>>(
-  run: RunSql,
-  sessions: readonly Session[],
-): Promise<Session[]> {
+/** Terminates sessions, and returns those that still existed. */
+async function terminateSessions(run: RunSql, sessions: readonly SessionId[]): Promise<SessionId[]> {
   const { rows } = await run(
     `SELECT pid::text, pg_terminate_backend(pid)::text FROM pg_stat_activity
     WHERE (pid, ${SESSION_START}) IN (SELECT * FROM unnest($1::int[], $2::text[]))`,

@@ -37,7 +37,6 @@ export class PostgresSetup extends TableSetup<PostgresSettings> {
   // evaluation.
   #schemaQuery(): string {
     const { feature, tables } = this.set;
-    // Every mode of the lock store has the sequence.
     const relation = postgresDdl.quote({}, feature === 'locks' ? tables.fence : tables.lock);
     const path = hasConnectHook(this.settings.source) ? 'setting' : 'reset_val';
     return `SELECT current_setting('transaction_read_only') AS read_only, current_user::text AS role,

@@ -52,7 +52,7 @@ interface PostgresStatements extends TableStatements {
   readonly releaseBatch: string;
 }
 
-/** Implements mode `table` for PostgreSQL. */
+/** The lock table on PostgreSQL. */
 export class PostgresTableDialect implements TableDialect {
   readonly name = 'postgres';
   readonly wakeUp = 'push';

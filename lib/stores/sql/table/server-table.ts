@@ -17,7 +17,6 @@ import {
 } from '../pool/sql-connection.js';
 import { SqlRunner } from '../sql-runner.js';
 import { parameters, type Statement } from '../statement.js';
-import { SERVER_GUARANTEES } from '../table-setup.js';
 import { Batcher, BlockedKeys } from './batcher.js';
 import type {
   Acquisition,
@@ -81,8 +80,17 @@ export class ServerTable implements LockTable {
     push: TablePush | undefined,
   ) {
     this.name = dialect.name;
-    this.guarantees = { ...SERVER_GUARANTEES, fifo: true, expiry: 'lease', wakeUp: dialect.wakeUp };
-    this.description = `mode table, ${pool.address}`;
+    this.guarantees = {
+      ownership: true,
+      fencing: 'global',
+      // A promoted replica lacks the writes that were not yet replicated.
+      survivesFailover: false,
+      fifo: true,
+      reach: 'network',
+      expiry: 'lease',
+      wakeUp: dialect.wakeUp,
+    };
+    this.description = pool.address;
     this.#lifecycle = new Lifecycle({
       name: dialect.name,
       open: ({ signal }) => unlessAborted(this.#open(), signal),
@@ -369,7 +377,7 @@ function readInspection({ now, owner, label, age, remaining, waiters, fence }: V
   };
 }
 
-/** Creates the store for mode `table` on PostgreSQL or MySQL. */
+/** Creates the store on PostgreSQL or MySQL. */
 export function serverTableStore(
   dialect: TableDialect,
   pool: SqlPool,

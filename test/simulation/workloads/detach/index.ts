@@ -12,9 +12,9 @@ const REFUSALS: readonly LockErrorCode[] = [
   LockErrorCode.Shutdown,
 ];
 
-/** Stores with sessions or a limit on connections cannot detach a lock. */
+/** Stores with sessions cannot detach a lock. */
 function restrict(environment: Environment): Environment {
-  return { ...environment, store: environment.store === 'session' ? 'queue' : environment.store, capacity: undefined };
+  return { ...environment, store: environment.store === 'session' ? 'queue' : environment.store };
 }
 
 /** Locks that pass from process to process, and compete with each other. */

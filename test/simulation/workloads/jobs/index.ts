@@ -46,7 +46,7 @@ const INVARIANTS: Record<string, Invariant<readonly TickRecord[]>> = {
 /** Only lease stores promise one start per tick. */
 function withLeaseStore(environment: Environment): Environment {
   const store = environment.store === 'session' ? 'queue' : environment.store;
-  return { ...environment, store, capacity: undefined, processes: PROCESSES };
+  return { ...environment, store, processes: PROCESSES };
 }
 
 /** One job, scheduled by processes whose clocks differ. */

@@ -25,8 +25,8 @@ export class Driver {
     private readonly world: World,
     private readonly plan: Plan,
   ) {
-    const { faults, capacity } = world.environment;
-    const undisturbed = faults.length === 0 && plan.forcedReleases.length === 0 && capacity === undefined;
+    const { faults } = world.environment;
+    const undisturbed = faults.length === 0 && plan.forcedReleases.length === 0;
     this.records = { world, undisturbed, calls: [], holders: [], counters: new Map(), notifications: [] };
   }
 
@@ -97,8 +97,8 @@ export class Driver {
       options.reentrant = false;
       options.onLost = 'report';
     }
-    // Nested calls take keys in any order, and waiters occupy connections. Only a timeout resolves such deadlocks.
-    if (ancestors.length > 0 || this.world.environment.capacity !== undefined) {
+    // Nested calls take keys in any order. Only a timeout resolves such deadlocks.
+    if (ancestors.length > 0) {
       options.wait = Math.min(options.wait, DEADLOCK_TIMEOUT_MS);
     }
     return options;

@@ -15,7 +15,7 @@ export interface Records {
   readonly counters: Map<string, FencedCounter>;
   /** Each invocation of a listener: the call that it concerns, and the call in whose async context it ran. */
   readonly notifications: { readonly event: string; readonly call: Call; readonly context: Call | undefined }[];
-  /** Whether the run has no faults, no forced releases and no limit on connections. */
+  /** Whether the run has no faults and no forced releases. */
   readonly undisturbed: boolean;
 }
 

@@ -1,3 +1,3 @@
 import { mysqlConformance } from './mysql-conformance.js';
 
-await mysqlConformance('named');
+await mysqlConformance();

@@ -1,3 +1,3 @@
 import { postgresConformance } from './postgres-conformance.js';
 
-await postgresConformance('advisory');
+await postgresConformance();
