@@ -1,12 +1,20 @@
-// A process that increments a counter under a transaction lock. Arguments: server, url, key, times.
+// A process that increments a row of the table `counter` under a transaction lock.
 import mysql from 'mysql2/promise';
 import pg from 'pg';
 import { lockInTransaction, type SqlClient } from '../../../lib/transaction/index.js';
+import { answerCalls } from '../../support/workers/answer-calls.js';
 
-const [server = '', url = '', key = '', times = ''] = process.argv.slice(2);
+export interface CounterConfig {
+  readonly url: string;
+  readonly mode: 'advisory' | 'row';
+  /** The id of the row, and the key of its lock. */
+  readonly id: string;
+}
+
+const { url, mode, id } = JSON.parse(process.argv[2]!) as CounterConfig;
 
 async function connect(): Promise<{ tx: SqlClient; sql: (text: string) => Promise<{ value: number }[]> }> {
-  if (server === 'postgres') {
+  if (url.startsWith('postgres')) {
     const client = new pg.Client(url);
     await client.connect();
     return { tx: client, sql: async (text) => (await client.query(text)).rows };
@@ -16,12 +24,18 @@ async function connect(): Promise<{ tx: SqlClient; sql: (text: string) => Promis
 }
 
 const { tx, sql } = await connect();
-for (let turn = 0; turn < Number(times); turn += 1) {
-  await sql('START TRANSACTION');
-  await lockInTransaction(tx, key, { wait: '30s' });
-  const [row] = await sql(`SELECT value FROM counter WHERE id = '${key}'`);
-  await sql(`UPDATE counter SET value = ${row!.value + 1} WHERE id = '${key}'`);
-  // Half of the transactions roll back, which must also release the lock.
-  await sql(turn % 2 === 0 ? 'COMMIT' : 'ROLLBACK');
-}
-process.exit();
+
+const commands = {
+  sql,
+  read: async () => (await sql(`SELECT value FROM counter WHERE id = '${id}'`))[0]!.value,
+  /** Leaves the transaction open, and returns the fencing token if one was requested. */
+  async increment(fencing: boolean): Promise<string> {
+    await sql('START TRANSACTION');
+    const { fencingToken } = await lockInTransaction(tx, id, { mode, fencing, wait: '30s' });
+    await sql(`UPDATE counter SET value = ${(await commands.read()) + 1} WHERE id = '${id}'`);
+    return String(fencingToken);
+  },
+};
+export type CounterCommands = typeof commands;
+
+answerCalls(commands);

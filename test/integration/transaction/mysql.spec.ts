@@ -8,7 +8,7 @@ import { lockInTransaction, LockTransactionError, type SqlAdapter } from '../../
 import { onMysql, SERVER_NAME, sharedMysql } from '../../support/servers/mysql-server.js';
 import { untilBlocked } from '../../support/servers/mysql-waits.js';
 import { TcpProxy } from '../../support/servers/tcp-proxy.js';
-import { incrementFromProcesses } from './counter.js';
+import { acrossProcesses } from './processes.js';
 
 let server: Awaited<ReturnType<typeof sharedMysql>>;
 const connections: mysql.Connection[] = [];
@@ -512,9 +512,7 @@ describe('lockInTransaction with the MySQL 8 protocol', () => {
   });
 });
 
-it('loses no update between processes', async () => {
-  const [db, id] = [await connect(), randomUUID()];
-  await db.query(`INSERT INTO counter (id, value) VALUES ('${id}', 0)`);
-  const value = await incrementFromProcesses('mysql', server.url, id);
-  expect(await one(db, `SELECT value FROM counter WHERE id = '${id}'`)).toEqual({ value });
-}, 60_000);
+acrossProcesses('row', {
+  url: () => server.url,
+  untilBlocked: async (count) => untilBlocked(await connect(), count),
+});

@@ -9,7 +9,7 @@ import { PgBouncer } from '../../support/servers/pgbouncer.js';
 import { sharedPostgres } from '../../support/servers/postgres-server.js';
 import { TcpProxy } from '../../support/servers/tcp-proxy.js';
 import { until } from '../../support/time.js';
-import { incrementFromProcesses } from './counter.js';
+import { acrossProcesses } from './processes.js';
 
 let server: Awaited<ReturnType<typeof sharedPostgres>>;
 const clients: pg.Client[] = [];
@@ -43,6 +43,7 @@ beforeAll(async () => {
   server = await sharedPostgres();
   const client = await connect();
   for (const statement of postgresSchema({ feature: 'transaction' })) await client.query(statement);
+  await client.query('CREATE TABLE IF NOT EXISTS counter (id text PRIMARY KEY, value int NOT NULL)');
 });
 afterAll(async () => {
   await Promise.all(clients.map((client) => client.end().catch(() => undefined)));
@@ -312,6 +313,14 @@ describe.each(['advisory', 'row'] as const)('lockInTransaction on PostgreSQL, %s
     expect(later.fencingToken).toBeGreaterThan(fencingToken!);
     await next.query('COMMIT');
   });
+
+  acrossProcesses(mode, {
+    url: () => server.url,
+    async untilBlocked(count) {
+      const watcher = await connect();
+      await until(async () => (await watcher.query('SELECT FROM pg_locks WHERE NOT granted')).rowCount === count);
+    },
+  });
 });
 
 describe('the advisory lock', () => {
@@ -402,11 +411,3 @@ describe('the row', () => {
     await tx.query('ROLLBACK');
   });
 });
-
-it('loses no update between processes', async () => {
-  const [db, id] = [await connect(), randomUUID()];
-  await db.query('CREATE TABLE IF NOT EXISTS counter (id text PRIMARY KEY, value int NOT NULL)');
-  await db.query(`INSERT INTO counter (id, value) VALUES ('${id}', 0)`);
-  const value = await incrementFromProcesses('postgres', server.url, id);
-  expect((await db.query(`SELECT value FROM counter WHERE id = '${id}'`)).rows[0]).toEqual({ value });
-}, 60_000);
