@@ -6,8 +6,10 @@ import { KeyListeners } from '../common/key-listeners.js';
 import { Lifecycle } from '../common/lifecycle.js';
 import { recordState } from '../common/records.js';
 import { trackingUnsent } from '../common/store-errors.js';
-import type { Priority, SqlPool, SqlResult, StatementLimits, TablePush } from './pool/sql-connection.js';
-import { SqlRunner, type RunnerDialect } from './sql-runner.js';
+import type { Priority } from './pool/connection-slots.js';
+import type { SqlResult } from './pool/pooled-connection.js';
+import { SqlRunner } from './sql-runner.js';
+import type { SqlListener, SqlServer } from './sql-server.js';
 import { parameters, type Statement } from './statement.js';
 import { Sweeper } from './sweeper.js';
 
@@ -35,12 +37,6 @@ export interface RecordStatements {
   readonly sweep: Statement;
 }
 
-interface RecordDialect extends RunnerDialect {
-  readonly pool: SqlPool;
-  /** @param table the quoted, qualified name */
-  statements(table: string): RecordStatements;
-}
-
 const SWEEP_LIMIT = 500;
 
 /** Stores idempotency records in a table of an SQL server. */
@@ -49,35 +45,32 @@ export class SqlRecords implements RecordStore {
   readonly watch: RecordStore['watch'];
   readonly #sweeper = new Sweeper(() => this.#lifecycle.use((statements) => this.#sweep(statements)));
   readonly #runner: SqlRunner;
-  readonly #listeners = new KeyListeners();
+  readonly #watchers = new KeyListeners();
   /** The statements are built when the store opens, because the table's schema is not known earlier. */
   readonly #lifecycle: Lifecycle<RecordStatements>;
 
-  /** @param push delivers the ids (hex) of records that were completed or released */
+  /** @param statementsOf takes the quoted, qualified name of the table */
   constructor(
-    private readonly dialect: RecordDialect,
-    settings: StatementLimits,
-    private readonly push?: TablePush,
+    private readonly server: SqlServer,
+    private readonly statementsOf: (table: string) => RecordStatements,
   ) {
-    this.name = dialect.name;
+    const { name, listener } = server;
+    this.name = name;
     this.#lifecycle = new Lifecycle({
-      name: dialect.name,
+      name,
       open: ({ signal }) => unlessAborted(this.#open(), signal),
-      dispose: async () => {
-        push?.close();
-        await dialect.pool.close();
-      },
+      dispose: () => this.#runner.close(),
     });
-    this.#runner = new SqlRunner(dialect, dialect.pool, settings, this.#lifecycle.signal);
-    this.watch = push && ((key, notify) => this.#watch(push, key, notify));
+    this.#runner = new SqlRunner(server, 'records', this.#lifecycle.signal);
+    this.watch = listener && ((key, notify) => this.#watch(listener, key, notify));
   }
 
   get onWarning(): ((warning: string) => void) | undefined {
-    return this.push?.onWarning;
+    return this.server.listener?.onWarning;
   }
 
-  set onWarning(listener: ((warning: string) => void) | undefined) {
-    if (this.push) this.push.onWarning = listener;
+  set onWarning(callback: ((warning: string) => void) | undefined) {
+    if (this.server.listener) this.server.listener.onWarning = callback;
   }
 
   open(): Promise<void> {
@@ -108,7 +101,7 @@ export class SqlRecords implements RecordStore {
 
   async release(key: string, owner: string): Promise<boolean> {
     // An acquisition that has timed out could otherwise write the lease after it has been removed.
-    await this.dialect.pool.terminated().catch(() => undefined);
+    await this.server.pool.terminated().catch(() => undefined);
     return this.#change('release', 'release', key, { owner });
   }
 
@@ -121,20 +114,20 @@ export class SqlRecords implements RecordStore {
   }
 
   async #open(): Promise<RecordStatements> {
-    await this.#runner.setUp();
-    const statements = this.dialect.statements(this.dialect.setup.names.lock);
+    const statements = this.statementsOf((await this.#runner.setUp()).lock);
     // Unlike the checks, this fails on a read-only server even for a privileged user.
     await this.#sweep(statements);
     return statements;
   }
 
-  #watch(push: TablePush, key: string, notify: () => void): RecordWatch {
-    const stop = this.#listeners.add(keyHash(key).toString('hex'), notify);
-    push.start((id) => this.#listeners.notify(id));
+  /** @param listener delivers the ids (hex) of records that were completed or released */
+  #watch(listener: SqlListener, key: string, notify: () => void): RecordWatch {
+    const stop = this.#watchers.add(keyHash(key).toString('hex'), notify);
+    listener.start((id) => this.#watchers.notify(id));
     return {
       stop,
       get live() {
-        return push.live;
+        return listener.live;
       },
     };
   }

@@ -1,57 +1,61 @@
-import type { LockError } from '../../core/errors/index.js';
-import {
-  droppedError,
-  READ_ONLY_RETRIES,
-  type RunSql,
-  type SqlPool,
-  type SqlResult,
-  type StatementLimits,
-  type Turn,
-} from './pool/sql-connection.js';
+import { isLockError, LockErrorCode, LockStoreError } from '../../core/errors/index.js';
+import type { LockTables } from '../../sql/table-names.js';
+import { ensureTables, faultOf } from '../../sql/tables/ensure-tables.js';
+import type { TableUser } from '../../sql/tables/table-errors.js';
+import { droppedError, type Turn } from './pool/connection-slots.js';
+import type { RunSql, SqlResult } from './pool/pooled-connection.js';
+import type { SqlServer } from './sql-server.js';
 import { parameters, type Statement } from './statement.js';
-import type { TableSetup, UseConnection } from './table-setup.js';
 
-/** The tables of a store, and the errors of its server. */
-export interface RunnerDialect {
-  readonly name: string;
-  readonly setup: TableSetup;
-  /** Whether the statement was rolled back by a conflict with another transaction, and can be retried. */
-  isConflict(error: unknown): boolean;
-  toLockError(error: unknown, address: string): LockError;
-}
-
+/** How often a call is repeated on another connection after a read-only server has refused it. */
+const READ_ONLY_RETRIES = 2;
 // Each conflict means that another statement made progress. Under a strict isolation level, many can occur in a row.
 const MAX_ATTEMPTS = 20;
 
-/** Runs statements on any free connection, in autocommit mode and outside the application's transactions. */
+/**
+ * Runs the statements of a store on any free connection, in autocommit mode and outside the application's transactions.
+ * It sets up their tables, and restores them if they are dropped later.
+ */
 export class SqlRunner {
-  readonly #useForSetup: UseConnection = (work) =>
-    this.use({ priority: 'release', isPatient: true }, work, (error) => this.dialect.isConflict(error));
+  /** The tables, once they have been verified. */
+  #verified: TableUser | undefined;
+  #repairing: Promise<void> | undefined;
 
   /** @param closed aborts when the store is closed */
   constructor(
-    private readonly dialect: RunnerDialect,
-    private readonly pool: SqlPool,
-    private readonly settings: StatementLimits,
+    private readonly server: SqlServer,
+    private readonly feature: 'locks' | 'records',
     private readonly closed: AbortSignal,
   ) {}
 
-  /** Creates the tables if `createTable` is set, and verifies that they are usable. */
-  async setUp(): Promise<void> {
-    try {
-      await this.dialect.setup.open(this.pool, this.#useForSetup);
-    } catch (error) {
-      throw this.dialect.toLockError(error, this.pool.address);
-    }
+  /**
+   * Locates the tables, creates them if `createTable` is set, and verifies that they are usable.
+   *
+   * @returns their quoted, qualified names
+   * @throws LockOptionsError when the server is unsuitable, or an object or a privilege is missing
+   */
+  async setUp(): Promise<LockTables> {
+    const { server } = this;
+    const user = await this.#locate().catch((error: unknown) => {
+      throw server.toLockError(error, server.pool.address);
+    });
+    await this.#ensureTables(user);
+    this.#verified = user;
+    const quoted = Object.entries(user.set.tables).map(([key, name]) => [
+      key,
+      server.ddl.quote(user.set, name as string),
+    ]);
+    return Object.fromEntries(quoted) as LockTables;
+  }
+
+  /** Closes the connections to the server. */
+  async close(): Promise<void> {
+    this.server.listener?.close();
+    await this.server.pool.close();
   }
 
   run(turn: Turn, statement: Statement, values: Readonly<Record<string, unknown>>): Promise<SqlResult> {
     return this.use(turn, (run) => run(statement.text, parameters(statement, values)));
-  }
-
-  /** Returns a function that runs each statement with this turn. */
-  sender(turn: Turn): RunSql {
-    return (text, params) => this.use(turn, (run) => run(text, params));
   }
 
   /**
@@ -65,11 +69,12 @@ export class SqlRunner {
     work: (run: RunSql) => Promise<T>,
     again: (error: unknown) => boolean | Promise<boolean> = (error) => this.#mayRepeat(error),
   ): Promise<T> {
-    const { connectTimeout, commandTimeout } = this.settings;
+    const { pool, settings } = this.server;
+    const { connectTimeout, commandTimeout } = settings;
     for (let attempts = 1; ; attempts += 1) {
       try {
         this.closed.throwIfAborted();
-        const connection = await this.pool.connect(connectTimeout, turn);
+        const connection = await pool.connect(connectTimeout, turn);
         try {
           if (turn.caller?.signal?.aborted) throw droppedError();
           return await work((text, params) => connection.query(text, params, commandTimeout));
@@ -77,13 +82,56 @@ export class SqlRunner {
           connection.release();
         }
       } catch (error) {
-        const repeats = this.pool.isReadOnly(error) ? attempts <= READ_ONLY_RETRIES : await again(error);
-        if (!repeats || attempts === MAX_ATTEMPTS) throw this.dialect.toLockError(error, this.pool.address);
+        const repeats = pool.isReadOnly(error) ? attempts <= READ_ONLY_RETRIES : await again(error);
+        if (!repeats || attempts === MAX_ATTEMPTS) throw this.server.toLockError(error, pool.address);
       }
     }
   }
 
   #mayRepeat(error: unknown): boolean | Promise<boolean> {
-    return this.dialect.isConflict(error) || this.dialect.setup.repair(error, this.#useForSetup);
+    return this.server.isConflict(error) || this.#repair(error);
+  }
+
+  async #locate(): Promise<TableUser> {
+    const { server, feature } = this;
+    const { connectTimeout, commandTimeout, tables } = server.settings;
+    const callSite = `${server.name}${feature === 'locks' ? 'Store' : 'Records'}`;
+    const set = { dialect: server.name, feature, tables };
+    const connection = await server.pool.connect(connectTimeout);
+    try {
+      const run: RunSql = (text, params) => connection.query(text, params, commandTimeout);
+      const { schema, role } = await server.locate(run, { callSite, set });
+      return { callSite, set: { ...set, schema }, role };
+    } finally {
+      connection.release();
+    }
+  }
+
+  #ensureTables(user: TableUser): Promise<void> {
+    const { server } = this;
+    return this.use(
+      { priority: 'release', isPatient: true },
+      (run) => ensureTables(server.ddl, async (text) => (await run(text, [])).rows, user, server.settings),
+      (error) => server.isConflict(error),
+    );
+  }
+
+  /**
+   * Examines the tables after a statement has failed because of them, and creates missing ones if `createTable` is set.
+   *
+   * @returns whether the statement can be repeated
+   * @throws LockStoreError that names the object and the fix
+   */
+  async #repair(error: unknown): Promise<boolean> {
+    const fault = faultOf(this.server.ddl, error);
+    if (fault === undefined || this.#verified === undefined) return false;
+    try {
+      await (this.#repairing ??= this.#ensureTables(this.#verified).finally(() => (this.#repairing = undefined)));
+    } catch (problem) {
+      if (!isLockError(problem, LockErrorCode.Options)) throw problem;
+      // For a running application, this is an outage.
+      throw new LockStoreError(problem.message, { retryable: false });
+    }
+    return fault === 'missing';
   }
 }

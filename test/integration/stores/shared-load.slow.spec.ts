@@ -20,12 +20,12 @@ import { zookeeperStore } from '../../../lib/stores/coordination/zookeeper/index
 import { ZookeeperDialect } from '../../../lib/stores/coordination/zookeeper/zookeeper-dialect.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { redisStore } from '../../../lib/stores/redis/single-server/index.js';
+import type { Ticket } from '../../../lib/stores/sql/locks/lock-table.js';
+import { ServerTable } from '../../../lib/stores/sql/locks/server-table.js';
 import { mysqlStore } from '../../../lib/stores/sql/mysql/index.js';
 import { postgresStore } from '../../../lib/stores/sql/postgres/index.js';
 import { sqliteStore } from '../../../lib/stores/sql/sqlite/index.js';
 import { SqliteTable } from '../../../lib/stores/sql/sqlite/sqlite-table.js';
-import type { Ticket } from '../../../lib/stores/sql/table/lock-table.js';
-import { ServerTable } from '../../../lib/stores/sql/table/server-table.js';
 import { hasServer } from '../../support/servers/available.js';
 import { EtcdBackend } from '../../support/servers/etcd-backend.js';
 import { MysqlBackend } from '../../support/servers/mysql-backend.js';

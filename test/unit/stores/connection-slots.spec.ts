@@ -1,6 +1,5 @@
 import { expect, it } from '@jest/globals';
-import { ConnectionSlots } from '../../../lib/stores/sql/pool/connection-slots.js';
-import type { Priority, Turn } from '../../../lib/stores/sql/pool/sql-connection.js';
+import { ConnectionSlots, type Priority, type Turn } from '../../../lib/stores/sql/pool/connection-slots.js';
 import { elapse } from '../../support/time.js';
 import { useVirtualTime } from '../../support/virtual-time.js';
 

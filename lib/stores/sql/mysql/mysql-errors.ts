@@ -1,5 +1,5 @@
 import { isLockError, LockStoreError, type LockError } from '../../../core/errors/index.js';
-import { NotPrimaryError } from '../pool/sql-connection.js';
+import { NotPrimaryError } from '../pool/pooled-connection.js';
 
 /** Deadlock, lock wait timeout and snapshot conflict. The statement was rolled back, and can be retried. */
 const CONFLICTS = new Set([1213, 1205, 1020]);

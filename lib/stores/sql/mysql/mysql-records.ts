@@ -2,13 +2,11 @@ import { duplicable, type RecordStore } from '../../../core/contract/index.js';
 import { NOW, ON_PRIMARY, text } from '../../../sql/mysql-fragments.js';
 import { DEFAULT_TABLES } from '../../../sql/table-names.js';
 import { readRecordOptions } from '../../common/records.js';
-import type { SqlResult } from '../pool/sql-connection.js';
+import type { SqlResult } from '../pool/pooled-connection.js';
 import { SqlRecords, type RecordStatements } from '../sql-records.js';
 import { statement } from '../statement.js';
-import { isConflict, toLockError } from './mysql-errors.js';
 import { readMysqlOptions, type MysqlStoreOptions } from './mysql-options.js';
-import { MysqlClientPool } from './mysql-pool.js';
-import { MysqlSetup } from './mysql-setup.js';
+import { mysqlServer } from './mysql-server.js';
 
 /** The options of {@link mysqlRecords}. */
 export type MysqlRecordsOptions = Pick<
@@ -32,12 +30,7 @@ export function mysqlRecords(options: MysqlRecordsOptions): RecordStore {
 
 function createRecords(options: MysqlRecordsOptions): RecordStore {
   const settings = readRecordOptions(readMysqlOptions, options, 'mysqlRecords', { table: DEFAULT_TABLES.records });
-  const pool = new MysqlClientPool(settings);
-  const setup = new MysqlSetup(settings, pool, 'records');
-  return new SqlRecords(
-    { name: 'mysql', pool, setup, statements: recordStatements, isConflict, toLockError },
-    settings,
-  );
+  return new SqlRecords(mysqlServer(settings), recordStatements);
 }
 
 function recordStatements(table: string): RecordStatements {

@@ -1,9 +1,8 @@
 import { duplicable, type LockStore } from '../../../core/contract/index.js';
-import { serverTableStore } from '../table/server-table.js';
+import { serverStore } from '../locks/server-table.js';
+import { MysqlDialect } from './mysql-dialect.js';
 import { readMysqlOptions, type MysqlSettings, type MysqlStoreOptions } from './mysql-options.js';
-import { MysqlClientPool } from './mysql-pool.js';
-import { MysqlSetup } from './mysql-setup.js';
-import { MysqlTableDialect } from './mysql-table-dialect.js';
+import { mysqlServer } from './mysql-server.js';
 
 /**
  * Creates a lock store for MySQL 8.0 or later, or MariaDB 10.6 or later. A lock is a lease in a table, which expires by
@@ -17,10 +16,11 @@ export function mysqlStore(options: MysqlStoreOptions): LockStore {
 }
 
 function createStore(settings: MysqlSettings): LockStore {
-  const pool = new MysqlClientPool(settings);
-  const setup = new MysqlSetup(settings, pool, 'locks');
-  return serverTableStore(new MysqlTableDialect(setup, pool), pool, {
-    ...settings,
+  const server = mysqlServer(settings);
+  return serverStore(server, {
+    dialectOf: (names) => new MysqlDialect(names, server.pool.prepared),
+    wakeUp: 'poll',
+    pollInterval: settings.pollInterval,
     fastPollInterval: settings.pollInterval,
   });
 }

@@ -3,19 +3,17 @@ import { isPromise } from 'node:util/types';
 import { LockStoreError } from '../../../core/errors/index.js';
 import { WaitGroup } from '../../../utils/wait-group.js';
 import { clearDeadline, setDeadline, within, type Expirable } from '../../common/deadline.js';
-import { ConnectionSlots } from './connection-slots.js';
+import { ConnectionSlots, type Priority, type Turn } from './connection-slots.js';
 import { connectListeners, type ConnectHooks } from './pool-template.js';
-import type { Lender, PooledClient, PooledConnection } from './pooled-connection.js';
-import { Reaper } from './reaper.js';
 import {
   NotPrimaryError,
-  type Priority,
+  type Lender,
+  type PooledClient,
+  type PooledConnection,
   type RunSql,
   type SessionId,
-  type SqlPool,
-  type StatementLimits,
-  type Turn,
-} from './sql-connection.js';
+} from './pooled-connection.js';
+import { Reaper } from './reaper.js';
 
 /** How long an idle connection has to reply when it is verified. A false alarm costs only a new connection. */
 const VERIFY_TIMEOUT_MS = 2_000;
@@ -23,11 +21,15 @@ const VERIFY_TIMEOUT_MS = 2_000;
 /** The listener and the start-up need few connections, and must not wait behind a backlog of calls. */
 const DEFAULT_TURN: Turn = { priority: 'release' };
 
-export interface PoolSettings extends StatementLimits {
-  /** Host, port and database, for messages. */
+export interface PoolSettings {
+  /** Host, port and database, for messages: never a user name or password. */
   readonly address: string;
   /** The size of the driver's pool. */
   readonly poolSize: number;
+  /** The timeout for obtaining a connection, in ms. */
+  readonly connectTimeout: number;
+  /** The timeout of one statement, in ms. */
+  readonly commandTimeout: number;
 }
 
 /** A caller that waits for the driver's pool. */
@@ -43,13 +45,13 @@ interface Checkout extends Expirable {
  * terminated the session, over the one further connection.
  */
 export abstract class ClientPool<
-  Pool,
-  Client extends PooledClient,
-  Connection extends PooledConnection<Client>,
-> implements SqlPool {
+  Pool = unknown,
+  Client extends PooledClient = PooledClient,
+  Connection extends PooledConnection<Client> = PooledConnection<Client>,
+> {
   readonly address: string;
   protected pool: Pool | undefined;
-  readonly #limits: StatementLimits;
+  readonly #limits: PoolSettings;
   /** The product and its address, for messages. */
   readonly #server: string;
   readonly #slots: ConnectionSlots;
@@ -101,6 +103,7 @@ export abstract class ClientPool<
   /** Terminates sessions, and returns those that still exist. */
   protected abstract terminate(run: RunSql, sessions: readonly SessionId[]): Promise<readonly SessionId[]>;
 
+  /** Checks out a connection. Rejects after `timeout` ms. */
   async connect(timeout: number, turn = DEFAULT_TURN): Promise<Connection> {
     const pool = this.pool ?? (await this.#ensurePool());
     const { priority, isPatient } = turn;
@@ -122,15 +125,24 @@ export abstract class ClientPool<
     }
   }
 
+  /**
+   * Resolves when no statement that has failed so far can still be executed, because its session has ended. Rejects if
+   * that takes longer than the command timeout.
+   */
   async terminated(): Promise<void> {
     if (this.#terminations.size === 0) return;
     await within(Promise.all(this.#terminations), this.#limits.commandTimeout, 'the termination of a session');
   }
 
+  /**
+   * Whether a read-only server has refused the statement. It had no effect, and the next connection may lead to a new
+   * primary.
+   */
   isReadOnly(error: unknown): boolean {
     return error instanceof NotPrimaryError || this.isReadOnlyError(error);
   }
 
+  /** Closes the store's connections. The application's pool stays open. */
   async close(): Promise<void> {
     this.#closed = true;
     this.#slots.rejectWaiters(this.#closedError());

@@ -1,7 +1,33 @@
+import { LockStoreError } from '../../../core/errors/index.js';
 import { onAbort } from '../../../utils/cancellation.js';
 import { Backlog, type Queued } from '../../../utils/fifo.js';
 import { clearDeadline, setDeadline, type Expirable } from '../../common/deadline.js';
-import { droppedError, type Priority, type Turn } from './sql-connection.js';
+
+/**
+ * The order in which callers get a connection: renewals, whose leases would expire; releases, which free a key;
+ * statements that will probably wait for a locked row, and get few connections; calls that somebody waits for; and
+ * clean-up.
+ */
+export type Priority = 'renewal' | 'release' | 'blocked' | 'call' | 'cleanup';
+
+/** How a caller waits for a connection. */
+export interface Turn {
+  readonly priority: Priority;
+  /** Whether the timeout counts from the server's last reply to any caller, so that a burst is no outage. */
+  readonly isPatient?: boolean;
+  /** The wait ends when this caller has gone. */
+  readonly caller?: Caller | undefined;
+}
+
+/** The caller of a statement. Its signal is read as late as possible, because the engine creates it on first use. */
+export interface Caller {
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** Creates the error of a request that is not sent, because its caller has gone. */
+export function droppedError(): LockStoreError {
+  return new LockStoreError('the request was dropped, because its caller has gone');
+}
 
 /** Calls are served in the order of arrival until one has waited this long. */
 const OVERLOAD_MS = 100;

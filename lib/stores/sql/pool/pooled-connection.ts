@@ -1,7 +1,33 @@
 import { LockStoreError } from '../../../core/errors/index.js';
 import { readBoolean } from '../../../sql/results.js';
 import { clearDeadline, setDeadline, type Expirable } from '../../common/deadline.js';
-import { NotPrimaryError, type SessionId, type SqlConnection, type SqlResult } from './sql-connection.js';
+
+/** The result of a statement. */
+export interface SqlResult {
+  readonly rows: readonly Readonly<Record<string, unknown>>[];
+  /** The number of affected rows. */
+  readonly changes: number;
+  /** MySQL and MariaDB: the auto-increment value or `LAST_INSERT_ID(…)` of the statement. */
+  readonly insertId?: bigint | undefined;
+}
+
+/** Runs one statement on any connection, within the command timeout. */
+export type RunSql = (text: string, params: readonly unknown[]) => Promise<SqlResult>;
+
+/** Reports that a connection leads to a replica or a demoted primary. */
+export class NotPrimaryError extends Error {
+  constructor() {
+    super('This server is read-only: connect to the primary');
+  }
+}
+
+/** The identity of a session that serves one of the store's connections and no other client. */
+export interface SessionId {
+  /** The process id or connection id. */
+  readonly id: number;
+  /** Tells the session from one with the same id after a restart or a failover. */
+  readonly epoch: string;
+}
 
 /** The members that pg and mysql2 clients have in common. */
 export interface PooledClient {
@@ -35,8 +61,9 @@ const RELEASED = new Error('the connection was returned to its pool');
 const ignore = (): void => undefined;
 
 /** A connection from checkout to release. It runs one statement at a time. */
-export abstract class PooledConnection<Client extends PooledClient, Reply = unknown> implements SqlConnection {
-  onEnded: ((cause: unknown) => void) | undefined;
+export abstract class PooledConnection<Client extends PooledClient, Reply = unknown> {
+  /** Called once when the connection has ended, unless by {@link release} or {@link destroy}. */
+  onEnded: (() => void) | undefined;
   /** `undefined` if the session cannot be terminated, as behind a pooler. */
   session: SessionId | undefined;
   /** A query whose column `read_only` says whether the server is a replica or a demoted primary. */
@@ -96,6 +123,10 @@ export abstract class PooledConnection<Client extends PooledClient, Reply = unkn
    */
   protected abstract discard(cancels: boolean): Promise<void>;
 
+  /**
+   * Runs one statement. Rejects if it fails. Also rejects if there is no reply within `timeout` ms, and then destroys
+   * the connection and stops the statement on the server.
+   */
   query(text: string, params: readonly unknown[], timeout: number): Promise<SqlResult> {
     return new Promise((resolve, reject) => {
       if (this.#endReason !== undefined) throw this.#endReason;
@@ -111,6 +142,10 @@ export abstract class PooledConnection<Client extends PooledClient, Reply = unkn
     });
   }
 
+  /**
+   * Verifies that the server is the primary. Rejects like {@link query}, and with {@link NotPrimaryError} if it is
+   * read-only.
+   */
   async verifyPrimary(timeout: number): Promise<void> {
     const { rows } = await this.query(this.readOnlyQuery, [], timeout);
     if (!readBoolean(rows[0]?.['read_only'], 'read_only')) return;
@@ -118,6 +153,7 @@ export abstract class PooledConnection<Client extends PooledClient, Reply = unkn
     throw new NotPrimaryError();
   }
 
+  /** Returns the connection to its pool. */
   release(): void {
     if (this.#endReason !== undefined) return;
     if (this.#isStale) {
@@ -129,6 +165,7 @@ export abstract class PooledConnection<Client extends PooledClient, Reply = unkn
     this.lender.onReleased(this.#hasReplied);
   }
 
+  /** Closes the connection at once. */
   destroy(): void {
     this.onEnded = undefined;
     this.#end(new Error('the connection was destroyed'));
@@ -184,7 +221,7 @@ export abstract class PooledConnection<Client extends PooledClient, Reply = unkn
     const closed = this.discard(statement !== undefined && session === undefined);
     void this.lender.onDiscarded(closed, session);
     statement?.reject(cause);
-    this.onEnded?.(cause);
+    this.onEnded?.();
   }
 
   #detach(reason: Error): void {

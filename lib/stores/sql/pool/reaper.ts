@@ -2,7 +2,7 @@ import { systemClock } from '../../../core/contract/index.js';
 import { inBackground } from '../../../utils/async-context.js';
 import { backoff } from '../../../utils/backoff.js';
 import { WakeSignal } from '../../../utils/wake-signal.js';
-import type { SessionId } from './sql-connection.js';
+import type { SessionId } from './pooled-connection.js';
 
 /** A terminated session usually ends within the first delay. */
 const BACKOFF = { initial: 5, max: 250 };

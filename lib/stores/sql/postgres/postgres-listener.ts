@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { systemClock, type Timer } from '../../../core/contract/index.js';
 import { backoff } from '../../../utils/backoff.js';
 import { within } from '../../common/deadline.js';
-import type { TablePush } from '../pool/sql-connection.js';
+import type { SqlListener } from '../sql-server.js';
 import type { PostgresConnection } from './postgres-connection.js';
 import { toLockError } from './postgres-errors.js';
 import type { PostgresSettings } from './postgres-options.js';
@@ -23,7 +23,7 @@ const LINGER_MS = 2_000;
  *
  * Every poll of a waiter reads {@link live}, which is how the listener knows that it is still needed.
  */
-export class PostgresListener implements TablePush {
+export class PostgresListener implements SqlListener {
   onWarning: ((warning: string) => void) | undefined;
   #notify: ((owner: string) => void) | undefined;
   #connection: PostgresConnection | undefined;

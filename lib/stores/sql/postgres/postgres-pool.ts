@@ -1,7 +1,6 @@
 import { readNumber, readText, unlessNull } from '../../../sql/results.js';
 import { ClientPool, type PoolSettings } from '../pool/client-pool.js';
-import type { Lender } from '../pool/pooled-connection.js';
-import type { RunSql, SessionId } from '../pool/sql-connection.js';
+import type { Lender, RunSql, SessionId } from '../pool/pooled-connection.js';
 import { backendKeyOf, socketOf } from './pg-internals.js';
 import { PostgresConnection, type Preparing } from './postgres-connection.js';
 import { ownPool, poolLike, type CallbackPool, type PostgresClient, type PostgresSource } from './postgres-driver.js';

@@ -4,11 +4,8 @@ import { DEFAULT_TABLES } from '../../../sql/table-names.js';
 import { readRecordOptions } from '../../common/records.js';
 import { SqlRecords, type RecordStatements } from '../sql-records.js';
 import { statement } from '../statement.js';
-import { isConflict, toLockError } from './postgres-errors.js';
-import { PostgresListener } from './postgres-listener.js';
 import { readPostgresOptions, type PostgresStoreOptions } from './postgres-options.js';
-import { PostgresClientPool } from './postgres-pool.js';
-import { PostgresSetup } from './postgres-setup.js';
+import { postgresServer } from './postgres-server.js';
 
 /** The options of {@link postgresRecords}. */
 export type PostgresRecordsOptions = Pick<
@@ -35,16 +32,7 @@ function createRecords(options: PostgresRecordsOptions): RecordStore {
   const settings = readRecordOptions(readPostgresOptions, options, 'postgresRecords', {
     table: DEFAULT_TABLES.records,
   });
-  const pool = new PostgresClientPool(settings);
-  const dialect = {
-    name: 'postgres',
-    pool,
-    setup: new PostgresSetup(settings, 'records'),
-    statements: (table: string) => recordStatements(table, settings.channel),
-    isConflict,
-    toLockError,
-  };
-  return new SqlRecords(dialect, settings, settings.listens ? new PostgresListener(pool, settings) : undefined);
+  return new SqlRecords(postgresServer(settings), (table) => recordStatements(table, settings.channel));
 }
 
 function recordStatements(table: string, channel: string): RecordStatements {

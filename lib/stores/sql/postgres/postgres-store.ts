@@ -1,10 +1,8 @@
 import { duplicable, type LockStore } from '../../../core/contract/index.js';
-import { serverTableStore } from '../table/server-table.js';
-import { PostgresListener } from './postgres-listener.js';
+import { serverStore } from '../locks/server-table.js';
+import { PostgresDialect } from './postgres-dialect.js';
 import { readPostgresOptions, type PostgresSettings, type PostgresStoreOptions } from './postgres-options.js';
-import { PostgresClientPool } from './postgres-pool.js';
-import { PostgresSetup } from './postgres-setup.js';
-import { PostgresTableDialect } from './postgres-table-dialect.js';
+import { postgresServer } from './postgres-server.js';
 
 /**
  * Creates a lock store for PostgreSQL 12 or later. A lock is a lease in a table, which expires by the server's clock
@@ -25,8 +23,10 @@ export function postgresStore(options: PostgresStoreOptions): LockStore {
 }
 
 function createStore(settings: PostgresSettings): LockStore {
-  const pool = new PostgresClientPool(settings);
-  const setup = new PostgresSetup(settings, 'locks');
-  const push = settings.listens ? new PostgresListener(pool, settings) : undefined;
-  return serverTableStore(new PostgresTableDialect(setup, settings), pool, { ...settings, fastPollInterval: 20 }, push);
+  return serverStore(postgresServer(settings), {
+    dialectOf: (names) => new PostgresDialect(names, settings.channel),
+    wakeUp: 'push',
+    pollInterval: settings.pollInterval,
+    fastPollInterval: 20,
+  });
 }

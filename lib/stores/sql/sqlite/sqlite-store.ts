@@ -1,6 +1,6 @@
 import { duplicable, type LockStore, type StoreGuarantees } from '../../../core/contract/index.js';
-import type { LockTable } from '../table/lock-table.js';
-import { TableStore } from '../table/table-store.js';
+import type { LockTable } from '../locks/lock-table.js';
+import { SqlStore } from '../locks/sql-store.js';
 import { SqliteConnection } from './sqlite-connection.js';
 import { readSqliteOptions, type SqliteSettings, type SqliteStoreOptions } from './sqlite-options.js';
 import { SqliteTable } from './sqlite-table.js';
@@ -49,5 +49,5 @@ function createStore(settings: SqliteSettings): LockStore {
     close: () => connection.close(),
   };
   const ticketLife = Math.max(1_000, 10 * settings.pollInterval);
-  return new TableStore(lockTable, new WalWatcher(connection, settings.pollInterval), ticketLife);
+  return new SqlStore(lockTable, new WalWatcher(connection, settings.pollInterval), ticketLife);
 }

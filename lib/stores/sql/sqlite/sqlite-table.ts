@@ -1,8 +1,8 @@
 import type { HolderInfo, ListedKey, ListRequest, StoreInspection } from '../../../core/contract/index.js';
 import type { LockTables } from '../../../sql/table-names.js';
 import type { Lease } from '../../common/lease-hold.js';
-import type { Acquisition, AttemptResult, KeySnapshot, Renewals, Swap, Ticket } from '../table/lock-table.js';
-import { holderOf, inspectShared, isSharedRow } from '../table/shared-locks.js';
+import type { Acquisition, AttemptResult, KeySnapshot, Renewals, Swap, Ticket } from '../locks/lock-table.js';
+import { holderOf, inspectShared, isSharedRow } from '../locks/shared-locks.js';
 import { hostClock } from './host-clock.js';
 import { prepareAll, type Transaction } from './sqlite-connection.js';
 import type { SqliteDatabase, SqliteStatement } from './sqlite-driver.js';
@@ -27,7 +27,7 @@ interface OwnTicket {
   readonly ahead: number;
 }
 
-type Statements = Record<keyof ReturnType<typeof tableStatements>, SqliteStatement>;
+type Statements = Record<keyof ReturnType<typeof lockStatements>, SqliteStatement>;
 
 // Limits how long one sweep blocks the event loop and other writers.
 const SWEEP_LIMIT = 500;
@@ -46,7 +46,7 @@ export class SqliteTable {
     private readonly transaction: Transaction,
   ) {
     this.#now = hostClock(database, tables.clock, [tables.lock, tables.waiter]);
-    this.#statements = prepareAll(database, tableStatements(tables));
+    this.#statements = prepareAll(database, lockStatements(tables));
   }
 
   acquire({ key, owner, label, ttl }: Acquisition, ticketLife: number | undefined): AttemptResult {
@@ -186,7 +186,7 @@ function inspectionOf(
 }
 
 /** Returns the SQL of every statement that the store runs. All times, including `@now`, are in ms on the host clock. */
-function tableStatements({ lock, waiter, fence }: LockTables) {
+function lockStatements({ lock, waiter, fence }: LockTables) {
   const inspection = `
     SELECT held.key, held.owner, held.label, held.fence, @now - held.acquired_at AS age, held.expires_at - @now AS remaining, (
       SELECT COUNT(*) FROM "${waiter}" AS queued WHERE queued.key = held.key AND queued.expires_at > @now

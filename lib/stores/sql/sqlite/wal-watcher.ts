@@ -2,7 +2,7 @@ import { watch, type FSWatcher } from 'node:fs';
 import type { AcquireRequest } from '../../../core/contract/index.js';
 import { MAX_TIMEOUT_MS } from '../../../utils/clock.js';
 import type { WakeSignal } from '../../../utils/wake-signal.js';
-import type { PollPace, TableWaiters } from '../table/table-waiters.js';
+import type { PollPace, SqlWaiters } from '../locks/sql-waiters.js';
 import type { SqliteConnection } from './sqlite-connection.js';
 import type { SqliteTable } from './sqlite-table.js';
 
@@ -16,7 +16,7 @@ const SECOND_POLL_MS = 2;
 /**
  * Wakes waiters when the write-ahead log changes, as it does on every release. Without file watching, they only poll.
  */
-export class WalWatcher implements TableWaiters {
+export class WalWatcher implements SqlWaiters {
   readonly #wakeSignals = new Set<WakeSignal>();
   #watcher: FSWatcher | undefined;
   #secondPoll: NodeJS.Timeout | undefined;

@@ -12,13 +12,10 @@ import {
 import { readBoolean, readText } from '../../../sql/results.js';
 import type { LockTables } from '../../../sql/table-names.js';
 import { groupBy } from '../../../utils/in-chunks.js';
-import type { RunSql, SqlResult } from '../pool/sql-connection.js';
+import type { HashedLease, HashedOwner, LockDialect, LockStatements } from '../locks/lock-dialect.js';
+import type { Renewals } from '../locks/lock-table.js';
+import type { RunSql, SqlResult } from '../pool/pooled-connection.js';
 import { bind, statement, type Statement } from '../statement.js';
-import type { Renewals } from '../table/lock-table.js';
-import type { HashedLease, HashedOwner, TableDialect, TableStatements } from '../table/table-dialect.js';
-import { isConflict, toLockError } from './mysql-errors.js';
-import type { MysqlClientPool } from './mysql-pool.js';
-import type { MysqlSetup } from './mysql-setup.js';
 
 /** Returns an SQL expression for the current time plus `milliseconds`. */
 const later = (milliseconds: string): string => `${NOW} + INTERVAL ${milliseconds} * 1000 MICROSECOND`;
@@ -32,25 +29,17 @@ interface Batch {
 }
 
 /** The lock table on MySQL and MariaDB. */
-export class MysqlTableDialect implements TableDialect {
-  readonly name = 'mysql';
-  readonly wakeUp = 'poll';
-  readonly isConflict = isConflict;
-  readonly toLockError = toLockError;
-  #statements: TableStatements | undefined;
+export class MysqlDialect implements LockDialect {
+  readonly statements: LockStatements;
 
+  /** @param prepared receives the statements that connections should prepare */
   constructor(
-    readonly setup: MysqlSetup,
-    private readonly pool: MysqlClientPool,
-  ) {}
-
-  get statements(): TableStatements {
-    return (this.#statements ??= tableStatements(this.setup.names));
-  }
-
-  onOpen(): void {
+    private readonly names: LockTables,
+    prepared: Set<string>,
+  ) {
+    this.statements = lockStatements(names);
     const { acquireUnlessQueues, acquire, release } = this.statements;
-    for (const each of [acquireUnlessQueues, acquire, release]) if (each) this.pool.prepared.add(each.text);
+    for (const each of [acquireUnlessQueues, acquire, release]) if (each) prepared.add(each.text);
   }
 
   readFence({ insertId }: SqlResult): bigint | undefined {
@@ -62,7 +51,7 @@ export class MysqlTableDialect implements TableDialect {
   }
 
   async abandon(run: RunSql, { id, owner }: HashedOwner): Promise<void> {
-    const { lock, waiter } = this.setup.names;
+    const { lock, waiter } = this.names;
     const row = `${lock} WHERE ${ON_PRIMARY} AND id = ? AND owner IN (?, '')`;
     await run(`DELETE FROM ${waiter} WHERE owner = ?`, [owner]);
     // A DELETE would also wait for the row of another owner.
@@ -83,7 +72,7 @@ export class MysqlTableDialect implements TableDialect {
 
   async renewWaiting(run: RunSql, { id, owner, ttl }: HashedLease): Promise<boolean> {
     const { changes } = await run(
-      `UPDATE ${this.setup.names.lock} SET expires_at = ${NOW} + INTERVAL ? * 1000 MICROSECOND ` +
+      `UPDATE ${this.names.lock} SET expires_at = ${NOW} + INTERVAL ? * 1000 MICROSECOND ` +
         `WHERE ${ON_PRIMARY} AND id = ? AND owner = ? AND expires_at > ${NOW}`,
       [ttl, id, owner],
     );
@@ -92,7 +81,7 @@ export class MysqlTableDialect implements TableDialect {
 
   /** Renews without waiting for any row. A lease that is neither renewed nor skipped is lost. */
   async #renewUnlocked(run: RunSql, leases: readonly HashedLease[], ttl: number): Promise<Batch> {
-    const table = this.setup.names.lock;
+    const table = this.names.lock;
     // Each owner has one key, so the two lists cannot match a pair that is not in `leases`.
     const live = `${ON_PRIMARY} AND id IN (${placeholders(leases)}) AND owner IN (${placeholders(leases)}) AND expires_at > ${NOW}`;
     const which = [...leases.map(({ id }) => id), ...leases.map(({ owner }) => owner)];
@@ -119,8 +108,8 @@ export class MysqlTableDialect implements TableDialect {
   }
 }
 
-/** Builds the {@link TableStatements} in SQL that both MySQL and MariaDB accept. */
-function tableStatements(tables: LockTables): TableStatements {
+/** Builds the {@link LockStatements} in SQL that both MySQL and MariaDB accept. */
+function lockStatements(tables: LockTables): LockStatements {
   const { lock, waiter, fence } = tables;
   const ownTicket = `(SELECT own.ticket FROM ${waiter} AS own WHERE own.owner = @owner)`;
   // An owner without a ticket ranks behind all existing tickets.

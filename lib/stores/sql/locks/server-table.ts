@@ -1,23 +1,18 @@
 import type { ListedKey, ListRequest, StoreGuarantees, StoreInspection } from '../../../core/contract/index.js';
 import { keyHash, readableKey } from '../../../sql/key-hash.js';
 import { notUnderstood, readBigint, readNumber, readText, unlessNull } from '../../../sql/results.js';
+import type { LockTables } from '../../../sql/table-names.js';
 import { unlessAborted } from '../../../utils/cancellation.js';
 import type { Lease } from '../../common/lease-hold.js';
 import { Lifecycle } from '../../common/lifecycle.js';
 import { trackingUnsent } from '../../common/store-errors.js';
-import {
-  droppedError,
-  type Caller,
-  type Priority,
-  type RunSql,
-  type SqlPool,
-  type StatementLimits,
-  type TablePush,
-  type Turn,
-} from '../pool/sql-connection.js';
+import { droppedError, type Caller, type Priority, type Turn } from '../pool/connection-slots.js';
+import type { RunSql } from '../pool/pooled-connection.js';
 import { SqlRunner } from '../sql-runner.js';
+import type { SqlServer } from '../sql-server.js';
 import { parameters, type Statement } from '../statement.js';
 import { Batcher, BlockedKeys } from './batcher.js';
+import type { HashedAcquisition, HashedOwner, LockDialect } from './lock-dialect.js';
 import type {
   Acquisition,
   AttemptResult,
@@ -31,9 +26,8 @@ import type {
   Ticket,
 } from './lock-table.js';
 import { holderOf, inspectShared, isSharedRow } from './shared-locks.js';
-import type { HashedAcquisition, HashedOwner, TableDialect } from './table-dialect.js';
-import { TableStore } from './table-store.js';
-import { ServerWaiters, type ServerPace } from './table-waiters.js';
+import { SqlStore } from './sql-store.js';
+import { ServerWaiters, type ServerPace } from './sql-waiters.js';
 
 type Values = Readonly<Record<string, unknown>>;
 type Release = Pick<Lease, 'key' | 'owner'>;
@@ -43,6 +37,18 @@ interface FirstAttempt {
   readonly key: string;
   readonly acquisition: Acquisition;
   readonly onSend: () => void;
+}
+
+/** The parts that are built when the store opens, because the schema of its tables is not known earlier. */
+interface Opened {
+  readonly dialect: LockDialect;
+  readonly acquisitions: Batcher<FirstAttempt, Grant | false>;
+  readonly releases: Batcher<Release, boolean>;
+}
+
+interface ServerStoreOptions extends ServerPace, Pick<StoreGuarantees, 'wakeUp'> {
+  /** @param names the quoted, qualified names of the tables */
+  dialectOf(names: LockTables): LockDialect;
 }
 
 /** A burst of calls waits for as long as the server keeps replying. The engine limits each call by its `wait`. */
@@ -65,21 +71,17 @@ export class ServerTable implements LockTable {
   readonly name: string;
   readonly guarantees: StoreGuarantees;
   readonly description: string;
-  readonly #lifecycle: Lifecycle<void>;
+  readonly #lifecycle: Lifecycle<Opened>;
   readonly #runner: SqlRunner;
   readonly #blocked = new BlockedKeys();
-  readonly #acquisitions: Batcher<FirstAttempt, Grant | false>;
-  readonly #releases: Batcher<Release, boolean>;
   /** The time until which `acquireUnlessQueues` is skipped, because it would probably fail. */
   #queuesUntil = -Infinity;
 
   constructor(
-    private readonly dialect: TableDialect,
-    private readonly pool: SqlPool,
-    settings: StatementLimits,
-    push: TablePush | undefined,
+    private readonly server: SqlServer,
+    private readonly options: ServerStoreOptions,
   ) {
-    this.name = dialect.name;
+    this.name = server.name;
     this.guarantees = {
       ownership: true,
       fencing: 'global',
@@ -88,20 +90,15 @@ export class ServerTable implements LockTable {
       fifo: true,
       reach: 'network',
       expiry: 'lease',
-      wakeUp: dialect.wakeUp,
+      wakeUp: options.wakeUp,
     };
-    this.description = pool.address;
+    this.description = server.pool.address;
     this.#lifecycle = new Lifecycle({
-      name: dialect.name,
+      name: server.name,
       open: ({ signal }) => unlessAborted(this.#open(), signal),
-      dispose: async () => {
-        push?.close();
-        await pool.close();
-      },
+      dispose: () => this.#runner.close(),
     });
-    this.#runner = new SqlRunner(dialect, pool, settings, this.#lifecycle.signal);
-    this.#acquisitions = this.#acquireBatcher();
-    this.#releases = this.#releaseBatcher();
+    this.#runner = new SqlRunner(server, 'locks', this.#lifecycle.signal);
   }
 
   open(): Promise<void> {
@@ -114,7 +111,7 @@ export class ServerTable implements LockTable {
 
   async acquire(acquisition: Acquisition, ticketLife: number | undefined): Promise<AttemptResult> {
     const grant = await trackingUnsent((onSend) =>
-      this.#acquisitions.run({ key: acquisition.key, acquisition, onSend }),
+      this.#opened.acquisitions.run({ key: acquisition.key, acquisition, onSend }),
     );
     if (grant) return grant;
     return ticketLife === undefined ? refused(await this.#readState(acquisition)) : NO_TICKET;
@@ -132,7 +129,7 @@ export class ServerTable implements LockTable {
     const mayAcquire = seen.owner === owner || (seen.owner === undefined && seen.ahead === 0);
     const refusal = { ...refused(seen), newTicket };
     if (!mayAcquire) return refusal;
-    const { acquireInTurn, acquireDequeues } = this.dialect.statements;
+    const { acquireInTurn, acquireDequeues } = this.#dialect.statements;
     const grant = await this.#writeRow(
       key,
       'call',
@@ -154,13 +151,13 @@ export class ServerTable implements LockTable {
   ): Promise<void> {
     const stored = tickets.map(({ owner, limit }) => ({ owner, limit: limit === Infinity ? 0 : limit }));
     await this.#runner.use({ ...TURNS[priority], caller }, async (run) => {
-      for (const { text, params } of this.dialect.statements.enqueue(keyHash(key), stored, life))
+      for (const { text, params } of this.#dialect.statements.enqueue(keyHash(key), stored, life))
         await run(text, params);
     });
   }
 
   async dequeue(key: string, owners: readonly string[], priority: Priority): Promise<void> {
-    const { text, params } = this.dialect.statements.dequeue(keyHash(key), owners);
+    const { text, params } = this.#dialect.statements.dequeue(keyHash(key), owners);
     await this.#runner.use(TURNS[priority], (run) => run(text, params));
   }
 
@@ -168,16 +165,16 @@ export class ServerTable implements LockTable {
     { before, next: { key, owner: next, label, ttl }, tokens }: Swap,
     priority: Priority,
   ): Promise<bigint | undefined> {
-    const { acquirePastQueue, replace } = this.dialect.statements;
+    const { acquirePastQueue, replace } = this.#dialect.statements;
     const values = { id: keyHash(key), key: readableKey(key), label, ttl, tokens };
     const [statement, owners] =
       before === undefined ? [acquirePastQueue, { owner: next }] : [replace, { owner: before, next }];
     const params = parameters(statement, { ...values, ...owners });
-    return this.dialect.readFence(await this.#writeRow(key, priority, (run) => run(statement.text, params)));
+    return this.#dialect.readFence(await this.#writeRow(key, priority, (run) => run(statement.text, params)));
   }
 
   async snapshot(key: string, priority: Priority, isWanted: () => boolean): Promise<KeySnapshot> {
-    const { snapshot } = this.dialect.statements;
+    const { snapshot } = this.#dialect.statements;
     const { rows } = await this.#runner.use(TURNS[priority], (run) => {
       if (!isWanted()) throw droppedError();
       return run(snapshot.text, parameters(snapshot, { id: keyHash(key) }));
@@ -191,27 +188,28 @@ export class ServerTable implements LockTable {
     return { ...readKeyRow(row), queue };
   }
 
-  release(key: string, owner: string): Promise<boolean> {
-    return this.#releases.run({ key, owner });
+  async release(key: string, owner: string): Promise<boolean> {
+    return this.#opened.releases.run({ key, owner });
   }
 
   async forceRelease(key: string): Promise<boolean> {
-    const { forceRelease } = this.dialect.statements;
-    return this.dialect.wasLive(await this.#runner.run(TURNS.release, forceRelease, { id: keyHash(key) }));
+    const { forceRelease } = this.#dialect.statements;
+    return this.#dialect.wasLive(await this.#runner.run(TURNS.release, forceRelease, { id: keyHash(key) }));
   }
 
   async abandon(key: string, owner: string): Promise<void> {
     // A statement that has timed out could otherwise write the row or the ticket after it has been removed.
-    await this.pool.terminated();
+    await this.server.pool.terminated();
     await this.#runner.use(this.#turnFor(key, 'cleanup'), (run) =>
-      this.dialect.abandon(run, hashedOwner({ key, owner })),
+      this.#dialect.abandon(run, hashedOwner({ key, owner })),
     );
   }
 
   async renew(leases: readonly Lease[]): Promise<Renewals> {
     const hashed = leases.map(({ key, owner, ttl }) => ({ key, id: keyHash(key), owner, ttl }));
-    const renewals = new Map(await this.dialect.renew(this.#runner.sender(TURNS.renewal), hashed));
-    const renewWaiting = this.dialect.renewWaiting?.bind(this.dialect);
+    const send: RunSql = (text, params) => this.#runner.use(TURNS.renewal, (run) => run(text, params));
+    const renewals = new Map(await this.#dialect.renew(send, hashed));
+    const renewWaiting = this.#dialect.renewWaiting?.bind(this.#dialect);
     if (renewWaiting === undefined) return renewals;
     // One at a time and until the first failure, so that locked rows cost the batch one connection and one timeout.
     for (const lease of hashed) {
@@ -229,13 +227,13 @@ export class ServerTable implements LockTable {
   }
 
   async inspect(key: string): Promise<StoreInspection | undefined> {
-    const { rows } = await this.#runner.run(TURNS.call, this.dialect.statements.inspect, { id: keyHash(key) });
+    const { rows } = await this.#runner.run(TURNS.call, this.#dialect.statements.inspect, { id: keyHash(key) });
     return rows[0] && readInspection(rows[0]);
   }
 
   async list({ prefix, exclude = '', limit }: ListRequest): Promise<ListedKey[]> {
     const values = { prefix: readableKey(prefix), exclude: readableKey(exclude), limit };
-    const { rows } = await this.#runner.run(TURNS.call, this.dialect.statements.list, values);
+    const { rows } = await this.#runner.run(TURNS.call, this.#dialect.statements.list, values);
     return rows.flatMap((row) => {
       const found = readInspection(row);
       return found ? { ...found, key: readText(row['key'], 'key') } : [];
@@ -244,18 +242,27 @@ export class ServerTable implements LockTable {
 
   async sweep(): Promise<boolean> {
     let more = false;
-    for (const statement of this.dialect.statements.sweep) {
+    for (const statement of this.#dialect.statements.sweep) {
       const { changes } = await this.#runner.run(TURNS.cleanup, statement, { limit: SWEEP_LIMIT });
       more ||= changes >= SWEEP_LIMIT;
     }
     return more;
   }
 
-  async #open(): Promise<void> {
-    await this.#runner.setUp();
-    this.dialect.onOpen?.();
+  /** Stays readable while the store closes, so that statements in flight can finish. */
+  get #opened(): Opened {
+    return this.#lifecycle.current ?? this.#lifecycle.get();
+  }
+
+  get #dialect(): LockDialect {
+    return this.#opened.dialect;
+  }
+
+  async #open(): Promise<Opened> {
+    const dialect = this.options.dialectOf(await this.#runner.setUp());
     // The result is not needed: the statement fails on a read-only server.
-    await this.#runner.run(TURNS.call, this.dialect.statements.readState, { id: keyHash(''), owner: '' });
+    await this.#runner.run(TURNS.call, dialect.statements.readState, { id: keyHash(''), owner: '' });
+    return { dialect, acquisitions: this.#acquireBatcher(dialect), releases: this.#releaseBatcher(dialect) };
   }
 
   /** Runs a statement that may wait for the row of a key. */
@@ -270,7 +277,7 @@ export class ServerTable implements LockTable {
   async #readState(acquisition: Acquisition): Promise<KeyState> {
     const { rows } = await this.#runner.run(
       { ...TURNS.call, caller: acquisition },
-      this.dialect.statements.readState,
+      this.#dialect.statements.readState,
       hashedOwner(acquisition),
     );
     const row = rows[0];
@@ -282,7 +289,7 @@ export class ServerTable implements LockTable {
   }
 
   async #acquireAsNewcomer(run: RunSql, acquisition: Acquisition): Promise<Grant | false> {
-    const { acquireUnlessQueues, acquire: asNewcomer } = this.dialect.statements;
+    const { acquireUnlessQueues, acquire: asNewcomer } = this.#dialect.statements;
     if (acquireUnlessQueues && performance.now() >= this.#queuesUntil) {
       const grant = await this.#acquire(run, acquireUnlessQueues, acquisition);
       if (grant) return grant;
@@ -294,14 +301,13 @@ export class ServerTable implements LockTable {
 
   async #acquire(run: RunSql, statement: Statement, acquisition: Acquisition): Promise<Grant | false> {
     const start = performance.now();
-    const fence = this.dialect.readFence(
+    const fence = this.#dialect.readFence(
       await run(statement.text, parameters(statement, { ...hashedAcquisition(acquisition) })),
     );
     return fence !== undefined && { granted: true, start, fence };
   }
 
-  #acquireBatcher(): Batcher<FirstAttempt, Grant | false> {
-    const { batches } = this.dialect;
+  #acquireBatcher({ batches }: LockDialect): Batcher<FirstAttempt, Grant | false> {
     const send = (first: FirstAttempt): Acquisition => {
       first.onSend();
       return first.acquisition;
@@ -322,13 +328,12 @@ export class ServerTable implements LockTable {
     });
   }
 
-  #releaseBatcher(): Batcher<Release, boolean> {
-    const { batches } = this.dialect;
+  #releaseBatcher({ batches }: LockDialect): Batcher<Release, boolean> {
     return new Batcher(this.#blocked, {
       use: (work, alone) => this.#runner.use(alone ? this.#turnFor(alone.key, 'release') : TURNS.release, work),
       one: async (run, row) => {
-        const { release } = this.dialect.statements;
-        return this.dialect.wasLive(await run(release.text, parameters(release, hashedOwner(row))));
+        const { release } = this.#dialect.statements;
+        return this.#dialect.wasLive(await run(release.text, parameters(release, hashedOwner(row))));
       },
       many: batches && {
         send: (run, rows) => batches.release(run, rows.map(hashedOwner)),
@@ -377,14 +382,9 @@ function readInspection({ now, owner, label, age, remaining, waiters, fence }: V
   };
 }
 
-/** Creates the store on PostgreSQL or MySQL. */
-export function serverTableStore(
-  dialect: TableDialect,
-  pool: SqlPool,
-  settings: StatementLimits & ServerPace,
-  push?: TablePush,
-): TableStore {
-  const { pollInterval, fastPollInterval } = settings;
+/** Creates the lock store on PostgreSQL or MySQL. */
+export function serverStore(server: SqlServer, options: ServerStoreOptions): SqlStore {
+  const { pollInterval, fastPollInterval } = options;
   const ticketLife = Math.max(1_000, 4 * pollInterval, 10 * fastPollInterval);
-  return new TableStore(new ServerTable(dialect, pool, settings, push), new ServerWaiters(settings, push), ticketLife);
+  return new SqlStore(new ServerTable(server, options), new ServerWaiters(options, server.listener), ticketLife);
 }

@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { pollDelay } from '../../../lib/stores/sql/table/table-waiters.js';
+import { pollDelay } from '../../../lib/stores/sql/locks/sql-waiters.js';
 
 describe('the delay between two polls', () => {
   const refused = (ahead: number, remaining?: number) =>

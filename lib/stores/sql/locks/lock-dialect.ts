@@ -1,7 +1,5 @@
-import type { LockError } from '../../../core/errors/index.js';
-import type { RunSql, SqlResult } from '../pool/sql-connection.js';
+import type { RunSql, SqlResult } from '../pool/pooled-connection.js';
 import type { BoundStatement, Statement } from '../statement.js';
-import type { TableSetup } from '../table-setup.js';
 import type { Renewals, Ticket } from './lock-table.js';
 
 /**
@@ -11,11 +9,11 @@ import type { Renewals, Ticket } from './lock-table.js';
  * Named parameters: `@id` (32 bytes, see `keyHash`), `@key` (for display), `@owner`, `@label`, `@ttl` and `@life` (ms),
  * `@limit`.
  */
-export interface TableStatements {
+export interface LockStatements {
   /**
    * `@id @key @owner @label @ttl`. Inserts the row or takes over an expired one, unless another owner has a live ticket
    * for the key. The owner's own live row is granted again regardless of tickets. Returns a fencing token greater than
-   * all earlier ones; see {@link TableDialect.readFence}.
+   * all earlier ones; see {@link LockDialect.readFence}.
    */
   readonly acquire: Statement;
   /** Like {@link acquire}, but ignores the queue. */
@@ -48,7 +46,7 @@ export interface TableStatements {
   readonly acquireDequeues: boolean;
   /**
    * `@id @owner`. Removes the owner's row, and wakes the first in the queue where it can. See
-   * {@link TableDialect.wasLive}.
+   * {@link LockDialect.wasLive}.
    */
   readonly release: Statement;
   /** `@id`. Like {@link release}, for any owner of a live row. */
@@ -87,14 +85,14 @@ export interface HashedAcquisition extends HashedLease {
  *
  * These statements must not deadlock with any other of the table, and must not wait for a row for more than a moment.
  */
-export interface TableBatches {
+export interface LockBatches {
   /**
-   * Does {@link TableStatements.acquire} for each key. Returns the fencing token, or `undefined` for an acquisition
+   * Does {@link LockStatements.acquire} for each key. Returns the fencing token, or `undefined` for an acquisition
    * that was refused.
    */
   acquire(run: RunSql, acquisitions: readonly HashedAcquisition[]): Promise<(bigint | undefined)[]>;
   /**
-   * Does {@link TableStatements.release} for each key. Returns whether the row was live, or `undefined` if it is locked
+   * Does {@link LockStatements.release} for each key. Returns whether the row was live, or `undefined` if it is locked
    * and was skipped.
    */
   release(run: RunSql, rows: readonly HashedOwner[]): Promise<(boolean | undefined)[]>;
@@ -103,17 +101,10 @@ export interface TableBatches {
 }
 
 /** The server-specific parts of a lock table. */
-export interface TableDialect {
-  /** The store's name: `postgres`, `mysql`. */
-  readonly name: string;
-  readonly setup: TableSetup;
-  readonly wakeUp: 'push' | 'poll';
-  /** Available once the tables have been located. */
-  readonly statements: TableStatements;
+export interface LockDialect {
+  readonly statements: LockStatements;
   /** Absent where the server cannot keep one blocked key from holding up a batch. */
-  readonly batches?: TableBatches;
-  /** Called by `open()` after the tables have been verified. */
-  onOpen?(): void;
+  readonly batches?: LockBatches;
   /** Returns the fencing token of a granted acquisition, or `undefined` for a refused one. */
   readFence(result: SqlResult): bigint | undefined;
   /** Whether `release` or `forceRelease` found the row, and the row was live. */
@@ -127,8 +118,4 @@ export interface TableDialect {
    * the row.
    */
   renewWaiting?(run: RunSql, lease: HashedLease): Promise<boolean>;
-  /** Whether the statement was rolled back by a deadlock or a serialization failure, and can be retried. */
-  isConflict(error: unknown): boolean;
-  /** Converts a driver error to a `LockError` without credentials. A `LockError` is returned unchanged. */
-  toLockError(error: unknown, address: string): LockError;
 }

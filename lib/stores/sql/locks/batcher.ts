@@ -1,4 +1,5 @@
-import { droppedError, type Caller, type RunSql } from '../pool/sql-connection.js';
+import { droppedError, type Caller } from '../pool/connection-slots.js';
+import type { RunSql } from '../pool/pooled-connection.js';
 
 const MAX_BATCH_SIZE = 128;
 /**

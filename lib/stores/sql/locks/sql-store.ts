@@ -20,7 +20,7 @@ import { waitLoop, type Attempt, type Refusal } from '../../common/wait-loop.js'
 import { Sweeper } from '../sweeper.js';
 import type { AttemptResult, LockTable, Refused } from './lock-table.js';
 import { SharedLocks } from './shared-locks.js';
-import { pollDelay, type TableWaiters } from './table-waiters.js';
+import { pollDelay, type SqlWaiters } from './sql-waiters.js';
 
 const NEW_TICKET_POLL_MS = 20;
 /** The poll interval of a long wait, as a fraction of the time for which nothing has changed. */
@@ -36,7 +36,7 @@ const MAX_RENEWAL_BATCH = 500;
  * blocks the queue no longer than that. A process that stalls for longer may be overtaken, but regains its position
  * when it resumes.
  */
-export class TableStore implements LockStore {
+export class SqlStore implements LockStore {
   readonly name: string;
   readonly guarantees: StoreGuarantees;
   readonly description: string | undefined;
@@ -54,7 +54,7 @@ export class TableStore implements LockStore {
   /** @param ticketLife the lifetime of a ticket that no poll renews, in ms */
   constructor(
     private readonly table: LockTable,
-    private readonly waiters: TableWaiters,
+    private readonly waiters: SqlWaiters,
     private readonly ticketLife: number,
   ) {
     this.name = table.name;
@@ -67,11 +67,11 @@ export class TableStore implements LockStore {
   }
 
   get onWarning(): ((warning: string) => void) | undefined {
-    return this.waiters.push?.onWarning;
+    return this.waiters.listener?.onWarning;
   }
 
-  set onWarning(listener: ((warning: string) => void) | undefined) {
-    if (this.waiters.push) this.waiters.push.onWarning = listener;
+  set onWarning(callback: ((warning: string) => void) | undefined) {
+    if (this.waiters.listener) this.waiters.listener.onWarning = callback;
   }
 
   async open(): Promise<void> {

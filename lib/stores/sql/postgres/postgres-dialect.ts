@@ -1,13 +1,11 @@
 import { deleteUnlocked, nextToken } from '../../../sql/postgres-fragments.js';
 import { readBigint, readBoolean, readText, unlessNull } from '../../../sql/results.js';
 import type { LockTables } from '../../../sql/table-names.js';
-import type { RunSql, SqlResult } from '../pool/sql-connection.js';
+import type { HashedLease, HashedOwner, LockBatches, LockDialect, LockStatements } from '../locks/lock-dialect.js';
+import type { Renewals } from '../locks/lock-table.js';
+import type { RunSql, SqlResult } from '../pool/pooled-connection.js';
 import { bind, parameters, statement, type Statement } from '../statement.js';
-import type { Renewals } from '../table/lock-table.js';
-import type { HashedLease, HashedOwner, TableBatches, TableDialect, TableStatements } from '../table/table-dialect.js';
-import { isConflict, isRowError, toLockError } from './postgres-errors.js';
-import type { PostgresSettings } from './postgres-options.js';
-import type { PostgresSetup } from './postgres-setup.js';
+import { isRowError } from './postgres-errors.js';
 
 /** How long a batch of acquisitions waits for one row. It covers the commit of another process's acquisition. */
 const BATCH_LOCK_TIMEOUT = '20ms';
@@ -26,9 +24,7 @@ const ms = (interval: string): string => `(EXTRACT(EPOCH FROM (${interval})) * 1
 const unnest = (...types: string[]): string =>
   `unnest(${types.map((type, index) => `(SELECT $${index + 1}::${type}[])`).join(', ')})`;
 
-interface PostgresStatements extends TableStatements {
-  /** The table names for which the statements were built. */
-  readonly names: LockTables;
+interface PostgresStatements extends LockStatements {
   /** `@id @owner`. Removes the owner's ticket and row. */
   readonly abandon: Statement;
   /**
@@ -53,12 +49,8 @@ interface PostgresStatements extends TableStatements {
 }
 
 /** The lock table on PostgreSQL. */
-export class PostgresTableDialect implements TableDialect {
-  readonly name = 'postgres';
-  readonly wakeUp = 'push';
-  readonly isConflict = isConflict;
-  readonly toLockError = toLockError;
-  readonly batches: TableBatches = {
+export class PostgresDialect implements LockDialect {
+  readonly batches: LockBatches = {
     acquire: async (run, acquisitions) => {
       const columns = columnsOf(acquisitions, ['id', 'key', 'owner', 'label', 'ttl']);
       const won = rowsById(await run(this.statements.acquireBatch, columns));
@@ -76,17 +68,10 @@ export class PostgresTableDialect implements TableDialect {
     },
     isKeyError: isRowError,
   };
-  #statements: PostgresStatements | undefined;
+  readonly statements: PostgresStatements;
 
-  constructor(
-    readonly setup: PostgresSetup,
-    private readonly settings: PostgresSettings,
-  ) {}
-
-  get statements(): PostgresStatements {
-    const { names } = this.setup;
-    if (this.#statements?.names !== names) this.#statements = tableStatements(names, this.settings.channel);
-    return this.#statements;
+  constructor(names: LockTables, channel: string) {
+    this.statements = lockStatements(names, channel);
   }
 
   readFence({ rows }: SqlResult): bigint | undefined {
@@ -114,7 +99,7 @@ export class PostgresTableDialect implements TableDialect {
 }
 
 /** @param channel the channel on which the first waiter is notified of its turn */
-function tableStatements(names: LockTables, channel: string): PostgresStatements {
+function lockStatements(names: LockTables, channel: string): PostgresStatements {
   const { lock, waiter } = names;
   const later = (span: string): string => `${NOW} + ${span}::float8 * interval '1 millisecond'`;
 
@@ -187,7 +172,6 @@ function tableStatements(names: LockTables, channel: string): PostgresStatements
     ) AS head`);
 
   return {
-    names,
     acquire: sql(acquire('queued.owner <> @owner')),
     acquirePastQueue: sql(acquire('false')),
     replace: sql(`

@@ -5,7 +5,7 @@ import type { WakeSignal } from '../../../utils/wake-signal.js';
 import { hasRoom, holdersIn } from '../../common/holder-limit.js';
 import type { Lease } from '../../common/lease-hold.js';
 import { asUnsent } from '../../common/store-errors.js';
-import { droppedError, type Priority } from '../pool/sql-connection.js';
+import { droppedError, type Priority } from '../pool/connection-slots.js';
 import type { AttemptResult, KeySnapshot, KeyState, LockTable, Renewals, Ticket } from './lock-table.js';
 
 /** One holder of a shared lock or permit. Times are in ms, on the table's clock. */

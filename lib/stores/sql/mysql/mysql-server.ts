@@ -1,33 +1,34 @@
 import { LockOptionsError } from '../../../core/errors/index.js';
 import { readText, unlessNull } from '../../../sql/results.js';
 import { mysqlDdl } from '../../../sql/tables/mysql-ddl.js';
-import type { RunSql } from '../pool/sql-connection.js';
-import { TableSetup, type Location } from '../table-setup.js';
+import type { RunSql } from '../pool/pooled-connection.js';
+import type { SqlServer } from '../sql-server.js';
+import { isConflict, toLockError } from './mysql-errors.js';
 import type { MysqlSettings } from './mysql-options.js';
-import type { MysqlClientPool } from './mysql-pool.js';
+import { MysqlClientPool } from './mysql-pool.js';
 
 // Parameter markers, and whitespace that `statement()` would collapse.
 const UNSAFE_NAME = /[?@]|\s\s|[^\S ]/;
 
-/** Locates the database of the tables once, because the selected database may differ between connections. */
-export class MysqlSetup extends TableSetup<MysqlSettings> {
-  constructor(
-    settings: MysqlSettings,
-    private readonly pool: MysqlClientPool,
-    feature: 'locks' | 'records',
-  ) {
-    super('mysql', mysqlDdl, settings, feature);
-  }
-
-  /** @throws LockOptionsError when the server is too old, or no database is selected */
-  protected async locate(run: RunSql): Promise<Location> {
-    // The reply shows whether the session is in a transaction, which a CREATE would commit.
-    await run('DO 0', []);
-    const { rows } = await run('SELECT VERSION() AS version, CURRENT_USER() AS account', []);
-    requireSupportedVersion(readText(rows[0]?.['version'], 'version'), this.settings.address, this.callSite);
-    const schema = await findDatabase(run, this.pool.database, this.callSite);
-    return { schema, role: readText(rows[0]?.['account'], 'account') };
-  }
+/** Describes the server of a lock store or a record store. Its pool connects on first use. */
+export function mysqlServer(settings: MysqlSettings): SqlServer & { readonly pool: MysqlClientPool } {
+  const pool = new MysqlClientPool(settings);
+  return {
+    name: 'mysql',
+    settings,
+    pool,
+    ddl: mysqlDdl,
+    async locate(run, { callSite }) {
+      // The reply shows whether the session is in a transaction, which a CREATE would commit.
+      await run('DO 0', []);
+      const { rows } = await run('SELECT VERSION() AS version, CURRENT_USER() AS account', []);
+      requireSupportedVersion(readText(rows[0]?.['version'], 'version'), settings.address, callSite);
+      const schema = await findDatabase(run, pool.database, callSite);
+      return { schema, role: readText(rows[0]?.['account'], 'account') };
+    },
+    isConflict,
+    toLockError,
+  };
 }
 
 /**
@@ -47,7 +48,7 @@ export function requireSupportedVersion(version: string, address: string, callSi
 }
 
 /**
- * Returns the database that contains the tables.
+ * Returns the database that contains the tables. Statements name it, because connections may select different ones.
  *
  * @param configured the database in the pool's configuration, if any
  * @throws LockOptionsError when no database is selected

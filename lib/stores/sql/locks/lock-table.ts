@@ -1,6 +1,6 @@
 import type { HolderInfo, ListedKey, ListRequest, LockStore } from '../../../core/contract/index.js';
 import type { Lease } from '../../common/lease-hold.js';
-import type { Caller, Priority } from '../pool/sql-connection.js';
+import type { Caller, Priority } from '../pool/connection-slots.js';
 
 /** The values that an acquisition writes. It is not sent once its signal has aborted. */
 export interface Acquisition extends Lease, Caller {

@@ -2,7 +2,7 @@ import type { AcquireRequest } from '../../../core/contract/index.js';
 import { jitter } from '../../../utils/backoff.js';
 import type { WakeSignal } from '../../../utils/wake-signal.js';
 import type { Waiters } from '../../common/wait-loop.js';
-import type { TablePush } from '../pool/sql-connection.js';
+import type { SqlListener } from '../sql-server.js';
 import type { Refused } from './lock-table.js';
 
 // Polls just after the expiry, to allow for rounding and for the time that a statement takes to arrive.
@@ -28,30 +28,30 @@ export interface PollPace {
 }
 
 /** The waiters of one process, and their poll intervals. */
-export interface TableWaiters extends Waiters {
+export interface SqlWaiters extends Waiters {
   readonly pace: PollPace;
-  readonly push?: TablePush | undefined;
+  readonly listener?: SqlListener | undefined;
   /** Ends every wait with `reason`. */
   close(reason: unknown): void;
 }
 
 /** The waiters of a PostgreSQL or MySQL table, woken by notifications if available. */
-export class ServerWaiters implements TableWaiters {
+export class ServerWaiters implements SqlWaiters {
   readonly #wakeSignals = new Map<string, WakeSignal>();
 
   constructor(
     private readonly settings: ServerPace,
-    readonly push?: TablePush,
+    readonly listener?: SqlListener,
   ) {}
 
   get pace(): PollPace {
     const { pollInterval, fastPollInterval } = this.settings;
-    return { pollInterval: this.push?.live ? pollInterval : fastPollInterval, followerDelay: 100 };
+    return { pollInterval: this.listener?.live ? pollInterval : fastPollInterval, followerDelay: 100 };
   }
 
   add({ owner }: AcquireRequest, wakeSignal: WakeSignal): void {
     this.#wakeSignals.set(owner, wakeSignal);
-    this.push?.start((woken) => this.#wakeSignals.get(woken)?.notify());
+    this.listener?.start((woken) => this.#wakeSignals.get(woken)?.notify());
   }
 
   delete({ owner }: AcquireRequest, wakeSignal: WakeSignal): void {

@@ -1,0 +1,89 @@
+import { LockOptionsError, LockStoreError } from '../../../core/errors/index.js';
+import { READ_ONLY } from '../../../sql/postgres-fragments.js';
+import { readNumber, readText } from '../../../sql/results.js';
+import { UNSAFE_SCHEMA_CHARACTERS } from '../../../sql/table-names.js';
+import { postgresDdl } from '../../../sql/tables/postgres-ddl.js';
+import type { TableUser } from '../../../sql/tables/table-errors.js';
+import type { RunSql } from '../pool/pooled-connection.js';
+import type { Location, SqlServer } from '../sql-server.js';
+import { hasConnectHook } from './postgres-driver.js';
+import { isConflict, toLockError } from './postgres-errors.js';
+import { PostgresListener } from './postgres-listener.js';
+import type { PostgresSettings } from './postgres-options.js';
+import { PostgresClientPool } from './postgres-pool.js';
+
+const MIN_MAJOR_VERSION = 12;
+
+/** Describes the server of a lock store or a record store. Its pool connects on first use. */
+export function postgresServer(settings: PostgresSettings): SqlServer {
+  const pool = new PostgresClientPool(settings);
+  return {
+    name: 'postgres',
+    settings,
+    pool,
+    listener: settings.listens ? new PostgresListener(pool, settings) : undefined,
+    ddl: postgresDdl,
+    locate: (run, user) => locate(run, settings, user),
+    isConflict,
+    toLockError,
+  };
+}
+
+/**
+ * Finds the schema in which the tables exist, or else may be created, by the `search_path`. A value that was SET on the
+ * session counts only if the application has a connect hook: behind transaction pooling it may have been left by
+ * another client.
+ *
+ * @throws LockOptionsError when the server is too old or there is no such schema; LockStoreError when it is read-only
+ */
+async function locate(run: RunSql, settings: PostgresSettings, user: TableUser): Promise<Location> {
+  const { address } = settings;
+  await requireSupportedVersion(run, address);
+  const { rows } = await run(schemaQuery(settings, user), []);
+  const { schema, role, read_only: readOnly } = rows[0] ?? {};
+  if (readOnly === 'on') throw new LockStoreError(`PostgreSQL at ${address} cannot be used: ${READ_ONLY}`);
+  return { schema: settings.schema ?? usableSchema(schema, address, user.callSite), role: readText(role, 'role') };
+}
+
+// The local set_config() lasts only for this statement, so no transaction is needed. CASE fixes the order of
+// evaluation.
+function schemaQuery({ source }: PostgresSettings, { set }: TableUser): string {
+  const { feature, tables } = set;
+  // The sequence remains when a tool such as `prisma db push` drops the tables.
+  const relation = postgresDdl.quote({}, feature === 'locks' ? tables.fence : tables.lock);
+  const path = hasConnectHook(source) ? 'setting' : 'reset_val';
+  return `SELECT current_setting('transaction_read_only') AS read_only, current_user::text AS role,
+      CASE WHEN set_config('search_path', ${path}, true) IS NOT NULL THEN COALESCE(
+        (SELECT nspname FROM pg_class JOIN pg_namespace ON pg_namespace.oid = relnamespace
+          WHERE pg_class.oid = to_regclass('${relation}')),
+        current_schema()
+      )::text END AS schema
+      FROM pg_settings WHERE name = 'search_path'`;
+}
+
+function usableSchema(schema: unknown, address: string, callSite: string): string {
+  if (typeof schema !== 'string') {
+    throw new LockOptionsError(
+      `${callSite}: no schema of the search_path at ${address} exists and is accessible. ` +
+        `Set the schema for the tables: ${callSite}({ schema }).`,
+    );
+  }
+  if (!UNSAFE_SCHEMA_CHARACTERS.test(schema)) return schema;
+  throw new LockOptionsError(
+    `${callSite}: the search_path selects the schema ${schema}, whose name is not a ` +
+      `plain identifier. Set another schema for the tables: ${callSite}({ schema }).`,
+  );
+}
+
+/** @throws LockOptionsError if the server is older than the statements require */
+async function requireSupportedVersion(run: RunSql, address: string): Promise<void> {
+  const { rows } = await run(
+    "SELECT current_setting('server_version_num') AS number, current_setting('server_version') AS version",
+    [],
+  );
+  if (readNumber(rows[0]?.['number'], 'number') >= MIN_MAJOR_VERSION * 10_000) return;
+  throw new LockOptionsError(
+    `PostgreSQL at ${address} has version ${readText(rows[0]?.['version'], 'version')}, which is not supported. ` +
+      `Upgrade it to PostgreSQL ${MIN_MAJOR_VERSION} or later, or use another store.`,
+  );
+}

@@ -1,0 +1,40 @@
+import type { LockError } from '../../core/errors/index.js';
+import type { LockTables } from '../../sql/table-names.js';
+import type { ServerDdl } from '../../sql/tables/declaration.js';
+import type { TableUser } from '../../sql/tables/table-errors.js';
+import type { ClientPool, PoolSettings } from './pool/client-pool.js';
+import type { RunSql } from './pool/pooled-connection.js';
+
+/** A PostgreSQL or MySQL server, as one lock store or one record store uses it. */
+export interface SqlServer {
+  readonly name: 'postgres' | 'mysql';
+  readonly settings: PoolSettings & { readonly tables: LockTables; readonly createTable: boolean };
+  readonly pool: ClientPool;
+  /** Absent if waiters can only poll. */
+  readonly listener?: SqlListener | undefined;
+  readonly ddl: ServerDdl;
+  /** Finds the schema of the tables. Rejects if the server is unsuitable. */
+  locate(run: RunSql, user: TableUser): Promise<Location>;
+  /** Whether the statement was rolled back by a deadlock or a serialization failure, and can be retried. */
+  isConflict(error: unknown): boolean;
+  /** Converts a driver error to a `LockError` without credentials. A `LockError` is returned unchanged. */
+  toLockError(error: unknown, address: string): LockError;
+}
+
+/** Where the tables are, and who uses them. */
+export interface Location {
+  /** The PostgreSQL schema or the MySQL database. */
+  readonly schema: string;
+  readonly role: string;
+}
+
+/** Receives the notifications that wake waiters. */
+export interface SqlListener {
+  /** Whether notifications currently arrive, so that waiters can poll rarely. */
+  readonly live: boolean;
+  /** Called when notifications stop although the server replies, and when they resume. */
+  onWarning: ((warning: string) => void) | undefined;
+  /** Starts listening. Never throws. */
+  start(notify: (payload: string) => void): void;
+  close(): void;
+}
