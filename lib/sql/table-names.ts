@@ -6,12 +6,14 @@ export interface LockTables {
   readonly lock: string;
   /** The table of waiters. */
   readonly waiter: string;
-  /** The sequence or table that generates or orders fencing tokens. */
+  /** The sequence or table that generates fencing tokens. */
   readonly fence: string;
   /** The function that issues fencing tokens on PostgreSQL. */
   readonly nextToken: string;
   /** SQLite: the table that stores the origin of the host clock. */
   readonly clock: string;
+  /** MySQL: the table whose single row says until when any key may have waiters. */
+  readonly queued: string;
 }
 
 /** The default of the `table` option, by feature. */
@@ -39,6 +41,7 @@ export const lockTables: Rule<LockTables> = (value, name, callSite) => {
     fence: `${table}_fence`,
     nextToken: `${table}_next_token`,
     clock: `${table}_clock`,
+    queued: `${table}_queued`,
   };
 };
 

@@ -20,7 +20,8 @@ function mysqlObjects({ feature, tables }: TableSet): Table[] {
             fence: `BIGINT UNSIGNED NOT NULL AUTO_INCREMENT COMMENT 'fencing token'`,
             lock_key: KEY,
             owner: OWNER,
-            label: `MEDIUMTEXT NOT NULL COMMENT 'of a shared lock all its holders'`,
+            label: 'VARCHAR(255) NOT NULL',
+            holders: `MEDIUMTEXT COMMENT 'JSON, for a shared lock or permits'`,
             acquired_at: TIME,
             expires_at: TIME,
           },
@@ -37,7 +38,7 @@ function mysqlObjects({ feature, tables }: TableSet): Table[] {
           },
           { index: 'id, ticket' },
         ),
-        table(tables.fence, {
+        table(tables.queued, {
           id: `TINYINT UNSIGNED NOT NULL PRIMARY KEY COMMENT 'always 1'`,
           queued_until: `DATETIME(6) NOT NULL DEFAULT '1970-01-01' COMMENT 'UTC, later there are no tickets'`,
         }),

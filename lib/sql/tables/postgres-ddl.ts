@@ -19,7 +19,7 @@ function postgresObjects({ feature, tables }: TableSet): SqlObject[] {
         ...tokens,
         table(
           tables.lock,
-          { id: ID, key: TEXT, owner: TEXT, label: TEXT, acquired_at: TIME, expires_at: TIME },
+          { id: ID, key: TEXT, owner: TEXT, label: TEXT, holders: 'text', acquired_at: TIME, expires_at: TIME },
           { storage },
         ),
         table(

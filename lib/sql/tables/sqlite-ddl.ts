@@ -19,7 +19,15 @@ function sqliteObjects({ feature, tables }: TableSet): Table[] {
   return [
     table(
       tables.lock,
-      { key: PRIMARY_KEY, owner: TEXT, label: TEXT, fence: INTEGER, acquired_at: INTEGER, expires_at: INTEGER },
+      {
+        key: PRIMARY_KEY,
+        owner: TEXT,
+        label: TEXT,
+        holders: 'TEXT',
+        fence: INTEGER,
+        acquired_at: INTEGER,
+        expires_at: INTEGER,
+      },
       { storage },
     ),
     table(

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { EXCLUSIVE, modeOf, SHARED, type LockMode, type LockStore, type StoreHold } from '../../core/contract/index.js';
 import { ownerToken } from '../../core/engine/owner-token.js';
+import { assertHolder } from './assertions.js';
 import type { ConformanceContext } from './conformance-context.js';
 import type { ConformanceSuite } from './conformance-suite.js';
 
@@ -107,6 +108,14 @@ function sharedLeases(suite: ConformanceSuite): void {
       const released = await Promise.all(holds.map((hold) => hold.release()));
       assert.deepEqual(new Set(released), new Set([true]));
       assert.equal(await a.inspect(key), undefined);
+    });
+
+    test('an exclusive lock that follows an expired shared one admits no reader', async (context, key, a, b) => {
+      await context.expire(a, await context.take(a, key, { mode: SHARED }));
+      const writer = await context.take(b, key);
+      assert.equal(await context.attempt(a, key, { mode: SHARED }), undefined);
+      assertHolder(await a.inspect(key), writer.owner);
+      assert.equal(await writer.release(), true);
     });
 
     test('each shared holder has its own lease, renewed independently', async (context, key, a, b) => {

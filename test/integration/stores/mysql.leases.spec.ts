@@ -284,7 +284,7 @@ it('works with tables from a migration, and names missing ones', async () => {
   const table = 'migrated';
   await expect(open({ table, createTable: false })).rejects.toMatchObject({
     code: 'LOCK_OPTIONS',
-    message: expect.stringMatching(new RegExp(`cannot find .*${table}_fence. at .*mysqlSchema\\({ table: '${table}'`)),
+    message: expect.stringMatching(new RegExp(`cannot find .*${table}_queued. at .*mysqlSchema\\({ table: '${table}'`)),
   });
   for (const statement of mysqlSchema({ table })) await admin.query(statement);
   const store = await open({ table, createTable: false });
@@ -363,14 +363,14 @@ it('issues the token after it has locked the row of the key', async () => {
   expect((await late).fence).toBeGreaterThan(meanwhile!);
 });
 
-it('serves waiters after the fence table has been emptied', async () => {
+it('serves waiters after the table that announces them has been emptied', async () => {
   const table = 'emptied';
   const [store, other] = [await open({ table }), await open({ table })];
   const held = await take(store, key, { ttl: HOUR });
-  await admin.query(`TRUNCATE ${table}_fence`);
+  await admin.query(`TRUNCATE ${table}_queued`);
   expect(await other.acquire(request(key))).toMatchObject({ acquired: false });
   const waiting = other.acquire(request(key, { wait: true }));
-  await until(async () => (await rows(`SELECT id FROM ${table}_fence`)).length === 1);
+  await until(async () => (await rows(`SELECT id FROM ${table}_queued`)).length === 1);
   await held.release();
   expect(await waiting).toMatchObject({ acquired: true });
 });
@@ -385,11 +385,11 @@ it('works when the server rejects prepared statements', async () => {
 
 it('retries a statement that was rolled back in a deadlock', async () => {
   const store = await open({ table: 'deadlocked' });
-  await admin.query('INSERT INTO deadlocked_fence (id) VALUES (1)');
+  await admin.query('INSERT INTO deadlocked_queued (id) VALUES (1)');
   const other = await outsider();
   const before = await deadlocks();
   // An acquisition locks the row of its key first and this one second.
-  await other.query('SELECT 1 FROM deadlocked_fence FOR UPDATE');
+  await other.query('SELECT 1 FROM deadlocked_queued FOR UPDATE');
   const acquiring = store.acquire(request(key));
   await untilBlocked(admin);
   await other.query('SELECT 1 FROM deadlocked WHERE id = UNHEX(SHA2(?, 256)) FOR UPDATE', [key]);

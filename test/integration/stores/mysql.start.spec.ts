@@ -10,7 +10,7 @@ import { request, take } from '../../support/servers/redis/redis-requests.js';
 import { until } from '../../support/time.js';
 import { TIMEOUTS } from './sql-fixture.js';
 
-const SUFFIXES = ['', '_waiter', '_fence'];
+const SUFFIXES = ['', '_waiter', '_queued'];
 const RIGHTS = ['SELECT', 'INSERT', 'UPDATE', 'DELETE'];
 
 const backend = await MysqlBackend.start();

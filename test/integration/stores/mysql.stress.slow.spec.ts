@@ -91,7 +91,7 @@ describe('the sessions on the server stay within the limit', () => {
   it('while one row is blocked', async () => {
     const table = newTable();
     const call = await lockCalls(mysqlStore({ ...STRESSED, connection, table }));
-    const insert = `INSERT INTO ${table} VALUES (?, NULL, '', '', '', '2000-01-01', '2000-01-01')`;
+    const insert = `INSERT INTO ${table} VALUES (?, NULL, '', '', '', NULL, '2000-01-01', '2000-01-01')`;
     const unblock = await block(insert, [keyHash('blocked')]);
     await expectNoHarm({ call, key: () => 'blocked', sessions, limit, unblock });
   });
@@ -173,7 +173,7 @@ it('grants a free key after a refused attempt, although the clock has stepped ba
   await engineOn(before);
   await engineOn(after);
   // A ticket makes the store refuse the free key.
-  await admin.query(`INSERT INTO ${table}_fence VALUES (1, '2999-01-01')`);
+  await admin.query(`INSERT INTO ${table}_queued VALUES (1, '2999-01-01')`);
   await admin.query(`INSERT INTO ${table}_waiter (id, owner, expires_at) VALUES (?, 'other', '2999-01-01')`, [
     keyHash('k'),
   ]);

@@ -50,7 +50,7 @@ async function block(text: string, key: string): Promise<() => Promise<unknown>>
 }
 
 const LOCK_ROW = 'SELECT FROM distributed_lock WHERE id = $1 FOR UPDATE';
-const INSERT_ROW = "INSERT INTO distributed_lock VALUES ($1, '', '', '', now(), now())";
+const INSERT_ROW = "INSERT INTO distributed_lock VALUES ($1, '', '', '', NULL, now(), now())";
 
 it('batches the acquisitions of one event loop turn, and also the releases', async () => {
   const store = await open();

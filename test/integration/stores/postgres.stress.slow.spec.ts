@@ -94,7 +94,9 @@ describe('the sessions on the server stay within the limit', () => {
   it('while one row is blocked', async () => {
     const table = newTable();
     const call = await lockCalls(postgresStore({ ...STRESSED, connection, table }));
-    const unblock = await block(`INSERT INTO ${table} VALUES ($1, '', '', '', now(), now())`, [keyHash('blocked')]);
+    const unblock = await block(`INSERT INTO ${table} VALUES ($1, '', '', '', NULL, now(), now())`, [
+      keyHash('blocked'),
+    ]);
     await expectNoHarm({ call, key: () => 'blocked', sessions, limit, unblock });
   });
 

@@ -165,8 +165,8 @@ describe('rows left by crashed processes', () => {
     await (await opened()).close();
     stranger().exec(`
       WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 400)
-      INSERT INTO distributed_lock SELECT 'dead' || i, 'o' || i, 'l', i, 0, ${NOW} - 1 FROM n;
-      INSERT INTO distributed_lock VALUES ('live', 'o', 'l', 1, 0, ${NOW} + 60000);
+      INSERT INTO distributed_lock SELECT 'dead' || i, 'o' || i, 'l', NULL, i, 0, ${NOW} - 1 FROM n;
+      INSERT INTO distributed_lock VALUES ('live', 'o', 'l', NULL, 1, 0, ${NOW} + 60000);
       INSERT INTO distributed_lock_waiter (key, owner, expires_at) VALUES ('live', 'gone', ${NOW} - 1);
       INSERT INTO distributed_lock_waiter (key, owner, expires_at) VALUES ('live', 'there', ${NOW} + 60000);`);
     const store = await opened();
@@ -179,7 +179,7 @@ describe('rows left by crashed processes', () => {
     await (await opened()).close();
     stranger().exec(`
       WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 1200)
-      INSERT INTO distributed_lock SELECT 'dead' || i, 'o' || i, 'l', i, 0, 1 FROM n;`);
+      INSERT INTO distributed_lock SELECT 'dead' || i, 'o' || i, 'l', NULL, i, 0, 1 FROM n;`);
     const store = await opened();
     const left = stranger().prepare('SELECT COUNT(*) FROM distributed_lock').pluck();
     expect(left.get()).toBe(700);

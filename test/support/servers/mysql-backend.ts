@@ -26,7 +26,7 @@ export class MysqlBackend extends ProxiedServer<MysqlServer> {
 
   async dropTables(table: string): Promise<void> {
     const connection = await mysql.createConnection(this.directUrl);
-    const names = ['', '_waiter', '_fence'].map((suffix) => `\`${table}${suffix}\``);
+    const names = ['', '_waiter', '_queued'].map((suffix) => `\`${table}${suffix}\``);
     await connection.query(`DROP TABLE IF EXISTS ${names.join(', ')}`);
     await connection.end();
   }

@@ -104,7 +104,7 @@ describe('mysqlSchema()', () => {
     const create = (name: string) =>
       expect.stringMatching(new RegExp(`^CREATE TABLE IF NOT EXISTS \`${name}\` .*[^;]$`, 's'));
     expect(mysqlSchema()).toContainEqual(create('distributed_lock_waiter'));
-    expect(mysqlSchema({ table: 'locks' })).toEqual(['locks', 'locks_waiter', 'locks_fence'].map(create));
+    expect(mysqlSchema({ table: 'locks' })).toEqual(['locks', 'locks_waiter', 'locks_queued'].map(create));
     expect(() => mysqlSchema({ table: 'no good' })).toThrow('table');
   });
 });

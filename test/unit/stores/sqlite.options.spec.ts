@@ -16,6 +16,7 @@ describe('the options of sqliteStore()', () => {
         fence: 'distributed_lock_fence',
         nextToken: 'distributed_lock_next_token',
         clock: 'distributed_lock_clock',
+        queued: 'distributed_lock_queued',
       },
       createTable: true,
       pollInterval: 20,

@@ -7,7 +7,7 @@ import type { Renewals, Ticket } from './lock-table.js';
  * results are in ms.
  *
  * Named parameters: `@id` (32 bytes, see `keyHash`), `@key` (for display), `@owner`, `@label`, `@ttl` and `@life` (ms),
- * `@limit`.
+ * `@holders` (JSON or NULL), `@limit`.
  */
 export interface LockStatements {
   /**
@@ -16,11 +16,11 @@ export interface LockStatements {
    * all earlier ones; see {@link LockDialect.readFence}.
    */
   readonly acquire: Statement;
-  /** Like {@link acquire}, but ignores the queue. */
+  /** Like {@link acquire}, but ignores the queue, and also writes `@holders`. */
   readonly acquirePastQueue: Statement;
   /**
-   * `@id @owner @next @label @ttl @tokens`. Transfers the live row of `@owner` to `@next`. Advances the fencing token
-   * by at least `@tokens`, and returns it like {@link acquire}. Notifies the first waiter if the server supports that.
+   * `@id @before @owner @label @holders @ttl @tokens`. Transfers the live row of `@before` to `@owner`. Advances the
+   * fencing token by at least `@tokens`, and returns it like {@link acquire}. Wakes the first waiter where it can.
    */
   readonly replace: Statement;
   /** A cheaper {@link acquire} that succeeds only while no key has waiters. */
@@ -28,14 +28,14 @@ export interface LockStatements {
   /** Like {@link acquire}, for an owner with a ticket: only live tickets ahead of its own block it. */
   readonly acquireInTurn: Statement;
   /**
-   * `@id @owner`. Returns one row: `now`; `owner`, `label` and `remaining` of the live holder (NULL if the key is
-   * free); `ahead`, the number of live tickets before the owner's (all, if it has none); and `ticket`, the remaining
+   * `@id @owner`. Returns one row: `now`; `owner`, `label`, `holders` and `remaining` of the live row (NULL if the key
+   * is free); `ahead`, the number of live tickets before the owner's (all, if it has none); and `ticket`, the remaining
    * lifetime of its own ticket (NULL if it has none).
    */
   readonly readState: Statement;
   /**
-   * `@id`. One row for the key, with `now`, `owner`, `label` and `remaining` as in {@link readState}. Then one row for
-   * each live ticket in queue order, with its `owner`, `remaining` and `holder_limit`.
+   * `@id`. One row for the key, with `now`, `owner`, `label`, `holders` and `remaining` as in {@link readState}. Then
+   * one row for each live ticket in queue order, with its `owner`, `remaining` and `holder_limit`.
    */
   readonly snapshot: Statement;
   /** Appends tickets to the queue in the given order, or renews them for `life` ms. A `limit` of 0 means unlimited. */
@@ -52,7 +52,8 @@ export interface LockStatements {
   /** `@id`. Like {@link release}, for any owner of a live row. */
   readonly forceRelease: Statement;
   /**
-   * `@id`. Returns `owner`, `label`, `age`, `remaining`, `waiters` and, if stored, `fence`; no row if the key is free.
+   * `@id`. Returns `now`, `owner`, `label`, `holders`, `age`, `remaining`, `waiters` and, if stored, `fence`; no row if
+   * the key is free.
    */
   readonly inspect: Statement;
   /**

@@ -36,6 +36,8 @@ export interface KeyState {
   /** The owner of the live row, or `undefined` if the key is free. */
   readonly owner: string | undefined;
   readonly label: string;
+  /** The holders of a shared lock or of permits, as JSON. `undefined` if the key is free or locked exclusively. */
+  readonly holders: string | undefined;
   readonly remaining: number;
   /** The number of live tickets ahead of the owner's, or of all live tickets if it has none. */
   readonly ahead: number;
@@ -51,7 +53,7 @@ export interface Ticket {
 }
 
 /** The row and the whole queue of a key, at one moment. */
-export interface KeySnapshot extends Pick<KeyState, 'now' | 'owner' | 'label' | 'remaining'> {
+export interface KeySnapshot extends Omit<KeyState, 'ahead' | 'ticket'> {
   /** The live tickets in queue order, each with its remaining life in ms. */
   readonly queue: readonly (Ticket & { readonly remaining: number })[];
 }
@@ -61,6 +63,8 @@ export interface Swap {
   /** The owner of the live row, or `undefined` if the key must be free. */
   readonly before: string | undefined;
   readonly next: Acquisition;
+  /** The new {@link KeyState.holders}. Absent for an exclusive lock. */
+  readonly holders?: string;
   /** The number of fencing tokens to issue. Must be 1 for a free key. */
   readonly tokens: number;
 }

@@ -25,7 +25,7 @@ import type {
   Swap,
   Ticket,
 } from './lock-table.js';
-import { holderOf, inspectShared, isSharedRow } from './shared-locks.js';
+import { holderOf, inspectShared } from './shared-locks.js';
 import { SqlStore } from './sql-store.js';
 import { ServerWaiters, type ServerPace } from './sql-waiters.js';
 
@@ -161,16 +161,11 @@ export class ServerTable implements LockTable {
     await this.#runner.use(TURNS[priority], (run) => run(text, params));
   }
 
-  async replace(
-    { before, next: { key, owner: next, label, ttl }, tokens }: Swap,
-    priority: Priority,
-  ): Promise<bigint | undefined> {
+  async replace({ before, next, holders, tokens }: Swap, priority: Priority): Promise<bigint | undefined> {
     const { acquirePastQueue, replace } = this.#dialect.statements;
-    const values = { id: keyHash(key), key: readableKey(key), label, ttl, tokens };
-    const [statement, owners] =
-      before === undefined ? [acquirePastQueue, { owner: next }] : [replace, { owner: before, next }];
-    const params = parameters(statement, { ...values, ...owners });
-    return this.#dialect.readFence(await this.#writeRow(key, priority, (run) => run(statement.text, params)));
+    const statement = before === undefined ? acquirePastQueue : replace;
+    const params = parameters(statement, { ...hashedAcquisition(next), before, holders: holders ?? null, tokens });
+    return this.#dialect.readFence(await this.#writeRow(next.key, priority, (run) => run(statement.text, params)));
   }
 
   async snapshot(key: string, priority: Priority, isWanted: () => boolean): Promise<KeySnapshot> {
@@ -357,6 +352,7 @@ function readKeyRow(row: Values | undefined): Omit<KeySnapshot, 'queue'> {
     now: readNumber(row['now'], 'now'),
     owner: unlessNull(row['owner'], 'owner', readText),
     label: unlessNull(row['label'], 'label', readText) ?? '',
+    holders: unlessNull(row['holders'], 'holders', readText),
     remaining: unlessNull(row['remaining'], 'remaining', readNumber) ?? 0,
   };
 }
@@ -365,18 +361,17 @@ function refused(state: KeyState): Refused {
   return { granted: false, holder: holderOf(state), ahead: state.ahead };
 }
 
-function readInspection({ now, owner, label, age, remaining, waiters, fence }: Values): StoreInspection | undefined {
-  const row = {
+function readInspection(row: Values): StoreInspection | undefined {
+  const { now, owner, label, age, remaining, fence } = row;
+  const waiters = readNumber(row['waiters'], 'waiters');
+  const holders = unlessNull(row['holders'], 'holders', readText);
+  if (holders !== undefined) return inspectShared({ holders, now: readNumber(now, 'now') }, waiters);
+  return {
     owner: readText(owner, 'owner'),
     label: readText(label, 'label'),
-    remaining: readNumber(remaining, 'remaining'),
-  };
-  const others = readNumber(waiters, 'waiters');
-  if (isSharedRow(row)) return inspectShared({ ...row, now: readNumber(now, 'now') }, others);
-  return {
-    ...row,
     age: readNumber(age, 'age'),
-    waiters: others,
+    remaining: readNumber(remaining, 'remaining'),
+    waiters,
     // Not every dialect stores the token in the row.
     fence: fence === undefined ? undefined : unlessNull(fence, 'fence', readBigint),
   };

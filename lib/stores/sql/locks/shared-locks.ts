@@ -18,7 +18,7 @@ interface Holder {
   readonly label: string;
 }
 
-type Row = Pick<KeyState, 'now' | 'owner' | 'label'>;
+type Row = Pick<KeyState, 'now' | 'holders'>;
 
 interface Pending<T> {
   readonly owner: string;
@@ -46,21 +46,13 @@ interface Update extends Pending<boolean> {
 
 type Change = Join | Update;
 
-// The prefix of a shared row's owner. No owner token starts with it.
-const SHARED_PREFIX = '*';
-
-/** Whether a row of the lock table is held by several owners. */
-export function isSharedRow({ owner }: { readonly owner?: string | undefined }): boolean {
-  return owner?.startsWith(SHARED_PREFIX) ?? false;
-}
-
 /**
  * Returns the holder to report to a waiter. For a shared row, `remaining` is the time until the first lease expires.
  */
-export function holderOf(state: Row & Pick<KeyState, 'remaining'>): HolderInfo | undefined {
+export function holderOf(state: Omit<KeySnapshot, 'queue'>): HolderInfo | undefined {
   if (state.owner === undefined) return undefined;
   const { label, remaining } = state;
-  const holders = isSharedRow(state) ? liveHolders(state) : [];
+  const holders = liveHolders(state);
   if (holders[0] === undefined) return { label, remaining };
   return { label: holders[0].label, remaining: Math.min(...holders.map(({ until }) => until)) - state.now };
 }
@@ -78,9 +70,9 @@ export function inspectShared(state: Row, waiters: number | undefined): StoreIns
 /**
  * Implements shared locks and permits (see `LockMode`) in a table that has one owner per row.
  *
- * A shared row has a synthetic owner `*…`, lists all holders in its label, and expires with the last of their leases.
- * It is updated by compare-and-swap: each update assigns a new owner, and succeeds only if the owner is still the one
- * that was read.
+ * A shared row lists its holders in the column `holders`, has the label of the oldest, and expires with the last of
+ * their leases. Its owner is only a version for compare-and-swap: each update assigns a new one, and succeeds only if
+ * the owner is still the one that was read.
  *
  * A process has one swap per key in flight. The joins, renewals and releases that arrive meanwhile form the next batch,
  * so the number of statements depends on the number of processes, not on the number of callers.
@@ -270,8 +262,9 @@ export class SharedLocks {
     tokens: number,
     priority: Priority,
   ): Promise<bigint | undefined> {
-    if (holders.length === 0) return (await this.table.release(key, before ?? '')) ? 0n : undefined;
-    const label = JSON.stringify(
+    const [oldest] = holders;
+    if (oldest === undefined) return (await this.table.release(key, before ?? '')) ? 0n : undefined;
+    const json = JSON.stringify(
       holders.map(({ owner, limit, since, until, label }) => [
         owner,
         limit === Infinity ? 0 : limit,
@@ -281,8 +274,8 @@ export class SharedLocks {
       ]),
     );
     const ttl = Math.max(...holders.map(({ until }) => until)) - now;
-    const next = { key, owner: SHARED_PREFIX + randomBytes(16).toString('hex').slice(1), label, ttl };
-    return this.table.replace({ before, next, tokens }, priority);
+    const next = { key, owner: randomBytes(16).toString('hex'), label: oldest.label, ttl };
+    return this.table.replace({ before, next, holders: json, tokens }, priority);
   }
 
   /**
@@ -315,7 +308,7 @@ function admissibleOwners(
   holders: ReadonlyMap<string, Holder>,
   joins: readonly Join[],
 ): Set<string> {
-  if (snapshot.owner !== undefined && !isSharedRow(snapshot)) return new Set();
+  if (snapshot.owner !== undefined && snapshot.holders === undefined) return new Set();
   // A ticket is removed only after its owner has joined.
   const line: Ticket[] = [...holders.values(), ...snapshot.queue.filter(({ owner }) => !holders.has(owner))];
   const fitting = Math.max(holders.size, holdersIn(line.map(({ limit }) => limit)));
@@ -332,12 +325,12 @@ function admissibleOwners(
 }
 
 function liveHolders(state: Row): Holder[] {
-  if (!isSharedRow(state)) return [];
+  if (state.holders === undefined) return [];
   let entries: [string, number, number, number, string][];
   try {
-    entries = JSON.parse(state.label) as typeof entries;
+    entries = JSON.parse(state.holders) as typeof entries;
   } catch (cause) {
-    throw new LockStoreError('the holders of a shared lock cannot be read: is the column "label" too short?', {
+    throw new LockStoreError('the holders of a shared lock cannot be read: is the column "holders" too short?', {
       cause,
     });
   }

@@ -22,6 +22,8 @@ const later = (milliseconds: string): string => `${NOW} + INTERVAL ${millisecond
 
 const sql = (source: string): Statement => statement('question', source);
 
+const LABEL = text('@label', 255);
+
 interface Batch {
   readonly renewed: readonly HashedLease[];
   /** Still live, but their rows were locked. */
@@ -110,7 +112,7 @@ export class MysqlDialect implements LockDialect {
 
 /** Builds the {@link LockStatements} in SQL that both MySQL and MariaDB accept. */
 function lockStatements(tables: LockTables): LockStatements {
-  const { lock, waiter, fence } = tables;
+  const { lock, waiter, queued } = tables;
   const ownTicket = `(SELECT own.ticket FROM ${waiter} AS own WHERE own.owner = @owner)`;
   // An owner without a ticket ranks behind all existing tickets.
   const nobodyAhead = (blocks: string): string => `NOT EXISTS (
@@ -119,14 +121,14 @@ function lockStatements(tables: LockTables): LockStatements {
   const aheadOfOwn = `queued.ticket < COALESCE(${ownTicket}, 18446744073709551615)`;
   /** Selects the live holders of the keys that match `condition`. */
   const inspection = (condition: string): string => `
-      SELECT held.lock_key AS \`key\`, held.owner, held.label, held.fence, ${milliseconds('held.acquired_at', NOW)} AS age,
+      SELECT held.lock_key AS \`key\`, held.owner, held.label, held.holders, held.fence, ${milliseconds('held.acquired_at', NOW)} AS age,
         ${milliseconds(NOW, 'held.expires_at')} AS remaining, ${CLOCK} DIV 1000 AS now, (
           SELECT COUNT(*) FROM ${waiter} AS queued WHERE queued.id = held.id AND queued.expires_at > ${NOW}
         ) AS waiters
       FROM ${lock} AS held WHERE ${ON_PRIMARY} AND ${condition} AND held.expires_at > ${NOW}`;
   // Twice a ticket's lifetime, so that not every ticket renewal has to write this row.
   const announceQueue = sql(
-    `INSERT INTO ${fence} (id, queued_until) VALUES (1, ${later('2 * @life')})
+    `INSERT INTO ${queued} (id, queued_until) VALUES (1, ${later('2 * @life')})
     ON DUPLICATE KEY UPDATE queued_until = IF(queued_until < ${later('@life')}, VALUES(queued_until), queued_until)`,
   );
   // Skips the tokens that the swap hands out besides the last one.
@@ -134,23 +136,24 @@ function lockStatements(tables: LockTables): LockStatements {
   return {
     // Cheaper than reading the tickets. MAX() avoids a primary key lookup, for which MariaDB would lock that row before
     // the key's row.
-    acquireUnlessQueues: acquire(tables, `COALESCE((SELECT MAX(queued_until) FROM ${fence}) < ${NOW}, TRUE)`),
+    acquireUnlessQueues: acquire(tables, `COALESCE((SELECT MAX(queued_until) FROM ${queued}) < ${NOW}, TRUE)`),
     acquire: acquire(tables, nobodyAhead('queued.owner <> @owner')),
     acquireInTurn: acquire(tables, nobodyAhead(aheadOfOwn)),
-    acquirePastQueue: acquire(tables, 'TRUE', text('@label')),
+    acquirePastQueue: acquire(tables, 'TRUE', text('@holders')),
     // The SELECT locks the existing row, so this INSERT always updates it.
     replace: sql(`
-      INSERT INTO ${lock} (id, fence, lock_key, label, owner, acquired_at, expires_at)
-      SELECT @id, IF(steps.step = 1, ${tokenFloor}, ${TOKEN_ROWS.next}), '', ${text('@label')}, @next, ${NOW}, ${later('@ttl')}
+      INSERT INTO ${lock} (id, fence, lock_key, label, holders, owner, acquired_at, expires_at)
+      SELECT @id, IF(steps.step = 1, ${tokenFloor}, ${TOKEN_ROWS.next}), '', ${LABEL}, ${text('@holders')},
+        @owner, ${NOW}, ${later('@ttl')}
       FROM ${lock} AS held JOIN (SELECT 1 AS step UNION ALL SELECT 2) AS steps
-      WHERE ${ON_PRIMARY} AND held.id = @id AND held.owner = @owner AND held.expires_at > ${NOW}
+      WHERE ${ON_PRIMARY} AND held.id = @id AND held.owner = @before AND held.expires_at > ${NOW}
       ORDER BY steps.step
       FOR UPDATE
-      ON DUPLICATE KEY UPDATE fence = LAST_INSERT_ID(VALUES(fence)), label = VALUES(label), owner = VALUES(owner),
-        expires_at = VALUES(expires_at)`),
+      ON DUPLICATE KEY UPDATE fence = LAST_INSERT_ID(VALUES(fence)), label = VALUES(label), holders = VALUES(holders),
+        owner = VALUES(owner), expires_at = VALUES(expires_at)`),
 
     readState: sql(`
-      SELECT ${CLOCK} DIV 1000 AS now, held.owner, held.label, ${milliseconds(NOW, 'held.expires_at')} AS remaining, (
+      SELECT ${CLOCK} DIV 1000 AS now, held.owner, held.label, held.holders, ${milliseconds(NOW, 'held.expires_at')} AS remaining, (
         SELECT COUNT(*) FROM ${waiter} AS queued
         WHERE queued.id = @id AND queued.expires_at > ${NOW} AND ${aheadOfOwn}
       ) AS ahead, (
@@ -161,12 +164,12 @@ function lockStatements(tables: LockTables): LockStatements {
       WHERE ${ON_PRIMARY}`),
 
     snapshot: sql(`
-      SELECT 0 AS ticket, ${CLOCK} DIV 1000 AS now, held.owner, held.label,
+      SELECT 0 AS ticket, ${CLOCK} DIV 1000 AS now, held.owner, held.label, held.holders,
         ${milliseconds(NOW, 'held.expires_at')} AS remaining, NULL AS holder_limit
       FROM (SELECT 1) AS one LEFT JOIN ${lock} AS held ON held.id = @id AND held.expires_at > ${NOW}
       WHERE ${ON_PRIMARY}
       UNION ALL
-      SELECT ticket, NULL, owner, NULL, ${milliseconds(NOW, 'expires_at')}, holder_limit
+      SELECT ticket, NULL, owner, NULL, NULL, ${milliseconds(NOW, 'expires_at')}, holder_limit
       FROM ${waiter} WHERE ${ON_PRIMARY} AND id = @id AND expires_at > ${NOW}
       ORDER BY ticket`),
 
@@ -222,14 +225,14 @@ function sweep(table: string, primaryKey: string): Statement {
  * Assignments run from left to right and see earlier assignments, except in MariaDB's SIMULTANEOUS_ASSIGNMENT mode. The
  * condition has the same value either way, because `expires_at` is assigned last.
  */
-function acquire({ lock }: LockTables, inTurn: string, label = text('@label', 255)): Statement {
+function acquire({ lock }: LockTables, inTurn: string, holders = 'NULL'): Statement {
   const expired = `expires_at <= ${NOW}`;
   const isLease = `VALUES(expires_at) > ${NOW}`;
   const wins = `${isLease} AND IF(${expired}, VALUES(owner) <> '', owner = @owner)`;
   return sql(`
-    INSERT INTO ${lock} (id, fence, lock_key, label, owner, acquired_at, expires_at) VALUES
-      (IF(${ON_PRIMARY}, @id, NULL), ${TOKEN_ROWS.floor}, ${text('@key', 1_000)}, '', '', ${NOW}, ${EPOCH}),
-      (@id, ${TOKEN_ROWS.next}, '', ${label}, IF(${inTurn}, @owner, ''), ${NOW}, ${later('@ttl')})
+    INSERT INTO ${lock} (id, fence, lock_key, label, holders, owner, acquired_at, expires_at) VALUES
+      (IF(${ON_PRIMARY}, @id, NULL), ${TOKEN_ROWS.floor}, ${text('@key', 1_000)}, '', NULL, '', ${NOW}, ${EPOCH}),
+      (@id, ${TOKEN_ROWS.next}, '', ${LABEL}, ${holders}, IF(${inTurn}, @owner, ''), ${NOW}, ${later('@ttl')})
     ON DUPLICATE KEY UPDATE
       fence = GREATEST(fence, IF(
         ${isLease},
@@ -238,6 +241,7 @@ function acquire({ lock }: LockTables, inTurn: string, label = text('@label', 25
       )),
       acquired_at = IF(${wins}, VALUES(acquired_at), acquired_at),
       label = IF(${wins}, VALUES(label), label),
+      holders = IF(${wins}, VALUES(holders), holders),
       owner = IF(${wins}, @owner, owner),
       expires_at = IF(${wins}, VALUES(expires_at), expires_at)`);
 }

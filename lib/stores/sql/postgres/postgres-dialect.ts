@@ -116,14 +116,14 @@ function lockStatements(names: LockTables, channel: string): PostgresStatements 
   // The token is issued in RETURNING, with the row locked. A token issued earlier could be lower than that of a
   // previous holder.
   const upsert = (rows: string): string => `
-    INSERT INTO ${lock} AS held (id, key, owner, label, acquired_at, expires_at) ${rows}
+    INSERT INTO ${lock} AS held (id, key, owner, label, holders, acquired_at, expires_at) ${rows}
     ON CONFLICT (id) DO UPDATE SET key = excluded.key, owner = excluded.owner, label = excluded.label,
-      acquired_at = excluded.acquired_at, expires_at = excluded.expires_at
+      holders = excluded.holders, acquired_at = excluded.acquired_at, expires_at = excluded.expires_at
     WHERE held.expires_at <= ${NOW} OR held.owner = excluded.owner
     RETURNING ${nextToken(names)} AS fence`;
-  const acquire = (blocks: string): string =>
+  const acquire = (blocks: string, holders = 'NULL'): string =>
     upsert(`
-      SELECT @id::bytea, @key::text, @owner::text, @label::text, ${NOW}, ${later('@ttl')}
+      SELECT @id::bytea, @key::text, @owner::text, @label::text, ${holders}::text, ${NOW}, ${later('@ttl')}
       WHERE ${mayAcquire('@id', '@owner', blocks)}`);
 
   /**
@@ -143,7 +143,7 @@ function lockStatements(names: LockTables, channel: string): PostgresStatements 
 
   /** Selects the live holders of the keys that match `condition`. */
   const inspection = (condition: string): string => `${onPrimary}
-      SELECT held.key, held.owner, held.label, ${ms('clock.now - held.acquired_at')} AS age,
+      SELECT held.key, held.owner, held.label, held.holders, ${ms('clock.now - held.acquired_at')} AS age,
         ${ms('held.expires_at - clock.now')} AS remaining, ${MS_NOW} AS now, (
           SELECT count(*)::text FROM ${waiter} AS queued WHERE queued.id = held.id AND queued.expires_at > clock.now
         ) AS waiters
@@ -154,7 +154,7 @@ function lockStatements(names: LockTables, channel: string): PostgresStatements 
 
   // Correlated with the row, so that the tokens are issued while it is locked.
   const lastToken = `(
-    SELECT max(${nextToken(names)}::bigint)::text FROM generate_series(1, @tokens::int) WHERE held.owner = @next
+    SELECT max(${nextToken(names)}::bigint)::text FROM generate_series(1, @tokens::int) WHERE held.owner = @owner
   )`;
 
   const enqueue = sql(`
@@ -173,10 +173,10 @@ function lockStatements(names: LockTables, channel: string): PostgresStatements 
 
   return {
     acquire: sql(acquire('queued.owner <> @owner')),
-    acquirePastQueue: sql(acquire('false')),
+    acquirePastQueue: sql(acquire('false', '@holders')),
     replace: sql(`
-      UPDATE ${lock} AS held SET owner = @next, label = @label, expires_at = ${later('@ttl')}
-      WHERE id = @id AND owner = @owner AND expires_at > ${NOW}
+      UPDATE ${lock} AS held SET owner = @owner, label = @label, holders = @holders, expires_at = ${later('@ttl')}
+      WHERE id = @id AND owner = @before AND expires_at > ${NOW}
       RETURNING ${notifyFirst(lastToken)} AS fence`),
     acquireInTurn: sql(`
       WITH won AS (${acquire(`queued.owner <> @owner AND queued.ticket < COALESCE(
@@ -186,7 +186,7 @@ function lockStatements(names: LockTables, channel: string): PostgresStatements 
       )
       SELECT fence FROM won`),
     readState: sql(`${onPrimary}
-      SELECT ${MS_NOW} AS now, held.owner, held.label, ${ms('held.expires_at - clock.now')} AS remaining, (
+      SELECT ${MS_NOW} AS now, held.owner, held.label, held.holders, ${ms('held.expires_at - clock.now')} AS remaining, (
         SELECT count(*)::text FROM ${waiter} AS queued
         WHERE queued.id = @id AND queued.expires_at > clock.now AND queued.ticket < COALESCE(mine.ticket, ${MAX_TICKET})
       ) AS ahead, ${ms('mine.expires_at - clock.now')} AS ticket
@@ -194,12 +194,12 @@ function lockStatements(names: LockTables, channel: string): PostgresStatements 
       LEFT JOIN ${lock} AS held ON held.id = @id AND held.expires_at > clock.now
       LEFT JOIN ${waiter} AS mine ON mine.owner = @owner`),
     snapshot: sql(`${onPrimary}, clock AS (SELECT ${NOW} AS now)
-      SELECT ${MS_NOW} AS now, owner, label, ${ms('expires_at - clock.now')} AS remaining, holder_limit::text
+      SELECT ${MS_NOW} AS now, owner, label, holders, ${ms('expires_at - clock.now')} AS remaining, holder_limit::text
       FROM clock, LATERAL (
-        SELECT NULL::bigint AS ticket, held.owner, held.label, held.expires_at, NULL::bigint AS holder_limit
+        SELECT NULL::bigint AS ticket, held.owner, held.label, held.holders, held.expires_at, NULL::bigint AS holder_limit
         FROM (SELECT) AS one LEFT JOIN ${lock} AS held ON held.id = @id AND held.expires_at > clock.now
         UNION ALL
-        SELECT ticket, owner, NULL, expires_at, holder_limit FROM ${waiter} WHERE id = @id AND expires_at > clock.now
+        SELECT ticket, owner, NULL, NULL, expires_at, holder_limit FROM ${waiter} WHERE id = @id AND expires_at > clock.now
       ) AS found ORDER BY ticket NULLS FIRST`),
     enqueue: (id, tickets, life) => [
       bind(enqueue, { id, life, owners: tickets.map(({ owner }) => owner), limits: tickets.map(({ limit }) => limit) }),
@@ -226,7 +226,7 @@ function lockStatements(names: LockTables, channel: string): PostgresStatements 
     ),
     sweep: [sweep(lock, 'id'), sweep(waiter, 'owner')],
     acquireBatch: `${upsert(`
-      SELECT requested.id, requested.key, requested.owner, requested.label, ${NOW}, ${later('requested.ttl')}
+      SELECT requested.id, requested.key, requested.owner, requested.label, NULL, ${NOW}, ${later('requested.ttl')}
       FROM ${unnest('bytea', 'text', 'text', 'text', 'float8')} AS requested (id, key, owner, label, ttl)
       WHERE (SELECT set_config('lock_timeout', '${BATCH_LOCK_TIMEOUT}', true)) IS NOT NULL
         AND ${mayAcquire('requested.id', 'requested.owner', 'queued.owner <> requested.owner')}

@@ -1,8 +1,8 @@
-import type { HolderInfo, ListedKey, ListRequest, StoreInspection } from '../../../core/contract/index.js';
+import type { ListedKey, ListRequest, StoreInspection } from '../../../core/contract/index.js';
 import type { LockTables } from '../../../sql/table-names.js';
 import type { Lease } from '../../common/lease-hold.js';
 import type { Acquisition, AttemptResult, KeySnapshot, Renewals, Swap, Ticket } from '../locks/lock-table.js';
-import { holderOf, inspectShared, isSharedRow } from '../locks/shared-locks.js';
+import { holderOf, inspectShared } from '../locks/shared-locks.js';
 import { hostClock } from './host-clock.js';
 import { prepareAll, type Transaction } from './sqlite-connection.js';
 import type { SqliteDatabase, SqliteStatement } from './sqlite-driver.js';
@@ -10,6 +10,7 @@ import type { SqliteDatabase, SqliteStatement } from './sqlite-driver.js';
 interface StateRow {
   readonly owner: string | null;
   readonly label: string;
+  readonly holders: string | null;
   readonly fence: number;
   readonly remaining: number;
   readonly head: string | null;
@@ -65,13 +66,13 @@ export class SqliteTable {
       if (isFreeFor(owner, seen)) {
         // Uses all(), because get() stops after the first row and would hide an error in the statement's last step.
         const [{ last }] = nextFence.all({ now, tokens: 1 }) as [{ last: number }];
-        grant.run({ key, owner, label, fence: last, ttl, now });
+        grant.run({ key, owner, label, holders: null, fence: last, ttl, now });
         if (seen.head === owner) dequeue.run({ owner });
         return { granted: true, start, fence: BigInt(last) };
       }
       if (ticketLife !== undefined) enqueue.run({ key, owner, limit: 1, life: ticketLife, now });
       const mine = ticket.get({ owner, now }) as OwnTicket | undefined;
-      return { granted: false, holder: holderIn(seen, now), ahead: mine?.ahead ?? 0 };
+      return { granted: false, holder: holderOf(keyStateOf(seen, now)), ahead: mine?.ahead ?? 0 };
     });
   }
 
@@ -79,9 +80,9 @@ export class SqliteTable {
     const now = this.#now();
     // The queue first: a waiter that is admitted between the two reads must be in at least one of them.
     const tickets = this.#statements.queue.all({ key, now }) as KeySnapshot['queue'];
-    const { owner, label, remaining } = this.#statements.readState.get({ key, now }) as StateRow;
+    const seen = this.#statements.readState.get({ key, now }) as StateRow;
     const queue = tickets.map((ticket) => ({ ...ticket, limit: ticket.limit || Infinity }));
-    return { now, owner: owner ?? undefined, label, remaining, queue };
+    return { ...keyStateOf(seen, now), queue };
   }
 
   enqueue(key: string, tickets: readonly Ticket[], life: number): void {
@@ -99,13 +100,13 @@ export class SqliteTable {
     });
   }
 
-  replace({ before, next: { key, owner, label, ttl }, tokens }: Swap): bigint | undefined {
+  replace({ before, next: { key, owner, label, ttl }, holders, tokens }: Swap): bigint | undefined {
     return this.transaction(() => {
       const now = this.#now();
       const seen = this.#statements.readState.get({ key, now }) as StateRow;
       if ((seen.owner ?? undefined) !== before) return undefined;
       const [{ last }] = this.#statements.nextFence.all({ now, tokens }) as [{ last: number }];
-      this.#statements.grant.run({ key, owner, label, fence: last, ttl, now });
+      this.#statements.grant.run({ key, owner, label, holders: holders ?? null, fence: last, ttl, now });
       return BigInt(last);
     });
   }
@@ -119,7 +120,7 @@ export class SqliteTable {
     const fresh = mine !== undefined && mine.remaining > (ticketLife * 2) / 3;
     if (!fresh || seen.owner === acquisition.owner || isFreeFor(acquisition.owner, seen))
       return this.acquire(acquisition, ticketLife);
-    return { granted: false, holder: holderIn(seen, now), ahead: mine.ahead };
+    return { granted: false, holder: holderOf(keyStateOf(seen, now)), ahead: mine.ahead };
   }
 
   release(key: string, owner: string): boolean {
@@ -172,23 +173,23 @@ function isFreeFor(owner: string, { owner: holder, head }: StateRow): boolean {
   return holder === null && (head === null || head === owner);
 }
 
-function holderIn(seen: StateRow, now: number): HolderInfo | undefined {
-  const { owner, label, remaining } = seen;
-  return holderOf({ owner: owner ?? undefined, label, remaining, now });
+function keyStateOf({ owner, label, holders, remaining }: StateRow, now: number): Omit<KeySnapshot, 'queue'> {
+  return { now, owner: owner ?? undefined, label, holders: holders ?? undefined, remaining };
 }
 
 function inspectionOf(
-  { owner, label, age, remaining, waiters, fence }: HeldRow,
+  { owner, label, holders, age, remaining, waiters, fence }: HeldRow,
   now: number,
 ): StoreInspection | undefined {
-  if (isSharedRow({ owner })) return inspectShared({ owner, label, now }, waiters);
+  if (holders !== null) return inspectShared({ holders, now }, waiters);
   return { owner, label, age, remaining, waiters, fence: BigInt(fence) };
 }
 
 /** Returns the SQL of every statement that the store runs. All times, including `@now`, are in ms on the host clock. */
 function lockStatements({ lock, waiter, fence }: LockTables) {
   const inspection = `
-    SELECT held.key, held.owner, held.label, held.fence, @now - held.acquired_at AS age, held.expires_at - @now AS remaining, (
+    SELECT held.key, held.owner, held.label, held.holders, held.fence, @now - held.acquired_at AS age,
+      held.expires_at - @now AS remaining, (
       SELECT COUNT(*) FROM "${waiter}" AS queued WHERE queued.key = held.key AND queued.expires_at > @now
     ) AS waiters
     FROM "${lock}" AS held WHERE held.expires_at > @now`;
@@ -197,7 +198,7 @@ function lockStatements({ lock, waiter, fence }: LockTables) {
      * Selects one row with the live holder of a key and the owner of the first live ticket, each NULL if there is none.
      */
     readState: `
-      SELECT held.owner, held.label, held.fence, held.expires_at - clock.now AS remaining, (
+      SELECT held.owner, held.label, held.holders, held.fence, held.expires_at - clock.now AS remaining, (
         SELECT queued.owner FROM "${waiter}" AS queued
         WHERE queued.key = @key AND queued.expires_at > clock.now ORDER BY queued.ticket LIMIT 1
       ) AS head
@@ -232,8 +233,8 @@ function lockStatements({ lock, waiter, fence }: LockTables) {
       ON CONFLICT (id) DO UPDATE SET last = MAX(last + @tokens, excluded.last) RETURNING last`,
 
     grant: `
-      INSERT OR REPLACE INTO "${lock}" (key, owner, label, fence, acquired_at, expires_at)
-      VALUES (@key, @owner, @label, @fence, @now, @now + @ttl)`,
+      INSERT OR REPLACE INTO "${lock}" (key, owner, label, holders, fence, acquired_at, expires_at)
+      VALUES (@key, @owner, @label, @holders, @fence, @now, @now + @ttl)`,
 
     renew: `UPDATE "${lock}" SET expires_at = @now + @ttl WHERE key = @key AND owner = @owner AND expires_at > @now`,
 
