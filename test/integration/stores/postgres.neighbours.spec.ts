@@ -1,4 +1,5 @@
-// What waiting for a lock does to the other users of the server.
+// What the store does to the other users of the server.
+import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, expect, test } from '@jest/globals';
 import { Injectable } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
@@ -102,4 +103,24 @@ if (hasServer('pgbouncer')) {
       expect(await killed()).toBe(killedBefore);
     },
   );
+
+  test('a pooler and its clients survive a stall that outlasts the wait for a cancel request', async () => {
+    const bouncer = await PgBouncer.start({ target: server.url, mode: 'session' });
+    cleanUps.push(() => bouncer.stop());
+    const other = (await connect(bouncer.url)).on('error', () => undefined);
+    const locks = new TestEngine(postgresStore({ ...TIMEOUTS, connection: bouncer.url, commandTimeout: '2s' }));
+    cleanUps.push(() => locks.close());
+    await (await locks.acquire('before', { wait: 30_000 })).release();
+
+    await server.pause();
+    try {
+      await expect(locks.acquire('during', { wait: 0 })).rejects.toMatchObject({ code: LockErrorCode.Unavailable });
+      await sleep(2_000);
+    } finally {
+      server.resume();
+    }
+
+    expect(await (await locks.acquire('after', { wait: 20_000 })).release()).toBe(true);
+    expect((await other.query('SELECT')).rowCount).toBe(1);
+  });
 }

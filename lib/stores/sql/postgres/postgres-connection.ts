@@ -21,6 +21,8 @@ export interface Preparing {
 const CANCEL_GRACE_MS = 500;
 const CANCEL_REQUEST_CODE = 80_877_102;
 const CANCEL_TIMEOUT_MS = 1_000;
+/** When the socket of a cancel request is destroyed, if its peer never closes it. */
+const CANCEL_LINGER_MS = 10 * 60_000;
 
 // Statement names are derived from the SQL, so that a name means the same statement on every connection.
 const names = new Map<string, string>();
@@ -126,14 +128,17 @@ async function requestCancel(client: PostgresClient): Promise<boolean> {
   const request = Buffer.alloc(16);
   [16, CANCEL_REQUEST_CODE, processID, secretKey].forEach((field, index) => request.writeInt32BE(field, 4 * index));
   const socket = host.startsWith('/') ? connect(`${host}/.s.PGSQL.${port}`) : connect(port, host);
+  socket.on('error', () => undefined);
   try {
     socket.resume().write(request);
     // The server does not reply, but closes the socket when it has processed the request.
     await once(socket, 'close', { signal: AbortSignal.timeout(CANCEL_TIMEOUT_MS) });
     return true;
   } catch {
+    // PgBouncer 1.18 exits if the socket closes while it is forwarding the request to a stalled server.
+    // https://github.com/pgbouncer/pgbouncer/pull/846
+    if (socket.connecting) socket.destroy();
+    else socket.unref().setTimeout(CANCEL_LINGER_MS, () => socket.destroy());
     return false;
-  } finally {
-    socket.destroy();
   }
 }
