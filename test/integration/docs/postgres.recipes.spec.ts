@@ -41,12 +41,13 @@ it('the migration recipe runs each migration once, also CREATE INDEX CONCURRENTL
     }
     async down(): Promise<void> {}
   }
-  // This statement waits for every older snapshot, so it would deadlock with an instance that waits in a statement.
+  // Building the index waits for older snapshots, so it would deadlock with an instance that waits in a statement.
   class IndexOrders1700000000001 {
     readonly transaction = false;
     async up(runner: QueryRunner): Promise<void> {
       runs.push('index');
-      await runner.query('CREATE INDEX CONCURRENTLY ON orders (id)');
+      await runner.query('DROP INDEX CONCURRENTLY IF EXISTS orders_id');
+      await runner.query('CREATE INDEX CONCURRENTLY orders_id ON orders (id)');
     }
     async down(): Promise<void> {}
   }
