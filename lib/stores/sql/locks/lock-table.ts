@@ -30,8 +30,8 @@ export type AttemptResult = Grant | Refused;
 /** The outcomes of a renewal by owner. An owner that is absent has lost its lease. */
 export type Renewals = ReadonlyMap<string, 'renewed' | 'unknown'>;
 
-/** The state of a key, as one owner sees it. Times are in ms, on the table's clock. */
-export interface KeyState {
+/** The row of a key. Times are in ms, on the table's clock. */
+export interface KeyRow {
   readonly now: number;
   /** The owner of the live row, or `undefined` if the key is free. */
   readonly owner: string | undefined;
@@ -39,6 +39,10 @@ export interface KeyState {
   /** The holders of a shared lock or of permits, as JSON. `undefined` if the key is free or locked exclusively. */
   readonly holders: string | undefined;
   readonly remaining: number;
+}
+
+/** The row of a key, and the position of one owner in its queue. */
+export interface KeyState extends KeyRow {
   /** The number of live tickets ahead of the owner's, or of all live tickets if it has none. */
   readonly ahead: number;
   /** The remaining lifetime of the owner's ticket, or `undefined` if it has none. */
@@ -53,7 +57,7 @@ export interface Ticket {
 }
 
 /** The row and the whole queue of a key, at one moment. */
-export interface KeySnapshot extends Omit<KeyState, 'ahead' | 'ticket'> {
+export interface KeySnapshot extends KeyRow {
   /** The live tickets in queue order, each with its remaining life in ms. */
   readonly queue: readonly (Ticket & { readonly remaining: number })[];
 }
@@ -63,7 +67,7 @@ export interface Swap {
   /** The owner of the live row, or `undefined` if the key must be free. */
   readonly before: string | undefined;
   readonly next: Acquisition;
-  /** The new {@link KeyState.holders}. Absent for an exclusive lock. */
+  /** The new {@link KeyRow.holders}. Absent for an exclusive lock. */
   readonly holders?: string;
   /** The number of fencing tokens to issue. Must be 1 for a free key. */
   readonly tokens: number;

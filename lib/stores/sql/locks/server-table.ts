@@ -17,6 +17,7 @@ import type {
   Acquisition,
   AttemptResult,
   Grant,
+  KeyRow,
   KeySnapshot,
   KeyState,
   LockTable,
@@ -346,7 +347,7 @@ function hashedOwner({ key, owner }: Release): HashedOwner {
   return { id: keyHash(key), owner };
 }
 
-function readKeyRow(row: Values | undefined): Omit<KeySnapshot, 'queue'> {
+function readKeyRow(row: Values | undefined): KeyRow {
   if (row === undefined) throw notUnderstood(row, 'row');
   return {
     now: readNumber(row['now'], 'now'),

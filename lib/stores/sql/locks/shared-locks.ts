@@ -6,7 +6,7 @@ import { hasRoom, holdersIn } from '../../common/holder-limit.js';
 import type { Lease } from '../../common/lease-hold.js';
 import { asUnsent } from '../../common/store-errors.js';
 import { droppedError, type Priority } from '../pool/connection-slots.js';
-import type { AttemptResult, KeySnapshot, KeyState, LockTable, Renewals, Ticket } from './lock-table.js';
+import type { AttemptResult, KeyRow, KeySnapshot, LockTable, Renewals, Ticket } from './lock-table.js';
 
 /** One holder of a shared lock or permit. Times are in ms, on the table's clock. */
 interface Holder {
@@ -18,7 +18,7 @@ interface Holder {
   readonly label: string;
 }
 
-type Row = Pick<KeyState, 'now' | 'holders'>;
+type Row = Pick<KeyRow, 'now' | 'holders'>;
 
 interface Pending<T> {
   readonly owner: string;
@@ -49,7 +49,7 @@ type Change = Join | Update;
 /**
  * Returns the holder to report to a waiter. For a shared row, `remaining` is the time until the first lease expires.
  */
-export function holderOf(state: Omit<KeySnapshot, 'queue'>): HolderInfo | undefined {
+export function holderOf(state: KeyRow): HolderInfo | undefined {
   if (state.owner === undefined) return undefined;
   const { label, remaining } = state;
   const holders = liveHolders(state);

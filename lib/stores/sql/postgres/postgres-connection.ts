@@ -128,6 +128,7 @@ async function requestCancel(client: PostgresClient): Promise<boolean> {
   const request = Buffer.alloc(16);
   [16, CANCEL_REQUEST_CODE, processID, secretKey].forEach((field, index) => request.writeInt32BE(field, 4 * index));
   const socket = host.startsWith('/') ? connect(`${host}/.s.PGSQL.${port}`) : connect(port, host);
+  // The socket can outlive this call, and an error without a listener would crash the process.
   socket.on('error', () => undefined);
   try {
     socket.resume().write(request);

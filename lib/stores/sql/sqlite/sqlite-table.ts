@@ -1,7 +1,7 @@
 import type { ListedKey, ListRequest, StoreInspection } from '../../../core/contract/index.js';
 import type { LockTables } from '../../../sql/table-names.js';
 import type { Lease } from '../../common/lease-hold.js';
-import type { Acquisition, AttemptResult, KeySnapshot, Renewals, Swap, Ticket } from '../locks/lock-table.js';
+import type { Acquisition, AttemptResult, KeyRow, KeySnapshot, Renewals, Swap, Ticket } from '../locks/lock-table.js';
 import { holderOf, inspectShared } from '../locks/shared-locks.js';
 import { hostClock } from './host-clock.js';
 import { prepareAll, type Transaction } from './sqlite-connection.js';
@@ -72,7 +72,7 @@ export class SqliteTable {
       }
       if (ticketLife !== undefined) enqueue.run({ key, owner, limit: 1, life: ticketLife, now });
       const mine = ticket.get({ owner, now }) as OwnTicket | undefined;
-      return { granted: false, holder: holderOf(keyStateOf(seen, now)), ahead: mine?.ahead ?? 0 };
+      return { granted: false, holder: holderOf(keyRowOf(seen, now)), ahead: mine?.ahead ?? 0 };
     });
   }
 
@@ -82,7 +82,7 @@ export class SqliteTable {
     const tickets = this.#statements.queue.all({ key, now }) as KeySnapshot['queue'];
     const seen = this.#statements.readState.get({ key, now }) as StateRow;
     const queue = tickets.map((ticket) => ({ ...ticket, limit: ticket.limit || Infinity }));
-    return { ...keyStateOf(seen, now), queue };
+    return { ...keyRowOf(seen, now), queue };
   }
 
   enqueue(key: string, tickets: readonly Ticket[], life: number): void {
@@ -120,7 +120,7 @@ export class SqliteTable {
     const fresh = mine !== undefined && mine.remaining > (ticketLife * 2) / 3;
     if (!fresh || seen.owner === acquisition.owner || isFreeFor(acquisition.owner, seen))
       return this.acquire(acquisition, ticketLife);
-    return { granted: false, holder: holderOf(keyStateOf(seen, now)), ahead: mine.ahead };
+    return { granted: false, holder: holderOf(keyRowOf(seen, now)), ahead: mine.ahead };
   }
 
   release(key: string, owner: string): boolean {
@@ -173,7 +173,7 @@ function isFreeFor(owner: string, { owner: holder, head }: StateRow): boolean {
   return holder === null && (head === null || head === owner);
 }
 
-function keyStateOf({ owner, label, holders, remaining }: StateRow, now: number): Omit<KeySnapshot, 'queue'> {
+function keyRowOf({ owner, label, holders, remaining }: StateRow, now: number): KeyRow {
   return { now, owner: owner ?? undefined, label, holders: holders ?? undefined, remaining };
 }
 
