@@ -4,6 +4,8 @@ import { optionError, type Rule } from './rules.js';
 export interface ServerUrl {
   /** The accepted protocols, such as `redis:`. */
   readonly protocols: readonly string[];
+  /** Matches the addresses without a host that the client also accepts, such as those of Unix sockets. */
+  readonly hostless?: RegExp;
   /** A valid URL, shown in error messages. */
   readonly example: string;
   /** An additional check that returns a description of the problem, if any. It must not quote any part of the URL. */
@@ -24,8 +26,9 @@ export function serverUrl(allowed: ServerUrl): Rule<string> {
   };
 }
 
-function problemOf(text: string, { protocols, problem }: ServerUrl): string | undefined {
+function problemOf(text: string, { protocols, hostless, problem }: ServerUrl): string | undefined {
   if (text.trim() === '') return 'is empty';
+  if (hostless?.test(text)) return undefined;
   const [, protocol = '', authority = '', rest = ''] = /^([a-z][\w+.-]*:)\/\/([^/?#]*)(.*)$/is.exec(text) ?? [];
   if (!protocols.includes(protocol.toLowerCase())) {
     return `must begin with ${protocols.map((each) => `'${each}//'`).join(' or ')}`;

@@ -1,3 +1,4 @@
+import { unescape } from 'node:querystring';
 import {
   isObject,
   optionError,
@@ -70,18 +71,42 @@ export function connection(url: ServerUrl, fromUrl: (url: string) => DriverConfi
 }
 
 type Address = Partial<
-  Record<'uri' | 'connectionString' | 'host' | 'port' | 'database' | 'socketPath', string | number>
+  Record<'uri' | 'connectionString' | 'host' | 'port' | 'database' | 'socketPath', string | number | undefined>
 >;
 
 /** Returns the host, port and database of a driver configuration, without credentials. */
-export function addressOf(config: unknown, usualPort: number): string {
+export function addressOf(config: unknown, defaults: Address): string {
   const given = Object(config) as Address;
-  const text = String(given.uri ?? given.connectionString);
-  const url = URL.canParse(text) ? new URL(text) : undefined;
-  const { host, port, database, socketPath }: Address = url
-    ? { host: url.hostname, port: url.port, database: url.pathname.slice(1) }
-    : given;
-  return `${socketPath ?? `${host || 'localhost'}:${port || usualPort}`}${database ? `/${database}` : ''}`;
+  const { host, port, database, socketPath } = {
+    ...given,
+    ...parseAddress(String(given.uri ?? given.connectionString)),
+  };
+  const server = socketPath ?? `${host || defaults.host || 'localhost'}:${port || defaults.port}`;
+  return database ? `${server}/${database}` : String(server);
+}
+
+function parseAddress(text: string): Address {
+  if (text.startsWith('/')) {
+    const [host, database] = text.split(' ');
+    return { host, database };
+  }
+  // pg accepts credentials without a host, but `URL` does not.
+  const parsable = text.replace(/\/\/[^/?#]*@(?=\/[^@?]*(\?|$))/, '//');
+  if (!URL.canParse(parsable)) return {};
+  const { protocol, hostname, port, pathname, searchParams } = new URL(parsable);
+  const query = Object.fromEntries(searchParams);
+  if (protocol === 'socket:') return { ...query, host: pathname, database: query['db'] };
+  return { host: unescape(hostname), port, ...query, database: pathname.slice(1) };
+}
+
+/** @throws LockOptionsError if the driver's option `stream` is one stream, which the store would share and destroy */
+export function requireStreamFactory(config: DriverConfig | undefined, callSite: string): void {
+  if (!config?.['stream'] || typeof config['stream'] === 'function') return;
+  throw optionError(
+    callSite,
+    "the driver's option stream is a single stream, but the store opens several connections. " +
+      'Pass a function that returns a new stream',
+  );
 }
 
 /**

@@ -1,10 +1,11 @@
 import { afterAll } from '@jest/globals';
 import { mysqlStore } from '../../../lib/stores/sql/mysql/index.js';
-import { storeConformance } from '../../../lib/testing/index.js';
+import { storeConformance, type StoreConformance } from '../../../lib/testing/index.js';
 import { migratedHooks, type HostedServer } from '../../support/servers/hosted-sql.js';
 import { MysqlBackend } from '../../support/servers/mysql-backend.js';
 import { mysqlSettings } from '../../support/servers/mysql-settings.js';
 import { REFUSED } from '../../support/servers/refused.js';
+import { socketOutages } from './socket-outages.js';
 
 /**
  * Defines the conformance tests of the store.
@@ -24,7 +25,7 @@ export async function mysqlConformance(hosted?: HostedServer<MysqlBackend>): Pro
 
   const hooks = backend.hooks(table);
 
-  storeConformance(`mysql${hosted ? ', restricted' : ''}`, {
+  const conformance: StoreConformance = {
     createStore: (timeout) => mysqlStore({ ...options(timeout), connection: hosted?.urlOf('app') ?? backend.url }),
     clientSettings: hosted
       ? 'not applicable: parsing does not depend on privileges'
@@ -41,5 +42,11 @@ export async function mysqlConformance(hosted?: HostedServer<MysqlBackend>): Pro
     modes: ['exclusive', 'shared', 'permits'],
     createRefused: () => mysqlStore({ connection: `mysql://${REFUSED.host}:${REFUSED.port}/app` }),
     hooks: hosted ? await migratedHooks(hosted, hooks, 'mysql', '--table', table) : hooks,
-  });
+  };
+  storeConformance(`mysql${hosted ? ', restricted' : ''}`, conformance);
+  if (hosted) return;
+
+  const url = new URL(backend.url);
+  url.searchParams.set('socketPath', await backend.proxy.listenOnSocket());
+  socketOutages(conformance, (timeout) => mysqlStore({ ...options(timeout), connection: url }));
 }

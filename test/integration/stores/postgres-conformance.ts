@@ -1,10 +1,12 @@
+import { dirname } from 'node:path';
 import { afterAll } from '@jest/globals';
 import { postgresStore } from '../../../lib/stores/sql/postgres/index.js';
-import { storeConformance } from '../../../lib/testing/index.js';
+import { storeConformance, type StoreConformance } from '../../../lib/testing/index.js';
 import { migratedHooks, type HostedServer } from '../../support/servers/hosted-sql.js';
 import { pgSettings } from '../../support/servers/pg-settings.js';
 import { PostgresBackend } from '../../support/servers/postgres-backend.js';
 import { REFUSED } from '../../support/servers/refused.js';
+import { socketOutages } from './socket-outages.js';
 
 /**
  * Defines the conformance tests of the store.
@@ -24,7 +26,7 @@ export async function postgresConformance(hosted?: HostedServer<PostgresBackend>
 
   const hooks = backend.hooks(table);
 
-  storeConformance(`postgres${hosted ? ', restricted' : ''}`, {
+  const conformance: StoreConformance = {
     createStore: (timeout) => postgresStore({ ...options(timeout), connection: hosted?.urlOf('app') ?? backend.url }),
     clientSettings: hosted
       ? 'not applicable: parsing does not depend on privileges'
@@ -41,5 +43,11 @@ export async function postgresConformance(hosted?: HostedServer<PostgresBackend>
     modes: ['exclusive', 'shared', 'permits'],
     createRefused: () => postgresStore({ connection: `postgres://${REFUSED.host}:${REFUSED.port}/app` }),
     hooks: hosted ? await migratedHooks(hosted, hooks, 'postgres', '--table', table) : hooks,
-  });
+  };
+  storeConformance(`postgres${hosted ? ', restricted' : ''}`, conformance);
+  if (hosted) return;
+
+  const url = new URL(backend.url);
+  url.searchParams.set('host', dirname(await backend.proxy.listenOnSocket(`.s.PGSQL.${url.port}`)));
+  socketOutages(conformance, (timeout) => postgresStore({ ...options(timeout), connection: url }));
 }

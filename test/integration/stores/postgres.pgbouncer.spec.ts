@@ -1,11 +1,13 @@
-import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, expect, test } from '@jest/globals';
+import pg from 'pg';
 import { LockErrorCode } from '../../../lib/core/errors/index.js';
 import { postgresStore, type PostgresStoreOptions } from '../../../lib/stores/sql/postgres/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { PgBouncer, type PgBouncerOptions } from '../../support/servers/pgbouncer.js';
 import { PostgresBackend } from '../../support/servers/postgres-backend.js';
+import { take } from '../../support/servers/redis/redis-requests.js';
 import { TestEngine } from '../../support/test-engine.js';
+import { until } from '../../support/time.js';
 import { HOUR, TIMEOUTS, untilQueued } from './sql-fixture.js';
 
 const backend = await PostgresBackend.start();
@@ -43,22 +45,43 @@ test.each(['session', 'statement'] as const)('works with %s pooling', async (mod
   expect(await (await waiting).release()).toBe(true);
 });
 
-test('works with transaction pooling, by polling', async () => {
-  const connection = await bouncer('transaction');
-  const commandTimeout = 1_500;
-  const [a, b] = [
-    await engine({ connection, commandTimeout, pollInterval: HOUR }),
-    await engine({ connection, commandTimeout, pollInterval: HOUR }),
-  ];
-  const key = newKey();
-  // Before and after the listener has given up on its test notification.
-  for (const holdFor of [0, commandTimeout + 200]) {
-    const hold = await a.acquire(key, { ttl: HOUR });
-    const waiting = b.acquire(key);
-    await untilQueued(a.store, key);
-    await sleep(holdFor);
-    expect(await hold.release()).toBe(true);
-    const next = await waiting;
-    expect(await next.release()).toBe(true);
+/** Returns the channels, prepared statements, settings and advisory locks of all sessions of a transaction pooler. */
+async function sessionState(connection: string, poolSize: number): Promise<unknown[]> {
+  const clients = Array.from({ length: poolSize }, () => new pg.Client(connection));
+  const state: unknown[] = [];
+  for (const client of clients) {
+    await client.connect();
+    // Occupies the session, so that the next client gets another.
+    await client.query('BEGIN');
+    const { rows } = await client.query<{ name: string }>(`SELECT pg_listening_channels() AS name
+      UNION ALL SELECT name FROM pg_prepared_statements
+      UNION ALL SELECT name FROM pg_settings WHERE source = 'session' AND setting <> reset_val
+      UNION ALL SELECT locktype FROM pg_locks WHERE locktype = 'advisory' AND pid = pg_backend_pid()`);
+    state.push(...rows);
   }
+  for (const client of clients) await client.query('COMMIT').then(() => client.end());
+  return state;
+}
+
+test.each([
+  { poolSize: 1, roundRobin: false },
+  { poolSize: 4, roundRobin: false },
+  { poolSize: 2, roundRobin: true },
+])('polls with transaction pooling, and leaves nothing in the sessions: %j', async (options) => {
+  const pooler = await PgBouncer.start({ ...options, target: url, mode: 'transaction' });
+  cleanUps.push(() => pooler.stop());
+  const before = await sessionState(pooler.url, options.poolSize);
+  const { store } = await engine({ connection: pooler.url, pollInterval: HOUR });
+  const key = newKey();
+  const hold = await take(store, key, { ttl: HOUR });
+  let polls = 0;
+  const waiting = take(store, key, { wait: true, onStatus: () => (polls += 1) });
+  // Leaves a listener the time to subscribe.
+  await until(() => polls > 25);
+  expect(await hold.release()).toBe(true);
+  expect(await (await waiting).release()).toBe(true);
+
+  // The store is still open, so this is also what a killed process leaves.
+  expect(await sessionState(pooler.url, options.poolSize)).toEqual(before);
+  expect(pooler.log).not.toContain('WARNING');
 });

@@ -5,6 +5,8 @@ import pg from 'pg';
 import type { LockStore } from '../../../lib/core/contract/index.js';
 import { postgresStore, type PostgresStoreOptions } from '../../../lib/stores/sql/postgres/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
+import { hasServer } from '../../support/servers/available.js';
+import { PgBouncer } from '../../support/servers/pgbouncer.js';
 import { PostgresBackend } from '../../support/servers/postgres-backend.js';
 import { take } from '../../support/servers/redis/redis-requests.js';
 import { until } from '../../support/time.js';
@@ -41,6 +43,15 @@ test('a release wakes a waiter of another store', async () => {
   const connection = backend.directUrl;
   await expectWakeUp(await open({ connection }), await open({ connection }));
 });
+
+if (hasServer('pgbouncer')) {
+  test('a release wakes a waiter behind PgBouncer in session mode', async () => {
+    const bouncer = await PgBouncer.start({ target: backend.directUrl, mode: 'session' });
+    cleanUps.push(() => bouncer.stop());
+    const store = await open({ connection: bouncer.url });
+    await expectWakeUp(store, store);
+  });
+}
 
 test('a listener that the server refuses is reported, as is its recovery, and waiters are served meanwhile', async () => {
   const name = `role_${randomBytes(4).toString('hex')}`;

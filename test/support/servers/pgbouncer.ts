@@ -11,6 +11,8 @@ export interface PgBouncerOptions {
   readonly mode: 'transaction' | 'session' | 'statement';
   /** How many connections to the server it keeps at most. */
   readonly poolSize?: number;
+  /** Whether it uses its idle connections in turn, instead of the most recent one. */
+  readonly roundRobin?: boolean;
 }
 
 /** A pgbouncer of one's own, on a free port. */
@@ -21,7 +23,7 @@ export class PgBouncer {
     readonly url: string,
   ) {}
 
-  static async start({ target, mode, poolSize = 20 }: PgBouncerOptions): Promise<PgBouncer> {
+  static async start({ target, mode, poolSize = 20, roundRobin = false }: PgBouncerOptions): Promise<PgBouncer> {
     const { hostname, port: targetPort, username, pathname } = new URL(target);
     const folder = serverFolder('pgbouncer-test-');
     const port = await freePort();
@@ -41,6 +43,7 @@ export class PgBouncer {
         `auth_file = ${users}`,
         `pool_mode = ${mode}`,
         `default_pool_size = ${poolSize}`,
+        `server_round_robin = ${Number(roundRobin)}`,
         'max_client_conn = 200',
         'ignore_startup_parameters = extra_float_digits',
       ].join('\n'),
@@ -48,6 +51,10 @@ export class PgBouncer {
     const running = new ServerProcess('pgbouncer', [config], { ...serverUser(), cwd: folder });
     await running.until(() => isListening(port));
     return new PgBouncer(running, folder, `postgres://${username}@127.0.0.1:${port}${pathname}`);
+  }
+
+  get log(): string {
+    return this.running.output;
   }
 
   async stop(): Promise<void> {

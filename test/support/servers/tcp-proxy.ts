@@ -1,5 +1,8 @@
 import { once } from 'node:events';
+import { mkdtempSync, rmSync } from 'node:fs';
 import { connect, createServer, type AddressInfo, type Server, type Socket } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 
 /** One direction of a connection. Delivers data and the end of the stream in order. */
 class Pipe {
@@ -51,6 +54,19 @@ export class TcpProxy {
     proxy.#server.listen(0, '127.0.0.1');
     await once(proxy.#server, 'listening');
     return proxy;
+  }
+
+  /** Also accepts connections on a Unix socket in a new folder, until {@link stop}. Returns the socket's path. */
+  async listenOnSocket(name = 'server.sock'): Promise<string> {
+    const folder = mkdtempSync(join(tmpdir(), 'proxy-'));
+    const path = join(folder, name);
+    const server = createServer((client) => this.#accept(client)).listen(path);
+    this.#server.once('close', () => {
+      server.close();
+      rmSync(folder, { recursive: true, force: true });
+    });
+    await once(server, 'listening');
+    return path;
   }
 
   get port(): number {

@@ -51,6 +51,8 @@ describe('etcdStore()', () => {
 
   it.each([
     [{ hosts }],
+    [{ hosts: ['unix:/run/etcd.sock', 'unix:///run/etcd.sock', 'dns:///etcd:2379', '[::ffff:10.0.0.1]:2379'] }],
+    [{ hosts: 'https://etcd.example.com' }],
     [{ hosts: ['a:2379', 'http://b:2379', '10.0.0.1:1', '[::1]:2379'] }],
     [{ hosts: 'https://a:2379/', credentials: { rootCertificate: Buffer.from('x') } }],
     [{ hosts, auth: { username: 'app', password: 'hunter2' }, options: { grpcOptions: {} } }],

@@ -93,9 +93,10 @@ describe('the server address', () => {
     [{ uri: 'mysql://user:hunter2@db:3307' }, 'db:3307'],
     [{ host: 'db', port: 3307, database: 'app', password: 'hunter2' }, 'db:3307/app'],
     [{ socketPath: '/run/mysqld/mysqld.sock', database: 'app' }, '/run/mysqld/mysqld.sock/app'],
+    [{ uri: `${connection}?socketPath=/run/mysqld.sock` }, '/run/mysqld.sock/app'],
     [undefined, 'localhost:3306'],
   ])('%j is %s', (settings, address) => {
-    expect(addressOf(settings, 3306)).toBe(address);
+    expect(addressOf(settings, { port: 3306 })).toBe(address);
   });
 });
 

@@ -45,8 +45,6 @@ describe('the options of zookeeperStore', () => {
     [{ connectionString: 'zookeeper://zk:2181' }, /must look like 'host:2181,host:2181'/],
     [{ connectionString: '[::1]:2181' }, /names or IPv4 addresses/],
     [{ connectionString: 'zk1, zk2' }, /connectionString cannot be read/],
-    [{ connectionString: 'localhost' }, /'localhost' without a port, but must look like 'host:2181,host:2181'/],
-    [{ connectionString: 'zk1:2181,zk2/app' }, /'zk2' without a port/],
     [{ connectionString: 'zk1:2181/app/' }, /connectionString cannot be read/],
     [{ connectionString: 'zk1:2181//app' }, /connectionString cannot be read/],
     [{ connectionString, root: 'locks' }, /root is 'locks', but must be an absolute path/],
@@ -95,6 +93,8 @@ describe('the options of zookeeperStore', () => {
     expect(zookeeperStore({ client: createClient('localhost:2181'), acl: ACL.CREATOR_ALL_ACL }).name).toBe('zookeeper');
     for (const text of [
       'localhost:2181',
+      'localhost',
+      'zk1:2181,zk2/app',
       '10.0.0.1:2181',
       'zk1:2181,zk2:2181,zk3:2181',
       'zk1:2181,zk2:2181/app',

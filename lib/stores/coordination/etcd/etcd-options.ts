@@ -112,13 +112,20 @@ export function readEtcdOptions(given: EtcdStoreOptions): EtcdSettings {
   return settings;
 }
 
+const HOST_FORMATS = [
+  /^(https?:\/\/|dns:(\/\/\/)?)?(\[[0-9a-f:.]+\]|[^\s/:@]+):\d+\/?$/i,
+  // gRPC's default port is 443, even without TLS.
+  /^https:\/\/[^\s/:@]+\/?$/i,
+  /^unix:[^@]+$/,
+];
+
 /** Validates `hosts`. Errors never include a host, because it may contain a password. */
 function readHosts(value: unknown, name: string, callSite: string): readonly string[] {
   const all: readonly unknown[] = Array.isArray(value) ? value : [value];
   if (all.length === 0)
     throw optionError(callSite, `${name} is empty. Give at least one, such as http://localhost:2379`);
   const checked = all.map((host) => {
-    if (typeof host !== 'string' || !/^(https?:\/\/)?(\[[0-9a-f:]+\]|[^\s/:@]+):\d+\/?$/i.test(host)) {
+    if (typeof host !== 'string' || !HOST_FORMATS.some((format) => format.test(host))) {
       const what = typeof host === 'string' ? 'one that' : `${show(host)}, which`;
       throw optionError(callSite, `${name} has ${what} is not like http://localhost:2379`);
     }

@@ -130,11 +130,9 @@ function readConnectionString(value: unknown, name: string, callSite: string): s
   if (value === '') throw unreadable('is empty');
   const [servers = '', ...below] = value.split('/');
   const chroot = `/${below.join('/')}`;
-  const portless = servers.split(',').find((server) => !server.includes(':'));
   // In `user/pass@host`, the apparent server name is part of the credentials and must not be shown.
-  const cut = portless !== undefined && chroot.includes('@');
+  const cut = servers.split(',').some((server) => !server.includes(':')) && chroot.includes('@');
   if (!HOSTS.test(servers) || cut) throw unreadable('cannot be read');
-  if (portless !== undefined) throw wrong(`has '${portless}' without a port, but must look like 'host:2181,host:2181'`);
   const port = servers.match(/(?<=:)\d+/g)?.find((each) => Number(each) < 1 || Number(each) > MAX_PORT);
   if (port !== undefined) throw wrong(`has the port ${port}, but must have one from 1 to ${MAX_PORT}`);
   if (chroot.includes(',')) {

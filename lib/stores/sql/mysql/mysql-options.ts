@@ -1,7 +1,14 @@
 import { readOptions, rules, type Duration, type RulesFor, type Values } from '../../../core/options/index.js';
 import { poolSource, type PoolOwner } from '../../../sql/executor.js';
 import type { LockTables } from '../../../sql/table-names.js';
-import { addressOf, connection, poolSizeOf, SQL_SERVER_RULES, type SqlServerOptions } from '../sql-options.js';
+import {
+  addressOf,
+  connection,
+  poolSizeOf,
+  requireStreamFactory,
+  SQL_SERVER_RULES,
+  type SqlServerOptions,
+} from '../sql-options.js';
 import { callbackPool, poolProblem, type MysqlPool, type MysqlSource } from './mysql-driver.js';
 import { optionsOf } from './mysql2-internals.js';
 
@@ -70,10 +77,12 @@ export function readMysqlOptions(given: MysqlStoreOptions, callSite: string = SH
   const template = pool?.pool && callbackPool(pool.pool);
   const poolSize = poolSizeOf({ pool, config, maxConnections }, 'connectionLimit', callSite);
   const own = { ...pool?.settings, connectionLimit: poolSize, connectTimeout, ...config, waitForConnections: true };
+  const clientOptions = template ? optionsOf(template) : own;
+  requireStreamFactory(clientOptions, callSite);
   return {
     ...settings,
     source: { config: own, template, onConnect: pool?.onConnect },
-    address: addressOf(template ? optionsOf(template) : own, 3306),
+    address: addressOf(clientOptions, { port: 3306 }),
     tables,
     poolSize,
   };

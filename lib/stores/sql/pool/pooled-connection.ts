@@ -117,7 +117,7 @@ export abstract class PooledConnection<Client extends PooledClient, Reply = unkn
   protected abstract isSocketError(error: unknown): boolean;
 
   /**
-   * Destroys the client. Called after this connection's listeners have been removed. Never rejects.
+   * Destroys the client. Called after this connection's listeners have been removed.
    *
    * @param cancels whether a statement is in flight whose session cannot be terminated
    */
@@ -218,7 +218,8 @@ export abstract class PooledConnection<Client extends PooledClient, Reply = unkn
     const statement = this.#takeStatement();
     // An idle session ends with its socket, but one that runs a statement may not notice.
     const session = statement && this.session;
-    const closed = this.discard(statement !== undefined && session === undefined);
+    // Nobody awaits the clean-up, so a rejection would crash the process.
+    const closed = this.discard(statement !== undefined && session === undefined).catch(ignore);
     void this.lender.onDiscarded(closed, session);
     statement?.reject(cause);
     this.onEnded?.();

@@ -4,7 +4,7 @@ import type { Socket } from 'node:net';
 export const TESTED_VERSIONS = 'pg 8.23';
 
 type Options = Readonly<Record<string, unknown>>;
-type Stream = Partial<Socket> & { readonly encrypted?: boolean };
+type Stream = Partial<Socket>;
 
 /** What a pool is created from. */
 export interface PoolInternals {

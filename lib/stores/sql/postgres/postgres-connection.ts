@@ -1,17 +1,20 @@
 import { createHash } from 'node:crypto';
 import { once } from 'node:events';
-import { connect } from 'node:net';
+import { systemClock } from '../../../core/contract/index.js';
 import { IS_READ_ONLY } from '../../../sql/postgres-fragments.js';
 import { PG_PLAIN } from '../../../sql/results.js';
 import { WakeSignal } from '../../../utils/wake-signal.js';
 import { PooledConnection, type Lender, type SqlResult } from '../pool/pooled-connection.js';
 import { backendKeyOf, socketOf } from './pg-internals.js';
-import type { PostgresClient, PostgresReply } from './postgres-driver.js';
-import { isNotPrepared, isReadOnly, isSocketError } from './postgres-errors.js';
+import type { PostgresClient, PostgresReply, PostgresStream } from './postgres-driver.js';
+import { isReadOnly, isSocketError } from './postgres-errors.js';
 
-/** Whether prepared statements are used. Disabled permanently once a transaction pooler is detected. */
-export interface Preparing {
-  on: boolean;
+/** How a client reaches its server. */
+export interface Route {
+  /** Whether no pooler is in between, so that the session serves only this client. */
+  isDirect(client: PostgresClient): boolean;
+  /** Creates an unconnected stream of the kind that the client uses. */
+  createStream(): PostgresStream;
 }
 
 /**
@@ -39,9 +42,14 @@ export class PostgresConnection extends PooledConnection<PostgresClient, Postgre
     client: PostgresClient,
     address: string,
     lender: Lender,
-    private readonly preparing: Preparing,
+    private readonly route: Route,
   ) {
     super(client, `PostgreSQL at ${address}`, lender);
+  }
+
+  /** Whether the connection is known not to lead through a pooler. */
+  get isDirect(): boolean {
+    return this.route.isDirect(this.client);
   }
 
   /** Calls `notify` with the payload of each NOTIFY that this connection receives. */
@@ -55,18 +63,13 @@ export class PostgresConnection extends PooledConnection<PostgresClient, Postgre
     values: readonly unknown[],
     done: (error: unknown, result?: PostgresReply) => void,
   ): void {
-    const name = this.preparing.on && values.length > 0 ? nameOf(text) : undefined;
+    // Behind a pooler, a prepared statement could remain in a session that serves other clients.
+    const name = this.isDirect && values.length > 0 ? nameOf(text) : undefined;
     const onReply = (error: unknown, result?: PostgresReply): void => {
       this.#onLateReply?.();
-      if (result !== undefined || name === undefined || this.isEnded || !isNotPrepared(error)) {
-        done(error, result);
-        return;
-      }
-      // A transaction pooler has moved the session. The statement did not run, so it is safe to resend it unprepared.
-      this.preparing.on = false;
-      this.send(text, values, done);
+      done(error, result);
     };
-    const promised = this.client.query({ text, values, name, types: PG_PLAIN.types }, onReply);
+    const promised = this.client.query({ text, values: values.map(portable), name, types: PG_PLAIN.types }, onReply);
     (promised as Partial<PromiseLike<PostgresReply>> | undefined)?.then?.(
       (result) => onReply(undefined, result),
       onReply,
@@ -94,8 +97,13 @@ export class PostgresConnection extends PooledConnection<PostgresClient, Postgre
   async #cancel(): Promise<void> {
     const reply = new WakeSignal({ keepAlive: true });
     this.#onLateReply = () => reply.notify();
-    if (await requestCancel(this.client)) await reply.sleep(CANCEL_GRACE_MS);
+    if (await requestCancel(this.client, this.route).catch(() => false)) await reply.sleep(CANCEL_GRACE_MS);
   }
+}
+
+/** Converts bytes to their text format. pg-native would send them as a UTF-8 string, which changes them. */
+function portable(value: unknown): unknown {
+  return Buffer.isBuffer(value) ? `\\x${value.toString('hex')}` : value;
 }
 
 function nameOf(text: string): string {
@@ -110,9 +118,12 @@ function nameOf(text: string): string {
 /** Resets the socket, so that buffered statements cannot reach the server later. */
 function resetSocket(client: PostgresClient): void {
   const stream = socketOf(client);
-  if (!stream) return;
-  if (stream.encrypted || !stream.resetAndDestroy) stream.destroy?.();
-  else stream.resetAndDestroy();
+  try {
+    if (stream?.writable) stream.resetAndDestroy?.();
+  } catch {
+    // Only plain TCP can be reset. A Unix or TLS socket has the method too, but it throws.
+  }
+  stream?.destroy?.();
 }
 
 /**
@@ -120,26 +131,34 @@ function resetSocket(client: PostgresClient): void {
  * statement behind a pooler. See
  * https://www.postgresql.org/docs/current/protocol-flow.html#PROTOCOL-FLOW-CANCELING-REQUESTS
  */
-async function requestCancel(client: PostgresClient): Promise<boolean> {
+async function requestCancel(client: PostgresClient, route: Route): Promise<boolean> {
   const { host, port } = client;
   const { processID, secretKey } = backendKeyOf(client);
   if (host === undefined || port === undefined) return false;
   if (typeof processID !== 'number' || typeof secretKey !== 'number') return false;
   const request = Buffer.alloc(16);
   [16, CANCEL_REQUEST_CODE, processID, secretKey].forEach((field, index) => request.writeInt32BE(field, 4 * index));
-  const socket = host.startsWith('/') ? connect(`${host}/.s.PGSQL.${port}`) : connect(port, host);
+  const socket = route.createStream();
   // The socket can outlive this call, and an error without a listener would crash the process.
   socket.on('error', () => undefined);
+  if (host.startsWith('/')) socket.connect(`${host}/.s.PGSQL.${port}`);
+  else socket.connect(port, host);
+  socket.resume().once('connect', () => socket.write(request));
   try {
-    socket.resume().write(request);
     // The server does not reply, but closes the socket when it has processed the request.
     await once(socket, 'close', { signal: AbortSignal.timeout(CANCEL_TIMEOUT_MS) });
     return true;
   } catch {
     // PgBouncer 1.18 exits if the socket closes while it is forwarding the request to a stalled server.
     // https://github.com/pgbouncer/pgbouncer/pull/846
-    if (socket.connecting) socket.destroy();
-    else socket.unref().setTimeout(CANCEL_LINGER_MS, () => socket.destroy());
+    if (socket.connecting || socket.destroyed) socket.destroy();
+    else linger(socket);
     return false;
   }
+}
+
+/** Leaves a socket open for its peer to close, without keeping the process alive. */
+function linger(socket: PostgresStream): void {
+  const timer = systemClock.after(CANCEL_LINGER_MS, () => socket.destroy());
+  socket.once('close', () => timer.cancel()).unref?.();
 }

@@ -1,3 +1,5 @@
+import { Socket } from 'node:net';
+import type { Duplex } from 'node:stream';
 import { loadPackage, optionalPackage, type OptionalPackage } from '../../../core/load-package.js';
 import { hasMethod } from '../../../core/options/index.js';
 import { connectListeners, driverClass, type ConnectHooks, type PoolEvents } from '../pool/pool-template.js';
@@ -32,6 +34,9 @@ export interface PostgresReply {
   readonly rows: readonly unknown[];
   readonly rowCount: number | null;
 }
+
+/** A socket, or what pg's option `stream` returns in its place. */
+export type PostgresStream = Duplex & Pick<Socket, 'connect'> & Partial<Pick<Socket, 'connecting' | 'unref'>>;
 
 /** The members of the store's pool that it uses. */
 export interface CallbackPool {
@@ -80,9 +85,21 @@ export function poolProblem(value: unknown): string | undefined {
   return `a wrapper whose settings cannot be read (pass the pool inside it, or connection; tested with ${TESTED_VERSIONS})`;
 }
 
+/** Returns the options with which the store's clients connect. */
+export function clientOptionsOf({ template, config }: PostgresSource): PostgresConfig {
+  return (template && internalsOf(template)?.options) ?? config;
+}
+
+/** Creates an unconnected stream as pg does. With a connector or tunnel, only the option `stream` finds the server. */
+export function createStream(source: PostgresSource): PostgresStream {
+  const options = clientOptionsOf(source);
+  const { stream } = options as { stream?: (options: PostgresConfig) => PostgresStream };
+  return stream ? stream(options) : new Socket();
+}
+
 /** Whether the application runs code on each new connection, which may set its `search_path`. */
 export function hasConnectHook(source: PostgresSource): boolean {
-  const { onConnect, verify } = (source.template && internalsOf(source.template)?.options) ?? source.config;
+  const { onConnect, verify } = clientOptionsOf(source);
   return Boolean(onConnect ?? verify) || connectListeners(source, 'connect').length > 0;
 }
 

@@ -1,4 +1,4 @@
-import { isLockError, LockOptionsError, LockStoreError, type LockError } from '../../../core/errors/index.js';
+import { detailOf, isLockError, LockOptionsError, LockStoreError, type LockError } from '../../../core/errors/index.js';
 import { READ_ONLY } from '../../../sql/postgres-fragments.js';
 
 const REASONS: Partial<Record<string, string>> = {
@@ -24,12 +24,6 @@ export function isConflict(error: unknown): boolean {
   return state === '40P01' || state === '40001';
 }
 
-/** Whether a prepared statement is unknown or already exists, as happens behind a transaction pooler. */
-export function isNotPrepared(error: unknown): boolean {
-  const state = sqlState(error);
-  return state === '26000' || state === '42P05';
-}
-
 /**
  * Whether the statement was rolled back for a reason that may concern a single row: a bad value (classes 22 and 54), a
  * constraint (23), a trigger (P0), or another transaction (a conflict, a lock timeout, a statement timeout).
@@ -46,7 +40,7 @@ export function isReadOnly(error: unknown): boolean {
 export function toLockError(error: unknown, address: string): LockError {
   if (isLockError(error)) return error;
   const state = sqlState(error);
-  const message = error instanceof Error && error.message ? error.message : String(error);
+  const message = detailOf(error);
   // Class 28: invalid authorization.
   const reason = state?.startsWith('28') ? 'the login was refused' : REASONS[state ?? ''];
   // Retryable, because the server may be read-only only for the duration of a failover.

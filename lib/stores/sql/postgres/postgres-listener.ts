@@ -1,5 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { systemClock, type Timer } from '../../../core/contract/index.js';
+import { readNumber } from '../../../sql/results.js';
 import { backoff } from '../../../utils/backoff.js';
 import { within } from '../../common/deadline.js';
 import type { SqlListener } from '../sql-server.js';
@@ -11,10 +12,12 @@ import type { PostgresClientPool } from './postgres-pool.js';
 // A single failure is normal when the server restarts.
 const FAILURES_TO_REPORT = 3;
 const BACKOFF = { initial: 100, max: 10_000 };
-// Notifications never arrive behind a transaction pooler, so frequent retries would be wasted.
+// Some proxies never deliver notifications, so frequent retries would be wasted.
 const UNDELIVERED_RETRY_MS = 60_000;
 // Keeps the connection between consecutive waits, such as those of a worker loop.
 const LINGER_MS = 2_000;
+// A busy transaction pooler can pass one round by chance.
+const SESSION_CHECK_ROUNDS = 12;
 
 /**
  * Receives release notifications over one LISTEN connection, and reconnects when it fails. The connection is opened by
@@ -83,6 +86,12 @@ export class PostgresListener implements SqlListener {
         connection.receiveNotifications((payload) => (payload === probe ? resolve() : this.#notify?.(payload)));
       });
       await connection.verifyPrimary(commandTimeout);
+      if (!connection.isDirect && (await this.#sharesSessions(connection))) {
+        // LISTEN would remain in a session that serves other clients, and UNLISTEN could not find it again.
+        connection.release();
+        this.close();
+        return;
+      }
       await connection.query(`LISTEN "${channel}"`, [], commandTimeout);
       await this.#sendProbe(probe);
       const arrives = await within(echoed, commandTimeout, 'a test notification').then(
@@ -115,7 +124,31 @@ export class PostgresListener implements SqlListener {
     );
   }
 
-  /** Sends a test notification from another connection. Behind a transaction pooler it does not arrive. */
+  /**
+   * Detects a transaction pooler without changing any session. One that prefers its most recent session gives it to two
+   * connections, and one that rotates its sessions gives two of them to one connection.
+   */
+  async #sharesSessions(connection: PostgresConnection): Promise<boolean> {
+    const { connectTimeout, commandTimeout } = this.settings;
+    const pidOf = async (each: PostgresConnection): Promise<number> => {
+      const { rows } = await each.query('SELECT pg_backend_pid()::text AS pid', [], commandTimeout);
+      return readNumber(rows[0]?.['pid'], 'pid');
+    };
+    const other = await this.pool.connect(connectTimeout);
+    try {
+      const own = await pidOf(connection);
+      for (let round = 0; round < SESSION_CHECK_ROUNDS; round += 1) {
+        // Not in strict alternation, which would match the rotation of two sessions.
+        const pids = [await pidOf(other), await pidOf(connection), await pidOf(connection)];
+        if (pids[0] === own || pids[1] !== own || pids[2] !== own) return true;
+      }
+      return false;
+    } finally {
+      other.release();
+    }
+  }
+
+  /** Sends a test notification from another connection. */
   async #sendProbe(probe: string): Promise<void> {
     const { connectTimeout, commandTimeout, channel } = this.settings;
     const other = await this.pool.connect(connectTimeout);

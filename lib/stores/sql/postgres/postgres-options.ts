@@ -1,9 +1,15 @@
 import { readOptions, rules, type Duration, type RulesFor, type Values } from '../../../core/options/index.js';
 import { poolSource, type PoolOwner } from '../../../sql/executor.js';
 import { schemaName, type LockTables } from '../../../sql/table-names.js';
-import { addressOf, connection, poolSizeOf, SQL_SERVER_RULES, type SqlServerOptions } from '../sql-options.js';
-import { internalsOf } from './pg-internals.js';
-import { poolProblem, type PostgresPool, type PostgresSource } from './postgres-driver.js';
+import {
+  addressOf,
+  connection,
+  poolSizeOf,
+  requireStreamFactory,
+  SQL_SERVER_RULES,
+  type SqlServerOptions,
+} from '../sql-options.js';
+import { clientOptionsOf, poolProblem, type PostgresPool, type PostgresSource } from './postgres-driver.js';
 
 /** The options of `postgresStore()`. Set exactly one of `pool` and `connection`. Requires PostgreSQL 12 or later. */
 export interface PostgresStoreOptions extends SqlServerOptions {
@@ -64,7 +70,12 @@ const RULES = {
   ),
   connection: rules.optional(
     connection(
-      { protocols: ['postgres:', 'postgresql:'], example: 'postgres://user:password@host:5432/database' },
+      {
+        protocols: ['postgres:', 'postgresql:'],
+        // `/folder database`, `socket:/folder?db=…`, or `postgres://user:password@/database?host=/folder`.
+        hostless: /^(socket:|(socket|postgres|postgresql):\/\/[^/?#]*@)?\/[^@?]*(\?|$)/i,
+        example: 'postgres://user:password@host:5432/database',
+      },
       (url) => ({ connectionString: url }),
     ),
   ),
@@ -101,11 +112,14 @@ export function readPostgresOptions(given: PostgresStoreOptions, callSite: strin
   // Slightly longer than the caller's timeout. Without it, pg would wait forever for an unresponsive server.
   const limits = { max: poolSize, min: 0, connectionTimeoutMillis: settings.connectTimeout + 500 };
   const own = { keepAlive: true, ...pool?.settings, ...limits, ...config };
+  const source = { config: own, template: pool?.pool, onConnect: pool?.onConnect };
+  const clientOptions = clientOptionsOf(source);
+  requireStreamFactory(clientOptions, callSite);
   return {
     ...settings,
     schema: settings.schema ?? schemaName(pool?.schema, 'the schema of pool', callSite),
-    source: { config: own, template: pool?.pool, onConnect: pool?.onConnect },
-    address: addressOf((pool?.pool && internalsOf(pool.pool)?.options) ?? own, 5432),
+    source,
+    address: addressOf(clientOptions, { host: process.env['PGHOST'], port: process.env['PGPORT'] || 5432 }),
     tables,
     channel: tables.lock,
     poolSize,

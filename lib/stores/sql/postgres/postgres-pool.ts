@@ -2,8 +2,15 @@ import { readNumber, readText, unlessNull } from '../../../sql/results.js';
 import { ClientPool, type PoolSettings } from '../pool/client-pool.js';
 import type { Lender, RunSql, SessionId } from '../pool/pooled-connection.js';
 import { backendKeyOf, socketOf } from './pg-internals.js';
-import { PostgresConnection, type Preparing } from './postgres-connection.js';
-import { ownPool, poolLike, type CallbackPool, type PostgresClient, type PostgresSource } from './postgres-driver.js';
+import { PostgresConnection, type Route } from './postgres-connection.js';
+import {
+  createStream,
+  ownPool,
+  poolLike,
+  type CallbackPool,
+  type PostgresClient,
+  type PostgresSource,
+} from './postgres-driver.js';
 import { isReadOnly } from './postgres-errors.js';
 
 /** The start of a session in seconds since 1970, which tells it from a later one with the same pid. */
@@ -12,10 +19,14 @@ const SESSION_START = 'extract(epoch FROM backend_start)::text';
 /** Checks connections out of the store's pg pool. */
 export class PostgresClientPool extends ClientPool<CallbackPool, PostgresClient, PostgresConnection> {
   protected readonly isReadOnlyError = isReadOnly;
-  protected readonly identify = identifySession;
   protected readonly terminate = terminateSessions;
   protected readonly socketOf = socketOf;
-  readonly #preparing: Preparing = { on: true };
+  /** The clients whose session has the pid from their handshake. A pooler makes that pid up. */
+  readonly #direct = new WeakSet<PostgresClient>();
+  readonly #route: Route = {
+    isDirect: (client) => this.#direct.has(client),
+    createStream: () => createStream(this.settings.source),
+  };
   /** The clients that have not finished connecting, and have a socket that can be destroyed. */
   readonly #connecting = new Set<PostgresClient>();
 
@@ -54,23 +65,25 @@ export class PostgresClientPool extends ClientPool<CallbackPool, PostgresClient,
   }
 
   protected open(client: PostgresClient, lender: Lender): PostgresConnection {
-    return new PostgresConnection(client, this.address, lender, this.#preparing);
+    return new PostgresConnection(client, this.address, lender, this.#route);
+  }
+
+  protected async identify(run: RunSql, client: PostgresClient): Promise<SessionId | undefined> {
+    const { rows } = await run(
+      `SELECT pid::text, ${SESSION_START} AS start FROM pg_stat_get_activity(pg_backend_pid())`,
+      [],
+    );
+    const id = readNumber(rows[0]?.['pid'], 'pid');
+    if (id !== backendKeyOf(client).processID) return undefined;
+    this.#direct.add(client);
+    // The start is NULL after SET ROLE, and such a role cannot terminate the session either.
+    const epoch = unlessNull(rows[0]?.['start'], 'start', readText);
+    return epoch === undefined ? undefined : { id, epoch };
   }
 
   protected idleCount({ idleCount }: CallbackPool): number {
     return idleCount;
   }
-}
-
-async function identifySession(run: RunSql, client: PostgresClient): Promise<SessionId | undefined> {
-  const { rows } = await run(
-    `SELECT pid::text, ${SESSION_START} AS start FROM pg_stat_get_activity(pg_backend_pid())`,
-    [],
-  );
-  const id = readNumber(rows[0]?.['pid'], 'pid');
-  // The start is NULL after SET ROLE, and such a role cannot terminate the session either.
-  const epoch = unlessNull(rows[0]?.['start'], 'start', readText);
-  return epoch !== undefined && id === backendKeyOf(client).processID ? { id, epoch } : undefined;
 }
 
 /** Terminates sessions, and returns those that still existed. */
