@@ -53,7 +53,7 @@ function postgresObjects({ feature, tables }: TableSet): SqlObject[] {
     case 'transaction':
       return [...tokens, table(tables.lock, { key_hash: ID, lock_key: TEXT })];
     case 'once':
-      return [table(tables.lock, { id: ID, key: TEXT, result: TEXT, expires_at: TIME })];
+      return [table(tables.lock, { id: ID, key: TEXT, result: TEXT, expires_at: TIME }, { index: 'expires_at' })];
   }
 }
 
@@ -125,8 +125,17 @@ function creationIfMissing(set: TableSet, object: SqlObject): string {
 
 const GRANTEE = `COALESCE(NULLIF(grantee, 0)::regrole::text, 'PUBLIC')`;
 
+/**
+ * Whether a grant reaches a role as which Supabase, Neon or PostgREST serves a public API. Grantee 0 is PUBLIC, which
+ * includes such a role if there is one. All other default privileges stand: backups depend on them.
+ */
+const REACHES_API = `EXISTS (
+      SELECT FROM pg_roles AS api
+      WHERE rolname IN ('anon', 'authenticated', 'anonymous', 'web_anon') AND grantee IN (api.oid, 0)
+    )`;
+
 // Row-level security would not do instead: it covers neither TRUNCATE nor sequences, and hides rows without an error.
-const REVOKE_DEFAULTS = `  -- Default privileges may have opened the new objects to other roles. Existing objects keep their grants.
+const CLOSE_TO_API = `  -- Default privileges may have opened the new objects to a public API. Existing objects keep their grants.
   FOR revocation IN
     SELECT DISTINCT concat('REVOKE ALL ON ', target, ' FROM ', ${GRANTEE})
     FROM (
@@ -136,7 +145,7 @@ const REVOKE_DEFAULTS = `  -- Default privileges may have opened the new objects
       SELECT concat('FUNCTION ', oid::regprocedure), proowner, COALESCE(proacl, acldefault('f', proowner)) FROM pg_proc
       WHERE oid = ANY (created)
     ) AS object (target, owner, acl), aclexplode(acl)
-    WHERE grantee <> owner
+    WHERE grantee <> owner AND ${REACHES_API}
   LOOP
     EXECUTE revocation;
   END LOOP;`;
@@ -150,7 +159,8 @@ DECLARE
 BEGIN
   IF ${oid} IS NULL THEN
     CREATE SCHEMA "${schema}";
-    FOR other IN SELECT DISTINCT ${GRANTEE} FROM pg_namespace, aclexplode(nspacl) WHERE oid = ${oid} AND grantee <> nspowner LOOP
+    FOR other IN SELECT DISTINCT ${GRANTEE} FROM pg_namespace, aclexplode(nspacl)
+    WHERE oid = ${oid} AND grantee <> nspowner AND ${REACHES_API} LOOP
       EXECUTE concat('REVOKE ALL ON SCHEMA "${schema}" FROM ', other);
     END LOOP;
   END IF;
@@ -164,7 +174,7 @@ export const postgresDdl: ServerDdl = {
   objects: postgresObjects,
   quote,
 
-  // One statement, so that no other role ever sees the objects with their default privileges.
+  // One statement, so that a public API never sees the objects with their default privileges.
   create: (set, objects) => [
     `DO $lock$
 DECLARE
@@ -175,7 +185,7 @@ BEGIN
   -- Locking a catalog refreshes the session's cache, which may predate the objects of a concurrent run.
   PERFORM FROM pg_depend LIMIT 0;
 ${objects.map((object) => creationIfMissing(set, object)).join('\n')}
-${REVOKE_DEFAULTS}
+${CLOSE_TO_API}
 END
 $lock$`,
   ],

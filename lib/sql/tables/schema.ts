@@ -63,8 +63,8 @@ export function schemaStatements(dialect: SqlDialect, options: unknown, callSite
 
 /**
  * Returns the statements that create the objects of a feature on PostgreSQL, for a migration. They are idempotent. New
- * objects are closed to every role but their owner and `grantTo`, whatever the default privileges. Existing objects
- * keep their grants.
+ * objects receive the default privileges, except those for the roles of a public API, such as Supabase's `anon`.
+ * Existing objects keep their grants.
  *
  * @returns one statement per element, without a final semicolon
  * @throws LockOptionsError when an option is invalid

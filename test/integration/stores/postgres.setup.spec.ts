@@ -121,6 +121,7 @@ test('missing privileges are reported at start-up, and granting them is enough',
     });
   }
   await backend.query(`GRANT UPDATE ON SEQUENCE ${table}_fence TO ${role}`);
+  await backend.query(`REVOKE EXECUTE ON FUNCTION ${table}_next_token FROM PUBLIC`);
   expect(await failure({ table, connection })).toMatchObject({
     message: expect.stringContaining(`lacks EXECUTE on "public"."${table}_next_token"`),
   });

@@ -110,7 +110,7 @@ describe.each(FEATURES)('%j', (variant) => {
     await started(variant, 'app', names);
   });
 
-  it('is closed to other roles after a migration, which keeps later grants when it is repeated', async () => {
+  it('is closed to a public API after a migration, which keeps later grants when it is repeated', async () => {
     await runSchema(variant);
     await expectClosed();
     const error = await failureOf(featureOf(variant, 'app').start());
