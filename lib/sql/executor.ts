@@ -29,9 +29,8 @@ export interface Executor {
 /** An executor whose statements all run on the connection of one transaction. */
 export interface TransactionExecutor extends Executor, Transaction {}
 
-const ACCEPTED =
-  'an object of pg, mysql2, better-sqlite3, node:sqlite, TypeORM, Prisma, Drizzle, Knex, Kysely, MikroORM or Sequelize, ' +
-  "or an adapter { dialect: 'postgres' | 'mysql' | 'sqlite', query, execute }";
+const ADAPTER = "an adapter { dialect: 'postgres' | 'mysql' | 'sqlite', query, execute }";
+const ACCEPTED = `an object of pg, mysql2, better-sqlite3, node:sqlite, TypeORM, Prisma, Drizzle, Knex, Kysely, MikroORM or Sequelize, or ${ADAPTER}`;
 
 /**
  * Returns the executor of the argument `db`. Its rows are parsed as the application has configured.
@@ -74,7 +73,9 @@ export function poolSource<Pool>(dialect: SqlDialect, check: Rule<Pool>, instead
   return (given, name, callSite) => {
     const client = recognize(given);
     if (client?.connections === undefined) return { pool: check(given, name, callSite) };
-    if (dialectOf(client.database) !== dialect) {
+    const actual = dialectOf(client.database);
+    if (actual === undefined) throw optionError(callSite, `${name} is ${unsupported(client)}`);
+    if (actual !== dialect) {
       throw optionError(
         callSite,
         `${name} is ${client.name} on ${show(client.database)}. Use the store for that database`,
@@ -95,8 +96,12 @@ function supported(given: unknown, name: string, callSite: string): Client & { r
   if (dialect !== undefined) return { ...client, dialect };
   throw optionError(
     callSite,
-    `${name} is ${client.name} on ${show(client.database)}, which is not a known name of PostgreSQL, MySQL, MariaDB or SQLite. Pass ${ACCEPTED}`,
+    `${name} is ${unsupported(client)}. For another driver of these databases, pass ${ADAPTER}`,
   );
+}
+
+function unsupported({ name, database }: Client): string {
+  return `${name} on ${show(database)}, which is not supported. Use PostgreSQL, MySQL, MariaDB, or SQLite through better-sqlite3`;
 }
 
 function adapt(client: Client & { readonly dialect: SqlDialect }, plain: boolean): Executor {

@@ -221,9 +221,14 @@ interface Sqlite {
   readonly isTransaction?: boolean;
 }
 
+/** Whether `db` has the interface of better-sqlite3 and `node:sqlite`. */
+export function isSqliteDatabase(db: unknown): db is Sqlite {
+  // The packages sqlite3 and sql.js have both methods too, but their statements work differently.
+  return has<Sqlite>(db, 'prepare', 'exec') && !hasMethod(db, 'parallelize') && !hasMethod(db, 'getRowsModified');
+}
+
 function sqlite(db: unknown): Client | undefined {
-  // The package sqlite3 has both methods too, but they take callbacks.
-  if (!has<Sqlite>(db, 'prepare', 'exec') || hasMethod(db, 'parallelize')) return undefined;
+  if (!isSqliteDatabase(db)) return undefined;
   return {
     name: 'a connection of SQLite',
     database: 'sqlite',
@@ -280,9 +285,11 @@ interface EntityManager {
   readonly queryRunner?: QueryRunner;
 }
 
+const MANAGER_BRANDS = ['EntityManager', 'SqljsEntityManager', 'MongoEntityManager'];
+
 /** Uses TypeORM's brand, because other libraries have the same methods. */
 function isEntityManager(value: unknown): value is EntityManager {
-  return (Object(value) as Settings)['@instanceof'] === Symbol.for('EntityManager');
+  return MANAGER_BRANDS.some((brand) => (Object(value) as Settings)['@instanceof'] === Symbol.for(brand));
 }
 
 function typeorm(db: unknown): Client | undefined {
@@ -317,6 +324,7 @@ function typeorm(db: unknown): Client | undefined {
       return { connection: bound, origin: source, isKnownOpen: true };
     },
     connections(instead) {
+      if (source.options.type === 'sqlite') return OTHER_SQLITE;
       if (!source.isInitialized) {
         return ' that is not initialized. Await its initialize() first; in Nest, inject it into the useFactory of LockModule.forRootAsync()';
       }

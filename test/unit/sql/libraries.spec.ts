@@ -8,6 +8,7 @@ import { Sequelize, Transaction } from 'sequelize';
 import { DataSource } from 'typeorm';
 import { LockErrorCode } from '../../../lib/core/errors/index.js';
 import { postgresStore } from '../../../lib/stores/sql/postgres/index.js';
+import { sqliteStore } from '../../../lib/stores/sql/sqlite/index.js';
 import { lockInTransaction, type SqlClient } from '../../../lib/transaction/index.js';
 
 /** Returns the error message for a value that is not an open transaction. */
@@ -108,5 +109,32 @@ describe('an object that lacks a private member', () => {
     const client = new pg.Client();
     Reflect.deleteProperty(client, 'connectionParameters');
     expect(await refusal(client)).toMatch(/tx is a Pool of pg/);
+  });
+});
+
+describe('a supported library on an unsupported database or driver', () => {
+  // `driver` takes the place of a package that is not installed.
+  const typeorm = (type: string) => new DataSource({ type, driver: {} } as never);
+
+  it.each([
+    ['sqljs', () => typeorm('sqljs')],
+    ['mongodb', () => typeorm('mongodb')],
+    ['mssql', () => typeorm('mssql')],
+    ['redshift', () => knex({ client: 'redshift' })],
+    ['mssql', () => new Sequelize({ dialect: 'mssql', dialectModule: {} })],
+  ])('is told that %s is the cause', async (database, create) => {
+    const cause = `on '${database}', which is not supported. Use PostgreSQL, MySQL, MariaDB, or SQLite through better-sqlite3`;
+    expect(await refusal(create())).toContain(cause);
+    expect(() => postgresStore({ pool: create() })).toThrow(cause);
+    expect(() => sqliteStore({ database: create() })).toThrow(cause);
+  });
+
+  it.each([
+    ['sql.js', 'getRowsModified'],
+    ['sqlite3', 'parallelize'],
+  ])('a database of %s is not mistaken for one of better-sqlite3', async (_driver, method) => {
+    const database = { prepare: () => ({}), exec: () => undefined, [method]: () => undefined } as never;
+    expect(await refusal(database)).toContain('Pass an object of pg, mysql2, better-sqlite3');
+    expect(() => sqliteStore({ database })).toThrow('is not a database of better-sqlite3');
   });
 });

@@ -1,6 +1,5 @@
 import { resolve } from 'node:path';
 import {
-  methodsMissing,
   optionError,
   readOptions,
   rules,
@@ -11,6 +10,7 @@ import {
   type Values,
 } from '../../../core/options/index.js';
 import { poolSource, type PoolOwner, type PoolSource } from '../../../sql/executor.js';
+import { isSqliteDatabase } from '../../../sql/libraries.js';
 import { DEFAULT_TABLES, lockTables, type LockTables } from '../../../sql/table-names.js';
 import { DRIVER_NAMES, type SqliteDatabase, type SqliteDriver, type SqliteDriverName } from './sqlite-driver.js';
 
@@ -102,7 +102,7 @@ const tables: Rule<LockTables> = (value, name, callSite) => {
 };
 
 const openDatabase: Rule<SqliteDatabase> = (value, name, callSite) => {
-  if (methodsMissing(value, ['prepare', 'exec']).length === 0) return value as SqliteDatabase;
+  if (isSqliteDatabase(value)) return value as unknown as SqliteDatabase;
   throw optionError(
     callSite,
     `${name} is not a database of better-sqlite3 or node:sqlite, or of an ORM on better-sqlite3. Pass filename`,
