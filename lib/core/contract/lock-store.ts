@@ -146,6 +146,11 @@ export interface StoreHold {
    * of the lease or the session.
    */
   readonly validUntil: number;
+  /**
+   * The error of the last renewal or keep-alive, until one succeeds. The engine reports it as the cause of an `unknown`
+   * outcome and of an expiry. A store whose {@link LockStore.renew} rejects with the error can omit it.
+   */
+  readonly renewalError?: unknown;
   /** Set by the engine. The store calls it once if it detects a loss, such as an expired session. */
   onLost?: ((cause: unknown) => void) | undefined;
   /**

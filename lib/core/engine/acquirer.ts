@@ -18,7 +18,7 @@ import { checkAcquired, checkedInspect } from './reply-validation.js';
 
 const MIN_POLL_MS = 1;
 const POLL_BACKOFF = { initial: 50, max: 500 };
-const RETRY_BACKOFF = { initial: 20, max: 500 };
+export const RETRY_BACKOFF = { initial: 20, max: 500 };
 /** How long a call with `wait: 0` waits for the store's first connection. */
 const SINGLE_ATTEMPT_CONNECT_MS = 1_000;
 /** A store that has not replied for this long counts as unavailable when a wait ends. */
@@ -136,6 +136,10 @@ export class Acquirer {
         else granted = requireValid(lease, ttl);
       } catch (cause) {
         this.#report({ kind: 'unreachable', cause });
+        // A single failure is routine, as when the server has closed an idle connection.
+        if (failures > 0 && this.#isWanted() && this.listener.nextRequest().wait === Infinity) {
+          this.backend.warnOfRetries(this.key, cause);
+        }
         await this.#wakeSignal.sleep(backoff(failures++, RETRY_BACKOFF));
       }
     }

@@ -1,4 +1,5 @@
 import { keepAliveUntil } from '../../utils/clock.js';
+import { throttledLog } from '../../utils/throttled-log.js';
 import { StoreUse, type LockStore, type StoreGuarantees } from '../contract/index.js';
 import { detailOf, LockOptionsError } from '../errors/index.js';
 import type { ResolvedLockOptions } from '../options/index.js';
@@ -11,6 +12,7 @@ export class Backend {
   /** The last error that the store reported while trying to open. */
   lastOpenError: unknown;
   readonly #use: StoreUse<LockStore>;
+  readonly #warn = throttledLog((warning) => this.events.emit('storeWarning', { store: this.name, warning }));
   #hasWarnedOfMinHold = false;
   #opening: Promise<void> | undefined;
 
@@ -28,8 +30,13 @@ export class Backend {
   }
 
   /** Formats a store failure for an error message. */
-  failure(cause: unknown): string {
+  failure(cause: unknown = 'it did not confirm the request'): string {
     return `the store "${this.name}" (${this.store.name}) failed: ${detailOf(cause)}`;
+  }
+
+  /** Reports the failure of a wait without a deadline, such as a candidate's, which no error would ever reveal. */
+  warnOfRetries(key: string, cause: unknown): void {
+    this.#warn('retries', () => `requests for "${key}" keep failing, and are retried: ${detailOf(cause)}`);
   }
 
   /** Warns once if the store cannot keep a key for `minHold` after this process has exited. */

@@ -164,7 +164,10 @@ export class Hold implements LeaseListener, Activity {
     this.throwIfLost();
     if (outcome === 'unknown') {
       const { key } = this;
-      throw new LockUnavailableError(`The store did not confirm the extension of the lock on "${key}"`, { key, cause });
+      throw new LockUnavailableError(`The lock on "${key}" was not extended: ${this.backend.failure(cause)}`, {
+        key,
+        cause,
+      });
     }
     return this.remaining();
   }

@@ -44,6 +44,8 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
   #exclusiveLease: Lease | undefined;
   /** The last time at which the key was known to be taken. */
   #takenUntil = -Infinity;
+  /** The error with which the last acquirer has ended. It explains a wait that ends before the next one has a reply. */
+  #failure: unknown;
 
   constructor(
     private readonly context: EngineContext,
@@ -272,6 +274,7 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
     const { caller, request } = waiter;
     this.#remove(waiter);
     this.#leases.set(lease, undefined);
+    this.#failure = undefined;
     if (waiter.isExclusive) this.#exclusiveLease = lease;
     if (this.#takenUntil > waiter.enqueuedAt) {
       caller.contendedFor += this.#takenUntil - waiter.enqueuedAt;
@@ -333,6 +336,8 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
   #stop(acquirer: Acquirer | undefined): void {
     if (acquirer === undefined || acquirer.stopped) return;
     this.#noteContention(acquirer);
+    const { status } = acquirer;
+    if (status !== undefined) this.#failure = status.kind === 'unreachable' ? status.cause : undefined;
     acquirer.stop();
   }
 
@@ -445,7 +450,7 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
     if (silentFor < MAX_SILENCE_MS && caller.contendedFor + contendedHere >= caller.waited / 2) {
       return { kind: 'contended', key: contendedHere > 0 ? this.key : caller.contendedKey, holder: undefined };
     }
-    return { kind: 'unavailable', cause: undefined, silentFor };
+    return { kind: 'unavailable', cause: this.#failure, silentFor };
   }
 }
 

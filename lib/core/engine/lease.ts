@@ -67,6 +67,7 @@ export class Lease implements Due {
   #longestTtl: number;
   #renewal: Promise<Renewal> | undefined;
   #lastRenewalEndedAt = -Infinity;
+  #renewalError: unknown;
 
   constructor(
     private readonly context: EngineContext,
@@ -113,6 +114,11 @@ export class Lease implements Due {
     return Math.min(this.#reportedUntil, this.#worstCaseExpiry);
   }
 
+  /** The error of the last renewal, or of the last keep-alive of a session store, if it has failed. */
+  get renewalError(): unknown {
+    return this.#renewalError ?? this.storeHold.renewalError;
+  }
+
   /** The time of the next automatic renewal; `Infinity` if none is needed or one is in flight. */
   get renewAt(): number {
     const isNeeded = this.#autoRenew || this.#worstCaseExpiry < this.#promisedUntil;
@@ -141,7 +147,7 @@ export class Lease implements Due {
 
   /** Returns whether the lease is valid, and reports it as lost if it has expired. */
   check(now = this.context.clock.now()): boolean {
-    if (now >= this.validUntil) this.lose('its lease has expired');
+    if (now >= this.validUntil) this.lose('its lease has expired', this.renewalError);
     // The abort listener of one reader can ask before the others have been notified.
     this.#notifyOfLoss();
     return !this.#ended;
@@ -262,6 +268,7 @@ export class Lease implements Due {
     );
     this.#renewal = reply.then((renewal) => {
       this.#renewal = undefined;
+      this.#renewalError = renewal.cause;
       if (this.check()) this.#applyRenewal(renewal, ttl, sentAt);
       return renewal;
     });
@@ -285,7 +292,9 @@ export class Lease implements Due {
 
 async function sendRenewals({ store }: Backend, requests: readonly RenewRequest[]): Promise<Renewal[]> {
   try {
-    return (await checkedRenew(store, requests)).map((outcome) => ({ outcome }));
+    return (await checkedRenew(store, requests)).map((outcome, index) =>
+      outcome === 'unknown' ? { outcome, cause: requests[index]?.hold.renewalError } : { outcome },
+    );
   } catch (cause) {
     return requests.map(() => ({ outcome: 'unknown', cause }));
   }

@@ -1,3 +1,4 @@
+import { isNativeError } from 'node:util/types';
 import { HttpException } from '@nestjs/common';
 import { printable } from '../../utils/printable.js';
 
@@ -109,10 +110,30 @@ export function isLockException(error: unknown): error is LockException {
   return brandOf(error) === 'exception';
 }
 
-/** Returns the description of any error for a log or another error's message. */
-export function detailOf(error: unknown): string {
+/** Limits the search through an error's causes, which can form a cycle. */
+const MAX_CAUSES = 5;
+
+/**
+ * Returns the description of any error for a log or another error's message. It includes the errors that another
+ * library has wrapped, because the server's reason is often only there.
+ */
+export function detailOf(error: unknown, depth = 0): string {
   if (isLockException(error)) return error.detail;
-  return error instanceof Error ? error.message : String(error);
+  if (!isError(error)) return String(error);
+  if (brandOf(error) !== undefined || depth === MAX_CAUSES) return error.message;
+  // A host with several addresses gives an AggregateError, which has no message of its own.
+  const { errors } = error as Partial<AggregateError>;
+  const causes: unknown[] = Array.isArray(errors) ? errors : [error.cause];
+  const reasons = causes
+    .filter(isError)
+    .map((cause) => detailOf(cause, depth + 1))
+    .filter((reason) => !error.message.includes(reason));
+  return [error.message, reasons.join('; ')].filter(Boolean).join(': ') || (codeOf(error) ?? error.name);
+}
+
+/** Under Jest, the errors of Node's own modules come from another realm. */
+function isError(value: unknown): value is Error {
+  return value instanceof Error || isNativeError(value);
 }
 
 /** Whether a retry can succeed after a store has thrown `error`. A store denies that with `retryable: false`. */
@@ -132,7 +153,7 @@ export function isUnsent(error: unknown): boolean {
  */
 export function codeOf(cause: unknown): string | undefined {
   let error = cause;
-  for (let depth = 0; depth < 5 && typeof error === 'object' && error !== null; depth += 1) {
+  for (let depth = 0; depth < MAX_CAUSES && typeof error === 'object' && error !== null; depth += 1) {
     const { code, cause: next } = error as { code?: unknown; cause?: unknown };
     // Skips this package's own codes, which the caller already has.
     if (typeof code === 'string' && /^[A-Z\d_]{3,40}$/.test(code) && !code.startsWith('LOCK_')) return code;

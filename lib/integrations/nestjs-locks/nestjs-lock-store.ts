@@ -87,14 +87,15 @@ export class NestjsLockStore {
     const hold = this.holds.get(idOf(key, owner));
     if (!hold?.held) return false;
     const wanted = isTtl(ttl, 'ttl', 'renew()');
+    const notRenewed = (cause: unknown) =>
+      new LockUnavailableError(`"${key}" was not renewed: ${hold.backend.failure(cause)}`, { key, cause });
     if (!hold.lease.isRenewable) {
       // The store keeps the session alive. If keep-alives have been failing, less than a full ttl remains.
       if ((await hold.extend(wanted)) >= wanted - EXTEND_TOLERANCE_MS) return true;
-      throw new LockUnavailableError(`the store did not respond to the renewal of "${key}"`);
+      throw notRenewed(hold.lease.renewalError);
     }
     const { outcome, cause } = await hold.lease.renew(wanted);
-    if (outcome === 'unknown')
-      throw new LockUnavailableError(`the store did not respond to the renewal of "${key}"`, { key, cause });
+    if (outcome === 'unknown') throw notRenewed(cause);
     return outcome === 'renewed';
   }
 

@@ -11,6 +11,7 @@ export interface Releaser {
 /** A lock that a lease store has granted. */
 export class LeaseHold implements StoreHold {
   onLost?: ((cause: unknown) => void) | undefined;
+  renewalError: unknown;
 
   constructor(
     readonly key: string,
@@ -59,7 +60,8 @@ export function renewLeases(
         extend(hold, start, ttl);
         return 'renewed';
       });
-    } catch {
+    } catch (error) {
+      for (const { hold } of chunk) if (hold instanceof LeaseHold) hold.renewalError = error;
       return chunk.map(() => 'unknown');
     }
   });
@@ -67,5 +69,7 @@ export function renewLeases(
 
 /** Updates a hold's `validUntil` after a successful renewal that was sent at `start`. */
 export function extend(hold: StoreHold, start: number, ttl: number): void {
-  if (hold instanceof LeaseHold) hold.validUntil = leaseDeadline(start, ttl);
+  if (!(hold instanceof LeaseHold)) return;
+  hold.validUntil = leaseDeadline(start, ttl);
+  hold.renewalError = undefined;
 }

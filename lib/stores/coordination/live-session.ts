@@ -7,11 +7,13 @@ export class LiveSession {
   readonly holds = new Map<string, EntryHold>();
   readonly #endListeners = new Set<(holds: readonly EntryHold[]) => void>();
   ended = false;
+  /** The error of the last keep-alive, until one succeeds. */
+  renewalError: unknown;
   #validUntil = -Infinity;
   #expiry: Timer | undefined;
 
   /** @param expiryError creates the error with which the session ends when it expires */
-  constructor(protected readonly expiryError: () => Error) {}
+  constructor(private readonly expiryError: () => Error) {}
 
   /**
    * The time until which the server certainly keeps the session, on the monotonic clock. It counts from when the last
@@ -28,6 +30,7 @@ export class LiveSession {
   extend(validUntil: number): void {
     if (this.ended) return;
     this.#validUntil = Math.max(this.#validUntil, validUntil);
+    this.renewalError = undefined;
     this.#expiry ??= this.#watchExpiry();
   }
 
@@ -52,13 +55,17 @@ export class LiveSession {
     return () => this.#endListeners.delete(listener);
   }
 
+  protected expire(): void {
+    this.end(this.renewalError ?? this.expiryError());
+  }
+
   #watchExpiry(): Timer {
     return systemClock.after(Math.max(1, this.validUntil - systemClock.now()), () => {
       // After a stall, read the replies that have already arrived before declaring the session expired.
       setImmediate(() => {
         this.#expiry = undefined;
         if (this.alive) this.#expiry = this.#watchExpiry();
-        else this.end(this.expiryError());
+        else this.expire();
       });
     });
   }
@@ -83,6 +90,10 @@ export class EntryHold implements StoreHold {
 
   get validUntil(): number {
     return this.#lost ? -Infinity : this.session.validUntil;
+  }
+
+  get renewalError(): unknown {
+    return this.session.renewalError;
   }
 
   /** Reports the lock as lost, because its entry or its session is gone. */

@@ -220,7 +220,7 @@ export class EtcdSession extends LiveSession {
 
   override extend(validUntil: number): void {
     // A late reply cannot revive the session, because its holders have already lost their locks.
-    if (this.validUntil > -Infinity && !this.alive) this.end(this.expiryError());
+    if (this.validUntil > -Infinity && !this.alive) this.expire();
     else super.extend(validUntil);
   }
 
@@ -253,7 +253,7 @@ export class EtcdSession extends LiveSession {
       return;
     }
     // A failed keep-alive is retried until the session expires.
-    const confirmed = await this.#keepAlive().catch(() => undefined);
+    const confirmed = await this.#keepAlive().catch((error: unknown) => void (this.renewalError = error));
     if (this.ended) return;
     this.#keepAliveLater(confirmed ? undefined : Math.min(this.ttl * RETRY_DELAY, MAX_RETRY_DELAY_MS));
     if (confirmed === undefined || this.states.size === 0 || this.#checking) return;

@@ -1,6 +1,6 @@
 import { EventEmitter, once } from 'node:events';
 import { systemClock } from '../../../core/contract/index.js';
-import { LockStoreError, type LockError } from '../../../core/errors/index.js';
+import { detailOf, LockStoreError, type LockError } from '../../../core/errors/index.js';
 import { loadPackage, optionalPackage, type OptionalPackage } from '../../../core/load-package.js';
 import { hasMethod, show } from '../../../core/options/index.js';
 import { within } from '../../common/deadline.js';
@@ -191,7 +191,7 @@ export class ZookeeperConnection {
   unreachable(timeout?: number): LockStoreError {
     const cause = this.#failure;
     const inTime = timeout === undefined ? '' : ` within ${timeout} ms`;
-    const why = cause === undefined ? '' : `: ${cause.message}`;
+    const why = cause === undefined ? '' : `: ${detailOf(cause)}`;
     const advice = this.owned ? '' : '. The store does not connect a client that you pass in: call client.connect()';
     const problem = `zookeeper at ${this.address} cannot be reached${inTime}${why}${advice}`;
     return new LockStoreError(problem, { cause });

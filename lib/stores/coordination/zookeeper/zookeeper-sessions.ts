@@ -236,6 +236,7 @@ class SessionKeeper implements ConnectionListener {
   disconnected(): void {
     const { connection } = this;
     if (connection.connected || connection.ended) return;
+    if (this.current) this.current.renewalError = connection.unreachable();
     if (connection.owned && performance.now() > this.#certainUntil + connection.sessionTimeout) {
       // A server that has lost its data never reports the expiry: it refuses clients that have seen a newer zxid.
       connection.fail(` has not been reached for twice the session timeout`);

@@ -1,4 +1,4 @@
-import { isLockError, LockStoreError, type LockError } from '../../../core/errors/index.js';
+import { detailOf, isLockError, LockStoreError, type LockError } from '../../../core/errors/index.js';
 import { NotPrimaryError } from '../pool/pooled-connection.js';
 
 /** Deadlock, lock wait timeout and snapshot conflict. The statement was rolled back, and can be retried. */
@@ -73,10 +73,7 @@ function clean(error: unknown): Error {
 }
 
 function textOf(error: unknown): string {
-  if (isRefusedByGuard(error)) return new NotPrimaryError().message;
-  if (error instanceof AggregateError && !error.message) return error.errors.map(textOf).join('; ');
-  if (error instanceof Error) return error.message || (error as NodeJS.ErrnoException).code || error.name;
-  return String(error);
+  return detailOf(isRefusedByGuard(error) ? new NotPrimaryError() : error);
 }
 
 function hintOf(error: unknown): string {

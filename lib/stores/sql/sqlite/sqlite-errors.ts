@@ -34,8 +34,8 @@ export function isBusy(error: unknown): boolean {
 export function toLockError(error: unknown, filename: string): LockError {
   if (isLockError(error)) return error;
   const reason = permanentReason(resultCode(error), filename);
-  if (reason !== undefined) return new LockStoreError(reason, { cause: error, retryable: false });
   const message = detailOf(error);
+  if (reason !== undefined) return new LockStoreError(`${reason} (${message})`, { cause: error, retryable: false });
   return new LockStoreError(`The lock database ${filename} failed: ${message}`, { cause: error });
 }
 
