@@ -69,23 +69,31 @@ function mysqlObjects({ feature, tables }: TableSet): Table[] {
       ];
     case 'once':
       return [
-        table(tables.lock, {
-          id: ID,
-          record_key: KEY,
-          result: 'LONGTEXT CHARACTER SET ascii NOT NULL',
-          expires_at: TIME,
-        }),
+        table(
+          tables.lock,
+          {
+            id: ID,
+            record_key: KEY,
+            result: 'LONGTEXT CHARACTER SET ascii NOT NULL',
+            expires_at: TIME,
+          },
+          { index: 'expires_at' },
+        ),
         transactionLocks(DEFAULT_TABLES.transaction),
       ];
   }
 }
 
 function transactionLocks(name: string): Table {
-  return table(name, {
-    key_hash: ID,
-    lock_key: 'TEXT NOT NULL',
-    used_at: 'TIMESTAMP(6) NOT NULL DEFAULT CURRENT_TIMESTAMP(6)',
-  });
+  return table(
+    name,
+    {
+      key_hash: ID,
+      lock_key: 'TEXT NOT NULL',
+      used_at: 'TIMESTAMP(6) NOT NULL DEFAULT CURRENT_TIMESTAMP(6)',
+    },
+    { index: 'used_at' },
+  );
 }
 
 const quoted = (name: string): string => `\`${name.replaceAll('`', '``')}\``;

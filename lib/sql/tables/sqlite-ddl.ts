@@ -10,7 +10,9 @@ const storage = 'WITHOUT ROWID';
 
 function sqliteObjects({ feature, tables }: TableSet): Table[] {
   if (feature === 'once')
-    return [table(tables.lock, { key: PRIMARY_KEY, result: TEXT, expires_at: INTEGER }, { storage })];
+    return [
+      table(tables.lock, { key: PRIMARY_KEY, result: TEXT, expires_at: INTEGER }, { storage, index: 'expires_at' }),
+    ];
   const clock = table(tables.clock, { boot: `${TEXT} PRIMARY KEY`, started_at: INTEGER }, { storage });
   if (feature === 'records') {
     const columns = { key: PRIMARY_KEY, owner: 'TEXT', fingerprint: TEXT, response: 'TEXT', expires_at: INTEGER };

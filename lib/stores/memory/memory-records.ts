@@ -34,7 +34,8 @@ const RULES = {
   singleProcess: rules.withDefault(false, rules.bool),
   clock: rules.withDefault(systemClock, rules.clock),
 } satisfies RulesFor<MemoryRecordsOptions>;
-const SWEEP_INTERVAL_MS = 60_000;
+/** The entries that each call examines. It adds at most one, so the sweep keeps up. */
+const SWEEP_LIMIT = 10;
 
 /**
  * Creates a store that keeps idempotency records in this process's memory, for development and tests. With
@@ -55,7 +56,7 @@ class MemoryRecords implements RecordStore {
   readonly name = 'memory';
   readonly #entries = new Map<string, Entry>();
   readonly #listeners = new KeyListeners();
-  #sweepAt = 0;
+  #unswept = this.#entries.entries();
 
   constructor(
     private readonly singleProcess: boolean,
@@ -101,6 +102,8 @@ class MemoryRecords implements RecordStore {
 
   async close(): Promise<void> {
     this.#entries.clear();
+    // An iterator retains the former contents until it advances.
+    this.#unswept = this.#entries.entries();
   }
 
   #live(key: string): Entry | undefined {
@@ -117,8 +120,14 @@ class MemoryRecords implements RecordStore {
 
   #sweep(): void {
     const now = this.clock.now();
-    if (now < this.#sweepAt) return;
-    this.#sweepAt = now + SWEEP_INTERVAL_MS;
-    for (const [key, { expiresAt }] of this.#entries) if (expiresAt <= now) this.#entries.delete(key);
+    for (let left = SWEEP_LIMIT; left > 0; left -= 1) {
+      const next = this.#unswept.next();
+      if (next.done) {
+        this.#unswept = this.#entries.entries();
+        return;
+      }
+      const [key, { expiresAt }] = next.value;
+      if (expiresAt <= now) this.#entries.delete(key);
+    }
   }
 }

@@ -6,12 +6,11 @@ import { KeyListeners } from '../common/key-listeners.js';
 import { Lifecycle } from '../common/lifecycle.js';
 import { recordState } from '../common/records.js';
 import { trackingUnsent } from '../common/store-errors.js';
-import type { Priority } from './pool/connection-slots.js';
 import type { SqlResult } from './pool/pooled-connection.js';
 import { SqlRunner } from './sql-runner.js';
 import type { SqlListener, SqlServer } from './sql-server.js';
 import { parameters, type Statement } from './statement.js';
-import { Sweeper } from './sweeper.js';
+import { SWEEP_LIMIT, Sweeper } from './sweeper.js';
 
 /**
  * The statements of an idempotency record table. Each runs in autocommit mode. Rows expire by the server's clock.
@@ -33,17 +32,17 @@ export interface RecordStatements {
   readonly complete: Statement;
   readonly release: Statement;
   readonly extend: Statement;
-  /** `@limit`. Deletes up to `@limit` expired rows. */
+  /** `@limit`. Deletes up to `@limit` expired rows, which it finds through the index. Skips locked rows. */
   readonly sweep: Statement;
 }
-
-const SWEEP_LIMIT = 500;
 
 /** Stores idempotency records in a table of an SQL server. */
 export class SqlRecords implements RecordStore {
   readonly name: string;
   readonly watch: RecordStore['watch'];
-  readonly #sweeper = new Sweeper(() => this.#lifecycle.use((statements) => this.#sweep(statements)));
+  onWarning: ((warning: string) => void) | undefined;
+  readonly #warn = (warning: string): void => this.onWarning?.(warning);
+  readonly #sweeper = new Sweeper(() => this.#lifecycle.use((statements) => this.#sweep(statements)), this.#warn);
   readonly #runner: SqlRunner;
   readonly #watchers = new KeyListeners();
   /** The statements are built when the store opens, because the table's schema is not known earlier. */
@@ -62,15 +61,8 @@ export class SqlRecords implements RecordStore {
       dispose: () => this.#runner.close(),
     });
     this.#runner = new SqlRunner(server, 'records', this.#lifecycle.signal);
+    if (listener) listener.onWarning = this.#warn;
     this.watch = listener && ((key, notify) => this.#watch(listener, key, notify));
-  }
-
-  get onWarning(): ((warning: string) => void) | undefined {
-    return this.server.listener?.onWarning;
-  }
-
-  set onWarning(callback: ((warning: string) => void) | undefined) {
-    if (this.server.listener) this.server.listener.onWarning = callback;
   }
 
   open(): Promise<void> {
@@ -96,17 +88,17 @@ export class SqlRecords implements RecordStore {
   }
 
   complete(key: string, owner: string, response: unknown, ttl: number): Promise<boolean> {
-    return this.#change('release', 'complete', key, { owner, response: JSON.stringify(response), ttl });
+    return this.#change('complete', key, { owner, response: JSON.stringify(response), ttl });
   }
 
   async release(key: string, owner: string): Promise<boolean> {
     // An acquisition that has timed out could otherwise write the lease after it has been removed.
     await this.server.pool.terminated().catch(() => undefined);
-    return this.#change('release', 'release', key, { owner });
+    return this.#change('release', key, { owner });
   }
 
   extend(key: string, owner: string, ttl: number): Promise<boolean> {
-    return this.#change('renewal', 'extend', key, { owner, ttl });
+    return this.#change('extend', key, { owner, ttl });
   }
 
   close(): Promise<void> {
@@ -115,8 +107,8 @@ export class SqlRecords implements RecordStore {
 
   async #open(): Promise<RecordStatements> {
     const statements = this.statementsOf((await this.#runner.setUp()).lock);
-    // Unlike the checks, this fails on a read-only server even for a privileged user.
-    await this.#sweep(statements);
+    // No key is empty. Unlike the checks, this fails on a read-only server even for a privileged user.
+    await this.#runner.run({ priority: 'call' }, statements.release, { id: keyHash(''), owner: '' });
     return statements;
   }
 
@@ -150,17 +142,14 @@ export class SqlRecords implements RecordStore {
   }
 
   async #sweep({ sweep }: RecordStatements): Promise<boolean> {
-    const { changes } = await this.#runner.run({ priority: 'cleanup' }, sweep, { limit: SWEEP_LIMIT });
+    // Goes ahead of calls: each of them leaves a row, so on a busy pool the sweep would fall behind.
+    const { changes } = await this.#runner.run({ priority: 'release' }, sweep, { limit: SWEEP_LIMIT });
     return changes >= SWEEP_LIMIT;
   }
 
-  async #change(
-    priority: Priority,
-    change: 'complete' | 'release' | 'extend',
-    key: string,
-    values: object,
-  ): Promise<boolean> {
+  /** All changes have one priority, or renewals could starve the completions that would end them. */
+  async #change(change: 'complete' | 'release' | 'extend', key: string, values: object): Promise<boolean> {
     const statement = this.#lifecycle.get()[change];
-    return (await this.#runner.run({ priority }, statement, { ...values, id: keyHash(key) })).changes > 0;
+    return (await this.#runner.run({ priority: 'renewal' }, statement, { ...values, id: keyHash(key) })).changes > 0;
   }
 }

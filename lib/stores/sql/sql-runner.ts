@@ -110,7 +110,7 @@ export class SqlRunner {
   #ensureTables(user: TableUser): Promise<void> {
     const { server } = this;
     return this.use(
-      { priority: 'release', isPatient: true },
+      { priority: 'release' },
       (run) => ensureTables(server.ddl, async (text) => (await run(text, [])).rows, user, server.settings),
       (error) => server.isConflict(error),
     );
@@ -130,7 +130,8 @@ export class SqlRunner {
     } catch (problem) {
       if (!isLockError(problem, LockErrorCode.Options)) throw problem;
       // For a running application, this is an outage.
-      throw new LockStoreError(problem.message, { retryable: false });
+      const { message, cause } = this.server.toLockError(error, this.server.pool.address);
+      throw new LockStoreError(`${message}. ${problem.message}`, { cause, retryable: false });
     }
     return fault === 'missing';
   }

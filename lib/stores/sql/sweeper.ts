@@ -1,27 +1,49 @@
+import { detailOf } from '../../core/errors/index.js';
 import { inBackground } from '../../utils/async-context.js';
 
 const INTERVAL_MS = 60_000;
-const BACKLOG_INTERVAL_MS = 1_000;
+
+/** The most rows that one statement of a sweep deletes. It limits how long other writers can be blocked. */
+export const SWEEP_LIMIT = 500;
 
 /**
- * Deletes expired rows at most once a minute, or every second while more remain. Lock calls trigger it, so an idle
- * process sends nothing.
+ * Returns whether the sweep of a lock table should continue, given the numbers of rows and tickets that it has deleted.
+ *
+ * That table has no index on the expiry, which would slow down every lock. As in Redis's active expiry, each sweep
+ * examines the next {@link SWEEP_LIMIT} keys instead, and continues while a tenth of them have expired.
+ */
+export function hasLockBacklog(rows: number, tickets: number): boolean {
+  return rows >= SWEEP_LIMIT / 10 || tickets >= SWEEP_LIMIT;
+}
+
+/**
+ * Deletes expired rows in the background: once a minute, or for up to half of the time while more remain. Calls trigger
+ * it, so it keeps up with their inserts, and an idle process sends nothing.
  */
 export class Sweeper {
   #next = 0;
+  #hasFailed = false;
 
-  constructor(private readonly sweep: () => Promise<boolean>) {}
+  /** @param sweep deletes one batch, and returns whether more remain */
+  constructor(
+    private readonly sweep: () => Promise<boolean>,
+    private readonly warn: (warning: string) => void,
+  ) {}
 
   maybeSweep(): void {
-    const now = performance.now();
-    if (now < this.#next) return;
-    this.#next = now + INTERVAL_MS;
+    const start = performance.now();
+    if (start < this.#next) return;
+    this.#next = start + INTERVAL_MS;
     inBackground(this.sweep).then(
       (more) => {
-        if (more) this.#next = performance.now() + BACKLOG_INTERVAL_MS;
+        this.#hasFailed = false;
+        if (more) this.#next = start + 2 * (performance.now() - start);
       },
-      // A later call sweeps, and a caller that needs the server receives the error.
-      () => undefined,
+      (error: unknown) => {
+        // A single failure is harmless, and a shutdown can cause it.
+        if (this.#hasFailed) this.warn(`expired rows cannot be deleted: ${detailOf(error)}`);
+        this.#hasFailed = true;
+      },
     );
   }
 }

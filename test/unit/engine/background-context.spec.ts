@@ -21,10 +21,13 @@ it('runs a timer outside the request that set it, but continues a sleep within i
 
 it('sweeps outside the request that triggered the sweep', () => {
   const seen: unknown[] = [];
-  const sweeper = new Sweeper(async () => {
-    seen.push(request.getStore());
-    return false;
-  });
+  const sweeper = new Sweeper(
+    async () => {
+      seen.push(request.getStore());
+      return false;
+    },
+    () => undefined,
+  );
   request.run('alice', () => sweeper.maybeSweep());
   expect(seen).toEqual([undefined]);
 });

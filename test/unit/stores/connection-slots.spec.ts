@@ -75,27 +75,26 @@ it('keeps half of the slots free of clean-up', () => {
   expect(priorities.map((priority) => slots.tryTake(priority))).toEqual([true, true, false, true, true, false]);
 });
 
-it('lets a patient caller wait for as long as the server replies to others', async () => {
+it('lets a caller wait for as long as the server replies to others', async () => {
   const slots = newSlots(1);
-  const [, , patient] = [1, 2, 3].map(() => take(slots, { priority: 'release', isPatient: true }));
-  const impatient = take(slots, { priority: 'release' });
+  const [, , last] = [1, 2, 3].map(() => take(slots, { priority: 'release' }));
 
   await elapse(TIMEOUT - 100);
   slots.free('call', true);
   await elapse(TIMEOUT - 100);
-  expect([patient?.state, impatient.state]).toEqual(['waiting', 'timeout']);
+  expect(last?.state).toBe('waiting');
 
   await elapse(200);
-  expect(patient?.state).toBe('timeout');
+  expect(last?.state).toBe('timeout');
 });
 
 it('does not take a failed statement for a sign of life', async () => {
   const slots = newSlots(1);
-  const [, , patient] = [1, 2, 3].map(() => take(slots, { priority: 'call', isPatient: true }));
+  const [, , last] = [1, 2, 3].map(() => take(slots, { priority: 'call' }));
 
   await elapse(TIMEOUT - 100);
   slots.free('call', false);
   await elapse(200);
 
-  expect(patient?.state).toBe('timeout');
+  expect(last?.state).toBe('timeout');
 });

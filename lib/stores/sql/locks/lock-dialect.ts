@@ -61,8 +61,12 @@ export interface LockStatements {
    * `@exclude` may be empty.
    */
   readonly list: Statement;
-  /** `@limit`. Each deletes up to `@limit` expired rows or tickets. */
-  readonly sweep: readonly Statement[];
+  /** `@after @offset`. Skips `@offset` of the ids above `@after`, and returns the next as `last_id` (hex), if any. */
+  readonly sweepRange: Statement;
+  /** `@after @last @limit`. Deletes up to `@limit` expired rows with an id above `@after` and up to `@last`. */
+  readonly sweepLocks: Statement;
+  /** `@limit`. Deletes up to `@limit` expired tickets. Only waiting callers have live ones, so its scan is short. */
+  readonly sweepTickets: Statement;
 }
 
 export interface HashedLease {

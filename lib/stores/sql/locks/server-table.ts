@@ -11,6 +11,7 @@ import type { RunSql } from '../pool/pooled-connection.js';
 import { SqlRunner } from '../sql-runner.js';
 import type { SqlServer } from '../sql-server.js';
 import { parameters, type Statement } from '../statement.js';
+import { hasLockBacklog, SWEEP_LIMIT } from '../sweeper.js';
 import { Batcher, BlockedKeys } from './batcher.js';
 import type { HashedAcquisition, HashedOwner, LockDialect } from './lock-dialect.js';
 import type {
@@ -52,16 +53,8 @@ interface ServerStoreOptions extends ServerPace, Pick<StoreGuarantees, 'wakeUp'>
   dialectOf(names: LockTables): LockDialect;
 }
 
-/** A burst of calls waits for as long as the server keeps replying. The engine limits each call by its `wait`. */
-const TURNS = {
-  renewal: { priority: 'renewal', isPatient: true },
-  release: { priority: 'release', isPatient: true },
-  blocked: { priority: 'blocked', isPatient: true },
-  call: { priority: 'call', isPatient: true },
-  cleanup: { priority: 'cleanup', isPatient: true },
-} as const satisfies Record<Priority, Turn>;
-
-const SWEEP_LIMIT = 500;
+const BEFORE_FIRST_ID = Buffer.alloc(0);
+const LAST_ID = Buffer.alloc(32, 0xff);
 // How long `acquireUnlessQueues` is skipped after it has failed: about the lifetime of a queue's last tickets.
 const FAST_PATH_PAUSE_MS = 2_000;
 
@@ -77,6 +70,8 @@ export class ServerTable implements LockTable {
   readonly #blocked = new BlockedKeys();
   /** The time until which `acquireUnlessQueues` is skipped, because it would probably fail. */
   #queuesUntil = -Infinity;
+  /** The id after which the next sweep continues. */
+  #sweptUpTo = BEFORE_FIRST_ID;
 
   constructor(
     private readonly server: SqlServer,
@@ -151,7 +146,7 @@ export class ServerTable implements LockTable {
     caller?: Caller,
   ): Promise<void> {
     const stored = tickets.map(({ owner, limit }) => ({ owner, limit: limit === Infinity ? 0 : limit }));
-    await this.#runner.use({ ...TURNS[priority], caller }, async (run) => {
+    await this.#runner.use({ priority, caller }, async (run) => {
       for (const { text, params } of this.#dialect.statements.enqueue(keyHash(key), stored, life))
         await run(text, params);
     });
@@ -159,7 +154,7 @@ export class ServerTable implements LockTable {
 
   async dequeue(key: string, owners: readonly string[], priority: Priority): Promise<void> {
     const { text, params } = this.#dialect.statements.dequeue(keyHash(key), owners);
-    await this.#runner.use(TURNS[priority], (run) => run(text, params));
+    await this.#runner.use({ priority }, (run) => run(text, params));
   }
 
   async replace({ before, next, holders, tokens }: Swap, priority: Priority): Promise<bigint | undefined> {
@@ -171,7 +166,7 @@ export class ServerTable implements LockTable {
 
   async snapshot(key: string, priority: Priority, isWanted: () => boolean): Promise<KeySnapshot> {
     const { snapshot } = this.#dialect.statements;
-    const { rows } = await this.#runner.use(TURNS[priority], (run) => {
+    const { rows } = await this.#runner.use({ priority }, (run) => {
       if (!isWanted()) throw droppedError();
       return run(snapshot.text, parameters(snapshot, { id: keyHash(key) }));
     });
@@ -190,7 +185,7 @@ export class ServerTable implements LockTable {
 
   async forceRelease(key: string): Promise<boolean> {
     const { forceRelease } = this.#dialect.statements;
-    return this.#dialect.wasLive(await this.#runner.run(TURNS.release, forceRelease, { id: keyHash(key) }));
+    return this.#dialect.wasLive(await this.#runner.run({ priority: 'release' }, forceRelease, { id: keyHash(key) }));
   }
 
   async abandon(key: string, owner: string): Promise<void> {
@@ -203,7 +198,7 @@ export class ServerTable implements LockTable {
 
   async renew(leases: readonly Lease[]): Promise<Renewals> {
     const hashed = leases.map(({ key, owner, ttl }) => ({ key, id: keyHash(key), owner, ttl }));
-    const send: RunSql = (text, params) => this.#runner.use(TURNS.renewal, (run) => run(text, params));
+    const send: RunSql = (text, params) => this.#runner.use({ priority: 'renewal' }, (run) => run(text, params));
     const renewals = new Map(await this.#dialect.renew(send, hashed));
     const renewWaiting = this.#dialect.renewWaiting?.bind(this.#dialect);
     if (renewWaiting === undefined) return renewals;
@@ -223,13 +218,15 @@ export class ServerTable implements LockTable {
   }
 
   async inspect(key: string): Promise<StoreInspection | undefined> {
-    const { rows } = await this.#runner.run(TURNS.call, this.#dialect.statements.inspect, { id: keyHash(key) });
+    const { rows } = await this.#runner.run({ priority: 'call' }, this.#dialect.statements.inspect, {
+      id: keyHash(key),
+    });
     return rows[0] && readInspection(rows[0]);
   }
 
   async list({ prefix, exclude = '', limit }: ListRequest): Promise<ListedKey[]> {
     const values = { prefix: readableKey(prefix), exclude: readableKey(exclude), limit };
-    const { rows } = await this.#runner.run(TURNS.call, this.#dialect.statements.list, values);
+    const { rows } = await this.#runner.run({ priority: 'call' }, this.#dialect.statements.list, values);
     return rows.flatMap((row) => {
       const found = readInspection(row);
       return found ? { ...found, key: readText(row['key'], 'key') } : [];
@@ -237,12 +234,15 @@ export class ServerTable implements LockTable {
   }
 
   async sweep(): Promise<boolean> {
-    let more = false;
-    for (const statement of this.#dialect.statements.sweep) {
-      const { changes } = await this.#runner.run(TURNS.cleanup, statement, { limit: SWEEP_LIMIT });
-      more ||= changes >= SWEEP_LIMIT;
-    }
-    return more;
+    const { sweepRange, sweepLocks, sweepTickets } = this.#dialect.statements;
+    const run = (statement: Statement, values: Values) => this.#runner.run({ priority: 'cleanup' }, statement, values);
+    const after = this.#sweptUpTo;
+    const [end] = (await run(sweepRange, { after, offset: SWEEP_LIMIT - 1 })).rows;
+    const last = end && Buffer.from(readText(end['last_id'], 'last_id'), 'hex');
+    this.#sweptUpTo = last ?? BEFORE_FIRST_ID;
+    const locks = await run(sweepLocks, { after, last: last ?? LAST_ID, limit: SWEEP_LIMIT });
+    const tickets = await run(sweepTickets, { limit: SWEEP_LIMIT });
+    return hasLockBacklog(locks.changes, tickets.changes);
   }
 
   /** Stays readable while the store closes, so that statements in flight can finish. */
@@ -257,7 +257,7 @@ export class ServerTable implements LockTable {
   async #open(): Promise<Opened> {
     const dialect = this.options.dialectOf(await this.#runner.setUp());
     // The result is not needed: the statement fails on a read-only server.
-    await this.#runner.run(TURNS.call, dialect.statements.readState, { id: keyHash(''), owner: '' });
+    await this.#runner.run({ priority: 'call' }, dialect.statements.readState, { id: keyHash(''), owner: '' });
     return { dialect, acquisitions: this.#acquireBatcher(dialect), releases: this.#releaseBatcher(dialect) };
   }
 
@@ -267,12 +267,12 @@ export class ServerTable implements LockTable {
   }
 
   #turnFor(key: string, priority: Priority, caller?: Caller): Turn {
-    return { ...TURNS[this.#blocked.has(key) ? 'blocked' : priority], caller };
+    return { priority: this.#blocked.has(key) ? 'blocked' : priority, caller };
   }
 
   async #readState(acquisition: Acquisition): Promise<KeyState> {
     const { rows } = await this.#runner.run(
-      { ...TURNS.call, caller: acquisition },
+      { priority: 'call', caller: acquisition },
       this.#dialect.statements.readState,
       hashedOwner(acquisition),
     );
@@ -310,7 +310,7 @@ export class ServerTable implements LockTable {
     };
     return new Batcher(this.#blocked, {
       use: (work, alone) =>
-        this.#runner.use(alone ? this.#turnFor(alone.key, 'call', alone.acquisition) : TURNS.call, work),
+        this.#runner.use(alone ? this.#turnFor(alone.key, 'call', alone.acquisition) : { priority: 'call' }, work),
       callerOf: ({ acquisition }) => acquisition,
       one: (run, first) => this.#acquireAsNewcomer(run, send(first)),
       many: batches && {
@@ -326,7 +326,8 @@ export class ServerTable implements LockTable {
 
   #releaseBatcher({ batches }: LockDialect): Batcher<Release, boolean> {
     return new Batcher(this.#blocked, {
-      use: (work, alone) => this.#runner.use(alone ? this.#turnFor(alone.key, 'release') : TURNS.release, work),
+      use: (work, alone) =>
+        this.#runner.use(alone ? this.#turnFor(alone.key, 'release') : { priority: 'release' }, work),
       one: async (run, row) => {
         const { release } = this.#dialect.statements;
         return this.#dialect.wasLive(await run(release.text, parameters(release, hashedOwner(row))));

@@ -41,6 +41,7 @@ export class SqlStore implements LockStore {
   readonly guarantees: StoreGuarantees;
   readonly description: string | undefined;
   readonly modes = ['exclusive', 'shared', 'permits'] as const;
+  onWarning: ((warning: string) => void) | undefined;
 
   readonly #sweeper: Sweeper;
   readonly #shared: SharedLocks;
@@ -63,15 +64,9 @@ export class SqlStore implements LockStore {
     this.#shared = new SharedLocks(table);
     this.#releaser = this.#releaserOf(table);
     this.#sharedReleaser = this.#releaserOf(this.#shared);
-    this.#sweeper = new Sweeper(() => table.sweep());
-  }
-
-  get onWarning(): ((warning: string) => void) | undefined {
-    return this.waiters.listener?.onWarning;
-  }
-
-  set onWarning(callback: ((warning: string) => void) | undefined) {
-    if (this.waiters.listener) this.waiters.listener.onWarning = callback;
+    const warn = (warning: string): void => this.onWarning?.(warning);
+    if (waiters.listener) waiters.listener.onWarning = warn;
+    this.#sweeper = new Sweeper(() => table.sweep(), warn);
   }
 
   async open(): Promise<void> {

@@ -201,14 +201,13 @@ function lockStatements(tables: LockTables): LockStatements {
       AND (LENGTH(@exclude) = 0 OR HEX(held.lock_key) NOT LIKE CONCAT(HEX(@exclude), '%'))`)} LIMIT @limit`,
     ),
 
-    // Rows exist only while a key is held or wanted, so a scan is cheap. It must not wait for one row while it has
-    // locked others.
-    sweep: [sweep(lock, 'id'), sweep(waiter, 'ticket')],
+    sweepRange: sql(
+      `SELECT HEX(id) AS last_id FROM ${lock} WHERE ${ON_PRIMARY} AND id > @after ORDER BY id LIMIT 1 OFFSET @offset`,
+    ),
+    // A sweep must not wait for one row while it has locked others.
+    sweepLocks: sql(deleteUnlocked(lock, 'id', `id > @after AND id <= @last AND expires_at <= ${NOW}`, '@limit')),
+    sweepTickets: sql(deleteUnlocked(waiter, 'ticket', `expires_at <= ${NOW}`, '@limit')),
   };
-}
-
-function sweep(table: string, primaryKey: string): Statement {
-  return sql(deleteUnlocked(table, primaryKey, `expires_at <= ${NOW}`, '@limit'));
 }
 
 /**

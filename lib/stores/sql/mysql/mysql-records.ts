@@ -1,5 +1,5 @@
 import { duplicable, type RecordStore } from '../../../core/contract/index.js';
-import { NOW, ON_PRIMARY, text } from '../../../sql/mysql-fragments.js';
+import { deleteUnlocked, NOW, ON_PRIMARY, text } from '../../../sql/mysql-fragments.js';
 import { DEFAULT_TABLES } from '../../../sql/table-names.js';
 import { readRecordOptions } from '../../common/records.js';
 import type { SqlResult } from '../pool/pooled-connection.js';
@@ -55,6 +55,6 @@ function recordStatements(table: string): RecordStatements {
     ),
     release: sql(`DELETE FROM ${table} WHERE ${live}`),
     extend: sql(`UPDATE ${table} SET expires_at = ${LATER} WHERE ${live}`),
-    sweep: sql(`DELETE FROM ${table} WHERE ${ON_PRIMARY} AND expires_at <= ${NOW} LIMIT @limit`),
+    sweep: sql(deleteUnlocked(table, 'id', `${ON_PRIMARY} AND expires_at <= ${NOW} ORDER BY expires_at`, '@limit')),
   };
 }

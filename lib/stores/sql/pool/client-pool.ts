@@ -103,10 +103,10 @@ export abstract class ClientPool<
   /** Terminates sessions, and returns those that still exist. */
   protected abstract terminate(run: RunSql, sessions: readonly SessionId[]): Promise<readonly SessionId[]>;
 
-  /** Checks out a connection. Rejects after `timeout` ms. */
+  /** Checks out a connection. Rejects after `timeout` ms, not counting the time in a queue that moves. */
   async connect(timeout: number, turn = DEFAULT_TURN): Promise<Connection> {
     const pool = this.pool ?? (await this.#ensurePool());
-    const { priority, isPatient } = turn;
+    const { priority } = turn;
     let end = performance.now() + timeout;
     const left = (): number => Math.max(0, end - performance.now());
     for (;;) {
@@ -114,7 +114,7 @@ export abstract class ClientPool<
       if (!this.#slots.tryTake(priority)) {
         this.#reaper.retry();
         await this.#slots.wait(turn, timeout);
-        if (isPatient) end = performance.now() + timeout;
+        end = performance.now() + timeout;
       }
       const connection = await this.#checkOut(pool, this.#lender(priority), timeout, left());
       if (!this.#sessions.has(connection.client)) await this.#prepare(connection, left);

@@ -13,8 +13,6 @@ export type Priority = 'renewal' | 'release' | 'blocked' | 'call' | 'cleanup';
 /** How a caller waits for a connection. */
 export interface Turn {
   readonly priority: Priority;
-  /** Whether the timeout counts from the server's last reply to any caller, so that a burst is no outage. */
-  readonly isPatient?: boolean;
   /** The wait ends when this caller has gone. */
   readonly caller?: Caller | undefined;
 }
@@ -81,14 +79,17 @@ export class ConnectionSlots {
     return true;
   }
 
-  /** Waits for a slot, after {@link tryTake} has failed. Rejects after `timeout` ms; see {@link Turn.isPatient}. */
-  wait({ priority, isPatient, caller }: Turn, timeout: number): Promise<void> {
+  /**
+   * Waits for a slot, after {@link tryTake} has failed. Rejects when the server has replied to nobody for `timeout` ms:
+   * a burst is no outage, and each call is limited by its own `wait`.
+   */
+  wait({ priority, caller }: Turn, timeout: number): Promise<void> {
     const queue = this.#queues[priority];
     const signal = caller?.signal;
     if (signal?.aborted) return Promise.reject(droppedError());
     return new Promise((resolve, reject) => {
       const onLate = (): void => {
-        const left = isPatient ? this.#lastReplyAt + timeout - performance.now() : 0;
+        const left = this.#lastReplyAt + timeout - performance.now();
         if (left > 0) setDeadline(waiter, left);
         else leave(queue, waiter).reject(this.timeoutError(timeout));
       };

@@ -149,9 +149,6 @@ function lockStatements(names: LockTables, channel: string): PostgresStatements 
         ) AS waiters
       FROM (SELECT ${NOW} AS now) AS clock JOIN ${lock} AS held ON ${condition} AND held.expires_at > clock.now`;
 
-  const sweep = (table: string, primaryKey: string): Statement =>
-    sql(deleteUnlocked(table, primaryKey, `expires_at <= ${NOW}`, '@limit'));
-
   // Correlated with the row, so that the tokens are issued while it is locked.
   const lastToken = `(
     SELECT max(${nextToken(names)}::bigint)::text FROM generate_series(1, @tokens::int) WHERE held.owner = @owner
@@ -224,7 +221,11 @@ function lockStatements(names: LockTables, channel: string): PostgresStatements 
     list: sql(
       `${inspection("starts_with(held.key, @prefix) AND NOT (starts_with(held.key, @exclude) AND @exclude <> '')")} LIMIT @limit`,
     ),
-    sweep: [sweep(lock, 'id'), sweep(waiter, 'owner')],
+    sweepRange: sql(
+      `SELECT encode(id, 'hex') AS last_id FROM ${lock} WHERE id > @after ORDER BY id LIMIT 1 OFFSET @offset`,
+    ),
+    sweepLocks: sql(deleteUnlocked(lock, 'id', `id > @after AND id <= @last AND expires_at <= ${NOW}`, '@limit')),
+    sweepTickets: sql(deleteUnlocked(waiter, 'owner', `expires_at <= ${NOW}`, '@limit')),
     acquireBatch: `${upsert(`
       SELECT requested.id, requested.key, requested.owner, requested.label, NULL, ${NOW}, ${later('requested.ttl')}
       FROM ${unnest('bytea', 'text', 'text', 'text', 'float8')} AS requested (id, key, owner, label, ttl)

@@ -3,6 +3,7 @@ import type { LockTables } from '../../../sql/table-names.js';
 import type { Lease } from '../../common/lease-hold.js';
 import type { Acquisition, AttemptResult, KeyRow, KeySnapshot, Renewals, Swap, Ticket } from '../locks/lock-table.js';
 import { holderOf, inspectShared } from '../locks/shared-locks.js';
+import { hasLockBacklog, SWEEP_LIMIT } from '../sweeper.js';
 import { hostClock } from './host-clock.js';
 import { prepareAll, type Transaction } from './sqlite-connection.js';
 import type { SqliteDatabase, SqliteStatement } from './sqlite-driver.js';
@@ -30,9 +31,6 @@ interface OwnTicket {
 
 type Statements = Record<keyof ReturnType<typeof lockStatements>, SqliteStatement>;
 
-// Limits how long one sweep blocks the event loop and other writers.
-const SWEEP_LIMIT = 500;
-
 /**
  * The operations of a `LockTable` on one open database. All are synchronous and take tens of microseconds. If the
  * database is busy, they throw without changing anything.
@@ -40,6 +38,8 @@ const SWEEP_LIMIT = 500;
 export class SqliteTable {
   readonly #now: () => number;
   readonly #statements: Statements;
+  /** The key after which the next sweep continues. */
+  #sweptUpTo = '';
 
   constructor(
     database: SqliteDatabase,
@@ -161,10 +161,14 @@ export class SqliteTable {
 
   sweep(): boolean {
     return this.transaction(() => {
-      const { sweepLocks, sweepTickets } = this.#statements;
+      const { sweepRange, sweepLocks, sweepTickets } = this.#statements;
       const now = this.#now();
-      const swept = [sweepLocks, sweepTickets].map((sweep) => sweep.run({ limit: SWEEP_LIMIT, now }).changes);
-      return swept.some((count) => count >= SWEEP_LIMIT);
+      const after = this.#sweptUpTo;
+      const end = sweepRange.get({ after, offset: SWEEP_LIMIT - 1 }) as { key: string } | undefined;
+      this.#sweptUpTo = end?.key ?? '';
+      const locks = sweepLocks.run({ after, last: end?.key ?? null, now });
+      const tickets = sweepTickets.run({ limit: SWEEP_LIMIT, now });
+      return hasLockBacklog(Number(locks.changes), Number(tickets.changes));
     });
   }
 }
@@ -249,8 +253,10 @@ function lockStatements({ lock, waiter, fence }: LockTables) {
     list: `${inspection} AND substr(held.key, 1, length(@prefix)) = @prefix
       AND (@exclude = '' OR substr(held.key, 1, length(@exclude)) <> @exclude) LIMIT @limit`,
 
-    sweepLocks: `
-      DELETE FROM "${lock}" WHERE key IN (SELECT key FROM "${lock}" WHERE expires_at <= @now LIMIT @limit)`,
+    sweepRange: `SELECT key FROM "${lock}" WHERE key > @after ORDER BY key LIMIT 1 OFFSET @offset`,
+
+    // A blob sorts after every text.
+    sweepLocks: `DELETE FROM "${lock}" WHERE key > @after AND key <= COALESCE(@last, X'00') AND expires_at <= @now`,
 
     sweepTickets: `
       DELETE FROM "${waiter}" WHERE ticket IN (SELECT ticket FROM "${waiter}" WHERE expires_at <= @now LIMIT @limit)`,
