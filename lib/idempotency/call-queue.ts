@@ -1,5 +1,6 @@
 import type { LoggerService } from '@nestjs/common';
 import type { Clock, RecordState, RecordStore, RecordWatch, Timer } from '../core/contract/index.js';
+import { MAX_SILENCE_MS, RETRY_BACKOFF } from '../core/engine/acquirer.js';
 import type { Activity } from '../core/engine/grace-period.js';
 import {
   detailOf,
@@ -8,6 +9,7 @@ import {
   isRetryable,
   isUnsent,
   LockShutdownError,
+  LockStoreError,
   LockUnavailableError,
 } from '../core/errors/index.js';
 import { backoff, jitter } from '../utils/backoff.js';
@@ -26,11 +28,13 @@ export interface Call {
   readonly fingerprint: string;
   /** The lease time in milliseconds. */
   readonly lockTtl: number;
-  /** How long to wait for a run in flight, in milliseconds. With `0` the call fails at once. */
+  /** How long to wait for the store and for a run in flight, in milliseconds. With `0` the first reply decides. */
   readonly wait: number;
   readonly signal?: AbortSignal | undefined;
   /** Removes the call's lease in the background, and retries while the store is unavailable. */
   readonly abandon: () => void;
+  /** Logs a failed request that will be retried. */
+  readonly onRetry: (request: 'acquisition' | 'renewal' | 'completion' | 'release', cause: unknown) => void;
 }
 
 type Turn =
@@ -40,7 +44,10 @@ type Turn =
 interface Waiter extends Activity {
   readonly call: Call;
   readonly since: number;
-  /** The timeout, set once the call is known to wait. */
+  /** Aborted when the call fails, so that the store can drop a request that it has not sent yet. */
+  readonly gone: AbortController;
+  /** Whether the store may have granted the lease to a request whose reply was lost. */
+  hasUnconfirmedRequest?: boolean;
   timer?: Timer | undefined;
   readonly abort: () => void;
   resolve(turn: Turn): void;
@@ -49,13 +56,18 @@ interface Waiter extends Activity {
 
 /**
  * The calls of one process for one key, in arrival order. Only the first polls the store, and a completed record serves
- * all of them. If a run leaves no record, the next call takes its turn.
+ * all of them. If a run leaves no record, the next call takes its turn. As with locks, a failed request is retried
+ * with the same owner token until `wait` ends.
  */
 export class CallQueue {
   readonly #waiters = new Set<Waiter>();
   #serving = false;
-  /** The fingerprint of the run in flight; `undefined` while a store request is pending. */
+  /** The fingerprint of the run in flight; `undefined` while a store request is pending or has failed. */
   #running: string | undefined;
+  /** The last time at which a run was known to be in flight. */
+  #runningUntil = -Infinity;
+  /** The error of the last request, if it has failed. */
+  #failure: unknown;
   /** The sleep between polls. */
   readonly #wakeSignal: WakeSignal;
 
@@ -79,9 +91,13 @@ export class CallQueue {
     return new Promise((resolve, reject) => {
       const abort = (): void => this.#reject(waiter, call.signal?.reason);
       const interrupt = (): void => this.#reject(waiter, new LockShutdownError(call.key));
-      const waiter: Waiter = { call, since: this.clock.now(), isRunningWork: false, abort, interrupt, resolve, reject };
+      const [since, gone] = [this.clock.now(), new AbortController()];
+      const waiter: Waiter = { call, since, gone, isRunningWork: false, abort, interrupt, resolve, reject };
       call.signal?.addEventListener('abort', abort);
       this.#waiters.add(waiter);
+      if (call.wait > 0) this.#awaitDeadline(waiter);
+      // A single attempt must not wait for an earlier call's backoff.
+      else if (this.#failure !== undefined) this.#wakeSignal.notify();
       this.#check(waiter);
       if (!this.#serving) void this.#serve();
     });
@@ -92,13 +108,17 @@ export class CallQueue {
     this.#serving = true;
     let watch: RecordWatch | undefined;
     let polls = 0;
-    try {
-      for (let [next] = this.#waiters; next !== undefined; [next] = this.#waiters) {
-        this.#wakeSignal.reset();
-        this.#running = undefined;
+    let failures = 0;
+    for (let [next] = this.#waiters; next !== undefined; [next] = this.#waiters) {
+      this.#wakeSignal.reset();
+      if (this.#running !== undefined) this.#runningUntil = this.clock.now();
+      this.#running = undefined;
+      try {
         const isPushed = watch?.live ?? false;
-        const found = await this.#acquire(next.call);
+        const found = await this.#acquire(next);
         if (found === undefined) continue;
+        this.#failure = undefined;
+        failures = 0;
         if (found.state === 'acquired') {
           await this.#run(next);
           polls = 0;
@@ -110,34 +130,46 @@ export class CallQueue {
         watch ??= this.records.watch?.(this.key, () => this.#wakeSignal.notify());
         await this.#wakeSignal.sleep(isPushed ? jitter(FALLBACK_POLL_MS) : backoff(polls, POLL_BACKOFF));
         polls += 1;
+      } catch (error) {
+        this.#onFailure(error);
+        if (this.#waiters.has(next)) next.call.onRetry('acquisition', error);
+        await this.#wakeSignal.sleep(backoff(failures++, RETRY_BACKOFF));
       }
-      this.onEmpty();
+    }
+    this.onEmpty();
+    watch?.stop();
+  }
+
+  /** Returns `undefined` if the request has failed after its caller had gone, which says nothing about the next one. */
+  async #acquire(waiter: Waiter): Promise<RecordState | undefined> {
+    const { owner, fingerprint, lockTtl, abandon } = waiter.call;
+    try {
+      const found = await this.records.acquire(this.key, owner, fingerprint, lockTtl, waiter.gone.signal);
+      if (found.state !== 'acquired' || !waiter.hasUnconfirmedRequest) return found;
+      // The lease may date from the earlier request, and would then expire before its first renewal.
+      if (await this.records.extend(this.key, owner, lockTtl)) return found;
+      throw new LockStoreError('the lease expired before it was confirmed');
     } catch (error) {
-      this.onEmpty();
-      for (const waiter of this.#waiters) this.#reject(waiter, this.reportOutage(this.records, waiter.call.key, error));
-    } finally {
-      watch?.stop();
+      waiter.hasUnconfirmedRequest ||= !isUnsent(error);
+      if (this.#waiters.has(waiter)) throw error;
+      if (waiter.hasUnconfirmedRequest) abandon();
+      return undefined;
     }
   }
 
-  /**
-   * Returns `undefined` if the request has failed after its caller was aborted, which says nothing about the next one.
-   */
-  async #acquire({ owner, fingerprint, lockTtl, signal, abandon }: Call): Promise<RecordState | undefined> {
-    try {
-      return await this.records.acquire(this.key, owner, fingerprint, lockTtl, signal);
-    } catch (error) {
-      // The store may have granted the lease even though its reply was lost.
-      if (!isUnsent(error)) abandon();
-      if (signal?.aborted) return undefined;
-      throw error;
+  /** Rejects the single attempts, or all waiters if a retry cannot help. */
+  #onFailure(error: unknown): void {
+    this.#failure = error;
+    for (const waiter of this.#waiters) {
+      const { key, wait } = waiter.call;
+      if (wait === 0 || !isRetryable(error)) this.#reject(waiter, this.reportOutage(this.records, key, error));
     }
   }
 
   /** Resolves when the waiter's run has ended. */
   async #run(waiter: Waiter): Promise<void> {
     if (!this.#waiters.has(waiter)) {
-      // The call was aborted while the request was in flight.
+      // The caller has gone while the request was in flight.
       await this.records.release(this.key, waiter.call.owner).catch(waiter.call.abandon);
       return;
     }
@@ -161,28 +193,38 @@ export class CallQueue {
     for (const waiter of this.#waiters) this.#check(waiter);
   }
 
-  /**
-   * Rejects a waiter whose fingerprint differs or whose wait has expired, and otherwise starts its timeout. Does
-   * nothing while a store request is pending, because that may grant the key to this waiter.
-   */
+  /** Rejects a waiter that cannot wait for the run in flight. */
   #check(waiter: Waiter): void {
     if (this.#running === undefined) return;
-    const { call, since } = waiter;
-    const waited = this.clock.now() - since;
-    if (call.fingerprint !== this.#running) this.#reject(waiter, new IdempotencyMismatchError(call.key));
-    else if (waited >= call.wait) this.#reject(waiter, new IdempotencyConflictError(call.key, waited));
-    else {
-      const onTimeout = (): void => {
-        waiter.timer = undefined;
-        this.#check(waiter);
-      };
-      // A caller awaits the outcome, so this timer keeps the process alive.
-      waiter.timer ??= this.clock.after(call.wait - waited, onTimeout, true);
-    }
+    const { key, fingerprint, wait } = waiter.call;
+    if (fingerprint !== this.#running) this.#reject(waiter, new IdempotencyMismatchError(key));
+    else if (wait === 0) this.#reject(waiter, this.#diagnose(waiter));
+  }
+
+  #awaitDeadline(waiter: Waiter): void {
+    const left = (): number => waiter.since + waiter.call.wait - this.clock.now();
+    // Node's timers can fire up to 1 ms early.
+    const onTimer = (): void =>
+      left() > 0 ? this.#awaitDeadline(waiter) : this.#reject(waiter, this.#diagnose(waiter));
+    // A caller awaits the outcome, so this timer keeps the process alive.
+    waiter.timer = this.clock.after(Math.max(1, left()), onTimer, true);
+  }
+
+  /** Decides whether a wait ends because of a run in flight or because of an outage. */
+  #diagnose({ call: { key }, since }: Waiter): Error {
+    const now = this.clock.now();
+    const isRunning = this.#running !== undefined || now - this.#runningUntil < MAX_SILENCE_MS;
+    if (isRunning && this.#failure === undefined) return new IdempotencyConflictError(key, now - since);
+    const silentFor = Math.round(now - Math.max(since, this.#runningUntil));
+    const cause = this.#failure ?? new LockStoreError(`it did not respond within ${silentFor} ms`);
+    return this.reportOutage(this.records, key, cause);
   }
 
   #reject(waiter: Waiter, reason: unknown): void {
+    if (!this.#waiters.has(waiter)) return;
     this.#remove(waiter);
+    waiter.gone.abort(reason);
+    if (waiter.hasUnconfirmedRequest) waiter.call.abandon();
     waiter.reject(reason);
   }
 

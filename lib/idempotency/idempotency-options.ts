@@ -34,8 +34,9 @@ export interface IdempotencyOptions<T = unknown> extends ResultCodec<T> {
    */
   readonly lockTtl?: Duration;
   /**
-   * How long to wait for a call in flight before failing with `IdempotencyConflictError`. `0` fails at once. The
-   * default exceeds `lockTtl`, so that a repeated call outlasts the lease of a crashed process.
+   * How long to wait for a call in flight, or for a store that is busy or unavailable, before failing with
+   * `IdempotencyConflictError` or `LockUnavailableError`. `0` makes a single attempt. The default exceeds `lockTtl`, so
+   * that a repeated call outlasts the lease of a crashed process.
    * @default '30s'
    */
   readonly wait?: Duration;

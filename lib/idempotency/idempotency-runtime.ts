@@ -3,12 +3,13 @@ import { StoreUse, type RecordStore } from '../core/contract/index.js';
 import { Cleaner, type Cleanable } from '../core/engine/cleaner.js';
 import { GracePeriod, type Activity } from '../core/engine/grace-period.js';
 import { ownerToken } from '../core/engine/owner-token.js';
-import { LockShutdownError } from '../core/errors/index.js';
+import { detailOf, LockShutdownError } from '../core/errors/index.js';
 import { optionError, show } from '../core/options/index.js';
 import { sizeOf } from '../core/options/plain-data.js';
 import { RuntimeRef, runtimeSlot } from '../nest/runtime-ref.js';
 import { printable } from '../utils/printable.js';
-import { CallQueue, outageReporter } from './call-queue.js';
+import { throttledLog } from '../utils/throttled-log.js';
+import { CallQueue, outageReporter, type Call } from './call-queue.js';
 import {
   DEFAULT_STORE,
   readCallOptions,
@@ -70,6 +71,7 @@ export class IdempotencyRuntime {
   readonly operations = new OperationNames();
   private readonly logger = new Logger('IdempotencyModule');
   private readonly reportOutage = outageReporter(this.logger);
+  private readonly warnOfRetry = throttledLog((line) => this.logger.warn(printable(line)));
   private readonly codec: RecordCodec;
   private readonly stores = new Map<string, StoreUse<RecordStore>>();
   private readonly cleaner: Cleaner;
@@ -114,7 +116,7 @@ export class IdempotencyRuntime {
     const { lockTtl, wait, retain, storeIf, store = DEFAULT_STORE } = readCallOptions(this.settings, options, callSite);
     const records = this.recordsOf(store, callSite);
     const owner = ownerToken();
-    const call = {
+    const call: Call = {
       key,
       owner,
       fingerprint,
@@ -122,6 +124,13 @@ export class IdempotencyRuntime {
       wait,
       signal: options.signal,
       abandon: () => this.cleaner.abandon(this.cleanableOf(records), recordKey, owner, lockTtl),
+      onRetry: (request, cause) =>
+        this.warnOfRetry(
+          `${request} of ${store}`,
+          () =>
+            `The record store (${records.name}) did not confirm the ${request} of "${key}", ` +
+            `which will be retried: ${detailOf(cause)}`,
+        ),
     };
     // The factory or the hook of a provider can call before the module's own onModuleInit().
     if (!this.isOpen && !this.isClosed) await this.open();
@@ -150,10 +159,11 @@ export class IdempotencyRuntime {
       record: async (outcome) => {
         const content = this.encode(outcome, recordKey, callSite);
         const recorded = await lease.complete(content, retain);
+        const why = lease.failure === undefined ? '' : ` The store failed: ${printable(detailOf(lease.failure))}`;
         if (lease.lost)
-          this.logger.warn(`${callSite}: the lease expired, so another call with the same key may have run too.`);
+          this.logger.warn(`${callSite}: the lease expired, so another call with the same key may have run too.${why}`);
         if (recorded === undefined)
-          this.logger.error(`${callSite}: the record could not be stored, so a repeated call may run again.`);
+          this.logger.error(`${callSite}: the record could not be stored, so a repeated call may run again.${why}`);
         return recorded === undefined || recorded === content ? undefined : this.decode(recorded, recordKey, callSite);
       },
       release: () => lease.release(),

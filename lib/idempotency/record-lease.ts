@@ -14,6 +14,8 @@ export class RecordLease implements Activity {
   #ended = false;
   /** Whether the lease is known to have expired, so that another call may have run too. */
   lost = false;
+  /** The error of the last request that has failed. */
+  failure: unknown;
 
   constructor(
     private readonly clock: Clock,
@@ -36,7 +38,9 @@ export class RecordLease implements Activity {
     const start = this.clock.now();
     for (let retries = 0; ; retries += 1) {
       const elapsed = this.clock.now() - start;
-      const recorded = await this.#tryComplete(content, retain).catch(() => undefined);
+      const recorded = await this.#tryComplete(content, retain).catch((error: unknown) =>
+        this.#onFailure('completion', error),
+      );
       const timeout = recorded === TAKEN_OVER ? Math.max(lockTtl, wait) : lockTtl;
       if (typeof recorded === 'string' || this.#ended || elapsed >= timeout) {
         this.end();
@@ -48,7 +52,10 @@ export class RecordLease implements Activity {
 
   /** Frees the key for the next call. If the store is unavailable, that is retried in the background. */
   async release(): Promise<void> {
-    await this.records.release(this.key, this.call.owner).catch(this.call.abandon);
+    await this.records.release(this.key, this.call.owner).catch((error: unknown) => {
+      this.#onFailure('release', error);
+      this.call.abandon();
+    });
     this.end();
   }
 
@@ -78,7 +85,15 @@ export class RecordLease implements Activity {
     this.#renewal = this.clock.after(delay, () => {
       // Scheduled first, so that a request without a reply does not delay the next one.
       this.#renewAfter(lockTtl / 3);
-      this.records.extend(this.key, owner, lockTtl).catch(() => this.#renewAfter(lockTtl / 20));
+      this.records.extend(this.key, owner, lockTtl).catch((error: unknown) => {
+        this.#onFailure('renewal', error);
+        this.#renewAfter(lockTtl / 20);
+      });
     });
+  }
+
+  #onFailure(request: 'renewal' | 'completion' | 'release', error: unknown): undefined {
+    this.failure = error;
+    if (!this.#ended) this.call.onRetry(request, error);
   }
 }

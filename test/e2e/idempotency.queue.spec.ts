@@ -43,7 +43,7 @@ it('serves a hundred calls with two store requests', async () => {
 it('logs an outage of the record store with its cause, at most once in ten seconds', async () => {
   const { records, acquire } = counted();
   const warnings: string[] = [];
-  const { idempotency } = await start({ records }, { ...silent, warn: (line: string) => warnings.push(line) });
+  const { idempotency } = await start({ records, wait: 0 }, { ...silent, warn: (line: string) => warnings.push(line) });
   acquire.mockRejectedValue(new Error('no reply'));
   const fail = (key: string) =>
     expect(idempotency.run(key, () => 1)).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE' });
@@ -54,6 +54,31 @@ it('logs an outage of the record store with its cause, at most once in ten secon
     'The call for "a" did not run: the record store (memory) failed: no reply',
     expect.stringMatching(/^The call for "d" .* \(2 more suppressed /),
   ]);
+});
+
+it('retries a failed request as the same owner, until the wait of each call ends', async () => {
+  const { records, acquire } = counted();
+  const release = jest.spyOn(records, 'release');
+  const { idempotency } = await start({ records });
+  const cause = new Error('disk full');
+  acquire.mockRejectedValue(cause);
+  const [first, second, single] = [1_000, 5_000, 0].map((wait) => caught(idempotency.run('k', { wait }, () => wait)));
+  expect(await single).toMatchObject({ code: 'LOCK_UNAVAILABLE', cause });
+  expect(release).not.toHaveBeenCalled();
+  expect(await first).toMatchObject({ code: 'LOCK_UNAVAILABLE', cause });
+  expect(release.mock.calls).toEqual([['k', acquire.mock.calls[1]?.[1]]]);
+  acquire.mockRestore();
+  expect(await second).toBe(5_000);
+});
+
+it('does not report a store that has gone silent as a call in flight', async () => {
+  const { records, acquire } = counted();
+  const { idempotency } = await start({ records });
+  await records.acquire('k', 'another process', '', 60_000);
+  const call = caught(idempotency.run('k', { wait: '5s' }, () => 1));
+  await elapse(100);
+  acquire.mockImplementation(() => elapse(10_000, { state: 'in-flight', fingerprint: '' } as const));
+  expect(await call).toMatchObject({ code: 'LOCK_UNAVAILABLE' });
 });
 
 it('runs the next queued call after a failure, while the others keep waiting', async () => {

@@ -32,7 +32,7 @@ export interface RecordStore {
   open(): Promise<void>;
   /**
    * Acquires the key for `owner` for `lockTtl` ms, unless a record exists. Must be idempotent for one owner, who
-   * retries if a reply is lost. After a rejection, {@link release} is called unless the error has `unsent: true`.
+   * retries if a reply is lost. If the owner gives up, {@link release} is called unless each error had `unsent: true`.
    *
    * @param signal aborts when the caller has gone. A request that has not been sent yet may then be dropped.
    */

@@ -1,0 +1,145 @@
+import { randomUUID } from 'node:crypto';
+import { join } from 'node:path';
+import { Test } from '@nestjs/testing';
+import { afterAll, describe, expect, it, jest } from '@jest/globals';
+import Database from 'better-sqlite3';
+import type { RecordStore } from '../../../lib/core/contract/index.js';
+import { IdempotencyModule, IdempotencyService } from '../../../lib/idempotency/index.js';
+import { redisRecords } from '../../../lib/stores/redis/single-server/index.js';
+import { mysqlRecords } from '../../../lib/stores/sql/mysql/index.js';
+import { postgresRecords } from '../../../lib/stores/sql/postgres/index.js';
+import { sqliteRecords } from '../../../lib/stores/sql/sqlite/index.js';
+import { useCleanUps } from '../../support/clean-ups.js';
+import { silent } from '../../support/fakes/silent-logger.js';
+import { MysqlServer } from '../../support/servers/mysql-server.js';
+import { PostgresServer } from '../../support/servers/postgres-server.js';
+import { RedisServer } from '../../support/servers/redis/redis-server.js';
+import { TcpProxy } from '../../support/servers/tcp-proxy.js';
+import type { TestServer } from '../../support/servers/test-server.js';
+import { elapse } from '../../support/time.js';
+
+const cleanUps = useCleanUps();
+const servers = await Promise.all([PostgresServer.start(), MysqlServer.start(), RedisServer.start()]);
+const [postgres, mysql, redis] = servers;
+afterAll(() => Promise.all(servers.map((server) => server.stop())));
+
+async function start(records: RecordStore): Promise<IdempotencyService> {
+  const module = Test.createTestingModule({ imports: [IdempotencyModule.forRoot({ records })] });
+  const app = await (await module.setLogger(silent).compile()).init();
+  cleanUps.push(() => app.close());
+  return app.get(IdempotencyService);
+}
+
+async function proxied(server: TestServer): Promise<{ proxy: TcpProxy; url: string }> {
+  const proxy = await TcpProxy.start(server.port);
+  cleanUps.push(() => proxy.stop());
+  return { proxy, url: server.url.replace(`:${server.port}`, `:${proxy.port}`) };
+}
+
+/** Resolves when the next request for a record has failed. */
+function nextFailure(records: RecordStore): Promise<unknown> {
+  const acquire = records.acquire.bind(records);
+  return new Promise((resolve) => {
+    records.acquire = (...args) => {
+      const reply = acquire(...args);
+      reply.catch(resolve);
+      return reply;
+    };
+  });
+}
+
+const codeOf = (error: unknown): unknown => (error as { code?: unknown }).code;
+
+describe.each([
+  ['PostgreSQL', postgres, postgresRecords],
+  ['MySQL', mysql, mysqlRecords],
+])('a burst on %s', (_, server, create) => {
+  async function startSlow() {
+    const { proxy, url } = await proxied(server);
+    const records = create({ connection: url, maxConnections: 2, connectTimeout: '1s', commandTimeout: '10s' });
+    const idempotency = await start(records);
+    proxy.roundTrip = 20;
+    return { records, idempotency, keys: Array.from({ length: 100 }, () => randomUUID()) };
+  }
+
+  it('queues for longer than connectTimeout, and runs each call once', async () => {
+    const { idempotency, keys } = await startSlow();
+    const body = jest.fn(() => 'done');
+    const calls = [...keys, ...keys].map((key) => idempotency.run(key, body).catch(codeOf));
+    expect(new Set(await Promise.all(calls))).toEqual(new Set(['done']));
+    expect(body).toHaveBeenCalledTimes(keys.length);
+  });
+
+  it('completes a record ahead of later renewals', async () => {
+    const { records, keys } = await startSlow();
+    const order: string[] = [];
+    const renew = (key: string) => records.extend(key, 'owner', 1_000).then(() => order.push('renewal'));
+    await Promise.all([
+      ...keys.slice(0, 2).map(renew),
+      records.complete('key', 'owner', 'done', 1_000).then(() => order.push('completion')),
+      ...keys.slice(2, 30).map(renew),
+    ]);
+    expect(order.indexOf('completion')).toBeLessThan(20);
+  });
+});
+
+describe.each([
+  [
+    'PostgreSQL',
+    postgres,
+    (connection: string, commandTimeout?: number) => postgresRecords({ connection, commandTimeout }),
+  ],
+  ['MySQL', mysql, (connection: string, commandTimeout?: number) => mysqlRecords({ connection, commandTimeout })],
+  ['Redis', redis, (url: string, commandTimeout?: number) => redisRecords({ url, commandTimeout })],
+])('a stall of %s', (_, server, create) => {
+  it('is waited out', async () => {
+    const { proxy, url } = await proxied(server);
+    const records = create(url);
+    const idempotency = await start(records);
+    await idempotency.run(randomUUID(), () => 'connected');
+    const failed = nextFailure(records);
+    proxy.dropReplies();
+    const call = idempotency.run(randomUUID(), { lockTtl: '1h' }, () => 'done').catch(codeOf);
+    await failed;
+    proxy.cut();
+    proxy.heal();
+    expect(await call).toBe('done');
+  });
+
+  it('ends a call when its wait does, and leaves its key free', async () => {
+    const idempotency = await start(create(server.url, 30_000));
+    const [key, body] = [randomUUID(), jest.fn()];
+    await server.pause();
+    cleanUps.push(() => server.resume());
+    const call = idempotency.run(key, { wait: 100, lockTtl: '1h' }, body).catch(codeOf);
+    expect(await Promise.race([call, elapse(1_000, 'waiting')])).toBe('LOCK_UNAVAILABLE');
+    server.resume();
+    expect(await idempotency.run(key, () => 'next')).toBe('next');
+    expect(body).not.toHaveBeenCalled();
+  });
+});
+
+it('gives a whole lease to a call whose earlier request has taken the key', async () => {
+  const records = postgresRecords({ connection: postgres.url, table: 'aged' });
+  const idempotency = await start(records);
+  const acquire = records.acquire.bind(records);
+  jest.spyOn(records, 'acquire').mockImplementationOnce(async (...args) => {
+    await acquire(...args);
+    await postgres.query("UPDATE aged SET expires_at = now() + interval '1 minute'");
+    throw new Error('the reply was lost');
+  });
+  const read = () => postgres.query("SELECT expires_at > now() + interval '50 minutes' AS whole FROM aged");
+  expect(await idempotency.run('key', { lockTtl: '1h' }, read)).toEqual([{ whole: true }]);
+});
+
+it('waits for an SQLite file that another connection has locked', async () => {
+  const filename = join(redis.folder, 'records.db');
+  const records = sqliteRecords({ filename, commandTimeout: 50 });
+  const idempotency = await start(records);
+  const other = new Database(filename).exec('BEGIN IMMEDIATE');
+  const failed = nextFailure(records);
+  const call = idempotency.run('key', () => 'done').catch(codeOf);
+  await failed;
+  other.close();
+  expect(await call).toBe('done');
+});
