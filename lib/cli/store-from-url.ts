@@ -30,6 +30,8 @@ const STORES: Readonly<Record<string, Create>> = {
 
 const ALIASES: Readonly<Record<string, string>> = {
   rediss: 'redis',
+  unix: 'redis',
+  socket: 'postgres',
   postgresql: 'postgres',
   mariadb: 'mysql',
   etcds: 'etcd',

@@ -69,7 +69,7 @@ export async function findPackage(
     const { default: inner } = imported.names as { default?: object };
     const exporting = (wanted: string) => [imported.names, inner].find((each) => each && wanted in each);
     if (minimum && !exporting(minimum.exports)) {
-      outdated ??= `the installed ${name} is too old. Install ${name} ${minimum.version} or later.`;
+      outdated ??= `the installed ${name} is too old. Install ${name} ${minimum.version} or later. If it is a mock, use testLocks() instead.`;
       continue;
     }
     const names = exporting(exports);

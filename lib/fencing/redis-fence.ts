@@ -65,8 +65,8 @@ return {1, reply}`;
 
 /**
  * Protects a read-modify-write of one Redis key against holders that have lost their lock: call `read()`, then
- * `write()`. The token is stored in `{key}:fencing-token`, or in `key.fencing-token` if the key has a hash tag. On a
- * cluster, the key needs a hash tag if it contains `}` or the client has a `keyPrefix`.
+ * `write()`. The token is stored in `{key}::fencing-token`, or in `key::tagged-fencing-token` if the key has a hash
+ * tag. On a cluster, the key needs a hash tag if it contains `}` or the client has a `keyPrefix`.
  *
  * @example
  * ```ts
@@ -136,8 +136,8 @@ function checkCommand(operation: keyof FencedKey, command: unknown, args: readon
 function tokenKey(key: string): string {
   const open = key.indexOf('{');
   const tagged = open >= 0 && key.indexOf('}', open + 1) > open + 1;
-  // Different suffixes keep the tokens of `k` and `{k}` apart.
-  return tagged ? `${key}.fencing-token` : `{${key}}:fencing-token`;
+  // Different suffixes keep the tokens of `k` and `{k}` apart. Without `::`, `clear()` of Keyv would delete them.
+  return tagged ? `${key}::tagged-fencing-token` : `{${key}}::fencing-token`;
 }
 
 function evaluate(client: FenceClient, keys: string[], argv: string[]): Promise<unknown> {

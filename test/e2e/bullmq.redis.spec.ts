@@ -3,8 +3,11 @@ import { BullModule, getQueueToken, Processor, WorkerHost } from '@nestjs/bullmq
 import { Inject } from '@nestjs/common';
 import { Test, type TestingModule } from '@nestjs/testing';
 import { DelayedError, QueueEvents, type Job, type Queue } from 'bullmq';
+import { Redis } from 'ioredis';
 import { DistributedLock, LockService } from '../../lib/index.js';
+import { redisStore } from '../../lib/stores/redis/single-server/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
+import { ask } from '../support/servers/redis/redis-sentinel-ask.js';
 import { RedisServer } from '../support/servers/redis/redis-server.js';
 import { until } from '../support/time.js';
 import { Gauge, keysOf, lockModule } from './support/application.js';
@@ -128,4 +131,40 @@ it('delays a job whose key is contended, without using up an attempt', async () 
   await holder.release();
   expect(await done).toBe(0);
   expect(app.get(Delayed).runs).toBe(1);
+});
+
+it('completes its active jobs at shutdown although the application quits the client of the store', async () => {
+  @Processor('draining', { concurrency: 5 })
+  class Draining extends WorkerHost {
+    readonly completed: string[] = [];
+
+    @DistributedLock('account')
+    override async process(job: Job): Promise<void> {
+      await until(() => client.status === 'end');
+      this.completed.push(job.name);
+    }
+
+    async onModuleDestroy(): Promise<void> {
+      await client.quit();
+    }
+  }
+  const client = new Redis(redis.url);
+  const closing = await Test.createTestingModule({
+    imports: [
+      lockModule({ store: redisStore({ client, commandTimeout: '5s' }) }),
+      BullModule.registerQueue({ name: 'draining', connection: { host: '127.0.0.1', port: redis.port } }),
+    ],
+    providers: [Draining],
+  })
+    .setLogger(silent)
+    .compile();
+  await closing.init();
+  const names = ['a', 'b', 'c', 'd', 'e'];
+  await closing.get<Queue>(getQueueToken('draining')).addBulk(names.map((name) => ({ name, data: {} })));
+  await until(async () => (await keysOf(closing).waiting('account')) === 4);
+
+  await closing.close();
+
+  expect(closing.get(Draining).completed.sort()).toEqual(names);
+  expect(await ask(redis.port, 'KEYS', '*account*')).toEqual([]);
 });

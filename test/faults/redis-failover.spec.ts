@@ -2,11 +2,14 @@ import { afterAll, afterEach, beforeEach, describe, expect, it } from '@jest/glo
 import type { Hold } from '../../lib/core/engine/hold.js';
 import { LockErrorCode } from '../../lib/core/errors/index.js';
 import { fencedKey, type FenceClient } from '../../lib/fencing/index.js';
+import type { RedisStoreOptions } from '../../lib/stores/redis/single-server/index.js';
+import { useCleanUps } from '../support/clean-ups.js';
 import { clientFamily } from '../support/servers/redis/redis-clients.js';
 import { ask } from '../support/servers/redis/redis-sentinel-ask.js';
 import { SentinelFixture } from '../support/servers/redis/redis-sentinel-fixture.js';
 import { RedisSentinel } from '../support/servers/redis/redis-sentinel.js';
 import { RedisServer } from '../support/servers/redis/redis-server.js';
+import { TcpProxy } from '../support/servers/tcp-proxy.js';
 
 // Longer than any failover here takes: whoever holds still believes so after it.
 const TTL = 60_000;
@@ -122,8 +125,20 @@ describe('a master that is replaced while it lives, and does not know of it for 
   beforeEach(() => tellOthersEvery(2_000));
   afterEach(() => tellOthersEvery(250));
 
-  it('goes on granting locks to who is connected to it: they are held twice', async () => {
-    const a = await fixture.start('ioredis6');
+  const cleanUps = useCleanUps();
+
+  /** Starts a process that will not receive the sentinels' announcement of a failover. */
+  async function startCutOff(options?: RedisStoreOptions) {
+    const proxy = await TcpProxy.start(set.sentinels[0]!.port);
+    cleanUps.push(() => proxy.stop());
+    const sentinels = [{ host: '127.0.0.1', port: proxy.port }];
+    const started = await fixture.start('ioredis6', options, { options: { sentinels, updateSentinels: false } });
+    proxy.cut();
+    return started;
+  }
+
+  it('goes on granting locks to a process that is cut off from the sentinels: they are held twice', async () => {
+    const a = await startCutOff();
     const promoted = await set.failover();
     const b = await fixture.start('ioredis6');
     const stale = await a.acquire(key, { ttl: TTL, wait: 0 });
@@ -137,8 +152,8 @@ describe('a master that is replaced while it lives, and does not know of it for 
     await holder.release();
   }, 60_000);
 
-  it('is left at once by an ioredis with failoverDetector', async () => {
-    const a = await fixture.start('ioredis6', {}, { options: { failoverDetector: true } });
+  it('is left at once by ioredis', async () => {
+    const a = await fixture.start('ioredis6');
     const promoted = await set.failover();
     const b = await fixture.start('ioredis6');
     const hold = await a.acquire(key, { ttl: TTL, wait: WAIT });
@@ -148,7 +163,7 @@ describe('a master that is replaced while it lives, and does not know of it for 
   }, 60_000);
 
   it('has no replicas left to confirm a lock: waitReplicas refuses it', async () => {
-    const a = await fixture.start('ioredis6', { waitReplicas: { count: 1, timeout: '1500ms' } });
+    const a = await startCutOff({ waitReplicas: { count: 1, timeout: '1500ms' } });
     await set.failover();
     await expect(a.acquire(key, { ttl: TTL, wait: 0 })).rejects.toMatchObject({
       code: LockErrorCode.Unavailable,

@@ -1,72 +1,67 @@
-import { afterAll, afterEach, expect, test } from '@jest/globals';
-import { Redis } from 'ioredis';
-import { redisStore } from '../../lib/stores/redis/single-server/index.js';
+import { afterAll, expect, test } from '@jest/globals';
+import { Redis, type RedisOptions } from 'ioredis';
+import type { LockStore, StoreHold } from '../../lib/core/contract/index.js';
+import { redisRecords, redisStore } from '../../lib/stores/redis/single-server/index.js';
+import { useCleanUps } from '../support/clean-ups.js';
+import { createClient } from '../support/servers/redis/node-redis.js';
 import { NEVER, take } from '../support/servers/redis/redis-requests.js';
 import { ask } from '../support/servers/redis/redis-sentinel-ask.js';
 import { RedisSentinel } from '../support/servers/redis/redis-sentinel.js';
 import { TcpProxy } from '../support/servers/tcp-proxy.js';
 import { until } from '../support/time.js';
-import { reconnectAfterInterruptedLookup } from './suite/stores.js';
 
 const set = await RedisSentinel.start();
 const [first, second] = set.sentinels;
-const proxy = await TcpProxy.start(first!.port);
-let client: Redis;
+const cleanUps = useCleanUps();
 
-afterEach(() => client.disconnect());
-afterAll(async () => {
-  await proxy.stop();
-  await set.stop();
-});
+afterAll(() => set.stop());
 
-/** Has the second sentinel announce a failover while the client waits for the first to name the master. */
-async function interruptLookup(): Promise<void> {
-  client.on('error', () => undefined);
-  await client.ping();
-  const subscribers = async () =>
-    ((await ask(second!.port, 'CLIENT', 'LIST')) as string).match(/ sub=1 /g)?.length ?? 0;
-  await until(async () => (await subscribers()) === 1);
-  const { accepted } = proxy;
-  proxy.blackHole();
-  client.stream.destroy();
-  await until(() => proxy.accepted > accepted);
-  await set.failover();
-  await until(async () => (await subscribers()) === 0);
-  const ended = new Promise((resolve) => client.once('end', resolve));
-  proxy.heal();
-  await ended;
+async function open(options: Pick<RedisOptions, 'sentinels' | 'updateSentinels' | 'connectTimeout'>) {
+  const client = new Redis({ name: set.name, lazyConnect: true, ...options });
+  // With this connectTimeout, the store does not replace a connection merely because it is not ready.
+  const store = redisStore({ client, commandTimeout: 4_000, connectTimeout: NEVER });
+  cleanUps.push(() => store.close());
+  await store.open();
+  return store;
 }
 
-test('the documented listener revives an ioredis client that a failover has ended, but not one that was closed', async () => {
-  const sentinels = [{ host: '127.0.0.1', port: proxy.port }, second!];
-  client = new Redis({
-    name: set.name,
-    sentinels,
-    failoverDetector: true,
-    updateSentinels: false,
-    connectTimeout: 60_000,
-    disconnectTimeout: 100,
-  });
-  reconnectAfterInterruptedLookup(client);
-  await interruptLookup();
-  expect(await client.ping()).toBe('PONG');
+const untilRenewed = (store: LockStore, hold: StoreHold) =>
+  until(async () => (await store.renew!([{ hold, ttl: NEVER }]))[0] === 'renewed', 30_000);
 
-  const ended = new Promise((resolve) => client.once('end', resolve));
-  client.disconnect();
-  await ended;
-  expect(client.status).toBe('end');
+test.each(['', '/1'])('the address of a sentinel with the path "%s" is refused with the fix', async (path) => {
+  const url = `redis://127.0.0.1:${first!.port}${path}`;
+  for (const store of [redisStore({ url }), redisRecords({ url }), redisStore({ client: createClient({ url }) })]) {
+    cleanUps.push(() => store.close());
+    await expect(store.open()).rejects.toThrow(/is a Sentinel.*new Redis\(\{ sentinels, name \}\)/);
+  }
 });
 
-test('a lock survives a half-open socket of an ioredis client with a socketTimeout', async () => {
-  client = new Redis({ name: set.name, sentinels: set.sentinels, socketTimeout: 4_000, disconnectTimeout: 100 });
-  client.on('error', () => undefined);
-  const store = redisStore({ client, commandTimeout: 4_000 });
-  try {
-    await store.open();
-    const hold = await take(store, 'key', { ttl: NEVER });
-    (await set.master()).proxy.halfOpen();
-    await until(async () => (await store.renew!([{ hold, ttl: NEVER }]))[0] === 'renewed', 30_000);
-  } finally {
-    await store.close();
-  }
+test('a lock survives a failover that is announced while ioredis looks up the master', async () => {
+  const proxy = await TcpProxy.start(first!.port);
+  cleanUps.push(() => proxy.stop());
+  const sentinels = [{ host: '127.0.0.1', port: proxy.port }, second!];
+  const store = await open({ sentinels, updateSentinels: false, connectTimeout: 60_000 });
+  const hold = await take(store, 'interrupted', { ttl: NEVER });
+  // The connections for requests and for notifications each listen for failovers.
+  const listeners = async () => String(await ask(second!.port, 'CLIENT', 'LIST')).match(/ sub=1 /g)?.length ?? 0;
+  await until(async () => (await listeners()) === 2);
+
+  const { accepted } = proxy;
+  proxy.blackHole();
+  const { port } = (await set.master()).server;
+  const clients = String(await ask(port, 'CLIENT', 'LIST'));
+  await ask(port, 'CLIENT', 'KILL', 'ID', /^id=(\d+) .* cmd=eval/m.exec(clients)![1]!);
+  await until(() => proxy.accepted > accepted);
+  await set.failover();
+  await until(async () => (await listeners()) === 0);
+  proxy.heal();
+
+  await untilRenewed(store, hold);
+});
+
+test('a lock survives a half-open socket', async () => {
+  const store = await open({ sentinels: set.sentinels });
+  const hold = await take(store, 'key', { ttl: NEVER });
+  (await set.master()).proxy.halfOpen();
+  await untilRenewed(store, hold);
 });

@@ -47,3 +47,8 @@ declare module 'nestjs-simple-redis-lock' {
   }
   export function RedisLock(name: (self: unknown, ...args: never[]) => string): MethodDecorator;
 }
+
+declare module 'ioredis-mock' {
+  const RedisMock: { new (): object; readonly Cluster: new (nodes: readonly string[]) => object };
+  export default RedisMock;
+}

@@ -1,11 +1,9 @@
-import { register } from 'node:module';
-import type { Redis } from 'ioredis';
 import type { RecordStore } from '../../../lib/idempotency/index.js';
 import type { LockStore } from '../../../lib/index.js';
 import { etcdStore } from '../../../lib/stores/coordination/etcd/index.js';
 import { zookeeperStore } from '../../../lib/stores/coordination/zookeeper/index.js';
 import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
-import { redisRecords, redisStore } from '../../../lib/stores/redis/single-server/index.js';
+import { redisRecords, redisStore, type RedisClient } from '../../../lib/stores/redis/single-server/index.js';
 import { mysqlRecords, mysqlStore } from '../../../lib/stores/sql/mysql/index.js';
 import { postgresRecords, postgresStore } from '../../../lib/stores/sql/postgres/index.js';
 import { sqliteStore } from '../../../lib/stores/sql/sqlite/index.js';
@@ -13,12 +11,13 @@ import type { Address } from '../../support/servers/redis/redis-cluster.js';
 
 export type RedisLibrary = 'ioredis' | 'node-redis';
 
-/** Tells a worker process which store to create. */
+/** Tells a worker process which store to create. With a `library`, the store is given a client. */
 export type StoreConfig =
   | { readonly kind: 'redis'; readonly url: string; readonly library?: RedisLibrary }
   | { readonly kind: 'sentinel'; readonly name: string; readonly sentinels: Address[]; readonly library: RedisLibrary }
   | { readonly kind: 'cluster'; readonly nodes: Address[]; readonly library: RedisLibrary }
-  | { readonly kind: 'redlock' | 'etcd' | 'zookeeper'; readonly urls: readonly string[] }
+  | { readonly kind: 'redlock'; readonly urls: readonly string[]; readonly library?: RedisLibrary }
+  | { readonly kind: 'etcd' | 'zookeeper'; readonly urls: readonly string[] }
   | { readonly kind: 'postgres' | 'mysql'; readonly url: string }
   | { readonly kind: 'sqlite'; readonly filename: string };
 
@@ -29,13 +28,16 @@ export type StoreConfig =
 export async function createStore(config: StoreConfig, shortSessions = true): Promise<LockStore> {
   switch (config.kind) {
     case 'redis':
-      if (config.library === 'node-redis') hideIoredis();
-      return redisStore({ url: config.url });
+      return redisStore(await redisSource(config));
     case 'sentinel':
     case 'cluster':
       return redisStore({ client: await (config.library === 'ioredis' ? ioredis(config) : nodeRedis(config)) });
-    case 'redlock':
-      return redlockStore({ urls: config.urls });
+    case 'redlock': {
+      const { urls, library } = config;
+      return redlockStore(
+        library ? { clients: await Promise.all(urls.map((url) => redisClient(url, library))) } : { urls },
+      );
+    }
     case 'postgres':
       return postgresStore({ connection: config.url, keepAlive: shortSessions ? '1s' : undefined });
     case 'mysql':
@@ -54,8 +56,8 @@ export async function createStore(config: StoreConfig, shortSessions = true): Pr
 }
 
 /** Creates the store for idempotency records on the same server. */
-export function createRecords(config: StoreConfig): RecordStore | undefined {
-  if (config.kind === 'redis') return redisRecords({ url: config.url });
+export async function createRecords(config: StoreConfig): Promise<RecordStore | undefined> {
+  if (config.kind === 'redis') return redisRecords(await redisSource(config));
   if (config.kind === 'postgres') return postgresRecords({ connection: config.url });
   if (config.kind === 'mysql') return mysqlRecords({ connection: config.url });
   return undefined;
@@ -68,20 +70,9 @@ async function ioredis(config: Topology) {
   const client =
     config.kind === 'cluster'
       ? new Cluster(config.nodes)
-      : new Redis({ name: config.name, sentinels: config.sentinels, failoverDetector: true, socketTimeout: 2_000 });
+      : new Redis({ name: config.name, sentinels: config.sentinels });
   client.on('error', () => undefined);
-  if (client instanceof Redis) reconnectAfterInterruptedLookup(client);
   return client;
-}
-
-/**
- * The recipe of docs/stores/redis.md. Without it, ioredis ends for good if a failover is announced while it asks for
- * the master.
- */
-export function reconnectAfterInterruptedLookup(client: Redis): void {
-  client.on('error', ({ message }: Error) => {
-    if (message === 'Connection is closed.') client.once('end', () => void client.connect().catch(() => undefined));
-  });
 }
 
 async function nodeRedis(config: Topology) {
@@ -95,11 +86,17 @@ async function nodeRedis(config: Topology) {
   return client;
 }
 
-/** For a `url`, the store uses node-redis only if ioredis is not installed. */
-function hideIoredis(): void {
-  const hook = `export function resolve(name, context, next) {
-    if (name !== 'ioredis') return next(name, context);
-    throw Object.assign(new Error("Cannot find package 'ioredis'"), { code: 'ERR_MODULE_NOT_FOUND' });
-  }`;
-  register(`data:text/javascript,${encodeURIComponent(hook)}`);
+async function redisSource({ url, library }: Extract<StoreConfig, { kind: 'redis' }>) {
+  return library ? { client: await redisClient(url, library) } : { url };
+}
+
+/** Creates a client with default options. It connects in the background, because its server may be down. */
+async function redisClient(url: string, library: RedisLibrary): Promise<RedisClient> {
+  const client: RedisClient =
+    library === 'ioredis'
+      ? new (await import('ioredis')).Redis(url, { lazyConnect: true })
+      : (await import('redis')).createClient({ url });
+  client.on('error', () => undefined);
+  client.connect().catch(() => undefined);
+  return client;
 }

@@ -37,7 +37,7 @@ const store = await createStore(config.store, config.rate === undefined);
 // A process may start before the store has recovered from a fault.
 const module = LockModule.forRoot({ store, lazyConnect: true, ...config.locks });
 const app = await NestFactory.createApplicationContext(module, { logger: false, abortOnError: false });
-const records = config.rate === undefined ? undefined : createRecords(config.store);
+const records = config.rate === undefined ? undefined : await createRecords(config.store);
 const recordsApp =
   records && (await NestFactory.createApplicationContext(IdempotencyModule.forRoot({ records }), { logger: false }));
 const options = {

@@ -118,9 +118,9 @@ async function redis(library: RedisLibrary): Promise<Deployment> {
   return replicated(servers, (url) => ({ kind: 'redis', url, library }), {
     restart: 'data loss',
     outages: [],
-    // The locks and the records each have a connection for requests, one for notifications, and one that is being
-    // replaced.
-    gauges: [redisConnections([clientList(servers.primary)], 3 + 3)],
+    // The locks and the records each have the application's client, a connection for requests, one for notifications,
+    // and one that is being replaced.
+    gauges: [redisConnections([clientList(servers.primary)], 4 + 4)],
   });
 }
 
@@ -217,7 +217,7 @@ async function sentinel(): Promise<Deployment> {
 
 async function cluster(): Promise<Deployment> {
   const servers = await RedisCluster.start();
-  const hotKey = (random: SeededRandom) => `{lock:${random.pick(['mutex', 'leader', 'counter'])}}`;
+  const hotKey = (random: SeededRandom) => `{lock::${random.pick(['mutex', 'leader', 'counter'])}}`;
   const hotMaster = (random: SeededRandom) => servers.masterOf(hotKey(random));
   return {
     stores: LIBRARIES.map((library) => ({ kind: 'cluster', nodes: servers.nodes, library })),
@@ -276,10 +276,10 @@ async function redlock(): Promise<Deployment> {
   const nodes = await startAll(3, () => RedisServer.start({ persist: true }));
   return behindProxies(
     nodes.map(({ port }) => port),
-    (addresses) => ({ kind: 'redlock', urls: addresses.map((address) => `redis://${address}`) }),
+    (addresses) => ({ kind: 'redlock', library: 'ioredis', urls: addresses.map((address) => `redis://${address}`) }),
     {
       nemeses: [pauseServer((random) => random.pick(nodes)), restartServer((random) => random.pick(nodes))],
-      load: () => ({ outages: [stall(nodes)], gauges: [redisConnections(nodes.map(clientList), 3)] }),
+      load: () => ({ outages: [stall(nodes)], gauges: [redisConnections(nodes.map(clientList), 4)] }),
       stop: () => Promise.all(nodes.map((node) => node.stop())),
     },
   );

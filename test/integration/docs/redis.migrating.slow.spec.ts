@@ -27,11 +27,11 @@ it.each([
   ['nestjs-simple-redis-lock', 'lock:order:7'],
 ])('the examples of %s run, under the keys that the page names', (name, key) => {
   expect(seen[`${name}, old`]).toEqual([key]);
-  expect(seen[`${name}, new`]).toEqual(['{lock:order:7}']);
+  expect(seen[`${name}, new`]).toEqual(['{lock::order:7}']);
 });
 
 it('a method under both locks, for the time of a deploy from murlock, holds both', () => {
-  expect(seen['murlock, both']).toEqual(expect.arrayContaining(['Example:pay:7', '{lock:order:7}']));
+  expect(seen['murlock, both']).toEqual(expect.arrayContaining(['Example:pay:7', '{lock::order:7}']));
 });
 
 it('redlockStore on one server and both versions of redlock exclude each other', () => {

@@ -150,7 +150,7 @@ describe('the cool-down recipe', () => {
     const startedAt = performance.now();
     await post(0, '/users/7/verification-code').expect(201);
     // The response does not wait until the lease has been extended from the ttl of 30 s to minHold.
-    await until(async () => (await redis.pttl('{lock:verification-code:7}')) > 30_000);
+    await until(async () => (await redis.pttl('{lock::verification-code:7}')) > 30_000);
 
     for (const instance of [0, 1]) {
       const { headers } = await post(instance, '/users/007/verification-code').expect(423);

@@ -27,7 +27,6 @@ const TABLES = [
   'CREATE TABLE orders (id int PRIMARY KEY, paid boolean)',
   'CREATE TABLE report (total int)',
   'CREATE TABLE shipment (order_id int UNIQUE)',
-  'CREATE TABLE distributed_lock_once (expires_at timestamp)',
 ];
 const SQL = /^(SELECT|UPDATE|INSERT|DELETE|CREATE|WITH|DROP|MERGE|REPLACE)\b[^…]*[^A-Z…,]$/;
 const cleanUps: (() => unknown)[] = [];
@@ -45,7 +44,12 @@ const setUp: Record<Dialect, () => Promise<void>> = {
     const extra = { options: '-c search_path=docs' };
     dataSource = await new DataSource({ type: 'postgres', url, extra }).initialize();
     cleanUps.push(() => dataSource.destroy());
-    for (const sql of [...postgresSchema(), ...postgresSchema({ feature: 'transaction' })]) await client.query(sql);
+    for (const sql of [
+      ...postgresSchema(),
+      ...postgresSchema({ feature: 'transaction' }),
+      ...postgresSchema({ feature: 'once' }),
+    ])
+      await client.query(sql);
   },
 
   async mysql() {
@@ -58,6 +62,7 @@ const setUp: Record<Dialect, () => Promise<void>> = {
       'CREATE DATABASE docs',
       'USE docs',
       ...mysqlSchema({ feature: 'transaction' }),
+      ...mysqlSchema({ feature: 'once' }),
     ])
       await connection.query(sql);
     databases.mysql = async (sql, values = []) => {
@@ -79,7 +84,8 @@ afterAll(async () => {
 const sqlBlocks = examples('sql');
 
 it('says of each block of SQL whose it is', () => {
-  const unknown = sqlBlocks.filter(({ info }) => !['postgres', 'mysql'].includes(info));
+  // sqlite.large-tables.spec.ts runs those of SQLite.
+  const unknown = sqlBlocks.filter(({ info }) => !['postgres', 'mysql', 'sqlite'].includes(info));
   expect(unknown.map(({ file, line }) => `${file}:${line}`)).toEqual([]);
   expect(sqlBlocks.length).toBeGreaterThan(5);
 });
@@ -185,7 +191,7 @@ if (hasServer('postgres')) {
         );
         await redis.set('stock:42', 8);
         await run(example('docs/safety.md', 'fencedKey'), { redis });
-        expect(await redis.mget('stock:42', '{stock:42}:fencing-token')).toEqual(['7', '5']);
+        expect(await redis.mget('stock:42', '{stock:42}::fencing-token')).toEqual(['7', '5']);
       });
     }
 

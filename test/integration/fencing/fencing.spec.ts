@@ -449,8 +449,8 @@ if (hasServer('redis')) {
       await expect(fencedKey(redis, NEW, 'balance').read('HGETALL')).rejects.toThrow(/WRONGTYPE/);
       const key = fencedKey(redis, OLD, 'balance', { retain: '1h' });
       await key.read('GET');
-      expect(Math.ceil((await redis.ttl('{balance}:fencing-token')) / 60)).toBe(60);
-      await redis.pexpire('{balance}:fencing-token', 0);
+      expect(Math.ceil((await redis.ttl('{balance}::fencing-token')) / 60)).toBe(60);
+      await redis.pexpire('{balance}::fencing-token', 0);
       await expect(key.write('SET', 1)).rejects.toMatchObject(refusal(/not read with/));
     });
 
@@ -458,7 +458,7 @@ if (hasServer('redis')) {
       const key = fencedKey(closing(new Redis(redisUrl, { keyPrefix: 'app:' }), 'quit'), OLD, '{a}:b');
       await key.read('GET');
       await key.write('SET', 1);
-      expect(await redis.mget('app:{a}:b', 'app:{a}:b.fencing-token')).toEqual(['1', String(OLD)]);
+      expect(await redis.mget('app:{a}:b', 'app:{a}:b::tagged-fencing-token')).toEqual(['1', String(OLD)]);
     });
   });
 }

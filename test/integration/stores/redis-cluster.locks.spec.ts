@@ -216,7 +216,7 @@ describe.each(families)('a cluster with %s', (family) => {
     );
     await Promise.all(work);
     expect(fences).toEqual([...fences].sort((one, other) => (one < other ? -1 : 1)));
-    await until(async () => (await cluster.keys(`*${fixture.prefix}:${fixture.key}*`)).length === 0);
+    await until(async () => (await cluster.keys(`*${fixture.prefix}::${fixture.key}*`)).length === 0);
   });
 });
 

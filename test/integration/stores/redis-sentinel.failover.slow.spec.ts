@@ -42,7 +42,7 @@ describe.each(families)('%s: a master that is killed', (family) => {
       const hold = await a.acquire(key, { ttl: 15_000 });
       const promoted = await fixture.kill();
       expect(await fixture.valueOn(promoted, key)).toContain(':');
-      const left = async (): Promise<number> => Number(await ask(promoted.server.port, 'PTTL', `{lock:${key}}`));
+      const left = async (): Promise<number> => Number(await ask(promoted.server.port, 'PTTL', `{lock::${key}}`));
       const before = await left();
       await until(async () => (await left()) > before);
       expect(hold.held).toBe(true);

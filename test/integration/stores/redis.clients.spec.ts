@@ -66,8 +66,8 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
     expect(result.acquired && (await result.hold.release())).toBe(true);
     await Promise.all([store.close(), other.close()]);
     expect(await user.send('PING')).toBe('PONG');
-    expect(await user.send('KEYS', '*')).toEqual(['{lock}:fence']);
-    // The store has removed its listeners and closed its second connection.
+    expect(await user.send('KEYS', '*')).toEqual(['{lock}::fence']);
+    // The store has closed its subscriber.
     await until(async () => !String(await user.send('CLIENT', 'LIST')).includes('sub=1'));
     await user.send('FLUSHALL');
   });
@@ -119,22 +119,22 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
     const store = storeOf(user);
     await store.open();
     const hold = await take(store, 'a', { ttl: NEVER });
-    expect(((await plain.send('KEYS', '*')) as string[]).sort()).toEqual(['app:{lock:a}', 'app:{lock}:fence']);
+    expect(((await plain.send('KEYS', '*')) as string[]).sort()).toEqual(['app:{lock::a}', 'app:{lock}::fence']);
     expect(await store.renew!([{ hold, ttl: 2 * NEVER }])).toEqual(['renewed']);
-    expect(Number(await plain.send('PTTL', 'app:{lock:a}'))).toBeGreaterThan(NEVER);
+    expect(Number(await plain.send('PTTL', 'app:{lock::a}'))).toBeGreaterThan(NEVER);
     expect((await store.inspect('a'))?.owner).toBe(hold.owner);
     expect(await store.list!({ prefix: '', limit: 10 })).toMatchObject([{ key: 'a', owner: hold.owner }]);
     const waiting = store.acquire(request('a', { wait: true }));
     await until(async () => (await store.inspect('a'))?.waiters === 1);
-    expect(await plain.send('EXISTS', 'app:{lock:a}:queue')).toBe(1);
-    const [entry] = (await plain.send('LRANGE', 'app:{lock:a}:queue', '0', '-1')) as string[];
+    expect(await plain.send('EXISTS', 'app:{lock::a}:queue')).toBe(1);
+    const [entry] = (await plain.send('LRANGE', 'app:{lock::a}:queue', '0', '-1')) as string[];
     // An abandoned owner is ahead in the queue. This process receives its reservation, and releases it.
-    await plain.send('LPUSH', 'app:{lock:a}:queue', newOwner() + entry!.slice(32));
+    await plain.send('LPUSH', 'app:{lock::a}:queue', newOwner() + entry!.slice(32));
     expect(await hold.release()).toBe(true);
     // The wake-up arrives, because channels are not prefixed.
     expect((await waiting).acquired).toBe(true);
     expect(await store.forceRelease('a')).toBe(true);
-    expect(await plain.send('KEYS', '*')).toEqual(['app:{lock}:fence']);
+    expect(await plain.send('KEYS', '*')).toEqual(['app:{lock}::fence']);
     await user.send('FLUSHALL');
   };
   if (family.prefixes) it('uses one physical key throughout under a keyPrefix of the client', prefixed);
@@ -144,7 +144,7 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
     const store = storeOf(user);
     await store.open();
     const keys = Array.from({ length: 80 }, (_, index) => `together:${index}`);
-    await user.send('LPUSH', '{lock:together:40}', 'overwritten');
+    await user.send('LPUSH', '{lock::together:40}', 'overwritten');
     const takeAll = async () => {
       const results = await Promise.allSettled(keys.map((key) => take(store, key)));
       expect(results[40]).toMatchObject({
@@ -186,8 +186,7 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
     const user = await connect(family, { url: guarded.url, password: 'hunter2-secret' });
     const error = await failureOf(storeOf(user, { connectTimeout: '2s' }).open());
     expect(error).toMatchObject({ code: 'LOCK_STORE' });
-    // node-redis gives up at a refused password: from then on the client is closed.
-    expect(inspect(error)).toMatch(/WRONGPASS|is not connected/);
+    expect(inspect(error)).toMatch(/WRONGPASS/);
     expect(inspect(error, { depth: 20, showHidden: true })).not.toMatch(/hunter2|correct-horse/);
   });
 
@@ -198,6 +197,13 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
     const error = await failureOf(storeOf(user, { connectTimeout: '2s' }).open());
     expect(error).toMatchObject({ code: 'LOCK_STORE', retryable: false });
     expect(error.message).toContain('NOAUTH');
+  });
+
+  it('reports that the server has too many clients', async () => {
+    const full = await RedisServer.start({ args: ['--maxclients', '1', '--requirepass', 'secret'] });
+    cleanUps.push(() => full.stop());
+    const user = await connect(family, { url: full.url, password: 'secret' });
+    await expect(storeOf(user, { connectTimeout: '2s' }).open()).rejects.toThrow('max number of clients reached');
   });
 
   it('needs no more than the permissions it documents', async () => {

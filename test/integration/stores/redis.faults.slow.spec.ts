@@ -1,5 +1,5 @@
 import { inspect } from 'node:util';
-import { afterEach, describe, expect, it } from '@jest/globals';
+import { afterEach, describe, expect, it, jest } from '@jest/globals';
 import type { Logger } from '@nestjs/common';
 import type { LockStore, StoreHold } from '../../../lib/core/contract/index.js';
 import { LockEngine } from '../../../lib/core/engine/lock-engine.js';
@@ -8,7 +8,7 @@ import { LockRuntime } from '../../../lib/core/runtime/lock-runtime.js';
 import { LockService } from '../../../lib/index.js';
 import { logLockEvents } from '../../../lib/nest/event-reporting.js';
 import { redisStore } from '../../../lib/stores/redis/single-server/index.js';
-import { clientFamilies, type ClientFamily, type TestClient } from '../../support/servers/redis/redis-clients.js';
+import { clientFamilies, type ClientFamily } from '../../support/servers/redis/redis-clients.js';
 import { NEVER, newOwner, request, take } from '../../support/servers/redis/redis-requests.js';
 import { freePort, RedisServer } from '../../support/servers/redis/redis-server.js';
 import { outcomeOf } from '../../support/servers/redis/redlock-fixture.js';
@@ -42,10 +42,11 @@ async function startProxy(server: RedisServer): Promise<TcpProxy> {
 async function openWith(family: ClientFamily, port: number, options: object = {}) {
   const user = await family.connect({ url: `redis://127.0.0.1:${port}` });
   cleanUps.push(() => user.close());
+  const { mock } = jest.spyOn(user.client, 'duplicate');
   const store = redisStore({ client: user.client, commandTimeout: 1_500, ...options });
   cleanUps.push(() => store.close());
   await store.open();
-  return { user, store };
+  return { user, store, duplicate: mock.results[0]!.value as object };
 }
 
 async function openUrl(url: string, options: object = {}): Promise<LockStore> {
@@ -53,12 +54,6 @@ async function openUrl(url: string, options: object = {}): Promise<LockStore> {
   cleanUps.push(() => store.close());
   await store.open();
   return store;
-}
-
-/** How many listeners of each kind a user's client has. */
-function listeners({ client }: TestClient): Record<string, number> {
-  const emitter = client as unknown as { listenerCount(name: string): number };
-  return Object.fromEntries(['ready', 'end', 'error', 'close'].map((name) => [name, emitter.listenerCount(name)]));
 }
 
 /** Matches a grant by the acquire script, but no message or reply on the other connection. */
@@ -82,7 +77,6 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
   it('times out while the server is dead, and recovers by itself', async () => {
     const server = await startServer();
     const { user, store } = await openWith(family, server.port, { pollInterval: NEVER });
-    const before = listeners(user);
     const hold = await take(store, 'a');
     await server.kill();
     await until(async () => Boolean((await outcomeOf(store.acquire(request('b')))).error));
@@ -99,11 +93,10 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
     }
     expect(results[0].error?.message).toMatch(/^redis at 127\.0\.0\.1:\d+ is not reachable \(status \w+\)/);
     expect(await store.renew!([{ hold, ttl: 1_000 }])).toEqual(['unknown']);
-    expect(listeners(user)).toEqual(before);
     await server.run();
     await until(async () => Boolean((await outcomeOf(store.acquire(request('c')))).value));
     // Nothing was kept in a queue and sent later.
-    expect(await user.send('EXISTS', '{lock:a}', '{lock:b}')).toBe(0);
+    expect(await user.send('EXISTS', '{lock::a}', '{lock::b}')).toBe(0);
     // Woken by a message, so the store has resubscribed.
     const next = await take(store, 'd', { ttl: NEVER });
     const asked = request('d', { wait: true });
@@ -135,8 +128,8 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
     server.resume();
     // The timed-out acquisition succeeded in the meantime, and the abandonment ran after it.
     expect((await abandoned).error).toBeUndefined();
-    expect(await user.send('EXISTS', '{lock:b}')).toBe(0);
-    expect(await user.send('EXISTS', '{lock:a}')).toBe(0);
+    expect(await user.send('EXISTS', '{lock::b}')).toBe(0);
+    expect(await user.send('EXISTS', '{lock::a}')).toBe(0);
   });
 
   it('recovers a grant and its token by retrying after a lost reply', async () => {
@@ -325,8 +318,8 @@ describe('a client created by the store', () => {
   });
 });
 
-/** Lets one script of a user's client fail before it is sent. Resolves when it has. */
-function failNextScript({ client }: TestClient): Promise<void> {
+/** Lets one script of a client fail before it is sent. Resolves when it has. */
+function failNextScript(client: object): Promise<void> {
   const name = 'evalSha' in client ? 'evalSha' : 'evalsha';
   // The views of a node-redis client share one underlying client.
   const target = (Reflect.get(client, '_self') ?? client) as object;
@@ -345,7 +338,7 @@ it.each(clientFamilies.map((family) => [family.name, family] as const))(
   async (_, family) => {
     const server = await startServer();
     const { store: holder } = await openWith(family, server.port, { reservationTtl: NEVER });
-    const { store: paused, user } = await openWith(family, server.port, { pollInterval: 200 });
+    const { store: paused, duplicate } = await openWith(family, server.port, { pollInterval: 200 });
     const { store: later } = await openWith(family, server.port);
     const hold = await take(holder, 'a', { ttl: NEVER });
     const first = request('a', { wait: true });
@@ -354,7 +347,7 @@ it.each(clientFamilies.map((family) => [family.name, family] as const))(
     const second = request('a', { wait: true });
     const behind = later.acquire(second);
     await until(() => second.statuses.length > 0);
-    await failNextScript(user);
+    await failNextScript(duplicate);
     expect(await failing).toMatchObject({ code: 'LOCK_STORE' });
     // The lock is released while the waiter pauses between attempts, as it does in the engine.
     await hold.release();
@@ -370,13 +363,13 @@ it('a waiter that gives up after a failed attempt releases its reservation', asy
   const server = await startServer();
   const [family] = clientFamilies;
   const { store: holder } = await openWith(family!, server.port, { reservationTtl: NEVER });
-  const { store: paused, user } = await openWith(family!, server.port, { pollInterval: 200 });
+  const { store: paused, duplicate } = await openWith(family!, server.port, { pollInterval: 200 });
   const hold = await take(holder, 'a', { ttl: NEVER });
   const first = request('a', { wait: true });
   const failing = paused.acquire(first).catch((error: unknown) => error);
   await until(() => first.statuses.length > 0);
   const behind = holder.acquire(request('a', { wait: true }));
-  await failNextScript(user);
+  await failNextScript(duplicate);
   await failing;
   await hold.release();
   await paused.abandon('a', first.owner);

@@ -52,7 +52,7 @@ function fresh(): void {
 /** A waiting acquisition that is in the queue when this resolves. */
 async function queue(store: LockStore, changes: Parameters<typeof request>[1] = {}) {
   const asked = request(key, { wait: true, ttl: NEVER, ...changes });
-  const before = await redis.llen(`{${prefix}:${key}}:queue`);
+  const before = await redis.llen(`{${prefix}::${key}}:queue`);
   const settled: { hold?: StoreHold; at?: number; error?: unknown } = {};
   const done = store.acquire(asked).then(
     (result) => {
@@ -63,7 +63,7 @@ async function queue(store: LockStore, changes: Parameters<typeof request>[1] = 
       settled.error = error;
     },
   );
-  await until(async () => (await redis.llen(`{${prefix}:${key}}:queue`)) > before);
+  await until(async () => (await redis.llen(`{${prefix}::${key}}:queue`)) > before);
   return { asked, settled, done };
 }
 
@@ -82,8 +82,8 @@ describe('names in Redis', () => {
     fresh();
     const store = await open();
     for (let each = 0; each < 200; each += 1) await (await take(store, `${key}-${each}`)).release();
-    expect(await redis.keys(`*${prefix}*`)).toEqual([`{${prefix}}:fence`]);
-    expect(await redis.ttl(`{${prefix}}:fence`)).toBe(-1);
+    expect(await redis.keys(`*${prefix}*`)).toEqual([`{${prefix}}::fence`]);
+    expect(await redis.ttl(`{${prefix}}::fence`)).toBe(-1);
   });
 
   it.each([
@@ -108,7 +108,7 @@ describe('names in Redis', () => {
   it('reports a value of another type under the name of the lock', async () => {
     fresh();
     const store = await open();
-    await redis.rpush(`{${prefix}:${key}}`, 'x');
+    await redis.rpush(`{${prefix}::${key}}`, 'x');
     await expect(store.acquire(request(key))).rejects.toMatchObject({
       code: 'LOCK_STORE',
       retryable: false,
@@ -135,7 +135,7 @@ describe('fencing tokens', () => {
     fresh();
     const store = await open();
     const future = BigInt(Date.now() + 3_600_000) * 1_000n;
-    await redis.set(`{${prefix}}:fence`, String(future));
+    await redis.set(`{${prefix}}::fence`, String(future));
     const first = await take(store, key);
     expect(first.fence).toBe(future + 1n);
     expect((await take(store, `${key}-2`)).fence).toBe(future + 2n);
@@ -147,7 +147,7 @@ describe('fencing tokens', () => {
     const store = await open();
     const first = await take(store, key);
     await first.release();
-    await redis.del(`{${prefix}}:fence`);
+    await redis.del(`{${prefix}}::fence`);
     expect((await take(store, key)).fence! > first.fence!).toBe(true);
   });
 });
@@ -195,7 +195,7 @@ describe('the hand-off', () => {
     // The waiter's process is alive, but will not receive a message or poll for a long time.
     const waiter = await queue(b, { ttl: 10_000 });
     // The lease expires before anyone polls.
-    await redis.del(`{${prefix}:${key}}`);
+    await redis.del(`{${prefix}::${key}}`);
     const newcomer = await a.acquire(request(key));
     expect(newcomer.acquired).toBe(false);
     await waiter.done;
@@ -208,7 +208,7 @@ describe('the hand-off', () => {
     const store = await open();
     const hold = await take(store, key);
     expect(await store.acquire(request(key))).toMatchObject({ acquired: false });
-    expect(await redis.get(`{${prefix}}:fence`)).toBe(String(hold.fence));
+    expect(await redis.get(`{${prefix}}::fence`)).toBe(String(hold.fence));
   });
 
   it('skips a waiting process that has died', async () => {
@@ -222,7 +222,7 @@ describe('the hand-off', () => {
     await unsubscribed();
     expect(lost.settled.error).toMatchObject({ code: 'LOCK_STORE', retryable: false });
     // The dead process could not remove its queue entry.
-    expect(await redis.llen(`{${prefix}:${key}}:queue`)).toBe(2);
+    expect(await redis.llen(`{${prefix}::${key}}:queue`)).toBe(2);
     await hold.release();
     await waiter.done;
     expect(await waiter.settled.hold!.release()).toBe(true);
@@ -238,14 +238,14 @@ describe('the hand-off', () => {
     expect((await a.acquire(request(key, { mode }))).acquired).toBe(false);
     await second.release();
     // Put back into the queue, which keeps its expiry.
-    expect(await redis.pttl(`{${prefix}:${key}}:queue`)).toBeGreaterThan(0);
+    expect(await redis.pttl(`{${prefix}::${key}}:queue`)).toBeGreaterThan(0);
     expect(lost.settled).toEqual({});
     await writer.close();
     await lost.done;
     await unsubscribed();
     expect(await (await take(a, key, { mode })).release()).toBe(true);
     expect(await first.release()).toBe(true);
-    expect(await redis.keys(`{${prefix}:${key}}*`)).toEqual([]);
+    expect(await redis.keys(`{${prefix}::${key}}*`)).toEqual([]);
   });
 
   it('keeps the position of an exclusive waiter that was briefly disconnected', async () => {
@@ -277,7 +277,7 @@ describe('the hand-off', () => {
     const reservationTtl = '1500ms';
     const releasing = await open({ reservationTtl });
     const hold = await take(releasing, key);
-    await redis.rpush(`{${prefix}:${key}}:queue`, `${stopped}:${channel}:${Date.now() + 60_000}`);
+    await redis.rpush(`{${prefix}::${key}}:queue`, `${stopped}:${channel}:${Date.now() + 60_000}`);
     const waiter = await queue(b);
     const released = performance.now();
     await hold.release();
@@ -294,12 +294,12 @@ describe('the hand-off', () => {
     const hold = await take(a, key, { ttl: NEVER });
     const waiter = await queue(b);
     // Does what the release script does, but without the message.
-    await redis.set(`{${prefix}:${key}}`, `${waiter.asked.owner}:0:`, 'PX', 5_000);
-    await redis.del(`{${prefix}:${key}}:queue`);
+    await redis.set(`{${prefix}::${key}}`, `${waiter.asked.owner}:0:`, 'PX', 5_000);
+    await redis.del(`{${prefix}::${key}}:queue`);
     await waiter.done;
     expect(waiter.settled.hold).toBeDefined();
     expect(await hold.release()).toBe(false);
-    expect(await redis.pttl(`{${prefix}:${key}}`)).toBeGreaterThan(5_000);
+    expect(await redis.pttl(`{${prefix}::${key}}`)).toBeGreaterThan(5_000);
   });
 
   it('takes over from a crashed holder once its lease has expired', async () => {
@@ -317,10 +317,10 @@ describe('the hand-off', () => {
     const [a, b, c] = await Promise.all([open(), open(), open()]);
     const hold = await take(a, key, { ttl: NEVER });
     const first = await queue(b);
-    const entry = (await redis.lrange(`{${prefix}:${key}}:queue`, 0, 0))[0]!;
+    const entry = (await redis.lrange(`{${prefix}::${key}}:queue`, 0, 0))[0]!;
     await b.abandon(key, first.asked.owner);
     // As if the abandonment had been lost, for an owner that b never knew.
-    await redis.rpush(`{${prefix}:${key}}:queue`, newOwner() + entry.slice(32));
+    await redis.rpush(`{${prefix}::${key}}:queue`, newOwner() + entry.slice(32));
     const waiter = await queue(c);
     await hold.release();
     await waiter.done;
@@ -332,7 +332,7 @@ describe('the hand-off', () => {
     const [a, b] = await Promise.all([open(), open()]);
     const hold = await take(a, key);
     const channels = (await redis.pubsub('CHANNELS', `${prefix}:wake:*`)) as string[];
-    for (const channel of channels) await redis.publish(channel, `${hold.owner}:{${prefix}:${key}}`);
+    for (const channel of channels) await redis.publish(channel, `${hold.owner}:{${prefix}::${key}}`);
     await new Promise((resolve) => setTimeout(resolve, 100));
     expect((await b.inspect(key))?.owner).toBe(hold.owner);
   });
@@ -344,7 +344,7 @@ describe('the hand-off', () => {
     const abort = new AbortController();
     const waiter = await queue(store, { signal: abort.signal });
     await until(() => waiter.asked.statuses.length > 2);
-    expect(await redis.llen(`{${prefix}:${key}}:queue`)).toBe(1);
+    expect(await redis.llen(`{${prefix}::${key}}:queue`)).toBe(1);
     abort.abort();
     await waiter.done;
   });
@@ -356,7 +356,7 @@ describe('the hand-off', () => {
     const abort = new AbortController();
     const waiters = [await queue(slow, { signal: abort.signal }), await queue(fast, { signal: abort.signal })];
     await until(() => waiters[1]!.asked.statuses.length > 3);
-    expect(await redis.pttl(`{${prefix}:${key}}:queue`)).toBeGreaterThan(100_000);
+    expect(await redis.pttl(`{${prefix}::${key}}:queue`)).toBeGreaterThan(100_000);
     abort.abort();
     await Promise.all(waiters.map(({ done }) => done));
   });
@@ -369,7 +369,7 @@ describe('the hand-off', () => {
     const waiter = await queue(store, { signal: abort.signal });
     abort.abort();
     await waiter.done;
-    await until(async () => (await redis.exists(`{${prefix}:${key}}:queue`)) === 0);
+    await until(async () => (await redis.exists(`{${prefix}::${key}}:queue`)) === 0);
   });
 });
 
@@ -381,19 +381,19 @@ describe('one acquisition', () => {
     const first = await take(store, key, { owner, ttl: 10_000 });
     const again = await take(store, key, { owner, ttl: 20_000 });
     expect(again.fence).toBe(first.fence);
-    expect(await redis.pttl(`{${prefix}:${key}}`)).toBeGreaterThan(10_000);
+    expect(await redis.pttl(`{${prefix}::${key}}`)).toBeGreaterThan(10_000);
   });
 
   it('confirms a reservation with a new token and the full lease', async () => {
     fresh();
     const store = await open();
     const owner = newOwner();
-    await redis.set(`{${prefix}:${key}}`, `${owner}:0:`, 'PX', 5_000);
+    await redis.set(`{${prefix}::${key}}`, `${owner}:0:`, 'PX', 5_000);
     const seen = await store.inspect(key);
     expect([seen?.owner, seen?.fence, seen?.age]).toEqual([owner, undefined, undefined]);
     const hold = await take(store, key, { owner });
     expect(hold.fence! > 0n).toBe(true);
-    expect(await redis.pttl(`{${prefix}:${key}}`)).toBeGreaterThan(5_000);
+    expect(await redis.pttl(`{${prefix}::${key}}`)).toBeGreaterThan(5_000);
   });
 
   it('counts its validity from the start of the successful request', async () => {
@@ -412,24 +412,24 @@ describe('ownership', () => {
     const store = await open();
     const holds: StoreHold[] = [];
     for (let each = 0; each < 230; each += 1) holds.push(await take(store, `${key}-${each}`, { ttl: 40_000 }));
-    await redis.del(`{${prefix}:${key}-7}`);
-    await redis.set(`{${prefix}:${key}-150}`, `${newOwner()}:1:other`);
+    await redis.del(`{${prefix}::${key}-7}`);
+    await redis.set(`{${prefix}::${key}-150}`, `${newOwner()}:1:other`);
     const outcomes = await store.renew!(holds.map((hold) => ({ hold, ttl: 60_000 })));
     expect(outcomes.flatMap((outcome, index) => (outcome === 'renewed' ? [] : [[index, outcome]]))).toEqual([
       [7, 'lost'],
       [150, 'lost'],
     ]);
-    expect(await redis.exists(`{${prefix}:${key}-7}`)).toBe(0);
-    expect(await redis.pttl(`{${prefix}:${key}-229}`)).toBeGreaterThan(50_000);
+    expect(await redis.exists(`{${prefix}::${key}-7}`)).toBe(0);
+    expect(await redis.pttl(`{${prefix}::${key}-229}`)).toBeGreaterThan(50_000);
     expect(holds[229]!.validUntil).toBeGreaterThan(performance.now() + 50_000);
-    await redis.del(...holds.map((_, index) => `{${prefix}:${key}-${index}}`));
+    await redis.del(...holds.map((_, index) => `{${prefix}::${key}-${index}}`));
   });
 
   it('treats a foreign value in the lock key as another holder', async () => {
     fresh();
     const store = await open();
     const hold = await take(store, key);
-    await redis.set(`{${prefix}:${key}}`, 'somebody');
+    await redis.set(`{${prefix}::${key}}`, 'somebody');
     expect(await store.acquire(request(key))).toEqual({ acquired: false, holder: {} });
     expect(await store.renew!([{ hold, ttl: 10_000 }])).toEqual(['lost']);
     expect(await hold.release()).toBe(false);
@@ -521,6 +521,6 @@ describe('the store', () => {
     expect(overlap).toBe(1);
     expect(fences).toEqual([...fences].sort((a, b) => (a < b ? -1 : 1)));
     expect(warnings).toEqual([]);
-    expect(await redis.keys(`*${prefix}*`)).toEqual([`{${prefix}}:fence`]);
+    expect(await redis.keys(`*${prefix}*`)).toEqual([`{${prefix}}::fence`]);
   });
 });

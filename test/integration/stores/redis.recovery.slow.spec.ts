@@ -2,7 +2,7 @@ import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import type { LockMode, LockStore, RecordStore, StoreHold } from '../../../lib/core/contract/index.js';
 import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
 import { redisRecords, redisStore } from '../../../lib/stores/redis/single-server/index.js';
-import { clientFamily, type TestClient } from '../../support/servers/redis/redis-clients.js';
+import { clientFamilies, clientFamily, type TestClient } from '../../support/servers/redis/redis-clients.js';
 import { clusterClients } from '../../support/servers/redis/redis-cluster-clients.js';
 import { RedisClusterNode } from '../../support/servers/redis/redis-cluster-node.js';
 import { NEVER, newOwner, request, take } from '../../support/servers/redis/redis-requests.js';
@@ -31,8 +31,8 @@ async function opened<S extends LockStore | RecordStore>(store: S): Promise<S> {
   return store;
 }
 
-async function connect(family: string, url = servers.url, options: object = {}): Promise<TestClient> {
-  const user = await clientFamily(family).connect({ url, options });
+async function connect(family: string): Promise<TestClient> {
+  const user = await clientFamily(family).connect({ url: servers.url });
   cleanUps.push(() => user.close());
   return user;
 }
@@ -78,16 +78,13 @@ async function withoutIoredis<T>(open: () => Promise<T>): Promise<T> {
 
 let count = 0;
 
-/**
- * A process that holds a lock of each mode, a vote and a record. With a url it never polls, so only a message can wake
- * it.
- */
-async function startProcess(family?: string, commandTimeout = TIMEOUT, options?: object) {
+/** A process that holds a lock of each mode, a vote and a record. It never polls, so only a message can wake it. */
+async function startProcess(family?: string, commandTimeout = TIMEOUT) {
   const prefix = `recovery${(count += 1)}`;
-  const user = family === undefined ? undefined : await connect(family, servers.url, options);
+  const user = family === undefined ? undefined : await connect(family);
   const source = { ...(user ? { client: user.client } : { url: servers.url }), prefix, commandTimeout };
   const nodes = user ? { clients: [user.client] } : { urls: [servers.url] };
-  const store = await opened(redisStore({ ...source, pollInterval: user ? 1_000 : NEVER, reservationTtl: NEVER }));
+  const store = await opened(redisStore({ ...source, pollInterval: NEVER, reservationTtl: NEVER }));
   const redlock = await opened(redlockStore({ ...nodes, prefix, nodeTimeout: TIMEOUT }));
   const records = await opened(redisRecords(source));
   const holds = await Promise.all(MODES.map((mode) => take(store, mode.kind, { mode, ttl: NEVER })));
@@ -99,20 +96,15 @@ async function startProcess(family?: string, commandTimeout = TIMEOUT, options?:
 
 type Process = Awaited<ReturnType<typeof startProcess>>;
 
-type Starts = Record<string, (commandTimeout?: number) => Promise<Process>>;
+type Start = (commandTimeout?: number) => Promise<Process>;
 
-const URLS: Starts = {
+const STARTS: Record<string, Start> = {
   'a url and ioredis': (timeout) => startProcess(undefined, timeout),
   'a url and node-redis': (timeout) => withoutIoredis(() => startProcess(undefined, timeout)),
+  ...Object.fromEntries<Start>(
+    clientFamilies.map(({ name }) => [`a client of ${name}`, (timeout) => startProcess(name, timeout)]),
+  ),
 };
-
-/** The settings with which a user's client recovers, as the documentation gives them. */
-const IOREDIS = { reconnectOnError: ({ message }: Error) => message.includes('READONLY'), socketTimeout: TIMEOUT };
-const NODE_REDIS = { pingInterval: 1_000, socket: { socketTimeout: TIMEOUT, reconnectStrategy: 500 } };
-
-const clientsWith = (options: object, ...families: string[]): Starts =>
-  Object.fromEntries(families.map((name) => [`a client of ${name}`, () => startProcess(name, TIMEOUT, options)]));
-const IOREDIS_CLIENTS = clientsWith(IOREDIS, 'ioredis6', 'ioredis5', 'iovalkey');
 
 async function expectWakeUp(store: LockStore, hold: StoreHold): Promise<StoreHold> {
   const asked = request(hold.key, { wait: true });
@@ -127,18 +119,14 @@ async function expectWakeUp(store: LockStore, hold: StoreHold): Promise<StoreHol
   return next!;
 }
 
-describe.each<[string, () => unknown, Starts]>([
-  ['a switchover', () => servers.switchover(), { ...URLS, ...IOREDIS_CLIENTS }],
-  [
-    'the network has silently dropped all connections',
-    () => servers.proxy.halfOpen(),
-    { ...URLS, ...IOREDIS_CLIENTS, ...clientsWith(NODE_REDIS, 'redis6', 'redis5') },
-  ],
-])('after %s', (_, fault, starts) => {
+describe.each<[string, () => unknown]>([
+  ['a switchover', () => servers.switchover()],
+  ['the network has silently dropped all connections', () => servers.proxy.halfOpen()],
+])('after %s', (_, fault) => {
   const processes = new Map<string, Process>();
 
   beforeAll(async () => {
-    for (const [name, start] of Object.entries(starts)) processes.set(name, await start());
+    for (const [name, start] of Object.entries(STARTS)) processes.set(name, await start());
     await fault();
     // All processes wait for their first timeout together.
     await Promise.allSettled(
@@ -151,7 +139,7 @@ describe.each<[string, () => unknown, Starts]>([
   });
   afterAll(cleanUp);
 
-  describe.each(Object.keys(starts))('with %s', (name) => {
+  describe.each(Object.keys(STARTS))('with %s', (name) => {
     it('locks of all modes are kept, and a waiter is woken', async () => {
       const { store, holds } = processes.get(name)!;
       expect(await renew(store, holds)).toEqual(['renewed', 'renewed', 'renewed']);
@@ -182,10 +170,11 @@ describe('the first call after a switchover', () => {
 
   it('is repeated on the new primary, so that a call that does not wait succeeds', async () => {
     const processes: Process[] = [];
-    for (const start of Object.values(URLS)) processes.push(await start(30_000));
+    for (const start of Object.values(STARTS)) processes.push(await start(30_000));
     await servers.switchover();
     for (const { store, records } of processes) {
-      expect(await store.acquire(request('next'))).toMatchObject({ acquired: true });
+      // The first call is sent alone, and the others in a batch.
+      await Promise.all(['next', 'second', 'third'].map((key) => take(store, key)));
       expect(await records.acquire('next', newOwner(), 'fingerprint', NEVER)).toEqual({ state: 'acquired' });
     }
   });
@@ -198,37 +187,6 @@ describe('the first call after a switchover', () => {
     controller.abort();
     await expect(result).rejects.toBeDefined();
     expect(await store.inspect('next')).toBeUndefined();
-  });
-});
-
-describe('a client without settings for recovery', () => {
-  afterAll(cleanUp);
-
-  it.each([
-    ['ioredis6', /READONLY.*give the client reconnectOnError/, /give the client a socketTimeout/],
-    ['redis6', /READONLY.*give the store a url/, /give the client pingInterval, socket\.socketTimeout/],
-  ])('of %s causes errors that name them', async (family, demoted, silent) => {
-    const { store } = await startProcess(family);
-    await servers.switchover();
-    await expect(take(store, 'next')).rejects.toThrow(demoted);
-    servers.proxy.halfOpen();
-    await expect(take(store, 'next')).rejects.toThrow(silent);
-  });
-});
-
-describe('reconnectOnError', () => {
-  afterAll(cleanUp);
-
-  it('sees the READONLY error of a batch', async () => {
-    const reconnectOnError = jest.fn((_: Error) => false);
-    const { store } = await startProcess('ioredis6', TIMEOUT, { reconnectOnError });
-    await servers.switchover();
-    reconnectOnError.mockClear();
-    // The first call is sent alone, and does not write.
-    await Promise.allSettled([store.inspect('a'), take(store, 'b'), take(store, 'c')]);
-    expect(reconnectOnError).toHaveBeenCalledWith(
-      expect.objectContaining({ message: expect.stringContaining('READONLY') }),
-    );
   });
 });
 
@@ -245,23 +203,6 @@ describe.each(['switchover', 'failover'] as const)('after a %s that loses writes
       const next = await eventually(() => take(store, mode.kind, { mode, owner }));
       expect(next.fence).toBeGreaterThan(holds[index]!.fence!);
     }
-  });
-});
-
-describe('a subscriber', () => {
-  afterAll(cleanUp);
-
-  it('leaves the replica when only the user’s client has reconnected', async () => {
-    const reconnectOnError = ({ message }: Error) => message.includes('READONLY') && 2;
-    const user = await connect('ioredis6', servers.url, { reconnectOnError });
-    const store = await opened(redisStore({ client: user.client, prefix: 'moved', commandTimeout: TIMEOUT }));
-    await servers.switchover();
-    await user.send('SET', 'key', 'value');
-    const primary = await connect('ioredis6', servers.primary.url);
-
-    await take(store, 'key', { ttl: NEVER });
-    store.acquire(request('key', { wait: true })).catch(() => undefined);
-    await until(async () => String(await primary.send('PUBSUB', 'CHANNELS', 'moved:wake:*')) !== '');
   });
 });
 

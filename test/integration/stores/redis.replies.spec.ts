@@ -9,10 +9,9 @@ import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
 import { redisStore, type RedisClient } from '../../../lib/stores/redis/single-server/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { clientFamilies, type ClientFamily, type TestClient } from '../../support/servers/redis/redis-clients.js';
-import { NEVER, newOwner, request, take } from '../../support/servers/redis/redis-requests.js';
+import { NEVER, request, take } from '../../support/servers/redis/redis-requests.js';
 import { RedisServer } from '../../support/servers/redis/redis-server.js';
 import { ALL_MAPPED } from '../../support/servers/redis/redis-settings.js';
-import { TestEngine } from '../../support/test-engine.js';
 import { until } from '../../support/time.js';
 
 const servers: RedisServer[] = [];
@@ -61,39 +60,11 @@ const cases = clientFamilies.flatMap((family) => [
   [`redlock with ${family.name}`, () => redlockWith(family)] as const,
 ]);
 
-describe.each(cases)('%s, in an open transaction of its client', (_, make) => {
-  it('rejects every operation as unavailable, and cleans up when it can', async () => {
-    const fixture = await make();
-    const { store } = fixture;
-    const hold = await take(store, 'held');
-    const asked = request('free');
-    await sendAll(fixture, 'MULTI');
-    const queued = { code: 'LOCK_STORE', message: expect.stringMatching(/QUEUED.*open MULTI/), retryable: true };
-    await expect(store.acquire(asked)).rejects.toMatchObject(queued);
-    await expect(store.inspect('held')).rejects.toMatchObject(queued);
-    await expect(store.forceRelease('other')).rejects.toMatchObject(queued);
-    await expect(store.abandon('other', newOwner())).rejects.toMatchObject(queued);
-    expect(await store.renew!([{ hold, ttl: 5_000 }])).toEqual(['unknown']);
-    await expect(hold.release()).rejects.toMatchObject(queued);
-    await sendAll(fixture, 'EXEC');
-    await store.abandon('free', asked.owner);
-    expect(await store.inspect('free')).toBeUndefined();
-  });
-
-  it('reports an outage to the caller, and leaves the key free', async () => {
-    const fixture = await make();
-    const engine = new TestEngine(fixture.store);
-    cleanUps.push(() => engine.close());
-    await engine.acquire('warm').then((hold) => hold.release());
-    await sendAll(fixture, 'MULTI');
-    const one = engine.acquire('once', { wait: 0 });
-    const waiting = engine.acquire('waiting', { wait: 300 });
-    await expect(one).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE' });
-    await expect(waiting).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE' });
-    await sendAll(fixture, 'EXEC');
-    await until(async () => (await fixture.store.inspect('once')) === undefined);
-    await until(async () => (await fixture.store.inspect('waiting')) === undefined);
-  });
+it.each(cases)('%s is unaffected by an open transaction of its client', async (_, make) => {
+  const fixture = await make();
+  await sendAll(fixture, 'MULTI');
+  expect(await (await take(fixture.store, 'key')).release()).toBe(true);
+  expect(await sendAll(fixture, 'EXEC')).toEqual(fixture.users.map(() => []));
 });
 
 type Shaped = (url: string) => RedisClient;

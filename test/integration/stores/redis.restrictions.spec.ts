@@ -339,7 +339,7 @@ if (hasServer('redis6')) {
     const url = primary.url.replace('//', '//locks:password@');
     const store = await opened(redisStore({ url, waitReplicas: { count: 1, timeout: '10s' }, ...PATIENT }));
     const { owner } = await take(store, 'key');
-    expect(await peek.send('GET', '{lock:key}')).toContain(owner);
+    expect(await peek.send('GET', '{lock::key}')).toContain(owner);
     await serveInOrder(store, [store, store]);
     expect(store.reported).toEqual([]);
   });

@@ -158,9 +158,9 @@ describe('a damaged key', () => {
   }
 
   it.each<[string, LockMode, () => Promise<unknown>]>([
-    ['an exclusive lock of another type', MODES[0]!, () => overwrite('{lock:bad}')],
-    ['a semaphore of another type', PERMITS, () => overwrite('{lock:bad}')],
-    ['holders of another type', PERMITS, () => overwrite('{lock:bad}:holders')],
+    ['an exclusive lock of another type', MODES[0]!, () => overwrite('{lock::bad}')],
+    ['a semaphore of another type', PERMITS, () => overwrite('{lock::bad}')],
+    ['holders of another type', PERMITS, () => overwrite('{lock::bad}:holders')],
   ])('does not affect the other keys of a request: %s', async (_, mode, damage) => {
     const store = await opened(redisStore({ url: server.url, ...PATIENT }));
     const holds = await Promise.all(['a', 'bad', 'b'].map((key) => take(store, key, { mode, ttl: NEVER })));
@@ -175,13 +175,13 @@ describe('a damaged key', () => {
   it('does not affect any holder if it has a malformed entry', async () => {
     const store = await opened(redisStore({ url: server.url, ...PATIENT }));
     const holds = await Promise.all(['a', 'bad'].map((key) => take(store, key, { mode: PERMITS, ttl: NEVER })));
-    await admin.send('HSET', '{lock:bad}:holders', 'field', 'malformed');
+    await admin.send('HSET', '{lock::bad}:holders', 'field', 'malformed');
     expect(await renew(store, holds)).toEqual(['renewed', 'renewed']);
   });
 
   it.each<[string, () => Promise<unknown>]>([
-    ['another type', () => overwrite('{lock}:fence')],
-    ['a number that is too large', () => admin.send('SET', '{lock}:fence', '1e30')],
+    ['another type', () => overwrite('{lock}::fence')],
+    ['a number that is too large', () => admin.send('SET', '{lock}::fence', '1e30')],
   ])('does not stop tokens from growing if it is their counter: %s', async (_, damage) => {
     const store = await opened(redisStore({ url: server.url, ...PATIENT }));
     const before = await take(store, 'a');
@@ -192,7 +192,7 @@ describe('a damaged key', () => {
   it('has no vote of Redlock to withdraw', async () => {
     const store = await opened(redlockStore({ urls: [server.url], ...PATIENT_NODES }));
     const hold = await take(store, 'bad', { ttl: NEVER });
-    await overwrite('lock:bad');
+    await overwrite('lock::bad');
     expect(await hold.release()).toBe(false);
   });
 });

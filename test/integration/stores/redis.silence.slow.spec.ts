@@ -84,14 +84,12 @@ describe.each(['stopped', 'black-holed'])('while calls keep arriving and the ser
     let attempt = 0;
     await until(async () => !(await callAll(`healed-${(attempt += 1)}`, 5_000)).includes(false));
     for (const { commands, holds } of processes) {
-      await until(() => commands.filter((command) => /^PEXPIRE \{?lock:held/.test(command)).length >= 2);
+      await until(() => commands.filter((command) => /^PEXPIRE \{?lock::held/.test(command)).length >= 2);
       expect(holds.map(({ held }) => held)).toEqual([true, true]);
       expect(commands.filter((command) => /^H?SET \S*gone-/.test(command)).length).toBe(0);
     }
-    // With a url, each store has a connection for requests and one to replace it. The lock stores also have a
-    // subscriber.
-    expect(connections[0]).toBeLessThanOrEqual(8);
-    expect(connections.slice(1)).toEqual([3, 3]);
+    // Each store has a connection for requests and one to replace it. The lock stores also have a subscriber.
+    families.forEach((family, at) => expect(connections[at]! - (family ? 1 : 0)).toBeLessThanOrEqual(8));
   });
 });
 

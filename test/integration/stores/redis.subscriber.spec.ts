@@ -13,7 +13,7 @@ it.each(clientFamilies)(
   async (family) => {
     const user = await family.connect({ url: server.url });
     try {
-      const driver = driverOf(user.client, 'borrowed');
+      const driver = driverOf(user.client);
       const connect = () => {
         const subscriber = driver.subscriber(() => undefined);
         subscriber.listen({ ready: () => undefined, failed: () => undefined, ended: () => undefined });

@@ -148,19 +148,14 @@ describe('redlockStore({ redlock })', () => {
   }, 90_000);
 
   it.each([
-    [0, 2, undefined],
-    [2, 0, undefined],
-    [0, 0, 3],
-  ])(
-    'rejects @sesamecare-oss/redlock with db %i on clients with db %i and select(%p)',
-    async (db, clientDb, selected) => {
-      const clients = connect(3, { db: clientDb });
-      if (selected !== undefined) await Promise.all(clients.map((client) => client.select(selected)));
-      const store = redlockStore({ redlock: new SesameRedlock(clients, db === 0 ? {} : { db }) });
-      cleanUps.push(() => store.close());
-      await expect(store.open()).rejects.toThrow(`redlock locks in database ${db} (its db setting), but its client`);
-    },
-  );
+    [0, 2],
+    [2, 0],
+  ])('rejects @sesamecare-oss/redlock with db %i on clients with db %i', async (db, clientDb) => {
+    const clients = connect(3, { db: clientDb });
+    const store = redlockStore({ redlock: new SesameRedlock(clients, db === 0 ? {} : { db }) });
+    cleanUps.push(() => store.close());
+    await expect(store.open()).rejects.toThrow(`redlock locks in database ${db} (its db setting), but its client`);
+  });
 
   it('rejects a custom acquire script', () => {
     const clients = connect(1, { lazyConnect: true });

@@ -66,11 +66,11 @@ describe.each([
     await each(gone, fault.end);
     const peeks = backend.nodes.map((node) => fixture.peek(node));
     // Votes that the nodes granted before or during the fault are withdrawn.
-    await Promise.all(['before', 'away-0', 'away-1', 'away-2'].map((key) => allFree(peeks, `lock:${key}`)));
+    await Promise.all(['before', 'away-0', 'away-1', 'away-2'].map((key) => allFree(peeks, `lock::${key}`)));
     await until(async () => {
       const hold = await take(a, 'after');
       await sleep(20);
-      const votes = await Promise.all(peeks.map((client) => client.exists('lock:after')));
+      const votes = await Promise.all(peeks.map((client) => client.exists('lock::after')));
       await hold.release();
       return votes.every((vote) => vote === 1);
     });
@@ -117,7 +117,7 @@ it('starts with a minority down, and uses those nodes once they are up', async (
   await until(async () => {
     const hold = await take(store!, 'with');
     await sleep(20);
-    const votes = await peek.exists('lock:with');
+    const votes = await peek.exists('lock::with');
     await hold.release();
     return votes === 1;
   });
@@ -150,7 +150,7 @@ describe('unconfirmed votes', () => {
     const hold = await take(store, 'late', { ttl: 60_000 });
     expect(await hold.release()).toBe(true);
     third.server.resume();
-    await allFree([fixture.peek(third)], 'lock:late');
+    await allFree([fixture.peek(third)], 'lock::late');
   });
 
   it('of a lost round are withdrawn after the node reconnects', async () => {
@@ -158,18 +158,18 @@ describe('unconfirmed votes', () => {
     const store = await fixture.open({ urls: backend.urls, nodeTimeout: '3s' });
     const peeks = backend.nodes.map((node) => fixture.peek(node));
     const third = backend.nodes[2]!;
-    for (const client of peeks.slice(0, 2)) await client.set('lock:late', newOwner(), 'PX', 60_000);
+    for (const client of peeks.slice(0, 2)) await client.set('lock::late', newOwner(), 'PX', 60_000);
     // The third node votes first, and its reply is lost.
     await each(backend.nodes.slice(0, 2), ({ server }) => server.pause());
     third.proxy.dropReplies();
     const asked = outcomeOf(store.acquire(request('late', { ttl: 60_000 })));
-    await until(async () => (await peeks[2]!.exists('lock:late')) === 1);
+    await until(async () => (await peeks[2]!.exists('lock::late')) === 1);
     third.proxy.cut();
     await each(backend.nodes.slice(0, 2), ({ server }) => server.resume());
     expect((await asked).value).toMatchObject({ acquired: false });
-    expect(await peeks[2]!.exists('lock:late')).toBe(1);
+    expect(await peeks[2]!.exists('lock::late')).toBe(1);
     third.proxy.heal();
-    await allFree([peeks[2]!], 'lock:late');
+    await allFree([peeks[2]!], 'lock::late');
   });
 
   it('are withdrawn by abandon(), which resolves once a majority has confirmed', async () => {
@@ -183,9 +183,9 @@ describe('unconfirmed votes', () => {
     expect((await outcomeOf(store.abandon('abandoned', owner))).error).toMatchObject({ code: 'LOCK_STORE' });
     second!.proxy.heal();
     await until(async () => !(await outcomeOf(store.abandon('abandoned', owner))).error);
-    expect(await peeks[2]!.exists('lock:abandoned')).toBe(1);
+    expect(await peeks[2]!.exists('lock::abandoned')).toBe(1);
     third!.proxy.heal();
-    await allFree(peeks, 'lock:abandoned');
+    await allFree(peeks, 'lock::abandoned');
   });
 
   it('do not accumulate for a silent node', async () => {
@@ -203,7 +203,7 @@ describe('unconfirmed votes', () => {
     await sleep(NODE_TIMEOUT);
     for (let index = 0; index < 200; index += 1) await (await take(store, `late-${index}`)).release();
     third.server.resume();
-    await until(async () => (await calls()) > before && (await peek.keys('lock:*')).length === 0);
+    await until(async () => (await calls()) > before && (await peek.keys('lock::*')).length === 0);
     // Of 800 requests, the node receives only those sent before the first timeout, their withdrawals, and periodic
     // probes.
     expect((await calls()) - before).toBeLessThan(100);
@@ -234,7 +234,7 @@ describe('a delayed withdrawal', () => {
     await each(backend.nodes, ({ server }) => server.resume());
     await until(async () => Boolean((await outcomeOf(take(store, 'k', { owner }))).value));
     // A majority is enough: one node may still count as silent, and have the old vote or none.
-    const votes = await Promise.all(peeks.map((peek) => peek.get('lock:k')));
+    const votes = await Promise.all(peeks.map((peek) => peek.get('lock::k')));
     const ofNewRound = new RegExp(`^${owner}:[1-9]\\d*:host:1$`);
     expect(votes.filter((vote) => ofNewRound.test(vote ?? '')).length).toBeGreaterThan(1);
     const hold = await take(store, 'k', { owner });
@@ -305,7 +305,7 @@ describe('a split vote', () => {
     await Promise.all(backend.nodes.slice(0, down).map(({ server }) => server.kill()));
     const results = callers.map(({ store }) => store.acquire(request('k', { wait, ttl: NEVER })));
     await until(async () => {
-      const owners = await Promise.all(peeks.map((client) => client.get('lock:k')));
+      const owners = await Promise.all(peeks.map((client) => client.get('lock::k')));
       return owners.every(Boolean) && new Set(owners).size === alive.length;
     });
     callers.forEach(({ heal }) => heal());
@@ -320,7 +320,7 @@ describe('a split vote', () => {
         expect(await hold.release()).toBe(true);
       }),
     );
-    await allFree(peeks, 'lock:k');
+    await allFree(peeks, 'lock::k');
   });
 
   it.each([
@@ -331,7 +331,9 @@ describe('a split vote', () => {
     const won = (await Promise.all(results)).flatMap((result) => (result.acquired ? [result.hold] : []));
     expect(won).toHaveLength(1);
     await until(async () => {
-      const owners = (await Promise.all(peeks.map((client) => client.get('lock:k')))).filter((owner) => owner !== null);
+      const owners = (await Promise.all(peeks.map((client) => client.get('lock::k')))).filter(
+        (owner) => owner !== null,
+      );
       return owners.every((owner) => owner.startsWith(won[0]!.owner));
     });
     expect(await won[0]!.release()).toBe(true);

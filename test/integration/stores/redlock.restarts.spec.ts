@@ -5,7 +5,7 @@ import { NEVER, newOwner, take } from '../../support/servers/redis/redis-request
 import { allFree, RedlockFixture } from '../../support/servers/redis/redlock-fixture.js';
 import { Gate, until } from '../../support/time.js';
 
-const NAME = 'lock:key';
+const NAME = 'lock::key';
 
 const fixture = new RedlockFixture();
 afterEach(async () => {
@@ -16,7 +16,7 @@ afterEach(async () => {
 async function untilAllVote(store: LockStore, peeks: readonly Redis[]): Promise<void> {
   await until(async () => {
     const hold = await take(store, 'joined');
-    const votes = await Promise.all(peeks.map((peek) => peek.exists('lock:joined')));
+    const votes = await Promise.all(peeks.map((peek) => peek.exists('lock::joined')));
     await hold.release();
     return !votes.includes(0);
   });
@@ -45,8 +45,10 @@ describe('a holder without the vote of the third node', () => {
   async function setUp() {
     const { nodes, urls } = await fixture.backend(3);
     const peeks = nodes.map((node) => fixture.peek(node));
-    const clients = nodes.map((node) => fixture.peek(node));
-    const store = await fixture.open({ clients, nodeTimeout: NEVER });
+    const duplicates = peeks.map((peek) => jest.spyOn(peek, 'duplicate'));
+    const store = await fixture.open({ clients: peeks, nodeTimeout: NEVER });
+    /** The store's connections for requests. */
+    const clients = duplicates.map(({ mock }) => mock.results[0]!.value as Redis);
     const [first, second, third] = peeks as [Redis, Redis, Redis];
     await untilAllVote(store, peeks);
     // Unlike a restart, this leaves the holder with a refusal on record, so that a release could skip the node.

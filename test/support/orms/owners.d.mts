@@ -15,3 +15,10 @@ export function keyvClient(url: string): Promise<{
   readonly keyv: { set(key: string, value: string): Promise<unknown>; get(key: string): Promise<unknown> };
   close(): Promise<void>;
 }>;
+
+/** The store of Nest's cache, as its documentation creates it. */
+export function keyvCache(url: string): {
+  set(key: string, value: string): Promise<unknown>;
+  clear(): Promise<void>;
+  disconnect(): Promise<void>;
+};

@@ -1,5 +1,5 @@
 // Set-ups of SQL libraries beyond the usual ones in libraries.mjs, as the `pool` of a store.
-import KeyvRedis from '@keyv/redis';
+import KeyvRedis, { createKeyv } from '@keyv/redis';
 import { MikroORM as MikroOnMysql } from '@mikro-orm/mysql';
 import { MikroORM as MikroOnPostgres } from '@mikro-orm/postgresql';
 import { PrismaPg } from '@prisma/adapter-pg';
@@ -113,3 +113,5 @@ export async function keyvClient(url) {
   const keyv = new KeyvRedis(url);
   return { client: await keyv.getClient(), keyv, close: () => keyv.disconnect() };
 }
+
+export const keyvCache = (url) => createKeyv(url);

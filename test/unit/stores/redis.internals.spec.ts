@@ -26,13 +26,13 @@ describe('an ioredis Cluster without its private members', () => {
 
   it('is still treated as a cluster', () => {
     expect(redisStore({ client }).guarantees.fencing).toBe('per-key');
-    const driver = driverOf(client, 'duplicate');
+    const driver = driverOf(client);
     expect(driver.nodeAddress?.('key')).toBeUndefined();
     expect(() => driver.relocate?.('key')).not.toThrow();
   });
 
   it('refuses requests to a single node, and names the tested versions', async () => {
-    await expect(driverOf(client, 'duplicate').node('key')).rejects.toMatchObject({
+    await expect(driverOf(client).node('key')).rejects.toMatchObject({
       message: expect.stringMatching(/waitReplicas needs.*ioredis 5 or 6/),
       retryable: false,
     });
@@ -44,8 +44,8 @@ describe('the keyPrefix of a node-redis Cluster or Sentinel client', () => {
   const sentinel = (options = {}) => createSentinel({ name: 'main', sentinelRootNodes: [node], ...options });
 
   it.each([cluster, sentinel])('is read from the installed version', (create) => {
-    expect(driverOf(create({ keyPrefix: 'app:' }), 'duplicate').keyPrefix).toBe('app:');
-    expect(driverOf(create(), 'duplicate').keyPrefix).toBe('');
+    expect(driverOf(create({ keyPrefix: 'app:' })).keyPrefix).toBe('app:');
+    expect(driverOf(create()).keyPrefix).toBe('');
   });
 
   it('must be known and empty for waitReplicas, and for nothing else', () => {
@@ -57,12 +57,17 @@ describe('the keyPrefix of a node-redis Cluster or Sentinel client', () => {
   });
 
   it.each([
-    ['app:', 'app:{lock:*'],
-    [undefined, '*{lock:*'],
+    ['app:', 'app:{lock::*'],
+    [undefined, '*{lock::*'],
   ])('%p makes a scan match %p', async (keyPrefix, pattern) => {
     const command = jest.fn(async (..._: string[]) => ['0', []]);
-    const driver = { keyPrefix, ready: true, masters: async () => [{ command }] } as unknown as RedisDriver;
-    await new RedisConnection(driver, 100, lockBatch).scan('{lock:').next();
+    const driver = {
+      keyPrefix,
+      ready: true,
+      listen: jest.fn(),
+      masters: async () => [{ command }],
+    } as unknown as RedisDriver;
+    await new RedisConnection(driver, 100, lockBatch).scan('{lock::').next();
     expect(command.mock.calls[0]).toContain(pattern);
   });
 });

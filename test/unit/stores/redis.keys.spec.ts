@@ -21,12 +21,12 @@ describe('in a cluster', () => {
   });
 
   it('never names a counter like a lock', () => {
-    expect(keys.fence('order:1')).toMatch(/^\{lock#\d+\}:fence$/);
+    expect(keys.fence('order:1')).toMatch(/^\{lock#\d+\}::fence$/);
   });
 });
 
 it('uses one counter and one renewal group if clustering is off', () => {
   const keys = new RedisKeys('lock', { clustered: false });
-  expect(new Set(KEYS.map((key) => keys.fence(key)))).toEqual(new Set(['{lock}:fence']));
+  expect(new Set(KEYS.map((key) => keys.fence(key)))).toEqual(new Set(['{lock}::fence']));
   expect(new Set(KEYS.map((key) => keys.group(key)))).toEqual(new Set([0]));
 });

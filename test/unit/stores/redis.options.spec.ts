@@ -1,10 +1,11 @@
 import { inspect } from 'node:util';
 import { describe, expect, it } from '@jest/globals';
 import { Cluster, Redis } from 'ioredis';
+import RedisMock from 'ioredis-mock';
 import { createClient, createClientPool, createCluster, createSentinel } from 'redis';
 import { createCluster as createCluster5 } from 'redis5';
 import type { Imported } from '../../../lib/core/load-package.js';
-import { driverOf, ownClient } from '../../../lib/stores/redis/client/driver-factory.js';
+import { clientForUrl } from '../../../lib/stores/redis/client/driver-factory.js';
 import { redisStore, type RedisStoreOptions } from '../../../lib/stores/redis/single-server/index.js';
 import { readRedisOptions } from '../../../lib/stores/redis/single-server/redis-options.js';
 
@@ -87,6 +88,11 @@ describe('the options of redisStore', () => {
     expect(redisStore({ client: createClient() }).name).toBe('redis');
   });
 
+  it('refuse ioredis-mock, and name what tests should use', () => {
+    for (const client of [new RedisMock(), new RedisMock.Cluster([url])])
+      expect(refusal({ client }).message).toMatch(/ioredis-mock.*use testLocks\(\)/);
+  });
+
   it('refuse an unsupported client, and say what it is', () => {
     expect(refusal({ client: createCluster5({ rootNodes: [{ url }] }) as never }).message).toMatch(
       /client is a cluster of redis 6.1 or older, but/,
@@ -103,17 +109,26 @@ describe('a client created by the store', () => {
   const settings = { url, options: {}, connectTimeout: 100 };
 
   it('uses ioredis if it is installed', async () => {
-    expect(await ownClient(settings)).toBeInstanceOf(Redis);
+    expect(await clientForUrl(settings)).toBeInstanceOf(Redis);
+  });
+
+  it('names what tests should use if ioredis is replaced with ioredis-mock', async () => {
+    const mocked = {
+      ...loaded('ioredis', 'Redis', { names: { default: RedisMock } }),
+      minimum: { version: '5.3', exports: 'Redis' },
+    };
+    const packages = { ioredis: mocked, redis: loaded('redis', 'createClient', { failure: missing }) };
+    await expect(clientForUrl(settings, packages)).rejects.toThrow('use testLocks()');
   });
 
   it('falls back to node-redis', async () => {
-    const client = await ownClient(settings, { ioredis, redis });
+    const client = await clientForUrl(settings, { ioredis, redis });
     expect(client).toMatchObject({ isReady: false });
     (client as { destroy(): void }).destroy();
   });
 
   it('does not reveal the password if its library rejects the options', async () => {
-    const made = ownClient(
+    const made = clientForUrl(
       { ...settings, url: 'redis://user:hunter2@localhost', options: { socket: { tls: true } } },
       { ioredis, redis },
     );
@@ -121,13 +136,6 @@ describe('a client created by the store', () => {
     expect(error).toMatchObject({ code: 'LOCK_OPTIONS' });
     expect(inspect(error, { depth: 20, showHidden: true })).not.toContain('hunter2');
   });
-});
-
-it('warns of a socketTimeout after which node-redis does not reconnect', () => {
-  const warningOf = (socket: object) => driverOf(createClient({ socket }), 'borrowed').warning;
-  expect(warningOf({ socketTimeout: 5_000 })).toMatch(/after 5000 ms without traffic it closes permanently/);
-  expect(warningOf({ socketTimeout: 5_000, reconnectStrategy: 100 })).toBeUndefined();
-  expect(warningOf({})).toBeUndefined();
 });
 
 describe('multi-node clients', () => {
@@ -145,16 +153,6 @@ describe('multi-node clients', () => {
     expect(guarantees(createCluster({ rootNodes: [{ url }] }))).toMatchObject({ fencing: 'per-key' });
     const sentinel = createSentinel({ name: 'main', sentinelRootNodes: [{ host: 'localhost', port: 1 }] });
     expect(guarantees(sentinel)).toMatchObject({ fencing: 'global' });
-  });
-
-  it('cause a warning if they are slow to leave a demoted master', () => {
-    const warning = (failoverDetector?: boolean) => {
-      const sentinel = { sentinels: [{ host: 'localhost', port: 1 }], name: 'main', lazyConnect: true };
-      return driverOf(new Redis(failoverDetector ? { ...sentinel, failoverDetector } : sentinel), 'borrowed').warning;
-    };
-    expect(warning()).toMatch(/has no failoverDetector: .* Set failoverDetector: true/);
-    expect(warning(true)).toBeUndefined();
-    expect(driverOf(new Redis({ lazyConnect: true }), 'borrowed').warning).toBeUndefined();
   });
 
   it('cannot combine a keyPrefix with waitReplicas in a cluster', () => {

@@ -17,7 +17,13 @@ function connection(latency: Latency) {
     if (latency instanceof Error) return Promise.reject(latency);
     return latency === Infinity ? new Promise(() => undefined) : elapse(latency, 'PONG');
   };
-  return { owned: true, ordered: true, ready: true, masters: async () => [{ command }], destroy: jest.fn() };
+  return {
+    ordered: true,
+    ready: true,
+    listen: () => () => undefined,
+    masters: async () => [{ command }],
+    destroy: jest.fn(),
+  };
 }
 
 /** Creates a driver whose connections have the given latencies, in order. */
@@ -27,7 +33,7 @@ function setUp(...latencies: Latency[]) {
     connections.push(connection(latencies[connections.length] ?? 1));
     return connections.at(-1) as unknown as RedisDriver;
   };
-  const driver = new RecoveringDriver(create(), create, { connectTimeout: 1_000 });
+  const driver = new RecoveringDriver(create, { connectTimeout: 1_000 });
   const open = () => connections.map(({ destroy }) => destroy.mock.calls.length === 0);
   return { driver, open };
 }

@@ -23,7 +23,7 @@ describe('the options of redlockStore', () => {
   it('have the documented defaults', () => {
     expect(readRedlockOptions({ urls })).toEqual({
       sources: urls.map((url) => ({ url, options: {} })),
-      prefix: 'lock',
+      prefix: 'lock:',
       nodeTimeout: 200,
       pollInterval: 1_000,
       connectTimeout: 5_000,

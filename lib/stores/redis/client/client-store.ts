@@ -6,7 +6,7 @@ import { Lifecycle, type Opening } from '../../common/lifecycle.js';
 export interface ClientResources {
   /** The server's address, for messages. */
   readonly address: string;
-  /** Problems in the server's or the client's configuration that can cause locks to be lost. */
+  /** Problems in the server's configuration that can cause locks to be lost. */
   readonly warnings: readonly string[];
   readonly locks: {
     inspect(key: string): Promise<StoreInspection | undefined>;

@@ -3,8 +3,8 @@ import { findPackage, optionalPackage, type OptionalPackage } from '../../../cor
 import type { ServerUrl } from '../../../core/options/server-url.js';
 import { within } from '../../common/deadline.js';
 import { IoredisClusterDriver } from './ioredis-cluster-driver.js';
-import { duplicate as duplicateIoredis, IoredisDriver, OWN_CONNECTION_OPTIONS } from './ioredis-driver.js';
-import { duplicate as duplicateNodeRedis, NodeRedisDriver } from './node-redis-driver.js';
+import { IoredisDriver } from './ioredis-driver.js';
+import { NodeRedisDriver } from './node-redis-driver.js';
 import { NodeRedisGroupDriver } from './node-redis-group-driver.js';
 import { RecoveringDriver, type RecoverySettings } from './recovering-driver.js';
 import {
@@ -17,9 +17,13 @@ import {
 } from './redis-client.js';
 import type { RedisDriver } from './redis-driver.js';
 
+/** The address of a Unix socket: `/path?db=0` as in ioredis, or `unix://user:password@/path?db=0` as in node-redis. */
+const SOCKET_URL = /^(?:unix:\/\/([^/?#]*@)?)?(\/[^/@?#][^@?#]*)(?:\?db=(\d+))?$/;
+
 /** The URL format of a single Redis server. */
 export const REDIS_URL: ServerUrl = {
   protocols: ['redis:', 'rediss:'],
+  hostless: SOCKET_URL,
   example: 'redis://user:password@host:6379/0, or rediss:// for TLS',
   // Otherwise, the client would send `SELECT NaN` and continue in the wrong database.
   problem: ({ pathname }) =>
@@ -53,11 +57,11 @@ const installed: ClientPackages = {
   ),
 };
 
-/** The user's client, or the URL and options from which the store creates one. */
+/** The settings of a store's connections: the user's client, or a URL and options. */
 export type ClientSource<C extends RedisClient | RedisGroup> =
-  { readonly client: C } | Pick<OwnClientOptions, 'url' | 'options'>;
+  { readonly client: C } | Pick<UrlOptions, 'url' | 'options'>;
 
-interface OwnClientOptions {
+interface UrlOptions {
   /** The factory that is named in error messages. @default 'redisStore' */
   readonly callSite?: string;
   readonly url: string;
@@ -74,44 +78,32 @@ interface ClientPackages {
 }
 
 /**
- * Returns the driver for a store's requests. The user's client is used as it is, unless the store needs a dedicated
- * connection or the client has several nodes. Then the store owns a duplicate, and must verify its database.
+ * Returns the driver for a store's requests. Its connections are duplicates of the source's client, so the store must
+ * verify their database.
  */
 export async function driverFor(
   source: ClientSource<RedisClient | RedisGroup>,
-  use: 'borrowed' | 'duplicate',
-  settings: Omit<OwnClientOptions, 'url' | 'options'> & RecoverySettings,
+  settings: Omit<UrlOptions, 'url' | 'options'> & RecoverySettings,
 ): Promise<RedisDriver> {
-  const client = 'client' in source ? source.client : await ownClient({ ...settings, ...source });
-  const create = (): RedisDriver => driverOf(client, 'duplicate');
-  if (!('client' in source)) return new RecoveringDriver(driverOf(client, 'own'), create, settings);
-  if (use === 'duplicate' || isIoredisCluster(client) || isNodeRedisGroup(client))
-    return new RecoveringDriver(create(), create, settings);
-  return driverOf(client, 'borrowed');
+  const template = 'client' in source ? source.client : await clientForUrl({ ...settings, ...source });
+  return new RecoveringDriver(() => driverOf(template), settings);
 }
 
-/**
- * Wraps a client in the driver for its library.
- * @param use `borrowed`: the client belongs to the user. `own`: it belongs to the store. `duplicate`: the store uses a
- *   duplicate of it.
- */
-export function driverOf(client: RedisClient | RedisGroup, use: 'borrowed' | 'own' | 'duplicate'): RedisDriver {
-  if (isIoredisCluster(client)) return new IoredisClusterDriver(client);
-  if (isNodeRedisGroup(client)) return new NodeRedisGroupDriver(client);
-  const owned = use !== 'borrowed';
-  if (isIoredis(client)) return new IoredisDriver(use === 'duplicate' ? duplicateIoredis(client) : client, owned);
-  return new NodeRedisDriver(use === 'duplicate' ? duplicateNodeRedis(client) : client, owned);
+/** Creates an unconnected driver with the settings of a client. */
+export function driverOf(template: RedisClient | RedisGroup): RedisDriver {
+  if (isIoredisCluster(template)) return new IoredisClusterDriver(template);
+  if (isNodeRedisGroup(template)) return new NodeRedisGroupDriver(template);
+  return isIoredis(template) ? new IoredisDriver(template) : new NodeRedisDriver(template);
 }
 
-/** Closes a connection that the store owns, after its pending replies or `timeout` ms. */
+/** Closes a connection after its pending replies, or after `timeout` ms. */
 export async function closeDriver(driver: RedisDriver, timeout: number): Promise<void> {
-  if (!driver.owned) return;
   if (driver.ready) await within(driver.quit(), timeout, 'QUIT').catch(() => undefined);
   driver.destroy();
 }
 
 /** Creates an unconnected client from whichever package is installed, preferring ioredis. */
-export async function ownClient(options: OwnClientOptions, packages: ClientPackages = installed): Promise<RedisClient> {
+export async function clientForUrl(options: UrlOptions, packages: ClientPackages = installed): Promise<RedisClient> {
   const { callSite = 'redisStore' } = options;
   const advice = 'a url needs a client. Install ioredis or redis, or pass a client.';
   const found = await findPackage(callSite, [packages.ioredis, packages.redis], advice);
@@ -125,13 +117,22 @@ export async function ownClient(options: OwnClientOptions, packages: ClientPacka
   }
 }
 
-function createIoredis(names: object, { url, options, connectTimeout }: OwnClientOptions): RedisClient {
+function createIoredis(names: object, { url, options, connectTimeout }: UrlOptions): RedisClient {
   const { Redis } = names as { Redis: new (url: string, options: object) => IoredisClient };
-  return new Redis(url, { ...OWN_CONNECTION_OPTIONS, lazyConnect: true, connectTimeout, ...options });
+  const { url: address, ...path } = splitSocket(url);
+  return new Redis(address, { ...path, connectTimeout, ...options, lazyConnect: true });
 }
 
-function createNodeRedis(names: object, { url, options, connectTimeout }: OwnClientOptions): RedisClient {
+function createNodeRedis(names: object, { url, options, connectTimeout }: UrlOptions): RedisClient {
   const { createClient } = names as { createClient: (options: object) => RedisClient };
-  const socket = { connectTimeout, ...(options['socket'] as object | undefined) };
-  return createClient({ ...options, url, socket });
+  const { url: address, ...path } = splitSocket(url);
+  const socket = { ...path, connectTimeout, ...(options['socket'] as object | undefined) };
+  return createClient({ ...options, url: address, socket });
+}
+
+/** Converts the address of a Unix socket to what both libraries accept: a `redis:` URL whose host a path overrides. */
+function splitSocket(url: string): { url: string; path?: string } {
+  const [, credentials = '', path, database] = SOCKET_URL.exec(url) ?? [];
+  if (path === undefined) return { url };
+  return { url: `redis://${credentials}localhost/${database ?? ''}`, path: decodeURIComponent(path) };
 }

@@ -1,8 +1,8 @@
 import { LockStoreError } from '../../../core/errors/index.js';
 import { attempt } from '../../../utils/attempt.js';
 import {
+  IoredisCommands,
   IoredisConnection,
-  IoredisDriver,
   IoredisSubscriber,
   OWN_CONNECTION_OPTIONS,
   withFailureReason,
@@ -28,7 +28,6 @@ interface Credentials {
 export class IoredisClusterDriver extends IoredisConnection<IoredisCluster> implements RedisDriver {
   readonly clustered = true;
   readonly ordered = false;
-  readonly advice = 'it was closed';
   #first = '';
   /** The node of the latest connection attempt. */
   #lastTriedNode: Address | undefined;
@@ -44,7 +43,7 @@ export class IoredisClusterDriver extends IoredisConnection<IoredisCluster> impl
       maxRedirections: 6,
       redisOptions: { ...redisOptions, ...OWN_CONNECTION_OPTIONS },
     }) as IoredisCluster;
-    super(own, true);
+    super(own);
     this.client.on('+node', (added) => {
       const node = added as IoredisClient;
       const { username, password } = node.options as Credentials;
@@ -68,7 +67,7 @@ export class IoredisClusterDriver extends IoredisConnection<IoredisCluster> impl
     return attempt(() => {
       const address = this.nodeAddress(key);
       const client = this.client.nodes('master').find((node) => addressOf(node) === address);
-      if (client) return Promise.resolve(new IoredisDriver(client, false));
+      if (client) return Promise.resolve(new IoredisCommands(client));
       requireSlotMap(this.client);
       this.relocate();
       throw new LockStoreError(`redis at ${this.address}: no node is known for slot ${slotOf(key)}`);
@@ -80,7 +79,7 @@ export class IoredisClusterDriver extends IoredisConnection<IoredisCluster> impl
   }
 
   masters(): Promise<RedisNode[]> {
-    return Promise.resolve(this.client.nodes('master').map((node) => new IoredisDriver(node, false)));
+    return Promise.resolve(this.client.nodes('master').map((node) => new IoredisCommands(node)));
   }
 
   relocate(): void {
@@ -114,11 +113,6 @@ class IoredisClusterSubscriber extends IoredisSubscriber {
     cluster.on('-node', this.#onNodeRemoved);
   }
 
-  /** Always `false`, because another node can take over. */
-  override get ended(): boolean {
-    return false;
-  }
-
   override destroy(): void {
     this.cluster.off('-node', this.#onNodeRemoved);
     super.destroy();
@@ -128,7 +122,6 @@ class IoredisClusterSubscriber extends IoredisSubscriber {
 /** A placeholder that ends immediately, so that the subscriber retries after a backoff. */
 const NO_NODE: Subscriber = {
   ready: false,
-  ended: false,
   start: () => undefined,
   listen: ({ ended }) => {
     setImmediate(ended);

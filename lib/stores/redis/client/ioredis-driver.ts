@@ -1,5 +1,6 @@
 import { once } from 'node:events';
 import { connect } from 'node:net';
+import { codeOf } from '../../../core/errors/index.js';
 import { followCredentials } from './ioredis-internals.js';
 import type { IoredisClient, Subscribable } from './redis-client.js';
 import {
@@ -8,7 +9,6 @@ import {
   type ConnectionListener,
   type Endpoint,
   type Receive,
-  type RecoveryAdvice,
   type RedisDriver,
   type RedisNode,
   type Subscriber,
@@ -18,12 +18,7 @@ import { isVague } from './redis-errors.js';
 // A reachable server accepts a connection well within this time.
 const PROBE_TIMEOUT_MS = 200;
 
-const RECOVERY_ADVICE: RecoveryAdvice = {
-  demoted: "give the client reconnectOnError: ({ message }) => message.includes('READONLY'), or give the store a url",
-  silent: 'give the client a socketTimeout, or give the store a url',
-};
-
-/** The ioredis options for connections that the store opens itself. */
+/** The ioredis options that the store overrides on its connections. */
 export const OWN_CONNECTION_OPTIONS = {
   // Some connections are idle for a long time, so only TCP keep-alive detects that the peer is gone.
   keepAlive: 10_000,
@@ -31,9 +26,17 @@ export const OWN_CONNECTION_OPTIONS = {
   disconnectTimeout: 200,
   // By the time of a reconnect, the callers of those commands have timed out.
   autoResendUnfulfilledCommands: false,
+  // A pipeline that is dropped at a reconnect would hold back all later ones.
+  enableAutoPipelining: false,
+  // The store has its own timeouts, and replaces an unusable connection itself.
+  commandTimeout: undefined,
+  socketTimeout: undefined,
+  reconnectOnError: null,
+  // After Sentinel has replaced a running master, locks would otherwise be acquired there for several more seconds.
+  failoverDetector: true,
 } as const;
 
-/** The ioredis options that a subscriber has in addition. It has no request timeouts. */
+/** The ioredis options that a subscriber has in addition. */
 const SUBSCRIBER_OPTIONS = {
   // The automatic resubscription of ioredis causes an unhandled rejection if the connection closes in the meantime.
   autoResubscribe: false,
@@ -41,8 +44,6 @@ const SUBSCRIBER_OPTIONS = {
   enableReadyCheck: false,
   enableOfflineQueue: true,
   maxRetriesPerRequest: null,
-  socketTimeout: undefined,
-  commandTimeout: undefined,
 } as const;
 
 export interface Address {
@@ -57,7 +58,6 @@ interface IoredisOptions {
   readonly tls?: unknown;
   readonly name?: string;
   readonly sentinels?: readonly Address[];
-  readonly failoverDetector?: boolean;
   readonly keyPrefix?: string;
 }
 
@@ -65,14 +65,32 @@ interface NestedArguments {
   evalsha(sha: string, numberOfKeys: number, keys: readonly string[], args: readonly string[]): Promise<unknown>;
 }
 
+type AnyClient = Omit<IoredisClient, 'duplicate'>;
+
+/** Sends commands on an ioredis client. */
+export class IoredisCommands<C extends AnyClient> implements RedisNode {
+  constructor(protected readonly client: C) {}
+
+  evalsha(sha: string, keys: readonly string[], args: readonly string[]): Promise<unknown> {
+    // Hot path: ioredis flattens nested arrays anyway, so spreading them here would be a second copy.
+    return (this.client as unknown as NestedArguments).evalsha(sha, keys.length, keys, args);
+  }
+
+  eval(source: string, keys: readonly string[], args: readonly string[]): Promise<unknown> {
+    return this.client.eval(source, keys.length, ...keys, ...args);
+  }
+
+  command(name: string, ...args: readonly string[]): Promise<unknown> {
+    return this.client.call(name, ...args);
+  }
+}
+
 /** The common part of the drivers for an ioredis `Redis` and `Cluster`. */
-export class IoredisConnection<C extends Omit<IoredisClient, 'duplicate'>> {
-  constructor(
-    protected readonly client: C,
-    readonly owned: boolean,
-  ) {
+export class IoredisConnection<C extends AnyClient> extends IoredisCommands<C> {
+  constructor(client: C) {
+    super(client);
     // Requests report the error. Without a listener, it would be printed or end the process.
-    if (owned) client.on('error', () => undefined);
+    client.on('error', () => undefined);
   }
 
   get status(): string {
@@ -88,8 +106,10 @@ export class IoredisConnection<C extends Omit<IoredisClient, 'duplicate'>> {
   }
 
   start(): void {
+    // Despite its retryStrategy, a Sentinel client ends if a failover is announced while it looks up the master.
+    if (this.client.status !== 'wait' && !this.ended) return;
     // The `error` event reports a failure.
-    if (this.client.status === 'wait') this.client.connect().catch(() => undefined);
+    this.client.connect().catch(() => undefined);
   }
 
   listen(listener: ConnectionListener): () => void {
@@ -98,15 +118,6 @@ export class IoredisConnection<C extends Omit<IoredisClient, 'duplicate'>> {
 
   get keyPrefix(): string {
     return (this.client.options as IoredisOptions).keyPrefix ?? '';
-  }
-
-  evalsha(sha: string, keys: readonly string[], args: readonly string[]): Promise<unknown> {
-    // Hot path: ioredis flattens nested arrays anyway, so spreading them here would be a second copy.
-    return (this.client as unknown as NestedArguments).evalsha(sha, keys.length, keys, args);
-  }
-
-  eval(source: string, keys: readonly string[], args: readonly string[]): Promise<unknown> {
-    return this.client.eval(source, keys.length, ...keys, ...args);
   }
 
   quit(): Promise<unknown> {
@@ -118,11 +129,14 @@ export class IoredisConnection<C extends Omit<IoredisClient, 'duplicate'>> {
   }
 }
 
-export class IoredisDriver extends IoredisConnection<IoredisClient> implements RedisDriver, RedisNode {
+/** Drives a duplicate of an ioredis `Redis`. */
+export class IoredisDriver extends IoredisConnection<IoredisClient> implements RedisDriver {
   readonly clustered = false;
   readonly ordered = true;
-  readonly advice = 'its client was closed, or its retryStrategy gave up';
-  readonly recovery = this.owned ? undefined : RECOVERY_ADVICE;
+
+  constructor(template: IoredisClient) {
+    super(duplicate(template));
+  }
 
   get address(): string {
     const { host, port, path, name, sentinels, tls } = this.client.options as IoredisOptions;
@@ -136,18 +150,11 @@ export class IoredisDriver extends IoredisConnection<IoredisClient> implements R
     return path ? { path } : { host, port };
   }
 
-  get warning(): string | undefined {
-    const { sentinels, failoverDetector } = this.client.options as IoredisOptions;
-    if (!sentinels || failoverDetector) return undefined;
-    return (
-      'the ioredis client has no failoverDetector: after Sentinel replaces a running master, the client keeps acquiring locks on the ' +
-      'old master for several seconds. Set failoverDetector: true in the client options.'
-    );
-  }
-
   override listen(listener: ConnectionListener): () => void {
     const { sentinels } = this.client.options as IoredisOptions;
-    return super.listen(sentinels ? withFailureReason(listener, () => sentinels[0]) : listener);
+    return super.listen(
+      sentinels ? withFailureReason(listener, () => sentinels[0]) : withRefusal(listener, this.endpoint),
+    );
   }
 
   node(): Promise<RedisNode> {
@@ -158,10 +165,6 @@ export class IoredisDriver extends IoredisConnection<IoredisClient> implements R
     return Promise.resolve([this]);
   }
 
-  command(name: string, ...args: readonly string[]): Promise<unknown> {
-    return this.client.call(name, ...args);
-  }
-
   subscriber(receive: Receive): Subscriber {
     return new IoredisSubscriber(this.client, receive, reconnectDelay);
   }
@@ -170,7 +173,7 @@ export class IoredisDriver extends IoredisConnection<IoredisClient> implements R
 /** A dedicated pub/sub connection. */
 export class IoredisSubscriber extends IoredisConnection<Subscribable<IoredisClient>> implements Subscriber {
   constructor(node: IoredisClient, receive: Receive, retry: typeof reconnectDelay | null) {
-    super(duplicate(node, { ...SUBSCRIBER_OPTIONS, retryStrategy: retry }) as Subscribable<IoredisClient>, true);
+    super(duplicate(node, { ...SUBSCRIBER_OPTIONS, retryStrategy: retry }) as Subscribable<IoredisClient>);
     this.client.on('message', (channel, message) => receive(String(channel), String(message)));
   }
 
@@ -184,7 +187,7 @@ export class IoredisSubscriber extends IoredisConnection<Subscribable<IoredisCli
 }
 
 /** Creates an unconnected client with the same address and credentials that always reconnects. */
-export function duplicate(client: IoredisClient, override?: object): IoredisClient {
+function duplicate(client: IoredisClient, override?: object): IoredisClient {
   const options = { ...OWN_CONNECTION_OPTIONS, lazyConnect: true, retryStrategy: reconnectDelay, ...override };
   return followCredentials(client.duplicate(options) as IoredisClient, () => client.options);
 }
@@ -214,4 +217,22 @@ async function diagnoseFailure(error: unknown, address: Address | undefined): Pr
   } finally {
     socket.destroy();
   }
+}
+
+/**
+ * Also reports the reply with which a server refuses new connections, as at `maxclients`. If the server is near, the
+ * handshake of ioredis fails with EPIPE before it reads that reply, so this reads it on a socket that sends nothing.
+ */
+function withRefusal(listener: ConnectionListener, endpoint: Endpoint | undefined): ConnectionListener {
+  const failed = (error: unknown): void => {
+    listener.failed(error);
+    if (!endpoint || codeOf(error) !== 'EPIPE') return;
+    connect({ ...endpoint, signal: AbortSignal.timeout(PROBE_TIMEOUT_MS) })
+      .on('error', () => undefined)
+      .once('data', (reply) => {
+        const reason = /^-(.+)/.exec(reply.toString())?.[1];
+        if (reason) listener.failed(new Error(reason));
+      });
+  };
+  return { ...listener, failed };
 }

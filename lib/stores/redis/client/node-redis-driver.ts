@@ -6,18 +6,12 @@ import {
   type ConnectionListener,
   type Endpoint,
   type Receive,
-  type RecoveryAdvice,
   type RedisDriver,
   type RedisNode,
   type Subscriber,
 } from './redis-driver.js';
 
 const NO_MAPPING = {};
-
-const RECOVERY_ADVICE: RecoveryAdvice = {
-  demoted: 'give the store a url instead of a client, because node-redis cannot reconnect on an error',
-  silent: 'give the client pingInterval, socket.socketTimeout and socket.reconnectStrategy, or give the store a url',
-};
 
 interface NodeRedisOptions {
   /** It exists from node-redis 6.1 on. */
@@ -27,8 +21,6 @@ interface NodeRedisOptions {
     readonly port?: number;
     readonly path?: string;
     readonly tls?: unknown;
-    readonly socketTimeout?: number;
-    readonly reconnectStrategy?: unknown;
   };
 }
 
@@ -37,24 +29,38 @@ type MessageListener = (message: string, channel: string) => void;
 /** A node-redis client with its pub/sub methods. */
 export type NodeRedisSubscribable<C = NodeRedisClient> = Subscribable<C, [MessageListener]>;
 
-export class NodeRedisDriver implements RedisDriver, RedisNode {
+/** Sends commands on a node-redis client. */
+export class NodeRedisCommands implements RedisNode {
+  readonly #commands: NodeRedisClient;
+
+  constructor(protected readonly client: NodeRedisClient) {
+    this.#commands = withDefaultTypes(client);
+  }
+
+  evalsha(sha: string, keys: readonly string[], args: readonly string[]): Promise<unknown> {
+    return this.#commands.evalSha(sha, { keys: [...keys], arguments: [...args] });
+  }
+
+  eval(source: string, keys: readonly string[], args: readonly string[]): Promise<unknown> {
+    return this.#commands.eval(source, { keys: [...keys], arguments: [...args] });
+  }
+
+  command(...args: readonly string[]): Promise<unknown> {
+    return this.client.sendCommand([...args], { typeMapping: NO_MAPPING });
+  }
+}
+
+/** Drives a duplicate of a node-redis client for a single server. */
+export class NodeRedisDriver extends NodeRedisCommands implements RedisDriver {
   readonly clustered = false;
   readonly ordered = true;
-  readonly advice =
-    'call `await client.connect()` first; after `close()` or a reconnectStrategy of `false` it stays closed';
-  readonly recovery: RecoveryAdvice | undefined;
 
-  readonly #commands: NodeRedisClient;
   #isOpeningSocket = false;
   #isDestroyed = false;
 
-  constructor(
-    private readonly client: NodeRedisClient,
-    readonly owned: boolean,
-  ) {
-    this.#commands = withDefaultTypes(client);
-    this.recovery = owned ? undefined : RECOVERY_ADVICE;
-    if (!owned) return;
+  constructor(template: NodeRedisClient) {
+    super(duplicate(template));
+    const { client } = this;
     const onSocketSettled = (): void => {
       this.#isOpeningSocket = false;
       // Deferred, because node-redis still uses the socket after it has emitted the event.
@@ -77,15 +83,6 @@ export class NodeRedisDriver implements RedisDriver, RedisNode {
     return path ? { path } : { host, port };
   }
 
-  get warning(): string | undefined {
-    const { socketTimeout, reconnectStrategy } = this.#options.socket ?? {};
-    if (this.owned || !socketTimeout || reconnectStrategy !== undefined) return undefined;
-    return (
-      `the node-redis client has a socketTimeout: after ${socketTimeout} ms without traffic it closes permanently, and no lock can be ` +
-      'acquired or renewed. Remove socketTimeout, or set a reconnectStrategy.'
-    );
-  }
-
   get keyPrefix(): string | undefined {
     return this.#options.keyPrefix === undefined ? '' : appliedKeyPrefix(this.client);
   }
@@ -104,22 +101,13 @@ export class NodeRedisDriver implements RedisDriver, RedisNode {
   }
 
   start(): void {
-    // The user connects their own client. If the store did, the user's connect() would fail.
-    if (!this.owned || this.client.isOpen) return;
+    if (this.client.isOpen) return;
     this.#isOpeningSocket = true;
     this.client.connect().catch(() => undefined);
   }
 
   listen(listener: ConnectionListener): () => void {
     return listenTo(this.client, listener);
-  }
-
-  evalsha(sha: string, keys: readonly string[], args: readonly string[]): Promise<unknown> {
-    return this.#commands.evalSha(sha, { keys: [...keys], arguments: [...args] });
-  }
-
-  eval(source: string, keys: readonly string[], args: readonly string[]): Promise<unknown> {
-    return this.#commands.eval(source, { keys: [...keys], arguments: [...args] });
   }
 
   node(): Promise<RedisNode> {
@@ -130,12 +118,8 @@ export class NodeRedisDriver implements RedisDriver, RedisNode {
     return Promise.resolve([this]);
   }
 
-  command(...args: readonly string[]): Promise<unknown> {
-    return this.client.sendCommand([...args], { typeMapping: NO_MAPPING });
-  }
-
   subscriber(receive: Receive): Subscriber {
-    return new NodeRedisSubscriber(duplicate(this.client) as NodeRedisSubscribable, receive);
+    return new NodeRedisSubscriber(this.client, receive);
   }
 
   async quit(): Promise<void> {
@@ -164,20 +148,17 @@ class NodeRedisSubscriber extends NodeRedisDriver implements Subscriber {
   // duplicates.
   readonly #onMessage: MessageListener;
 
-  constructor(
-    private readonly subscribable: NodeRedisSubscribable,
-    receive: Receive,
-  ) {
-    super(subscribable, true);
+  constructor(template: NodeRedisClient, receive: Receive) {
+    super(template);
     this.#onMessage = (message, channel) => receive(channel, message);
   }
 
   subscribe(channel: string): Promise<unknown> {
-    return this.subscribable.subscribe(channel, this.#onMessage);
+    return (this.client as NodeRedisSubscribable).subscribe(channel, this.#onMessage);
   }
 
   unsubscribe(channel: string): Promise<unknown> {
-    return this.subscribable.unsubscribe(channel);
+    return (this.client as NodeRedisSubscribable).unsubscribe(channel);
   }
 }
 
@@ -187,7 +168,7 @@ export function withDefaultTypes<C extends NodeRedisClient | NodeRedisGroup>(cli
 }
 
 /** Creates an unconnected client with the same address and credentials that always reconnects. */
-export function duplicate(client: NodeRedisClient): NodeRedisClient {
+function duplicate(client: NodeRedisClient): NodeRedisClient {
   return client.duplicate({
     disableOfflineQueue: false,
     commandOptions: undefined,

@@ -1,7 +1,7 @@
 import { EventEmitter } from 'node:events';
 import { systemClock, type Timer } from '../../../core/contract/index.js';
 import { bounded } from '../../common/deadline.js';
-import { NodeRedisDriver, withDefaultTypes, type NodeRedisSubscribable } from './node-redis-driver.js';
+import { NodeRedisCommands, withDefaultTypes, type NodeRedisSubscribable } from './node-redis-driver.js';
 import { appliedKeyPrefix } from './node-redis-internals.js';
 import { isNodeRedisCluster, slotOf, type NodeRedisGroup } from './redis-client.js';
 import {
@@ -24,10 +24,8 @@ const SENTINEL = { masterPoolSize: 1, replicaPoolSize: 0, reserveClient: false }
  * itself, because node-redis gives up after a failure.
  */
 export class NodeRedisGroupDriver implements RedisDriver, RedisNode {
-  readonly owned = true;
   readonly clustered: boolean;
   readonly ordered = false;
-  readonly advice = 'it was closed';
   readonly #events = new EventEmitter();
   #client: NodeRedisSubscribable<NodeRedisGroup>;
   #isConnecting = false;
@@ -82,7 +80,7 @@ export class NodeRedisGroupDriver implements RedisDriver, RedisNode {
 
   async node(key: string): Promise<RedisNode> {
     if (!this.#client.getNodeClientForKey) return this;
-    return new NodeRedisDriver(await this.#client.getNodeClientForKey(key), false);
+    return new NodeRedisCommands(await this.#client.getNodeClientForKey(key));
   }
 
   nodeAddress(key: string): string | undefined {
@@ -93,7 +91,7 @@ export class NodeRedisGroupDriver implements RedisDriver, RedisNode {
     const { masters } = this.#client;
     if (!masters) return [this];
     const clients = await Promise.all(masters.map(async (node) => this.#client.nodeClient?.(node)));
-    return clients.flatMap((client) => (client ? new NodeRedisDriver(client, false) : []));
+    return clients.flatMap((client) => (client ? new NodeRedisCommands(client) : []));
   }
 
   /** Refreshes the slot map. node-redis does that only when a command that it has routed is redirected. */
@@ -117,7 +115,6 @@ export class NodeRedisGroupDriver implements RedisDriver, RedisNode {
       get ready() {
         return own.ready;
       },
-      ended: false,
       start: () => own.start(),
       listen: (events) => own.listen(events),
       subscribe: (channel) => own.#client.subscribe(channel, onMessage),

@@ -29,10 +29,8 @@ export interface RecoverySettings {
  * libraries reconnect only when a socket closes, which can take minutes or never happen.
  *
  * The old connection stays in use until the new one has replied, so a server that is only slow causes no replacement.
- * Only the store's own connections are replaced. A new one would lack the state of the user's, such as its database.
  */
 export class RecoveringDriver implements RedisDriver {
-  readonly owned = true;
   clustered: boolean;
   readonly ordered: boolean;
   onReplaced: (() => void) | undefined;
@@ -49,15 +47,14 @@ export class RecoveringDriver implements RedisDriver {
   #handshakeTimer: Timer | undefined;
   #isDestroyed = false;
 
-  /** @param create creates another connection to the same address */
+  /** @param create creates a connection, always with the same settings */
   constructor(
-    private readonly first: RedisDriver,
     private readonly create: () => RedisDriver,
     private readonly settings: RecoverySettings,
   ) {
-    this.#current = first;
-    this.clustered = first.clustered;
-    this.ordered = first.ordered;
+    this.#current = create();
+    this.clustered = this.#current.clustered;
+    this.ordered = this.#current.ordered;
   }
 
   get ready(): boolean {
@@ -73,23 +70,15 @@ export class RecoveringDriver implements RedisDriver {
   }
 
   get address(): string {
-    return this.first.address;
+    return this.#current.address;
   }
 
   get endpoint(): Endpoint | undefined {
-    return this.first.endpoint;
-  }
-
-  get advice(): string {
-    return this.first.advice;
-  }
-
-  get warning(): string | undefined {
-    return this.first.warning;
+    return this.#current.endpoint;
   }
 
   get keyPrefix(): string | undefined {
-    return this.first.keyPrefix;
+    return this.#current.keyPrefix;
   }
 
   start(): void {
@@ -209,7 +198,8 @@ export class RecoveringDriver implements RedisDriver {
     const { connectTimeout: timeout } = this.settings;
     try {
       const candidate = (this.#candidate = this.create());
-      await new Readiness(candidate).wait({ timeout });
+      const readiness = new Readiness(candidate);
+      await readiness.wait({ timeout }).finally(() => readiness.close());
       await within(ping(candidate), timeout, 'PING');
       return candidate;
     } catch {

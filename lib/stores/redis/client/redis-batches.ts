@@ -50,10 +50,6 @@ while ARGV[arg] do
     -- Before Redis 7, an error is a string that starts with the script's line number.
     reply = {err = string.gsub(reply, '^.-user_script:%s*%d+:%s*', '')}
   end
-  -- A replica has written nothing. The whole request fails, because reconnectOnError of ioredis does not see nested errors.
-  if not ok and string.find(reply.err, 'READONLY', 1, true) then
-    return reply
-  end
   replies[#replies + 1] = reply or false
   key, arg = next_key, next_arg
 end`,

@@ -78,7 +78,7 @@ export const ACCEPTED_GROUPS =
 export const slotOf: (key: string) => number = keySlot;
 
 export function isIoredisCluster(client: unknown): client is IoredisCluster {
-  return has(client, 'nodes', 'evalsha', 'duplicate');
+  return isIoredis(client) && has(client, 'nodes');
 }
 
 /**
@@ -116,6 +116,8 @@ export function clientProblem(client: unknown): string | undefined {
   if (isIoredisCluster(client)) return 'a Cluster';
   if (isIoredis(client) || isNodeRedis(client)) return undefined;
   if (has(client, 'evalSha')) return 'a client of redis 4 or older, a pool, a cluster or a sentinel';
+  if (has(client, 'evalsha'))
+    return 'a mock such as ioredis-mock (in tests, use testLocks() and testIdempotency() of nestjs-distributed-lock/testing)';
   return show(client);
 }
 

@@ -3,7 +3,7 @@ import { LockStoreError } from '../../../core/errors/index.js';
 import { bounded, within } from '../../common/deadline.js';
 import { ScriptBatches, type BatchScript } from './redis-batches.js';
 import type { RedisDriver, RedisNode } from './redis-driver.js';
-import { isMoved, isNoScript, isReadOnly, isTimeout, silenceError, toLockError } from './redis-errors.js';
+import { isMoved, isNoScript, isReadOnly, isTimeout, toLockError } from './redis-errors.js';
 import { Readiness } from './redis-readiness.js';
 import { drainOutbox, listOf, parseReply, textOf, type RedisScript } from './redis-script.js';
 
@@ -244,10 +244,13 @@ export class RedisConnection {
 
   /** Stops sending to the node of a request that has timed out, and returns the request's error. */
   #late(key: string | undefined, timeout: number): LockStoreError {
-    const { driver } = this;
     this.readiness.suspend(key);
-    driver.reportTimeout?.();
-    return silenceError(driver, `did not reply within ${Math.round(timeout)} ms`);
+    this.driver.reportTimeout?.();
+    // ioredis does not reject the requests of a connection that it has lost.
+    return (
+      this.readiness.unavailability ??
+      new LockStoreError(`redis at ${this.address} did not reply within ${Math.round(timeout)} ms`)
+    );
   }
 
   #remember(key: string, lateCall: Promise<unknown>): void {
@@ -259,9 +262,9 @@ export class RedisConnection {
 
   /** Converts a client's error to the error that callers see. */
   #failure(error: unknown, script?: RedisScript, key?: string): LockStoreError {
-    const { address, clustered, recovery } = this.driver;
+    const { address, clustered } = this.driver;
     const moved = clustered && isMoved(error);
     if (moved && key !== undefined) this.driver.relocate?.(key);
-    return toLockError(error, address, { script, recovery, retryable: moved || undefined });
+    return toLockError(error, address, { script, retryable: moved || undefined });
   }
 }

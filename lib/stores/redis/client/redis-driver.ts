@@ -12,13 +12,11 @@ export interface ConnectionListener {
 export interface Connection {
   /** Whether a command would be sent now instead of being queued in the client. */
   readonly ready: boolean;
-  /** Whether it is closed and will not connect by itself. */
-  readonly ended: boolean;
-  /** Connects a lazy client. The listeners receive the outcome. */
+  /** Connects, unless the client is connected or connecting. The listeners receive the outcome. */
   start(): void;
   /** Returns a function that removes the listener. */
   listen(listener: ConnectionListener): () => void;
-  /** Closes the connection immediately. Called only on clients that the store owns. */
+  /** Closes the connection immediately. */
   destroy(): void;
 }
 
@@ -41,19 +39,13 @@ export interface RedisNode {
   command(...args: readonly string[]): Promise<unknown>;
 }
 
-/** The settings with which the user's client leaves a connection that is open but unusable, for messages. */
-export interface RecoveryAdvice {
-  readonly demoted: string;
-  readonly silent: string;
-}
-
 /**
  * Adapts a client library to the store. A driver only translates calls; timeouts, errors and retries belong to {@link
  * RedisConnection}.
  */
 export interface RedisDriver extends Connection, Pick<RedisNode, 'evalsha' | 'eval'> {
-  /** Whether the store owns the client and must close it. */
-  readonly owned: boolean;
+  /** Whether it is closed and will not connect by itself. */
+  readonly ended: boolean;
   /** Whether the keys of a script must be in one hash slot. For a plain client, this is detected at start-up. */
   clustered: boolean;
   /**
@@ -67,13 +59,6 @@ export interface RedisDriver extends Connection, Pick<RedisNode, 'evalsha' | 'ev
   readonly endpoint?: Endpoint | undefined;
   /** The library's name for the connection state, for messages. */
   readonly status: string;
-  /** How to fix a connection that has ended, for messages. */
-  readonly advice: string;
-  /** Absent if the store owns the connection, and replaces it by itself. */
-  readonly recovery?: RecoveryAdvice | undefined;
-
-  /** A client setting that can cause locks to be lost, and how to fix it. */
-  readonly warning?: string | undefined;
 
   /** Returns the node that serves `key` according to the client's slot map. */
   node(key: string): Promise<RedisNode>;
@@ -95,12 +80,12 @@ export interface RedisDriver extends Connection, Pick<RedisNode, 'evalsha' | 'ev
   onReplaced?: (() => void) | undefined;
   /** Creates a dedicated pub/sub connection with the same credentials. */
   subscriber(receive: Receive): Subscriber;
-  /** Closes the connection after all pending replies. Called only on clients that the store owns. */
+  /** Closes the connection after all pending replies. */
   quit(): Promise<unknown>;
 }
 
 /**
- * Returns the delay in ms before a reconnection attempt, counted from 1. The store's own clients never stop
+ * Returns the delay in ms before a reconnection attempt, counted from 1. The store's clients never stop
  * reconnecting. The delay grows linearly, so that a server that is back after a few seconds is found before the leases
  * expire.
  */

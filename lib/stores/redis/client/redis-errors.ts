@@ -1,5 +1,4 @@
-import { LockStoreError } from '../../../core/errors/index.js';
-import type { RecoveryAdvice, RedisDriver } from './redis-driver.js';
+import { detailOf, LockStoreError } from '../../../core/errors/index.js';
 import type { RedisScript } from './redis-script.js';
 
 // The proxy of Alibaba Cloud inspects the source of each script.
@@ -19,11 +18,16 @@ const PERMANENT = [
   OUTDATED,
   // After a failed SELECT, ioredis would continue in database 0.
   /^ERR (DB index is out of range|SELECT is not allowed)/,
-  /subscriber mode|monitoring mode/i,
 ];
 
 const ADVICE: readonly (readonly [RegExp, string])[] = [
   [/^NOAUTH/, ' (the server requires a password; set it in the url or the client options, not with auth())'],
+  [/^WRONGPASS/, ' (the store reads its credentials from the url or the client options; auth() does not change them)'],
+  [
+    /^ERR unknown command ['`](evalsha|select)\b/i,
+    ' (the server is a Sentinel, or has disabled the command. For Sentinel, give redisStore a client instead of a url: ' +
+      'new Redis({ sentinels, name }) of ioredis, or createSentinel() of node-redis)',
+  ],
   [/\bREADONLY\b/, ' (the server is a replica; the address must lead to the primary)'],
   [
     SCRIPT_CHECK,
@@ -66,6 +70,11 @@ export function isVague(error: unknown): boolean {
   );
 }
 
+/** Whether the peer has closed the socket, which can follow a reply that gives the reason. */
+export function isReset(error: unknown): boolean {
+  return /^(read|write) (ECONNRESET|EPIPE)|^Socket closed unexpectedly/.test(messageOf(error));
+}
+
 /** Whether a cluster node reports that the slot has moved or is migrating. */
 export function isMoved(error: unknown): boolean {
   return /^(MOVED|ASK|TRYAGAIN)\b/.test(messageOf(error));
@@ -77,25 +86,17 @@ export function toLockError(
   address: string,
   {
     script,
-    recovery,
     retryable = !isPermanent(error),
-  }: { script?: RedisScript | undefined; recovery?: RecoveryAdvice | undefined; retryable?: boolean | undefined } = {},
+  }: { script?: RedisScript | undefined; retryable?: boolean | undefined } = {},
 ): LockStoreError {
   if (error instanceof LockStoreError) return error;
   const text = messageOf(error);
   const command = script ? commandOf(text, script) : '';
   const advice = ADVICE.find(([pattern]) => pattern.test(text))?.[1] ?? '';
-  const fix = recovery && isReadOnly(error) ? `. To follow a failover, ${recovery.demoted}` : '';
-  return new LockStoreError(`redis at ${address}: ${text}${command}${advice}${fix}`, {
+  return new LockStoreError(`redis at ${address}: ${text}${command}${advice}`, {
     cause: sanitized(error),
     retryable,
   });
-}
-
-/** Creates the error for a server that is connected but does not reply. */
-export function silenceError({ address, recovery }: RedisDriver, problem: string): LockStoreError {
-  const fix = recovery ? `. To recover from a connection that the network has dropped, ${recovery.silent}` : '';
-  return new LockStoreError(`redis at ${address} ${problem}${fix}`);
 }
 
 /**
@@ -119,12 +120,9 @@ function commandOf(message: string, { name, source }: RedisScript): string {
 }
 
 function messageOf(error: unknown): string {
-  if (!(error instanceof Error)) return typeof error === 'string' ? error : 'unknown error';
-  // A host with several addresses gives an AggregateError, which has no message of its own.
-  const own =
-    error.message || (error instanceof AggregateError ? error.errors.map(messageOf).join('; ') : '') || error.name;
+  const own = detailOf(error);
   // An ioredis cluster keeps the node's error in a separate property.
-  const { lastNodeError } = error as { lastNodeError?: unknown };
+  const { lastNodeError } = Object(error) as { lastNodeError?: unknown };
   const text = lastNodeError instanceof Error ? `${own.replace(/\.$/, '')}: ${lastNodeError.message}` : own;
   // The error for an unknown command repeats its arguments, which may be secret.
   return text.replace(/,? with args beginning with:[^]*$/, '');

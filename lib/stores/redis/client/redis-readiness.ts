@@ -3,7 +3,7 @@ import { LockStoreError } from '../../../core/errors/index.js';
 import { unlessAborted } from '../../../utils/cancellation.js';
 import { bounded } from '../../common/deadline.js';
 import type { RedisDriver } from './redis-driver.js';
-import { isTimeout, isVague, sanitized, silenceError, toLockError } from './redis-errors.js';
+import { isReset, isTimeout, isVague, sanitized, toLockError } from './redis-errors.js';
 
 /** After this time without a connection, the wait is reported even if the client has emitted no error. */
 const SILENCE_REPORT_DELAY_MS = 250;
@@ -22,8 +22,6 @@ interface ReadinessWait {
   /** The maximum wait, in ms. */
   readonly timeout: number;
   readonly signal?: AbortSignal | undefined;
-  /** Whether to wait for a closed client too, because its owner may be about to connect it. */
-  readonly waitIfClosed?: boolean;
   /** Called with each failure that the client retries. */
   readonly onRetry?: ((cause: unknown) => void) | undefined;
 }
@@ -31,18 +29,32 @@ interface ReadinessWait {
 /**
  * Waits until a request can be sent, so that it never enters a queue of the client, where it cannot be cancelled. That
  * requires a connection, and a node that is not silent. A node is silent from a timeout until it replies again.
- *
- * The client has one set of listeners, and only while there is a waiter or a silent node.
  */
 export class Readiness {
   readonly #waiters = new Set<Waiter>();
   /** By silent node, the PING whose reply is awaited. */
   readonly #silent = new Map<string, Promise<unknown>>();
-  #unlisten: (() => void) | undefined;
+  readonly #unlisten: () => void;
+  /** Why the client has failed since it was last ready. It can be older than a wait, because reconnects back off. */
   #lastError: unknown;
   #isClosed = false;
 
-  constructor(private readonly driver: RedisDriver) {}
+  constructor(private readonly driver: RedisDriver) {
+    this.#unlisten = driver.listen({
+      ready: () => {
+        this.#lastError = undefined;
+        this.#silent.clear();
+        this.#wake();
+      },
+      ended: () => this.#each((each) => each.reject(this.#unreachableError())),
+      failed: (error) => {
+        if (!this.#supersedes(error)) return;
+        this.#lastError = error;
+        const failure = toLockError(error, driver.address);
+        this.#each((each) => (failure.retryable ? each.onRetry?.(failure) : each.reject(failure)));
+      },
+    });
+  }
 
   /** The reason why the client is unusable, or `undefined` if it is ready. */
   get unavailability(): LockStoreError | undefined {
@@ -74,20 +86,17 @@ export class Readiness {
       });
     };
     probe();
-    this.#listen();
   }
 
-  async wait({ key, timeout, signal, waitIfClosed = false, onRetry }: ReadinessWait): Promise<void> {
+  async wait({ key, timeout, signal, onRetry }: ReadinessWait): Promise<void> {
     signal?.throwIfAborted();
     if (this.isReady(key)) return;
     this.driver.start();
-    if (this.driver.ended && !waitIfClosed) throw this.#endedError();
 
     let waiter: Waiter | undefined;
     const ready = new Promise<void>((resolve, reject) => {
       waiter = { key, resolve, reject, onRetry };
       this.#waiters.add(waiter);
-      this.#listen();
     });
     const early =
       onRetry &&
@@ -102,7 +111,6 @@ export class Readiness {
       if (waiter) this.#waiters.delete(waiter);
       // After a timeout, this removes the listener from `signal`, which the caller uses for all of its attempts.
       waiter?.resolve();
-      this.#unlistenIfIdle();
     }
   }
 
@@ -111,7 +119,7 @@ export class Readiness {
    * if it is ready.
    */
   recordError(error: unknown): LockStoreError | undefined {
-    if (!this.driver.ready && error !== undefined && !isVague(error)) this.#lastError = error;
+    if (!this.driver.ready && error !== undefined && this.#supersedes(error)) this.#lastError = error;
     return this.unavailability;
   }
 
@@ -119,15 +127,20 @@ export class Readiness {
   refusal(): LockStoreError {
     if (!this.driver.ready) return this.#unreachableError();
     this.driver.reportTimeout?.();
-    return silenceError(this.driver, 'has not replied since a request timed out');
+    return new LockStoreError(`redis at ${this.driver.address} has not replied since a request timed out`);
   }
 
   /** Rejects all waits. */
-  close(error: unknown): void {
+  close(error?: unknown): void {
     this.#isClosed = true;
     this.#silent.clear();
     this.#each((each) => each.reject(error));
-    this.#unlistenIfIdle();
+    this.#unlisten();
+  }
+
+  /** An error without a reason must not replace an earlier one. */
+  #supersedes(error: unknown): boolean {
+    return this.#lastError === undefined || !(isVague(error) || isReset(error));
   }
 
   #isSilent(key: string | undefined): boolean {
@@ -140,31 +153,6 @@ export class Readiness {
 
   #wake(): void {
     for (const waiter of this.#waiters) if (this.isReady(waiter.key)) waiter.resolve();
-    this.#unlistenIfIdle();
-  }
-
-  #listen(): void {
-    this.#unlisten ??= this.driver.listen({
-      ready: () => {
-        this.#silent.clear();
-        this.#wake();
-      },
-      ended: () => this.#each((each) => each.reject(this.#endedError())),
-      failed: (error) => {
-        // Keep the earlier, more specific error.
-        if (this.#lastError !== undefined && isVague(error)) return;
-        this.#lastError = error;
-        const failure = toLockError(error, this.driver.address);
-        this.#each((each) => (failure.retryable ? each.onRetry?.(failure) : each.reject(failure)));
-      },
-    });
-  }
-
-  #unlistenIfIdle(): void {
-    if (this.#waiters.size > 0 || this.#silent.size > 0) return;
-    this.#unlisten?.();
-    this.#unlisten = undefined;
-    this.#lastError = undefined;
   }
 
   #each(settle: (waiter: Waiter) => void): void {
@@ -172,7 +160,6 @@ export class Readiness {
   }
 
   #unreachableError(): LockStoreError {
-    if (this.driver.ended) return this.#endedError();
     const cause = sanitized(this.#lastError);
     const why = cause === undefined ? '' : `: ${cause.message}`;
     const silent = cause === undefined || /time-?d?\s?out|ETIMEDOUT/i.test(cause.message);
@@ -188,12 +175,5 @@ export class Readiness {
     return this.driver.address.endsWith('(TLS)')
       ? 'waited for the TLS handshake. If the port accepts connections, it may not use TLS (try redis://)'
       : 'waited for the first reply. If the port accepts connections, it may require TLS (try rediss://), or may not be a Redis port';
-  }
-
-  #endedError(): LockStoreError {
-    return new LockStoreError(
-      `redis at ${this.driver.address} is not connected (status ${this.driver.status}): ${this.driver.advice}`,
-      { cause: sanitized(this.#lastError) },
-    );
   }
 }

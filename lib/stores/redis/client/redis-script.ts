@@ -77,13 +77,10 @@ export function parseReply<T>(
   try {
     return read(reply, keys);
   } catch (cause) {
-    const queued = String(reply) === 'QUEUED';
-    const why = queued
-      ? 'the client has an open MULTI. Give the store a dedicated client'
-      : `${(cause as Error).message}. Check the client for a reply transformer, a type mapping or a patched command`;
+    const why = `${(cause as Error).message}. Check the client library for a reply transformer or a patched command`;
     const shown = show(typeof reply === 'string' ? reply.slice(0, 60) : reply);
     const message = `redis at ${server.address} returned an unexpected reply to the ${name} script (${shown}): ${why}.`;
-    throw new LockStoreError(message, { cause, retryable: queued });
+    throw new LockStoreError(message, { cause, retryable: false });
   }
 }
 
@@ -103,7 +100,7 @@ const OUTBOX = 'outbox';
  *
  * Some services that enforce hash slots refuse a script's channel unless it is in the slot of the keys. So if
  * `clustered` is '1', a refused message goes to an outbox, and the client publishes it after the reply. The client
- * sends PUBLISH in no other case, because a proxy without pub/sub may close the application's connection for it.
+ * sends PUBLISH in no other case, because a proxy without pub/sub may close the connection for it.
  *
  * with_outbox(reply) must wrap every reply that can follow a call of publish().
  */

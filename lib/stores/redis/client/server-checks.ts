@@ -1,11 +1,14 @@
 import { randomBytes } from 'node:crypto';
 import { connect } from 'node:net';
+import { systemClock } from '../../../core/contract/index.js';
 import { LockStoreError } from '../../../core/errors/index.js';
-import { bounded } from '../../common/deadline.js';
+import { sleep } from '../../../utils/clock.js';
+import { within } from '../../common/deadline.js';
+import type { ClientSource } from './driver-factory.js';
 import { isIoredis, isIoredisCluster, isNodeRedisCluster, type RedisClient, type RedisGroup } from './redis-client.js';
 import type { RedisConnection } from './redis-connection.js';
 import type { Endpoint, RedisDriver } from './redis-driver.js';
-import { isPermanent, toLockError } from './redis-errors.js';
+import { isPermanent, sanitized } from './redis-errors.js';
 import { flagOf, script } from './redis-script.js';
 
 /** The lifetime of the keys that start-up checks write. */
@@ -13,6 +16,7 @@ export const PROBE_TTL_MS = 5_000;
 /** If other nodes have half of the slots, this many keys miss them with a probability of 2^-64. */
 const SAMPLED_KEYS = 64;
 const PROXY_CHECK_TIMEOUT_MS = 500;
+const CLIENT_POLL_MS = 10;
 
 /**
  * Touches keys that do not exist, with a command that the ACL of every store permits. A proxy may route a script by its
@@ -48,7 +52,7 @@ export function connectAndCheck<T>(
       onRetry(cause);
     };
     readiness
-      .wait({ timeout, waitIfClosed: true, onRetry: report })
+      .wait({ timeout, onRetry: report })
       .then(check)
       .then(resolve, async (error: unknown) => {
         if (!isPermanent(error)) await checkForProxy();
@@ -94,30 +98,32 @@ export async function detectHashSlots(
 
 /**
  * Verifies that the user's client sees a probe key that the store has written on a duplicate of it. A duplicate has the
- * client's options, but not the effect of its `select()`.
+ * client's options, but not the effect of its `select()`. This is the only command that the user's client receives.
  *
- * @throws LockStoreError if they reach different databases
+ * @throws LockStoreError if they reach different databases, or the client does not reply within `timeout` ms
  */
 export async function requireSameDatabase(
-  client: RedisClient | RedisGroup,
+  source: ClientSource<RedisClient | RedisGroup>,
   connection: RedisConnection,
   name: string,
   timeout: number,
 ): Promise<void> {
-  // A cluster client has no selected database, and neither has a node-redis client without a connection.
-  if (isIoredisCluster(client) || isNodeRedisCluster(client) || !(isIoredis(client) || client.isOpen)) return;
+  // A cluster client has no selected database.
+  if (!('client' in source) || isIoredisCluster(source.client) || isNodeRedisCluster(source.client)) return;
+  const { client } = source;
   const { address } = connection;
-  const { source } = existsScript;
-  const isVisible = await bounded(
-    () => (isIoredis(client) ? client.eval(source, 1, name) : client.eval(source, { keys: [name] })),
-    {
-      timeout,
-      read: flagOf,
-      late: () => new LockStoreError(`redis at ${address} did not reply to the client within ${timeout} ms`),
-      failure: (error) => toLockError(error, address),
-    },
-  );
-  if (isVisible) return;
+  try {
+    if (await clientSees(client, name, timeout)) return;
+  } catch (error) {
+    // Neither has a client without a connection: only its options count.
+    if (stateOf(client) === 'closed') return;
+    const cause = sanitized(error);
+    throw new LockStoreError(
+      `redis at ${address}: the database of the client could not be checked: ${cause?.message}. ` +
+        'Pass a client that is not subscribed, blocked or in a MULTI, such as client.duplicate(), or pass a url.',
+      { cause, retryable: !isPermanent(error) },
+    );
+  }
   const { reply: stillExists } = await connection.run(existsScript, [name], []);
   if (!stillExists) throw new LockStoreError(`redis at ${address}: the probe key expired during the start-up check`);
   throw new LockStoreError(
@@ -125,6 +131,26 @@ export async function requireSameDatabase(
       'Set the database in the client options (db in ioredis, database in node-redis) instead of calling select().',
     { retryable: false },
   );
+}
+
+/** Returns whether the user's client finds a probe key. Rejects if the client is closed. */
+async function clientSees(client: RedisClient | RedisGroup, name: string, timeout: number): Promise<boolean> {
+  // An earlier command would connect a lazy client, and would be refused by one without an offline queue.
+  const deadline = systemClock.now() + timeout;
+  while (stateOf(client) === 'connecting' && systemClock.now() < deadline)
+    await sleep(systemClock, CLIENT_POLL_MS, { keepAlive: false });
+  if (stateOf(client) !== 'ready') throw new Error('it is not connected');
+  const { source } = existsScript;
+  const reply = isIoredis(client) ? client.eval(source, 1, name) : client.eval(source, { keys: [name] });
+  return flagOf(await within(reply, timeout, 'it'));
+}
+
+function stateOf(client: RedisClient | RedisGroup): 'closed' | 'connecting' | 'ready' {
+  const [isOpen, isReady] = isIoredis(client)
+    ? [client.status !== 'wait' && client.status !== 'end', client.status === 'ready']
+    : [client.isOpen, client.isReady];
+  if (!isOpen) return 'closed';
+  return isReady ? 'ready' : 'connecting';
 }
 
 /**

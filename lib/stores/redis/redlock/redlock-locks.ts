@@ -152,9 +152,10 @@ export class RedlockLocks {
   /**
    * Renews leases, and retakes their missing votes in the background.
    *
-   * @returns their outcomes in order, and the start time of the request, from which the new leases count
+   * @returns their outcomes in order, the reason for those that are unknown, and the start time of the request, from
+   *   which the new leases count
    */
-  async renew(calls: readonly Renewal[]): Promise<{ start: number; outcomes: RenewOutcome[] }> {
+  async renew(calls: readonly Renewal[]): Promise<{ start: number; outcomes: RenewOutcome[]; error: unknown }> {
     const start = systemClock.now();
     const outcomes = (quorum: QuorumCall<boolean[]>): RenewOutcome[] =>
       calls.map((_, index) => {
@@ -166,10 +167,11 @@ export class RedlockLocks {
       const extended = await node.renew(calls);
       return calls.map(({ owner }, index) => extended[index] === true && this.#retakes.counts(owner, node));
     });
-    const decision = broadcast(this.nodes, {
+    const voted = broadcast(this.nodes, {
       request: (_, index) => replies[index] as Promise<boolean[]>,
       decided: (votes) => votes.hasQuorum && !outcomes(votes).includes('unknown'),
-    }).then(outcomes);
+    });
+    const decision = voted.then(outcomes);
     // A restarted node replies after the decision, because it has to load the script.
     const all = Promise.all([decision, ...replies.map((reply) => reply.catch(() => undefined))]);
     calls.forEach((call, index) => {
@@ -178,7 +180,8 @@ export class RedlockLocks {
       );
       void this.#retakes.after(call, missing);
     });
-    return { start, outcomes: await decision };
+    const decided = await decision;
+    return { start, outcomes: decided, error: decided.includes('unknown') ? noQuorum(await voted) : undefined };
   }
 
   /** @throws LockStoreError if too few nodes reply */

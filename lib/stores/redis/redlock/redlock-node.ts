@@ -3,7 +3,8 @@ import { systemClock, type Timer, type TransferRequest } from '../../../core/con
 import { LockOptionsError, LockStoreError } from '../../../core/errors/index.js';
 import { inChunks } from '../../../utils/in-chunks.js';
 import type { Lease } from '../../common/lease-hold.js';
-import { closeDriver } from '../client/driver-factory.js';
+import { closeDriver, type ClientSource } from '../client/driver-factory.js';
+import type { RedisClient } from '../client/redis-client.js';
 import { RedisConnection, type CallOptions } from '../client/redis-connection.js';
 import type { RedisDriver } from '../client/redis-driver.js';
 import { toLockError } from '../client/redis-errors.js';
@@ -14,6 +15,7 @@ import {
   detectHashSlots,
   PROBE_TTL_MS,
   refuseTwemproxy,
+  requireSameDatabase,
   slotsScript,
 } from '../client/server-checks.js';
 import type { RedlockKeys } from './redlock-keys.js';
@@ -97,6 +99,7 @@ export class RedlockNode {
   #checkedAt = -Infinity;
 
   constructor(
+    private readonly source: ClientSource<RedisClient>,
     private readonly driver: RedisDriver,
     private readonly settings: NodeSettings,
   ) {
@@ -182,7 +185,6 @@ export class RedlockNode {
     this.subscriptions.destroy();
   }
 
-  /** Closes the connection if the store created it. */
   disconnect(timeout: number): Promise<void> {
     return closeDriver(this.driver, timeout);
   }
@@ -222,6 +224,7 @@ export class RedlockNode {
     const owner = randomBytes(16).toString('hex');
     const key = `probe:${owner}`;
     await this.#run(voteScript, [key], [owner, '0', owner, wholeMs(PROBE_TTL_MS)], probing);
+    await requireSameDatabase(this.source, this.#connection, keys.lock(key), timeout);
     if (database !== undefined && !(await this.#run(databaseScript, [key], [String(database)], probing))) {
       throw new LockOptionsError(
         `${CALL_SITE}: redlock locks in database ${database} (its db setting), but its client for ${this.address} uses another, so the ` +

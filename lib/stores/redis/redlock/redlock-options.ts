@@ -18,8 +18,8 @@ import { clientsOfInstance, databaseOfInstance, type RedlockInstance } from './r
 export interface RedlockStoreOptions {
   /**
    * Your own clients, one for each independent Redis server: ioredis 5 or 6, iovalkey, or node-redis (`redis`) 5 or
-   * later. The store never closes or replaces them, or changes their options. It opens one more connection to each node
-   * with `duplicate()`.
+   * later. They are the source of the settings: the store opens its own connections with `duplicate()`, and the
+   * application may close them at any time.
    */
   readonly clients?: readonly RedisClient[] | undefined;
   /**
@@ -27,8 +27,8 @@ export interface RedlockStoreOptions {
    */
   readonly urls?: readonly (string | URL)[] | undefined;
   /**
-   * An existing instance of `redlock` 4 or 5, or of `@sesamecare-oss/redlock`. The store uses its clients and its key
-   * names, so code that locks through the instance and code that locks through the store exclude each other.
+   * An existing instance of `redlock` 4 or 5, or of `@sesamecare-oss/redlock`. The store duplicates its clients and uses
+   * its key names, so code that locks through the instance and code that locks through the store exclude each other.
    *
    * The store does not call the instance, and ignores its retry, drift and extension settings. It rejects an instance
    * with a Cluster client or a custom acquire script, and does not open if its `db` setting differs from the database
@@ -41,7 +41,9 @@ export interface RedlockStoreOptions {
    * The prefix of every Redis key, which is followed by a colon. Processes with the same prefix share locks. With `''`,
    * the Redis key is the lock key itself, as in the `redlock` package, and the holder's label is not stored.
    *
-   * @default 'lock', or '' with `redlock`
+   * End it with a colon if Nest's cache uses the same database, because `cache.clear()` deletes keys without `::`.
+   *
+   * @default 'lock:', or '' with `redlock`
    */
   readonly prefix?: string | undefined;
   /** The timeout of one request to one node. Keep it well below the shortest `ttl`. @default '200ms' */
@@ -104,7 +106,7 @@ export function readRedlockOptions(given: RedlockStoreOptions): RedlockSettings 
   const { redlock, clients = redlock, urls = [], options, prefix, ...settings } = readOptions(shape, RULES, given);
   return {
     ...settings,
-    prefix: prefix ?? (hasInstance ? '' : 'lock'),
+    prefix: prefix ?? (hasInstance ? '' : 'lock:'),
     database: databaseOfInstance(raw['redlock']),
     sources: clients?.map((client) => ({ client })) ?? urls.map((url) => ({ url, options })),
   };

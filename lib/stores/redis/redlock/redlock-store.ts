@@ -122,12 +122,13 @@ export class RedlockStore extends ClientStore<RedlockResources> implements LockS
           grant.quorums = undefined;
           return { key, owner, label, ttl, round: grant.round };
         });
-        const { start, outcomes } = await locks.renew(renewals);
+        const { start, outcomes, error } = await locks.renew(renewals);
         chunk.forEach(({ hold, ttl }, index) => {
           if (!(hold instanceof LeaseHold) || outcomes[index] === 'lost') return;
           const deadline = leaseDeadline(start, ttl);
           // Even an unconfirmed renewal may have shortened the lease on some nodes.
           hold.validUntil = outcomes[index] === 'renewed' ? deadline : Math.min(hold.validUntil, deadline);
+          hold.renewalError = outcomes[index] === 'renewed' ? undefined : error;
         });
         return outcomes;
       }),
@@ -195,9 +196,10 @@ class RedlockResources implements ClientResources {
     const { sources, prefix, database, nodeTimeout, pollInterval, connectTimeout } = settings;
     const keys = new RedlockKeys(prefix);
     const clientSettings = { callSite: CALL_SITE, connectTimeout };
-    const drivers = await Promise.all(sources.map((source) => driverFor(source, 'borrowed', clientSettings)));
     const nodeSettings = { keys, database, nodeTimeout, pollInterval, warn, seen: new Map<string, RedlockNode>() };
-    const nodes = drivers.map((driver) => new RedlockNode(driver, nodeSettings));
+    const nodes = await Promise.all(
+      sources.map(async (source) => new RedlockNode(source, await driverFor(source, clientSettings), nodeSettings)),
+    );
     const resources = new RedlockResources(nodes, settings, keys);
     try {
       await unlessAborted(resources.#connect(onRetry), signal);

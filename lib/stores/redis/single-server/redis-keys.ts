@@ -5,6 +5,8 @@ import { slotOf } from '../client/redis-client.js';
  *
  * A lock and its queue share a hash tag, so that they are in the same cluster slot. Names cannot collide: a lock ends
  * in `}`, a queue ends in `}:queue`, and a counter's tag has no colon after the prefix.
+ *
+ * Every key contains `::`, because `clear()` of Keyv, on which Nest's cache is built, deletes all strings without it.
  */
 export class RedisKeys {
   /** The common prefix of all locks, queues and holder hashes. */
@@ -15,9 +17,9 @@ export class RedisKeys {
   readonly wake: string;
 
   constructor(prefix: string, { clustered }: { readonly clustered: boolean }) {
-    this.#start = `{${prefix}:`;
+    this.#start = `{${prefix}::`;
     this.#counters = clustered ? new FenceCounters(prefix) : undefined;
-    this.#counter = `{${prefix}}:fence`;
+    this.#counter = `{${prefix}}::fence`;
     this.wake = `${prefix}:wake:`;
   }
 
@@ -77,7 +79,7 @@ class FenceCounters {
     for (;;) {
       const found = this.#names.get(slot);
       if (found !== undefined) return found;
-      const name = `{${this.prefix}#${this.#tried}}:fence`;
+      const name = `{${this.prefix}#${this.#tried}}::fence`;
       this.#tried += 1;
       const other = slotOf(name);
       // The first match wins, so that every process picks the same name.

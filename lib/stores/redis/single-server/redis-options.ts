@@ -27,9 +27,9 @@ export interface RedisStoreOptions {
    * An existing client: ioredis 5 or 6, iovalkey, or node-redis (`redis`) 5 or later. An ioredis `Cluster`,
    * `createSentinel()` of node-redis 6 and `createCluster()` of node-redis 6.2 or later are also accepted.
    *
-   * The store sends its requests on this client, and never closes or replaces it, or changes its options. It opens a
-   * `duplicate()` for pub/sub. With `waitReplicas`, a Cluster or a node-redis Sentinel client, requests use a duplicate
-   * too, and the store does not open if that reaches another database.
+   * The client is the source of the settings. The store opens its own connections with `duplicate()`, and does not
+   * open if they reach another database than the client. It never connects, changes or closes the client, and the
+   * application may close it at any time.
    */
   readonly client?: RedisClient | RedisGroup | undefined;
   /**
@@ -38,11 +38,7 @@ export interface RedisStoreOptions {
   readonly url?: string | URL | undefined;
   /** Additional options for the client library, such as `tls`. Only with `url`. */
   readonly options?: Readonly<Record<string, unknown>> | undefined;
-  /**
-   * The prefix of all keys and channels. Processes with the same prefix share their locks. A prefix must not start with
-   * another prefix and a colon: the keys of `lock` and `lock:jobs` would collide.
-   * @default 'lock'
-   */
+  /** The prefix of all keys and channels. Processes with the same prefix share their locks. @default 'lock' */
   readonly prefix?: string | undefined;
   /**
    * How long a request waits for the connection, and then for its reply, before Redis counts as unavailable.

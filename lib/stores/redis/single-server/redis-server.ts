@@ -52,8 +52,8 @@ export class RedisServer {
     { signal, onRetry }: Opening,
     setUp: (server: RedisServer) => Promise<T>,
   ): Promise<T> {
-    const { source, connectTimeout, waitReplicas } = settings;
-    const driver = await driverFor(source, waitReplicas ? 'duplicate' : 'borrowed', settings);
+    const { source, connectTimeout } = settings;
+    const driver = await driverFor(source, settings);
     const connection = new RedisConnection(driver, settings.commandTimeout, profile.batch);
     let server: RedisServer | undefined;
     try {
@@ -65,7 +65,7 @@ export class RedisServer {
     } catch (error) {
       server?.subscriptions.destroy();
       connection.close(closedError('redis'));
-      if (driver.owned) driver.destroy();
+      driver.destroy();
       throw error;
     }
   }
@@ -80,10 +80,9 @@ export class RedisServer {
   }
 
   /** @param name a probe key that the store has just written */
-  async requireSameDatabase(name: string): Promise<void> {
+  requireSameDatabase(name: string): Promise<void> {
     const { source, connectTimeout } = this.settings;
-    if (this.driver.owned && 'client' in source)
-      await requireSameDatabase(source.client, this.connection, name, connectTimeout);
+    return requireSameDatabase(source, this.connection, name, connectTimeout);
   }
 
   /**

@@ -140,7 +140,7 @@ class RedisResources implements ClientResources {
 
   private constructor(
     private readonly server: RedisServer,
-    private readonly settings: RedisSettings,
+    settings: RedisSettings,
     private readonly keys: RedisKeys,
   ) {
     const { connection, driver, subscriptions } = server;
@@ -181,14 +181,10 @@ class RedisResources implements ClientResources {
   }
 
   async #probe(): Promise<void> {
-    const { keys, settings } = this;
-    const { connection, driver } = this.server;
-    const notifiedLocks = new RedisLocks(connection, keys, () => this.#notified);
-    await probe(this.locks, notifiedLocks, (key) => this.server.requireSameDatabase(keys.lock(key)));
-    // With `waitReplicas` the warning does not apply, because no replica confirms the locks of a demoted master.
-    const warning = settings.waitReplicas ? undefined : driver.warning;
-    const found = await this.server.warnings();
-    this.warnings = warning === undefined ? found : [warning, ...found];
+    const { keys, server } = this;
+    const notifiedLocks = new RedisLocks(server.connection, keys, () => this.#notified);
+    await probe(this.locks, notifiedLocks, (key) => server.requireSameDatabase(keys.lock(key)));
+    this.warnings = await server.warnings();
   }
 
   async close(reason: unknown): Promise<void> {

@@ -81,7 +81,7 @@ export class RedisClusterFixture {
 
   /** The name of a lock in Redis. */
   lockName(key = this.key): string {
-    return `{${this.prefix}:${key}}`;
+    return `{${this.prefix}::${key}}`;
   }
 
   slotOf(key = this.key): number {

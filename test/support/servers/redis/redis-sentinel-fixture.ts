@@ -52,13 +52,13 @@ export class SentinelFixture {
 
   /** What is stored on one node. */
   async valueOn({ server }: RedisSentinelNode, key: string): Promise<string> {
-    return String(await ask(server.port, 'GET', `{lock:${key}}`));
+    return String(await ask(server.port, 'GET', `{lock::${key}}`));
   }
 
   /** How many wait for the key, as the master has it. */
   async queued(key: string): Promise<number> {
     const { server } = await this.set.master();
-    return Number(await ask(server.port, 'LLEN', `{lock:${key}}:queue`));
+    return Number(await ask(server.port, 'LLEN', `{lock::${key}}:queue`));
   }
 
   /** How many processes receive their wake-up messages from a node. */
