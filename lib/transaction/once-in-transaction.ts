@@ -253,7 +253,7 @@ async function replay<T>(stored: string, key: string, codec: ResultCodec<T>): Pr
 interface RecordStatements {
   /** Identifies the transaction on the server, because several adapter objects can wrap the same one. */
   readonly identify: string;
-  reserve(table: string, id: string, key: string): string;
+  reserve(table: string, id: string, key: string, ms: number): string;
   read(table: string, id: string): string;
   write(table: string, id: string, result: string, ms: number): string;
 }
@@ -272,16 +272,22 @@ const POSTGRES: RecordStatements = {
     `UPDATE ${table} SET result = '${result}', expires_at = clock_timestamp() + ${ms} * interval '1 millisecond'
      WHERE id = decode('${id}', 'hex')`,
 };
+
+const mysqlExpiry = (ms: number): string => `UTC_TIMESTAMP(6) + INTERVAL ${ms} * 1000 MICROSECOND`;
 const MYSQL: RecordStatements = {
   identify: `SELECT CONCAT_WS(':', HEX(@@hostname), @@port, CONNECTION_ID()) AS id`,
-  reserve: (table, id, key) =>
+  // The row must not look expired while the callback runs: a clean-up would lock its index entry and wait for the row,
+  // and so deadlock with the write.
+  reserve: (table, id, key, ms) =>
     `INSERT INTO ${table} (id, record_key, result, expires_at)
-     VALUES (X'${id}', CONVERT(X'${key}' USING utf8mb4), '', UTC_TIMESTAMP(6)) ON DUPLICATE KEY UPDATE record_key = record_key`,
+     VALUES (X'${id}', CONVERT(X'${key}' USING utf8mb4), '', ${mysqlExpiry(ms)})
+     ON DUPLICATE KEY UPDATE result = IF(expires_at > UTC_TIMESTAMP(6), result, ''),
+       expires_at = IF(expires_at > UTC_TIMESTAMP(6), expires_at, ${mysqlExpiry(ms)})`,
   // A locking read sees what was committed since the transaction's snapshot. The row exists: no gap is locked.
   read: (table, id) =>
     `SELECT result FROM ${table} WHERE id = X'${id}' AND result <> '' AND expires_at > UTC_TIMESTAMP(6) FOR UPDATE`,
   write: (table, id, result, ms) =>
-    `UPDATE ${table} SET result = '${result}', expires_at = UTC_TIMESTAMP(6) + INTERVAL ${ms} * 1000 MICROSECOND WHERE id = X'${id}'`,
+    `UPDATE ${table} SET result = '${result}', expires_at = ${mysqlExpiry(ms)} WHERE id = X'${id}'`,
 };
 
 /** Returns the record of a key. Reading it takes a transaction lock. */
@@ -303,7 +309,10 @@ async function serverRecord(
     table,
     async read() {
       await lock();
-      await reserve(() => session.execute(sql.reserve(table, id, Buffer.from(readableKey(key)).toString('hex'))), key);
+      await reserve(
+        () => session.execute(sql.reserve(table, id, Buffer.from(readableKey(key)).toString('hex'), retain)),
+        key,
+      );
       const row = firstRow(await session.query(sql.read(table, id)), CALL_SITE);
       return row && readColumn(row, 'result', key);
     },
