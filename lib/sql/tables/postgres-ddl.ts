@@ -134,20 +134,33 @@ const REACHES_API = `EXISTS (
       WHERE rolname IN ('anon', 'authenticated', 'anonymous', 'web_anon') AND grantee IN (api.oid, 0)
     )`;
 
+/** Whether a relation was just created. That includes the sequence of an identity column. */
+const IS_NEW = `(oid = ANY (created) OR oid IN (SELECT objid FROM pg_depend WHERE refobjid = ANY (created) AND deptype = 'i'))`;
+
 // Row-level security would not do instead: it covers neither TRUNCATE nor sequences, and hides rows without an error.
 const CLOSE_TO_API = `  -- Default privileges may have opened the new objects to a public API. Existing objects keep their grants.
-  FOR revocation IN
+  FOR command IN
     SELECT DISTINCT concat('REVOKE ALL ON ', target, ' FROM ', ${GRANTEE})
     FROM (
       SELECT concat('TABLE ', oid::regclass), relowner, relacl FROM pg_class
-      WHERE oid = ANY (created) OR oid IN (SELECT objid FROM pg_depend WHERE refobjid = ANY (created) AND deptype = 'i')
+      WHERE ${IS_NEW}
       UNION ALL
       SELECT concat('FUNCTION ', oid::regprocedure), proowner, COALESCE(proacl, acldefault('f', proowner)) FROM pg_proc
       WHERE oid = ANY (created)
     ) AS object (target, owner, acl), aclexplode(acl)
     WHERE grantee <> owner AND ${REACHES_API}
   LOOP
-    EXECUTE revocation;
+    EXECUTE command;
+  END LOOP;`;
+
+const SHARE_SEQUENCES = `  -- pg_dump reads sequences too, but default privileges often cover only tables, which show the same numbers.
+  FOR command IN
+    SELECT DISTINCT concat('GRANT SELECT ON SEQUENCE ', target, ' TO ', ${GRANTEE})
+    FROM (SELECT oid::regclass FROM pg_class WHERE relkind = 'S' AND ${IS_NEW}) AS object (target),
+      pg_class, aclexplode(relacl)
+    WHERE oid = ANY (created) AND relkind = 'r' AND privilege_type = 'SELECT' AND grantee <> relowner
+  LOOP
+    EXECUTE command;
   END LOOP;`;
 
 /** Returns the statement that creates a missing schema. Only migrations run it: in a store, it would hide a typo. */
@@ -179,13 +192,14 @@ export const postgresDdl: ServerDdl = {
     `DO $lock$
 DECLARE
   created oid[] := '{}';
-  revocation text;
+  command text;
 BEGIN
   PERFORM pg_advisory_xact_lock(hashtext('nestjs-distributed-lock schema'));
   -- Locking a catalog refreshes the session's cache, which may predate the objects of a concurrent run.
   PERFORM FROM pg_depend LIMIT 0;
 ${objects.map((object) => creationIfMissing(set, object)).join('\n')}
 ${CLOSE_TO_API}
+${SHARE_SEQUENCES}
 END
 $lock$`,
   ],

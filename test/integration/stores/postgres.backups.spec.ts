@@ -16,7 +16,7 @@ const cleanUps = useCleanUps();
 
 let databases = 0;
 
-/** Creates a database whose new objects the role `backup` can read. */
+/** Creates a database whose new tables the role `backup` can read. That suffices until there is a sequence. */
 async function newDatabase() {
   const name = `shop_${(databases += 1)}`;
   await server.query(`CREATE DATABASE ${name}`);
@@ -24,7 +24,7 @@ async function newDatabase() {
   const admin = new pg.Client(urlOf());
   await admin.connect();
   cleanUps.push(() => admin.end());
-  for (const privilege of ['USAGE ON SCHEMAS', 'SELECT ON TABLES', 'SELECT ON SEQUENCES'])
+  for (const privilege of ['USAGE ON SCHEMAS', 'SELECT ON TABLES'])
     await admin.query(`ALTER DEFAULT PRIVILEGES GRANT ${privilege} TO backup`);
   return {
     admin,
