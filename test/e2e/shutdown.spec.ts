@@ -126,35 +126,25 @@ describe('a shutdown', () => {
 });
 
 if (hasServer('redis')) {
-  it.each(HOOKS)(
-    'a Redis client that the application closes in %s() fails later calls with the reason, and the shutdown ends',
-    async (hook) => {
-      const server = await RedisServer.start({ args: ['--requirepass', 's3cret'] });
-      const client = new Redis(server.url, { password: 's3cret' });
-      const gate = new Gate();
-      let errors: unknown[] = [];
-      const hooked = withHook(hook, async (locks) => {
-        await client.quit();
-        gate.open();
-        const results = await Promise.allSettled([0, Infinity].map((wait) => locks.acquire(`late:${wait}`, { wait })));
-        errors = results.map((result) => result.status === 'rejected' && String(result.reason));
-      });
-      try {
-        const { app, locks } = await start(
-          LockModule.forRoot({ store: redisStore({ client }), shutdownTimeout: '1s' }),
-          hooked,
-        );
-        const running = locks.withLock('key', () => gate.pass().then(() => 'finished'));
-        await gate.reached;
-        await app.close();
-        expect(await running).toBe('finished');
-        expect(errors).toEqual([
-          expect.stringMatching(/^LockUnavailableError.*closed/),
-          expect.stringMatching(/^LockShutdownError/),
-        ]);
-      } finally {
-        await server.stop();
-      }
-    },
-  );
+  it.each(HOOKS)('a Redis client that the application closes in %s() affects no call', async (hook) => {
+    const server = await RedisServer.start({ args: ['--requirepass', 's3cret'] });
+    const client = new Redis(server.url, { password: 's3cret' });
+    const gate = new Gate();
+    let late: unknown;
+    const hooked = withHook(hook, async (locks) => {
+      await client.quit();
+      gate.open();
+      late = await locks.withLock('key', async () => 'ran');
+    });
+    try {
+      const { app, locks } = await start(LockModule.forRoot({ store: redisStore({ client }) }), hooked);
+      const running = locks.withLock('key', () => gate.pass().then(() => 'finished'));
+      await gate.reached;
+      await app.close();
+      expect(await running).toBe('finished');
+      expect(late).toBe('ran');
+    } finally {
+      await server.stop();
+    }
+  });
 }

@@ -16,7 +16,9 @@ const cleanUps = useCleanUps();
 
 afterAll(() => set.stop());
 
-async function open(options: Pick<RedisOptions, 'sentinels' | 'updateSentinels' | 'connectTimeout'>) {
+async function open(
+  options: Pick<RedisOptions, 'sentinels' | 'updateSentinels' | 'connectTimeout' | 'sentinelCommandTimeout'>,
+) {
   const client = new Redis({ name: set.name, lazyConnect: true, ...options });
   // With this connectTimeout, the store does not replace a connection merely because it is not ready.
   const store = redisStore({ client, commandTimeout: 4_000, connectTimeout: NEVER });
@@ -36,11 +38,19 @@ test.each(['', '/1'])('the address of a sentinel with the path "%s" is refused w
   }
 });
 
+test('a store opens although the first sentinel does not reply', async () => {
+  const proxy = await TcpProxy.start(first!.port);
+  cleanUps.push(() => proxy.stop());
+  proxy.blackHole();
+  const store = await open({ sentinels: [{ host: '127.0.0.1', port: proxy.port }, second!] });
+  expect(await (await take(store, 'skipped')).release()).toBe(true);
+});
+
 test('a lock survives a failover that is announced while ioredis looks up the master', async () => {
   const proxy = await TcpProxy.start(first!.port);
   cleanUps.push(() => proxy.stop());
   const sentinels = [{ host: '127.0.0.1', port: proxy.port }, second!];
-  const store = await open({ sentinels, updateSentinels: false, connectTimeout: 60_000 });
+  const store = await open({ sentinels, updateSentinels: false, connectTimeout: NEVER, sentinelCommandTimeout: NEVER });
   const hold = await take(store, 'interrupted', { ttl: NEVER });
   // The connections for requests and for notifications each listen for failovers.
   const listeners = async () => String(await ask(second!.port, 'CLIENT', 'LIST')).match(/ sub=1 /g)?.length ?? 0;

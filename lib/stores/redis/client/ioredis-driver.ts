@@ -1,5 +1,6 @@
 import { once } from 'node:events';
 import { connect } from 'node:net';
+import { systemClock } from '../../../core/contract/index.js';
 import { codeOf } from '../../../core/errors/index.js';
 import { followCredentials } from './ioredis-internals.js';
 import type { IoredisClient, Subscribable } from './redis-client.js';
@@ -17,6 +18,8 @@ import { isVague } from './redis-errors.js';
 
 // A reachable server accepts a connection well within this time.
 const PROBE_TIMEOUT_MS = 200;
+// Each new client asks the sentinels in order, and by default waits without limit for one that does not reply.
+const SENTINEL_TIMEOUT_MS = 1_500;
 
 /** The ioredis options that the store overrides on its connections. */
 export const OWN_CONNECTION_OPTIONS = {
@@ -58,6 +61,7 @@ interface IoredisOptions {
   readonly tls?: unknown;
   readonly name?: string;
   readonly sentinels?: readonly Address[];
+  readonly sentinelCommandTimeout?: number;
   readonly keyPrefix?: string;
 }
 
@@ -152,9 +156,15 @@ export class IoredisDriver extends IoredisConnection<IoredisClient> implements R
 
   override listen(listener: ConnectionListener): () => void {
     const { sentinels } = this.client.options as IoredisOptions;
-    return super.listen(
+    const unlisten = super.listen(
       sentinels ? withFailureReason(listener, () => sentinels[0]) : withRefusal(listener, this.endpoint),
     );
+    const onConnect = () => systemClock.after(PROBE_TIMEOUT_MS, () => void this.#reportLoading(listener));
+    this.client.on('connect', onConnect);
+    return () => {
+      this.client.off('connect', onConnect);
+      unlisten();
+    };
   }
 
   node(): Promise<RedisNode> {
@@ -167,6 +177,13 @@ export class IoredisDriver extends IoredisConnection<IoredisClient> implements R
 
   subscriber(receive: Receive): Subscriber {
     return new IoredisSubscriber(this.client, receive, reconnectDelay);
+  }
+
+  /** The ready check of ioredis waits for a server that is loading its data, and emits no error meanwhile. */
+  async #reportLoading({ failed }: ConnectionListener): Promise<void> {
+    if (this.status !== 'connect') return;
+    const info = await this.command('info', 'persistence').catch(() => '');
+    if (/^loading:1/m.test(String(info))) failed(new Error('LOADING the server is loading its data'));
   }
 }
 
@@ -188,7 +205,14 @@ export class IoredisSubscriber extends IoredisConnection<Subscribable<IoredisCli
 
 /** Creates an unconnected client with the same address and credentials that always reconnects. */
 function duplicate(client: IoredisClient, override?: object): IoredisClient {
-  const options = { ...OWN_CONNECTION_OPTIONS, lazyConnect: true, retryStrategy: reconnectDelay, ...override };
+  const { sentinelCommandTimeout = SENTINEL_TIMEOUT_MS } = client.options as IoredisOptions;
+  const options = {
+    ...OWN_CONNECTION_OPTIONS,
+    sentinelCommandTimeout,
+    lazyConnect: true,
+    retryStrategy: reconnectDelay,
+    ...override,
+  };
   return followCredentials(client.duplicate(options) as IoredisClient, () => client.options);
 }
 

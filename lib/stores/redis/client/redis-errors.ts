@@ -25,7 +25,7 @@ const ADVICE: readonly (readonly [RegExp, string])[] = [
   [/^WRONGPASS/, ' (the store reads its credentials from the url or the client options; auth() does not change them)'],
   [
     /^ERR unknown command ['`](evalsha|select)\b/i,
-    ' (the server is a Sentinel, or has disabled the command. For Sentinel, give redisStore a client instead of a url: ' +
+    ' (the server is a Sentinel, or has disabled the command. For Sentinel, redisStore and redisRecords need a client: ' +
       'new Redis({ sentinels, name }) of ioredis, or createSentinel() of node-redis)',
   ],
   [/\bREADONLY\b/, ' (the server is a replica; the address must lead to the primary)'],

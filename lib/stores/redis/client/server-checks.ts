@@ -16,7 +16,7 @@ export const PROBE_TTL_MS = 5_000;
 /** If other nodes have half of the slots, this many keys miss them with a probability of 2^-64. */
 const SAMPLED_KEYS = 64;
 const PROXY_CHECK_TIMEOUT_MS = 500;
-const CLIENT_POLL_MS = 10;
+const CLIENT_POLL_MS = 50;
 
 /**
  * Touches keys that do not exist, with a command that the ACL of every store permits. A proxy may route a script by its
@@ -112,10 +112,27 @@ export async function requireSameDatabase(
   if (!('client' in source) || isIoredisCluster(source.client) || isNodeRedisCluster(source.client)) return;
   const { client } = source;
   const { address } = connection;
+  const renewProbe = async () => (await connection.run(existsScript, [name], [], { timeout })).reply;
+
+  // A client without an offline queue refuses commands until it is ready.
+  const deadline = systemClock.now() + timeout;
+  while (stateOf(client) === 'connecting') {
+    if (systemClock.now() > deadline) {
+      throw new LockStoreError(
+        `redis at ${address} is reachable, but the client has not connected within ${Math.round(timeout)} ms, ` +
+          'so its database cannot be checked. Wait for the client, or increase connectTimeout.',
+      );
+    }
+    await Promise.all([renewProbe(), sleep(systemClock, CLIENT_POLL_MS, { keepAlive: false })]);
+  }
+  // Without a connection, only the options count. A command would also connect a lazy client.
+  if (stateOf(client) === 'closed') return;
+
   try {
-    if (await clientSees(client, name, timeout)) return;
+    const { source: lua } = existsScript;
+    const reply = isIoredis(client) ? client.eval(lua, 1, name) : client.eval(lua, { keys: [name] });
+    if (flagOf(await within(reply, timeout, 'it'))) return;
   } catch (error) {
-    // Neither has a client without a connection: only its options count.
     if (stateOf(client) === 'closed') return;
     const cause = sanitized(error);
     throw new LockStoreError(
@@ -124,25 +141,13 @@ export async function requireSameDatabase(
       { cause, retryable: !isPermanent(error) },
     );
   }
-  const { reply: stillExists } = await connection.run(existsScript, [name], []);
-  if (!stillExists) throw new LockStoreError(`redis at ${address}: the probe key expired during the start-up check`);
+  if (!(await renewProbe()))
+    throw new LockStoreError(`redis at ${address}: the probe key expired during the start-up check`);
   throw new LockStoreError(
     `redis at ${address}: the connection that the store has opened with duplicate() reaches another database than the client. ` +
       'Set the database in the client options (db in ioredis, database in node-redis) instead of calling select().',
     { retryable: false },
   );
-}
-
-/** Returns whether the user's client finds a probe key. Rejects if the client is closed. */
-async function clientSees(client: RedisClient | RedisGroup, name: string, timeout: number): Promise<boolean> {
-  // An earlier command would connect a lazy client, and would be refused by one without an offline queue.
-  const deadline = systemClock.now() + timeout;
-  while (stateOf(client) === 'connecting' && systemClock.now() < deadline)
-    await sleep(systemClock, CLIENT_POLL_MS, { keepAlive: false });
-  if (stateOf(client) !== 'ready') throw new Error('it is not connected');
-  const { source } = existsScript;
-  const reply = isIoredis(client) ? client.eval(source, 1, name) : client.eval(source, { keys: [name] });
-  return flagOf(await within(reply, timeout, 'it'));
 }
 
 function stateOf(client: RedisClient | RedisGroup): 'closed' | 'connecting' | 'ready' {

@@ -27,8 +27,8 @@ export interface RedlockStoreOptions {
    */
   readonly urls?: readonly (string | URL)[] | undefined;
   /**
-   * An existing instance of `redlock` 4 or 5, or of `@sesamecare-oss/redlock`. The store duplicates its clients and uses
-   * its key names, so code that locks through the instance and code that locks through the store exclude each other.
+   * An existing instance of `redlock` 4 or 5, or of `@sesamecare-oss/redlock`. The store uses its key names and
+   * duplicates of its clients, so locks of the instance and locks of the store exclude each other.
    *
    * The store does not call the instance, and ignores its retry, drift and extension settings. It rejects an instance
    * with a Cluster client or a custom acquire script, and does not open if its `db` setting differs from the database
