@@ -157,8 +157,8 @@ function nodeNetworkNemeses(
   );
 }
 
-/** On each node: the application's client, the store's duplicate of it, and a connection for notifications. */
-const TOPOLOGY_CONNECTIONS = 3;
+/** On each node: the application's client, and the store's connections for requests, notifications and replacement. */
+const TOPOLOGY_CONNECTIONS = 4;
 
 const DROP_REPLICATION_LINK = ['CLIENT', 'KILL', 'TYPE', 'master'] as const;
 
