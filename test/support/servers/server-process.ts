@@ -11,9 +11,8 @@ export interface ServerProcessOptions extends Pick<SpawnOptions, 'cwd' | 'uid' |
 }
 
 const runningServers = new Set<ServerProcess>();
-// Read by the Jest environment. The listener serves the tools that start servers outside of Jest.
+// Read by the Jest environment.
 Object.assign(globalThis, { runningServers });
-process.once('exit', () => runningServers.forEach((server) => void server.kill()));
 
 /** The process of a server. It is killed at the latest when the spec or tool that started it ends. */
 export class ServerProcess {
@@ -21,6 +20,11 @@ export class ServerProcess {
   readonly #pidsOf: (first: number) => readonly number[];
   readonly #failed: Promise<never>;
   #output = '';
+
+  static {
+    // For the tools that start servers outside of Jest.
+    process.once('exit', () => runningServers.forEach((server) => server.#signal('SIGKILL')));
+  }
 
   constructor(
     readonly name: string,
@@ -85,8 +89,13 @@ export class ServerProcess {
   async kill(): Promise<void> {
     if (this.#ended) return;
     const exited = once(this.#process, 'exit');
+    // PostgreSQL refuses to start while an old backend has its shared memory. So it must not fork one after its
+    // processes were listed, and all of them must have ended.
+    await this.pause();
+    const pids = this.#pids();
     this.#signal('SIGKILL');
     await exited;
+    while (pids.some(hasRunningThread)) await sleep(1);
   }
 
   get #ended(): boolean {
