@@ -2,6 +2,7 @@ import { createHash } from 'node:crypto';
 import { types } from 'node:util';
 import { optionError } from '../core/options/index.js';
 import { bytesOf, describeNonData, typeOf } from '../core/options/plain-data.js';
+import { unwrapBsonId } from '../utils/bson-id.js';
 
 /** A longer encoding is replaced by its digest, so that nesting does not copy it at every level. */
 const MAX_INLINE_LENGTH = 256;
@@ -47,7 +48,7 @@ export function fingerprintOf(data: unknown, callSite: string): string {
       current = parent;
       continue;
     }
-    const value = members[encoded.length];
+    const value = unwrapBsonId(members[encoded.length]);
     const problem = describeNonData(value);
     if (problem !== undefined) refuse(problem);
     const known = typeof value === 'object' && value !== null ? digests.get(value) : encodePrimitive(value);

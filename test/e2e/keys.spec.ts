@@ -3,10 +3,13 @@
 import { afterEach, describe, expect, it, jest } from '@jest/globals';
 import { Injectable, Logger, type Type } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
-import { ObjectId } from 'bson';
+import { Binary, ObjectId, UUID } from 'bson';
 import { transformSync } from 'esbuild';
+import { createInstrumenter } from 'istanbul-lib-instrument';
+import { runInNewContext } from 'node:vm';
 import { Idempotent } from '../../lib/idempotency/index.js';
 import { DistributedLock, lockKey, LockKey, LockService } from '../../lib/index.js';
+import { fakeLockService, withTestLocks } from '../../lib/testing/index.js';
 import { shareNestWithCommonJs } from '../support/commonjs-neighbours.js';
 import { silent } from '../support/fakes/silent-logger.js';
 import { elapse } from '../support/time.js';
@@ -126,23 +129,76 @@ it.each([
   expect(warn.mock.calls.flat()).toEqual(isWarned ? [expect.stringContaining(`Write '<${key}>'`)] : []);
 });
 
-it('names the fix for an ObjectId, and the fix works', async () => {
-  @Injectable()
-  class Orders {
-    @DistributedLock('order:<_id>')
-    async byTemplate(_id: ObjectId): Promise<void> {}
+describe('a BSON ID', () => {
+  const locks = fakeLockService();
 
-    @DistributedLock((id: ObjectId) => lockKey`order:${id.toString()}`)
-    async byFunction(_id: ObjectId): Promise<unknown> {
-      return app.locks.current()?.key;
+  class Orders {
+    runs = 0;
+
+    constructor(readonly tenant?: unknown) {}
+
+    @DistributedLock('order:<_order._id>')
+    async pay(_order: unknown): Promise<unknown> {
+      return locks.current()?.key;
+    }
+
+    @Idempotent('ship:<_id>', { name: 'ship:<this.tenant>', fingerprint: (_: unknown, item: unknown) => ({ item }) })
+    async ship(_id: unknown, _item: unknown): Promise<number> {
+      return ++this.runs;
     }
   }
-  await using app: Awaited<ReturnType<typeof start<Orders>>> = await start(Orders);
-  const id = new ObjectId();
-  await expect(app.instance.byTemplate(id)).rejects.toThrow(
-    'ObjectId, convert it in a key function: (id) => lockKey`order:${id.toString()}`',
-  );
-  expect(await app.instance.byFunction(id)).toBe(`order:${id.toHexString()}`);
+
+  describe.each([ObjectId, UUID])('%p', (Id) => {
+    const id = new Id();
+    const text = id.toString();
+
+    it('gives the same key as its string', async () => {
+      expect(await withTestLocks(new Orders(), locks).pay({ _id: id })).toBe(`order:${text}`);
+      expect(lockKey`order:${id}`).toBe(`order:${text}`);
+    });
+
+    it('identifies an idempotent call as its string does', async () => {
+      const orders = withTestLocks(new Orders(id));
+      expect([await orders.ship(id, id), await orders.ship(text, text), await orders.ship(new Id(), id)]).toEqual([
+        1, 1, 2,
+      ]);
+      await expect(orders.ship(id, new Id())).rejects.toMatchObject({ name: 'IdempotencyMismatchError' });
+    });
+  });
+
+  it.each<unknown>([
+    { _bsontype: 'ObjectId' },
+    { _bsontype: 'ObjectId', toHexString: 'a', toString: 'a' },
+    { toHexString: () => 'a' },
+    new Binary(Buffer.of(1)),
+  ])('cannot be imitated by %j', async (_id) => {
+    await expect(withTestLocks(new Orders()).pay({ _id })).rejects.toMatchObject({ name: 'LockKeyError' });
+  });
+});
+
+describe('under the coverage instrumentation of Jest', () => {
+  function instrumented(parameters: string) {
+    const locks = fakeLockService();
+    const source = createInstrumenter().instrumentSync(`({ async pay(${parameters}) { return key(); } })`, 'orders.js');
+    const orders = runInNewContext(source, { key: () => locks.current()?.key }) as { pay: () => Promise<unknown> };
+    const descriptor = { value: orders.pay };
+    DistributedLock('order:<id>')(orders, 'pay', descriptor);
+    return withTestLocks(Object.defineProperty(orders, 'pay', descriptor), locks);
+  }
+
+  it.each([
+    ["id = 'all'", 'order:all'],
+    ['id = `all`', 'order:all'],
+    ['id = -1', 'order:-1'],
+    ['{ id = 7 } = {}', 'order:7'],
+    ['[{ id = false } = {}] = []', 'order:false'],
+  ])('the default in (%s) is part of the key', async (parameters, key) => {
+    expect(await instrumented(parameters).pay()).toBe(key);
+  });
+
+  it.each(['id = next()', 'id = `a${next()}`'])('the computed default in (%s) is refused', (parameters) => {
+    expect(() => instrumented(parameters)).toThrow('computed when the method runs');
+  });
 });
 
 it.each([

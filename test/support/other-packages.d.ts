@@ -52,3 +52,7 @@ declare module 'ioredis-mock' {
   const RedisMock: { new (): object; readonly Cluster: new (nodes: readonly string[]) => object };
   export default RedisMock;
 }
+
+declare module 'istanbul-lib-instrument' {
+  export function createInstrumenter(): { instrumentSync(source: string, file: string): string };
+}

@@ -1,3 +1,4 @@
+import { unwrapBsonId } from '../../utils/bson-id.js';
 import { LockKeyError } from '../errors/index.js';
 import { show } from '../options/duration.js';
 import { isObject } from '../options/rules.js';
@@ -58,8 +59,8 @@ export function checkKeys(keys: unknown, callSite: string): readonly string[] {
   return checked;
 }
 
-/** The types of value that can be interpolated into a key. */
-export type KeyValue = string | number | bigint | boolean;
+/** The types of value that can be interpolated into a key. The object is a BSON `ObjectId` or `UUID`. */
+export type KeyValue = string | number | bigint | boolean | { readonly _bsontype: string; toHexString(): string };
 
 /** Validates and escapes one value for use in a key. */
 type EncodeValue = (value: unknown, name: string, callSite: string) => string;
@@ -77,7 +78,7 @@ export function valueEncoder(next: string): EncodeValue {
   const stop = (next.codePointAt(0) ?? COLON).toString(16);
   const special = new RegExp(`[%:<{\\u0000-\\u001f\\u007f\\u{${stop}}]`, 'gu');
   return (value, name, callSite) => {
-    const text = textOf(value, name, callSite);
+    const text = textOf(unwrapBsonId(value), name, callSite);
     // Most values need no escaping, and search() is cheaper than replace() with a function.
     return text.search(special) === -1 ? text : text.replace(special, percentEscape);
   };
@@ -87,10 +88,10 @@ function textOf(value: unknown, name: string, callSite: string): string {
   if (typeof value === 'string' ? value !== '' && value.isWellFormed() : isScalar(value)) return String(value);
   const fix =
     isObject(value) && !Array.isArray(value)
-      ? 'Name one of its properties. For an ID object such as an ObjectId, convert it in a key function: (id) => lockKey`order:${id.toString()}`. '
+      ? 'Name one of its properties, or convert it in a key function: (id) => lockKey`order:${id.toString()}`. '
       : '';
   throw new LockKeyError(
-    `${callSite}: ${name} is ${show(value)}, but must be a non-empty string, a finite number, a bigint or a boolean. ` +
+    `${callSite}: ${name} is ${show(value)}, but must be a non-empty string, a finite number, a bigint, a boolean or an ObjectId. ` +
       `${fix}Nothing was locked.`,
   );
 }
@@ -109,8 +110,8 @@ function percentEscape(character: string): string {
  * Builds a key from a tagged template literal. ``lockKey`order:${id}` `` produces the same key as
  * `@DistributedLock('order:<id>')`. Values are validated and escaped, so different values never collide.
  *
- * @throws LockKeyError if a value is `undefined`, `null`, `''`, `NaN` or an object, if two values have no separator, if
- *   a segment is empty, or if `lockKey` is not used as a tag
+ * @throws LockKeyError if a value is `undefined`, `null`, `''`, `NaN` or not a {@link KeyValue}, if two values have no
+ *   separator, if a segment is empty, or if `lockKey` is not used as a tag
  */
 export function lockKey(literals: TemplateStringsArray, ...values: readonly KeyValue[]): string {
   if (!Array.isArray(literals) || !('raw' in literals)) {

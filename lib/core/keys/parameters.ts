@@ -141,6 +141,9 @@ function withDefault(read: ParameterReader, fallback: AnyNode): ParameterReader 
 
 /** Returns the value of a constant expression, or `undefined` if the expression is not constant. */
 function constantOf(node: AnyNode): { readonly value: unknown } | undefined {
+  // Coverage instrumentation turns a default into `(counter++, default)`.
+  if (node.type === 'SequenceExpression') return constantOf(node.expressions.at(-1) as AnyNode);
+  if (node.type === 'TemplateLiteral' && node.expressions.length === 0) return { value: node.quasis[0]?.value.cooked };
   if (node.type === 'Literal') return { value: node.bigint ? BigInt(node.bigint) : node.value };
   if (node.type === 'ObjectExpression' && node.properties.length === 0) return { value: {} };
   if (node.type === 'ArrayExpression' && node.elements.length === 0) return { value: [] };
