@@ -92,8 +92,12 @@ export class LockService {
     options: LockOptions & { onContended: (info: ContendedInfo) => F },
     body: LockBody<T>,
   ): Promise<T | Awaited<F>>;
-  withLock<T>(keys: string | readonly string[], options: LockOptions, body: LockBody<T>): Promise<T>;
-  withLock<T>(keys: string | readonly string[], options: LockOptions | LockBody<T>, body?: LockBody<T>): Promise<T> {
+  withLock<T>(keys: string | readonly string[], options: LockOptions | undefined, body: LockBody<T>): Promise<T>;
+  withLock<T>(
+    keys: string | readonly string[],
+    options: LockOptions | LockBody<T> | undefined,
+    body?: LockBody<T>,
+  ): Promise<T> {
     return attempt(() => {
       const { given, run } = optionsAndBody<LockOptions, LockBody<T>>(options, body, 'withLock');
       return this.runtime.withLock(keys, given, run);
@@ -138,9 +142,9 @@ export class LockService {
    * @throws LockShutdownError if the application shuts down during the wait
    * @throws the `reason` of `options.signal` if it aborts during the wait
    */
-  campaign<T>(key: string, options: CampaignOptions, body: LockBody<T>): Promise<T>;
+  campaign<T>(key: string, options: CampaignOptions | undefined, body: LockBody<T>): Promise<T>;
   campaign<T>(key: string, body: LockBody<T>): Promise<T>;
-  async campaign<T>(key: string, options: CampaignOptions | LockBody<T>, body?: LockBody<T>): Promise<T> {
+  async campaign<T>(key: string, options: CampaignOptions | LockBody<T> | undefined, body?: LockBody<T>): Promise<T> {
     const { given, run } = optionsAndBody<CampaignOptions, LockBody<T>>(options, body, 'campaign');
     return new Campaign(this.runtime, key, given, 'campaign()').run((lock) => run(lock));
   }

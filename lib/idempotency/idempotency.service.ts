@@ -26,8 +26,12 @@ export class IdempotencyService {
    * @throws LockUnavailableError if the record store is unavailable; the callback has not run
    */
   run<T>(key: string, callback: () => T | Promise<T>): Promise<T>;
-  run<T>(key: string, options: IdempotencyOptions<T>, callback: () => T | Promise<T>): Promise<T>;
-  async run(key: string, options: IdempotencyOptions | (() => unknown), callback?: () => unknown): Promise<unknown> {
+  run<T>(key: string, options: IdempotencyOptions<T> | undefined, callback: () => T | Promise<T>): Promise<T>;
+  async run(
+    key: string,
+    options: IdempotencyOptions | (() => unknown) | undefined,
+    callback?: () => unknown,
+  ): Promise<unknown> {
     const callSite = 'run()';
     const { given = {}, run } = optionsAndBody<IdempotencyOptions, () => unknown>(options, callback, 'run');
     checkKey(key, callSite);

@@ -145,13 +145,13 @@ export function onceInTransaction<T>(
 export function onceInTransaction<T>(
   tx: SqlClient,
   key: string,
-  options: OnceOptions<T>,
+  options: OnceOptions<T> | undefined,
   body: () => T | Promise<T>,
 ): Promise<OnceResult<T>>;
 export async function onceInTransaction<T>(
   tx: SqlClient,
   key: string,
-  optionsOrBody: OnceOptions<T> | (() => T | Promise<T>),
+  optionsOrBody: OnceOptions<T> | (() => T | Promise<T>) | undefined,
   body?: () => T | Promise<T>,
 ): Promise<OnceResult<T, unknown>> {
   checkKey(key, CALL_SITE);

@@ -5,6 +5,7 @@ export async function results(manager: EntityManager): Promise<unknown[]> {
   const update = (): Promise<UpdateResult> => manager.update('orders', 7, { paid: true });
 
   const plain = await onceInTransaction(manager, 'k', async () => ({ shipped: true, at: [new Date()] }));
+  await onceInTransaction(manager, 'k', undefined, update);
   const shipped: boolean = plain.result.shipped;
 
   const { first, result } = await onceInTransaction(manager, 'k', update);

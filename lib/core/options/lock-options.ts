@@ -263,7 +263,7 @@ export function checkTemplates(
  * @throws LockOptionsError if the callback is missing or comes before the options
  */
 export function optionsAndBody<O extends object, B extends (...args: never[]) => unknown>(
-  options: O | B,
+  options: O | B | undefined,
   body: B | undefined,
   call: string,
   leading = 'key',
@@ -275,7 +275,7 @@ export function optionsAndBody<O extends object, B extends (...args: never[]) =>
       `${call}(): the callback is ${show(run)}, but must be a function: ${call}(${leading}, options?, callback).`,
     );
   }
-  if (given === undefined && body !== undefined) {
+  if (typeof options === 'function' && body !== undefined) {
     throw new LockOptionsError(
       `${call}(): the options must come before the callback: ${call}(${leading}, options, callback).`,
     );
