@@ -73,9 +73,9 @@ export interface LockModuleOptions extends Omit<
     readonly time?: Duration;
   };
   /**
-   * Whether `lock.signal` of a decorated method also aborts when the client of its request disconnects. The lock is
-   * still held until the method ends. It applies to handlers that have `LockInterceptor`, and to the methods that they
-   * call. Default `false`.
+   * Whether a disconnect of the client, or the timeout of an interceptor, cancels the wait of a locked handler. It also
+   * aborts `lock.signal` of the handler and of the decorated methods that it calls, which still hold their locks until
+   * they end. It does not apply to the handlers of a microservice that have no interceptor. Default `false`.
    */
   readonly abortOnDisconnect?: boolean;
   /**

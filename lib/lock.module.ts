@@ -4,15 +4,14 @@ import { durationUnitWarnings, optionError, requireOptions, rules, show } from '
 import { LockRuntime } from './core/runtime/lock-runtime.js';
 import { resolveModuleOptions, startRuntime, type LockModuleOptions } from './lock-module-options.js';
 import { LockService } from './lock.service.js';
-import { LockInterceptorBindingModule } from './nest/discovery/interceptor-binding.module.js';
+import { InterceptorBinder, LockInterceptorBindingModule } from './nest/discovery/interceptor-binding.module.js';
 import { LockJobsModule } from './nest/discovery/jobs.module.js';
 import { LockExplorer } from './nest/discovery/lock-explorer.js';
-import { LockScope } from './nest/interceptors/lock-scope.js';
 import { LockInterceptor } from './nest/interceptors/lock.interceptor.js';
 import { LeaderElections } from './nest/leaders/leader-elections.js';
 import { LockLifecycleModule, Shutdown } from './nest/lifecycle.module.js';
 import { otherCopies } from './nest/other-copies.js';
-import { forwardService, LockRuntimeRef, requireSingletonOptions } from './nest/runtime-ref.js';
+import { forwardService, LockRuntimeRef, provideRef, requireSingletonOptions } from './nest/runtime-ref.js';
 
 const logger = new Logger('LockModule');
 // A string, because Nest 12 cannot report a dependency cycle through a symbol.
@@ -73,12 +72,12 @@ export const LOCK_MODULE_OPTIONS: string | symbol = definition.MODULE_OPTIONS_TO
 
 function configuredProviders(): Provider[] {
   return [
-    { provide: LockRuntimeRef, useFactory: () => new LockRuntimeRef() },
+    provideRef(LockRuntimeRef),
     {
       provide: LockRuntime,
-      inject: [LOCK_MODULE_OPTIONS, LockRuntimeRef, Shutdown],
-      useFactory: (options: LockModuleOptions, ref: LockRuntimeRef, shutdown: Shutdown) =>
-        ref.start(() => start(options, ref, shutdown)),
+      inject: [LOCK_MODULE_OPTIONS, LockRuntimeRef, Shutdown, InterceptorBinder],
+      useFactory: (options: LockModuleOptions, ref: LockRuntimeRef, shutdown: Shutdown, binder: InterceptorBinder) =>
+        ref.start(() => start(options, ref, shutdown, binder)),
     },
     {
       provide: CONFIGURED_SERVICE,
@@ -93,15 +92,22 @@ function configuredProviders(): Provider[] {
   ];
 }
 
-async function start(given: LockModuleOptions, ref: LockRuntimeRef, shutdown: Shutdown): Promise<LockRuntime> {
+async function start(
+  given: LockModuleOptions,
+  ref: LockRuntimeRef,
+  shutdown: Shutdown,
+  binder: InterceptorBinder,
+): Promise<LockRuntime> {
   const options = resolveModuleOptions(given);
   for (const warning of durationUnitWarnings(given, 'LockModule')) logger.warn(warning);
   ref.abortOnDisconnect = options.abortOnDisconnect;
-  // Both options read the request, even for a method that continues after the response has been sent.
-  if (typeof options.defaults.onContended === 'function' || options.abortOnDisconnect) LockScope.retainContexts();
+  if (options.abortOnDisconnect) binder.enableAbortOnDisconnect();
   const runtime = await startRuntime(options, logger);
   const { engine } = runtime;
-  shutdown.join({ begin: () => engine.beginShutdown(options.shutdownTimeout), close: () => engine.close(0) });
+  shutdown.join({
+    begin: () => engine.beginShutdown(options.shutdownTimeout),
+    close: () => engine.close(0).finally(() => ref.close()),
+  });
   return runtime;
 }
 

@@ -1,6 +1,7 @@
 import { Injectable } from '@nestjs/common';
 import type { StoreGuarantees } from './core/contract/index.js';
 import { checkListener, type LockEventListener, type LockEventName } from './core/engine/lock-events.js';
+import type { LockCall } from './core/engine/lock-request.js';
 import type { Lock, LockBody } from './core/engine/lock.js';
 import { LockContendedError } from './core/errors/index.js';
 import { readJobCall, type RunJobOptions } from './core/jobs/job.js';
@@ -44,13 +45,14 @@ export class LockService {
    * @throws LockKeyError, LockOptionsError for invalid input
    */
   async acquire(key: string, options?: AcquireOptions): Promise<Lock> {
-    return acquireHandle(this.runtime, key, options, 'acquire()');
+    return this.runtime.engine.acquireHandle(readManualCall(this.runtime, key, options, 'acquire()'));
   }
 
-  /** Like {@link acquire}, but returns `null` if another owner holds the key. `wait` defaults to 0. */
+  /** Like {@link acquire}, but returns `null` if the key is held, even by the caller. `wait` defaults to 0. */
   async tryAcquire(key: string, options?: AcquireOptions): Promise<Lock | null> {
+    const call = readManualCall(this.runtime, key, { ...options, wait: options?.wait ?? 0 }, 'tryAcquire()');
     try {
-      return await acquireHandle(this.runtime, key, { ...options, wait: options?.wait ?? 0 }, 'tryAcquire()');
+      return await this.runtime.engine.acquireHandle({ ...call, handlesContention: true });
     } catch (error) {
       if (error instanceof LockContendedError) return null;
       throw error;
@@ -210,13 +212,13 @@ export class LockService {
 registerCopy(LockService);
 registerCopy(LockRuntimeRef);
 
-function acquireHandle(
+function readManualCall(
   runtime: LockRuntime,
   key: string,
   options: AcquireOptions | undefined,
   callSite: string,
-): Promise<Lock> {
+): LockCall {
   const checked = checkKey(key, callSite, SEVERAL_KEYS);
   const resolved = runtime.resolve(options, callSite, ACQUIRE_OPTION_NAMES);
-  return runtime.engine.acquireHandle(runtime.manualCall(checked, resolved, callSite));
+  return runtime.manualCall(checked, resolved, callSite);
 }

@@ -92,7 +92,7 @@ export class CallQueue {
       const abort = (): void => this.#reject(waiter, call.signal?.reason);
       const interrupt = (): void => this.#reject(waiter, new LockShutdownError(call.key));
       const [since, gone] = [this.clock.now(), new AbortController()];
-      const waiter: Waiter = { call, since, gone, isRunningWork: false, abort, interrupt, resolve, reject };
+      const waiter: Waiter = { call, since, gone, isWaiting: true, abort, interrupt, resolve, reject };
       call.signal?.addEventListener('abort', abort);
       this.#waiters.add(waiter);
       if (call.wait > 0) this.#awaitDeadline(waiter);

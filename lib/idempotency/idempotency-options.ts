@@ -90,7 +90,7 @@ export interface IdempotencyModuleOptions extends Pick<IdempotencyOptions, 'reta
    */
   readonly replayHeaders?: readonly string[];
   /**
-   * How long a call may wait, and how long `app.close()` waits for a running callback, once the shutdown has begun.
+   * How long a call may wait, and how long `app.close()` waits for calls in progress, once the shutdown has begun.
    * @default '10s'
    */
   readonly shutdownTimeout?: Duration;

@@ -6,7 +6,7 @@ import { ownerToken } from '../core/engine/owner-token.js';
 import { detailOf, LockShutdownError } from '../core/errors/index.js';
 import { optionError, show } from '../core/options/index.js';
 import { sizeOf } from '../core/options/plain-data.js';
-import { RuntimeRef, runtimeSlot } from '../nest/runtime-ref.js';
+import { RuntimeRef, runtimeSlot, type RuntimeSlot } from '../nest/runtime-ref.js';
 import { printable } from '../utils/printable.js';
 import { throttledLog } from '../utils/throttled-log.js';
 import { CallQueue, outageReporter, type Call } from './call-queue.js';
@@ -79,7 +79,6 @@ export class IdempotencyRuntime {
   /** The queues of running and waiting calls, by store and key. */
   private readonly queues = new Map<string, CallQueue>();
   private readonly leases = new Set<RecordLease>();
-  private readonly warned = new Set<string>();
   private gracePeriod: GracePeriod | undefined;
   private opening: Promise<unknown> | undefined;
   private isOpen = false;
@@ -178,13 +177,6 @@ export class IdempotencyRuntime {
     throw optionError(callSite, `there is no record store ${show(name)}. The module has: ${names}`);
   }
 
-  /** Logs a warning once. Clients can cause it with every request, so `kind` must not depend on them. */
-  warnOnce(kind: string, warning: string): void {
-    if (this.warned.has(kind)) return;
-    this.warned.add(kind);
-    this.logger.warn(printable(warning));
-  }
-
   /** Limits every wait to `shutdownTimeout` from now on. Later calls return the same period. */
   beginShutdown(): GracePeriod {
     return (this.gracePeriod ??= new GracePeriod(this.settings.shutdownTimeout, () => [
@@ -271,7 +263,9 @@ function sizeOfOutcome(outcome: Exclude<StoredOutcome, NotReplayable>): number {
 }
 
 export class IdempotencyRuntimeRef extends RuntimeRef<IdempotencyRuntime> {
-  protected readonly module = 'IdempotencyModule';
+  get slot(): RuntimeSlot {
+    return IDEMPOTENCY_RUNTIME;
+  }
 }
 
 export const IDEMPOTENCY_RUNTIME = runtimeSlot('IdempotencyModule', '{ records }', 'testIdempotency()');

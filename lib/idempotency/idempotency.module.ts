@@ -19,7 +19,7 @@ import {
   routeParameters,
   verifyRouteMetadata,
 } from '../nest/nest-internals.js';
-import { forwardService, requireSingletonOptions } from '../nest/runtime-ref.js';
+import { forwardService, provideRef, requireSingletonOptions } from '../nest/runtime-ref.js';
 import { DEFAULT_STORE, readModuleOptions, type IdempotencyModuleOptions } from './idempotency-options.js';
 import { IdempotencyRuntime, IdempotencyRuntimeRef } from './idempotency-runtime.js';
 import { IdempotencyService } from './idempotency.service.js';
@@ -65,14 +65,17 @@ class IdempotencyStartup implements OnModuleInit, StartupParticipant {
 
 function configuredProviders(): Provider[] {
   return [
-    { provide: IdempotencyRuntimeRef, useFactory: () => new IdempotencyRuntimeRef() },
+    provideRef(IdempotencyRuntimeRef),
     {
       provide: IdempotencyRuntime,
       inject: [definition.MODULE_OPTIONS_TOKEN, IdempotencyRuntimeRef, Shutdown],
       useFactory: (options: IdempotencyModuleOptions, ref: IdempotencyRuntimeRef, shutdown: Shutdown) =>
         ref.start(() => {
           const runtime = new IdempotencyRuntime(readModuleOptions(options));
-          shutdown.join({ begin: () => runtime.beginShutdown(), close: () => runtime.close() });
+          shutdown.join({
+            begin: () => runtime.beginShutdown(),
+            close: () => runtime.close().finally(() => ref.close()),
+          });
           return runtime;
         }),
     },

@@ -1,5 +1,4 @@
 import {
-  BadRequestException,
   StreamableFile,
   UnsupportedMediaTypeException,
   type ExecutionContext,
@@ -7,15 +6,16 @@ import {
 } from '@nestjs/common';
 import { Stream } from 'node:stream';
 import { isObservable, lastValueFrom } from 'rxjs';
-import { detailOf, isLockError, LockErrorCode, LockKeyError } from '../core/errors/index.js';
+import { isLockError, LockErrorCode, LockKeyError } from '../core/errors/index.js';
 import { keyResolver, NameTemplate, readsRequest, type MethodInfo } from '../core/keys/index.js';
 import { isObject, optionError, requireOptions, rules, show } from '../core/options/index.js';
 import { BodyProbe } from '../nest/decorators/body-probe.js';
 import { methodInfo } from '../nest/decorators/lock-key.decorator.js';
 import { decoratedMethod, keepIdentity, refuseBareUse, type Method } from '../nest/decorators/method-decorator.js';
-import { bindInterceptor, requireScope } from '../nest/interceptors/interceptor-binding.js';
-import { LockScope } from '../nest/interceptors/lock-scope.js';
-import { locksOf } from '../nest/lock-metadata.js';
+import { CurrentRequest, RequestAbandoned } from '../nest/interceptors/current-request.js';
+import { badRequestFor, logRefusal } from '../nest/interceptors/handler-errors.js';
+import { bindInterceptor, requireRequest } from '../nest/interceptors/interceptor-binding.js';
+import { declaringPrototype, locksOf } from '../nest/lock-metadata.js';
 import { injectedRef, injectService } from '../nest/runtime-ref.js';
 import { fingerprintOf } from './fingerprint.js';
 import { payloadOf, readHeaderKey, targetOf, type HeaderKey } from './header-key.js';
@@ -50,6 +50,21 @@ export interface IdempotentOptions extends Omit<IdempotencyOptions, 'fingerprint
    */
   readonly fingerprint?: (...args: never[]) => unknown;
 }
+
+/**
+ * An overload that makes a `void` method a compile error: its callers would not await it, so a conflict would be an
+ * unhandled rejection. Unlike a constraint, it leaves the decorator a `MethodDecorator`, for `applyDecorators()`.
+ */
+type RefusesVoid = <M extends (...args: never[]) => unknown>(
+  target: object,
+  method: string | symbol,
+  descriptor: TypedPropertyDescriptor<M>,
+) => unknown extends ReturnType<M>
+  ? undefined
+  : // eslint-disable-next-line @typescript-eslint/no-invalid-void-type -- matches a void method
+    void extends ReturnType<M>
+    ? { error: 'an idempotent method is asynchronous: declare it async, and await its calls' }
+    : undefined;
 
 /** One use of `@Idempotent()`. */
 interface IdempotentMethod {
@@ -92,9 +107,8 @@ export const idempotentMethodOf = (method: object): IdempotentMethod | undefined
  * its metadata.
  */
 export function idempotentMethodIn(prototype: object | null, name: string): IdempotentMethod | undefined {
-  if (prototype === null) return undefined;
-  if (!Object.hasOwn(prototype, name)) return idempotentMethodIn(Reflect.getPrototypeOf(prototype), name);
-  return Reflect.getOwnMetadata(METADATA, prototype, name) as IdempotentMethod | undefined;
+  const owner = declaringPrototype(prototype, name);
+  return owner ? (Reflect.getOwnMetadata(METADATA, owner, name) as IdempotentMethod | undefined) : undefined;
 }
 
 const isHeaderKey = (key: unknown): key is HeaderKey => isObject(key) && 'header' in key;
@@ -114,9 +128,9 @@ const isHeaderKey = (key: unknown): key is HeaderKey => isObject(key) && 'header
 export function Idempotent(
   key: string | HeaderKey | ((...args: never[]) => string),
   options: IdempotentOptions = {},
-): MethodDecorator {
+): RefusesVoid & MethodDecorator {
   refuseBareUse("@Idempotent('pay:<callback.id>')", key);
-  return (target, name, descriptor) => {
+  const decorator: MethodDecorator = (target, name, descriptor) => {
     const use = `@Idempotent(${typeof key === 'string' ? show(key) : '…'})`;
     const method = decoratedMethod(use, target, name, descriptor);
     const callSite = `${use} on ${target.constructor.name}.${String(name)}`;
@@ -138,9 +152,10 @@ export function Idempotent(
     Reflect.defineMetadata(METADATA, idempotent, target, name);
     (descriptor as PropertyDescriptor).value = wrapped;
     injectService(target, IdempotencyRuntimeRef, IDEMPOTENCY_RUNTIME);
-    if (hasContextPlaceholder) requireScope(target, name, callSite);
+    if (hasContextPlaceholder) requireRequest(target, name, callSite);
     bindInterceptor(target, name, descriptor);
   };
+  return decorator as RefusesVoid & MethodDecorator;
 }
 
 function wrap(method: Method, idempotent: IdempotentMethod, identify: Identify, probe: BodyProbe | undefined): Method {
@@ -148,17 +163,17 @@ function wrap(method: Method, idempotent: IdempotentMethod, identify: Identify, 
   return async function (...args) {
     const ref = injectedRef(this, IDEMPOTENCY_RUNTIME, callSite) as IdempotencyRuntimeRef;
     const runtime = ref.current ?? (await ref.started(callSite));
-    const scope = LockScope.current();
+    const current = CurrentRequest.get();
     // Nest calls a handler even if an interceptor responded while its pipes ran. That run could not be replayed.
     if (
-      scope?.ended &&
-      scope.routeHandler &&
-      idempotentMethodOf(scope.routeHandler) === idempotent &&
+      current?.hasEnded &&
+      current.routeHandler &&
+      idempotentMethodOf(current.routeHandler) === idempotent &&
       !isInsideAnyHandler()
     )
-      throw scope.reason;
-    if (needsRequest && scope === undefined && runtime.settings.allowDirectCalls) return method.apply(this, args);
-    const request = requestFor(idempotent, scope);
+      throw new RequestAbandoned();
+    if (needsRequest && current === undefined && runtime.settings.allowDirectCalls) return method.apply(this, args);
+    const request = requestFor(idempotent, current);
     const response = request?.getArgByIndex<HttpResponse>(1);
     const identity = (response && identities.get(response)) ?? (await identify({ self: this, args, runtime, request }));
     if (identity === undefined) return method.apply(this, args);
@@ -170,13 +185,13 @@ function wrap(method: Method, idempotent: IdempotentMethod, identify: Identify, 
       return isObservable(result) ? lastValueFrom(result, { defaultValue: undefined }) : result;
     };
     const call = { ...identity, options, callSite, execute: () => execute(body, probe) };
-    return scope && response ? runRequest(runtime, call, scope, response) : runtime.run(call);
+    return current && response ? runRequest(runtime, call, current, response) : runtime.run(call);
   };
 }
 
 /** Returns the execution context if Nest calls the method as the handler of an HTTP request. */
-function requestFor(idempotent: IdempotentMethod, scope: LockScope | undefined): ExecutionContext | undefined {
-  const { context, routeHandler } = scope ?? {};
+function requestFor(idempotent: IdempotentMethod, current: CurrentRequest | undefined): ExecutionContext | undefined {
+  const { context, routeHandler } = current ?? {};
   if (context === undefined || routeHandler === undefined || idempotentMethodOf(routeHandler) !== idempotent)
     return undefined;
   return isInsideHandler(context.getArgByIndex(1)) ? undefined : context;
@@ -196,7 +211,7 @@ function byArguments(
     const name = operation.name.resolve(self);
     runtime.operations.use(name, operation, self as object);
     const key = await readInput(call, callSite, () => {
-      const [first, ...others] = keysOf({ self, args, request: () => LockScope.current()?.request() });
+      const [first, ...others] = keysOf({ self, args, request: CurrentRequest.object });
       if (first !== undefined && others.length === 0) return first;
       throw new LockKeyError(`${callSite}: the call has several keys. Combine them into one string.`);
     });
@@ -233,10 +248,7 @@ function byHeader(headerKey: HeaderKey, { name, shared, fingerprint }: Settings,
   return { identify };
 }
 
-/**
- * Reads a key or a payload. If that of an HTTP request is unusable, the client receives a 4xx status, because it can
- * send anything. The route may be at fault too, so the first such request is logged.
- */
+/** Reads a key or a payload. If that of an HTTP request is unusable, the client receives a 4xx status. */
 async function readInput<T>(
   { runtime, request }: MethodCall,
   callSite: string,
@@ -247,24 +259,15 @@ async function readInput<T>(
   } catch (cause) {
     const refusal = request && refusalFor(cause);
     if (refusal === undefined) throw cause;
-    const status = refusal.getStatus();
-    runtime.warnOnce(
-      `${status} ${callSite}`,
-      `${callSite} refused a request with status ${status}, which is logged only once: ${detailOf(cause).replace(`${callSite}: `, '')}`,
-    );
+    logRefusal(runtime, callSite, refusal);
     throw refusal;
   }
 }
 
 function refusalFor(cause: unknown): HttpException | undefined {
-  // Thrown by a function such as `(request) => request.user.id`. Other TypeErrors, such as those of fetch(), are not
-  // the client's fault.
-  const isMissing = /^TypeError: Cannot (read|destructure) /.test(String(cause));
-  if (isMissing || isLockError(cause, LockErrorCode.Key))
-    return new BadRequestException('The request lacks a value that identifies it', { cause });
   if (isLockError(cause, LockErrorCode.Options))
     return new UnsupportedMediaTypeException('The content of the request is not supported', { cause });
-  return undefined;
+  return badRequestFor(cause);
 }
 
 function readDecoratorOptions(given: IdempotentOptions, callSite: string) {

@@ -9,7 +9,6 @@ const TAKEN_OVER = Symbol('taken over');
 
 /** The in-flight record of one call. It is renewed until it is completed or released. */
 export class RecordLease implements Activity {
-  readonly isRunningWork = true;
   #renewal: Timer | undefined;
   #ended = false;
   /** Whether the lease is known to have expired, so that another call may have run too. */
@@ -21,7 +20,7 @@ export class RecordLease implements Activity {
     private readonly clock: Clock,
     private readonly records: RecordStore,
     private readonly key: string,
-    private readonly call: Call,
+    readonly call: Call,
     private readonly onEnd: () => void,
   ) {
     this.#renewAfter(call.lockTtl / 3);

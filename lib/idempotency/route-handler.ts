@@ -1,7 +1,7 @@
 // Records and replays a route handler, whose outcome is its HTTP response.
 import { HttpException } from '@nestjs/common';
 import { isLockError } from '../core/errors/index.js';
-import type { LockScope } from '../nest/interceptors/lock-scope.js';
+import { RequestAbandoned, type CurrentRequest } from '../nest/interceptors/current-request.js';
 import { AsyncContext } from '../utils/async-context.js';
 import { WakeSignal } from '../utils/wake-signal.js';
 import { observeResponse, replaceResponse, whenClosed, type HttpResponse } from './http-internals.js';
@@ -61,7 +61,7 @@ export const isInsideHandler = (response: HttpResponse): boolean => handling.get
 export async function runRequest(
   runtime: IdempotencyRuntime,
   call: IdempotentCall,
-  scope: LockScope,
+  request: CurrentRequest,
   response: HttpResponse,
 ): Promise<unknown> {
   const earlier = lastAttempts.get(response);
@@ -70,19 +70,19 @@ export async function runRequest(
     const previous = await earlier?.catch(() => undefined);
     if (previous?.execution.state === 'completed') return previous;
     await previous?.giveUp?.();
-    return replayOrExecute(runtime, call, scope, response);
+    return replayOrExecute(runtime, call, request, response);
   };
   const last = takeTurn();
   lastAttempts.set(response, last);
   const attempt = await last;
-  attempt.delivered ||= !scope.ended;
+  attempt.delivered ||= !request.hasEnded;
   return unwrap(attempt.execution);
 }
 
 async function replayOrExecute(
   runtime: IdempotencyRuntime,
   call: IdempotentCall,
-  scope: LockScope,
+  request: CurrentRequest,
   response: HttpResponse,
 ): Promise<Attempt> {
   const found = await runtime.acquire(call);
@@ -91,18 +91,18 @@ async function replayOrExecute(
     throw new IdempotentReplay(found.status);
   }
   if (found.kind !== 'acquired') return { execution: await execute(() => replay(call.key, found, call.options)) };
-  if (scope.ended) {
+  if (request.hasEnded) {
     // An interceptor has responded during the wait, so a run now could not be replayed.
     await found.release();
-    throw scope.reason;
+    throw new RequestAbandoned();
   }
-  return executeAndRecord(runtime, found, scope, response);
+  return executeAndRecord(runtime, found, request, response);
 }
 
 async function executeAndRecord(
   { settings }: IdempotencyRuntime,
   acquisition: Acquisition,
-  scope: LockScope,
+  request: CurrentRequest,
   response: HttpResponse,
 ): Promise<Attempt> {
   const preempted: Sent = { content: notReplayable('another response was sent while the handler was running') };
@@ -111,8 +111,8 @@ async function executeAndRecord(
   let onSent = (content: Sent['content'], status: number): Promise<void> | undefined => {
     const byHandler = isInsideHandler(response);
     // A response sent outside the handler's async context may still be the handler's, since callbacks can lose the
-    // context. It is attributed to an interceptor only if the scope has ended or the status is retryable.
-    sent = byHandler || (!scope.ended && !isRetryableStatus(status)) ? { content, status, byHandler } : preempted;
+    // context. It is attributed to an interceptor only if the request has ended or the status is retryable.
+    sent = byHandler || (!request.hasEnded && !isRetryableStatus(status)) ? { content, status, byHandler } : preempted;
     return undefined;
   };
   observeResponse(response, settings.replayHeaders, (content, status) => onSent(content, status));
@@ -138,7 +138,7 @@ async function executeAndRecord(
   const attempt: Attempt = { execution, giveUp };
   onSent = (content, status) =>
     settleOnce(
-      scope.ended && !attempt.delivered
+      request.hasEnded && !attempt.delivered
         ? preempted
         : { content, status, byHandler: status === handlerStatus || isInsideHandler(response) },
     );

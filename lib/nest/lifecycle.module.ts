@@ -1,5 +1,6 @@
 import {
   Inject,
+  Logger,
   Module,
   type BeforeApplicationShutdown,
   type OnApplicationShutdown,
@@ -9,6 +10,8 @@ import {
 import { ModulesContainer } from '@nestjs/core';
 import { GracePeriod } from '../core/engine/grace-period.js';
 import { setModuleDistance } from './nest-internals.js';
+
+const logger = new Logger('LockModule');
 
 interface ShutdownParticipant {
   /** Stops what must stop early, and returns the period in which calls are still served. Must be idempotent. */
@@ -21,9 +24,10 @@ interface ShutdownParticipant {
  * Shuts down the locks and the idempotency records of an application around its own hooks:
  *
  * 1. Before the first `onModuleDestroy()`, leaders and ticks stop, because such a hook may await a leader's work.
- * 2. After the last `beforeApplicationShutdown()`, running work can finish while the application's connections are
- *    usually still open.
- * 3. After the last `onApplicationShutdown()`, the stores close. Until then, a consumer such as BullMQ still starts
+ * 2. After the last `beforeApplicationShutdown()`, queued and running calls finish while the servers can still reply.
+ * 3. Before the first `onApplicationShutdown()`, in which ORMs close, so do the calls that the servers have accepted in
+ *    the meantime.
+ * 4. After the last `onApplicationShutdown()`, the stores close. Until then, a consumer such as BullMQ still starts
  *    work.
  */
 export class Shutdown {
@@ -37,13 +41,18 @@ export class Shutdown {
     return this.participants.map((participant) => participant.begin());
   }
 
-  async finishRunning(): Promise<void> {
-    await Promise.all(this.begin().map((period) => period.finishRunning()));
+  async finishCalls(servers: 'open' | 'closed'): Promise<void> {
+    await Promise.all(this.begin().map((period) => period.finishCalls(servers)));
   }
 
   async close(): Promise<void> {
-    await GracePeriod.idle(this.begin());
+    const periods = this.begin();
+    await GracePeriod.idle(periods);
     await Promise.all(this.participants.map((participant) => participant.close()));
+    // Their errors may have reached nobody, because the clients have been disconnected.
+    const refused = periods.reduce((sum, { refusedCalls }) => sum + refusedCalls, 0);
+    if (refused > 0)
+      logger.warn(`The shutdown refused ${refused} waiting call(s). Raise shutdownTimeout to let them run.`);
   }
 }
 
@@ -105,11 +114,12 @@ abstract class SentinelModule
   }
 
   async beforeApplicationShutdown(): Promise<void> {
-    if (this.isLast) await this.shutdown.finishRunning();
+    if (this.isLast) await this.shutdown.finishCalls('open');
   }
 
   async onApplicationShutdown(): Promise<void> {
     if (this.isLast) await this.shutdown.close();
+    else await this.shutdown.finishCalls('closed');
   }
 
   /** Does not count calls, because Nest 10 and 11 run overlapping shutdowns side by side. */

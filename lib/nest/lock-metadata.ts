@@ -13,6 +13,7 @@ export interface LockMetadata {
   readonly callSite: string;
   readonly shape: ReturnShape;
   readonly endless: boolean;
+  readonly abortOnDisconnect: boolean | undefined;
   /** The lock options, excluding those that only the decorator accepts. */
   readonly options: LockOptions;
 }
@@ -28,12 +29,15 @@ export function addLockMetadata(prototype: object, name: string | symbol, method
  * Records the locks of a method on its final function, which a decorator may have replaced without copying its
  * metadata.
  */
-export function restoreLockMetadata(prototype: object | null, name: string, method: object): void {
-  let owner = prototype;
-  // An override is not locked, so the search ends at the class that declares the method.
-  while (owner !== null && !Object.hasOwn(owner, name)) owner = Reflect.getPrototypeOf(owner);
-  const locks: unknown = owner && Reflect.getOwnMetadata(LOCKS, owner, name);
+export function restoreLockMetadata(prototype: object, name: string, method: object): void {
+  const locks: unknown = Reflect.getOwnMetadata(LOCKS, prototype, name);
   if (locks) Reflect.defineMetadata(LOCKS, locks, method);
+}
+
+/** Returns the object in a prototype chain that declares a method. An override does not inherit its decorators. */
+export function declaringPrototype(prototype: object | null, name: string): object | null {
+  if (prototype === null || Object.hasOwn(prototype, name)) return prototype;
+  return declaringPrototype(Reflect.getPrototypeOf(prototype), name);
 }
 
 /** Returns the locks that a method runs under, outermost last. */

@@ -12,14 +12,14 @@ const INTERCEPTORS = '__interceptors__';
 /** The metadata that `@Get()` and the other route decorators write. */
 const ROUTE_PATH = 'path';
 
-/** The metadata by which Nest recognizes routes, message handlers, gateway handlers and resolvers. */
+/** The metadata by which Nest recognizes handlers, with the type of their execution context. */
 const HANDLER_METADATA = [
-  ROUTE_PATH,
-  'microservices:pattern',
-  'websockets:message_mapping',
-  'graphql:resolver_type',
-  'graphql:resolve_property',
-];
+  [ROUTE_PATH, 'http'],
+  ['microservices:pattern', 'rpc'],
+  ['websockets:message_mapping', 'ws'],
+  ['graphql:resolver_type', 'graphql'],
+  ['graphql:resolve_property', 'graphql'],
+] as const;
 
 /** `PatternHandler.EVENT` of `@nestjs/microservices`. */
 const EVENT_HANDLER = 2;
@@ -41,9 +41,9 @@ export function setInterceptors(target: object, interceptors: readonly unknown[]
   Reflect.defineMetadata(INTERCEPTORS, interceptors, target);
 }
 
-/** Whether Nest calls a method as the handler of a route, a message or a GraphQL field. */
-export function isHandler(method: object): boolean {
-  return HANDLER_METADATA.some((key) => Reflect.hasMetadata(key, method));
+/** Returns the transports on which Nest calls a method as a handler. */
+export function transportsOf(method: object): (typeof HANDLER_METADATA)[number][1][] {
+  return HANDLER_METADATA.flatMap(([key, transport]) => (Reflect.hasMetadata(key, method) ? [transport] : []));
 }
 
 /** Whether a handler has `@Sse()`. */

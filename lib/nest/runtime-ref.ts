@@ -1,9 +1,10 @@
 import { Inject, type FactoryProvider, type InjectionToken, type Type } from '@nestjs/common';
-import { DiscoveryService } from '@nestjs/core';
+import { DiscoveryService, ModulesContainer } from '@nestjs/core';
 import { systemClock } from '../core/contract/index.js';
 import { LockOptionsError } from '../core/errors/index.js';
 import { optionError } from '../core/options/index.js';
 import type { LockRuntime } from '../core/runtime/lock-runtime.js';
+import { CustomProviders } from './custom-providers.js';
 
 /**
  * How long a call during start-up waits for the options of its module. If they depend on that call, they never arrive.
@@ -13,21 +14,23 @@ const OPTIONS_TIMEOUT_MS = 10_000;
 const BRAND = Symbol.for('nestjs-distributed-lock:runtime-ref');
 
 /**
- * What Nest injects into a class with decorated methods. It has no dependencies, so the module's options can depend on
- * such a class without a cycle.
+ * What Nest injects into a class with decorated methods. It does not depend on the module's options, so they can depend
+ * on such a class without a cycle.
  *
  * Like every provider, it has no `#private` members: instrumentation wraps providers in a Proxy, through which those
  * cannot be read.
  */
 export abstract class RuntimeRef<T> {
   readonly [BRAND] = true;
-  /** The name of the module, for messages. */
-  protected abstract readonly module: string;
+  /** Whether the module has shut down, or has failed to start. */
+  isClosed = false;
   private starting: Promise<T> | undefined;
   private readonly waiters = new Set<(starting: Promise<T>) => void>();
 
   /** @param current the runtime, or `undefined` until the module has started */
   constructor(public current?: T) {}
+
+  abstract get slot(): RuntimeSlot;
 
   /** Whether Nest has injected a real reference, as opposed to a mock from `useMocker()`. */
   static isReal(value: unknown): boolean {
@@ -41,7 +44,13 @@ export abstract class RuntimeRef<T> {
     this.starting = starting;
     for (const resolve of this.waiters) resolve(starting);
     this.waiters.clear();
+    starting.catch(() => this.close());
     return starting;
+  }
+
+  close(): void {
+    this.isClosed = true;
+    this.slot.customProviders.removeClosed();
   }
 
   /**
@@ -53,7 +62,7 @@ export abstract class RuntimeRef<T> {
     if (this.starting !== undefined) return this.starting;
     return new Promise((resolve, reject) => {
       const problem =
-        `the method was called during start-up, but ${this.module} did not receive its options within ${OPTIONS_TIMEOUT_MS / 1_000} s. ` +
+        `the method was called during start-up, but ${this.slot.module} did not receive its options within ${OPTIONS_TIMEOUT_MS / 1_000} s. ` +
         'If they depend on this call, make it in onModuleInit() instead. They must not depend on a request-scoped provider either';
       const timer = systemClock.after(OPTIONS_TIMEOUT_MS, () => reject(optionError(callSite, problem)), true);
       this.waiters.add((starting) => {
@@ -70,6 +79,7 @@ export interface RuntimeSlot {
   readonly property: symbol;
   readonly module: string;
   readonly advice: string;
+  readonly customProviders: CustomProviders;
 }
 
 /**
@@ -80,25 +90,47 @@ export function runtimeSlot(module: string, example: string, testExample: string
   const advice =
     `In a test, add \`imports: [${module}.forRoot(${testExample})]\` to createTestingModule(); ` +
     `${testExample.split('(')[0]} is in 'nestjs-distributed-lock/testing'. In an application, import ${module}.forRoot(${example})`;
-  return { property: Symbol.for(`${module} is missing. ${advice}`), module, advice };
+  const property = Symbol.for(`${module} is missing. ${advice}`);
+  return { property, module, advice, customProviders: new CustomProviders(property) };
+}
+
+/** Returns the provider of a module's {@link RuntimeRef}. */
+export function provideRef<T>(token: new () => RuntimeRef<T>): FactoryProvider {
+  return {
+    provide: token,
+    inject: [ModulesContainer],
+    useFactory: (modules: ModulesContainer) => {
+      const ref = new token();
+      ref.slot.customProviders.add({ ref, token, modules });
+      return ref;
+    },
+  };
 }
 
 /**
- * Returns the reference that Nest has injected into an object.
+ * Returns the reference of an object that Nest provides.
  *
  * @throws LockOptionsError if there is none, or it is a mock
  */
-export function injectedRef(self: unknown, { property, module, advice }: RuntimeSlot, callSite: string): unknown {
+export function injectedRef(self: unknown, slot: RuntimeSlot, callSite: string): unknown {
+  const { property, module, advice, customProviders } = slot;
   if (self === undefined || self === null)
     throw optionError(callSite, 'the method was called without its object. Call it as service.method(), or bind it');
+  if (customProviders.needsRef(self) && customProviders.supply(self) === 'ambiguous') {
+    throw optionError(
+      callSite,
+      `this object is from useFactory or useValue, and could belong to several ${module}s in this process. ` +
+        'Provide it with useClass. In tests, close each application before the next one starts',
+    );
+  }
   const ref = (self as Record<symbol, unknown>)[property];
   if (RuntimeRef.isReal(ref)) return ref;
   throw optionError(
     callSite,
     ref === undefined
-      ? `Nest has not created this object, so it has no access to ${module}. Make its class a provider or ` +
-          'controller and get it by injection instead of by `new`; or, in a unit test, wrap it: withTestLocks(new …), from ' +
-          "'nestjs-distributed-lock/testing'"
+      ? `this object is not a provider of an application that imports ${module}.forRoot(). Provide it, get it by injection ` +
+          'instead of by `new`, and call it in onModuleInit() or later. A request-scoped or transient factory needs the class as its token. ' +
+          "In a unit test, wrap it: withTestLocks(new …), from 'nestjs-distributed-lock/testing'"
       : `${module} is missing, and useMocker() has replaced it with a mock that cannot run the method. ${advice}`,
   );
 }
@@ -158,24 +190,28 @@ export function forwardService(
 }
 
 export class LockRuntimeRef extends RuntimeRef<LockRuntime> {
-  protected readonly module = 'LockModule';
   /** The module's default for the option. */
   abortOnDisconnect = false;
+
+  get slot(): RuntimeSlot {
+    return LOCK_RUNTIME;
+  }
 }
 
 export const LOCK_RUNTIME = runtimeSlot('LockModule', '{ store }', 'testLocks().options');
 
-/** @throws LockOptionsError unless Nest has injected a real reference into the object */
+/** @throws LockOptionsError unless the object has a real reference */
 export function runtimeRefOf(self: unknown, callSite: string): LockRuntimeRef {
   return injectedRef(self, LOCK_RUNTIME, callSite) as LockRuntimeRef;
 }
 
-const injected = new WeakMap<object, Set<symbol>>();
-
 /** Makes Nest inject a service into a property of the class. Repeated calls for the same property have no effect. */
-export function injectService(target: object, service: Type = LockRuntimeRef, { property } = LOCK_RUNTIME): void {
-  const properties = injected.get(target) ?? new Set();
-  if (properties.has(property)) return;
-  injected.set(target, properties.add(property));
+export function injectService(
+  target: object,
+  service: Type = LockRuntimeRef,
+  { property, customProviders } = LOCK_RUNTIME,
+): void {
+  if (customProviders.prototypes.has(target)) return;
+  customProviders.prototypes.add(target);
   Inject(service)(target, property);
 }

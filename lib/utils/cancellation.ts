@@ -5,20 +5,9 @@ const aborts = new SharedListener<AbortSignal>((signal, listener) => {
   return () => signal.removeEventListener('abort', listener);
 });
 
-/**
- * A lightweight `AbortSignal`. Every request needs one, and creating a real signal costs more than acquiring a free
- * lock.
- */
-export interface Cancellation {
-  readonly aborted: boolean;
-  readonly reason: unknown;
-  /** Registers a callback for the abort, and returns a function that removes it. */
-  onAbort(callback: () => void): () => void;
-}
-
 /** Registers a callback for the signal's abort, and returns a function that removes it. */
-export function onAbort(signal: AbortSignal | Cancellation, callback: () => void): () => void {
-  return 'onAbort' in signal ? signal.onAbort(callback) : aborts.add(signal, callback);
+export function onAbort(signal: AbortSignal, callback: () => void): () => void {
+  return aborts.add(signal, callback);
 }
 
 /** Settles like `promise`, or rejects with the signal's reason if it aborts first. A later outcome is ignored. */

@@ -726,7 +726,7 @@ describe('misuse of @DistributedLock', () => {
       @DistributedLock('k')
       async run(): Promise<void> {}
     }
-    await expect(new Service().run()).rejects.toThrow(/on Service.run: Nest has not created this object/);
+    await expect(new Service().run()).rejects.toThrow(/on Service.run: this object is not a provider/);
     const { run } = new Service();
     await expect(run()).rejects.toThrow(/called without its object/);
   });

@@ -180,8 +180,9 @@ async function start(isLocked: boolean, { adapter, open }: Platform) {
     }
 
     @Get('missing-key')
-    @Locked('user:<ctx.user.id>')
-    async missingKey(): Promise<void> {}
+    missingKey(): Promise<unknown> {
+      return this.orders.act('');
+    }
 
     @Sse('events')
     @Locked('events')
@@ -418,7 +419,7 @@ describe.each(platforms.slice(0, 2))('an application on %s', (_, platform) => {
       body: '{"statusCode":423,"message":"Locked"}',
     });
     await held.release();
-    expect(await http('missing-key')).toMatchObject({ status: 500, body: expect.not.stringContaining('user') });
+    expect(await http('missing-key')).toMatchObject({ status: 500, body: expect.not.stringContaining('outcome') });
     await close();
     await Sentry.flush();
     expect(reported).toEqual(['LockKeyError']);

@@ -34,7 +34,7 @@ import {
   LockService,
   type LockModuleOptions,
 } from '../../lib/index.js';
-import { LockScope } from '../../lib/nest/interceptors/lock-scope.js';
+import { CurrentRequest } from '../../lib/nest/interceptors/current-request.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
 import { freePort } from '../support/servers/redis/redis-server.js';
 import { until } from '../support/time.js';
@@ -53,7 +53,7 @@ class Orders {
   }
 
   pay(): Promise<string> {
-    this.scopes.push(LockScope.current());
+    this.scopes.push(CurrentRequest.get());
     return this.locked();
   }
 

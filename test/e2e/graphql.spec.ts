@@ -44,7 +44,7 @@ class Orders {
   @Inject(LockService) private readonly locks!: LockService;
 
   @Query(() => Order)
-  @DistributedLock('order:<id>', { wait: '1h' })
+  @DistributedLock('order:<id>', { wait: '1h', abortOnDisconnect: true })
   async order(@Args('id', { type: () => Int }) id: number): Promise<Order> {
     await this.gauge.run();
     return { id, lock: this.locks.current()!.key };
@@ -182,7 +182,7 @@ describe.each([
     ]);
   });
 
-  it('cancels the wait when the client disconnects', async () => {
+  it('cancels the wait when the client disconnects, with abortOnDisconnect', async () => {
     const { waiting } = keysOf(app);
     await using _held = await locks.acquire('order:7');
     const leave = new AbortController();

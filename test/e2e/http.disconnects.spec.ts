@@ -16,7 +16,7 @@ import type { EventEmitter } from 'node:events';
 import { map, type Observable } from 'rxjs';
 import { DistributedLock, LockInterceptor, LockService, type LockModuleOptions } from '../../lib/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
-import { elapse, Gate, nextTurn, until } from '../support/time.js';
+import { Gate, nextTurn, until } from '../support/time.js';
 import { gatedStream, keysOf, lockModule } from './support/application.js';
 import { listen, platforms } from './support/platforms.js';
 
@@ -55,7 +55,7 @@ class Orders {
   @Inject(Reports) private readonly reports!: Reports;
 
   @Get('waits')
-  @DistributedLock('waits')
+  @DistributedLock('waits', { abortOnDisconnect: true })
   async waits(): Promise<string> {
     this.runs += 1;
     return 'ran';
@@ -63,10 +63,17 @@ class Orders {
 
   @Get('late')
   @UseGuards(Gated)
-  @DistributedLock('waits')
+  @DistributedLock('waits', { abortOnDisconnect: true })
   async late(): Promise<string> {
     this.runs += 1;
     return 'ran';
+  }
+
+  @Get('late-by-default')
+  @UseGuards(Gated)
+  @DistributedLock('waits')
+  async lateByDefault(): Promise<void> {
+    this.runs += 1;
   }
 
   @Get('default')
@@ -167,8 +174,6 @@ describe.each(platforms)('a client that disconnects, on %s', (_, { adapter, open
     gate = new Gate();
     const { leave } = open(url, path);
     await gate.reached;
-    // LockScope starts to watch a client after 10 ms. Timers fire in order, so a stall cannot change the outcome.
-    await elapse(20);
     leave();
     await disconnected;
     gate.open();
@@ -177,7 +182,7 @@ describe.each(platforms)('a client that disconnects, on %s', (_, { adapter, open
     return orders.heard;
   };
 
-  it('cancels the wait', async () => {
+  it('cancels the wait with abortOnDisconnect', async () => {
     await using _held = await app.get(LockService).acquire('waits');
     const { leave } = open(url, 'waits');
     await until(async () => (await keys.waiting('waits')) === 1);
@@ -186,7 +191,7 @@ describe.each(platforms)('a client that disconnects, on %s', (_, { adapter, open
     expect(orders.runs).toBe(0);
   });
 
-  it('prevents the wait and the handler if it disconnected before the lock was requested', async () => {
+  it('prevents a handler with abortOnDisconnect if it disconnected before the lock was requested', async () => {
     const lock = await app.get(LockService).acquire('waits');
     await leaveDuring('late');
     expect(await keys.waiting('waits')).toBe(0);
@@ -196,8 +201,8 @@ describe.each(platforms)('a client that disconnects, on %s', (_, { adapter, open
     expect(await open(url, 'waits').answer).toMatchObject({ status: 200, body: 'ran' });
   });
 
-  it('does not prevent the handler if its key is free', async () => {
-    await leaveDuring('late');
+  it('does not prevent any other handler', async () => {
+    await leaveDuring('late-by-default');
     expect([orders.runs, await keys.free('waits')]).toEqual([1, true]);
   });
 
@@ -231,8 +236,6 @@ describe.each(platforms)('a client that disconnects, on %s', (_, { adapter, open
   it('aborts nothing after the handler has sent the response itself', async () => {
     expect((await open(url, 'by-itself').answer).body).toBe('answered');
     await disconnected;
-    // Lets LockScope start watching the client; see leaveDuring().
-    await elapse(20);
     gate.open();
     await until(() => orders.heard !== undefined);
     expect(orders.heard).toBe('nothing, held');

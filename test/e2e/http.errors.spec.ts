@@ -90,7 +90,7 @@ class Orders {
   }
 
   @Get('mistake')
-  @DistributedLock('user:<ctx.user.id>')
+  @DistributedLock('mistake', { condition: () => 'yes' as never })
   async mistake(): Promise<void> {}
 
   @Sse('stream')
@@ -180,7 +180,7 @@ describe.each(platforms)('errors on %s', (_, { adapter, open }) => {
   it('responds with 500 to an internal error, and logs it', async () => {
     const { status, body } = await ask('mistake');
     expect([status, JSON.parse(body)]).toEqual([500, { statusCode: 500, message: 'Internal server error' }]);
-    expect(log.errors).toMatchObject([{ code: 'LOCK_KEY', message: expect.stringContaining('Orders.mistake') }]);
+    expect(log.errors).toMatchObject([{ code: 'LOCK_OPTIONS', message: expect.stringContaining('Orders.mistake') }]);
   });
 
   it("passes the handler's own error to filters unchanged, and lets a handler's filter handle lock errors", async () => {

@@ -21,12 +21,11 @@ import {
 import { ExpressAdapter } from '@nestjs/platform-express';
 import { FastifyAdapter } from '@nestjs/platform-fastify';
 import { Test } from '@nestjs/testing';
-import { getEventListeners, once } from 'node:events';
+import { once } from 'node:events';
 import { get } from 'node:http';
 import type { AddressInfo, Socket } from 'node:net';
 import { map, throwError, type Observable } from 'rxjs';
 import { DistributedLock, LockModule, LockService, type LockStore } from '../../lib/index.js';
-import { LockScope } from '../../lib/nest/interceptors/lock-scope.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
 import { Gate, nextTurn, until } from '../support/time.js';
@@ -128,21 +127,6 @@ class Orders {
     await this.locks.withLock('free', async () => this.payments.booked.push('free'));
   }
 
-  @Get('parallel')
-  @DistributedLock('parallel')
-  async parallel(): Promise<object> {
-    const { signal } = LockScope.current()!;
-    const counts = await Promise.all(
-      Array.from({ length: 20 }, (_, i) =>
-        this.locks.withLock(`p:${i % 2}`, async () => {
-          await nextTurn();
-          return getEventListeners(signal, 'abort').length;
-        }),
-      ),
-    );
-    return { locks: counts.length, listeners: Math.max(...counts) };
-  }
-
   @Get('slow')
   @DistributedLock('slow')
   async slow(@Query('n') n: string): Promise<string> {
@@ -219,7 +203,7 @@ describe.each([
 
   it('resolves request values in the key', async () => {
     expect(await (await fetch(`${url}/user?user=5`)).text()).toBe('user:5');
-    expect((await fetch(`${url}/user`)).status).toBe(500);
+    expect((await fetch(`${url}/user`)).status).toBe(400);
   });
 
   it("releases the lock before the response is sent, so that the client's next request finds it free", async () => {
@@ -256,11 +240,6 @@ describe.each([
     app.get(Orders).gate.open();
     await until(() => free('paid'));
     expect(app.get(Payments).booked).toEqual(['9', 'free']);
-  });
-
-  it('adds one disconnect listener, however many locks a request takes', async () => {
-    // The wait for the handler's own lock has ended, and no other wait is tied to the client.
-    expect(await (await fetch(`${url}/parallel`)).json()).toEqual({ locks: 20, listeners: 0 });
   });
 
   it('lets a running handler finish under its lock at app.close(), and serves its waiters', async () => {

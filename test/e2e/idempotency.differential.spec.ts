@@ -266,7 +266,7 @@ const PATHS = {
   plain: route([idempotent()], paid),
   slow: route([idempotent(), locked()], slow),
   silent: route([idempotent()], slow, { manual: true }),
-  waiting: route([idempotent(), locked({ wait: Infinity })], paid),
+  waiting: route([idempotent(), locked({ wait: Infinity, abortOnDisconnect: true })], paid),
   retried: route([idempotent(), intercepted(retry(1))], () => (effects === 1 ? fail(new Error('once')) : paid())),
   fingerprinted: route([idempotent({ fingerprint: () => 'same' })], paid),
   guarded: route(
@@ -419,7 +419,7 @@ describe.each(['Express', 'Fastify'])('on %s', (platform) => {
     expect([effects, await post(1), await post(0), effects]).toMatchObject([0, PAID, PAID, 1]);
   });
 
-  it('leaves no record when the client leaves while it waits for a lock', async () => {
+  it('leaves no record when abortOnDisconnect cancels the wait for a lock', async () => {
     const post = client(PATHS.waiting);
     const acquire = jest.spyOn(records, 'acquire');
     await apps[0]!.get(LockService).withLock('stock', async () => {

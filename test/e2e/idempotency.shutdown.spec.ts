@@ -17,9 +17,11 @@ describe.each(['before', 'after'])('a shutdown with LockModule imported %s Idemp
       IdempotencyModule.forRoot({ records: memoryRecords() }),
     ];
     if (order === 'after') imports.reverse();
-    const app = await Test.createTestingModule({ imports }).setLogger(silent).compile();
+    const database = { isOpen: true, onApplicationShutdown: () => void (database.isOpen = false) };
+    const providers = [{ provide: 'database', useValue: database }];
+    const app = await Test.createTestingModule({ imports, providers }).setLogger(silent).compile();
     await app.init();
-    return { app, locks: app.get(LockService), idempotency: app.get(IdempotencyService) };
+    return { app, database, locks: app.get(LockService), idempotency: app.get(IdempotencyService) };
   }
 
   const later = (work: () => Promise<string>) => () => elapse(1_000).then(work);
@@ -49,6 +51,18 @@ describe.each(['before', 'after'])('a shutdown with LockModule imported %s Idemp
     expect(await idempotency.run('order', () => 'ran')).toBe('ran');
     await Promise.all([held, closed]);
     await expect(idempotency.run('late', () => 'ran')).rejects.toThrow(LockShutdownError);
+  });
+
+  it('runs the calls that wait behind a failing one before onApplicationShutdown()', async () => {
+    const { app, database, idempotency } = await start();
+    const wasOpen: boolean[] = [];
+    const fail = later(() => {
+      wasOpen.push(database.isOpen);
+      throw new Error('try again');
+    });
+    const calls = Array.from({ length: 4 }, () => idempotency.run('order', { wait: '1h' }, fail));
+    await Promise.all([Promise.allSettled(calls), elapse(100).then(() => app.close())]);
+    expect(wasOpen).toEqual([true, true, true, true]);
   });
 
   it('waits once for a body that hangs, and ends an unlimited wait for it', async () => {

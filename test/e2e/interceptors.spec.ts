@@ -67,7 +67,7 @@ class Orders {
 
   @Get('slow')
   @UseInterceptors(TimeOut)
-  @DistributedLock('slow')
+  @DistributedLock('slow', { abortOnDisconnect: true })
   async slow(): Promise<string> {
     this.runs += 1;
     await this.gate.pass();
@@ -146,7 +146,7 @@ describe.each(platforms.slice(0, 2))('other interceptors on a locked handler, on
     await until(async () => (await locks.inspect('slow')) === undefined);
   });
 
-  it('respond immediately on a timeout during the wait, which is cancelled', async () => {
+  it('respond immediately on a timeout during the wait, which abortOnDisconnect cancels', async () => {
     const held = await locks.acquire('slow');
     const queued = until(async () => (await waiters('slow')) === 1);
     expect(await timeOut('slow', queued)).toEqual([408, '']);
@@ -169,18 +169,15 @@ describe.each(platforms.slice(0, 2))('other interceptors on a locked handler, on
     expect(await answer('instead')).toEqual([200, 'fallback']);
   });
 
-  it.each([
-    ['free', 1],
-    ['held', 0],
-  ])('keep a handler that is called after a timeout from waiting: its key is %s', async (key, runs) => {
+  it.each(['free', 'held'])('do not prevent a handler that Nest calls after a timeout: its key is %s', async (key) => {
     const held = key === 'held' ? await locks.acquire('late') : undefined;
     expect(await timeOut('late/1', pipeGate.reached)).toEqual([408, '']);
     pipeGate.open();
     await nextTurn();
-    expect(await waiters('late')).toBe(0);
+    expect(await waiters('late')).toBe(held ? 1 : 0);
     await held?.release();
     await nextTurn();
-    expect([app.get(Orders).runs, await locks.inspect('late')]).toEqual([runs, undefined]);
+    expect([app.get(Orders).runs, await locks.inspect('late')]).toEqual([1, undefined]);
   });
 
   it('pass their AsyncLocalStorage to the handler, even if it is entered only for next.handle()', async () => {

@@ -587,8 +587,19 @@ describe('at start-up', () => {
     expect(runs).toEqual([]);
   });
 
-  it('an object that Nest has not created is refused', async () => {
-    await expect(instance('a', [{ provide: Report, useValue: new Report() }])).rejects.toThrow('Nest has not created');
+  it('objects from useValue and useFactory claim their ticks', async () => {
+    @Injectable()
+    class Export {
+      @Cron(EVERY_MINUTE)
+      @OnOneInstance()
+      run(): void {
+        runs.push('export');
+      }
+    }
+    await instance('a', [{ provide: Export, useValue: new Export() }]);
+    await instance('b', [{ provide: Export, useFactory: () => new Export() }]);
+    await elapse(MINUTE);
+    expect(runs).toEqual(['export']);
   });
 
   it('a plain lock on a scheduled method causes a warning', async () => {

@@ -31,7 +31,7 @@ import {
   Observable,
 } from 'rxjs';
 import { DistributedLock, LockInterceptor, LockService } from '../../lib/index.js';
-import { LockScope } from '../../lib/nest/interceptors/lock-scope.js';
+import { CurrentRequest } from '../../lib/nest/interceptors/current-request.js';
 import { silent } from '../support/fakes/silent-logger.js';
 import { elapse, Gate, until } from '../support/time.js';
 import { useVirtualTime } from '../support/virtual-time.js';
@@ -82,6 +82,7 @@ describe('a handler among interceptors', () => {
   const TRANSACTIONS: Record<string, Intercept> = {
     operators: (next, commit) => next.handle().pipe(concatMap((result) => commit().then(() => result))),
     promise: (next, commit) => from(lastValueFrom(next.handle()).then((result) => commit().then(() => result))),
+    emitted: (next, commit) => of(lastValueFrom(next.handle()).then((result) => commit().then(() => result))),
     async: async (next, commit) => {
       await elapse(3);
       const result: unknown = await lastValueFrom(next.handle());
@@ -104,6 +105,7 @@ describe('a handler among interceptors', () => {
     // Where the list is divided into global, controller and method interceptors.
     cuts: fc.tuple(fc.nat(5), fc.nat(5)),
     isLockAbove: fc.boolean(),
+    isFromFactory: fc.boolean(),
     shape: fc.constantFrom('promise', 'observable', 'promise of an observable'),
     deposits: fc.array(fc.record({ at: fc.nat(40), duration: fc.nat(40), failures: fc.nat(1) }), {
       minLength: 2,
@@ -113,7 +115,8 @@ describe('a handler among interceptors', () => {
 
   it('never loses an update that a transaction interceptor commits, and leaves its key free', async () => {
     await fc.assert(
-      fc.asyncProperty(setups, async ({ transaction, outside, inside, cuts, isLockAbove, shape, deposits }) => {
+      fc.asyncProperty(setups, async (setup) => {
+        const { transaction, outside, inside, cuts, isLockAbove, isFromFactory, shape, deposits } = setup;
         const account = new Account();
         const all = [
           ...outside.map((name) => OTHERS[name] ?? TIMEOUT),
@@ -153,7 +156,7 @@ describe('a handler among interceptors', () => {
         Object.defineProperty(Accounts.prototype, 'deposit', decorated);
 
         const providers: Provider[] = [
-          Accounts,
+          isFromFactory ? { provide: Accounts, useFactory: () => elapse(1, new Accounts()) } : Accounts,
           ...globals.map((useValue) => ({ provide: APP_INTERCEPTOR, useValue })),
         ];
         const app = await Test.createTestingModule({ imports: [lockModule({ wait: '10s' })], providers })
@@ -175,7 +178,8 @@ describe('a handler among interceptors', () => {
           isFree: true,
         });
         if (!outside.includes('timeout')) {
-          const canRetry = [...outside, ...inside].includes('retry');
+          // An operator does not see the rejection of an emitted promise.
+          const canRetry = [...(transaction === 'emitted' ? [] : outside), ...inside].includes('retry');
           expect(results.map(({ status }) => status === 'fulfilled')).toEqual(
             deposits.map(({ failures }) => canRetry || failures === 0),
           );
@@ -205,6 +209,33 @@ describe('a handler among interceptors', () => {
       .compile();
     const accounts = app.get(Accounts);
     expect(await app.get(ExternalContextCreator).create(accounts, accounts.deposit, 'deposit')()).toBe(false);
+    await app.close();
+  });
+
+  it('is not retried after a timeout further out', async () => {
+    let attempts = 0;
+    @Injectable()
+    class Accounts {
+      @DistributedLock('account')
+      @UseInterceptors(
+        { intercept: (_context, next) => next.handle().pipe(timeout(25)) },
+        { intercept: (_context, next) => next.handle().pipe(retry()) },
+      )
+      async deposit(): Promise<void> {
+        attempts += 1;
+        await elapse(10);
+        throw new Error('the attempt failed');
+      }
+    }
+    const app = await Test.createTestingModule({ imports: [lockModule()], providers: [Accounts] })
+      .setLogger(silent)
+      .compile();
+    const accounts = app.get(Accounts);
+    await expect(app.get(ExternalContextCreator).create(accounts, accounts.deposit, 'deposit')()).rejects.toThrow(
+      'Timeout',
+    );
+    await elapse(1_000);
+    expect([attempts, await keysOf(app).free('account')]).toEqual([3, true]);
     await app.close();
   });
 
@@ -352,7 +383,7 @@ describe.each(platforms.slice(0, 2))('on %s', (_, { adapter, open }) => {
 
     @Get('plain')
     plain(): string {
-      return LockScope.current() === undefined ? 'no scope' : 'a scope';
+      return CurrentRequest.get() === undefined ? 'no scope' : 'a scope';
     }
   }
 

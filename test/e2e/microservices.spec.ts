@@ -87,6 +87,12 @@ class Orders {
     return gatedStream(this.gate);
   }
 
+  @MessagePattern('undeclared stream')
+  @DistributedLock('stream')
+  async undeclaredStream(): Promise<Observable<number>> {
+    return gatedStream(this.gate);
+  }
+
   @EventPattern('paid')
   @DistributedLock('paid:<0.id>', { wait: 0, onContended: 'skip', minHold: '1m' })
   async paid(@Payload() _order: { id: number }): Promise<void> {
@@ -190,10 +196,10 @@ describe.each(Object.entries(transports))('microservice handlers over %s', (_, m
     await expect(ask('filtered')).rejects.toMatchObject({ busy: 'quick', holder: 'holder-1' });
   });
 
-  it('holds the lock of a stream until it has completed', async () => {
+  it.each(['stream', 'undeclared stream'])('holds the lock of "%s" until it has completed', async (pattern) => {
     const { free } = keysOf(app);
     const values: number[] = [];
-    const completed = client.send<number>('stream', {}).forEach((value) => values.push(value));
+    const completed = client.send<number>(pattern, {}).forEach((value) => values.push(value));
     await until(() => values.length === 1);
     expect(await free('stream')).toBe(false);
     app.get(Orders).gate.open();

@@ -15,7 +15,7 @@ import {
 import { Test } from '@nestjs/testing';
 import { IdempotencyModule, Idempotent } from '../../lib/idempotency/index.js';
 import { DistributedLock, LockInterceptor, LockModule } from '../../lib/index.js';
-import { LockScope } from '../../lib/nest/interceptors/lock-scope.js';
+import { CurrentRequest } from '../../lib/nest/interceptors/current-request.js';
 import { memoryRecords } from '../../lib/stores/memory/index.js';
 import { ErrorLog, lockModule } from './support/application.js';
 import { listen } from './support/platforms.js';
@@ -66,7 +66,7 @@ class Shop {
 
   @Get('plain')
   async plain(): Promise<object> {
-    return { scoped: LockScope.current() !== undefined, result: await this.service.run() };
+    return { scoped: CurrentRequest.get() !== undefined, result: await this.service.run() };
   }
 }
 
@@ -81,19 +81,12 @@ class LockedShop {
   async locked(): Promise<void> {}
 }
 
-class Log extends ErrorLog {
-  readonly lines: string[] = [];
-  override warn(line?: unknown): void {
-    this.lines.push(String(line));
-  }
-}
-
 let app: INestApplication;
 let url: string;
-let log: Log;
+let log: ErrorLog;
 
 async function start(module: DynamicModule, useClass: new () => object, ...others: Type[]): Promise<void> {
-  log = new Log();
+  log = new ErrorLog();
   const providers: Provider[] = [{ provide: 'service', useClass }];
   const controllers = module.module === LockModule ? [Shop, LockedShop, ...others] : [Shop];
   const compiled = await Test.createTestingModule({ imports: [module], controllers, providers })
@@ -109,7 +102,7 @@ afterEach(async () => {
 });
 
 const get = async (path: string): Promise<unknown> => (await fetch(`${url}/${path}`)).json();
-const notices = () => log.lines.filter((line) => line.includes('needs the current request'));
+const notices = () => log.warnings.filter((line) => line.includes('needs the current request'));
 
 it('opens no scope for a plain handler if only handlers need their request', async () => {
   await start(lockModule(), Plain);

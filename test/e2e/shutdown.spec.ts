@@ -1,5 +1,5 @@
-import { describe, expect, it } from '@jest/globals';
-import { Global, Inject, Module, type DynamicModule, type Type } from '@nestjs/common';
+import { describe, expect, it, jest } from '@jest/globals';
+import { Global, Inject, Logger, Module, type DynamicModule, type Type } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { Redis } from 'ioredis';
 import { LockModule, LockService, LockShutdownError, type Lock } from '../../lib/index.js';
@@ -105,6 +105,46 @@ describe('a shutdown', () => {
     await elapse(10);
     await app.close();
     expect(order).toEqual(['finished', 'closed']);
+  });
+
+  it('lets a call that is granted just before shutdownTimeout finish, and reports those that it refuses', async () => {
+    const order: string[] = [];
+    const { app, locks } = await start(
+      LockModule.forRoot({ store: memoryStore() }),
+      withHook('onApplicationShutdown', () => order.push('closed')),
+    );
+    using warn = jest.spyOn(Logger.prototype, 'warn');
+    for (let call = 0; call < 4; call += 1) {
+      locks
+        .withLock('key', { wait: Infinity }, () => elapse(6_000).then(() => order.push('finished')))
+        .catch(() => order.push('refused'));
+    }
+    await app.close();
+    expect(order).toEqual(['finished', 'refused', 'refused', 'finished', 'closed']);
+    expect(warn.mock.calls).toEqual([[expect.stringContaining('refused 2 waiting')]]);
+  });
+
+  it('does not last until shutdownTimeout under a load that stops in onApplicationShutdown()', async () => {
+    const stop = new AbortController();
+    const { app, locks } = await start(
+      LockModule.forRoot({ store: memoryStore() }),
+      withHook('onApplicationShutdown', () => stop.abort()),
+    );
+    const consume = async () => {
+      while (!stop.signal.aborted) await locks.withLock('key', () => elapse(50));
+    };
+    const consumers = Promise.all([consume(), consume(), consume()]);
+    expect(await secondsOf(app.close())).toBe(0);
+    await consumers;
+  });
+
+  it('ends after twice shutdownTimeout if calls that hang never stop', async () => {
+    const { app, locks } = await start(LockModule.forRoot({ store: memoryStore() }));
+    const load = setInterval(() => void locks.acquire(`key:${performance.now()}`).catch(() => undefined), 100);
+    await elapse(200);
+    const seconds = await secondsOf(app.close());
+    clearInterval(load);
+    expect(seconds).toBe(20);
   });
 
   it('takes the lock from a holder that hangs, after one shutdownTimeout', async () => {

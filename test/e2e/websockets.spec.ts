@@ -220,16 +220,6 @@ describe('WebSocket gateways', () => {
     await until(() => free('stream'));
   });
 
-  it('cancels the wait when the client disconnects', async () => {
-    const { waiting } = keysOf(app);
-    await using _held = await locks.acquire('order:7');
-    client.emit('pay', { id: 7 });
-    await until(async () => (await waiting('order:7')) === 1);
-    client.disconnect();
-    await until(async () => (await waiting('order:7')) === 0);
-    expect(app.get(Orders).gauge.runs).toBe(0);
-  });
-
   it('aborts a handler with abortOnDisconnect when its client disconnects', async () => {
     const { heard } = app.get(Orders);
     client.emit('work', {});

@@ -58,7 +58,7 @@ const collected = new FinalizationRegistry(() => (answersAlive -= 1));
 @Controller()
 class Items {
   @Get('items/:id/:time')
-  @DistributedLock('item:<id>', { wait: WAIT_MS })
+  @DistributedLock('item:<id>', { wait: WAIT_MS, abortOnDisconnect: true })
   async take(
     @Param('id') id: string,
     @Param('time', ParseIntPipe) time: number,

@@ -1,4 +1,6 @@
+import { applyDecorators } from '@nestjs/common';
 import { DistributedLock, LockKey } from 'nestjs-distributed-lock';
+import { Idempotent } from 'nestjs-distributed-lock/idempotency';
 import { EMPTY, type Observable } from 'rxjs';
 
 interface Order {
@@ -31,8 +33,22 @@ export class Orders {
   @DistributedLock('feed')
   async *iterate(): AsyncGenerator<string> {}
 
+  // @ts-expect-error its callers would not await it, so contention would be an unhandled rejection
   @DistributedLock('job')
   job(): void {}
+
+  // @ts-expect-error likewise for a conflict
+  @Idempotent('once')
+  once(): void {}
+
+  @Idempotent('generic:<0>')
+  async genericOnce<T>(value: T): Promise<T> {
+    return value;
+  }
+
+  @Idempotent('untyped')
+  @DistributedLock('untyped')
+  untyped(): ReturnType<typeof JSON.parse> {}
 
   @DistributedLock('generic:<key>')
   async generic<T>(_key: string, value: T): Promise<T> {
@@ -94,3 +110,5 @@ export class Orders {
   @DistributedLock('unit', { onContended: 'ignore' })
   async policy(): Promise<void> {}
 }
+
+applyDecorators(Idempotent('composed'));

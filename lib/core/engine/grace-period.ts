@@ -6,8 +6,14 @@ const POLL_INTERVAL_MS = 20;
 
 /** A wait, a hold or other work in progress, to which the shutdown gives a limited time. */
 export interface Activity {
-  /** Whether {@link GracePeriod.finishRunning} waits for it. */
-  readonly isRunningWork: boolean;
+  /** The identity of its call, which goes from waits to holds. */
+  readonly call: object;
+  /** Whether it is a wait, so that an interruption drops its call. */
+  readonly isWaiting?: boolean;
+  /** Whether its call is a stream that may never end by itself. */
+  readonly isEndless?: boolean;
+  /** Whether it waits for a key that such a stream holds. */
+  readonly isBehindEndless?: boolean;
   /** Called once, when its time is up. */
   interrupt?(): void;
 }
@@ -22,6 +28,9 @@ export interface Activity {
 export class GracePeriod {
   readonly #firstSeen = new WeakMap<Activity, number>();
   readonly #interrupted = new WeakSet<Activity>();
+  readonly #refused = new Set<object>();
+  /** How long {@link finishCalls} has waited so far, in ms. */
+  #waited = 0;
   #timer: Timer | undefined;
 
   /** @param activities returns what is in progress now */
@@ -33,31 +42,54 @@ export class GracePeriod {
     this.#watch();
   }
 
-  /**
-   * Waits until all periods are idle at once, because work in one may start work in another. Each waits at most its
-   * `timeout`.
-   */
+  /** The number of waiting calls that have run out of time. */
+  get refusedCalls(): number {
+    return this.#refused.size;
+  }
+
+  /** Waits until all periods are idle at once, because work in one may start work in another. */
   static async idle(periods: readonly GracePeriod[]): Promise<void> {
     const start = systemClock.now();
     const isBusy = (period: GracePeriod): boolean =>
-      systemClock.now() - start < period.timeout && period.activities().some((each) => period.#hasTime(each));
+      systemClock.now() - start < period.#maxWait && period.#withTime().length > 0;
     while (periods.some(isBusy)) await sleep(systemClock, POLL_INTERVAL_MS);
     // Otherwise, the phase of the two polls would decide whether a holder learns of the shutdown or only of its loss.
     for (const period of periods) if (period.timeout > 0) period.#interruptOverdue();
   }
 
   /**
-   * Waits for the work that is running now, but not for work that starts later: under steady load, there always is
-   * some.
+   * Waits for the calls that are queued or running now, but not for later ones: under steady load, there always are
+   * some. It never waits for an endless stream, and for the calls behind one only once the servers have disconnected
+   * their clients.
    */
-  async finishRunning(): Promise<void> {
-    const running = new Set(this.activities().filter(({ isRunningWork }) => isRunningWork));
-    while (this.activities().some((each) => running.has(each) && this.#hasTime(each)))
-      await sleep(systemClock, POLL_INTERVAL_MS);
+  async finishCalls(servers: 'open' | 'closed'): Promise<void> {
+    const [start, waited, maxWait] = [systemClock.now(), this.#waited, this.#maxWait];
+    const accepted = callsOf(this.activities().filter(({ isEndless }) => !isEndless));
+    const isBusy = (): boolean => {
+      const activities = this.#withTime();
+      const blocked = callsOf(activities.filter((each) => servers === 'open' && each.isBehindEndless));
+      return activities.some(({ call }) => accepted.has(call) && !blocked.has(call));
+    };
+    while (isBusy() && systemClock.now() - start < maxWait) await sleep(systemClock, POLL_INTERVAL_MS);
+    // Not `+=`, which would count the time of overlapping shutdowns twice.
+    this.#waited = waited + Math.min(systemClock.now() - start, maxWait);
+    // A call that is no longer awaited must not start while the application closes its connections.
+    if (this.timeout > 0) this.#interruptOverdue();
   }
 
+  /** Must be called before the remaining waiters are refused. */
   end(): void {
     this.#timer?.cancel();
+    for (const { call, isWaiting } of this.activities()) if (isWaiting) this.#refused.add(call);
+  }
+
+  /** Each wait of the shutdown takes at most `timeout`, and all of them together at most twice that. */
+  get #maxWait(): number {
+    return Math.min(this.timeout, 2 * this.timeout - this.#waited);
+  }
+
+  #withTime(): Activity[] {
+    return this.activities().filter((activity) => this.#hasTime(activity));
   }
 
   #hasTime(activity: Activity): boolean {
@@ -78,7 +110,12 @@ export class GracePeriod {
     for (const activity of this.activities()) {
       if (this.#hasTime(activity) || this.#interrupted.has(activity)) continue;
       this.#interrupted.add(activity);
+      if (activity.isWaiting) this.#refused.add(activity.call);
       activity.interrupt?.();
     }
   }
+}
+
+function callsOf(activities: readonly Activity[]): Set<object> {
+  return new Set(activities.map(({ call }) => call));
 }

@@ -254,8 +254,12 @@ export class Hold implements LeaseListener, Activity {
     this.lease.abandon();
   }
 
-  get isRunningWork(): boolean {
-    return this.request.endless !== true;
+  get call(): Caller {
+    return this.#caller;
+  }
+
+  get isEndless(): boolean {
+    return this.request.endless === true;
   }
 
   /**
@@ -330,6 +334,7 @@ export class Hold implements LeaseListener, Activity {
     }
     this.#end('released');
     this.#caller.emit('released', () => ({ ...this.#about, held: this.#heldFor }));
+    this.context.releasing.add(this);
     try {
       if (await this.#queue.release(this)) return true;
       this.#lostError = new LockLostError(this.key, 'the store no longer had it when it was released');
@@ -337,6 +342,7 @@ export class Hold implements LeaseListener, Activity {
     } catch (cause) {
       this.#caller.emit('releaseFailed', () => ({ ...this.#about, cause }));
     } finally {
+      this.context.releasing.delete(this);
       this.trace?.ended();
     }
     return false;

@@ -110,10 +110,6 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
     this.#advance();
   }
 
-  isBlocked(waiter: Waiter): boolean {
-    return this.#isTakenLocally(waiter) || this.#acquirerOf(waiter)?.status !== undefined;
-  }
-
   /** Refuses all waiters with `LockShutdownError`. */
   shutDown(): void {
     for (const waiter of this.allWaiters) {
@@ -358,13 +354,18 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
     if (!all && this.#singleAttempts === 0) return;
     for (const waiter of [...this.#queue]) {
       const status = this.#acquirerOf(waiter)?.status;
-      if (!this.isBlocked(waiter) || !(all || waiter.isSingleAttempt)) continue;
+      if (!this.#isBlocked(waiter) || !(all || waiter.isSingleAttempt)) continue;
       const refusal = this.#diagnose(waiter);
       if (this.#remove(waiter)) waiter.reject(refusal);
       // Shared waiters that reach the head may be compatible with the current holder, so they get their own attempt.
       if (status?.kind === 'contended') this.#advance();
     }
     this.#advance();
+  }
+
+  /** Whether the key is known to be taken, or the store to be unreachable. */
+  #isBlocked(waiter: Waiter): boolean {
+    return this.#isTakenLocally(waiter) || this.#acquirerOf(waiter)?.status !== undefined;
   }
 
   #refusalOnArrival(waiter: Waiter): Refusal | undefined {

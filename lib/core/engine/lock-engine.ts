@@ -89,6 +89,7 @@ export class LockEngine implements LockTelemetrySource {
       watchdog: new Watchdog(clock),
       cleaner: new Cleaner(clock),
       pending: new WaitGroup(),
+      releasing: new Set(),
       tracer: undefined,
     };
     this.claims = new Claims(this.#context);
@@ -170,35 +171,22 @@ export class LockEngine implements LockTelemetrySource {
     if (call.bodySignal !== undefined) holds.abortWith(call.bodySignal);
     holds.beforeRelease = call.beforeRelease;
     const scope = this.chain.open(holds);
-    const release = (): Promise<boolean> => {
-      scope.end();
-      return holds.release();
-    };
     let result: T;
     try {
       // Other code may have blocked the event loop since the keys were granted.
       holds.throwIfLost();
       result = await scope.run(traced(holds, body));
-      // An interceptor can still roll back at this point, but not at the deferred release.
-      if (call.deferRelease !== undefined && !holds.held) enforceOnLost(call, holds, result);
-    } catch (error) {
-      if (call.deferRelease === undefined) await release();
-      else call.deferRelease(() => release().then(() => undefined));
-      throw error;
+    } finally {
+      scope.end();
+      await holds.release();
     }
-
-    if (call.deferRelease === undefined) {
-      await release();
-      enforceOnLost(call, holds, result);
-    } else {
-      call.deferRelease(() => release().then(() => enforceOnLost(call, holds, result)));
-    }
+    enforceOnLost(call, holds, result);
     return result;
   }
 
   /** Runs work that holds no lock, but that the shutdown waits for as it does for a holder. */
   async runTask<T>(work: () => Promise<T>): Promise<T> {
-    const task: Activity = { isRunningWork: true };
+    const task: Activity = { call: {} };
     this.#tasks.add(task);
     try {
       return await this.#currentTask.run(task, work);
@@ -228,7 +216,7 @@ export class LockEngine implements LockTelemetrySource {
     this.#refuseIfClosed(keys[0]);
 
     // The first transfer spends the handle, so the shutdown waits for the call as it does for a holder.
-    const task: Activity = { isRunningWork: true };
+    const task: Activity = { call: caller };
     this.#tasks.add(task);
     this.#context.pending.add();
     try {
@@ -430,9 +418,7 @@ export class LockEngine implements LockTelemetrySource {
 
   #activities(): Activity[] {
     const waiters = this.#allQueues().flatMap((queue) => queue.allWaiters);
-    // A caller that awaits its release may go on to the next lock.
-    const releases = this.pendingCount > 0 ? [{ isRunningWork: false }] : [];
-    return [...waiters, ...this.holds, ...this.#tasks, ...releases];
+    return [...waiters, ...this.holds, ...this.#context.releasing, ...this.#tasks];
   }
 
   #createQueue(backend: Backend, key: string): KeyQueue {
@@ -457,8 +443,22 @@ function requestFor(call: LockCall, key: string, distinctKeys: readonly string[]
   const { mode, ttl, renew, wait, maxHold, minHold, maxWaiters } = call.options;
   const template = typeof call.template === 'object' ? call.template[call.keys.indexOf(key)] : call.template;
   const handOff = distinctKeys.length === 1;
-  const { signal, callerGone, endless } = call;
-  return { key, mode, ttl, renew, wait, maxHold, minHold, maxWaiters, handOff, template, signal, callerGone, endless };
+  const { signal, endless, handlesContention } = call;
+  return {
+    key,
+    mode,
+    ttl,
+    renew,
+    wait,
+    maxHold,
+    minHold,
+    maxWaiters,
+    handOff,
+    template,
+    signal,
+    endless,
+    handlesContention,
+  };
 }
 
 function enforceOnLost({ options }: LockCall, holds: HoldSet, result: unknown): void {

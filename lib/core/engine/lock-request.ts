@@ -1,5 +1,4 @@
 import { AsyncResource } from 'node:async_hooks';
-import type { Cancellation } from '../../utils/cancellation.js';
 import type { LockMode } from '../contract/index.js';
 import type { LockContendedError } from '../errors/index.js';
 import type { ResolvedLockOptions } from '../options/index.js';
@@ -24,21 +23,18 @@ export interface LockRequest extends KeyOptions {
   /** Cancels the wait. */
   readonly signal?: AbortSignal | undefined;
   /**
-   * Aborts when nobody awaits the result any longer. Unlike `signal`, it cancels only a call that cannot get its key at
-   * once.
-   */
-  readonly callerGone?: AbortSignal | Cancellation | undefined;
-  /**
-   * Whether the hold may last until a server disconnects its client. The shutdown does not wait for it before the
-   * servers close.
+   * Whether the hold may last until a server disconnects its client. The shutdown waits for it only after the
+   * application's last hook.
    */
   readonly endless?: boolean | undefined;
+  /** Whether the caller has a result for a taken key. A holder in its own call chain is then ordinary contention. */
+  readonly handlesContention?: boolean | undefined;
   /** The key template for events and telemetry, such as `order:<orderId>`. */
   readonly template?: string | undefined;
 }
 
 /** A request for one or more keys, all or none. */
-export interface LockCall extends Pick<LockRequest, 'signal' | 'callerGone' | 'endless'> {
+export interface LockCall extends Pick<LockRequest, 'signal' | 'endless' | 'handlesContention'> {
   readonly backend: Backend;
   readonly keys: readonly string[];
   readonly options: KeyOptions & Pick<ResolvedLockOptions, 'reentrant' | 'onLost' | 'enabled'>;
@@ -54,11 +50,6 @@ export interface BodyCall<T> extends LockCall {
   readonly bodySignal?: AbortSignal | undefined;
   /** Called before the keys are released, whether by the callback or after it. Must be idempotent. */
   readonly beforeRelease?: (() => void) | undefined;
-  /**
-   * Takes over the release after the body has ended, to hold the keys for longer. With `onLost: 'throw'`, `release`
-   * rejects if the lock was lost.
-   */
-  readonly deferRelease?: ((release: () => Promise<void>) => void) | undefined;
 }
 
 /** Returns the maximum number of concurrent holders that the options allow. */

@@ -17,8 +17,6 @@ import type { WaitTrace } from './lock-telemetry.js';
 const MIN_REFRESHED_WAIT_MS = 600;
 const MAX_REFRESH_LEAD_MS = 1_000;
 const NESTED_WAIT_WARNING_MS = 1_000;
-/** How often a waiter whose caller has gone checks whether the store has refused its key. */
-const CALLER_GONE_POLL_MS = 10;
 
 const WITHDRAWN = new Error('the call waits for an earlier key');
 
@@ -38,8 +36,7 @@ export type Refusal =
   | { readonly kind: 'cancelled'; readonly reason: unknown };
 
 export interface WaiterQueue {
-  /** Whether the key is known to be taken, or the store to be unreachable. */
-  isBlocked(waiter: Waiter): boolean;
+  readonly holds: readonly Hold[];
   /** Called shortly before the timeout. */
   refreshStatus(waiter: Waiter): void;
   /** Ends the wait. By default, the refusal is derived from the store's last status. */
@@ -61,7 +58,7 @@ export class Waiter implements Queued<Waiter>, Activity {
 
   readonly caller: Caller;
   readonly request: LockRequest;
-  readonly isRunningWork = false;
+  readonly isWaiting = true;
   readonly enqueuedAt: number;
   readonly promise: Promise<Hold>;
   /** Called when the store reports the key as taken or itself as unreachable, and when the wait fails. */
@@ -74,9 +71,7 @@ export class Waiter implements Queued<Waiter>, Activity {
   #reject!: (reason: unknown) => void;
   #timer: Timer | undefined;
   #warningTimer: Timer | undefined;
-  #callerGoneTimer: Timer | undefined;
   #stopListening: (() => void) | undefined;
-  #stopWatchingCaller: (() => void) | undefined;
   #queue: WaiterQueue | undefined;
   #hold: Hold | undefined;
 
@@ -96,6 +91,18 @@ export class Waiter implements Queued<Waiter>, Activity {
     });
   }
 
+  get call(): Caller {
+    return this.caller;
+  }
+
+  get isEndless(): boolean {
+    return this.request.endless === true;
+  }
+
+  get isBehindEndless(): boolean {
+    return this.#queue?.holds.some(({ isEndless }) => isEndless) ?? false;
+  }
+
   /** Whether `wait` is 0: there is no timeout, and the store's first reply decides. */
   get isSingleAttempt(): boolean {
     return this.request.wait === 0;
@@ -112,7 +119,7 @@ export class Waiter implements Queued<Waiter>, Activity {
 
   /** Starts the timeout, and listens to the caller's signal. */
   start(queue: WaiterQueue): void {
-    const { wait, signal, callerGone } = this.request;
+    const { wait, signal } = this.request;
     this.#queue = queue;
     if (wait > 0 && wait !== Infinity) this.#startTimeout(queue);
     if (this.#ancestors.length > 0 && wait > NESTED_WAIT_WARNING_MS) {
@@ -121,13 +128,6 @@ export class Waiter implements Queued<Waiter>, Activity {
     if (signal !== undefined) {
       this.#stopListening = onAbort(signal, () => queue.refuse(this, { kind: 'cancelled', reason: signal.reason }));
     }
-    if (callerGone === undefined) return;
-    const leaveIfBlocked = (): void => {
-      if (queue.isBlocked(this)) queue.refuse(this, { kind: 'cancelled', reason: callerGone.reason });
-      else this.#callerGoneTimer = this.context.clock.after(CALLER_GONE_POLL_MS, leaveIfBlocked);
-    };
-    if (callerGone.aborted) leaveIfBlocked();
-    else this.#stopWatchingCaller = onAbort(callerGone, leaveIfBlocked);
   }
 
   /** Ends the wait because of a shutdown. */
@@ -210,7 +210,8 @@ export class Waiter implements Queued<Waiter>, Activity {
         return refusal.reason;
       case 'contended': {
         const ancestor = this.#holdingAncestor;
-        if (ancestor) return new LockReentrancyError(key, limitOf(ancestor.request) > limitOf(this.request));
+        if (ancestor && !this.request.handlesContention)
+          return new LockReentrancyError(key, limitOf(ancestor.request) > limitOf(this.request));
         const { holder, maxWaiters, retryIn } = refusal;
         this.caller.emit('contended', () => ({ ...this.#about, waited, holder }));
         return new LockContendedError({ key: refusal.key ?? key, holder, waited, maxWaiters, retryIn });
@@ -236,9 +237,7 @@ export class Waiter implements Queued<Waiter>, Activity {
   #stop(): void {
     this.#timer?.cancel();
     this.#warningTimer?.cancel();
-    this.#callerGoneTimer?.cancel();
     this.#stopListening?.();
-    this.#stopWatchingCaller?.();
   }
 }
 

@@ -106,8 +106,8 @@ export interface LockOptions extends Omit<AcquireOptions, 'template'> {
   readonly onLost?: 'report' | 'throw';
   /**
    * Whether a nested call runs under the lock that its async call chain already holds. If `false`, it queues like any
-   * other call, and fails with `LockReentrancyError` if the outer call still holds the key after `wait`. Default
-   * `false`.
+   * other call. If the outer call still holds the key after `wait`, `onContended` applies, where `throw` raises
+   * `LockReentrancyError`. Default `false`.
    */
   readonly reentrant?: boolean;
   /** Whether to lock at all. `false` runs the callback without a lock, for tests and emergencies. Default `true`. */

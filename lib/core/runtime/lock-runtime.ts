@@ -19,7 +19,7 @@ import { JobRunner } from './job-runner.js';
 type LockDefaults = ResolvedLockOptions & { readonly store: string };
 
 /** The controls of a call that only decorators use. */
-type CallControls = Pick<BodyCall<unknown>, 'callerGone' | 'bodySignal' | 'deferRelease' | 'endless'>;
+type CallControls = Pick<BodyCall<unknown>, 'signal' | 'bodySignal' | 'endless'>;
 
 /**
  * The internal provider behind `LockService` and the decorators: validates calls, applies the module's defaults, and
@@ -50,7 +50,7 @@ export class LockRuntime {
     givenKeys: string | readonly string[],
     givenOptions: LockOptions | undefined,
     body: LockBody<T>,
-    { callerGone, bodySignal, deferRelease, endless }: CallControls = {},
+    { signal, bodySignal, endless }: CallControls = {},
   ): Promise<T> {
     const callSite = 'withLock()';
     const keys = checkKeys(givenKeys, callSite);
@@ -60,12 +60,11 @@ export class LockRuntime {
       keys,
       options,
       template: checkTemplates(options.template, keys, callSite),
-      signal: options.signal,
-      callerGone,
+      signal: signal ?? options.signal,
       endless,
+      handlesContention: options.onContended !== 'throw',
       onContended: fallbackFor(options, keys),
       bodySignal,
-      deferRelease,
     };
     return this.engine.run(call, body);
   }

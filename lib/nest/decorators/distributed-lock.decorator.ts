@@ -13,8 +13,7 @@ import {
   type LockOptions,
   type RulesFor,
 } from '../../core/options/index.js';
-import { bindInterceptor, requireScope } from '../interceptors/interceptor-binding.js';
-import { LockScope } from '../interceptors/lock-scope.js';
+import { bindInterceptor, requireRequest } from '../interceptors/interceptor-binding.js';
 import { addLockMetadata, type ReturnShape } from '../lock-metadata.js';
 import { injectService } from '../runtime-ref.js';
 import { BodyProbe } from './body-probe.js';
@@ -26,7 +25,7 @@ import { decoratedMethod, keepIdentity, refuseBareUse, returnShape, type Method 
 export interface ContendedCall extends ContendedInfo {
   /**
    * The execution context of the current handler. It is available if `LockInterceptor` wraps the handler: the handler
-   * itself is locked, or the application binds the interceptor.
+   * is a locked route or resolver, or the application binds the interceptor.
    */
   readonly context: ExecutionContext | undefined;
 }
@@ -47,8 +46,8 @@ export interface DistributedLockOptions<
    */
   readonly condition?: (...args: A) => boolean;
   /**
-   * Whether `lock.signal` also aborts when the client disconnects, so that the method can stop early. The lock is still
-   * held until the method ends. Default: the module's `abortOnDisconnect`.
+   * Whether a disconnect of the client, or the timeout of an interceptor, cancels the wait and aborts `lock.signal`. A
+   * method that has started still holds its lock until it ends. Default: the module's `abortOnDisconnect`.
    */
   readonly abortOnDisconnect?: boolean;
   /**
@@ -59,9 +58,9 @@ export interface DistributedLockOptions<
    */
   readonly returns?: 'promise' | 'observable' | 'asyncIterable';
   /**
-   * Whether the returned Observable is a feed that ends only when its subscriber leaves. It then releases the lock as
-   * soon as that happens. Otherwise, the lock is held until the work in flight has ended. Default: `true` for a handler
-   * with `@Sse()`, otherwise `false`.
+   * Whether the returned Observable is a feed that ends only when its subscriber leaves. That then cancels the wait or
+   * releases the lock at once, and a shutdown does not wait for the feed. Otherwise, the lock is held until the work in
+   * flight has ended. Default: `true` for a handler with `@Sse()`, otherwise `false`.
    */
   readonly endless?: boolean;
 }
@@ -69,14 +68,13 @@ export interface DistributedLockOptions<
 /**
  * The return types that a locked method may have. Locking is asynchronous, so it cannot return a value synchronously.
  */
-// eslint-disable-next-line @typescript-eslint/no-invalid-void-type -- a method without a result needs no change
-export type Lockable = PromiseLike<unknown> | Observable<unknown> | AsyncIterable<unknown> | void;
+export type Lockable = PromiseLike<unknown> | Observable<unknown> | AsyncIterable<unknown>;
 
 /** An argument list that starts with `A`. */
 type StartingWith<A extends readonly unknown[]> = readonly [...A, ...unknown[]];
 
 /** Requires a return type that includes `undefined`, which a call returns with `onContended: 'skip'`. */
-type Skippable<M extends (...args: never[]) => Lockable> =
+type Skippable<M extends (...args: never[]) => unknown> =
   ReturnType<M> extends PromiseLike<infer R>
     ? undefined extends R
       ? unknown
@@ -91,11 +89,14 @@ type Skippable<M extends (...args: never[]) => Lockable> =
  * and its return type against `onContended`.
  */
 export type LockedMethodDecorator<A extends readonly unknown[], C = 'throw'> = <
-  M extends (...args: never[]) => Lockable,
+  M extends (...args: never[]) => unknown,
 >(
   target: object,
   method: string | symbol,
   descriptor: TypedPropertyDescriptor<M> &
+    ([ReturnType<M>] extends [Lockable]
+      ? unknown
+      : 'a locked method is asynchronous: declare it async, and await its calls') &
     (Parameters<M> extends StartingWith<A> ? ([C] extends ['skip'] ? Skippable<M> : unknown) : never),
 ) => void;
 
@@ -125,7 +126,7 @@ const LOCKED = { promise: lockedPromise, observable: lockedObservable, asyncIter
  *
  * A call fails with `LockContendedError` if the key is not free within `wait` (default 5 s), with
  * `LockUnavailableError` if the store cannot be reached, and with `LockKeyError` if a placeholder has no valid value.
- * The method does not run in these cases.
+ * The method does not run in these cases. The handler of an HTTP route responds with status 423, 503 or 400.
  *
  * @param key a template such as `'order:<orderId>'`, an array of templates (all are acquired, or none), or a function
  *   that returns the key or keys for the method's arguments
@@ -171,8 +172,7 @@ function lockedBy(key: KeySource, options: object) {
       logger.warn(warning);
     const shape = returns ?? returnShape(target, name, method, callSite);
     refuseAsync(method, shape, callSite);
-    if (abortOnDisconnect || readsRequest(key, info)) requireScope(target, name, callSite);
-    if (typeof onContended === 'function') LockScope.retainContexts();
+    if (abortOnDisconnect || readsRequest(key, info)) requireRequest(target, name, callSite);
     const id = Symbol(callSite);
     const probe = BodyProbe.for(target, name);
     const locked = LOCKED[shape]({
@@ -190,7 +190,7 @@ function lockedBy(key: KeySource, options: object) {
       keysOf,
     });
     descriptor.value = keepIdentity(locked, method);
-    addLockMetadata(target, name, locked, { id, callSite, shape, endless, options: given });
+    addLockMetadata(target, name, locked, { id, callSite, shape, endless, abortOnDisconnect, options: given });
     injectService(target);
     bindInterceptor(target, name, descriptor);
   };

@@ -1,9 +1,12 @@
 import { AsyncResource } from 'node:async_hooks';
 import type { ExecutionContext } from '@nestjs/common';
 import { isObservable, Observable, takeWhile } from 'rxjs';
+import type { LockBody } from '../../core/engine/lock.js';
 import type { ResolveKeys } from '../../core/keys/index.js';
 import { optionError, show, type ContendedInfo, type LockOptions } from '../../core/options/index.js';
 import type { LockRuntime } from '../../core/runtime/lock-runtime.js';
+import { CurrentRequest, RequestAbandoned } from '../interceptors/current-request.js';
+import { badRequestFor, logRefusal, logUndelivered } from '../interceptors/handler-errors.js';
 import { LockScope } from '../interceptors/lock-scope.js';
 import { isEndless } from '../lock-metadata.js';
 import { runtimeRefOf } from '../runtime-ref.js';
@@ -30,48 +33,61 @@ interface LockedMethod {
 
 /** One call of a locked method, with its keys resolved. */
 interface LockedCall {
-  /** The handler's scope, if this call is the handler itself. The lock is then held until that scope releases it. */
-  readonly scope: LockScope | undefined;
-  /**
-   * @param unsubscribed aborts when the caller no longer awaits the result. A handler's scope reports that by itself
-   */
+  /** Whether Nest calls the method as a handler. The lock is then held until the handler's scope releases it. */
+  readonly isHandler: boolean;
+  /** Whether an unsubscription cancels the wait. */
+  readonly isCancellable: boolean;
+  /** @param unsubscribed cancels the wait */
   withLock(body: () => unknown, unsubscribed?: AbortSignal): Promise<unknown>;
 }
 
-const currentRequest = (): unknown => LockScope.current()?.request();
-
 /** Resolves the keys of a call. Returns `undefined` if `condition` exempts the call from locking. */
 function lockedCall(locked: LockedMethod, self: unknown, args: readonly never[]): LockedCall | undefined {
-  const { id, callSite, condition, keysOf, probe } = locked;
+  const { id, callSite, probe } = locked;
   probe.withhold();
   const ref = runtimeRefOf(self, callSite);
-  const needed: unknown = condition === undefined || condition.apply(self, [...args]);
-  if (needed === false) return undefined;
-  if (needed !== true) throw optionError(callSite, `condition returned ${show(needed)}, but must return true or false`);
+  const scope = LockScope.of(id);
+  const request = CurrentRequest.get();
+  const route = scope && request?.routeHandler;
 
-  const keys = keysOf({ self, args, request: currentRequest });
-  const current = LockScope.current();
-  const scope = current?.register(id) ? current : undefined;
+  let keys: readonly string[];
+  try {
+    if (!needsLock(locked, self, args)) return undefined;
+    keys = locked.keysOf({ self, args, request: CurrentRequest.object });
+  } catch (cause) {
+    const refusal = route && badRequestFor(cause);
+    if (refusal === undefined) throw cause;
+    logRefusal(ref, callSite, refusal);
+    throw refusal;
+  }
+
+  const endless = locked.endless || (route !== undefined && isEndless(route));
+  // The module's default does not cancel the wait of a service, whose handler may have done a part of its work.
+  const cancelsWait = locked.abortOnDisconnect ?? (ref.abortOnDisconnect && scope !== undefined);
   return {
-    scope,
-    async withLock(body, unsubscribed) {
-      const runtime = ref.current ?? (await ref.started(callSite));
-      const released = scope?.releaseEarlierAttempt();
-      if (released !== undefined) await released;
-      const context = LockScope.current()?.context;
-      try {
-        return await runtime.withLock(keys, optionsFor(locked, runtime, context, args), body, {
-          callerGone: scope ?? unsubscribed,
-          bodySignal: (locked.abortOnDisconnect ?? ref.abortOnDisconnect) ? LockScope.current()?.signal : undefined,
-          deferRelease: scope && ((release) => scope.deferRelease(release)),
-          endless: locked.endless || (scope !== undefined && lastsWithClient(context)),
-        });
-      } catch (error) {
-        scope?.unregister(id);
-        throw error;
-      }
+    isHandler: scope !== undefined,
+    isCancellable: cancelsWait || endless,
+    withLock(method, unsubscribed) {
+      const withLock = async (body: LockBody<unknown>): Promise<unknown> => {
+        const runtime = ref.current ?? (await ref.started(callSite));
+        const bodySignal = (locked.abortOnDisconnect ?? ref.abortOnDisconnect) ? request?.signal : undefined;
+        const signal = anyOf(cancelsWait ? bodySignal : undefined, unsubscribed);
+        const options = optionsFor(locked, runtime, request?.context, args);
+        return await runtime.withLock(keys, options, body, { signal, bodySignal, endless });
+      };
+      return scope === undefined ? withLock(method) : scope.acquire(id, withLock, method);
     },
   };
+}
+
+function needsLock({ condition, callSite }: LockedMethod, self: unknown, args: readonly never[]): boolean {
+  const needed: unknown = condition === undefined || condition.apply(self, [...args]);
+  if (typeof needed === 'boolean') return needed;
+  throw optionError(callSite, `condition returned ${show(needed)}, but must return true or false`);
+}
+
+function anyOf(first: AbortSignal | undefined, second: AbortSignal | undefined): AbortSignal | undefined {
+  return first && second ? AbortSignal.any([first, second]) : (first ?? second);
 }
 
 /** Returns the method's options, with the execution context and the arguments bound to an `onContended` function. */
@@ -88,18 +104,13 @@ function optionsFor(
   return { ...options, onContended: (info: ContendedInfo): unknown => fallback({ ...info, context }, ...args) };
 }
 
-/** Whether a handler may stream for as long as its client is connected. */
-function lastsWithClient(context: ExecutionContext | undefined): boolean {
-  return context !== undefined && (context.getType() === 'ws' || isEndless(context.getHandler()));
-}
-
 /** Holds the lock until the method's promise has settled or, for a handler, until its scope has ended. */
 export function lockedPromise(locked: LockedMethod): Method {
   return async function (this: unknown, ...args: never[]): Promise<unknown> {
     const call = lockedCall(locked, this, args);
     const run = () => locked.method.apply(this, args);
     if (call === undefined) return await run();
-    if (call.scope !== undefined) return await call.withLock(async () => bindStream(await run()));
+    if (call.isHandler) return await call.withLock(async () => bindStream(await run()));
     return await call.withLock(locked.isShapeDeclared ? run : async () => refuseStream(await run(), locked.callSite));
   };
 }
@@ -139,7 +150,8 @@ const RAN = Symbol('ran');
  * Wraps a method so that each subscription acquires the lock, and holds it until the stream completes or fails.
  *
  * An unsubscription does not stop a step that is in flight, such as a query. The stream therefore keeps its lock until
- * that step has produced a value, unless it is declared `endless`.
+ * that step has produced a value, unless it is declared `endless`. Without a lock, the first step would have started
+ * with the subscription, so an unsubscription does not cancel the wait either.
  */
 export function lockedObservable(locked: LockedMethod): Method {
   return function (this: unknown, ...args: never[]): Observable<unknown> {
@@ -147,12 +159,12 @@ export function lockedObservable(locked: LockedMethod): Method {
     const run = () => locked.method.apply(this, args) as Observable<unknown>;
     if (call === undefined) return run();
     // For a handler, LockInterceptor has already waited for the step in flight when it unsubscribes.
-    const endsAtOnce = locked.endless || call.scope !== undefined;
+    const endsAtOnce = locked.endless || call.isHandler;
     return new Observable((subscriber) => {
       // Subscribers must not inherit the lock, or their reentrant calls would run concurrently with the source.
       const outside = new AsyncResource('LockSubscriber');
       const unsubscribed = new AbortController();
-      subscriber.add(() => unsubscribed.abort());
+      if (call.isCancellable) subscriber.add(() => unsubscribed.abort(new RequestAbandoned('the subscriber has left')));
       const body = () =>
         new Promise((resolve, reject) => {
           if (endsAtOnce && subscriber.closed) {
@@ -174,7 +186,7 @@ export function lockedObservable(locked: LockedMethod): Method {
           if (result !== RAN && result !== undefined) subscriber.next(result);
           subscriber.complete();
         },
-        (error: unknown) => subscriber.error(error),
+        (error: unknown) => (subscriber.closed ? logUndelivered(locked.callSite, error) : subscriber.error(error)),
       );
     });
   };

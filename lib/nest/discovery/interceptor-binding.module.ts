@@ -1,11 +1,7 @@
-import { Inject, Logger, Module, type OnModuleInit } from '@nestjs/common';
+import { Inject, Injectable, Logger, Module } from '@nestjs/common';
 import { ApplicationConfig, DiscoveryModule, DiscoveryService, MetadataScanner } from '@nestjs/core';
-import {
-  encloseInterceptors,
-  isBoundByApplication,
-  unmetScopeRequirement,
-} from '../interceptors/interceptor-binding.js';
-import { restoreLockMetadata } from '../lock-metadata.js';
+import { isBoundByApplication, positionInterceptors, unmetRequirement } from '../interceptors/interceptor-binding.js';
+import { LockLifecycleModule, Startup, type StartupParticipant } from '../lifecycle.module.js';
 import { interceptorsOf } from '../nest-internals.js';
 import { decoratedClasses } from './decorated-classes.js';
 
@@ -15,33 +11,42 @@ const logger = new Logger('LockModule');
  * Positions `LockInterceptor` on the handlers of an application, and reports where it is missing. Locks and idempotency
  * share it.
  */
-@Module({ imports: [DiscoveryModule] })
-export class LockInterceptorBindingModule implements OnModuleInit {
+@Injectable()
+export class InterceptorBinder implements StartupParticipant {
+  private abortOnDisconnect = false;
+
   constructor(
     @Inject(DiscoveryService) private readonly discovery: DiscoveryService,
     @Inject(MetadataScanner) private readonly scanner: MetadataScanner,
     @Inject(ApplicationConfig) private readonly config: ApplicationConfig,
+    @Inject(Startup) startup: Startup,
   ) {
     // All decorators have been applied by now, and Nest has not yet read the interceptors of any handler.
-    for (const { type, methods } of decoratedClasses(discovery, scanner)) {
-      for (const { name, method } of methods) restoreLockMetadata(type.prototype, name, method);
-      encloseInterceptors(
-        type,
-        methods.map(({ method }) => method),
-      );
-    }
+    this.bind();
+    startup.join(this);
+  }
+
+  /** Applies the module's `abortOnDisconnect`, which becomes known while Nest creates the providers. */
+  enableAbortOnDisconnect(): void {
+    this.abortOnDisconnect = true;
+    this.bind();
+  }
+
+  /** Includes the resolvers and consumers from `useFactory`, whose classes were unknown until now. */
+  beforeInit(): void {
+    this.bind();
   }
 
   /**
    * Warns of methods that need a request, unless the application binds the interceptor itself. Who calls them cannot be
    * known.
    */
-  onModuleInit(): void {
+  afterInit(): void {
     const classes = [...decoratedClasses(this.discovery, this.scanner)];
     const targets = classes.flatMap(({ type, methods }) => [type, ...methods.map(({ method }) => method)]);
     if ([...this.config.getGlobalInterceptors(), ...targets.flatMap(interceptorsOf)].some(isBoundByApplication)) return;
     const callSites = classes.flatMap(({ type, methods }) =>
-      methods.flatMap(({ name, method }) => unmetScopeRequirement(type.prototype ?? {}, name, method) ?? []),
+      methods.flatMap(({ name, method }) => unmetRequirement(type.prototype ?? {}, name, method) ?? []),
     );
     for (const callSite of new Set(callSites)) {
       logger.warn(
@@ -50,4 +55,16 @@ export class LockInterceptorBindingModule implements OnModuleInit {
       );
     }
   }
+
+  private bind(): void {
+    for (const decorated of decoratedClasses(this.discovery, this.scanner))
+      positionInterceptors(decorated, this.abortOnDisconnect);
+  }
 }
+
+@Module({
+  imports: [DiscoveryModule, LockLifecycleModule],
+  providers: [InterceptorBinder],
+  exports: [InterceptorBinder],
+})
+export class LockInterceptorBindingModule {}

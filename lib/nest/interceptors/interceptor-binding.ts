@@ -2,16 +2,17 @@
 import 'reflect-metadata';
 import { UseInterceptors, type CallHandler, type ExecutionContext } from '@nestjs/common';
 import type { Observable } from 'rxjs';
-import { locksOf } from '../lock-metadata.js';
-import { interceptorsOf, isHandler, setInterceptors } from '../nest-internals.js';
-import { LockScope } from './lock-scope.js';
+import type { DecoratedClass } from '../discovery/decorated-classes.js';
+import { declaringPrototype, locksOf, restoreLockMetadata } from '../lock-metadata.js';
+import { interceptorsOf, setInterceptors, transportsOf } from '../nest-internals.js';
 import { LockInterceptor } from './lock.interceptor.js';
+import { wrapMessageHandler } from './message-handler.js';
 
-const REQUIRES_SCOPE = Symbol.for('nestjs-distributed-lock:requires-scope');
+const DECORATED = Symbol.for('nestjs-distributed-lock:decorated');
+const REQUIRES_REQUEST = Symbol.for('nestjs-distributed-lock:requires-request');
 
 /**
- * The interceptor that a decorator binds. Each position has an instance of its own, by which a scope recognizes a
- * retry.
+ * The interceptor that a decorator binds. Each position has an instance of its own, by which a retry is recognized.
  */
 class MethodInterceptor extends LockInterceptor {}
 
@@ -33,33 +34,55 @@ export function isBoundByApplication(interceptor: unknown): boolean {
 
 /** Binds the interceptor to a decorated method, once. It has an effect only if Nest calls the method as a handler. */
 export function bindInterceptor(target: object, name: string | symbol, descriptor: PropertyDescriptor): void {
+  Reflect.defineMetadata(DECORATED, true, target, name);
   if (!interceptorsOf(descriptor.value as object).some(isBoundByDecorator))
     UseInterceptors(new MethodInterceptor())(target, name, descriptor);
 }
 
-/** Records that a method works only within the {@link LockScope} of a request. */
-export function requireScope(prototype: object, name: string | symbol, callSite: string): void {
+/** Records that a method reads the current request. */
+export function requireRequest(prototype: object, name: string | symbol, callSite: string): void {
   // Stored on the prototype, because another decorator may replace the function.
-  Reflect.defineMetadata(REQUIRES_SCOPE, callSite, prototype, name);
-  LockScope.retainContexts();
+  Reflect.defineMetadata(REQUIRES_REQUEST, callSite, prototype, name);
+}
+
+/** Returns the location of a method that reads the current request, but has no interceptor to provide it. */
+export function unmetRequirement(prototype: object, name: string, method: object): string | undefined {
+  const isIntercepted = interceptorsOf(method).some(isBoundByDecorator) && transportsOf(method).length > 0;
+  return isIntercepted ? undefined : (Reflect.getMetadata(REQUIRES_REQUEST, prototype, name) as string | undefined);
 }
 
 /**
  * Puts the interceptor before each interceptor of a locked handler, and before the handler. One at the outside would
  * not suffice: after a timeout in between, it could not tell when the transaction further in has committed.
+ *
+ * Removes it from the handlers of gateways and microservices that do not need it.
+ *
+ * @param abortOnDisconnect the module's default for that option
  */
-export function encloseInterceptors(type: object, methods: readonly object[]): void {
-  const locked = methods.filter((method) => locksOf(method).length > 0);
-  if (locked.length === 0) return;
-  const interleaved = (target: object, Ours: typeof MethodInterceptor): unknown[] =>
-    interceptorsOf(target).flatMap((each) => (isBoundByDecorator(each) ? [] : [new Ours(), each]));
-  for (const method of locked)
-    setInterceptors(method, [...interleaved(method, MethodInterceptor), new MethodInterceptor()]);
-  if (interceptorsOf(type).length > 0) setInterceptors(type, interleaved(type, ClassInterceptor));
+export function positionInterceptors({ type, methods }: DecoratedClass, abortOnDisconnect: boolean): void {
+  for (const { name, method } of methods) {
+    const prototype = declaringPrototype(type.prototype, name);
+    if (prototype === null || !Reflect.hasOwnMetadata(DECORATED, prototype, name)) continue;
+    restoreLockMetadata(prototype, name, method);
+    const locks = locksOf(method);
+    const [transport, ...otherTransports] = transportsOf(method);
+    const isNeeded =
+      otherTransports.length > 0 ||
+      [type, method].flatMap(interceptorsOf).some((each) => !isBoundByDecorator(each)) ||
+      Reflect.hasMetadata(REQUIRES_REQUEST, prototype, name) ||
+      locks.some((lock) => lock.shape !== 'promise') ||
+      (transport === 'ws' && locks.some((lock) => lock.abortOnDisconnect ?? abortOnDisconnect));
+
+    if ((transport === 'ws' || transport === 'rpc') && !isNeeded) {
+      setInterceptors(method, []);
+      wrapMessageHandler(prototype, name, { transport, method, name: `${type.name}.${name}` });
+    } else if (locks.length > 0) {
+      setInterceptors(method, [...interleaved(method, MethodInterceptor), new MethodInterceptor()]);
+      if (interceptorsOf(type).length > 0) setInterceptors(type, interleaved(type, ClassInterceptor));
+    }
+  }
 }
 
-/** Returns the location of a method that requires a scope but does not open one, because it is not a handler. */
-export function unmetScopeRequirement(prototype: object, name: string, method: object): string | undefined {
-  const opensScope = interceptorsOf(method).some(isBoundByDecorator) && isHandler(method);
-  return opensScope ? undefined : (Reflect.getMetadata(REQUIRES_SCOPE, prototype, name) as string | undefined);
+function interleaved(target: object, Ours: typeof MethodInterceptor): unknown[] {
+  return interceptorsOf(target).flatMap((each) => (isBoundByDecorator(each) ? [] : [new Ours(), each]));
 }

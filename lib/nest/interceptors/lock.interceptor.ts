@@ -1,107 +1,97 @@
 import { AsyncResource } from 'node:async_hooks';
 import { Injectable, type CallHandler, type ExecutionContext, type NestInterceptor } from '@nestjs/common';
-import { Observable, Subscription, takeWhile, type Subscriber } from 'rxjs';
-import { isLockException } from '../../core/errors/index.js';
+import { Observable, type Subscriber } from 'rxjs';
+import { AsyncContext } from '../../utils/async-context.js';
 import { isEndless } from '../lock-metadata.js';
+import { CurrentRequest } from './current-request.js';
+import { exceptionFor, logUndelivered, nameOf } from './handler-errors.js';
 import { LockScope } from './lock-scope.js';
-import { exceptionFor, sendsEveryValue } from './transports.js';
+import { Relay, type RelayOptions } from './relay.js';
+import { sendsEveryValue } from './transports.js';
 
 /**
- * Connects locks with the request that a handler serves:
+ * Holds the locks of a handler until the interceptors inside this one have finished, and releases them before the
+ * response is sent. It also provides the request for `<ctx.…>` keys and `abortOnDisconnect`, and gives a
+ * `LockException` its `Retry-After` header, or the exception class of a gateway or a microservice.
  *
- * - The handler's own locks are held until the interceptors inside this one have finished, and are released before the
- *   response is sent.
- * - The methods that the handler calls can use `<ctx.…>` keys and `abortOnDisconnect`.
- * - A `LockException` gets its `Retry-After` header, or becomes the exception of a gateway or a microservice.
+ * An interceptor alone could not implement `@DistributedLock`: Nest intercepts no service calls, and runs pipes after
+ * interceptors, so the arguments for the key do not exist yet. The decorator therefore also wraps the method. In a
+ * service, that wrapper acquires and releases the lock. In a handler, it hands the call over to this interceptor's
+ * scope, because a wrapper alone would release the lock before a transaction interceptor has committed.
  *
- * `@DistributedLock` and `@Idempotent` bind it to their handler. Bind it to other handlers with `@UseInterceptors()`,
- * or to all with the `interceptor` option of `LockModule`.
+ * `@DistributedLock` and `@Idempotent` bind it to their handler, but to that of a gateway or a microservice only if it
+ * is needed there. Bind it to other handlers with `@UseInterceptors()`, or to all with the `interceptor` option of
+ * `LockModule`.
  */
 @Injectable()
 export class LockInterceptor implements NestInterceptor {
   intercept(context: ExecutionContext, next: CallHandler): Observable<unknown> {
     // Captures the async context now: an outer interceptor may have entered an AsyncLocalStorage only for its
     // `next.handle()` call, and the subscription happens later.
-    const resource = new AsyncResource('LockScope');
-    return new Observable((subscriber) =>
-      resource.runInAsyncScope(() => {
-        const scope = new LockScope(context, this);
-        const start = (): void => scope.run(() => relay(scope, context, next.handle(), subscriber));
-        const released = scope.outer?.releaseEarlierAttempt();
-        if (released === undefined) start();
-        else void released.then(start);
-      }),
-    );
+    const resource = new AsyncResource('LockInterceptor');
+    return new Observable((subscriber) => resource.runInAsyncScope(() => handle(this, context, next, subscriber)));
   }
 }
 
-/**
- * Passes the outcome of the inner interceptors on to `subscriber`, and closes the scope when their work has ended.
- *
- * Nest unsubscribes when a client disconnects, but that does not stop a query or a commit that is in flight. Work under
- * a lock therefore remains subscribed until it completes. A stream of messages may never do so, and ends with its next
- * value instead.
- */
-function relay(
-  scope: LockScope,
+/** One pass of a request through the interceptor. A locked handler has one before each of its other interceptors. */
+interface Pass {
+  readonly interceptor: LockInterceptor;
+  readonly outer: Pass | undefined;
+  readonly request: CurrentRequest;
+  readonly scope: LockScope;
+  readonly relay: Relay;
+}
+
+const passes = new AsyncContext<Pass>();
+const latestPasses = new WeakMap<ExecutionContext, Pass>();
+
+function handle(
+  interceptor: LockInterceptor,
   context: ExecutionContext,
-  source: Observable<unknown>,
+  next: CallHandler,
   subscriber: Subscriber<unknown>,
 ): void {
-  const work = new Subscription();
-  const stop = (): void => {
-    work.unsubscribe();
-    scope.close()?.catch(() => undefined);
-  };
-  const fail = (error: unknown): void => {
-    if (scope.outer !== undefined || !isLockException(error)) subscriber.error(error);
-    else void exceptionFor(context, error).then((exception) => subscriber.error(exception));
-  };
-  let isSettled = false;
-  // A value waits for a completion that follows at once. The last one is then sent after the release, and together with
-  // the completion, on which the clients of microservices depend.
-  const pending: unknown[] = [];
-  const flush = (): void => {
-    if (pending.length > 0) subscriber.next(pending.pop());
-  };
-  const emit = (value: unknown): void => {
-    flush();
-    pending.push(value);
-    if (scope.hasWork) queueMicrotask(() => isSettled || flush());
-    else flush();
-  };
-  const settle = (end: () => void, onLost: (error: unknown) => void): void => {
-    isSettled = true;
-    const deliver = (): void => {
-      flush();
-      end();
-    };
-    const released = scope.close();
-    if (released === undefined) deliver();
-    else released.then(deliver, onLost);
-  };
+  const outer = outerPass(interceptor, context);
+  if (outer?.scope.hasLocks && outer.scope.hasInner && outer.request.isAbandoned) {
+    // The unsubscription that was withheld for the first attempt would have ended the retries.
+    const error = new Error('it was not retried, because its caller had gone');
+    outer.relay.fail(error);
+    subscriber.error(error);
+    return;
+  }
 
-  subscriber.add(() => {
-    if (isSettled) return;
-    scope.abandon();
-    if (scope.hasWork && !isEndless(context.getHandler())) scope.onLateAttempt = stop;
-    else stop();
+  const request = new CurrentRequest(context, outer?.request);
+  const scope = LockScope.around(context.getHandler(), outer?.scope);
+  const relay = new Relay(subscriber, {
+    unsubscribe: whenToUnsubscribe(scope, context),
+    onAbandoned: () => request.abandon(),
+    release: () => {
+      request.finish();
+      return scope.close();
+    },
+    mapError: (error) => (outer === undefined && !request.isAbandoned ? exceptionFor(context, error) : error),
+    onUndelivered: (error) => logUndelivered(nameOf(context), error),
   });
-  if (work.closed) return;
 
-  const values = source.pipe(
-    takeWhile((value) => {
-      emit(value);
-      return !subscriber.closed || !sendsEveryValue(context);
-    }),
-  );
-  work.add(
-    values.subscribe({
-      error: (error: unknown) => {
-        const rethrow = (): void => fail(error);
-        settle(rethrow, rethrow);
-      },
-      complete: () => settle(() => subscriber.complete(), fail),
-    }),
-  );
+  const pass = { interceptor, outer, request, scope, relay };
+  latestPasses.set(context, pass);
+  passes.run(pass, () => request.run(() => scope.open(() => relay.start(next.handle()))));
+}
+
+function whenToUnsubscribe(scope: LockScope, context: ExecutionContext): RelayOptions['unsubscribe'] {
+  if (!scope.hasLocks || isEndless(context.getHandler())) return 'immediately';
+  // A stream of messages may never complete.
+  return sendsEveryValue(context) ? 'at-next-value' : 'never';
+}
+
+/** Returns the pass in which a new pass through `interceptor` is nested, if any. */
+function outerPass(interceptor: LockInterceptor, context: ExecutionContext): Pass | undefined {
+  const current = passes.get();
+  // An interceptor with callbacks can lose the async context.
+  const isCurrent = current?.request.context === context;
+  const nearest = isCurrent ? current : latestPasses.get(context);
+  // A retry takes the place of the earlier pass, even if it starts in the async context of that pass.
+  for (let pass = nearest; pass !== undefined; pass = pass.outer)
+    if (pass.interceptor === interceptor && (pass.request.hasEnded || !isCurrent)) return pass.outer;
+  return nearest;
 }

@@ -1,12 +1,8 @@
 // What `LockInterceptor` needs to know about each of Nest's transports.
 import { ServerResponse } from 'node:http';
 import { Http2ServerResponse } from 'node:http2';
-import { Logger, type ExecutionContext } from '@nestjs/common';
-import type { LockException } from '../../core/errors/index.js';
+import type { ExecutionContext } from '@nestjs/common';
 import { SharedListener } from '../../utils/shared-listener.js';
-import { isEventHandler } from '../nest-internals.js';
-
-const logger = new Logger('LockInterceptor');
 
 /**
  * Returns Node's response to an HTTP request, or `undefined` for any other call. The type of a context does not prove a
@@ -22,38 +18,20 @@ export function httpResponseOf(context: ExecutionContext): ServerResponse | Http
   return raw instanceof ServerResponse || raw instanceof Http2ServerResponse ? raw : undefined;
 }
 
-/**
- * Prepares an exception for the client of a handler, and returns the exception to throw. HTTP and GraphQL understand it
- * as it is. Gateways and microservices would report an `HttpException` as an internal error, so they get their own
- * exception class.
- */
-export async function exceptionFor(context: ExecutionContext, exception: LockException): Promise<Error> {
-  const response = httpResponseOf(context);
-  if (response?.headersSent === false && exception.retryAfter !== undefined)
-    response.setHeader('Retry-After', String(exception.retryAfter));
-
-  if (context.getType() === 'rpc' && isEventHandler(context.getHandler())) {
-    // No client receives the error of an event, and Nest does not log an HttpException.
-    logger.error(exception);
-    return exception;
+/** Returns the HTTP request, the GraphQL context's request, the WebSocket client or the context of a message. */
+export function requestObjectOf(context: ExecutionContext): unknown {
+  switch (context.getType<string>()) {
+    case 'http':
+      return httpResponseOf(context) && context.switchToHttp().getRequest();
+    case 'ws':
+      return context.switchToWs().getClient();
+    case 'graphql': {
+      const graphql = context.getArgByIndex<GraphqlContext | undefined>(2);
+      return graphql?.req ?? graphql;
+    }
+    default:
+      return context.switchToRpc().getContext();
   }
-  const TransportException = await exceptionClassOf(context.getType());
-  if (TransportException === undefined) return exception;
-  const { message, extensions } = exception;
-  const converted = new TransportException({ status: 'error', message, ...extensions });
-  // Not enumerable, because a filter may send the whole exception to the client.
-  return Object.defineProperty(converted, 'cause', { value: exception, enumerable: false, configurable: true });
-}
-
-async function exceptionClassOf(transport: string): Promise<(new (error: object) => Error) | undefined> {
-  // The `try` lets a bundler ignore a missing package.
-  try {
-    if (transport === 'ws') return (await import('@nestjs/websockets')).WsException;
-    if (transport === 'rpc') return (await import('@nestjs/microservices')).RpcException;
-  } catch {
-    // Other libraries use these types without the packages.
-  }
-  return undefined;
 }
 
 /** Whether the transport sends each value of a stream. HTTP and GraphQL wait for the last one. */
@@ -101,7 +79,7 @@ const closings = new SharedListener<Connection>((connection, listener) => {
 });
 
 /** Returns whether the HTTP client of a call disconnected before the response was sent. */
-export function isClientGone(context: ExecutionContext | undefined): boolean {
+export function isClientGone(context: ExecutionContext): boolean {
   const connection = connectionOf(context);
   return connection !== undefined && isClosed(connection) && !wasResponseSent(connection);
 }
@@ -111,7 +89,7 @@ export function isClientGone(context: ExecutionContext | undefined): boolean {
  *
  * @returns a function that stops listening, or `undefined` if there is no open connection
  */
-export function onClientGone(context: ExecutionContext | undefined, callback: () => void): (() => void) | undefined {
+export function onClientGone(context: ExecutionContext, callback: () => void): (() => void) | undefined {
   const connection = connectionOf(context);
   if (typeof connection?.once !== 'function' || isClosed(connection)) return undefined;
   return closings.add(connection, callback);
@@ -127,8 +105,8 @@ function wasResponseSent(connection: Connection): boolean {
   return writableEnded === true && writableFinished === true && aborted !== true && !('remoteAddress' in connection);
 }
 
-function connectionOf(context: ExecutionContext | undefined): Connection | undefined {
-  switch (context?.getType<string>()) {
+function connectionOf(context: ExecutionContext): Connection | undefined {
+  switch (context.getType<string>()) {
     case 'http':
       return httpResponseOf(context);
     case 'graphql': {

@@ -44,11 +44,14 @@ export class Gauge {
   }
 }
 
-/** Says nothing, and keeps what was logged as an error. */
+/** Prints nothing, and keeps the errors and warnings. */
 export class ErrorLog implements LoggerService {
   readonly errors: unknown[] = [];
+  readonly warnings: string[] = [];
   log(): void {}
-  warn(): void {}
+  warn(message?: unknown): void {
+    this.warnings.push(String(message));
+  }
   error(message: unknown): void {
     this.errors.push(message);
   }

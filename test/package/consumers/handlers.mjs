@@ -5,7 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import * as common from '@nestjs/common';
 import * as core from '@nestjs/core';
-import { concatMap } from 'rxjs';
+import { concatMap, lastValueFrom, of } from 'rxjs';
 
 const { Catch, Controller, Get, HttpException, Inject, Module, UseInterceptors } = common;
 
@@ -35,6 +35,9 @@ const order = [];
 const transaction = (name) => ({
   intercept: (_context, next) => next.handle().pipe(concatMap(() => sleep(5).then(() => order.push(name)))),
 });
+const emitted = {
+  intercept: (context, next) => of(lastValueFrom(transaction('controller').intercept(context, next))),
+};
 
 class Orders {
   async pay() {}
@@ -60,7 +63,7 @@ class Accounts {
   async deposit() {}
 }
 decorate(Accounts, 'deposit', Get('deposit'), DistributedLock('account'), UseInterceptors(transaction('method')));
-UseInterceptors(transaction('controller'))(Accounts);
+UseInterceptors(emitted)(Accounts);
 Controller()(Accounts);
 
 async function call(path, { interceptor = false, filters = [] } = {}) {

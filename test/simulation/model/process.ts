@@ -87,11 +87,11 @@ export class Process {
     return this.shutDown(0);
   }
 
-  /** Goes through the same phases as the hooks of a Nest application. */
+  /** Goes through the first and the last wait of a Nest application. There are no servers to close in between. */
   async #shutDown(timeout: number): Promise<void> {
     this.shutdownAt = this.host.now();
     this.shutdownTimeout = timeout;
-    if (timeout > 0) await this.#engine.beginShutdown(timeout).finishRunning();
+    if (timeout > 0) await this.#engine.beginShutdown(timeout).finishCalls('open');
     this.closingAt = this.host.now();
     await this.#engine.close(timeout);
   }

@@ -2,6 +2,7 @@ import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals
 import type { LockStore } from '../../../lib/core/contract/index.js';
 import type { LockEngine } from '../../../lib/core/engine/lock-engine.js';
 import { DEFAULT_LOCK_OPTIONS } from '../../../lib/core/options/index.js';
+import { Campaign } from '../../../lib/core/runtime/campaign.js';
 import { LockRuntime } from '../../../lib/core/runtime/lock-runtime.js';
 import { LockService, LockShutdownError, type Lock } from '../../../lib/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
@@ -151,31 +152,59 @@ describe('during the grace period', () => {
   });
 });
 
-describe('finishRunning()', () => {
+describe('finishCalls()', () => {
   it('waits for the holds and tasks that are running, but not for later ones', async () => {
     void locks.withLock('early', () => elapse(190));
     void engine.runTask(() => elapse(290));
     await elapse(0);
-    const finished = outcomeOf(engine.beginShutdown(TIMEOUT).finishRunning());
+    const finished = outcomeOf(engine.beginShutdown(TIMEOUT).finishCalls('open'));
     await elapse(100);
     const late = await locks.acquire('late');
     expect(await finished).toEqual({ at: 300 });
     expect(late.held).toBe(true);
   });
 
-  it('waits neither for an endless hold nor for a waiter', async () => {
-    const stream = new Gate();
-    void runtime.withLock('k', {}, () => stream.pass(), { endless: true });
-    await stream.reached;
-    const waiting = locks.withLock('k', () => 'ran');
-    expect(await outcomeOf(engine.beginShutdown(TIMEOUT).finishRunning())).toEqual({ at: 0 });
-    stream.open();
-    await expect(waiting).resolves.toBe('ran');
+  it.each([[['k']], [['a', 'k']]])(
+    'waits for %j behind an endless hold only once the servers have closed',
+    async (keys) => {
+      const stream = new Gate();
+      void runtime.withLock('k', {}, () => stream.pass(), { endless: true });
+      await stream.reached;
+      const waiting = locks.withLock(keys, () => 'ran');
+      await elapse(0);
+      expect(await outcomeOf(engine.beginShutdown(TIMEOUT).finishCalls('open'))).toEqual({ at: 0 });
+      void elapse(90).then(() => stream.open());
+      expect(await outcomeOf(engine.beginShutdown(TIMEOUT).finishCalls('closed'))).toEqual({ at: 100 });
+      await expect(waiting).resolves.toBe('ran');
+    },
+  );
+
+  it.each(['open', 'closed'] as const)('waits for no endless stream or candidate with %s servers', async (servers) => {
+    const stream = () => outcomeOf(runtime.withLock('k', {}, abortOf, { endless: true }));
+    void Promise.all([stream(), stream()]);
+    await other.acquire('leader');
+    void outcomeOf(new Campaign(runtime, 'leader', undefined, 'test').run(jest.fn()));
+    await elapse(0);
+    expect(await outcomeOf(engine.beginShutdown(TIMEOUT).finishCalls(servers))).toEqual({ at: 0 });
+  });
+
+  it('follows acquire() from its wait until the store has confirmed its release', async () => {
+    const held = await other.acquire('k');
+    const call = locks.acquire('k').then((lock) => elapse(100).then(() => lock.release()));
+    const finished = outcomeOf(engine.beginShutdown(TIMEOUT).finishCalls('open'));
+    await elapse(90);
+    await held.release();
+    await elapse(10);
+    const { storeHold } = engine.holds[0]!.lease;
+    const release = storeHold.release.bind(storeHold);
+    jest.spyOn(storeHold, 'release').mockImplementation((...args) => elapse(100).then(() => release(...args)));
+    expect(await finished).toEqual({ at: 300 });
+    await call;
   });
 
   it('waits for at most the timeout, and revokes nothing', async () => {
     const lock = await locks.acquire('k');
-    expect(await outcomeOf(engine.beginShutdown(TIMEOUT).finishRunning())).toEqual({ at: TIMEOUT });
+    expect(await outcomeOf(engine.beginShutdown(TIMEOUT).finishCalls('open'))).toEqual({ at: TIMEOUT });
     expect(lock.held).toBe(true);
   });
 });

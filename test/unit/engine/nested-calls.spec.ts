@@ -9,6 +9,7 @@ import {
   LockModule,
   LockReentrancyError,
   LockService,
+  WithoutOverlapping,
 } from '../../../lib/index.js';
 import { withTestLocks } from '../../../lib/testing/index.js';
 import { silent } from '../../support/fakes/silent-logger.js';
@@ -88,15 +89,52 @@ describe('a nested call without reentrant', () => {
   it.each<[string, () => Promise<unknown>]>([
     ['withLock()', () => locks.withLock('a', { wait: 300 }, jest.fn())],
     ['several keys', () => locks.withLock(['a', 'b'], { wait: 300 }, jest.fn())],
-    ["onContended: 'skip'", () => locks.withLock('a', { wait: 300, onContended: 'skip' }, jest.fn())],
-    ['an onContended function', () => locks.withLock('a', { wait: 300, onContended: () => 'busy' }, jest.fn())],
     ['acquire()', () => locks.acquire('a', { wait: 300 })],
-    ['tryAcquire()', () => locks.tryAcquire('a', { wait: 300 })],
   ])('throws LockReentrancyError when its wait ends behind its ancestor (%s)', async (_, nested) => {
     const call = fleet.track(locks.withLock('a', nested));
     await fleet.clock.advance(300);
     expect(call).toEqual({ error: expect.any(LockReentrancyError), settledAt: 300 });
     expect(await locks.list()).toEqual([]);
+  });
+
+  describe.each([0, 300])('that handles contention (wait: %d)', (wait) => {
+    const body = () => 'ran';
+
+    class Cache {
+      @DistributedLock('a', { wait, onContended: 'skip' })
+      async refresh(): Promise<string | undefined> {
+        return body();
+      }
+    }
+
+    it.each<[string, () => Promise<unknown>, unknown]>([
+      ['a decorated method', () => withTestLocks(new Cache(), locks).refresh(), undefined],
+      ["onContended: 'skip'", () => locks.withLock('a', { wait, onContended: 'skip' }, body), undefined],
+      ['several keys', () => locks.withLock(['0', 'a'], { wait, onContended: 'skip' }, body), undefined],
+      ['an onContended function', () => locks.withLock('a', { wait, onContended: () => 'busy' }, body), 'busy'],
+      ['tryAcquire()', () => locks.tryAcquire('a', { wait }), null],
+    ])('treats its ancestor like any other holder (%s)', async (_, nested, value) => {
+      const contended = jest.fn();
+      locks.on('contended', contended);
+      let call: Outcome<unknown> | undefined;
+      void locks.withLock('a', () => {
+        call = fleet.track(nested());
+        return fleet.sleep(400);
+      });
+      await fleet.clock.advance(400);
+      expect(call).toEqual({ value, settledAt: wait });
+      expect(contended).toHaveBeenCalledTimes(1);
+    });
+  });
+
+  it('is skipped as an overlap if it is a job', async () => {
+    class Reports {
+      @WithoutOverlapping()
+      async send(): Promise<unknown> {
+        return (await this.send()) ?? 'skipped';
+      }
+    }
+    expect(await withTestLocks(new Reports(), locks).send()).toBe('skipped');
   });
 
   it('is ordinary contention, without a warning, once its ancestor has released the key', async () => {

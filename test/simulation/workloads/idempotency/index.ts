@@ -81,7 +81,7 @@ async function perform({ world, runs }: History, call: Call): Promise<void> {
       return OUTCOMES[outcome](name);
     }
   }
-  const decorators = [Idempotent(() => key, { name: 'run', shared: true, wait })];
+  const decorators: MethodDecorator[] = [Idempotent(() => key, { name: 'run', shared: true, wait })];
   if (lock !== 'none') {
     const onContended = lock === 'conflict' ? () => Promise.reject(new ConflictException()) : lock;
     decorators.push(DistributedLock(() => 'shared', { ttl: 3_000, wait: 100, onContended }) as MethodDecorator);

@@ -158,9 +158,11 @@ function isPossibleRefusal(call: Call): boolean {
     case LockErrorCode.Lost:
       return call.keys.length > 1 || mayReenter(call);
     case LockErrorCode.Reentrancy:
+      // Only the upgrade of a shared lock is an error for such a call.
+      if (call.handlesContention && !mayReenter(call)) return false;
       return call.ancestors.some((ancestor) => shareKey(ancestor.call, call));
     case LockErrorCode.Contended:
-      return !isBlockedByAncestor(call);
+      return call.handlesContention || !isBlockedByAncestor(call);
     default:
       return call.outcome === LockErrorCode.Unavailable;
   }

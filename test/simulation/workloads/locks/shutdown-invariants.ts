@@ -43,6 +43,13 @@ export const SHUTDOWN_INVARIANTS: Record<string, Invariant<Records>> = {
     }
   },
 
+  *'a shutdown waits for the calls that were queued or running at its start'({ calls }) {
+    for (const call of calls) {
+      const { shutdownAt, closingAt } = call.process;
+      if (call.calledAt < shutdownAt && closingAt < busyUntil(call)) yield `${call.name} was left at ${closingAt}`;
+    }
+  },
+
   *'running work delays the close by at most the timeout'({ world }) {
     for (const { host, shutdownAt, shutdownTimeout, closingAt } of world.processes) {
       if (closingAt > shutdownAt + shutdownTimeout + POLL_INTERVAL_MS) yield `${host.name} closed at ${closingAt}`;

@@ -1,0 +1,86 @@
+import type { ModulesContainer } from '@nestjs/core';
+
+/** A module's `RuntimeRef`. */
+interface Ref {
+  readonly isClosed: boolean;
+}
+
+interface Application {
+  readonly ref: Ref;
+  readonly token: unknown;
+  readonly modules: ModulesContainer;
+}
+
+/**
+ * Supplies a module's reference to the objects of `useFactory` and `useValue`, into which Nest injects no properties.
+ *
+ * Nest has no hook for the creation of such an object, and runs no lifecycle hooks in a lazily loaded module or in a
+ * testing module that is only compiled. The object's first call therefore searches the open applications for it.
+ */
+export class CustomProviders {
+  /** The prototypes that have decorated methods. */
+  readonly prototypes = new WeakSet<object>();
+  /** Newest first, because tests often leave their earlier applications open. */
+  #applications: Application[] = [];
+
+  constructor(private readonly property: symbol) {}
+
+  add(application: Application): void {
+    this.#applications.unshift(application);
+  }
+
+  /** Drops the applications that have closed. Their objects are supplied first, so that a late call reports that. */
+  removeClosed(): void {
+    this.#supplySingletons();
+    this.#applications = this.#applications.filter(({ ref }) => !ref.isClosed);
+  }
+
+  /** Whether an object has no reference, or has outlived its application, as the value of `useValue` can. */
+  needsRef(object: object): boolean {
+    const ref = Reflect.get(object, this.property) as Ref | undefined;
+    return ref === undefined || Object.is(ref.isClosed, true);
+  }
+
+  /** Gives an object its reference, unless it belongs to no module or could belong to several. */
+  supply(object: object): 'ambiguous' | undefined {
+    // The object cannot be found by identity if its provider holds a Proxy of it.
+    this.#supplySingletons();
+    if (!this.needsRef(object)) return undefined;
+    const [owner, other] = this.#applications.filter((application) => mayProvide(application, object));
+    if (other !== undefined) return 'ambiguous';
+    if (owner !== undefined) this.#set(object, owner.ref);
+    return undefined;
+  }
+
+  #supplySingletons(): void {
+    for (const application of this.#applications) {
+      const providers = providersOf(application);
+      // Only Nest knows which of several configurations of the module a provider can see.
+      if (providers.filter(({ token }) => token === application.token).length > 1) continue;
+      for (const { instance } of providers)
+        if (this.#isDecorated(instance) && this.needsRef(instance)) this.#set(instance, application.ref);
+    }
+  }
+
+  #isDecorated(value: unknown): value is object {
+    if (typeof value !== 'object' || value === null) return false;
+    return this.prototypes.has(value) || this.#isDecorated(Reflect.getPrototypeOf(value));
+  }
+
+  #set(object: object, value: Ref): void {
+    Reflect.defineProperty(object, this.property, { value, configurable: true, writable: true });
+  }
+}
+
+function providersOf({ modules }: Application) {
+  return [...modules.values()].flatMap(({ providers }) => [...providers.values()]);
+}
+
+/** Nest does not list the objects of a request-scoped or transient factory, so they are matched by its token. */
+function mayProvide(application: Application, object: object): boolean {
+  return providersOf(application).some(({ instance, token, isFactory, isTransient }) => {
+    if (instance === object) return true;
+    const isUnlisted = isFactory && (isTransient || !instance);
+    return isUnlisted && typeof token === 'function' && token.prototype !== undefined && object instanceof token;
+  });
+}

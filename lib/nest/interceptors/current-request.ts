@@ -1,0 +1,83 @@
+import { HttpException, type ExecutionContext } from '@nestjs/common';
+import { AsyncContext } from '../../utils/async-context.js';
+import { onAbort } from '../../utils/cancellation.js';
+import { httpResponseOf, isClientGone, onClientGone, requestObjectOf } from './transports.js';
+
+const requests = new AsyncContext<CurrentRequest>();
+
+/**
+ * The request or message that the running code serves, as one `LockInterceptor` sees it. After a timeout and a retry,
+ * the first attempt is abandoned, but the request around it is not.
+ */
+export class CurrentRequest {
+  #isAbandoned = false;
+  #isFinished = false;
+  #controller: AbortController | undefined;
+  #stopListening: (() => void) | undefined;
+
+  constructor(
+    readonly context: ExecutionContext,
+    private readonly outer: CurrentRequest | undefined,
+  ) {}
+
+  static get(): CurrentRequest | undefined {
+    return requests.get();
+  }
+
+  /** Returns the object that `<ctx.…>` reads from, if there is a current request. */
+  static object(this: void): unknown {
+    const request = requests.get();
+    return request && requestObjectOf(request.context);
+  }
+
+  /** The handler, if the request is for an HTTP route. */
+  get routeHandler(): object | undefined {
+    return httpResponseOf(this.context) && this.context.getHandler();
+  }
+
+  /** Whether Nest or an interceptor has unsubscribed before the outcome, as on a disconnect or a timeout. */
+  get isAbandoned(): boolean {
+    return this.#isAbandoned || this.outer?.isAbandoned === true;
+  }
+
+  /** Whether the outcome of the handler can no longer become the response. */
+  get hasEnded(): boolean {
+    return this.#isFinished || this.isAbandoned;
+  }
+
+  /** The signal for `abortOnDisconnect`. It aborts when the request is abandoned, or its HTTP client disconnects. */
+  get signal(): AbortSignal {
+    if (this.#controller !== undefined) return this.#controller.signal;
+    const { signal } = (this.#controller = new AbortController());
+    const abort = (): void => this.#abort();
+    if (this.isAbandoned || isClientGone(this.context)) abort();
+    else if (!this.#isFinished)
+      this.#stopListening = this.outer ? onAbort(this.outer.signal, abort) : onClientGone(this.context, abort);
+    return signal;
+  }
+
+  run<T>(callback: () => T): T {
+    return requests.run(this, callback);
+  }
+
+  abandon(): void {
+    this.#isAbandoned = true;
+    this.#abort();
+  }
+
+  finish(): void {
+    this.#isFinished = true;
+    this.#stopListening?.();
+  }
+
+  #abort(): void {
+    this.#controller?.abort(new RequestAbandoned('the client disconnected before the response was sent'));
+  }
+}
+
+/** Ends work whose response nobody awaits. The status is nginx's. Nest does not log an `HttpException` as an error. */
+export class RequestAbandoned extends HttpException {
+  constructor(message = 'another response was sent before the handler could start') {
+    super(message, 499);
+  }
+}

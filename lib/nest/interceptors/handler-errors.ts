@@ -1,0 +1,102 @@
+// What the client of a handler receives for an error of this package, and what is logged if there is no client.
+import { BadRequestException, Logger, type ExecutionContext, type HttpException } from '@nestjs/common';
+import { detailOf, isLockError, isLockException, LockErrorCode } from '../../core/errors/index.js';
+import { printable } from '../../utils/printable.js';
+import { isEventHandler } from '../nest-internals.js';
+import { RequestAbandoned } from './current-request.js';
+import { httpResponseOf, isClientGone } from './transports.js';
+
+const logger = new Logger('LockInterceptor');
+
+/** A handler of a gateway or a microservice. */
+export interface MessageHandler {
+  readonly transport: 'ws' | 'rpc';
+  readonly method: object;
+  /** The class and the method, for the log. */
+  readonly name: string;
+}
+
+export function nameOf(context: ExecutionContext): string {
+  return `${context.getClass().name}.${context.getHandler().name}`;
+}
+
+/** Returns the error to throw for a handler. HTTP and GraphQL understand a `LockException` as it is. */
+export async function exceptionFor(context: ExecutionContext, error: unknown): Promise<unknown> {
+  if (!isLockException(error)) return error;
+  const transport = context.getType();
+  if (transport === 'ws' || transport === 'rpc')
+    return messageExceptionFor({ transport, method: context.getHandler(), name: nameOf(context) }, error);
+
+  if (isClientGone(context)) logUndelivered(nameOf(context), error);
+  const response = httpResponseOf(context);
+  if (response?.headersSent === false && error.retryAfter !== undefined)
+    response.setHeader('Retry-After', String(error.retryAfter));
+  return error;
+}
+
+/**
+ * Returns the error to throw for the handler of a message. Gateways and microservices would report a `LockException`
+ * as an internal error, so they get their own exception class. Nest logs neither, although the sender of a message
+ * need not await a reply.
+ */
+export async function messageExceptionFor(
+  { transport, method, name }: MessageHandler,
+  error: unknown,
+): Promise<unknown> {
+  if (!isLockException(error)) return error;
+  if (transport === 'rpc' && isEventHandler(method)) {
+    logger.error(error);
+    return error;
+  }
+  logger.warn(`${name} could not handle a message: ${error.detail}`);
+  const TransportException = await exceptionClassOf(transport);
+  if (TransportException === undefined) return error;
+  const { message, extensions } = error;
+  const converted = new TransportException({ status: 'error', message, ...extensions });
+  // Not enumerable, because a filter may send the whole exception to the client.
+  return Object.defineProperty(converted, 'cause', { value: error, enumerable: false, configurable: true });
+}
+
+async function exceptionClassOf(transport: 'ws' | 'rpc'): Promise<(new (error: object) => Error) | undefined> {
+  // The `try` lets a bundler ignore a missing package.
+  try {
+    if (transport === 'ws') return (await import('@nestjs/websockets')).WsException;
+    return (await import('@nestjs/microservices')).RpcException;
+  } catch {
+    // Other libraries use these types without the packages.
+    return undefined;
+  }
+}
+
+/** Logs the error of a call whose caller has gone, unless it is the cancellation that the application asked for. */
+export function logUndelivered(name: string, error: unknown): void {
+  const { cause } = Object(error) as { cause?: unknown };
+  if (error instanceof RequestAbandoned || cause instanceof RequestAbandoned) return;
+  logger.warn(printable(`${name} failed after its caller had gone: ${detailOf(error)}`));
+}
+
+/** Returns the response to an HTTP request from which no key could be derived, unless `cause` has another reason. */
+export function badRequestFor(cause: unknown): HttpException | undefined {
+  // Thrown by a function such as `(request) => request.user.id`. Other TypeErrors, such as those of fetch(), are not
+  // the client's fault.
+  const isMissing = /^TypeError: Cannot (read|destructure) /.test(String(cause));
+  if (!isMissing && !isLockError(cause, LockErrorCode.Key)) return undefined;
+  return new BadRequestException('The request lacks a value that identifies it', { cause });
+}
+
+const loggedRefusals = new WeakMap<object, Set<string>>();
+
+/**
+ * Logs the first request that a route refuses with a status. A client can send anything, but the route may be at fault
+ * too.
+ *
+ * @param application an object that exists once in each application
+ */
+export function logRefusal(application: object, callSite: string, refusal: HttpException): void {
+  const line = `${callSite} refused a request with status ${refusal.getStatus()}`;
+  const logged = loggedRefusals.get(application) ?? new Set();
+  if (logged.has(line)) return;
+  loggedRefusals.set(application, logged.add(line));
+  const reason = detailOf(refusal.cause).replace(`${callSite}: `, '');
+  logger.warn(printable(`${line}, which is logged only once: ${reason}`));
+}

@@ -1,0 +1,69 @@
+import 'reflect-metadata';
+import { isObservable, Observable } from 'rxjs';
+import { optionError } from '../../core/options/index.js';
+import { keepIdentity, type Method } from '../decorators/method-decorator.js';
+import { isEndless } from '../lock-metadata.js';
+import { CurrentRequest } from './current-request.js';
+import { logUndelivered, messageExceptionFor, type MessageHandler } from './handler-errors.js';
+import { LockScope } from './lock-scope.js';
+import { Relay } from './relay.js';
+
+const WRAPPED = Symbol.for('nestjs-distributed-lock:message-handler');
+
+/**
+ * Lets the handler of a gateway or a microservice do without `LockInterceptor`. Repeated calls have no effect.
+ *
+ * With any interceptor, Nest calls a handler only when the transport subscribes to its result. A custom transport that
+ * awaits the result never does, and neither does a gateway whose client has disconnected while a guard ran. The method
+ * itself therefore opens the scope and converts the errors.
+ */
+export function wrapMessageHandler(prototype: object, key: string, handler: MessageHandler): void {
+  const method = handler.method as Method;
+  if (Reflect.hasOwnMetadata(WRAPPED, method)) return;
+  const wrapper: Method = function (...args) {
+    const call = (): unknown => method.apply(this, args);
+    // The application may have bound the interceptor globally.
+    const intercepted = CurrentRequest.get()?.context.getHandler();
+    return intercepted && Reflect.getMetadata(WRAPPED, intercepted) === handler ? call() : handle(handler, call);
+  };
+  Reflect.defineMetadata(WRAPPED, handler, keepIdentity(wrapper, method));
+  Object.defineProperty(prototype, key, { value: wrapper });
+}
+
+async function handle(handler: MessageHandler, call: () => unknown): Promise<unknown> {
+  const scope = LockScope.around(handler.method);
+  try {
+    const result = await new Promise((resolve) => scope.open(() => resolve(call())));
+    if (isObservable(result) && scope.hasLocks) return holdDuring(result, scope, handler);
+    await scope.close();
+    return result;
+  } catch (error) {
+    await scope.close()?.catch(() => undefined);
+    throw await messageExceptionFor(handler, error);
+  }
+}
+
+/** Keeps the scope open for a stream that the handler's signature does not declare. */
+function holdDuring(stream: Observable<unknown>, scope: LockScope, handler: MessageHandler): Observable<unknown> {
+  let isSubscribed = false;
+  const held = new Observable((subscriber) => {
+    if (isSubscribed) {
+      throw optionError(
+        handler.name,
+        'its Observable can be subscribed to only once, and immediately. Declare the return type Observable<…>, without async',
+      );
+    }
+    isSubscribed = true;
+    new Relay(subscriber, {
+      unsubscribe: isEndless(handler.method) ? 'immediately' : 'at-next-value',
+      release: () => scope.close(),
+      mapError: (error) => messageExceptionFor(handler, error),
+      onUndelivered: (error) => logUndelivered(handler.name, error),
+    }).start(stream);
+  });
+  // Nest subscribes in this turn of the event loop, unless the client has gone while the call waited for its lock.
+  setImmediate(() => {
+    if (!isSubscribed) held.subscribe().unsubscribe();
+  });
+  return held;
+}
