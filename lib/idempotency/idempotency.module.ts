@@ -16,6 +16,7 @@ import {
   isClsTransactional,
   isRouteHandler,
   isSseHandler,
+  refuseGrpcStream,
   routeParameters,
   verifyRouteMetadata,
 } from '../nest/nest-internals.js';
@@ -131,6 +132,7 @@ function checkIdempotentMethods(
           "a header() key identifies a request, but the method is not a route handler. Move the decorator to the handler, or use a key such as 'pay:<id>'",
         );
       }
+      refuseGrpcStream(method, callSite);
       if (isSseHandler(method)) {
         throw optionError(
           callSite,

@@ -4,7 +4,7 @@ import 'reflect-metadata';
 import { Controller, Headers, Sse, Version, type ExecutionContext } from '@nestjs/common';
 import type { DiscoveryService, ModulesContainer } from '@nestjs/core';
 import { isDeepStrictEqual, types } from 'node:util';
-import { optionError } from '../core/options/index.js';
+import { isObject, optionError } from '../core/options/index.js';
 
 /** The metadata that `@UseInterceptors()` writes. */
 const INTERCEPTORS = '__interceptors__';
@@ -54,6 +54,16 @@ export function isSseHandler(handler: object): boolean {
 /** Whether a handler has `@EventPattern()`. */
 export function isEventHandler(handler: object): boolean {
   return Reflect.getMetadata('microservices:handler_type', handler) === EVENT_HANDLER;
+}
+
+/** @throws LockOptionsError for a `@GrpcStreamMethod()`, whose messages Nest does not buffer reliably during a wait */
+export function refuseGrpcStream(handler: object, callSite: string): void {
+  const patterns = [Reflect.getMetadata('microservices:pattern', handler)].flat() as unknown[];
+  if (!patterns.some((pattern) => isObject(pattern) && pattern['streaming'] === 'rx_stream')) return;
+  throw optionError(
+    callSite,
+    'a @GrpcStreamMethod() can lose the messages that arrive while it waits. Move the decorator to a service method that it calls, or use @GrpcStreamCall()',
+  );
 }
 
 // Routes, for `@Idempotent()`

@@ -10,6 +10,7 @@ import {
 } from '@nestjs/common';
 import {
   EventPattern,
+  GrpcStreamMethod,
   MessagePattern,
   Payload,
   RpcException,
@@ -74,6 +75,10 @@ class Orders {
   async filtered(): Promise<string> {
     return 'ran';
   }
+
+  @MessagePattern('fallback')
+  @DistributedLock('quick', { wait: 0, onContended: ({ context }) => context?.getType() })
+  async fallback(): Promise<void> {}
 
   @MessagePattern('failing')
   @DistributedLock('failing')
@@ -182,6 +187,11 @@ describe.each(Object.entries(transports))('microservice handlers over %s', (_, m
     expect(await ask(pattern)).toBe('ran');
   });
 
+  it('passes the execution context to an onContended function', async () => {
+    await using _held = await locks.acquire('quick');
+    expect(await ask('fallback')).toBe('rpc');
+  });
+
   it('logs an internal error and hides its details from the client', async () => {
     await expect(ask('pay', {})).rejects.toEqual({
       status: 'error',
@@ -244,3 +254,18 @@ if (hasServer('redis')) {
     await Promise.all(apps.map((app) => app.close()));
   });
 }
+
+it('refuses a gRPC stream that would subscribe to its messages too late', async () => {
+  @Controller()
+  class Uploads {
+    @GrpcStreamMethod()
+    @DistributedLock('upload')
+    upload(messages: Observable<string>): Observable<string> {
+      return messages;
+    }
+  }
+  const module = await Test.createTestingModule({ imports: [lockModule()], controllers: [Uploads] })
+    .setLogger(log)
+    .compile();
+  await expect(module.init()).rejects.toThrow(/Uploads.upload: .*use @GrpcStreamCall/);
+});

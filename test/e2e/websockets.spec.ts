@@ -1,6 +1,8 @@
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import {
   Catch,
+  Controller,
+  Get,
   Inject,
   Injectable,
   ParseIntPipe,
@@ -110,6 +112,16 @@ class Orders {
   }
 }
 
+@Controller()
+class Shop {
+  @Inject(Orders) private readonly orders!: Orders;
+
+  @Get()
+  quick(): Promise<string> {
+    return this.orders.quick();
+  }
+}
+
 describe('WebSocket gateways', () => {
   let app: INestApplication;
   let locks: LockService;
@@ -119,6 +131,7 @@ describe('WebSocket gateways', () => {
   async function start(options: Partial<LockModuleOptions> = {}): Promise<void> {
     const module = await Test.createTestingModule({
       imports: [lockModule(options)],
+      controllers: [Shop],
       providers: [Orders],
     })
       .setLogger(log)
@@ -173,6 +186,12 @@ describe('WebSocket gateways', () => {
     const busy = next('busy');
     client.emit('filtered', {});
     expect(await busy).toEqual({ key: 'quick', holder: 'holder-1' });
+  });
+
+  it('responds with 423 to an HTTP route that calls a contended handler', async () => {
+    await using _held = await locks.acquire('quick');
+    const response = await fetch(await app.getUrl(), { headers: { connection: 'close' } });
+    expect([response.status, await response.json()]).toEqual([423, { statusCode: 423, message: 'Locked' }]);
   });
 
   it('logs an internal error and hides its details from the client', async () => {

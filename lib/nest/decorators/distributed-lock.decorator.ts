@@ -25,7 +25,8 @@ import { decoratedMethod, keepIdentity, refuseBareUse, returnShape, type Method 
 export interface ContendedCall extends ContendedInfo {
   /**
    * The execution context of the current handler. It is available if `LockInterceptor` wraps the handler: the handler
-   * is a locked route or resolver, or the application binds the interceptor.
+   * itself is locked, or the application binds the interceptor. The handler of a gateway or a microservice gets the
+   * interceptor for this purpose only if the function itself mentions `context`.
    */
   readonly context: ExecutionContext | undefined;
 }
@@ -190,7 +191,16 @@ function lockedBy(key: KeySource, options: object) {
       keysOf,
     });
     descriptor.value = keepIdentity(locked, method);
-    addLockMetadata(target, name, locked, { id, callSite, shape, endless, abortOnDisconnect, options: given });
+    const readsContext = /\bcontext\b/.test(String(onContended));
+    addLockMetadata(target, name, locked, {
+      id,
+      callSite,
+      shape,
+      endless,
+      abortOnDisconnect,
+      readsContext,
+      options: given,
+    });
     injectService(target);
     bindInterceptor(target, name, descriptor);
   };

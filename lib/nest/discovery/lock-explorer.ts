@@ -4,6 +4,7 @@ import type { ResolvedLockOptions } from '../../core/options/index.js';
 import { LockRuntime } from '../../core/runtime/lock-runtime.js';
 import { isScheduled } from '../jobs/schedule-internals.js';
 import { locksOf, type LockMetadata } from '../lock-metadata.js';
+import { refuseGrpcStream } from '../nest-internals.js';
 import { decoratedClasses, type DecoratedClass } from './decorated-classes.js';
 
 const logger = new Logger('LockModule');
@@ -52,6 +53,7 @@ export class LockExplorer implements OnModuleInit {
       for (const job of jobs) this.runtime.jobs.check(job);
       for (const lock of locksOf(method)) {
         const { options, callSite } = lock;
+        refuseGrpcStream(method, callSite);
         const resolved = this.runtime.resolve(options, callSite);
         const backend = this.runtime.backendFor(resolved, callSite);
         const warning = jobs.length === 0 ? scheduledLockWarning(method, lock, resolved) : undefined;

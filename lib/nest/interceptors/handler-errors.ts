@@ -53,8 +53,13 @@ export async function messageExceptionFor(
   if (TransportException === undefined) return error;
   const { message, extensions } = error;
   const converted = new TransportException({ status: 'error', message, ...extensions });
+  // An HTTP route may have called the handler. Nest's default filter recognizes the properties of `http-errors`.
+  const status = error.getStatus();
+  const properties = { cause: error, status, statusCode: status, expose: true };
   // Not enumerable, because a filter may send the whole exception to the client.
-  return Object.defineProperty(converted, 'cause', { value: error, enumerable: false, configurable: true });
+  for (const [property, value] of Object.entries(properties))
+    Object.defineProperty(converted, property, { value, enumerable: false, writable: true, configurable: true });
+  return converted;
 }
 
 async function exceptionClassOf(transport: 'ws' | 'rpc'): Promise<(new (error: object) => Error) | undefined> {

@@ -70,7 +70,7 @@ export function positionInterceptors({ type, methods }: DecoratedClass, abortOnD
       otherTransports.length > 0 ||
       [type, method].flatMap(interceptorsOf).some((each) => !isBoundByDecorator(each)) ||
       Reflect.hasMetadata(REQUIRES_REQUEST, prototype, name) ||
-      locks.some((lock) => lock.shape !== 'promise') ||
+      locks.some((lock) => lock.shape !== 'promise' || lock.readsContext) ||
       (transport === 'ws' && locks.some((lock) => lock.abortOnDisconnect ?? abortOnDisconnect));
 
     if ((transport === 'ws' || transport === 'rpc') && !isNeeded) {
