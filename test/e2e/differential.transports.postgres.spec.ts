@@ -61,7 +61,7 @@ class Broker extends Server {
   }
   close(): void {}
   on(): void {}
-  unwrap<T>(): T {
+  unwrap(): never {
     throw new Error('the broker has no client');
   }
 }

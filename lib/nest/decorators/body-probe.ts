@@ -1,6 +1,6 @@
 import 'reflect-metadata';
 import { AsyncContext } from '../../utils/async-context.js';
-import type { Method } from './method-decorator.js';
+import type { Method } from '../method-decorator.js';
 
 const PROBE = Symbol.for('nestjs-distributed-lock:body-probe');
 

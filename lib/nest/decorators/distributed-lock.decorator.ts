@@ -19,7 +19,7 @@ import { injectService } from '../runtime-ref.js';
 import { BodyProbe } from './body-probe.js';
 import { methodInfo } from './lock-key.decorator.js';
 import { lockedAsyncIterable, lockedObservable, lockedPromise } from './locked-method.js';
-import { decoratedMethod, keepIdentity, refuseBareUse, returnShape, type Method } from './method-decorator.js';
+import { decoratedMethod, keepIdentity, refuseBareUse, returnShape, type Method } from '../method-decorator.js';
 
 /** The first argument of a decorated method's `onContended` function. */
 export interface ContendedCall extends ContendedInfo {

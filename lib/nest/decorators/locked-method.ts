@@ -12,7 +12,7 @@ import { isEndless } from '../lock-metadata.js';
 import { runtimeRefOf } from '../runtime-ref.js';
 import type { BodyProbe } from './body-probe.js';
 import type { ContendedCall } from './distributed-lock.decorator.js';
-import { streamShapeOf, type Method } from './method-decorator.js';
+import { streamShapeOf, type Method } from '../method-decorator.js';
 
 /** One use of `@DistributedLock` on a method. */
 interface LockedMethod {
@@ -53,7 +53,7 @@ function lockedCall(locked: LockedMethod, self: unknown, args: readonly never[])
   let keys: readonly string[];
   try {
     if (!needsLock(locked, self, args)) return undefined;
-    keys = locked.keysOf({ self, args, request: CurrentRequest.object });
+    keys = locked.keysOf({ self, args, request: () => CurrentRequest.object() });
   } catch (cause) {
     const refusal = route && badRequestFor(cause);
     if (refusal === undefined) throw cause;

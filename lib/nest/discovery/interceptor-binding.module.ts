@@ -57,8 +57,8 @@ export class InterceptorBinder implements StartupParticipant {
   }
 
   private bind(): void {
-    for (const decorated of decoratedClasses(this.discovery, this.scanner))
-      positionInterceptors(decorated, this.abortOnDisconnect);
+    for (const { type, methods } of decoratedClasses(this.discovery, this.scanner))
+      for (const { name, method } of methods) positionInterceptors(type, name, method, this.abortOnDisconnect);
   }
 }
 

@@ -25,7 +25,7 @@ export class CurrentRequest {
   }
 
   /** Returns the object that `<ctx.…>` reads from, if there is a current request. */
-  static object(this: void): unknown {
+  static object(): unknown {
     const request = requests.get();
     return request && requestObjectOf(request.context);
   }

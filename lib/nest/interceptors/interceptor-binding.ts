@@ -2,7 +2,6 @@
 import 'reflect-metadata';
 import { UseInterceptors, type CallHandler, type ExecutionContext } from '@nestjs/common';
 import type { Observable } from 'rxjs';
-import type { DecoratedClass } from '../discovery/decorated-classes.js';
 import { declaringPrototype, locksOf, restoreLockMetadata } from '../lock-metadata.js';
 import { interceptorsOf, setInterceptors, transportsOf } from '../nest-internals.js';
 import { LockInterceptor } from './lock.interceptor.js';
@@ -59,27 +58,30 @@ export function unmetRequirement(prototype: object, name: string, method: object
  *
  * @param abortOnDisconnect the module's default for that option
  */
-export function positionInterceptors({ type, methods }: DecoratedClass, abortOnDisconnect: boolean): void {
-  for (const { name, method } of methods) {
-    const prototype = declaringPrototype(type.prototype, name);
-    if (prototype === null || !Reflect.hasOwnMetadata(DECORATED, prototype, name)) continue;
-    restoreLockMetadata(prototype, name, method);
-    const locks = locksOf(method);
-    const [transport, ...otherTransports] = transportsOf(method);
-    const isNeeded =
-      otherTransports.length > 0 ||
-      [type, method].flatMap(interceptorsOf).some((each) => !isBoundByDecorator(each)) ||
-      Reflect.hasMetadata(REQUIRES_REQUEST, prototype, name) ||
-      locks.some((lock) => lock.shape !== 'promise' || lock.readsContext) ||
-      (transport === 'ws' && locks.some((lock) => lock.abortOnDisconnect ?? abortOnDisconnect));
+export function positionInterceptors(
+  type: { readonly name: string; readonly prototype: object | null },
+  name: string,
+  method: object,
+  abortOnDisconnect: boolean,
+): void {
+  const prototype = declaringPrototype(type.prototype, name);
+  if (prototype === null || !Reflect.hasOwnMetadata(DECORATED, prototype, name)) return;
+  restoreLockMetadata(prototype, name, method);
+  const locks = locksOf(method);
+  const [transport, ...otherTransports] = transportsOf(method);
+  const isNeeded =
+    otherTransports.length > 0 ||
+    [type, method].flatMap(interceptorsOf).some((each) => !isBoundByDecorator(each)) ||
+    Reflect.hasMetadata(REQUIRES_REQUEST, prototype, name) ||
+    locks.some((lock) => lock.shape !== 'promise' || lock.readsContext) ||
+    (transport === 'ws' && locks.some((lock) => lock.abortOnDisconnect ?? abortOnDisconnect));
 
-    if ((transport === 'ws' || transport === 'rpc') && !isNeeded) {
-      setInterceptors(method, []);
-      wrapMessageHandler(prototype, name, { transport, method, name: `${type.name}.${name}` });
-    } else if (locks.length > 0) {
-      setInterceptors(method, [...interleaved(method, MethodInterceptor), new MethodInterceptor()]);
-      if (interceptorsOf(type).length > 0) setInterceptors(type, interleaved(type, ClassInterceptor));
-    }
+  if ((transport === 'ws' || transport === 'rpc') && !isNeeded) {
+    setInterceptors(method, []);
+    wrapMessageHandler(prototype, name, { transport, method, name: `${type.name}.${name}` });
+  } else if (locks.length > 0) {
+    setInterceptors(method, [...interleaved(method, MethodInterceptor), new MethodInterceptor()]);
+    if (interceptorsOf(type).length > 0) setInterceptors(type, interleaved(type, ClassInterceptor));
   }
 }
 

@@ -1,7 +1,7 @@
 import 'reflect-metadata';
 import { isObservable, Observable } from 'rxjs';
 import { optionError } from '../../core/options/index.js';
-import { keepIdentity, type Method } from '../decorators/method-decorator.js';
+import { keepIdentity, type Method } from '../method-decorator.js';
 import { isEndless } from '../lock-metadata.js';
 import { CurrentRequest } from './current-request.js';
 import { logUndelivered, messageExceptionFor, type MessageHandler } from './handler-errors.js';

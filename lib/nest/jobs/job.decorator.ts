@@ -8,7 +8,7 @@ import {
   returnShape,
   streamShapeOf,
   type Method,
-} from '../decorators/method-decorator.js';
+} from '../method-decorator.js';
 import { injectService, runtimeRefOf } from '../runtime-ref.js';
 import { takeScheduledTime } from './scheduler.js';
 

@@ -3,7 +3,7 @@ import { nextCronTime } from '../../core/jobs/cron-internals.js';
 import { Job } from '../../core/jobs/job.js';
 import { cronTick, intervalTick, startupTick, type Tick } from '../../core/jobs/tick.js';
 import { AsyncContext } from '../../utils/async-context.js';
-import type { Method } from '../decorators/method-decorator.js';
+import type { Method } from '../method-decorator.js';
 import { runtimeRefOf } from '../runtime-ref.js';
 import {
   copySchedule,

@@ -2,9 +2,9 @@
 import 'reflect-metadata';
 import { types } from 'node:util';
 import { isObservable } from 'rxjs';
-import { LockOptionsError } from '../../core/errors/index.js';
-import { keepParameters } from '../../core/keys/index.js';
-import type { ReturnShape } from '../lock-metadata.js';
+import { LockOptionsError } from '../core/errors/index.js';
+import { keepParameters } from '../core/keys/index.js';
+import type { ReturnShape } from './lock-metadata.js';
 
 export type Method = (this: unknown, ...args: never[]) => unknown;
 
