@@ -12,7 +12,7 @@ import { isObject, optionError, requireOptions, rules, show } from '../core/opti
 import { BodyProbe } from '../nest/decorators/body-probe.js';
 import { methodInfo } from '../nest/decorators/lock-key.decorator.js';
 import { decoratedMethod, keepIdentity, refuseBareUse, type Method } from '../nest/method-decorator.js';
-import { CurrentRequest, RequestAbandoned } from '../nest/interceptors/current-request.js';
+import { CurrentRequest, currentRequestObject, RequestAbandoned } from '../nest/interceptors/current-request.js';
 import { badRequestFor, logRefusal } from '../nest/interceptors/handler-errors.js';
 import { bindInterceptor, requireRequest } from '../nest/interceptors/interceptor-binding.js';
 import { declaringPrototype, locksOf } from '../nest/lock-metadata.js';
@@ -211,7 +211,7 @@ function byArguments(
     const name = operation.name.resolve(self);
     runtime.operations.use(name, operation, self as object);
     const key = await readInput(call, callSite, () => {
-      const [first, ...others] = keysOf({ self, args, request: () => CurrentRequest.object() });
+      const [first, ...others] = keysOf({ self, args, request: currentRequestObject });
       if (first !== undefined && others.length === 0) return first;
       throw new LockKeyError(`${callSite}: the call has several keys. Combine them into one string.`);
     });

@@ -49,7 +49,7 @@ process.on('warning', (warning) => warnings.push(warning.message));
 const bodies = { begun: 0, ended: 0 };
 const gone = { waiting: 0, inBody: 0, before: 0 };
 const begun = new WeakSet<Request>();
-/** Requests whose client left while another request of this process held their key. A free key lets the handler run. */
+/** Requests whose client left while another request of this process held their key. */
 const leftTheQueue = new WeakSet<Request>();
 const running = new Set<string>();
 let answersAlive = 0;

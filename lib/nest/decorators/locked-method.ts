@@ -5,7 +5,7 @@ import type { LockBody } from '../../core/engine/lock.js';
 import type { ResolveKeys } from '../../core/keys/index.js';
 import { optionError, show, type ContendedInfo, type LockOptions } from '../../core/options/index.js';
 import type { LockRuntime } from '../../core/runtime/lock-runtime.js';
-import { CurrentRequest, RequestAbandoned } from '../interceptors/current-request.js';
+import { CurrentRequest, currentRequestObject, RequestAbandoned } from '../interceptors/current-request.js';
 import { badRequestFor, logRefusal, logUndelivered } from '../interceptors/handler-errors.js';
 import { LockScope } from '../interceptors/lock-scope.js';
 import { isEndless } from '../lock-metadata.js';
@@ -48,20 +48,20 @@ function lockedCall(locked: LockedMethod, self: unknown, args: readonly never[])
   const ref = runtimeRefOf(self, callSite);
   const scope = LockScope.of(id);
   const request = CurrentRequest.get();
-  const route = scope && request?.routeHandler;
+  const routeHandler = scope && request?.routeHandler;
 
   let keys: readonly string[];
   try {
     if (!needsLock(locked, self, args)) return undefined;
-    keys = locked.keysOf({ self, args, request: () => CurrentRequest.object() });
+    keys = locked.keysOf({ self, args, request: currentRequestObject });
   } catch (cause) {
-    const refusal = route && badRequestFor(cause);
+    const refusal = routeHandler && badRequestFor(cause);
     if (refusal === undefined) throw cause;
     logRefusal(ref, callSite, refusal);
     throw refusal;
   }
 
-  const endless = locked.endless || (route !== undefined && isEndless(route));
+  const endless = locked.endless || (routeHandler !== undefined && isEndless(routeHandler));
   // The module's default does not cancel the wait of a service, whose handler may have done a part of its work.
   const cancelsWait = locked.abortOnDisconnect ?? (ref.abortOnDisconnect && scope !== undefined);
   return {

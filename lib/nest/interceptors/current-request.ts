@@ -24,12 +24,6 @@ export class CurrentRequest {
     return requests.get();
   }
 
-  /** Returns the object that `<ctx.…>` reads from, if there is a current request. */
-  static object(): unknown {
-    const request = requests.get();
-    return request && requestObjectOf(request.context);
-  }
-
   /** The handler, if the request is for an HTTP route. */
   get routeHandler(): object | undefined {
     return httpResponseOf(this.context) && this.context.getHandler();
@@ -75,7 +69,16 @@ export class CurrentRequest {
   }
 }
 
-/** Ends work whose response nobody awaits. The status is nginx's. Nest does not log an `HttpException` as an error. */
+/** Returns the object that `<ctx.…>` reads from, if there is a current request. */
+export function currentRequestObject(): unknown {
+  const request = requests.get();
+  return request && requestObjectOf(request.context);
+}
+
+/**
+ * Ends work whose response nobody awaits, with nginx's status 499 (Client Closed Request). It is an `HttpException`, so
+ * that Nest does not log it as an error.
+ */
 export class RequestAbandoned extends HttpException {
   constructor(message = 'another response was sent before the handler could start') {
     super(message, 499);

@@ -36,8 +36,8 @@ export async function exceptionFor(context: ExecutionContext, error: unknown): P
 
 /**
  * Returns the error to throw for the handler of a message. Gateways and microservices would report a `LockException`
- * as an internal error, so they get their own exception class. Nest logs neither, although the sender of a message
- * need not await a reply.
+ * as an internal error, so they get their own exception class. The error is also logged, because Nest would not log
+ * it, and the sender may not await a reply.
  */
 export async function messageExceptionFor(
   { transport, method, name }: MessageHandler,
@@ -80,7 +80,7 @@ export function logUndelivered(name: string, error: unknown): void {
   logger.warn(printable(`${name} failed after its caller had gone: ${detailOf(error)}`));
 }
 
-/** Returns the response to an HTTP request from which no key could be derived, unless `cause` has another reason. */
+/** Returns a 400 exception if `cause` means that the request lacks a usable value, and otherwise `undefined`. */
 export function badRequestFor(cause: unknown): HttpException | undefined {
   // Thrown by a function such as `(request) => request.user.id`. Other TypeErrors, such as those of fetch(), are not
   // the client's fault.

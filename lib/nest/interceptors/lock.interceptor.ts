@@ -53,7 +53,8 @@ function handle(
 ): void {
   const outer = outerPass(interceptor, context);
   if (outer?.scope.hasLocks && outer.scope.hasInner && outer.request.isAbandoned) {
-    // The unsubscription that was withheld for the first attempt would have ended the retries.
+    // This is a retry after a disconnect or a timeout. Without a lock, the unsubscription would have prevented it, but
+    // the relay has kept the retrying interceptor subscribed.
     const error = new Error('it was not retried, because its caller had gone');
     outer.relay.fail(error);
     subscriber.error(error);

@@ -17,7 +17,7 @@ const WRAPPED = Symbol.for('nestjs-distributed-lock:message-handler');
  * awaits the result never does, and neither does a gateway whose client has disconnected while a guard ran. The method
  * itself therefore opens the scope and converts the errors.
  */
-export function wrapMessageHandler(prototype: object, key: string, handler: MessageHandler): void {
+export function wrapMessageHandler(prototype: object, methodName: string, handler: MessageHandler): void {
   const method = handler.method as Method;
   if (Reflect.hasOwnMetadata(WRAPPED, method)) return;
   const wrapper: Method = function (...args) {
@@ -27,7 +27,7 @@ export function wrapMessageHandler(prototype: object, key: string, handler: Mess
     return intercepted && Reflect.getMetadata(WRAPPED, intercepted) === handler ? call() : handle(handler, call);
   };
   Reflect.defineMetadata(WRAPPED, handler, keepIdentity(wrapper, method));
-  Object.defineProperty(prototype, key, { value: wrapper });
+  Object.defineProperty(prototype, methodName, { value: wrapper });
 }
 
 async function handle(handler: MessageHandler, call: () => unknown): Promise<unknown> {
@@ -62,6 +62,7 @@ function holdDuring(stream: Observable<unknown>, scope: LockScope, handler: Mess
     }).start(stream);
   });
   // Nest subscribes in this turn of the event loop, unless the client has gone while the call waited for its lock.
+  // Work may already be in flight then, so a subscriber that leaves at once lets the relay decide when to release.
   setImmediate(() => {
     if (!isSubscribed) held.subscribe().unsubscribe();
   });
