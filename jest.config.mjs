@@ -2,7 +2,18 @@ import { availableParallelism } from 'node:os';
 import { ENTRY_POINTS } from './scripts/entry-points.mjs';
 import { hasServer, serverUrl } from './test/support/servers/binaries.mjs';
 
-const SERVERS = ['redis', 'redis6', 'redlock', 'postgres', 'pgbouncer', 'mysql', 'etcd', 'zookeeper', 'sqlite'];
+const SERVERS = [
+  'redis',
+  'redis6',
+  'redlock',
+  'postgres',
+  'pgbouncer',
+  'mysql',
+  'etcd',
+  'zookeeper',
+  'sqlite',
+  'rabbitmq',
+];
 
 const SLOW = '[.]slow[.]spec[.]ts$';
 const CONTRACT = '([.]node-redis)?[.]spec';

@@ -1,7 +1,7 @@
 // Installs the servers that the tests start, with apt, Homebrew or conda-forge. Fails if one is still missing.
 //
 // Usage: npm run setup:servers [-- <options>] [<server> ...]
-//   --all       also MariaDB and MySQL 8.4 side by side, Redis 6.0 and Chromium, as `npm run test:all` requires
+//   --all       also MariaDB and MySQL 8.4 side by side, Redis 6.0, RabbitMQ and Chromium, for `npm run test:all`
 //   --conda     use conda-forge only, which needs no root
 //   --optional  use neither sudo nor Homebrew, and succeed even if a server is missing
 //   --report    install nothing, and list what the tests leave out
@@ -37,6 +37,7 @@ const SERVERS = {
   },
   // Only Debian 11 packages it, so other systems go without.
   redis6: { title: 'Redis 6.0', isOptional: true, manual: 'set REDIS6_SERVER to its binary' },
+  rabbitmq: { title: 'RabbitMQ', apt: 'rabbitmq-server', brew: 'rabbitmq', conda: 'rabbitmq-server' },
   chromium: { title: 'Chromium', apt: 'chromium', brew: 'google-chrome', manual: 'set CHROMIUM to its binary' },
 };
 

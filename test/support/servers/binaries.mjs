@@ -36,7 +36,7 @@ export function findBinary(name) {
   const prefixes = [
     ...entries('/usr/lib/postgresql'),
     ...entries('/usr', /^pgsql-/),
-    ...entries(HOMEBREW, /^postgresql/),
+    ...entries(HOMEBREW, /^(postgresql|erlang)/),
     ...entries(CONDA_FOLDER),
   ];
   return [...(env.PATH ?? '').split(delimiter), '/usr/sbin', ...prefixes.map((prefix) => join(prefix, 'bin'))]
@@ -79,6 +79,12 @@ export function findZookeeper() {
   return java && classPath ? { java, classPath } : undefined;
 }
 
+/** Finds RabbitMQ's own start script. The one on Debian's PATH is a wrapper that switches to the system's account. */
+export function findRabbitmq() {
+  const installed = ['/usr/lib/rabbitmq/bin/rabbitmq-server', join(HOMEBREW, 'rabbitmq/sbin/rabbitmq-server')];
+  return installed.find(isExecutable) ?? findBinary('rabbitmq-server');
+}
+
 export function findChromium() {
   const macOs = '/Applications/Google Chrome.app/Contents/MacOS/Google Chrome';
   const found = ['google-chrome', 'chromium', 'chromium-browser'].map(findBinary).find(Boolean);
@@ -103,6 +109,7 @@ const DETECTORS = {
   zookeeper: findZookeeper,
   sqlite: hasBetterSqlite3,
   'better-sqlite3': hasBetterSqlite3,
+  rabbitmq: findRabbitmq,
   chromium: findChromium,
 };
 

@@ -5,7 +5,7 @@ import { isAbsolute, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { binary } from './binaries.mjs';
 
-export interface ServerProcessOptions extends Pick<SpawnOptions, 'cwd' | 'uid' | 'gid' | 'detached'> {
+export interface ServerProcessOptions extends Pick<SpawnOptions, 'cwd' | 'env' | 'uid' | 'gid' | 'detached'> {
   /** All processes of the server, of which the first was started. Default: that one alone. */
   readonly pidsOf?: (first: number) => readonly number[];
 }
