@@ -4,6 +4,7 @@ export type {
   CreateWithSettings,
   EndFault,
   Hook,
+  RecordConformance,
   StoreConformance,
 } from './conformance/conformance-options.js';
 export { recordConformance } from './conformance/record-conformance.js';

@@ -1,4 +1,4 @@
-import type { LockMode, LockStore, StoreGuarantees } from '../../core/contract/index.js';
+import type { LockMode, LockStore, RecordStore, StoreGuarantees } from '../../core/contract/index.js';
 
 /**
  * A hook, or the reason why it does not apply to a store. The reason is required, so that no hook is omitted by
@@ -45,8 +45,10 @@ export interface StoreConformance {
   readonly guarantees: StoreGuarantees;
   /** The lock modes that the store must support. Default: `['exclusive']`. */
   readonly modes?: readonly LockMode['kind'][];
-  /** Whether the store must implement `transfer()`. Default: `true` if its locks expire by a lease. */
+  /** Whether the store implements `transfer()`. Default: `true` if its locks expire by a lease. */
   readonly transfers?: boolean;
+  /** Whether the store implements `list()`. Default `true`. */
+  readonly lists?: boolean;
   /** Creates a store, with default connection timeouts, for an address that refuses connections (ECONNREFUSED). */
   readonly createRefused: Hook<() => LockStore | Promise<LockStore>>;
   /** The fault injection hooks. Each is implemented or marked as not applicable. */
@@ -71,6 +73,17 @@ export interface StoreConformance {
    * `timeScale`.
    */
   readonly sessionTime?: number;
+}
+
+/** The description of a record store for {@link recordConformance}. */
+export interface RecordConformance {
+  /** Creates an unopened store, always on the same backend. Each represents one process. */
+  createStore(): RecordStore;
+  /**
+   * Whether `watch()` delivers notifications. Set it to `false` if the store has no such method, or its server refuses
+   * them. Default `true`.
+   */
+  readonly watches?: boolean;
 }
 
 /** The test runner functions that the suite calls. Jest, Vitest and `node:test` are compatible. */

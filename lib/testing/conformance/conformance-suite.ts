@@ -46,6 +46,14 @@ export class ConformanceSuite {
     return this.options.guarantees;
   }
 
+  get lists(): boolean {
+    return this.options.lists ?? true;
+  }
+
+  get transfers(): boolean {
+    return this.options.transfers ?? this.guarantees.expiry === 'lease';
+  }
+
   group(name: string, body: () => void): void {
     const outer = this.#tests;
     const tests: (() => void)[] = [];

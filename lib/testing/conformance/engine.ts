@@ -8,7 +8,7 @@ import { OUTAGES } from './outages.js';
 /** Behaviour that depends on both the engine and the store. The engine's own logic is tested in virtual time. */
 export function engine(suite: ConformanceSuite): void {
   suite.processes('contention through the engine', ({ test }) => {
-    test('processes and callers take turns without overlap, with increasing tokens', async (context, key) => {
+    test('processes and callers take turns without overlap', async (context, key) => {
       const processes = await context.processes(3);
       let holders = 0;
       let lastToken = -1n;

@@ -33,6 +33,11 @@ export function leases(suite: ConformanceSuite): void {
       assert.equal(await successor.release(), true);
     });
 
+    test('an expired key has no holder', async (context, key, a, b) => {
+      await context.expire(a, await context.take(a, key));
+      assert.equal(await b.inspect(key), undefined);
+    });
+
     test('a release after expiry returns false', async (context, key) => {
       const store = await context.store();
       const hold = await context.expire(store, await context.take(store, key));

@@ -66,7 +66,7 @@ function shared(suite: ConformanceSuite): void {
       await context.take(a, key);
     });
 
-    test('an inspection shows all holders; a forced release ends them all', async (context, key, a, b, c) => {
+    test('an inspection shows the key as held; a forced release ends all holds', async (context, key, a, b, c) => {
       const holds = [await context.take(a, key, { mode: SHARED }), await context.take(b, key, { mode: SHARED })];
       const seen = await c.inspect(key);
       assert.ok(seen);
@@ -77,20 +77,21 @@ function shared(suite: ConformanceSuite): void {
       await context.take(c, key);
     });
 
-    test('every grant has a larger fencing token than all earlier ones', async (context, key, a, b) => {
-      if (suite.guarantees.fencing === 'none') return;
-      let last = 0n;
-      for (const mode of [SHARED, SHARED, EXCLUSIVE, SHARED, EXCLUSIVE]) {
-        const held =
-          mode === SHARED ? [await context.take(a, key, { mode }), await context.take(b, key, { mode })] : [];
-        if (mode === EXCLUSIVE) held.push(await context.take(a, key));
-        for (const hold of held) {
-          assert.ok((hold.fence ?? 0n) > last, `${hold.fence} after ${last}`);
-          last = hold.fence ?? 0n;
+    if (suite.guarantees.fencing !== 'none') {
+      test('every grant has a larger fencing token than all earlier ones', async (context, key, a, b) => {
+        let last = 0n;
+        for (const mode of [SHARED, SHARED, EXCLUSIVE, SHARED, EXCLUSIVE]) {
+          const held =
+            mode === SHARED ? [await context.take(a, key, { mode }), await context.take(b, key, { mode })] : [];
+          if (mode === EXCLUSIVE) held.push(await context.take(a, key));
+          for (const hold of held) {
+            assert.ok((hold.fence ?? 0n) > last, `${hold.fence} after ${last}`);
+            last = hold.fence ?? 0n;
+          }
+          for (const hold of held) await hold.release();
         }
-        for (const hold of held) await hold.release();
-      }
-    });
+      });
+    }
   });
 }
 

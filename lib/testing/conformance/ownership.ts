@@ -25,7 +25,7 @@ export function ownership(suite: ConformanceSuite): void {
       }
     });
 
-    test('a refused request reports the holder', async (context, key, a, b) => {
+    test('a request for a held key is refused, and any details of the holder are correct', async (context, key, a, b) => {
       await context.take(a, key, { label: 'host-a:17', ttl: context.longTtl });
       const result = await b.acquire(context.request(key));
       assert.ok(!result.acquired);
@@ -37,9 +37,12 @@ export function ownership(suite: ConformanceSuite): void {
       const owner = ownerToken();
       const first = await context.take(a, key, { owner });
       const again = await context.take(a, key, { owner });
-      await context.completes(context.take(a, key, { owner, wait: true }), "the holder's retry with `wait`");
+      const waited = await context.completes(
+        context.take(a, key, { owner, wait: true }),
+        "the holder's retry with `wait`",
+      );
       assert.equal(again.owner, owner);
-      assert.equal(again.fence, first.fence);
+      for (const { fence } of [again, waited]) assert.equal(fence, first.fence, 'a retry must keep its fencing token');
       assert.equal(await again.release(), true);
       assert.equal(await context.isTaken(b, key), false);
     });
@@ -88,18 +91,15 @@ export function ownership(suite: ConformanceSuite): void {
   });
 
   suite.stores('inspection', ({ test }) => {
-    test('a key that is free, released or expired has no holder', async (context, key, a, b) => {
+    test('a key that is free or released has no holder', async (context, key, a, b) => {
       assert.equal(await b.inspect(key), undefined);
       const hold = await context.take(a, key);
       assert.notEqual(await b.inspect(key), undefined);
       await hold.release();
       assert.equal(await b.inspect(key), undefined);
-      if (suite.guarantees.expiry !== 'lease') return;
-      await context.expire(a, await context.take(a, key));
-      assert.equal(await b.inspect(key), undefined);
     });
 
-    test('reports the holder, age, remaining time and fencing token', async (context, key, a, b) => {
+    test('reports the holder, and any optional fields are correct', async (context, key, a, b) => {
       const ttl = context.longTtl;
       const start = performance.now();
       const hold = await context.take(a, key, { ttl, label: 'hôst:17 🔑' });
@@ -114,9 +114,10 @@ export function ownership(suite: ConformanceSuite): void {
       await hold.release();
     });
 
-    test('counts the waiters', async (context, key, a, b, c) => {
+    test('reports the holder while others wait, and any count of them is correct', async (context, key, a, b, c) => {
       const hold = await context.take(a, key);
       const [first, second] = await context.queueAll([b, c], key);
+      assertHolder(await a.inspect(key), hold.owner);
       assert.equal((await a.inspect(key))?.waiters ?? 2, 2);
       await second?.leave();
       assert.equal((await a.inspect(key))?.waiters ?? 1, 1);
@@ -125,25 +126,26 @@ export function ownership(suite: ConformanceSuite): void {
       await hold.release();
     });
 
-    test('lists held keys by prefix', async (context, key, a, b) => {
-      if (a.list === undefined) return;
-      const prefix = `${key}*[${key.toUpperCase()}]_%?:`;
-      const keys = [`${prefix}1`, `${prefix}2`, `${prefix}}:queue`];
-      for (const each of [...keys, `${key}*x`]) await context.take(a, each);
-      const free = await context.take(a, `${prefix}free`);
-      await context.queue(b, keys[0] as string);
-      await free.release();
-      const found = [...((await b.list?.({ prefix, limit: 100 })) ?? [])];
-      assert.deepEqual(found.map((each) => each.key).sort(), [...keys].sort());
-      for (const each of found)
-        assert.deepEqual({ ...each, ...TIMES }, { ...(await b.inspect(each.key)), key: each.key, ...TIMES });
-      assert.equal((await b.list?.({ prefix, limit: 2 }))?.length, 2);
-      for (const other of [keys[0], keys[1]]) {
-        const rest = [...((await b.list?.({ prefix, exclude: other, limit: 2 })) ?? [])];
-        assert.deepEqual(rest.map((each) => each.key).sort(), keys.filter((each) => each !== other).sort());
-      }
-      assert.equal((await b.list?.({ prefix: `${prefix}nobody`, limit: 100 }))?.length, 0);
-    });
+    if (suite.lists) {
+      test('lists held keys by prefix', async (context, key, a, b) => {
+        const prefix = `${key}*[${key.toUpperCase()}]_%?:`;
+        const keys = [`${prefix}1`, `${prefix}2`, `${prefix}}:queue`];
+        for (const each of [...keys, `${key}*x`]) await context.take(a, each);
+        const free = await context.take(a, `${prefix}free`);
+        await context.queue(b, keys[0] as string);
+        await free.release();
+        const found = [...((await b.list?.({ prefix, limit: 100 })) ?? [])];
+        assert.deepEqual(found.map((each) => each.key).sort(), [...keys].sort());
+        for (const each of found)
+          assert.deepEqual({ ...each, ...TIMES }, { ...(await b.inspect(each.key)), key: each.key, ...TIMES });
+        assert.equal((await b.list?.({ prefix, limit: 2 }))?.length, 2);
+        for (const other of [keys[0], keys[1]]) {
+          const rest = [...((await b.list?.({ prefix, exclude: other, limit: 2 })) ?? [])];
+          assert.deepEqual(rest.map((each) => each.key).sort(), keys.filter((each) => each !== other).sort());
+        }
+        assert.equal((await b.list?.({ prefix: `${prefix}nobody`, limit: 100 }))?.length, 0);
+      });
+    }
 
     test('does not change the lock', async (context, key, a, b) => {
       const hold = await context.take(a, key);

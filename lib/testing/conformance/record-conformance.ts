@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { RecordStore, RecordWatch } from '../../core/contract/index.js';
-import { globalRunner, type ConformanceRunner } from './conformance-options.js';
+import { globalRunner, type ConformanceRunner, type RecordConformance } from './conformance-options.js';
 
 const TIMEOUT_MS = 30_000;
 const HOUR = 3_600_000;
@@ -11,19 +11,18 @@ const MONTH = 30 * 24 * HOUR;
 /**
  * Defines the tests that every idempotency record store must pass, inside `describe(name)`.
  *
- * @param create creates a store on the same backend each time; each store represents one process
  * @param runner the test runner's functions, if they are not global
  */
 export function recordConformance(
   name: string,
-  create: () => RecordStore,
+  options: RecordConformance,
   runner: ConformanceRunner = globalRunner(),
 ): void {
   const test = (title: string, body: (a: RecordStore, b: RecordStore, key: string) => Promise<void>): unknown =>
     runner.test(
       title,
       async () => {
-        const [a, b] = [create(), create()];
+        const [a, b] = [options.createStore(), options.createStore()];
         try {
           await Promise.all([a.open(), b.open()]);
           await body(a, b, `key ${randomUUID()}`);
@@ -81,26 +80,28 @@ export function recordConformance(
       assert.equal((await a.acquire(key, 'one', 'f', HOUR)).state, 'acquired', 'a completed record expires too');
     });
 
-    test('a watcher is notified of completion or release, if the store supports watch()', async (a, b, key) => {
-      let hasWarned = false;
-      b.onWarning = () => (hasWarned = true);
-      const isSettled = (watch: RecordWatch): boolean => watch.live || hasWarned;
-      for (const end of ['complete', 'release'] as const) {
-        const name = `${key} ${end}`;
-        await a.acquire(name, 'one', 'f', HOUR);
-        let notify = (): void => undefined;
-        const notified = new Promise<void>((resolve) => (notify = resolve));
-        const watch = b.watch?.(name, notify);
-        if (watch === undefined) return;
-        while (!isSettled(watch)) await sleep(20);
-        // A server may refuse notifications, which the store must report.
-        if (!watch.live) return;
-        assert.equal((await b.acquire(name, 'two', 'f', HOUR)).state, 'in-flight');
-        assert.equal(await (end === 'complete' ? a.complete(name, 'one', 1, HOUR) : a.release(name, 'one')), true);
-        await notified;
-        watch.stop();
-      }
-    });
+    if (options.watches ?? true) {
+      test('a watcher is notified of completion or release', async (a, b, key) => {
+        for (const end of ['complete', 'release'] as const) {
+          const name = `${key} ${end}`;
+          await a.acquire(name, 'one', 'f', HOUR);
+          let notify = (): void => undefined;
+          const notified = new Promise<void>((resolve) => (notify = resolve));
+          const watch = await settledWatch(b, name, notify);
+          assert.ok(watch?.live, 'the store has no watch(), or its server refuses notifications: set `watches: false`');
+          assert.equal((await b.acquire(name, 'two', 'f', HOUR)).state, 'in-flight');
+          assert.equal(await (end === 'complete' ? a.complete(name, 'one', 1, HOUR) : a.release(name, 'one')), true);
+          await notified;
+          watch.stop();
+        }
+      });
+    } else {
+      test('a store without notifications has no watch(), or warns that it is not live', async (a, _b, key) => {
+        const watch = await settledWatch(a, key, () => undefined);
+        assert.ok(!watch?.live, 'the store has a live watch(): set `watches: true`');
+        watch?.stop();
+      });
+    }
 
     test('exactly one of 32 concurrent callers acquires a free or expired key', async (a, b, key) => {
       for (const name of [key, `${key} expired`]) {
@@ -122,4 +123,13 @@ export function recordConformance(
       for (const each of keys) assert.equal(await a.complete(each, 'one', each, MONTH), true);
     });
   });
+}
+
+/** Watches a key, and waits until the watch is live or the store has warned that it is not. */
+async function settledWatch(store: RecordStore, key: string, notify: () => void): Promise<RecordWatch | undefined> {
+  const warnings: string[] = [];
+  store.onWarning = (warning) => warnings.push(warning);
+  const watch = store.watch?.(key, notify);
+  while (watch?.live === false && warnings.length === 0) await sleep(20);
+  return watch;
 }

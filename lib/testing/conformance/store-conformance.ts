@@ -29,7 +29,7 @@ const STORE_GROUPS = [
 
 /**
  * Defines the tests that every lock store must pass, inside `describe(name)`. They exercise the store directly, and
- * through the engine with several contending processes.
+ * through the engine with several contending processes. Tests of features that `options` rules out are not defined.
  *
  * @param runner the test runner's functions, if they are not global
  * @example
@@ -61,11 +61,22 @@ export function storeConformance(
 }
 
 function declarations(suite: ConformanceSuite): void {
-  suite.test('the store declares the guarantees and modes in its conformance options', async (context) => {
+  suite.test('the store has the guarantees, modes and optional methods in its conformance options', async (context) => {
     const store = await context.store();
     assert.deepEqual({ ...store.guarantees }, { ...suite.guarantees });
     assert.deepEqual(store.modes, suite.options.modes ?? ['exclusive']);
     assert.ok(store.name.length > 0);
     if (store.guarantees.expiry === 'lease') assert.equal(typeof store.renew, 'function', 'a lease store must renew');
+    for (const [method, option] of [
+      ['list', 'lists'],
+      ['transfer', 'transfers'],
+    ] as const) {
+      const exists = store[method] !== undefined;
+      assert.equal(
+        exists,
+        suite[option],
+        `the store ${exists ? 'has' : 'has no'} ${method}(): set \`${option}: ${exists}\``,
+      );
+    }
   });
 }

@@ -6,9 +6,9 @@ import type { ConformanceSuite } from './conformance-suite.js';
 
 /** Tests `transfer()`, on which `detach()` and `resume()` rely. */
 export function transfers(suite: ConformanceSuite): void {
-  if (!(suite.options.transfers ?? suite.guarantees.expiry === 'lease')) return;
+  if (!suite.transfers) return;
   suite.stores('transfers', ({ test }) => {
-    test('the new owner gets a lease and a larger token, and the old owner loses the key', async (context, key, a, b) => {
+    test('the new owner gets a lease, and the old owner loses the key', async (context, key, a, b) => {
       const old = await context.take(a, key);
       const hold = await transfer(context, b, old);
       assert.ok(hold);

@@ -163,14 +163,15 @@ export function waiting(suite: ConformanceSuite): void {
       assertHolder(await c.inspect(key), next.owner);
     });
 
-    test('an expired lease goes to the next in the queue', async (context, key) => {
-      if (suite.guarantees.expiry !== 'lease') return;
-      const [a, b, c] = await context.stores(3);
-      const hold = await context.take(a, key);
-      const queue = await context.queueAll([b, c, b], key);
-      await context.expire(a, hold);
-      await serveInOrder(context, queue);
-    });
+    if (suite.guarantees.expiry === 'lease') {
+      test('an expired lease goes to the next in the queue', async (context, key) => {
+        const [a, b, c] = await context.stores(3);
+        const hold = await context.take(a, key);
+        const queue = await context.queueAll([b, c, b], key);
+        await context.expire(a, hold);
+        await serveInOrder(context, queue);
+      });
+    }
   });
 }
 

@@ -59,6 +59,7 @@ const create = (url: string, timeout = REFUSED_TIMEOUT_MS) => new KeyValueStore(
 storeConformance('a store for a key-value database', {
   createStore: (timeout) => create(backend.url, timeout),
   guarantees: create(backend.url).guarantees,
+  lists: false,
   transfers: false,
   clientSettings: 'not applicable: the client is its own',
   createRefused: () => create(`redis://127.0.0.1:${REFUSED.port}`),

@@ -19,6 +19,6 @@ for (const family of ['ioredis6', 'redis6'] as const) {
   const bySentinel = await connectBySentinel(family, sentinel.set, settings);
   clients.push(inCluster, bySentinel);
   const prefix = `records-${family}`;
-  recordConformance(`cluster, ${family}`, () => redisRecords({ client: inCluster.client, prefix }));
-  recordConformance(`sentinel, ${family}`, () => redisRecords({ client: bySentinel.client, prefix }));
+  recordConformance(`cluster, ${family}`, { createStore: () => redisRecords({ client: inCluster.client, prefix }) });
+  recordConformance(`sentinel, ${family}`, { createStore: () => redisRecords({ client: bySentinel.client, prefix }) });
 }

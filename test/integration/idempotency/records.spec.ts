@@ -16,30 +16,33 @@ import { sharedRedis } from '../../support/servers/redis/redis-server.js';
 const memory = memoryRecords();
 
 // Another process has no share in it: its records stay when one of its users closes them.
-recordConformance('memory', () => Object.assign(Object.create(memory) as typeof memory, shared()));
+recordConformance('memory', { createStore: () => Object.assign(Object.create(memory) as typeof memory, shared()) });
 
 if (hasServer('redis')) {
   const server = await sharedRedis();
   afterAll(() => server.stop());
-  recordConformance('redis', () => redisRecords({ url: server.url }));
+  recordConformance('redis', { createStore: () => redisRecords({ url: server.url }) });
 }
 
 if (hasServer('postgres')) {
   const server = await sharedPostgres();
   afterAll(() => server.stop());
-  recordConformance('postgres', () => postgresRecords({ connection: server.url }));
+  recordConformance('postgres', { createStore: () => postgresRecords({ connection: server.url }) });
 }
 
 if (hasServer('mysql')) {
   const server = await sharedMysql();
   afterAll(() => server.stop());
-  recordConformance('mysql', () => mysqlRecords({ connection: server.url }));
+  recordConformance('mysql', { createStore: () => mysqlRecords({ connection: server.url }), watches: false });
 }
 
 if (hasServer('sqlite')) {
   const folder = mkdtempSync(join(tmpdir(), 'records-'));
   afterAll(() => rmSync(folder, { recursive: true }));
-  recordConformance('sqlite', () => sqliteRecords({ filename: join(folder, 'records.db') }));
+  recordConformance('sqlite', {
+    createStore: () => sqliteRecords({ filename: join(folder, 'records.db') }),
+    watches: false,
+  });
 }
 
 function shared() {

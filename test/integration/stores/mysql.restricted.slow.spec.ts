@@ -11,4 +11,7 @@ afterAll(() => hosted.stop());
 await mysqlConformance(hosted);
 
 await hosted.migrate(await printedSchema('mysql', '--feature', 'records', '--grant', 'app'));
-recordConformance('mysql, restricted', () => mysqlRecords({ connection: hosted.urlOf('app') }));
+recordConformance('mysql, restricted', {
+  createStore: () => mysqlRecords({ connection: hosted.urlOf('app') }),
+  watches: false,
+});

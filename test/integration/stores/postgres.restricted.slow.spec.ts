@@ -11,4 +11,4 @@ afterAll(() => hosted.stop());
 await postgresConformance(hosted);
 
 await hosted.migrate(await printedSchema('postgres', '--feature', 'records', '--grant', 'app'));
-recordConformance('postgres, restricted', () => postgresRecords({ connection: hosted.urlOf('app') }));
+recordConformance('postgres, restricted', { createStore: () => postgresRecords({ connection: hosted.urlOf('app') }) });

@@ -47,14 +47,15 @@ export function lockContract(
     storeConformance('redlockStore', {
       ...common,
       groups: 'store',
+      lists: false,
       createStore: async (timeout) => redlockStore({ clients: [await clientOf('redlock')], nodeTimeout: timeout }),
       guarantees: { ...REDIS_GUARANTEES, fencing: 'none', fifo: false },
     });
   });
 }
 
-export function recordContract(url: string): void {
-  recordConformance('redisRecords', () => redisRecords({ url, commandTimeout: '10s' }));
+export function recordContract(url: string, { watches = true } = {}): void {
+  recordConformance('redisRecords', { createStore: () => redisRecords({ url, commandTimeout: '10s' }), watches });
 }
 
 /** Starts a server behind a proxy for the duration of the spec. */

@@ -10,4 +10,4 @@ lockContract('no pub/sub', {
   redlock: true,
   connect: () => clientFamily('ioredis6').connect({ url }),
 });
-recordContract(url);
+recordContract(url, { watches: false });

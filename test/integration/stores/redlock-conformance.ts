@@ -37,6 +37,7 @@ export async function redlockConformance({ nodes, families, prefix, groups }: Va
 
   storeConformance('redlock', {
     groups,
+    lists: false,
     createStore,
     clientSettings: { 'all that change a reply': (timeout) => createStore(timeout, true) },
     createRefused: () =>

@@ -23,6 +23,7 @@ export function memoryProcess(store: LockStore): LockStore {
     renew: (requests) => store.renew!(requests),
     transfer: (request) => store.transfer!(request),
     inspect: (key) => store.inspect(key),
+    list: (request) => store.list!(request),
     forceRelease: (key) => store.forceRelease(key),
     close: async () => closing.abort(new Error('this process has closed its store')),
   };
