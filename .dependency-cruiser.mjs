@@ -81,8 +81,8 @@ export default {
           'testing',
           'integrations/opentelemetry',
         ),
-        // Expected errors are HttpExceptions.
-        pathNot: lib('core/errors'),
+        // Expected errors are HttpExceptions, and onceInTransaction() has no module that could log for it.
+        pathNot: [lib('core/errors'), '^lib/transaction/once-in-transaction'],
       },
       to: { path: packages('@nestjs') },
     },

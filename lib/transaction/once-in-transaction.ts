@@ -1,3 +1,4 @@
+import { Logger } from '@nestjs/common';
 import { deserialize, serialize } from 'node:v8';
 import {
   detailOf,
@@ -25,6 +26,7 @@ import type { Row } from '../sql/tables/declaration.js';
 import { mysqlDdl } from '../sql/tables/mysql-ddl.js';
 import { postgresDdl } from '../sql/tables/postgres-ddl.js';
 import { AsyncContext } from '../utils/async-context.js';
+import { printable } from '../utils/printable.js';
 import { lockInSession } from './lock-in-transaction.js';
 import { ended, explainTableError, LockTransactionError, notInTransaction } from './transaction-errors.js';
 import { firstRow, TransactionLock } from './transaction-lock.js';
@@ -128,7 +130,8 @@ const enclosingCalls = new AsyncContext<
  *
  * @param tx the same as for `lockInTransaction()`, or a transaction of SQLite
  * @param body its result is stored for repeated calls if it is plain data, or if `serialize` and `deserialize` are set.
- *   For any other result, such as an entity or TypeORM's `UpdateResult`, they receive `undefined`
+ *   For any other result, such as an entity or TypeORM's `UpdateResult`, they receive `undefined`, and a warning is
+ *   logged once for each class
  * @throws LockOptionsError when a table is missing or unusable, or `serialize` does not return plain data; roll back
  * @throws LockContendedError when the first transaction did not end within `wait`; the transaction remains usable
  * @throws LockTransactionError when another transaction has committed the same key meanwhile (`REPEATABLE READ`,
@@ -226,7 +229,7 @@ async function replayOrRun<T>(
   const result = await body();
   let stored = NOT_REPLAYABLE;
   try {
-    const data = codec.serialize ? await toData(result, codec, CALL_SITE) : plainOrUndefined(result);
+    const data = codec.serialize ? await toData(result, codec, CALL_SITE) : plainOrUndefined(result, key);
     stored = serialize(data).toString('base64');
   } finally {
     // Also after an error, because the caller may catch it and commit the effect.
@@ -235,9 +238,23 @@ async function replayOrRun<T>(
   return { first: true, result };
 }
 
-/** Drivers and ORMs return class instances, which most callers ignore. */
-function plainOrUndefined(result: unknown): unknown {
-  return findNonData(result, 'result') === undefined ? result : undefined;
+/** The kinds of result that a warning has named, such as `an instance of Order`. */
+const reportedKinds = new Set<string>();
+
+/** Does not fail the transaction, because drivers and ORMs return class instances, which many callers ignore. */
+function plainOrUndefined(result: unknown, key: string): unknown {
+  const problem = findNonData(result, 'result');
+  if (problem === undefined) return result;
+  if (!reportedKinds.has(problem.kind)) {
+    reportedKinds.add(problem.kind);
+    new Logger('onceInTransaction').warn(
+      printable(
+        `Repeated calls for "${key}" will receive undefined, because ${problem.path} is ${problem.kind}, which cannot be stored. ` +
+          'Return plain data or nothing from the callback, or set serialize and deserialize. This is logged once for each class.',
+      ),
+    );
+  }
+  return undefined;
 }
 
 async function replay<T>(stored: string, key: string, codec: ResultCodec<T>): Promise<OnceResult<T, unknown>> {

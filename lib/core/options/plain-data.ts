@@ -33,11 +33,14 @@ export function describeNonData(value: unknown): string | undefined {
   return BUILT_IN.test(type) && typeOf(value) !== 'Object' ? undefined : `an instance of ${type}`;
 }
 
-/** Describes a part of `value` that is not plain data, with its path. */
-export function findNonData(value: unknown, path: string): string | undefined {
+/** Returns the path of a part of `value` that is not plain data, and its kind, such as `'an instance of Order'`. */
+export function findNonData(
+  value: unknown,
+  path: string,
+): { readonly path: string; readonly kind: string } | undefined {
   for (const part of partsOf(value, path)) {
-    const problem = describeNonData(part.value);
-    if (problem !== undefined) return `${part.path} is ${problem}`;
+    const kind = describeNonData(part.value);
+    if (kind !== undefined) return { path: part.path, kind };
   }
   return undefined;
 }
@@ -110,7 +113,7 @@ export async function toData(result: unknown, { serialize }: ResultCodec, callSi
   if (problem === undefined) return data;
   throw optionError(
     callSite,
-    `${problem}, which cannot be stored. Return plain data, or set serialize and deserialize`,
+    `${problem.path} is ${problem.kind}, which cannot be stored. Return plain data, or set serialize and deserialize`,
   );
 }
 
