@@ -51,7 +51,8 @@ export interface IdempotencyOptions<T = unknown> extends ResultCodec<T> {
   readonly signal?: AbortSignal;
   /**
    * Whether to record the outcome of a callback that has started. If not, the next call runs the callback again.
-   * Default: results, and errors with a 4xx status other than 401, 408, 423, 425, 429 and 499.
+   * Default: successes. Under a `header()` key, also responses with a 4xx status other than 401, 408, 423, 425, 429 and
+   * 499.
    */
   readonly storeIf?: (outcome: IdempotencyOutcome) => boolean;
 }

@@ -6,7 +6,9 @@ import { ownerToken } from '../core/engine/owner-token.js';
 import { detailOf, LockShutdownError } from '../core/errors/index.js';
 import { optionError, show } from '../core/options/index.js';
 import { sizeOf } from '../core/options/plain-data.js';
+import type { Deliver } from '../nest/interceptors/lock-scope.js';
 import { RuntimeRef, runtimeSlot, type RuntimeSlot } from '../nest/runtime-ref.js';
+import { attempt } from '../utils/attempt.js';
 import { printable } from '../utils/printable.js';
 import { throttledLog } from '../utils/throttled-log.js';
 import { CallQueue, outageReporter, type Call } from './call-queue.js';
@@ -19,8 +21,6 @@ import {
 } from './idempotency-options.js';
 import { OperationNames } from './operation.js';
 import {
-  isBuiltInException,
-  isFinalRefusal,
   notReplayable,
   replay,
   toStored,
@@ -55,14 +55,19 @@ export interface IdempotentCall extends CallIdentity {
 const recordKeyOf = ({ operation, key }: CallIdentity): string =>
   operation === undefined ? key : `<operation>:${JSON.stringify([operation, key])}`;
 
+/** Whether the effect remains is unknown: a failed commit undoes it, and a timeout does not. */
+const FAILED_LATER = notReplayable('the handler completed, but an interceptor or a decorator failed or replied first');
+
 /** The right to run the callback for a key. It ends with `record()` or `release()`. No method rejects. */
 export interface Acquisition {
   readonly kind: 'acquired';
   execute(): Promise<Execution>;
   /** Applies `storeIf`. */
   shouldRecord(outcome: IdempotencyOutcome, byDefault: boolean): boolean;
+  /** Returns the content of a record. */
+  encode(outcome: StoredOutcome): string;
   /** Resolves to the outcome of another call if that took over the key and was recorded first. */
-  record(outcome: StoredOutcome): Promise<StoredOutcome | undefined>;
+  record(content: string): Promise<StoredOutcome | undefined>;
   release(): Promise<void>;
 }
 
@@ -90,21 +95,28 @@ export class IdempotencyRuntime {
     for (const [name, records] of settings.records) this.stores.set(name, new StoreUse(records));
   }
 
-  /** Runs or replays a call whose outcome is a value. `runRequest()` is the counterpart for HTTP. */
-  async run(call: IdempotentCall): Promise<unknown> {
+  /**
+   * Runs or replays a call whose outcome is a value. `runRequest()` is the counterpart for HTTP.
+   *
+   * @param deliver for a handler: passes the outcome through its interceptors, which can still fail the call
+   */
+  async run(call: IdempotentCall, deliver?: Deliver): Promise<unknown> {
     const { key, options, callSite } = call;
     const found = await this.acquire(call);
     if (found.kind !== 'acquired') return replay(key, found, options);
 
     const execution = await found.execute();
     const { state, outcome } = execution;
-    const isRefusal =
-      'error' in outcome && isBuiltInException(outcome.error) && isFinalRefusal(outcome.error.getStatus());
-    if (state === 'skipped' || !found.shouldRecord(outcome, state === 'completed' || isRefusal)) {
+    const isRecorded = state !== 'skipped' && found.shouldRecord(outcome, state === 'completed');
+    // Encoded now, because an interceptor may modify the result.
+    const content = isRecorded ? found.encode(await toStored(execution, options, callSite)) : undefined;
+    const hasSucceeded = await deliver?.(attempt(() => Promise.resolve(unwrap(execution))));
+    if (content === undefined) {
       await found.release();
       return unwrap(execution);
     }
-    const winner = await found.record(await toStored(execution, options, callSite));
+    const failedLater = hasSucceeded === false && 'result' in outcome;
+    const winner = await found.record(failedLater ? found.encode(FAILED_LATER) : content);
     return winner?.kind === 'result' ? replay(key, winner, options) : unwrap(execution);
   }
 
@@ -155,8 +167,8 @@ export class IdempotencyRuntime {
           return byDefault;
         }
       },
-      record: async (outcome) => {
-        const content = this.encode(outcome, recordKey, callSite);
+      encode: (outcome) => this.encode(outcome, recordKey, callSite),
+      record: async (content) => {
         const recorded = await lease.complete(content, retain);
         const why = lease.failure === undefined ? '' : ` The store failed: ${printable(detailOf(lease.failure))}`;
         if (lease.lost)

@@ -15,7 +15,7 @@ export class IdempotencyService {
   /**
    * Runs `callback`, or returns the recorded result of an earlier call with the same key. Concurrent calls wait for the
    * first one. The result must be plain data, unless `serialize` and `deserialize` are set. Keys are separate from
-   * those of `@Idempotent()` methods.
+   * those of `@Idempotent()` methods. If the callback throws, nothing is recorded, and the next call runs it again.
    *
    * If the process crashes between the effect and the record, the next call runs the callback again. Pass the key to
    * external services too, or use `onceInTransaction()` for effects in your database.

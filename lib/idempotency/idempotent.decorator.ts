@@ -15,7 +15,8 @@ import { decoratedMethod, keepIdentity, refuseBareUse, type Method } from '../ne
 import { CurrentRequest, currentRequestObject, RequestAbandoned } from '../nest/interceptors/current-request.js';
 import { badRequestFor, logRefusal } from '../nest/interceptors/handler-errors.js';
 import { bindInterceptor, requireRequest } from '../nest/interceptors/interceptor-binding.js';
-import { declaringPrototype, locksOf } from '../nest/lock-metadata.js';
+import { LockScope } from '../nest/interceptors/lock-scope.js';
+import { addRecordLease, declaringPrototype, locksOf } from '../nest/lock-metadata.js';
 import { injectedRef, injectService } from '../nest/runtime-ref.js';
 import { fingerprintOf } from './fingerprint.js';
 import { payloadOf, readHeaderKey, targetOf, type HeaderKey } from './header-key.js';
@@ -68,6 +69,7 @@ type RefusesVoid = <M extends (...args: never[]) => unknown>(
 
 /** One use of `@Idempotent()`. */
 interface IdempotentMethod {
+  readonly id: symbol;
   readonly callSite: string;
   /** `undefined` for a `header()` key, which belongs to its route. */
   readonly operation: Operation | undefined;
@@ -117,6 +119,9 @@ const isHeaderKey = (key: unknown): key is HeaderKey => isObject(key) && 'header
  * Runs the method once per key. Concurrent calls wait for the first one. A route handler replays the response that was
  * sent. Any other method replays its result, which must be plain data unless `serialize` and `deserialize` are set.
  *
+ * A failure is not recorded, so the next call runs the method again. The exception is a 4xx response under a
+ * {@link header} key.
+ *
  * Each method has its own records. A template names the operation, and a key function needs the option `name`.
  *
  * Place it above `@DistributedLock()` and `@Transactional()`. Calls fail with the errors of `IdempotencyService.run()`.
@@ -142,6 +147,7 @@ export function Idempotent(
     const { operation, identify } = isHeaderKey(key) ? byHeader(key, given, callSite) : byArguments(key, given, info);
     const hasContextPlaceholder = readsRequest(key, info);
     const idempotent = {
+      id: Symbol(callSite),
       callSite,
       operation,
       options: given.options,
@@ -150,6 +156,7 @@ export function Idempotent(
     const wrapped = keepIdentity(wrap(method, idempotent, identify, BodyProbe.take(target, name)), method);
     Reflect.defineMetadata(METADATA, idempotent, wrapped);
     Reflect.defineMetadata(METADATA, idempotent, target, name);
+    addRecordLease(target, name, wrapped, idempotent.id);
     (descriptor as PropertyDescriptor).value = wrapped;
     injectService(target, IdempotencyRuntimeRef, IDEMPOTENCY_RUNTIME);
     if (hasContextPlaceholder) requireRequest(target, name, callSite);
@@ -159,21 +166,17 @@ export function Idempotent(
 }
 
 function wrap(method: Method, idempotent: IdempotentMethod, identify: Identify, probe: BodyProbe | undefined): Method {
-  const { options, callSite, needsRequest } = idempotent;
+  const { id, operation, options, callSite, needsRequest } = idempotent;
   return async function (...args) {
     const ref = injectedRef(this, IDEMPOTENCY_RUNTIME, callSite) as IdempotencyRuntimeRef;
     const runtime = ref.current ?? (await ref.started(callSite));
     const current = CurrentRequest.get();
+    const routeHandler = current?.routeHandler;
+    const isRoute = routeHandler !== undefined && idempotentMethodOf(routeHandler) === idempotent;
     // Nest calls a handler even if an interceptor responded while its pipes ran. That run could not be replayed.
-    if (
-      current?.hasEnded &&
-      current.routeHandler &&
-      idempotentMethodOf(current.routeHandler) === idempotent &&
-      !isInsideAnyHandler()
-    )
-      throw new RequestAbandoned();
+    if (isRoute && current?.hasEnded && !isInsideAnyHandler()) throw new RequestAbandoned();
     if (needsRequest && current === undefined && runtime.settings.allowDirectCalls) return method.apply(this, args);
-    const request = requestFor(idempotent, current);
+    const request = isRoute && current ? requestOf(current) : undefined;
     const response = request?.getArgByIndex<HttpResponse>(1);
     const identity = (response && identities.get(response)) ?? (await identify({ self: this, args, runtime, request }));
     if (identity === undefined) return method.apply(this, args);
@@ -185,15 +188,15 @@ function wrap(method: Method, idempotent: IdempotentMethod, identify: Identify, 
       return isObservable(result) ? lastValueFrom(result, { defaultValue: undefined }) : result;
     };
     const call = { ...identity, options, callSite, execute: () => execute(body, probe) };
-    return current && response ? runRequest(runtime, call, current, response) : runtime.run(call);
+    if (current && response)
+      return runRequest(runtime, { ...call, recordsRefusals: operation === undefined }, current, response);
+    const scope = isRoute ? undefined : LockScope.of(id);
+    return scope ? scope.hold(id, (deliver) => runtime.run(call, deliver)) : runtime.run(call);
   };
 }
 
-/** Returns the execution context if Nest calls the method as the handler of an HTTP request. */
-function requestFor(idempotent: IdempotentMethod, current: CurrentRequest | undefined): ExecutionContext | undefined {
-  const { context, routeHandler } = current ?? {};
-  if (context === undefined || routeHandler === undefined || idempotentMethodOf(routeHandler) !== idempotent)
-    return undefined;
+/** Returns the execution context of a route, unless its handler is calling itself. */
+function requestOf({ context }: CurrentRequest): ExecutionContext | undefined {
   return isInsideHandler(context.getArgByIndex(1)) ? undefined : context;
 }
 

@@ -39,17 +39,10 @@ export type StoredOutcome =
 
 const NEST_EXPORTS = common as unknown as Readonly<Record<string, typeof HttpException | undefined>>;
 
-/** Unauthorized, Request Timeout, Locked, Too Early, Too Many Requests, Client Closed Request. */
-const TRANSIENT_CLIENT_ERRORS = [401, 408, 423, 425, 429, 499];
-
-export const isRetryableStatus = (status: number): boolean => status >= 500 || TRANSIENT_CLIENT_ERRORS.includes(status);
-
-export const isFinalRefusal = (status: number): boolean => status >= 400 && !isRetryableStatus(status);
-
 export const notReplayable = (reason: string): NotReplayable => ({ kind: 'not-replayable', reason });
 
 /** Whether any process can rebuild the error with its class. That excludes subclasses of Nest's exceptions. */
-export function isBuiltInException(error: unknown): error is HttpException {
+function isBuiltInException(error: unknown): error is HttpException {
   return (
     error instanceof HttpException &&
     NEST_EXPORTS[error.constructor.name] === error.constructor &&
@@ -78,7 +71,7 @@ export function unwrap({ outcome }: Execution): unknown {
   return outcome.result;
 }
 
-/** Converts the outcome of a call outside HTTP for its record. Never rejects. */
+/** Converts a result, or an error that `storeIf` has selected, for its record. Never rejects. */
 export async function toStored({ outcome }: Execution, codec: ResultCodec, callSite: string): Promise<StoredOutcome> {
   if ('error' in outcome) {
     const { error } = outcome;

@@ -8,8 +8,6 @@ import { observeResponse, replaceResponse, whenClosed, type HttpResponse } from 
 import type { Acquisition, IdempotencyRuntime, IdempotentCall } from './idempotency-runtime.js';
 import {
   execute,
-  isFinalRefusal,
-  isRetryableStatus,
   notReplayable,
   replay,
   unwrap,
@@ -20,6 +18,20 @@ import {
 
 /** The time that interceptors and filters get to produce a response for a client that has disconnected. */
 const DISCONNECT_GRACE_MS = 2_000;
+
+/** Unauthorized, Request Timeout, Locked, Too Early, Too Many Requests, Client Closed Request. */
+const TRANSIENT_CLIENT_ERRORS = [401, 408, 423, 425, 429, 499];
+
+const isRetryableStatus = (status: number): boolean => status >= 500 || TRANSIENT_CLIENT_ERRORS.includes(status);
+const isRefusalStatus = (status: number): boolean => status >= 400 && !isRetryableStatus(status);
+
+interface RouteCall extends IdempotentCall {
+  /**
+   * Whether a final 4xx response is recorded. A client can try again with a new `header()` key, but the key of a
+   * payment or an order never changes.
+   */
+  readonly recordsRefusals: boolean;
+}
 
 /**
  * Ends a repeated HTTP request without a handler result. The client receives the recorded response, whatever
@@ -60,7 +72,7 @@ export const isInsideHandler = (response: HttpResponse): boolean => handling.get
 /** Runs or replays a route handler. Its outcome is the response, which exists only after this function has returned. */
 export async function runRequest(
   runtime: IdempotencyRuntime,
-  call: IdempotentCall,
+  call: RouteCall,
   request: CurrentRequest,
   response: HttpResponse,
 ): Promise<unknown> {
@@ -68,7 +80,9 @@ export async function runRequest(
   // Attempts take turns, because a request would otherwise wait for its own lease.
   const takeTurn = async (): Promise<Attempt> => {
     const previous = await earlier?.catch(() => undefined);
-    if (previous?.execution.state === 'completed') return previous;
+    // An interceptor that retries after it has received the result has failed, and may have rolled the work back.
+    const failedLater = previous?.delivered && previous.giveUp;
+    if (previous?.execution.state === 'completed' && !failedLater) return previous;
     await previous?.giveUp?.();
     return replayOrExecute(runtime, call, request, response);
   };
@@ -81,7 +95,7 @@ export async function runRequest(
 
 async function replayOrExecute(
   runtime: IdempotencyRuntime,
-  call: IdempotentCall,
+  call: RouteCall,
   request: CurrentRequest,
   response: HttpResponse,
 ): Promise<Attempt> {
@@ -96,11 +110,12 @@ async function replayOrExecute(
     await found.release();
     throw new RequestAbandoned();
   }
-  return executeAndRecord(runtime, found, request, response);
+  return executeAndRecord(runtime, call, found, request, response);
 }
 
 async function executeAndRecord(
   { settings }: IdempotencyRuntime,
+  call: RouteCall,
   acquisition: Acquisition,
   request: CurrentRequest,
   response: HttpResponse,
@@ -123,7 +138,7 @@ async function executeAndRecord(
     // An error thrown after the handler has sent its whole response does not change what the client received.
     const responded = sent.byHandler === true && sent.content.kind === 'response' && execution.state === 'failed';
     const final: Execution = responded ? { ...execution, state: 'completed' } : execution;
-    await settle(acquisition, final, sent);
+    await settle(call, acquisition, final, sent);
     return { execution: final };
   }
 
@@ -132,7 +147,7 @@ async function executeAndRecord(
   let settled: Promise<void> | undefined;
   const settleOnce = (outcome: Sent): Promise<void> => {
     grace.notify();
-    return (settled ??= settle(acquisition, execution, outcome));
+    return (settled ??= settle(call, acquisition, execution, outcome));
   };
   const giveUp = () => settleOnce({ content: notReplayable('no response was sent') });
   const attempt: Attempt = { execution, giveUp };
@@ -147,22 +162,35 @@ async function executeAndRecord(
 }
 
 /** Records the response, or frees the key. */
-async function settle(acquisition: Acquisition, execution: Execution, sent: Sent): Promise<void> {
+async function settle(call: RouteCall, acquisition: Acquisition, execution: Execution, sent: Sent): Promise<void> {
   const { state, outcome } = execution;
-  const { content, status, byHandler } = sent;
-  if (state === 'skipped' || !acquisition.shouldRecord({ ...outcome, status }, isFinal(execution, sent)))
-    return acquisition.release();
-  const failedLater = state === 'completed' && !byHandler && status !== undefined && isRetryableStatus(status);
-  await acquisition.record(
-    failedLater ? notReplayable(`the request failed with status ${status} after the handler had completed`) : content,
-  );
+  const { content, status } = sent;
+  const ending = endingOf(execution, sent);
+  const isFinal = ending === 'refusal' ? call.recordsRefusals : ending !== 'failure';
+  if (state === 'skipped' || !acquisition.shouldRecord({ ...outcome, status }, isFinal)) return acquisition.release();
+  const stored =
+    ending === 'late-failure'
+      ? notReplayable(`the request failed with status ${status} after the handler had completed`)
+      : content;
+  await acquisition.record(acquisition.encode(stored));
 }
 
-function isFinal({ state, outcome }: Execution, { status, byHandler }: Sent): boolean {
-  if (status === undefined) return state === 'completed';
-  if (isRetryableStatus(status)) return state === 'completed' && !byHandler;
-  if (state === 'completed' || !('error' in outcome)) return true;
+/**
+ * Classifies the end of a request. A refusal has a 4xx status that invites no retry. After a late failure, the effect
+ * of the handler may remain or not, so it must neither run again nor report a success.
+ */
+function endingOf(
+  { state, outcome }: Execution,
+  { status, byHandler }: Sent,
+): 'success' | 'refusal' | 'failure' | 'late-failure' {
+  const isCompleted = state === 'completed';
+  if (status === undefined) return isCompleted ? 'success' : 'failure';
+  if (isRetryableStatus(status)) return isCompleted && !byHandler ? 'late-failure' : 'failure';
+  // A filter may give a lost lock any status.
+  if (isCompleted && 'error' in outcome && !byHandler) return 'late-failure';
+  if (isCompleted || !('error' in outcome)) return isRefusalStatus(status) ? 'refusal' : 'success';
   const { error } = outcome;
   // The status of an application's own error is known only from its filter.
-  return !isLockError(error) && isFinalRefusal(error instanceof HttpException ? error.getStatus() : status);
+  const statusOfError = error instanceof HttpException ? error.getStatus() : status;
+  return !isLockError(error) && isRefusalStatus(statusOfError) ? 'refusal' : 'failure';
 }

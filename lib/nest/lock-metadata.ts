@@ -6,6 +6,7 @@ import { isSseHandler } from './nest-internals.js';
 export type ReturnShape = 'promise' | 'observable' | 'asyncIterable';
 
 const LOCKS = Symbol.for('nestjs-distributed-lock:locks');
+const RECORD_LEASE = Symbol.for('nestjs-distributed-lock:record-lease');
 
 export interface LockMetadata {
   /** Identifies one use of the decorator. */
@@ -27,13 +28,21 @@ export function addLockMetadata(prototype: object, name: string | symbol, method
   Reflect.defineMetadata(LOCKS, locks, method);
 }
 
+/** Records that a method runs under the lease of an idempotency record. */
+export function addRecordLease(prototype: object, name: string | symbol, method: object, id: symbol): void {
+  Reflect.defineMetadata(RECORD_LEASE, id, prototype, name);
+  Reflect.defineMetadata(RECORD_LEASE, id, method);
+}
+
 /**
  * Records the locks of a method on its final function, which a decorator may have replaced without copying its
  * metadata.
  */
 export function restoreLockMetadata(prototype: object, name: string, method: object): void {
-  const locks: unknown = Reflect.getOwnMetadata(LOCKS, prototype, name);
-  if (locks) Reflect.defineMetadata(LOCKS, locks, method);
+  for (const key of [LOCKS, RECORD_LEASE]) {
+    const value: unknown = Reflect.getOwnMetadata(key, prototype, name);
+    if (value) Reflect.defineMetadata(key, value, method);
+  }
 }
 
 /** Returns the object in a prototype chain that declares a method. An override does not inherit its decorators. */
@@ -45,6 +54,18 @@ export function declaringPrototype(prototype: object | null, name: string): obje
 /** Returns the locks that a method runs under, outermost last. */
 export function locksOf(method: object): readonly LockMetadata[] {
   return (Reflect.getOwnMetadata(LOCKS, method) as readonly LockMetadata[] | undefined) ?? [];
+}
+
+/** Whether a method has `@Idempotent()`. */
+export function hasRecordLease(method: object): boolean {
+  return Reflect.hasOwnMetadata(RECORD_LEASE, method);
+}
+
+/** Returns the ids of the locks of a method, among which the lease of its idempotency record counts. */
+export function lockIdsOf(method: object): symbol[] {
+  const ids = locksOf(method).map(({ id }) => id);
+  const lease = Reflect.getOwnMetadata(RECORD_LEASE, method) as symbol | undefined;
+  return lease === undefined ? ids : [...ids, lease];
 }
 
 /** Whether the stream of a handler is declared to end only with its client, by `@Sse()` or by the option `endless`. */

@@ -1,8 +1,8 @@
 // What this package knows about Nest beyond its public API. ARCHITECTURE.md gives the reasons, and the effect if Nest
 // changes it.
 import 'reflect-metadata';
-import { Controller, Headers, Sse, Version, type ExecutionContext } from '@nestjs/common';
-import type { DiscoveryService, ModulesContainer } from '@nestjs/core';
+import { Controller, Headers, Sse, Version, type ExecutionContext, type NestInterceptor } from '@nestjs/common';
+import type { ApplicationConfig, DiscoveryService, ModulesContainer } from '@nestjs/core';
 import { isDeepStrictEqual, types } from 'node:util';
 import { isObject, optionError } from '../core/options/index.js';
 
@@ -39,6 +39,20 @@ export function interceptorsOf(target: object): unknown[] {
 /** Replaces the interceptors of a class or a method. `@UseInterceptors()` can only append. */
 export function setInterceptors(target: object, interceptors: readonly unknown[]): void {
   Reflect.defineMetadata(INTERCEPTORS, interceptors, target);
+}
+
+/**
+ * Adds a global interceptor that precedes those of the application, and is absent if there are none: any interceptor
+ * changes how Nest calls a message handler. Must be called while Nest creates the providers.
+ */
+export function precedeGlobalInterceptors(config: ApplicationConfig, intercept: NestInterceptor['intercept']): void {
+  config.addGlobalInterceptor({
+    // The others are added later. When Nest registers a handler, it ignores an interceptor without this method.
+    get intercept() {
+      const count = config.getGlobalInterceptors().length + config.getGlobalRequestInterceptors().length;
+      return count > 1 ? intercept : undefined;
+    },
+  } as NestInterceptor);
 }
 
 /** Returns the transports on which Nest calls a method as a handler. */

@@ -10,6 +10,7 @@ import {
   Controller,
   HttpCode,
   HttpException,
+  NotFoundException,
   Redirect,
   Req,
   Res,
@@ -246,8 +247,35 @@ const RETRIED_TIMEOUTS = {
   above: route([retriesInBody, idempotent({ wait: 0 })], slow),
   below: route([idempotent({ wait: 0 }), retriesInBody], slow),
 };
-const keyedByArgument = () =>
-  Idempotent((request: IncomingMessage) => String(request.headers['idempotency-key']), { name: 'by-argument' });
+const keyedByArgument = (options?: IdempotentOptions) =>
+  Idempotent((request: IncomingMessage) => String(request.headers['idempotency-key']), {
+    name: `route ${routes.length}`,
+    ...options,
+  });
+const REFUSERS: typeof HANDLERS = {
+  'a built-in exception': { body: () => fail(new NotFoundException()) },
+  'a domain error': { body: () => fail(new Declined()), decorators: [UseFilters(Filter)] },
+  'a status that the handler sets': { body: (reply) => void reply.status(404) },
+  'a status that the handler sends': { body: (reply) => reply.status(404).send('no order'), manual: true },
+  'a late send()': { body: (reply) => void setImmediate(() => reply.status(404).send('no order')), manual: true },
+  "an interceptor's exception for an empty result": {
+    body: () => null,
+    decorators: [intercepted(map((order) => order ?? fail(new NotFoundException())))],
+  },
+  'an exception that a filter sends with status 200': {
+    body: () => fail(new NotFoundException()),
+    decorators: [UseFilters({ catch: (_, host) => host.getArgByIndex<Reply>(1).status(200).send({ code: 404 }) })],
+  },
+};
+const REFUSALS = Object.entries(REFUSERS).map(([name, { body, decorators = [], manual }]) => {
+  const under = (decorator: MethodDecorator) => route([decorator, ...decorators], body, { manual });
+  return [
+    name,
+    under(keyedByArgument()),
+    under(idempotent()),
+    under(keyedByArgument({ storeIf: () => true })),
+  ] as const;
+});
 const PATHS = {
   byArgument: route([keyedByArgument()], paid),
   rethrown: route([idempotent(), UseFilters({ catch: fail })], paid),
@@ -389,6 +417,17 @@ describe.each(['Express', 'Fastify'])('on %s', (platform) => {
     const post = client(path);
     expect(await post(0)).toEqual(await post(1));
     expect(effects).toBe(2);
+  });
+
+  it.each(REFUSALS)('records a refusal only under a header() key, or with storeIf: %s', async (_, ...paths) => {
+    const runs: number[] = [];
+    for (const path of paths) {
+      const post = client(path);
+      const { status, body } = await post(0);
+      expect(await post(1)).toMatchObject({ status, body });
+      runs.push(effects);
+    }
+    expect(runs).toEqual([2, 1, 1]);
   });
 
   it.each(Object.entries(TIMEOUTS))('neither replays a timeout %s the decorator nor runs again', async (_, path) => {

@@ -87,11 +87,12 @@ describe('a stored result', () => {
     expect(await idempotency.run('k', () => 'done')).toBe('done');
   });
 
-  it('may be a built-in exception, but not a subclass, which cannot be rebuilt', async () => {
+  it('may be a built-in exception with storeIf, but not a subclass, which cannot be rebuilt', async () => {
     class Sold extends ConflictException {}
-    const idempotency = await service();
+    const idempotency = await service({ storeIf: () => true });
     const sell = () => Promise.reject(new Sold('custom'));
-    await expect(idempotency.run('k', sell)).rejects.toBeInstanceOf(Sold);
+    await expect(idempotency.run('custom', sell)).rejects.toBeInstanceOf(Sold);
+    await expect(idempotency.run('custom', sell)).rejects.toMatchObject({ code: 'IDEMPOTENCY_NOT_REPLAYABLE' });
     await expect(
       idempotency.run('k', () => Promise.reject(new ConflictException('it is sold'))),
     ).rejects.not.toBeInstanceOf(Sold);
@@ -108,7 +109,7 @@ describe('a stored result', () => {
   });
 
   it('does not fail the first call, however deep it is', async () => {
-    const idempotency = await service();
+    const idempotency = await service({ storeIf: () => true });
     const deep = JSON.parse(`${'['.repeat(100_000)}${']'.repeat(100_000)}`) as object;
     const refusal = new ConflictException({ deep });
     expect((await idempotency.run('result', () => deep)) === deep).toBe(true);

@@ -79,13 +79,15 @@ describe('IdempotencyService', () => {
     expect(await idempotency.run<unknown>('pay:2', () => Promise.resolve())).toBeUndefined();
   });
 
-  it('runs again after a failure, unless the failure is final', async () => {
+  it('runs again after a failure, unless storeIf selects it', async () => {
     const idempotency = await service();
-    const broken = jest.fn(() => Promise.reject(new Error('down')));
+    const broken = jest.fn(() => Promise.reject(new BadRequestException('down')));
     const refused = jest.fn(() => Promise.reject(new BadRequestException({ reason: 'no money' })));
     for (let call = 0; call < 2; call += 1) {
       await expect(idempotency.run('broken', broken)).rejects.toThrow('down');
-      const error: unknown = await idempotency.run('refused', refused).catch((thrown: unknown) => thrown);
+      const error: unknown = await idempotency
+        .run('refused', { storeIf: () => true }, refused)
+        .catch((thrown: unknown) => thrown);
       expect(error).toBeInstanceOf(HttpException);
       expect([(error as HttpException).getStatus(), (error as HttpException).getResponse()]).toEqual([
         400,

@@ -1,6 +1,11 @@
 import { Inject, Injectable, Logger, Module } from '@nestjs/common';
 import { ApplicationConfig, DiscoveryModule, DiscoveryService, MetadataScanner } from '@nestjs/core';
-import { isBoundByApplication, positionInterceptors, unmetRequirement } from '../interceptors/interceptor-binding.js';
+import {
+  bindBeforeGlobalInterceptors,
+  isBoundByApplication,
+  positionInterceptors,
+  unmetRequirement,
+} from '../interceptors/interceptor-binding.js';
 import { LockLifecycleModule, Startup, type StartupParticipant } from '../lifecycle.module.js';
 import { interceptorsOf } from '../nest-internals.js';
 import { decoratedClasses } from './decorated-classes.js';
@@ -23,6 +28,11 @@ export class InterceptorBinder implements StartupParticipant {
   ) {
     // All decorators have been applied by now, and Nest has not yet read the interceptors of any handler.
     this.bind();
+    const methods = [...decoratedClasses(discovery, scanner)].flatMap((each) => each.methods);
+    bindBeforeGlobalInterceptors(
+      config,
+      methods.map(({ method }) => method),
+    );
     startup.join(this);
   }
 

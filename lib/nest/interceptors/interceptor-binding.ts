@@ -1,13 +1,13 @@
 // Decides which handlers have `LockInterceptor`, and where it stands among their other interceptors.
 import 'reflect-metadata';
 import { UseInterceptors, type CallHandler, type ExecutionContext } from '@nestjs/common';
+import type { ApplicationConfig } from '@nestjs/core';
 import type { Observable } from 'rxjs';
-import { declaringPrototype, locksOf, restoreLockMetadata } from '../lock-metadata.js';
-import { interceptorsOf, setInterceptors, transportsOf } from '../nest-internals.js';
+import { declaringPrototype, hasRecordLease, lockIdsOf, locksOf, restoreLockMetadata } from '../lock-metadata.js';
+import { interceptorsOf, precedeGlobalInterceptors, setInterceptors, transportsOf } from '../nest-internals.js';
 import { LockInterceptor } from './lock.interceptor.js';
 import { wrapMessageHandler } from './message-handler.js';
 
-const DECORATED = Symbol.for('nestjs-distributed-lock:decorated');
 const REQUIRES_REQUEST = Symbol.for('nestjs-distributed-lock:requires-request');
 
 /**
@@ -18,7 +18,7 @@ class MethodInterceptor extends LockInterceptor {}
 /** Leaves the other handlers of its class as they are. */
 class ClassInterceptor extends MethodInterceptor {
   override intercept(context: ExecutionContext, next: CallHandler): Observable<unknown> {
-    return locksOf(context.getHandler()).length > 0 ? super.intercept(context, next) : next.handle();
+    return lockIdsOf(context.getHandler()).length > 0 ? super.intercept(context, next) : next.handle();
   }
 }
 
@@ -33,7 +33,6 @@ export function isBoundByApplication(interceptor: unknown): boolean {
 
 /** Binds the interceptor to a decorated method, once. It has an effect only if Nest calls the method as a handler. */
 export function bindInterceptor(target: object, name: string | symbol, descriptor: PropertyDescriptor): void {
-  Reflect.defineMetadata(DECORATED, true, target, name);
   if (!interceptorsOf(descriptor.value as object).some(isBoundByDecorator))
     UseInterceptors(new MethodInterceptor())(target, name, descriptor);
 }
@@ -51,8 +50,8 @@ export function unmetRequirement(prototype: object, name: string, method: object
 }
 
 /**
- * Puts the interceptor before each interceptor of a locked handler, and before the handler. One at the outside would
- * not suffice: after a timeout in between, it could not tell when the transaction further in has committed.
+ * Puts the interceptor before each interceptor of a decorated handler, and before the handler. One at the outside
+ * would not suffice: after a timeout in between, it could not tell when the transaction further in has committed.
  *
  * Removes it from the handlers of gateways and microservices that do not need it.
  *
@@ -65,8 +64,9 @@ export function positionInterceptors(
   abortOnDisconnect: boolean,
 ): void {
   const prototype = declaringPrototype(type.prototype, name);
-  if (prototype === null || !Reflect.hasOwnMetadata(DECORATED, prototype, name)) return;
+  if (prototype === null) return;
   restoreLockMetadata(prototype, name, method);
+  if (lockIdsOf(method).length === 0) return;
   const locks = locksOf(method);
   const [transport, ...otherTransports] = transportsOf(method);
   const isNeeded =
@@ -79,10 +79,24 @@ export function positionInterceptors(
   if ((transport === 'ws' || transport === 'rpc') && !isNeeded) {
     setInterceptors(method, []);
     wrapMessageHandler(prototype, name, { transport, method, name: `${type.name}.${name}` });
-  } else if (locks.length > 0) {
+  } else {
     setInterceptors(method, [...interleaved(method, MethodInterceptor), new MethodInterceptor()]);
     if (interceptorsOf(type).length > 0) setInterceptors(type, interleaved(type, ClassInterceptor));
   }
+}
+
+/**
+ * Puts the interceptor before the global interceptors, for the idempotent handlers of other transports than HTTP. They
+ * have no response that would show the failure of a global interceptor, such as that of its commit.
+ */
+export function bindBeforeGlobalInterceptors(config: ApplicationConfig, methods: readonly object[]): void {
+  const isNeeded = (method: object): boolean =>
+    hasRecordLease(method) && transportsOf(method).some((transport) => transport !== 'http');
+  if (!methods.some(isNeeded)) return;
+  const interceptor = new MethodInterceptor();
+  precedeGlobalInterceptors(config, (context, next) =>
+    isNeeded(context.getHandler()) ? interceptor.intercept(context, next) : next.handle(),
+  );
 }
 
 function interleaved(target: object, Ours: typeof MethodInterceptor): unknown[] {

@@ -1,23 +1,35 @@
 import type { LockBody } from '../../core/engine/lock.js';
 import { AsyncContext } from '../../utils/async-context.js';
 import { attempt } from '../../utils/attempt.js';
-import { locksOf } from '../lock-metadata.js';
+import { lockIdsOf } from '../lock-metadata.js';
 
-/** Releases one lock. With `onLost: 'throw'`, it rejects if the lock was lost. */
-type Release = () => Promise<unknown>;
+/**
+ * Passes the settled outcome of a handler on to its interceptors, and resolves when the lock is to be released.
+ *
+ * @returns whether the outcome is a result that has reached the caller as a success
+ */
+export type Deliver = (outcome: Promise<unknown>) => Promise<boolean>;
+
+interface KeptLock {
+  /** Whether the handler has succeeded, and so has every scope that the lock has left since. */
+  hasSucceeded: boolean;
+  /** With `onLost: 'throw'`, it rejects if the lock was lost. */
+  release(): Promise<unknown>;
+}
 
 const scopes = new AsyncContext<LockScope>();
 const ignore = (): void => undefined;
 
 /**
- * Acquires the locks of a handler, and holds them after the handler has returned.
+ * Acquires the locks of a handler, and holds them after the handler has returned. The lease of an idempotency record is
+ * one of them.
  *
  * Scopes nest like the interceptors that they surround. A scope that closes passes its locks to the next one out, and
  * the outermost releases them, so they cover a transaction at any position. A retry opens a second scope in the same
  * outer one. It supersedes the first, whose locks are no longer kept, because the retry would wait for them.
  */
 export class LockScope {
-  readonly #releases: Release[] = [];
+  readonly #locks: KeptLock[] = [];
   #latestInner: LockScope | undefined;
   #isClosed = false;
 
@@ -29,7 +41,7 @@ export class LockScope {
 
   /** Creates a scope for a call of a handler. */
   static around(handler: object, outer?: LockScope): LockScope {
-    return new LockScope(outer?.lockIds ?? locksOf(handler).map(({ id }) => id), outer);
+    return new LockScope(outer?.lockIds ?? lockIdsOf(handler), outer);
   }
 
   /** Returns the scope that is to acquire a lock. There is none for a service, or for a handler that calls itself. */
@@ -52,7 +64,7 @@ export class LockScope {
     const { outer } = this;
     const enter = (): void => scopes.run(this, start);
     if (outer !== undefined) outer.#latestInner = this;
-    const released = outer && outer.#releaseAll();
+    const released = outer && releaseAll(markFailed(outer.#locks.splice(0)));
     if (released === undefined) enter();
     else released.then(enter, enter);
   }
@@ -62,33 +74,57 @@ export class LockScope {
    *
    * @param withLock runs a callback under that lock, with the keys that the handler's arguments give
    */
-  async acquire(
+  acquire(
     lockId: symbol,
     withLock: (body: LockBody<unknown>) => Promise<unknown>,
     handler: () => unknown,
   ): Promise<unknown> {
+    return this.hold(lockId, (deliver) =>
+      withLock(async (lock) => {
+        const outcome = attempt(() => Promise.resolve(handler()));
+        await outcome.catch(ignore);
+        // With `onLost: 'throw'`, the call must fail now, while an interceptor can still roll back.
+        if (lock.held) await deliver(outcome);
+        return outcome;
+      }),
+    );
+  }
+
+  /**
+   * Settles with the outcome that `run` delivers, or with its own if it delivers none.
+   *
+   * @param run acquires the lock, runs the handler, awaits `deliver()`, and releases the lock
+   */
+  async hold(lockId: symbol, run: (deliver: Deliver) => Promise<unknown>): Promise<unknown> {
     // The call has a scope of its own, because a decorator can retry it just as an interceptor can.
     const scope = new LockScope(
       this.lockIds.filter((id) => id !== lockId),
       this,
     );
+    let hasSucceeded = false;
     try {
-      return await new Promise((resolve) => scope.open(() => scope.#hold(withLock, handler, resolve)));
+      const result = await new Promise((resolve) => scope.open(() => scope.#start(run, resolve)));
+      hasSucceeded = true;
+      return result;
     } finally {
-      await scope.close();
+      await scope.close(hasSucceeded);
     }
   }
 
   /**
    * Passes the locks to the outer scope, or releases them. Idempotent.
    *
+   * @param hasSucceeded whether the code in this scope has ended without an error
    * @returns the release, or `undefined` if there is nothing to wait for
    */
-  close(): Promise<unknown> | undefined {
+  close(hasSucceeded: boolean): Promise<unknown> | undefined {
     this.#isClosed = true;
+    const locks = this.#locks.splice(0);
     const keeper = this.#keeper;
-    if (keeper === undefined) return this.#releaseAll();
-    keeper.#releases.push(...this.#releases.splice(0));
+    // After a timeout or a retry, the outer scope no longer awaits this outcome.
+    if (!hasSucceeded || keeper !== this.outer) markFailed(locks);
+    if (keeper === undefined) return releaseAll(locks);
+    keeper.#locks.push(...locks);
     return undefined;
   }
 
@@ -99,32 +135,39 @@ export class LockScope {
     return outer !== undefined && outer.#latestInner === this ? outer.#keeper : undefined;
   }
 
-  /** Reports the outcome of the handler, and suspends the callback of `withLock` until the lock is to be released. */
-  #hold(
-    withLock: (body: LockBody<unknown>) => Promise<unknown>,
-    handler: () => unknown,
-    report: (outcome: Promise<unknown>) => void,
-  ): void {
-    const call: Promise<unknown> = withLock(async (lock) => {
-      const outcome = attempt(() => Promise.resolve(handler()));
-      const [{ status }] = await Promise.allSettled([outcome]);
-      // With `onLost: 'throw'`, the call must fail now, while an interceptor can still roll back.
-      if (!lock.held) return outcome;
-      await new Promise<void>((resume) => {
-        this.#releases.push(() => {
-          resume();
-          return status === 'fulfilled' ? call : call.catch(ignore);
+  /** Reports the outcome of the handler, and suspends `run` until the lock is to be released. */
+  #start(run: (deliver: Deliver) => Promise<unknown>, report: (outcome: Promise<unknown>) => void): void {
+    const deliver: Deliver = (outcome) =>
+      new Promise((resume) => {
+        this.#locks.push({
+          hasSucceeded: true,
+          release() {
+            resume(this.hasSucceeded);
+            // An error of the handler has been reported already.
+            return call.catch(() => outcome.then(() => call, ignore));
+          },
         });
         report(outcome);
       });
-      return outcome;
-    });
+    const call: Promise<unknown> = run(deliver);
     // Takes effect if the lock was not acquired, or was lost.
     const reportCall = (): void => report(call);
     call.then(reportCall, reportCall);
   }
+}
 
-  #releaseAll(): Promise<unknown> | undefined {
-    return this.#releases.length > 0 ? Promise.all(this.#releases.splice(0).map((release) => release())) : undefined;
-  }
+function markFailed(locks: KeptLock[]): KeptLock[] {
+  for (const lock of locks) lock.hasSucceeded = false;
+  return locks;
+}
+
+/** Releases locks from the inside out, like nested calls: a lock that was lost fails the call for those around it. */
+function releaseAll([innermost, ...others]: KeptLock[]): Promise<unknown> | undefined {
+  return innermost?.release().then(
+    () => releaseAll(others),
+    async (error: unknown) => {
+      await releaseAll(markFailed(others));
+      throw error;
+    },
+  );
 }

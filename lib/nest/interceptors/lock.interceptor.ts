@@ -17,7 +17,8 @@ import { sendsEveryValue } from './transports.js';
  * An interceptor alone could not implement `@DistributedLock`: Nest intercepts no service calls, and runs pipes after
  * interceptors, so the arguments for the key do not exist yet. The decorator therefore also wraps the method. In a
  * service, that wrapper acquires and releases the lock. In a handler, it hands the call over to this interceptor's
- * scope, because a wrapper alone would release the lock before a transaction interceptor has committed.
+ * scope, because a wrapper alone would release the lock before a transaction interceptor has committed. Work that an
+ * interceptor does not await, such as a commit in `tap(async …)`, is not covered.
  *
  * `@DistributedLock` and `@Idempotent` bind it to their handler, but to that of a gateway or a microservice only if it
  * is needed there. Bind it to other handlers with `@UseInterceptors()`, or to all with the `interceptor` option of
@@ -66,9 +67,9 @@ function handle(
   const relay = new Relay(subscriber, {
     unsubscribe: whenToUnsubscribe(scope, context),
     onAbandoned: () => request.abandon(),
-    release: () => {
+    release: (hasSucceeded) => {
       request.finish();
-      return scope.close();
+      return scope.close(hasSucceeded);
     },
     mapError: (error) => (outer === undefined && !request.isAbandoned ? exceptionFor(context, error) : error),
     onUndelivered: (error) => logUndelivered(nameOf(context), error),

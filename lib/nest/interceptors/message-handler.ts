@@ -35,10 +35,10 @@ async function handle(handler: MessageHandler, call: () => unknown): Promise<unk
   try {
     const result = await new Promise((resolve) => scope.open(() => resolve(call())));
     if (isObservable(result) && scope.hasLocks) return holdDuring(result, scope, handler);
-    await scope.close();
+    await scope.close(true);
     return result;
   } catch (error) {
-    await scope.close()?.catch(() => undefined);
+    await scope.close(false)?.catch(() => undefined);
     throw await messageExceptionFor(handler, error);
   }
 }
@@ -56,7 +56,7 @@ function holdDuring(stream: Observable<unknown>, scope: LockScope, handler: Mess
     isSubscribed = true;
     new Relay(subscriber, {
       unsubscribe: isEndless(handler.method) ? 'immediately' : 'at-next-value',
-      release: () => scope.close(),
+      release: (hasSucceeded) => scope.close(hasSucceeded),
       mapError: (error) => messageExceptionFor(handler, error),
       onUndelivered: (error) => logUndelivered(handler.name, error),
     }).start(stream);

@@ -9,7 +9,7 @@ export interface RelayOptions {
   /** Called when the subscriber leaves before the source has ended. */
   readonly onAbandoned?: () => void;
   /** Called when the work has ended. The subscriber learns the outcome after the returned promise has settled. */
-  readonly release: () => Promise<unknown> | undefined;
+  readonly release: (hasSucceeded: boolean) => Promise<unknown> | undefined;
   /** Returns the error to pass on, or a promise of it. */
   readonly mapError: (error: unknown) => unknown;
   /** Receives the error instead if the subscriber has left. */
@@ -77,7 +77,7 @@ export class Relay {
       this.#flush();
       this.subscriber.complete();
     };
-    const released = this.#promise ? this.#releaseAfter(this.#promise) : this.options.release();
+    const released = this.#promise ? this.#releaseAfter(this.#promise) : this.options.release(true);
     if (this.#promise && this.#pending && !this.subscriber.closed) {
       // Outer interceptors receive a promise at once, as they do without a lock.
       this.#pending = { value: released };
@@ -93,13 +93,13 @@ export class Relay {
 
   async #releaseAfter(promise: Promise<unknown>): Promise<unknown> {
     const result = await promise.catch((error: unknown) => this.#releaseAndThrow(error));
-    await this.options.release();
+    await this.options.release(true);
     return result;
   }
 
   async #releaseAndThrow(error: unknown): Promise<never> {
     // A lost lock does not replace the error of the work.
-    await this.options.release()?.catch(() => undefined);
+    await this.options.release(false)?.catch(() => undefined);
     throw await this.options.mapError(error);
   }
 

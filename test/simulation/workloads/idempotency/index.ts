@@ -1,7 +1,8 @@
-import { ConflictException, HttpException, Logger } from '@nestjs/common';
+import { ConflictException, Logger } from '@nestjs/common';
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { Idempotent } from '../../../../lib/idempotency/index.js';
 import { DistributedLock, isLockError } from '../../../../lib/index.js';
+import { LockScope } from '../../../../lib/nest/interceptors/lock-scope.js';
 import { memoryRecords } from '../../../../lib/stores/memory/index.js';
 import { recordClient } from '../../model/record-client.js';
 import { findViolation, type Workload } from '../workload.js';
@@ -10,13 +11,13 @@ import { KEYS, MAX_SIZE, plans, type PlannedCall } from './plan.js';
 
 /** After all faults have ended and all abandoned leases have expired. */
 const LAST_CALL_AT_MS = 45_000;
+const COMMIT_MS = 80;
 
 const OUTCOMES: Record<Call['outcome'], (name: string) => unknown> = {
   data: (name) => name,
   instance: () => new URLSearchParams(),
   oversized: () => 'x'.repeat(MAX_SIZE),
   refusal: (name) => Promise.reject(new ConflictException(name)),
-  throttled: (name) => Promise.reject(new HttpException(name, 429)),
   error: (name) => Promise.reject(new Error(name)),
 };
 
@@ -33,6 +34,7 @@ export const idempotencyWorkloads = plans.map(({ lockTtl, calls: planned }): Wor
     wait: 0,
     lock: 'none',
     outcome: 'data',
+    commit: 'none',
   }));
   const calls = [...planned, ...repeats].map((call, index): Call => ({
     ...call,
@@ -69,7 +71,7 @@ function connect({ world, lockTtl, recorded }: History): void {
 }
 
 async function perform({ world, runs }: History, call: Call): Promise<void> {
-  const { name, key, lock, wait, outcome } = call;
+  const { name, key, lock, wait, outcome, commit } = call;
   const process = world.process(call.process);
   const { host } = process;
   class Service {
@@ -89,11 +91,25 @@ async function perform({ world, runs }: History, call: Call): Promise<void> {
   const descriptor = Object.getOwnPropertyDescriptor(Service.prototype, 'run');
   Object.defineProperty(Service.prototype, 'run', Reflect.decorate(decorators, Service.prototype, 'run', descriptor));
 
+  const run = () => process.inject(new Service()).run();
+  const runAsHandler = async (): Promise<unknown> => {
+    const scope = LockScope.around(Reflect.get(Service.prototype, 'run'));
+    let hasCommitted = false;
+    try {
+      const result = await new Promise((resolve) => scope.open(() => resolve(run())));
+      await host.sleep(COMMIT_MS);
+      if (commit === 'fails') throw new Error('the commit failed');
+      hasCommitted = true;
+      return result;
+    } finally {
+      await scope.close(hasCommitted);
+    }
+  };
+
   await host.sleep(call.at);
-  host.log(`${name} ${JSON.stringify({ key, lock, wait, outcome })}`);
-  call.received = await process
-    .inject(new Service())
-    .run()
-    .catch((error: unknown) => (isLockError(error) ? error.code : (error as Error).message));
+  host.log(`${name} ${JSON.stringify({ key, lock, wait, outcome, commit })}`);
+  call.received = await (commit === 'none' ? run() : runAsHandler()).catch((error: unknown) =>
+    isLockError(error) ? error.code : (error as Error).message,
+  );
   host.log(`${name} receives ${String(call.received).slice(0, 40)}`);
 }

@@ -20,7 +20,7 @@ export interface History {
   readonly recorded: Call[];
 }
 
-const isFinal = ({ outcome }: Call): boolean => outcome !== 'throttled' && outcome !== 'error';
+const completes = ({ outcome }: Call): boolean => outcome !== 'refusal' && outcome !== 'error';
 
 /** The documented gap: the process crashed, or its faults can have outlasted the lease. */
 function isInGap({ world, lockTtl }: History, call: Call): boolean {
@@ -33,26 +33,26 @@ function isInGap({ world, lockTtl }: History, call: Call): boolean {
 export const INVARIANTS: Record<string, Invariant<History>> = {
   *'a completed body does not run again'(history) {
     for (const [index, run] of history.runs.entries()) {
-      if (!isFinal(run) || isInGap(history, run)) continue;
+      if (!completes(run) || isInGap(history, run)) continue;
       // A late reply can start a body whose lease has already expired.
       const again = history.runs.slice(index + 1).find((other) => other.key === run.key && !isInGap(history, other));
       if (again) yield `${again.name} ran after ${run.name}`;
     }
   },
 
-  *'only a final outcome of a body is recorded'({ recorded }) {
+  *'only a body that has completed is recorded'({ recorded }) {
     for (const call of recorded) {
       if (!call.started) yield `${call.name} left a record, but never started`;
-      else if (!isFinal(call)) yield `${call.name} left a record, but invites a retry`;
+      else if (!completes(call)) yield `${call.name} left a record, but failed`;
     }
   },
 
-  *'a replay is the recorded outcome'({ calls, recorded }) {
+  *'a replay is a recorded result that its caller received as a success'({ calls, recorded }) {
     for (const { name, key, started, received } of calls) {
       if (started || !/^call |NOT_REPLAYABLE/.test(String(received))) continue;
       const source = recorded.find((call) => call.key === key);
-      const expected =
-        source?.outcome === 'instance' || source?.outcome === 'oversized' ? 'IDEMPOTENCY_NOT_REPLAYABLE' : source?.name;
+      const isReplayable = source === undefined || (source.outcome === 'data' && source.commit !== 'fails');
+      const expected = isReplayable ? source?.name : 'IDEMPOTENCY_NOT_REPLAYABLE';
       if (received !== expected) yield `${name} received ${String(received)} instead of ${expected}`;
     }
   },

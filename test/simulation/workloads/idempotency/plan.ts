@@ -12,7 +12,9 @@ export interface PlannedCall {
   readonly wait: number;
   /** What a lock below `@Idempotent()`, shared by all keys, does when it is contended. */
   readonly lock: 'none' | 'throw' | 'skip' | 'conflict';
-  readonly outcome: 'data' | 'instance' | 'oversized' | 'refusal' | 'throttled' | 'error';
+  readonly outcome: 'data' | 'instance' | 'oversized' | 'refusal' | 'error';
+  /** Whether the method is a service, or a handler whose interceptor then commits, or fails to. */
+  readonly commit: 'none' | 'succeeds' | 'fails';
 }
 
 export interface Plan {
@@ -27,7 +29,8 @@ const calls = fc.record<PlannedCall>({
   duration: fc.constantFrom(0, 50, 400, 2_500),
   wait: fc.constantFrom(0, 300, 5_000),
   lock: fc.constantFrom('none', 'throw', 'skip', 'conflict'),
-  outcome: fc.constantFrom('data', 'data', 'instance', 'oversized', 'refusal', 'throttled', 'error'),
+  outcome: fc.constantFrom('data', 'data', 'instance', 'oversized', 'refusal', 'error'),
+  commit: fc.constantFrom('none', 'succeeds', 'fails'),
 });
 
 export const plans = fc.record<Plan>({
