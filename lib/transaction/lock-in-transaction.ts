@@ -33,8 +33,8 @@ const calls = new WeakMap<object, Promise<unknown>>();
  * next holder sees this holder's writes. There is no manual release, no ttl and no renewal. The lock is reentrant
  * within one transaction.
  *
- * Call it before the transaction reads the protected data: under `REPEATABLE READ` (MySQL's default), the first read
- * fixes the snapshot. Await it before the next statement of the same transaction.
+ * Await it before the transaction reads the protected data, and use `READ COMMITTED`. Under `REPEATABLE READ` (MySQL's
+ * default), any earlier read fixes a snapshot without those writes. On PostgreSQL, so does this call, before it waits.
  *
  * The lock excludes only other `lockInTransaction()` calls in the same mode, not the users of a lock store.
  *

@@ -1,5 +1,8 @@
 // Runs the programs in consumers/. Each makes its own assertions, and fails with a non-zero exit code.
 import { beforeAll, describe, expect, jest, test } from '@jest/globals';
+import { mkdirSync, writeFileSync } from 'node:fs';
+import ts from 'typescript';
+import { examples } from '../support/documentation.js';
 import {
   NEST_MAJORS,
   NEST_VERSIONS,
@@ -92,4 +95,27 @@ describe.each(COVERING_PAIRS)('Nest $nest on Node $node', (pair) => {
   test.each(['application.mjs', ...requiring])('%s runs without require(esm)', async (file) => {
     await runOn(pair, '--no-experimental-require-module', file, EXPORTS);
   });
+});
+
+// The runners and module formats that `nest new` sets up.
+test.each([
+  { nest: 11, runner: 'jest', module: ts.ModuleKind.CommonJS, args: ['jest/bin/jest.js', '--config={}', '--no-cache'] },
+  { nest: 12, runner: 'vi', module: ts.ModuleKind.ESNext, args: ['vitest/vitest.mjs', 'run'] },
+])('the unit test in transactions.md passes with $runner, and fails without the lock', async (setUp) => {
+  const { nest, runner, module, args } = setUp;
+  const folder = sandbox.path(`nest-${nest}/accounts`);
+  const block = (text: string) =>
+    examples('ts').find(({ file, code }) => file === 'docs/guides/transactions.md' && code.includes(text))!.code;
+  const options = { module, target: ts.ScriptTarget.ES2022, experimentalDecorators: true };
+  const write = (file: string, code: string) => writeFileSync(`${folder}/${file}`, ts.transpile(code, options));
+  const runSpec = () => run(process.execPath, [sandbox.path('node_modules', args[0]!), ...args.slice(1)], folder);
+  mkdirSync(folder);
+  writeFileSync(`${folder}/vitest.config.mjs`, 'export default { test: { globals: true } };');
+  write('account.spec.js', block('jest.mock(').replaceAll('jest.', `${runner}.`));
+
+  const service = block('manager: EntityManager');
+  write('account.service.js', service);
+  await runSpec();
+  write('account.service.js', service.replace(/await lockInTransaction.*/, ''));
+  await expect(runSpec()).rejects.toThrow('2 failed');
 });

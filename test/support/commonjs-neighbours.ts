@@ -5,7 +5,15 @@ import { jest } from '@jest/globals';
  * before Node 24, so those packages receive the real ones from here.
  */
 export async function shareNestWithCommonJs(): Promise<void> {
-  const names = ['common', 'core', 'core/injector/injector', 'core/errors/exceptions/unknown-dependencies.exception'];
+  const names = [
+    'common',
+    'common/constants',
+    'core',
+    'core/helpers/external-context-creator',
+    'core/injector/constants',
+    'core/injector/injector',
+    'core/errors/exceptions/unknown-dependencies.exception',
+  ];
   for (const name of names) {
     const actual: unknown = await import(`@nestjs/${name}`);
     jest.doMock(`@nestjs/${name}`, () => actual);

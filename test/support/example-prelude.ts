@@ -1,5 +1,8 @@
 // What the examples of the documentation take for granted: names that their reader has, or that another example has
 // imported.
+import type { EntityManager } from '@mikro-orm/postgresql';
+import type { TransactionHost } from '@nestjs-cls/transactional';
+import type { TransactionalAdapterTypeOrm } from '@nestjs-cls/transactional-adapter-typeorm';
 import type { DynamicModule, MessageEvent } from '@nestjs/common';
 import type { Locks } from '@nestjs/locks';
 import type { LockService } from 'nestjs-distributed-lock';
@@ -66,12 +69,15 @@ export declare class Surroundings {
   readonly db: Queryable;
   readonly database: Queryable;
   readonly dataSource: DataSource;
+  readonly em: EntityManager;
+  readonly txHost: TransactionHost<TransactionalAdapterTypeOrm>;
   readonly feed: Observable<MessageEvent>;
   readonly stock: { count(sku: string): Promise<number>; take(sku: string): Promise<void> };
   readonly shop: Shop;
   readonly queue: { add(name: string, data: object): Promise<unknown> };
   readonly nestLocks: Locks;
   importFiles(signal: AbortSignal): Promise<void>;
+  checkAndDebit(id: number, amount: number): Promise<void>;
   book(): Promise<void>;
   transfer(...accounts: unknown[]): Promise<void>;
   report(...about: unknown[]): Promise<unknown>;

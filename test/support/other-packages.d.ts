@@ -10,7 +10,10 @@ declare module '@nestjs/locks' {
     registerSource(source: object): void;
   }
   export class Locks {
-    acquire(key: string, options?: { readonly ttl?: string; readonly wait?: string }): Promise<object | null>;
+    acquire(
+      key: string,
+      options?: { readonly ttl?: string; readonly wait?: string },
+    ): Promise<{ release(): Promise<unknown> } | null>;
     withLock<T>(key: string, body: () => Promise<T>, options?: { readonly wait?: string }): Promise<T>;
   }
 }

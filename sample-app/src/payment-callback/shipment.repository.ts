@@ -1,5 +1,6 @@
 import { Injectable } from '@nestjs/common';
 import { sql, type Kysely } from 'kysely';
+import { lockKey } from 'nestjs-distributed-lock';
 import { onceInTransaction } from 'nestjs-distributed-lock/transaction';
 import { randomUUID } from 'node:crypto';
 import { Database } from '../database/database.js';
@@ -17,7 +18,7 @@ export class ShipmentRepository {
   /** Layer 2, the idempotency record: detects a redelivered notice. It commits together with the shipment. */
   async addOnce(notice: NoticeDto): Promise<Outcome> {
     return this.db.transaction().execute(async (tx) => {
-      const { first, result } = await onceInTransaction(tx, `notice:${notice.id}`, () => this.add(notice, tx));
+      const { first, result } = await onceInTransaction(tx, lockKey`notice:${notice.id}`, () => this.add(notice, tx));
       return first ? result : 'duplicate notice';
     });
   }

@@ -21,6 +21,7 @@ export class TransferService {
       const target = await this.accounts.points(to);
       if (source < points) throw new ConflictException(`${from} has fewer than ${points} points`);
       await this.checkForFraud();
+      // A pause after this check can still outlast the lease. SettlementService shows the fence that covers it.
       lock.throwIfLost();
       await this.accounts.write({ [from]: source - points, [to]: target + points }, transfer);
     });

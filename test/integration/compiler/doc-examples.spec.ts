@@ -18,6 +18,8 @@ const GIVEN: Readonly<Record<string, string>> = {
     'declare const dataSource: DataSource; declare const id: number; declare const typeOrmOptions: object;',
   'docs/reference/faq.md': 'declare const url: string; declare const connection: string;',
   'docs/reference/lock-service.md': 'declare const dataSource: DataSource;',
+  'docs/guides/consumers.md': `declare class AppModule {} declare class Billing {} interface Payment { id: string }
+    declare class InvoiceService { issue(payment: Payment): Promise<void> }`,
   'docs/guides/hosted-services.md': `declare const url: string; declare const fetchToken: () => Promise<string>;
     declare const logger: { warn(text: string): void };`,
   'docs/guides/idempotency.md': 'declare const dataSource: DataSource; declare const id: number;',
@@ -48,6 +50,8 @@ const [tested = ''] = readFileSync('docs/guides/testing.md', 'utf8').split('\n##
 const parts = all
   .filter((example) => !wholeFiles.includes(example))
   .filter(({ file, code }) => file !== 'docs/guides/testing.md' || !tested.includes(code))
+  // It imports another example. test/package/runtime.spec.ts runs it.
+  .filter(({ code }) => !code.includes("'./account.service'"))
   // Its files import one another. test/package/tutorial.postgres.redis.spec.ts builds them.
   .filter(({ file }) => !file.endsWith('/tutorial.md'));
 

@@ -30,13 +30,14 @@ const NOT_HERE: Readonly<Record<string, string>> = {
   'docs/tutorial.md': 'test/package/tutorial.postgres.redis.spec.ts',
   'docs/zh/tutorial.md': 'the same',
   'docs/reference/contract.md': 'test/integration/conformance/key-value-store.redis.slow.spec.ts',
+  'docs/guides/consumers.md': 'test/integration/docs/redis.consumers.spec.ts and rabbitmq.redis.consumers.slow.spec.ts',
   'docs/guides/detach.md': 'test/integration/docs/redis.postgres.guides.spec.ts',
   'docs/guides/migrating.md': 'test/integration/docs/redis.migrating.slow.spec.ts',
   'docs/guides/recipes.md': 'test/integration/docs/redis.recipes.spec.ts and postgres.recipes.spec.ts',
   'docs/safety.md': 'test/integration/docs/sql.spec.ts',
   'INSERT INTO job': 'test/integration/docs/sql.spec.ts',
   'docs/guides/testing.md': 'test/e2e/testing.spec.ts',
-  'docs/guides/transactions.md': 'test/integration/docs/redis.postgres.guides.spec.ts',
+  'docs/guides/transactions.md': 'test/integration/docs/postgres.transactions.spec.ts and test/package/runtime.spec.ts',
   'docs/guides/sql-libraries.md': 'test/integration/libraries',
   'docs/stores': 'test/integration/stores and test/integration/pools: they have clients of all kinds',
   'docs/zh/redis.md': 'the same',
@@ -46,7 +47,7 @@ const NOT_HERE: Readonly<Record<string, string>> = {
   'sslmode=verify-full': 'test/integration/stores/postgres.tables.spec.ts',
   Sampler: 'test/integration/docs/tracing.spec.ts',
   fetchToken: 'test/integration/docs/redis.credentials.spec.ts',
-  runJob: 'test/e2e/jobs.spec.ts',
+  runJob: 'test/integration/docs/jobs.spec.ts',
   fencedRow: 'test/integration/docs/sql.spec.ts',
   '@nestjs/locks': 'test/integration/nestjs-locks: the package cannot be installed',
   '@nestjs/idempotency': 'the same',
@@ -60,12 +61,6 @@ const withServers = here.filter(
     (hasServer('redis') || !/redis|redlock/i.test(code)) &&
     (hasServer('postgres') || !/postgres|dataSource/i.test(code)),
 );
-
-class PassThrough {
-  intercept(_context: unknown, next: { handle(): unknown }): unknown {
-    return next.handle();
-  }
-}
 
 const PRELUDE = readFileSync('test/support/example-prelude.ts', 'utf8');
 const cleanUps: (() => unknown)[] = [];
@@ -93,7 +88,7 @@ beforeAll(async () => {
   dataSource = await new DataSource({ type: 'postgres', url: postgres.url, extra }).initialize();
   cleanUps.push(() => dataSource.destroy());
   await dataSource.query(`CREATE TABLE account (id int PRIMARY KEY, balance int); CREATE TABLE orders (id int, paid boolean);
-    CREATE TABLE shipment (order_id int UNIQUE)`);
+    CREATE TABLE shipment (order_id int UNIQUE); INSERT INTO orders VALUES (1, false)`);
   for (const statement of postgresSchema({ feature: 'once' })) await dataSource.query(statement);
 }, 90_000);
 afterEach(() => {
@@ -107,7 +102,7 @@ const done = async (): Promise<void> => undefined;
 const order = { id: 7, sku: 'tea', orderId: '7', items: [] };
 /** What methods are called with, by the names of their parameters. */
 const ARGUMENTS: Readonly<Record<string, unknown>> = {
-  ...{ orderId: '7', id: '7', sku: 'tea', from: '1', to: '2', amount: 1, notice: { id: 'n1' } },
+  ...{ orderId: '7', id: '7', sku: 'tea', from: '1', to: '2', amount: 1, token: 't', notice: { id: 'n1' } },
   ...{ order, dto: order, event: order, command: order, job: { data: order } },
 };
 
@@ -145,10 +140,6 @@ function declared(locks: LockService): Record<string, unknown> {
       connection: postgresUrl,
     },
     ...{ TypeOrmModule: { forRoot: () => ({ module: class {} }) }, typeOrmOptions: {} },
-    ...{
-      Transactional: () => () => undefined,
-      TransactionInterceptor: PassThrough,
-    },
     ...{ OrderService, OrderDto: Declared, Order: Declared, OrderPaid: Declared, PayOrder: Declared, Shop: Declared },
   };
 }

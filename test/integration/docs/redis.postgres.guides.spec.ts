@@ -2,11 +2,13 @@
 // others.
 import { afterAll, afterEach, beforeAll, expect, it } from '@jest/globals';
 import { getQueueToken } from '@nestjs/bullmq';
-import type { INestApplication, Type } from '@nestjs/common';
+import { NotFoundException, type INestApplication, type Type } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import type { Queue } from 'bullmq';
-import { LockService } from 'nestjs-distributed-lock';
+import { lockKey, LockService } from 'nestjs-distributed-lock';
 import { IdempotencyService } from 'nestjs-distributed-lock/idempotency';
+import { postgresSchema } from 'nestjs-distributed-lock/postgres';
+import { onceInTransaction } from 'nestjs-distributed-lock/transaction';
 import request from 'supertest';
 import { DataSource } from 'typeorm';
 import { examples, importedNames, runnable } from '../../support/documentation.js';
@@ -84,6 +86,21 @@ it('idempotency.md: two instances share the records in the database of an inject
   expect(await dataSource.query('SELECT 1 FROM guides.idempotency_record')).toHaveLength(1);
 });
 
+it.each(['README.md', 'README.zh-CN.md', 'docs/guides/idempotency.md'])(
+  '%s: a payment that arrives before its order is applied when it is redelivered',
+  async (page) => {
+    for (const statement of postgresSchema({ feature: 'once' })) await dataSource.query(statement);
+    await dataSource.query('CREATE TABLE IF NOT EXISTS orders (id text, paid boolean)');
+    const example = examples('ts').find(({ file, code }) => file === page && code.includes('SET paid'))!;
+    const scope = { dataSource, lockKey, onceInTransaction, NotFoundException, id: page };
+    const deliver = runnable(example, scope) as () => Promise<unknown>;
+    await expect(deliver()).rejects.toBeInstanceOf(NotFoundException);
+    await dataSource.query('INSERT INTO orders VALUES ($1, false)', [page]);
+    await Promise.all([deliver(), deliver(), deliver()]);
+    expect(await dataSource.query('SELECT paid FROM orders WHERE id = $1', [page])).toEqual([{ paid: true }]);
+  },
+);
+
 it('migrating.md: the decorator and withLock() lock the same key', async () => {
   const { AppModule, OrderService } = await load('migrating');
   const app = await start(AppModule!);
@@ -109,10 +126,20 @@ it('detach.md: the key stays locked until the worker has run', async () => {
   expect(await app.get(LockService).list({ prefix: 'export:' })).toEqual([]);
 });
 
-it('transactions.md: concurrent withdrawals do not overdraw the account', async () => {
-  await dataSource.query('CREATE TABLE account (id int PRIMARY KEY, balance int); INSERT INTO account VALUES (1, 100)');
-  const { AccountService } = await load('transactions');
-  const accounts = new AccountService!(dataSource) as { withdraw(id: number, amount: number): Promise<void> };
-  await Promise.allSettled(Array.from({ length: 5 }, () => accounts.withdraw(1, 40)));
-  expect(await dataSource.query('SELECT balance FROM account')).toEqual([{ balance: 20 }]);
+it('detach.md: a redelivered job waits for the lock of its first attempt, and completes', async () => {
+  const app = await startGuide('detach');
+  const locks = app.get(LockService);
+  const queue = app.get<Queue<{ handle: string }>>(getQueueToken('exports'));
+  await queue.pause();
+  await post(app, '/exports/8').expect(201);
+  const job = (await queue.getWaiting())[0]!;
+  const crashed = await locks.resume(job.data.handle);
+  await crashed.detach('10m');
+  await expect(locks.resume(job.data.handle)).rejects.toMatchObject({ code: 'LOCK_LOST' });
+
+  await queue.resume();
+  await until(async () => (await locks.inspect('export:8'))?.waiters === 1);
+  await locks.forceRelease('export:8');
+  await until(() => job.isCompleted());
+  expect(await locks.inspect('export:8')).toBeUndefined();
 });

@@ -1,0 +1,100 @@
+import { beforeEach, describe, expect, it, jest } from '@jest/globals';
+import { Injectable, Logger, Module, type ModuleMetadata, type Type } from '@nestjs/common';
+import { Cron, Interval, ScheduleModule, SchedulerRegistry, Timeout } from '@nestjs/schedule';
+import { Test } from '@nestjs/testing';
+import type { LockStore } from '../../../lib/core/contract/index.js';
+import { LeaderElection, lockKey, LockModule, LockService, OnOneInstance } from '../../../lib/index.js';
+import { memoryStore } from '../../../lib/stores/memory/index.js';
+import { useCleanUps } from '../../support/clean-ups.js';
+import { examples, runnable } from '../../support/documentation.js';
+import { silent } from '../../support/fakes/silent-logger.js';
+
+const NEST = { Cron, Injectable, Logger, Module, ScheduleModule, SchedulerRegistry };
+const SCRIPT = { RUN_JOBS: 'false' };
+
+const cleanUps = useCleanUps();
+let store: LockStore;
+let errors: string[];
+
+beforeEach(() => {
+  jest.useFakeTimers({ now: new Date('2030-01-01T02:59:50Z'), doNotFake: ['nextTick', 'setImmediate'] });
+  cleanUps.push(() => jest.useRealTimers());
+  store = memoryStore();
+  errors = [];
+});
+
+const passTick = () => jest.advanceTimersByTimeAsync(15_000);
+
+/** Returns the classes of the example that contains `text`. Its store is in memory, so that time can be virtual. */
+function load(text: string, env = {}): Promise<Record<string, Type>> {
+  const example = examples('ts').find(({ file, code }) => file === 'docs/guides/jobs.md' && code.includes(text))!;
+  const scope = { ...NEST, lockKey, LockModule, LockService, redisStore: () => store, process: { env } };
+  return (runnable(example, scope) as () => Promise<Record<string, Type>>)();
+}
+
+async function boot(env: object, { imports = [], providers = [] }: ModuleMetadata) {
+  const { AppModule } = await load('RUN_JOBS', env);
+  const app = await Test.createTestingModule({ imports: [AppModule!, ...imports], providers })
+    .setLogger({ ...silent, error: (message) => void errors.push(String(message)) })
+    .compile();
+  cleanUps.push(() => app.close());
+  return app.init();
+}
+
+describe.each([
+  ['@Cron', Cron('0 3 * * *', { timeZone: 'UTC' })],
+  ['@Interval', Interval(10_000)],
+  ['@Timeout', Timeout(10_000)],
+])('jobs.md: a script whose %s fires before that of a server', (_name, Scheduled) => {
+  async function runners(env: object, imports: ModuleMetadata['imports'] = []): Promise<string[]> {
+    const runs: string[] = [];
+    const jobOf = (instance: string) => {
+      class Job {
+        @Scheduled
+        @OnOneInstance('export')
+        async run() {
+          runs.push(instance);
+        }
+      }
+      return Job;
+    };
+    await boot(env, { imports, providers: [jobOf('script')] });
+    await boot({}, { providers: [jobOf('server')] });
+    await passTick();
+    return runs;
+  }
+
+  it('leaves the tick to the server', async () => {
+    expect(await runners(SCRIPT)).toEqual(['server']);
+  });
+
+  it('takes the tick without the variable', async () => {
+    expect(await runners({})).toEqual(['script']);
+  });
+
+  it('takes the tick with a second ScheduleModule.forRoot()', async () => {
+    expect(await runners(SCRIPT, [ScheduleModule.forRoot()])).toEqual(['script']);
+  });
+});
+
+it('jobs.md: a script without a scheduler can still be elected', async () => {
+  @LeaderElection('price-feed')
+  class PriceFeed {
+    onLeadershipAcquired = jest.fn();
+  }
+  const app = await boot(SCRIPT, { providers: [PriceFeed] });
+  await passTick();
+  expect(app.get(PriceFeed).onLeadershipAcquired).toHaveBeenCalledTimes(1);
+});
+
+it('jobs.md: the report of each tenant starts once, and each failure is logged', async () => {
+  const { TenantReports } = await load('runJob');
+  const send = jest.fn((_tenant: string) => Promise.reject(new Error('no mail server')));
+  for (let count = 0; count < 2; count += 1) {
+    const app = await boot({}, { providers: [TenantReports!] });
+    Object.assign(app.get(TenantReports!), { send });
+  }
+  await passTick();
+  expect(send.mock.calls).toEqual([['north'], ['south']]);
+  expect(errors).toEqual([expect.stringContaining('north'), expect.stringContaining('south')]);
+});

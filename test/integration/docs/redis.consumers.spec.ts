@@ -1,0 +1,73 @@
+import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
+import { getQueueToken } from '@nestjs/bullmq';
+import { Queue } from 'bullmq';
+import { consumerCases, ConsumerGuide, payments, type Edits } from '../../support/consumer-guide.js';
+import { RedisServer } from '../../support/servers/redis/redis-server.js';
+import { until } from '../../support/time.js';
+
+const guide = new ConsumerGuide();
+// BullMQ has its own server, which stays up during an outage of the stores.
+let broker: RedisServer;
+let queue: Queue;
+
+beforeAll(async () => {
+  broker = await RedisServer.start();
+  queue = new Queue('payments', { connection: { url: broker.url } });
+});
+beforeEach(() => queue.obliterate({ force: true }));
+afterAll(async () => {
+  await queue.close();
+  await broker.stop();
+});
+
+async function start({ service, processor }: { service?: Edits; processor?: Edits } = {}): Promise<void> {
+  // With two attempts, the cases fail if a temporary error uses one.
+  const edits = { 'redis://localhost:6379': broker.url, '5_000': '50', 'attempts: 10': 'attempts: 2', ...processor };
+  const { PaymentsModule } = await guide.run('class PaymentsProcessor', await guide.providers(service), edits);
+  await guide.start(PaymentsModule!);
+}
+
+function publish(messages: readonly object[]) {
+  const producer = guide.apps.at(-1)!.get<Queue>(getQueueToken('payments'));
+  return producer.addBulk(messages.map((data) => ({ name: 'payment', data })));
+}
+
+describe('the BullMQ processor', () => {
+  const remaining = () => queue.getJobCountByTypes('waiting', 'active', 'delayed', 'failed');
+  consumerCases(guide, { start, publish, remaining });
+
+  it('control: without the delay, contention uses up the attempts', async () => {
+    guide.wait = 20;
+    const lock = await guide.lockOrder();
+    await start({ processor: { "'LOCK_CONTENDED', ": '' } });
+    await publish(payments('abc'));
+    await until(async () => (await queue.getFailedCount()) === 3);
+    await lock.release();
+    expect(guide.ledger.invoices).toEqual([]);
+  });
+});
+
+describe('the traps in the service', () => {
+  it('skip completes distinct messages without their work', async () => {
+    const lock = await guide.lockOrder();
+    await start({ service: { "orderId>')": "orderId>', { wait: 0, onContended: 'skip' })" } });
+    await publish(payments('abc'));
+    await until(async () => (await queue.getCompletedCount()) === 3);
+    await lock.release();
+    expect(guide.ledger.invoices).toEqual([]);
+  });
+
+  it('an idempotency key of the order drops its other messages', async () => {
+    await start({ service: { '<payment.id>': '<payment.orderId>' } });
+    await publish(payments('abc'));
+    await until(async () => (await queue.getCompletedCount()) === 3);
+    expect(guide.ledger.invoices).toHaveLength(1);
+  });
+
+  it('a returned entity fails every attempt of a duplicate', async () => {
+    await start({ service: { 'await this.billing.sendInvoice': 'return this.billing.sendInvoice' } });
+    await publish(payments('aa'));
+    await guide.failed('IDEMPOTENCY_NOT_REPLAYABLE', 2);
+    expect(guide.ledger.invoices).toEqual(['a']);
+  });
+});
