@@ -17,6 +17,7 @@ import { badRequestFor, logRefusal } from '../nest/interceptors/handler-errors.j
 import { bindInterceptor, requireRequest } from '../nest/interceptors/interceptor-binding.js';
 import { LockScope } from '../nest/interceptors/lock-scope.js';
 import { addRecordLease, declaringPrototype, locksOf } from '../nest/lock-metadata.js';
+import { isEventHandler } from '../nest/nest-internals.js';
 import { injectedRef, injectService } from '../nest/runtime-ref.js';
 import { fingerprintOf } from './fingerprint.js';
 import { payloadOf, readHeaderKey, targetOf, type HeaderKey } from './header-key.js';
@@ -27,9 +28,10 @@ import {
   IdempotencyRuntimeRef,
   type CallIdentity,
   type IdempotencyRuntime,
+  type IdempotentCall,
 } from './idempotency-runtime.js';
 import { operationName, refuseUnscopedHeader, type KeyFunction, type Operation } from './operation.js';
-import { execute } from './outcome.js';
+import { execute, type Execution } from './outcome.js';
 import { isInsideAnyHandler, isInsideHandler, runRequest } from './route-handler.js';
 
 export interface IdempotentOptions extends Omit<IdempotencyOptions, 'fingerprint' | 'signal'> {
@@ -191,8 +193,21 @@ function wrap(method: Method, idempotent: IdempotentMethod, identify: Identify, 
     if (current && response)
       return runRequest(runtime, { ...call, recordsRefusals: operation === undefined }, current, response);
     const scope = isRoute ? undefined : LockScope.of(id);
-    return scope ? scope.hold(id, (deliver) => runtime.run(call, deliver)) : runtime.run(call);
+    if (scope === undefined) return runtime.run(call);
+    // A message handler without interceptors can be called within the request of another handler.
+    const isIntercepted = current !== undefined && idempotentMethodOf(current.context.getHandler()) === idempotent;
+    return scope.hold(id, (deliver) => runtime.run(isIntercepted ? unlessFailed(call, current) : call, deliver));
   };
+}
+
+/**
+ * Skips a handler whose caller has received an error during the wait, so that a retry runs it. A run now could not be
+ * replayed. An event still runs, because its sender receives no error, and may never retry.
+ */
+function unlessFailed(call: IdempotentCall, request: CurrentRequest): IdempotentCall {
+  if (isEventHandler(request.context.getHandler())) return call;
+  const skipped = (): Execution => ({ state: 'skipped', outcome: { error: new RequestAbandoned() } });
+  return { ...call, execute: () => (request.hasFailed ? Promise.resolve(skipped()) : call.execute()) };
 }
 
 /** Returns the execution context of a route, unless its handler is calling itself. */

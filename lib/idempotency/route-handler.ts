@@ -4,7 +4,7 @@ import { isLockError } from '../core/errors/index.js';
 import { RequestAbandoned, type CurrentRequest } from '../nest/interceptors/current-request.js';
 import { AsyncContext } from '../utils/async-context.js';
 import { WakeSignal } from '../utils/wake-signal.js';
-import { observeResponse, replaceResponse, whenClosed, type HttpResponse } from './http-internals.js';
+import { hasSentError, observeResponse, replaceResponse, whenClosed, type HttpResponse } from './http-internals.js';
 import type { Acquisition, IdempotencyRuntime, IdempotentCall } from './idempotency-runtime.js';
 import {
   execute,
@@ -105,7 +105,8 @@ async function replayOrExecute(
     throw new IdempotentReplay(found.status);
   }
   if (found.kind !== 'acquired') return { execution: await execute(() => replay(call.key, found, call.options)) };
-  if (request.hasEnded) {
+  // A global interceptor that awaits the handler does not pass on the unsubscription of a timeout.
+  if (request.hasEnded || hasSentError(response)) {
     // An interceptor has responded during the wait, so a run now could not be replayed.
     await found.release();
     throw new RequestAbandoned();

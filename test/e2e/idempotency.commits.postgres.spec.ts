@@ -1,5 +1,5 @@
 // On every transport, a handler says "paid" only if the payment is saved, wherever its transaction interceptor stands.
-import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import { ApolloDriver, type ApolloDriverConfig } from '@nestjs/apollo';
 import {
   Controller,
@@ -13,13 +13,13 @@ import {
 } from '@nestjs/common';
 import { APP_INTERCEPTOR } from '@nestjs/core';
 import { Args, GraphQLModule, Mutation, Query, Resolver } from '@nestjs/graphql';
-import { MessagePattern, Payload, Transport } from '@nestjs/microservices';
+import { EventPattern, MessagePattern, Payload, Transport } from '@nestjs/microservices';
 import { IoAdapter } from '@nestjs/platform-socket.io';
 import { Test } from '@nestjs/testing';
 import { MessageBody, SubscribeMessage, WebSocketGateway } from '@nestjs/websockets';
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { randomUUID } from 'node:crypto';
-import { catchError, defer, from, lastValueFrom, map, of, race, retry, type Observable } from 'rxjs';
+import { catchError, from, lastValueFrom, map, of, race, retry, type Observable } from 'rxjs';
 import { io } from 'socket.io-client';
 import { DataSource, type EntityManager } from 'typeorm';
 import { IdempotencyModule, Idempotent } from '../../lib/idempotency/index.js';
@@ -120,6 +120,12 @@ async function start(position: (typeof POSITIONS)[number], stack: (() => MethodD
       return pay(id);
     }
 
+    @EventPattern('paid')
+    @Decorated
+    onEvent(@Payload() id: string): Promise<string[]> {
+      return pay(id);
+    }
+
     @MessagePattern('pay')
     @Decorated
     onMessage(@Payload() id: string): Promise<string[]> {
@@ -152,10 +158,11 @@ async function start(position: (typeof POSITIONS)[number], stack: (() => MethodD
     }
   }
 
+  const records = memoryRecords();
   const module = await Test.createTestingModule({
     imports: [
       lockModule(),
-      IdempotencyModule.forRoot({ records: memoryRecords() }),
+      IdempotencyModule.forRoot({ records }),
       GraphQLModule.forRoot<ApolloDriverConfig>({ driver: ApolloDriver, autoSchemaFile: true }),
     ],
     controllers: [PaymentsController],
@@ -195,6 +202,8 @@ async function start(position: (typeof POSITIONS)[number], stack: (() => MethodD
     },
   };
   return {
+    records,
+    emit: () => lastValueFrom(client.emit('paid', payment.id)),
     send: async (transport: keyof typeof transports) => JSON.stringify(await transports[transport](payment.id)),
     async close() {
       await client.close();
@@ -202,6 +211,17 @@ async function start(position: (typeof POSITIONS)[number], stack: (() => MethodD
     },
   };
 }
+
+/** Lets the first call time out when it reaches a gate. */
+const timesOutAt =
+  (gate: Gate): Payment['operator'] =>
+  (source) =>
+    payment.arrivals > 1
+      ? source
+      : race(
+          source,
+          gate.reached.then(() => Promise.reject(new Error('timeout'))),
+        );
 
 const PAID = expect.stringContaining('["paid"]');
 const FAILED = expect.not.stringContaining('"paid"');
@@ -217,6 +237,28 @@ describe.each(POSITIONS.flatMap((position) => Object.entries(STACKS).map((stack)
     afterAll(() => app.close());
 
     const isLocal = LOCAL_POSITIONS.some((each) => each === position);
+
+    /** Stalls the next request to the record store until the returned gate opens, and lets its call time out. */
+    function givenStalledStore(): Gate {
+      const gate = new Gate();
+      const { records } = app;
+      const spy = jest.spyOn(records, 'acquire').mockImplementation(async (...args) => {
+        spy.mockRestore();
+        await gate.pass();
+        return records.acquire(...args);
+      });
+      given({ operator: timesOutAt(gate) });
+      return gate;
+    }
+
+    it('handles an event that timed out before it could start', async () => {
+      const gate = givenStalledStore();
+      await app.emit();
+      await gate.reached;
+      await nextTurn();
+      gate.open();
+      await until(async () => (await payment.state()).rows === 1);
+    });
 
     describe.each(['HTTP', 'GraphQL', 'TCP', ...(isLocal ? (['WebSocket'] as const) : [])] as const)(
       'over %s',
@@ -242,7 +284,6 @@ describe.each(POSITIONS.flatMap((position) => Object.entries(STACKS).map((stack)
 
         it.each<[string, Partial<Payment>]>([
           ['fails', {}],
-          ['fails, and is retried', { operator: retry(1) }],
           // Only these transports await an emitted promise.
           ...(['HTTP', 'GraphQL'].includes(transport)
             ? [['fails in a promise', { emitsPromise: true }] as [string, object]]
@@ -250,6 +291,11 @@ describe.each(POSITIONS.flatMap((position) => Object.entries(STACKS).map((stack)
         ])('does not report a payment whose commit %s', async (_, changes) => {
           given({ failsAtCommit: true, ...changes });
           expect([await sendThreeTimes(), await payment.state()]).toEqual([[FAILED, GONE, GONE], { runs: 1, rows: 0 }]);
+        });
+
+        it('does not report a payment to an interceptor that retries its failed commit', async () => {
+          given({ failsAtCommit: true, operator: retry(1) });
+          expect([await send(), await send(), await payment.state()]).toEqual([GONE, GONE, { runs: 1, rows: 0 }]);
         });
 
         if (isLocal) {
@@ -261,11 +307,17 @@ describe.each(POSITIONS.flatMap((position) => Object.entries(STACKS).map((stack)
 
         it('neither replays nor repeats a payment that timed out', async () => {
           const gate = new Gate();
-          const timeout = defer(() => gate.reached.then(() => Promise.reject(new Error('timeout'))));
-          given({ beforeCommit: gate, operator: (source) => (payment.runs > 0 ? source : race(source, timeout)) });
+          given({ beforeCommit: gate, operator: timesOutAt(gate) });
           expect(await send()).toEqual(FAILED);
           gate.open();
           expect([await send(), payment.runs]).toEqual([GONE, 1]);
+        });
+
+        it('runs the retry of a payment that timed out before it could start', async () => {
+          const gate = givenStalledStore();
+          expect(await send()).toEqual(FAILED);
+          gate.open();
+          expect([await send(), await payment.state()]).toEqual([PAID, { runs: 1, rows: 1 }]);
         });
 
         it('runs a payment again that arrived before its order', async () => {

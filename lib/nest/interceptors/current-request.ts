@@ -12,6 +12,7 @@ const requests = new AsyncContext<CurrentRequest>();
 export class CurrentRequest {
   #isAbandoned = false;
   #isFinished = false;
+  #hasFailed = false;
   #controller: AbortController | undefined;
   #stopListening: (() => void) | undefined;
 
@@ -39,6 +40,11 @@ export class CurrentRequest {
     return this.#isFinished || this.isAbandoned;
   }
 
+  /** Whether the outermost interceptor has already ended with an error, such as a timeout. */
+  get hasFailed(): boolean {
+    return this.outer?.hasFailed ?? this.#hasFailed;
+  }
+
   /** The signal for `abortOnDisconnect`. It aborts when the request is abandoned, or its HTTP client disconnects. */
   get signal(): AbortSignal {
     if (this.#controller !== undefined) return this.#controller.signal;
@@ -59,8 +65,9 @@ export class CurrentRequest {
     this.#abort();
   }
 
-  finish(): void {
+  finish(hasSucceeded: boolean): void {
     this.#isFinished = true;
+    this.#hasFailed = !hasSucceeded;
     this.#stopListening?.();
   }
 

@@ -68,7 +68,7 @@ function handle(
     unsubscribe: whenToUnsubscribe(scope, context),
     onAbandoned: () => request.abandon(),
     release: (hasSucceeded) => {
-      request.finish();
+      request.finish(hasSucceeded);
       return scope.close(hasSucceeded);
     },
     mapError: (error) => (outer === undefined && !request.isAbandoned ? exceptionFor(context, error) : error),
