@@ -169,16 +169,18 @@ export function Idempotent(
 
 function wrap(method: Method, idempotent: IdempotentMethod, identify: Identify, probe: BodyProbe | undefined): Method {
   const { id, operation, options, callSite, needsRequest } = idempotent;
+  const hasHeaderKey = operation === undefined;
   return async function (...args) {
     const ref = injectedRef(this, IDEMPOTENCY_RUNTIME, callSite) as IdempotencyRuntimeRef;
     const runtime = ref.current ?? (await ref.started(callSite));
     const current = CurrentRequest.get();
-    const routeHandler = current?.routeHandler;
-    const isRoute = routeHandler !== undefined && idempotentMethodOf(routeHandler) === idempotent;
+    // The current request may be that of another handler, which calls this method.
+    const isHandler = current !== undefined && idempotentMethodOf(current.context.getHandler()) === idempotent;
+    const isRoute = isHandler && current.routeHandler !== undefined;
     // Nest calls a handler even if an interceptor responded while its pipes ran. That run could not be replayed.
-    if (isRoute && current?.hasEnded && !isInsideAnyHandler()) throw new RequestAbandoned();
+    if (isRoute && current.hasEnded && !isInsideAnyHandler()) throw new RequestAbandoned();
     if (needsRequest && current === undefined && runtime.settings.allowDirectCalls) return method.apply(this, args);
-    const request = isRoute && current ? requestOf(current) : undefined;
+    const request = isRoute ? requestOf(current) : undefined;
     const response = request?.getArgByIndex<HttpResponse>(1);
     const identity = (response && identities.get(response)) ?? (await identify({ self: this, args, runtime, request }));
     if (identity === undefined) return method.apply(this, args);
@@ -190,13 +192,10 @@ function wrap(method: Method, idempotent: IdempotentMethod, identify: Identify, 
       return isObservable(result) ? lastValueFrom(result, { defaultValue: undefined }) : result;
     };
     const call = { ...identity, options, callSite, execute: () => execute(body, probe) };
-    if (current && response)
-      return runRequest(runtime, { ...call, recordsRefusals: operation === undefined }, current, response);
+    if (current && response) return runRequest(runtime, { ...call, recordsRefusals: hasHeaderKey }, current, response);
     const scope = isRoute ? undefined : LockScope.of(id);
     if (scope === undefined) return runtime.run(call);
-    // A message handler without interceptors can be called within the request of another handler.
-    const isIntercepted = current !== undefined && idempotentMethodOf(current.context.getHandler()) === idempotent;
-    return scope.hold(id, (deliver) => runtime.run(isIntercepted ? unlessFailed(call, current) : call, deliver));
+    return scope.hold(id, (deliver) => runtime.run(isHandler ? unlessFailed(call, current) : call, deliver));
   };
 }
 

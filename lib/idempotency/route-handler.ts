@@ -56,7 +56,7 @@ interface Attempt {
   readonly execution: Execution;
   /** Whether the interceptors received the outcome. Otherwise the response does not result from it. */
   delivered?: boolean;
-  /** Ends the wait for the response. */
+  /** Ends the wait for the response. Absent for a replay, and if a response was sent while the handler ran. */
   readonly giveUp?: () => Promise<void>;
 }
 
@@ -187,7 +187,7 @@ function endingOf(
   const isCompleted = state === 'completed';
   if (status === undefined) return isCompleted ? 'success' : 'failure';
   if (isRetryableStatus(status)) return isCompleted && !byHandler ? 'late-failure' : 'failure';
-  // A filter may give a lost lock any status.
+  // The handler completed, but `onLost: 'throw'` raised an error, to which a filter may give any status.
   if (isCompleted && 'error' in outcome && !byHandler) return 'late-failure';
   if (isCompleted || !('error' in outcome)) return isRefusalStatus(status) ? 'refusal' : 'success';
   const { error } = outcome;

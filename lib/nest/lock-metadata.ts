@@ -61,7 +61,7 @@ export function hasRecordLease(method: object): boolean {
   return Reflect.hasOwnMetadata(RECORD_LEASE, method);
 }
 
-/** Returns the ids of the locks of a method, among which the lease of its idempotency record counts. */
+/** Returns the ids of the locks of a method, including the lease of its idempotency record. */
 export function lockIdsOf(method: object): symbol[] {
   const ids = locksOf(method).map(({ id }) => id);
   const lease = Reflect.getOwnMetadata(RECORD_LEASE, method) as symbol | undefined;

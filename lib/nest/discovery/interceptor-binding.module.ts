@@ -8,7 +8,7 @@ import {
 } from '../interceptors/interceptor-binding.js';
 import { LockLifecycleModule, Startup, type StartupParticipant } from '../lifecycle.module.js';
 import { interceptorsOf } from '../nest-internals.js';
-import { decoratedClasses } from './decorated-classes.js';
+import { decoratedClasses, type DecoratedClass } from './decorated-classes.js';
 
 const logger = new Logger('LockModule');
 
@@ -27,12 +27,10 @@ export class InterceptorBinder implements StartupParticipant {
     @Inject(Startup) startup: Startup,
   ) {
     // All decorators have been applied by now, and Nest has not yet read the interceptors of any handler.
-    this.bind();
-    const methods = [...decoratedClasses(discovery, scanner)].flatMap((each) => each.methods);
-    bindBeforeGlobalInterceptors(
-      config,
-      methods.map(({ method }) => method),
-    );
+    const classes = [...decoratedClasses(discovery, scanner)];
+    this.bind(classes);
+    const methods = classes.flatMap((each) => each.methods).map(({ method }) => method);
+    bindBeforeGlobalInterceptors(config, methods);
     startup.join(this);
   }
 
@@ -66,8 +64,8 @@ export class InterceptorBinder implements StartupParticipant {
     }
   }
 
-  private bind(): void {
-    for (const { type, methods } of decoratedClasses(this.discovery, this.scanner))
+  private bind(classes: Iterable<DecoratedClass> = decoratedClasses(this.discovery, this.scanner)): void {
+    for (const { type, methods } of classes)
       for (const { name, method } of methods) positionInterceptors(type, name, method, this.abortOnDisconnect);
   }
 }

@@ -11,7 +11,7 @@ import { lockIdsOf } from '../lock-metadata.js';
 export type Deliver = (outcome: Promise<unknown>) => Promise<boolean>;
 
 interface KeptLock {
-  /** Whether the handler has succeeded, and so has every scope that the lock has left since. */
+  /** Whether the handler, and every interceptor that has finished since, has succeeded. */
   hasSucceeded: boolean;
   /** With `onLost: 'throw'`, it rejects if the lock was lost. */
   release(): Promise<unknown>;
@@ -143,7 +143,7 @@ export class LockScope {
           hasSucceeded: true,
           release() {
             resume(this.hasSucceeded);
-            // An error of the handler has been reported already.
+            // Rejects only if the handler has succeeded, because its own error has been reported already.
             return call.catch(() => outcome.then(() => call, ignore));
           },
         });
