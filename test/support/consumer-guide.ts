@@ -4,7 +4,7 @@ import { NestFactory } from '@nestjs/core';
 import { DistributedLock, isLockError, LockModule, LockService } from 'nestjs-distributed-lock';
 import { IdempotencyModule, Idempotent } from 'nestjs-distributed-lock/idempotency';
 import { redisRecords, redisStore } from 'nestjs-distributed-lock/redis';
-import { examples, importedNames, runnable } from './documentation.js';
+import { examples, importAll, importedNames, runnable } from './documentation.js';
 import { silent } from './fakes/silent-logger.js';
 import { ask } from './servers/redis/redis-sentinel-ask.js';
 import { RedisServer } from './servers/redis/redis-server.js';
@@ -65,11 +65,8 @@ export class ConsumerGuide {
       expect(code).toContain(before);
       code = code.replaceAll(before, after);
     }
-    const scope: Record<string, unknown> = { DistributedLock, Idempotent };
-    for (const [name, original, from] of importedNames(code)) {
-      scope[name] = ((await import(from)) as Record<string, unknown>)[original];
-    }
-    return (runnable({ ...example, code }, { ...scope, ...given }) as () => Promise<Record<string, Type>>)();
+    const scope = { DistributedLock, Idempotent, ...(await importAll(importedNames(code))), ...given };
+    return (runnable({ ...example, code }, scope) as () => Promise<Record<string, Type>>)();
   }
 
   /** Returns the service of the guide and a mock of its dependency, which both write to the ledger. */

@@ -168,3 +168,11 @@ export function importedNames(code: string): readonly (readonly [string, string,
     ];
   });
 }
+
+/** Imports the names that {@link importedNames} has found, and returns their values by name. */
+export async function importAll(names: ReturnType<typeof importedNames>): Promise<Record<string, unknown>> {
+  const values: Record<string, unknown> = {};
+  for (const [name, original, from] of names)
+    values[name] = ((await import(from)) as Record<string, unknown>)[original];
+  return values;
+}

@@ -16,6 +16,7 @@ import {
   compiled,
   examples,
   fragments,
+  importAll,
   importedNames,
   type Example,
   type Runnable,
@@ -145,11 +146,9 @@ function declared(locks: LockService): Record<string, unknown> {
 }
 
 async function scopeOf({ code }: Example, locks: LockService): Promise<Record<string, unknown>> {
-  const scope = declared(locks);
   const used = new Set(code.match(/\b[A-Za-z_]\w+\b/g));
   const imports = [...importedNames(PRELUDE).filter(([name]) => used.has(name)), ...importedNames(code)];
-  for (const [name, original, from] of imports)
-    scope[name] = ((await import(from)) as Record<string, unknown>)[original];
+  const scope = { ...declared(locks), ...(await importAll(imports)) };
   // Channels belong to the process, so a subscription would receive the events of later specs.
   if (scope.subscribe === subscribe) {
     scope.subscribe = (...args: Parameters<typeof subscribe>) => {

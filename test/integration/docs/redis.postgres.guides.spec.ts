@@ -11,7 +11,7 @@ import { postgresSchema } from 'nestjs-distributed-lock/postgres';
 import { onceInTransaction } from 'nestjs-distributed-lock/transaction';
 import request from 'supertest';
 import { DataSource } from 'typeorm';
-import { examples, importedNames, runnable } from '../../support/documentation.js';
+import { examples, importAll, importedNames, runnable } from '../../support/documentation.js';
 import { silent } from '../../support/fakes/silent-logger.js';
 import { sharedPostgres } from '../../support/servers/postgres-server.js';
 import { RedisServer } from '../../support/servers/redis/redis-server.js';
@@ -44,9 +44,7 @@ afterAll(async () => {
 async function load(guide: string, text = ''): Promise<Record<string, Type>> {
   const example = examples('ts').find(({ file, code }) => file === `docs/guides/${guide}.md` && code.includes(text))!;
   const code = example.code.replaceAll('redis://localhost:6379', redis.url);
-  const scope: Record<string, unknown> = {};
-  for (const [name, original, from] of importedNames(code))
-    scope[name] = ((await import(from)) as Record<string, unknown>)[original];
+  const scope = await importAll(importedNames(code));
   return (runnable({ ...example, code }, scope) as () => Promise<Record<string, Type>>)();
 }
 
