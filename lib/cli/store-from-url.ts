@@ -6,8 +6,7 @@ type Create = (url: string, options: object) => Promise<LockStore>;
 
 /** The store factories by URL protocol. Stores are imported on demand, so that only one client has to be installed. */
 const STORES: Readonly<Record<string, Create>> = {
-  redis: async (url, options) =>
-    (await import('../stores/redis/single-server/index.js')).redisStore({ url, ...options }),
+  redis: async (url, options) => (await import('../stores/redis/store/index.js')).redisStore({ url, ...options }),
   postgres: async (connection, options) =>
     (await import('../stores/sql/postgres/index.js')).postgresStore({ connection, createTable: false, ...options }),
   mysql: async (connection, options) =>

@@ -5,7 +5,7 @@ import { Test, type TestingModule } from '@nestjs/testing';
 import { DelayedError, QueueEvents, type Job, type Queue } from 'bullmq';
 import { Redis } from 'ioredis';
 import { DistributedLock, LockService } from '../../lib/index.js';
-import { redisStore } from '../../lib/stores/redis/single-server/index.js';
+import { redisStore } from '../../lib/stores/redis/store/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
 import { ask } from '../support/servers/redis/redis-sentinel-ask.js';
 import { RedisServer } from '../support/servers/redis/redis-server.js';

@@ -3,7 +3,7 @@ import { Injectable, Module } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { DistributedLock, LockModule, LockService, type LockStore, type StoreGuarantees } from '../../lib/index.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
-import { redisStore } from '../../lib/stores/redis/single-server/index.js';
+import { redisStore } from '../../lib/stores/redis/store/index.js';
 import { sqliteStore } from '../../lib/stores/sql/sqlite/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
 

@@ -6,7 +6,7 @@ import type { AddressInfo } from 'node:net';
 import { LockModule, type LockModuleOptions } from '../../lib/index.js';
 import { LockHealthIndicator } from '../../lib/integrations/terminus/index.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
-import { redisStore } from '../../lib/stores/redis/single-server/index.js';
+import { redisStore } from '../../lib/stores/redis/store/index.js';
 import { RedisServer } from '../support/servers/redis/redis-server.js';
 import { until } from '../support/time.js';
 

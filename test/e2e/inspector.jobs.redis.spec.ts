@@ -7,7 +7,7 @@ import { LockModule, LockService, OnOneInstance } from '../../lib/index.js';
 import { LockInspectorModule } from '../../lib/inspector/index.js';
 import type { LocksPage, ShownJob } from '../../lib/inspector/inspector-state.js';
 import { InspectorService } from '../../lib/inspector/inspector.service.js';
-import { redisStore } from '../../lib/stores/redis/single-server/index.js';
+import { redisStore } from '../../lib/stores/redis/store/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
 import { RedisServer } from '../support/servers/redis/redis-server.js';
 import { until } from '../support/time.js';

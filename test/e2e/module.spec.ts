@@ -12,7 +12,7 @@ import {
   type LockStore,
 } from '../../lib/index.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
-import { redisStore } from '../../lib/stores/redis/single-server/index.js';
+import { redisStore } from '../../lib/stores/redis/store/index.js';
 import { sqliteStore } from '../../lib/stores/sql/sqlite/index.js';
 import { manualClock, testLocks } from '../../lib/testing/index.js';
 import { silent } from '../support/fakes/silent-logger.js';

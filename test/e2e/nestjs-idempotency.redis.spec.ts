@@ -4,7 +4,7 @@ import { expect, it, jest } from '@jest/globals';
 import { Redis } from 'ioredis';
 import { provideIdempotencyStore } from '../../lib/integrations/nestjs-idempotency/index.js';
 import type { RecordStore } from '../../lib/stores/index.js';
-import { redisRecords } from '../../lib/stores/redis/single-server/index.js';
+import { redisRecords } from '../../lib/stores/redis/store/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
 import { RedisServer } from '../support/servers/redis/redis-server.js';
 

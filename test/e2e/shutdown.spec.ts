@@ -4,7 +4,7 @@ import { Test } from '@nestjs/testing';
 import { Redis } from 'ioredis';
 import { LockModule, LockService, LockShutdownError, type Lock } from '../../lib/index.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
-import { redisStore } from '../../lib/stores/redis/single-server/index.js';
+import { redisStore } from '../../lib/stores/redis/store/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
 import { hasServer } from '../support/servers/available.js';
 import { RedisServer } from '../support/servers/redis/redis-server.js';

@@ -6,7 +6,7 @@ import type { Queue } from 'bullmq';
 import type { Server } from 'node:http';
 import request from 'supertest';
 import { DistributedLock, LockErrorCode, LockModule, LockService } from '../../lib/index.js';
-import { redisStore } from '../../lib/stores/redis/single-server/index.js';
+import { redisStore } from '../../lib/stores/redis/store/index.js';
 import { RedisServer } from '../support/servers/redis/redis-server.js';
 import { until } from '../support/time.js';
 import { WorkerProcess } from '../support/workers/worker-process.js';

@@ -5,7 +5,7 @@ import { Inject, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import type { Job } from 'bullmq';
 import { LockModule, LockService } from '../../lib/index.js';
-import { redisStore } from '../../lib/stores/redis/single-server/index.js';
+import { redisStore } from '../../lib/stores/redis/store/index.js';
 import { Gate } from '../support/time.js';
 import { answerCalls } from '../support/workers/answer-calls.js';
 

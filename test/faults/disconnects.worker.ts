@@ -8,7 +8,7 @@ import type { AddressInfo, Socket } from 'node:net';
 import { setImmediate as endOfTurn, setTimeout as sleep } from 'node:timers/promises';
 import { LockRuntime } from '../../lib/core/runtime/lock-runtime.js';
 import { DistributedLock, LockModule, LockService } from '../../lib/index.js';
-import { redisStore } from '../../lib/stores/redis/single-server/index.js';
+import { redisStore } from '../../lib/stores/redis/store/index.js';
 import { answerCalls } from '../support/workers/answer-calls.js';
 
 export interface Config {

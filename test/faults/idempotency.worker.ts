@@ -6,7 +6,7 @@ import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import pg from 'pg';
 import { IdempotencyModule, Idempotent } from '../../lib/idempotency/index.js';
-import { redisRecords } from '../../lib/stores/redis/single-server/index.js';
+import { redisRecords } from '../../lib/stores/redis/store/index.js';
 import { onceInTransaction } from '../../lib/transaction/index.js';
 import { answerCalls } from '../support/workers/answer-calls.js';
 

@@ -5,7 +5,7 @@ import { NestFactory } from '@nestjs/core';
 import { Cron, CronExpression, ScheduleModule, SchedulerRegistry } from '@nestjs/schedule';
 import { appendFileSync } from 'node:fs';
 import { LockModule, LockService, OnOneInstance } from '../../lib/index.js';
-import { redisStore } from '../../lib/stores/redis/single-server/index.js';
+import { redisStore } from '../../lib/stores/redis/store/index.js';
 import { postgresStore } from '../../lib/stores/sql/postgres/index.js';
 import { answerCalls } from '../support/workers/answer-calls.js';
 

@@ -2,7 +2,7 @@ import { afterAll, afterEach, beforeEach, describe, expect, it } from '@jest/glo
 import type { Hold } from '../../lib/core/engine/hold.js';
 import { LockErrorCode } from '../../lib/core/errors/index.js';
 import { fencedKey, type FenceClient } from '../../lib/fencing/index.js';
-import type { RedisStoreOptions } from '../../lib/stores/redis/single-server/index.js';
+import type { RedisStoreOptions } from '../../lib/stores/redis/store/index.js';
 import { useCleanUps } from '../support/clean-ups.js';
 import { clientFamily } from '../support/servers/redis/redis-clients.js';
 import { ask } from '../support/servers/redis/redis-sentinel-ask.js';

@@ -1,7 +1,7 @@
 import { afterAll, expect, test } from '@jest/globals';
 import { Redis, type RedisOptions } from 'ioredis';
 import type { LockStore, StoreHold } from '../../lib/core/contract/index.js';
-import { redisRecords, redisStore } from '../../lib/stores/redis/single-server/index.js';
+import { redisRecords, redisStore } from '../../lib/stores/redis/store/index.js';
 import { useCleanUps } from '../support/clean-ups.js';
 import { createClient } from '../support/servers/redis/node-redis.js';
 import { NEVER, take } from '../support/servers/redis/redis-requests.js';

@@ -7,7 +7,7 @@ import type { Job } from 'bullmq';
 import { Redis } from 'ioredis';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { DistributedLock, LockModule } from '../../lib/index.js';
-import { redisStore } from '../../lib/stores/redis/single-server/index.js';
+import { redisStore } from '../../lib/stores/redis/store/index.js';
 import { answerCalls } from '../support/workers/answer-calls.js';
 
 export interface Config {

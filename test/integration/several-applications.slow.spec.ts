@@ -13,7 +13,7 @@ import { etcdStore } from '../../lib/stores/coordination/etcd/index.js';
 import { zookeeperStore } from '../../lib/stores/coordination/zookeeper/index.js';
 import { memoryRecords, memoryStore } from '../../lib/stores/memory/index.js';
 import { redlockStore } from '../../lib/stores/redis/redlock/index.js';
-import { redisRecords, redisStore } from '../../lib/stores/redis/single-server/index.js';
+import { redisRecords, redisStore } from '../../lib/stores/redis/store/index.js';
 import { mysqlRecords, mysqlStore } from '../../lib/stores/sql/mysql/index.js';
 import { postgresRecords, postgresStore } from '../../lib/stores/sql/postgres/index.js';
 import { sqliteRecords, sqliteStore } from '../../lib/stores/sql/sqlite/index.js';

@@ -3,7 +3,7 @@ import type { LockStore } from '../../../lib/index.js';
 import { etcdStore } from '../../../lib/stores/coordination/etcd/index.js';
 import { zookeeperStore } from '../../../lib/stores/coordination/zookeeper/index.js';
 import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
-import { redisRecords, redisStore, type RedisClient } from '../../../lib/stores/redis/single-server/index.js';
+import { redisRecords, redisStore, type RedisClient } from '../../../lib/stores/redis/store/index.js';
 import { mysqlRecords, mysqlStore } from '../../../lib/stores/sql/mysql/index.js';
 import { postgresRecords, postgresStore } from '../../../lib/stores/sql/postgres/index.js';
 import { sqliteStore } from '../../../lib/stores/sql/sqlite/index.js';

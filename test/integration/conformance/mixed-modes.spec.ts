@@ -7,7 +7,7 @@ import { afterAll, describe, expect, test } from '@jest/globals';
 import fc from 'fast-check';
 import { modeOf, type LockStore, type StoreHold } from '../../../lib/core/contract/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
-import { redisStore } from '../../../lib/stores/redis/single-server/index.js';
+import { redisStore } from '../../../lib/stores/redis/store/index.js';
 import { sqliteStore } from '../../../lib/stores/sql/sqlite/index.js';
 import { hasServer } from '../../support/servers/available.js';
 import { sharedRedis } from '../../support/servers/redis/redis-server.js';

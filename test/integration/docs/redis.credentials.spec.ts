@@ -6,7 +6,7 @@ import {
   type RedisClient,
   type RedisGroup,
   type RedisStoreOptions,
-} from '../../../lib/stores/redis/single-server/index.js';
+} from '../../../lib/stores/redis/store/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { examples, runnable } from '../../support/documentation.js';
 import { createClient, createCluster } from '../../support/servers/redis/node-redis.js';

@@ -13,7 +13,7 @@ import { Test } from '@nestjs/testing';
 import { Redis } from 'ioredis';
 import request from 'supertest';
 import { DistributedLock, lockKey, LockModule, LockService } from '../../../lib/index.js';
-import { redisStore } from '../../../lib/stores/redis/single-server/index.js';
+import { redisStore } from '../../../lib/stores/redis/store/index.js';
 import { examples, runnable } from '../../support/documentation.js';
 import { silent } from '../../support/fakes/silent-logger.js';
 import { RedisServer } from '../../support/servers/redis/redis-server.js';

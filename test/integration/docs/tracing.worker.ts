@@ -5,7 +5,7 @@ import { NestFactory } from '@nestjs/core';
 import { once } from 'node:events';
 import { createRequire } from 'node:module';
 import { LeaderElection, LockModule, LockService, type LockStore } from '../../../lib/index.js';
-import { redisStore } from '../../../lib/stores/redis/single-server/index.js';
+import { redisStore } from '../../../lib/stores/redis/store/index.js';
 import { mysqlStore } from '../../../lib/stores/sql/mysql/index.js';
 import { postgresStore } from '../../../lib/stores/sql/postgres/index.js';
 import { examples, runnable } from '../../support/documentation.js';

@@ -5,7 +5,7 @@ import pg from 'pg';
 import { fencedRow } from '../../../lib/fencing/index.js';
 import { DistributedLock, LockErrorCode, LockModule, LockService, type LockStore } from '../../../lib/index.js';
 import { etcdStore } from '../../../lib/stores/coordination/etcd/index.js';
-import { redisStore } from '../../../lib/stores/redis/single-server/index.js';
+import { redisStore } from '../../../lib/stores/redis/store/index.js';
 import { mysqlStore } from '../../../lib/stores/sql/mysql/index.js';
 import { postgresStore } from '../../../lib/stores/sql/postgres/index.js';
 import { examples } from '../../support/documentation.js';

@@ -3,7 +3,7 @@ import { afterAll, expect, it, test } from '@jest/globals';
 import { Test } from '@nestjs/testing';
 import pg from 'pg';
 import { IdempotencyModule, IdempotencyService } from '../../../lib/idempotency/index.js';
-import { redisRecords } from '../../../lib/stores/redis/single-server/index.js';
+import { redisRecords } from '../../../lib/stores/redis/store/index.js';
 import { postgresSchema } from '../../../lib/stores/sql/postgres/index.js';
 import { silent } from '../../support/fakes/silent-logger.js';
 import { PostgresServer } from '../../support/servers/postgres-server.js';

@@ -4,7 +4,7 @@ import { NestFactory } from '@nestjs/core';
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { IdempotencyModule, IdempotencyService } from '../../../lib/idempotency/index.js';
-import { redisRecords } from '../../../lib/stores/redis/single-server/index.js';
+import { redisRecords } from '../../../lib/stores/redis/store/index.js';
 import { answerCalls } from '../../support/workers/answer-calls.js';
 
 export type Commands = typeof commands;

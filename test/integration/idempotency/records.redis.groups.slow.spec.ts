@@ -1,5 +1,5 @@
 import { afterAll } from '@jest/globals';
-import { redisRecords } from '../../../lib/stores/redis/single-server/index.js';
+import { redisRecords } from '../../../lib/stores/redis/store/index.js';
 import { recordConformance } from '../../../lib/testing/index.js';
 import type { TestClient } from '../../support/servers/redis/redis-clients.js';
 import { RedisClusterBackend } from '../../support/servers/redis/redis-cluster-backend.js';

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll } from '@jest/globals';
 import { memoryRecords } from '../../../lib/stores/memory/index.js';
-import { redisRecords } from '../../../lib/stores/redis/single-server/index.js';
+import { redisRecords } from '../../../lib/stores/redis/store/index.js';
 import { mysqlRecords } from '../../../lib/stores/sql/mysql/index.js';
 import { postgresRecords } from '../../../lib/stores/sql/postgres/index.js';
 import { sqliteRecords } from '../../../lib/stores/sql/sqlite/index.js';

@@ -5,7 +5,7 @@ import { afterAll, describe, expect, it, jest } from '@jest/globals';
 import Database from 'better-sqlite3';
 import type { RecordStore } from '../../../lib/core/contract/index.js';
 import { IdempotencyModule, IdempotencyService } from '../../../lib/idempotency/index.js';
-import { redisRecords } from '../../../lib/stores/redis/single-server/index.js';
+import { redisRecords } from '../../../lib/stores/redis/store/index.js';
 import { mysqlRecords } from '../../../lib/stores/sql/mysql/index.js';
 import { postgresRecords } from '../../../lib/stores/sql/postgres/index.js';
 import { sqliteRecords } from '../../../lib/stores/sql/sqlite/index.js';

@@ -3,7 +3,7 @@ import { Queue } from 'bullmq';
 import { Redis } from 'ioredis';
 import { fencedKey } from '../../../lib/fencing/index.js';
 import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
-import { redisRecords, redisStore } from '../../../lib/stores/redis/single-server/index.js';
+import { redisRecords, redisStore } from '../../../lib/stores/redis/store/index.js';
 import { keyvCache, keyvClient } from '../../support/orms/owners.mjs';
 import { NEVER, newOwner, take } from '../../support/servers/redis/redis-requests.js';
 import { RedisServer } from '../../support/servers/redis/redis-server.js';

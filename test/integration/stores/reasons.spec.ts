@@ -14,7 +14,7 @@ import { IdempotencyModule, IdempotencyService } from '../../../lib/idempotency/
 import { createLockService } from '../../../lib/index.js';
 import { etcdStore } from '../../../lib/stores/coordination/etcd/index.js';
 import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
-import { redisRecords, redisStore } from '../../../lib/stores/redis/single-server/index.js';
+import { redisRecords, redisStore } from '../../../lib/stores/redis/store/index.js';
 import { mysqlRecords, mysqlStore } from '../../../lib/stores/sql/mysql/index.js';
 import { postgresRecords, postgresStore } from '../../../lib/stores/sql/postgres/index.js';
 import { sqliteRecords, sqliteStore } from '../../../lib/stores/sql/sqlite/index.js';

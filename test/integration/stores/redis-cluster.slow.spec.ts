@@ -1,6 +1,6 @@
 import { afterAll, afterEach, describe, expect, test } from '@jest/globals';
 import type { LockStore } from '../../../lib/core/contract/index.js';
-import { redisStore } from '../../../lib/stores/redis/single-server/index.js';
+import { redisStore } from '../../../lib/stores/redis/store/index.js';
 import { storeConformance } from '../../../lib/testing/index.js';
 import { RedisClusterBackend } from '../../support/servers/redis/redis-cluster-backend.js';
 import {

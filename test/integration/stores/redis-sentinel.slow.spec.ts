@@ -1,6 +1,6 @@
 import { afterAll, afterEach, describe } from '@jest/globals';
 import type { LockStore } from '../../../lib/core/contract/index.js';
-import { redisStore } from '../../../lib/stores/redis/single-server/index.js';
+import { redisStore } from '../../../lib/stores/redis/store/index.js';
 import { storeConformance } from '../../../lib/testing/index.js';
 import type { TestClient } from '../../support/servers/redis/redis-clients.js';
 import {

@@ -7,7 +7,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { inspect } from 'node:util';
 import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import type { LockStore } from '../../../lib/core/contract/index.js';
-import { redisStore } from '../../../lib/stores/redis/single-server/index.js';
+import { redisStore } from '../../../lib/stores/redis/store/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { failureOf } from '../../support/failure.js';
 import { documentedAcl } from '../../support/servers/redis/hosted-redis.js';

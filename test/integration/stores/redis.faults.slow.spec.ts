@@ -7,7 +7,7 @@ import { DEFAULT_LOCK_OPTIONS } from '../../../lib/core/options/index.js';
 import { LockRuntime } from '../../../lib/core/runtime/lock-runtime.js';
 import { LockService } from '../../../lib/index.js';
 import { logLockEvents } from '../../../lib/nest/event-reporting.js';
-import { redisStore } from '../../../lib/stores/redis/single-server/index.js';
+import { redisStore } from '../../../lib/stores/redis/store/index.js';
 import { clientFamilies, type ClientFamily } from '../../support/servers/redis/redis-clients.js';
 import { NEVER, newOwner, request, take } from '../../support/servers/redis/redis-requests.js';
 import { freePort, RedisServer } from '../../support/servers/redis/redis-server.js';

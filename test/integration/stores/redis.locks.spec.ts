@@ -1,7 +1,7 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { Redis } from 'ioredis';
 import type { LockStore, StoreHold } from '../../../lib/core/contract/index.js';
-import { redisStore, type RedisStoreOptions } from '../../../lib/stores/redis/single-server/index.js';
+import { redisStore, type RedisStoreOptions } from '../../../lib/stores/redis/store/index.js';
 import { NEVER, newOwner, request, take } from '../../support/servers/redis/redis-requests.js';
 import { sharedRedis } from '../../support/servers/redis/redis-server.js';
 import { until } from '../../support/time.js';

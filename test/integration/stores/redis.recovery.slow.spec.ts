@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import type { LockMode, LockStore, RecordStore, StoreHold } from '../../../lib/core/contract/index.js';
 import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
-import { redisRecords, redisStore } from '../../../lib/stores/redis/single-server/index.js';
+import { redisRecords, redisStore } from '../../../lib/stores/redis/store/index.js';
 import { clientFamilies, clientFamily, type TestClient } from '../../support/servers/redis/redis-clients.js';
 import { clusterClients } from '../../support/servers/redis/redis-cluster-clients.js';
 import { RedisClusterNode } from '../../support/servers/redis/redis-cluster-node.js';

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
-import { redisStore, type RedisStoreOptions } from '../../../lib/stores/redis/single-server/index.js';
+import { redisStore, type RedisStoreOptions } from '../../../lib/stores/redis/store/index.js';
 import { clientFamilies, type ClientFamily, type TestClient } from '../../support/servers/redis/redis-clients.js';
 import { take } from '../../support/servers/redis/redis-requests.js';
 import { RedisServer } from '../../support/servers/redis/redis-server.js';

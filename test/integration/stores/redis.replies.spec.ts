@@ -6,7 +6,7 @@ import { createClient as createClient5 } from 'redis5';
 import type { LockStore } from '../../../lib/core/contract/index.js';
 import { fencedKey } from '../../../lib/fencing/index.js';
 import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
-import { redisStore, type RedisClient } from '../../../lib/stores/redis/single-server/index.js';
+import { redisStore, type RedisClient } from '../../../lib/stores/redis/store/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { clientFamilies, type ClientFamily, type TestClient } from '../../support/servers/redis/redis-clients.js';
 import { NEVER, request, take } from '../../support/servers/redis/redis-requests.js';

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { EXCLUSIVE, SHARED, type LockStore, type RecordStore } from '../../../lib/core/contract/index.js';
 import { fencedKey } from '../../../lib/fencing/index.js';
 import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
-import { redisRecords, redisStore, type RedisClient } from '../../../lib/stores/redis/single-server/index.js';
+import { redisRecords, redisStore, type RedisClient } from '../../../lib/stores/redis/store/index.js';
 import { hasServer } from '../../support/servers/available.js';
 import { findRedis6 } from '../../support/servers/binaries.mjs';
 import { documentedAcl, ServerlessRedis } from '../../support/servers/redis/hosted-redis.js';

@@ -3,7 +3,7 @@ import { createServer, type AddressInfo, type Socket } from 'node:net';
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import type { LockMode, LockStore, RecordStore, StoreHold } from '../../../lib/core/contract/index.js';
 import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
-import { redisRecords, redisStore } from '../../../lib/stores/redis/single-server/index.js';
+import { redisRecords, redisStore } from '../../../lib/stores/redis/store/index.js';
 import { clientFamilies, clientFamily, type TestClient } from '../../support/servers/redis/redis-clients.js';
 import { RedisClusterNode } from '../../support/servers/redis/redis-cluster-node.js';
 import { NEVER, newOwner, request, take } from '../../support/servers/redis/redis-requests.js';

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, describe, expect, it } from '@jest/globals';
 import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
-import { redisRecords, redisStore } from '../../../lib/stores/redis/single-server/index.js';
+import { redisRecords, redisStore } from '../../../lib/stores/redis/store/index.js';
 import { clientFamily } from '../../support/servers/redis/redis-clients.js';
 import { RedisClusterFixture } from '../../support/servers/redis/redis-cluster-fixture.js';
 import { RedisCluster } from '../../support/servers/redis/redis-cluster.js';

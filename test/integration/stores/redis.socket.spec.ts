@@ -1,7 +1,7 @@
 import { afterAll, expect, test } from '@jest/globals';
 import { Redis } from 'ioredis';
 import { storeFromUrl } from '../../../lib/cli/store-from-url.js';
-import { redisStore } from '../../../lib/stores/redis/single-server/index.js';
+import { redisStore } from '../../../lib/stores/redis/store/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { proxyFaults } from '../../support/servers/proxy-faults.js';
 import { take } from '../../support/servers/redis/redis-requests.js';

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, expect, test } from '@jest/globals';
-import { redisStore } from '../../../lib/stores/redis/single-server/index.js';
+import { redisStore } from '../../../lib/stores/redis/store/index.js';
 import { RedisBackend } from '../../support/servers/redis/redis-backend.js';
 import { take } from '../../support/servers/redis/redis-requests.js';
 import { redisConformance } from './redis-conformance.js';

@@ -1,5 +1,5 @@
 import { describe, it } from '@jest/globals';
-import { redisStore, type RedisClient } from '../../../lib/stores/redis/single-server/index.js';
+import { redisStore, type RedisClient } from '../../../lib/stores/redis/store/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { clusterClients } from '../../support/servers/redis/redis-cluster-clients.js';
 import { RedisClusterNode } from '../../support/servers/redis/redis-cluster-node.js';

@@ -19,7 +19,7 @@ import { etcdStore } from '../../../lib/stores/coordination/etcd/index.js';
 import { zookeeperStore } from '../../../lib/stores/coordination/zookeeper/index.js';
 import { ZookeeperDialect } from '../../../lib/stores/coordination/zookeeper/zookeeper-dialect.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
-import { redisStore } from '../../../lib/stores/redis/single-server/index.js';
+import { redisStore } from '../../../lib/stores/redis/store/index.js';
 import type { Ticket } from '../../../lib/stores/sql/locks/lock-table.js';
 import { ServerTable } from '../../../lib/stores/sql/locks/server-table.js';
 import { mysqlStore } from '../../../lib/stores/sql/mysql/index.js';

@@ -5,7 +5,7 @@ import type { LockStore } from '../../../lib/core/contract/index.js';
 import { etcdStore } from '../../../lib/stores/coordination/etcd/index.js';
 import { zookeeperStore } from '../../../lib/stores/coordination/zookeeper/index.js';
 import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
-import { redisStore } from '../../../lib/stores/redis/single-server/index.js';
+import { redisStore } from '../../../lib/stores/redis/store/index.js';
 import { mysqlStore } from '../../../lib/stores/sql/mysql/index.js';
 import { postgresStore } from '../../../lib/stores/sql/postgres/index.js';
 import { TestEngine } from '../../support/test-engine.js';

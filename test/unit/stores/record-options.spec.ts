@@ -1,6 +1,6 @@
 import { expect, it } from '@jest/globals';
 import { readRecordOptions } from '../../../lib/stores/common/records.js';
-import { redisRecords } from '../../../lib/stores/redis/single-server/index.js';
+import { redisRecords } from '../../../lib/stores/redis/store/index.js';
 import { mysqlRecords } from '../../../lib/stores/sql/mysql/index.js';
 import { postgresRecords } from '../../../lib/stores/sql/postgres/index.js';
 import { sqliteRecords } from '../../../lib/stores/sql/sqlite/index.js';

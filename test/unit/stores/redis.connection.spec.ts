@@ -6,11 +6,11 @@ import { RedisConnection } from '../../../lib/stores/redis/client/redis-connecti
 import type { ConnectionListener, RedisDriver, RedisNode } from '../../../lib/stores/redis/client/redis-driver.js';
 import { script } from '../../../lib/stores/redis/client/redis-script.js';
 import type { ChannelListener, Subscriptions } from '../../../lib/stores/redis/client/redis-subscriptions.js';
-import { RedisKeys } from '../../../lib/stores/redis/single-server/redis-keys.js';
-import { RedisLocks } from '../../../lib/stores/redis/single-server/redis-locks.js';
-import { ReplicaConfirmations } from '../../../lib/stores/redis/single-server/redis-replicas.js';
-import { lockBatch } from '../../../lib/stores/redis/single-server/redis-scripts.js';
-import { RedisWakeUps } from '../../../lib/stores/redis/single-server/redis-wake-ups.js';
+import { RedisKeys } from '../../../lib/stores/redis/store/redis-keys.js';
+import { RedisLocks } from '../../../lib/stores/redis/store/redis-locks.js';
+import { ReplicaConfirmations } from '../../../lib/stores/redis/store/redis-replicas.js';
+import { lockBatch } from '../../../lib/stores/redis/store/redis-scripts.js';
+import { RedisWakeUps } from '../../../lib/stores/redis/store/redis-wake-ups.js';
 import { newOwner, request } from '../../support/servers/redis/redis-requests.js';
 import { elapse, until } from '../../support/time.js';
 import { inRealTime, useVirtualTime } from '../../support/virtual-time.js';

@@ -1,7 +1,7 @@
 import { inspect } from 'node:util';
 import { describe, expect, it } from '@jest/globals';
 import { toLockError } from '../../../lib/stores/redis/client/redis-errors.js';
-import { releaseScript } from '../../../lib/stores/redis/single-server/redis-scripts.js';
+import { releaseScript } from '../../../lib/stores/redis/store/redis-scripts.js';
 
 describe('a client error', () => {
   it('is copied without the command that it carries', () => {

@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { slotOf } from '../../../lib/stores/redis/client/redis-client.js';
-import { RedisKeys } from '../../../lib/stores/redis/single-server/redis-keys.js';
+import { RedisKeys } from '../../../lib/stores/redis/store/redis-keys.js';
 
 const KEYS = ['order:1', 'a}b', '}', '{x}', 'ключ 🔑', 'with space', ':'];
 

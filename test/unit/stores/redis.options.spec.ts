@@ -6,8 +6,8 @@ import { createClient, createClientPool, createCluster, createSentinel } from 'r
 import { createCluster as createCluster5 } from 'redis5';
 import type { Imported } from '../../../lib/core/load-package.js';
 import { clientForUrl } from '../../../lib/stores/redis/client/driver-factory.js';
-import { redisStore, type RedisStoreOptions } from '../../../lib/stores/redis/single-server/index.js';
-import { readRedisOptions } from '../../../lib/stores/redis/single-server/redis-options.js';
+import { redisStore, type RedisStoreOptions } from '../../../lib/stores/redis/store/index.js';
+import { readRedisOptions } from '../../../lib/stores/redis/store/redis-options.js';
 
 const url = 'redis://localhost:6379';
 

@@ -1,5 +1,5 @@
 import { expect, it } from '@jest/globals';
-import { acquireReply } from '../../../lib/stores/redis/single-server/redis-scripts.js';
+import { acquireReply } from '../../../lib/stores/redis/store/redis-scripts.js';
 
 it.each([1798160000000001, '1798160000000001', Buffer.from('1798160000000001')])(
   'a token grants the key: %p',

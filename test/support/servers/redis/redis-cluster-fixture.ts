@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { LockStore, StoreHold } from '../../../../lib/core/contract/index.js';
-import { redisStore, type RedisStoreOptions } from '../../../../lib/stores/redis/single-server/index.js';
+import { redisStore, type RedisStoreOptions } from '../../../../lib/stores/redis/store/index.js';
 import { EngineProcess } from '../../../../lib/testing/conformance/engine-process.js';
 import { clusterClients, type ClusterFamily } from './redis-cluster-clients.js';
 import { RedisCluster } from './redis-cluster.js';

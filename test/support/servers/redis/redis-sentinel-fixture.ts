@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { redisStore, type RedisStoreOptions } from '../../../../lib/stores/redis/single-server/index.js';
+import { redisStore, type RedisStoreOptions } from '../../../../lib/stores/redis/store/index.js';
 import { TestEngine } from '../../test-engine.js';
 import type { TestClient } from './redis-clients.js';
 import { ask } from './redis-sentinel-ask.js';
