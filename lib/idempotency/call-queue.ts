@@ -41,7 +41,7 @@ type Turn =
   /** The call holds the lease, and calls `end` to admit the next one. */
   { readonly state: 'acquired'; readonly end: () => void } | Extract<RecordState, { readonly state: 'completed' }>;
 
-interface Waiter extends Activity {
+interface QueuedCall extends Activity {
   readonly call: Call;
   readonly since: number;
   /** Aborted when the call fails, so that the store can drop a request that it has not sent yet. */
@@ -60,7 +60,7 @@ interface Waiter extends Activity {
  * with the same owner token until `wait` ends.
  */
 export class CallQueue {
-  readonly #waiters = new Set<Waiter>();
+  readonly #waiters = new Set<QueuedCall>();
   #serving = false;
   /** The fingerprint of the run in flight; `undefined` while a store request is pending or has failed. */
   #running: string | undefined;
@@ -92,7 +92,7 @@ export class CallQueue {
       const abort = (): void => this.#reject(waiter, call.signal?.reason);
       const interrupt = (): void => this.#reject(waiter, new LockShutdownError(call.key));
       const [since, gone] = [this.clock.now(), new AbortController()];
-      const waiter: Waiter = { call, since, gone, isWaiting: true, abort, interrupt, resolve, reject };
+      const waiter: QueuedCall = { call, since, gone, isWaiting: true, abort, interrupt, resolve, reject };
       call.signal?.addEventListener('abort', abort);
       this.#waiters.add(waiter);
       if (call.wait > 0) this.#awaitDeadline(waiter);
@@ -141,7 +141,7 @@ export class CallQueue {
   }
 
   /** Returns `undefined` if the request has failed after its caller had gone, which says nothing about the next one. */
-  async #acquire(waiter: Waiter): Promise<RecordState | undefined> {
+  async #acquire(waiter: QueuedCall): Promise<RecordState | undefined> {
     const { owner, fingerprint, lockTtl, abandon } = waiter.call;
     try {
       const found = await this.records.acquire(this.key, owner, fingerprint, lockTtl, waiter.gone.signal);
@@ -167,7 +167,7 @@ export class CallQueue {
   }
 
   /** Resolves when the waiter's run has ended. */
-  async #run(waiter: Waiter): Promise<void> {
+  async #run(waiter: QueuedCall): Promise<void> {
     if (!this.#waiters.has(waiter)) {
       // The caller has gone while the request was in flight.
       await this.records.release(this.key, waiter.call.owner).catch(waiter.call.abandon);
@@ -194,14 +194,14 @@ export class CallQueue {
   }
 
   /** Rejects a waiter that cannot wait for the run in flight. */
-  #check(waiter: Waiter): void {
+  #check(waiter: QueuedCall): void {
     if (this.#running === undefined) return;
     const { key, fingerprint, wait } = waiter.call;
     if (fingerprint !== this.#running) this.#reject(waiter, new IdempotencyMismatchError(key));
     else if (wait === 0) this.#reject(waiter, this.#diagnose(waiter));
   }
 
-  #awaitDeadline(waiter: Waiter): void {
+  #awaitDeadline(waiter: QueuedCall): void {
     const left = (): number => waiter.since + waiter.call.wait - this.clock.now();
     // Node's timers can fire up to 1 ms early.
     const onTimer = (): void =>
@@ -211,7 +211,7 @@ export class CallQueue {
   }
 
   /** Decides whether a wait ends because of a run in flight or because of an outage. */
-  #diagnose({ call: { key }, since }: Waiter): Error {
+  #diagnose({ call: { key }, since }: QueuedCall): Error {
     const now = this.clock.now();
     const isRunning = this.#running !== undefined || now - this.#runningUntil < MAX_SILENCE_MS;
     if (isRunning && this.#failure === undefined) return new IdempotencyConflictError(key, now - since);
@@ -220,7 +220,7 @@ export class CallQueue {
     return this.reportOutage(this.records, key, cause);
   }
 
-  #reject(waiter: Waiter, reason: unknown): void {
+  #reject(waiter: QueuedCall, reason: unknown): void {
     if (!this.#waiters.has(waiter)) return;
     this.#remove(waiter);
     waiter.gone.abort(reason);
@@ -228,7 +228,7 @@ export class CallQueue {
     waiter.reject(reason);
   }
 
-  #remove(waiter: Waiter): void {
+  #remove(waiter: QueuedCall): void {
     this.#waiters.delete(waiter);
     waiter.timer?.cancel();
     waiter.call.signal?.removeEventListener('abort', waiter.abort);

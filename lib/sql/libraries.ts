@@ -48,7 +48,7 @@ export type PoolOwner =
   Having<'createQueryRunner' | '$with' | 'raw' | 'getDriver' | 'getDialect'> | { readonly em: object };
 
 /** The rest of a sentence that begins with the name of a client: why it cannot be used, and what to pass instead. */
-type Refusal = string;
+type UnusableReason = string;
 
 export interface Transaction {
   /** Identifies the connection: the same for every wrapper around it, as far as that is known. */
@@ -91,9 +91,9 @@ export interface Client {
   query(statement: Statement): unknown;
   /** Returns the number of affected rows, at least on MySQL. */
   execute(statement: Statement): unknown;
-  transaction(): Transaction | Refusal;
+  transaction(): Transaction | UnusableReason;
   /** Absent for a driver's own objects. @param instead the alternative that a refusal suggests */
-  readonly connections?: (instead: string) => Connections | Refusal;
+  readonly connections?: (instead: string) => Connections | UnusableReason;
 }
 
 /** The libraries that are refused if a private member is missing. ARCHITECTURE.md lists the members. */
@@ -115,12 +115,14 @@ export function recognize(value: unknown): Client | undefined {
   return undefined;
 }
 
-const notATransaction = (instead: string): Refusal => `, which runs each statement on any connection. Pass ${instead}`;
-const hasEnded = (instead: string): Refusal => ` that has ended already. Pass ${instead}`;
+const notATransaction = (instead: string): UnusableReason =>
+  `, which runs each statement on any connection. Pass ${instead}`;
+const hasEnded = (instead: string): UnusableReason => ` that has ended already. Pass ${instead}`;
 const callbackOf = (parameter: string, call: string): string =>
   `the ${parameter} that ${call}(async (${parameter}) => …) passes to its callback`;
-const hidesSettings = (instead: string): Refusal => `, which does not reveal its connection settings. Pass ${instead}`;
-const computesSettings = (where: string, instead: string): Refusal =>
+const hidesSettings = (instead: string): UnusableReason =>
+  `, which does not reveal its connection settings. Pass ${instead}`;
+const computesSettings = (where: string, instead: string): UnusableReason =>
   ` whose connection settings depend on ${where}, so that the store cannot copy them. Pass ${instead}`;
 
 function unknownVersion(library: keyof typeof TESTED_VERSIONS): LockOptionsError {
@@ -465,7 +467,7 @@ function knex(db: unknown): Client | undefined {
 function knexConnections(
   { config, dialect, driverName, driver }: Knex['client'],
   instead: string,
-): Connections | Refusal {
+): Connections | UnusableReason {
   const { connection, connectionPool, searchPath = [], pool: { afterCreate } = {} } = config;
   if (connectionPool) return { pool: connectionPool };
   if (typeof connection === 'function') return computesSettings('a function', instead);
@@ -485,7 +487,8 @@ function knexConnections(
 }
 
 /** Two copies of SQLite in one process cancel each other's locks on a file. */
-const OTHER_SQLITE: Refusal = ' on an SQLite driver that the store does not use. Pass filename, with a file of its own';
+const OTHER_SQLITE: UnusableReason =
+  ' on an SQLite driver that the store does not use. Pass filename, with a file of its own';
 
 /** Keeps the settings that another MySQL driver has in common with mysql2, which warns about unknown ones. */
 function forMysql2(settings: Settings): Settings {
@@ -616,7 +619,7 @@ function mikroOrm(db: unknown): Client | undefined {
   };
 }
 
-function mikroOrm7Connections(em: MikroManager, database: unknown, instead: string): Connections | Refusal {
+function mikroOrm7Connections(em: MikroManager, database: unknown, instead: string): Connections | UnusableReason {
   if (database === 'sqlite') return OTHER_SQLITE;
   const overrides = em.config.get('driverOptions');
   // Otherwise it is a function, or a Kysely instance or dialect.
@@ -703,7 +706,7 @@ function searchPathOf(instance: Sequelize): string | undefined {
   return instance.options.searchPath ?? 'DEFAULT';
 }
 
-function sequelizeConnections(instance: Sequelize, instead: string): Connections | Refusal {
+function sequelizeConnections(instance: Sequelize, instead: string): Connections | UnusableReason {
   const dialect = instance.getDialect();
   if (dialect === 'sqlite') return OTHER_SQLITE;
   if (instance.hasHook('beforeConnect')) return computesSettings('a beforeConnect hook', instead);

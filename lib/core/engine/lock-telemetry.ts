@@ -83,11 +83,11 @@ export interface HoldTrace {
   ended(): void;
 }
 
-type Attempt = <T>(action: () => T) => T | undefined;
+type Guard = <T>(action: () => T) => T | undefined;
 
 /** Wraps a tracer so that its errors go to `onError` and cannot affect a lock. */
 export function guardedTracer(tracer: LockTracer, onError: (error: unknown) => void): LockTracer {
-  const attempt: Attempt = (action) => {
+  const attempt: Guard = (action) => {
     try {
       return action();
     } catch (error) {
@@ -108,7 +108,7 @@ export function guardedTracer(tracer: LockTracer, onError: (error: unknown) => v
 }
 
 /** Runs `body` exactly once and returns or throws its outcome, even if the tracer skips it, repeats it or throws. */
-function runOnce<T>(trace: HoldTrace | undefined, body: () => T, attempt: Attempt): T {
+function runOnce<T>(trace: HoldTrace | undefined, body: () => T, attempt: Guard): T {
   const outcomes: (() => T)[] = [];
   const run = () => {
     if (outcomes.length === 0) outcomes.push(outcomeOf(body));

@@ -32,14 +32,14 @@ export class SharedHold extends LeaseHold {}
 export const isShared = ({ hold }: RenewRequest): boolean => hold instanceof SharedHold;
 
 /** The lease that an acquisition or a renewal requests. */
-export interface Lease {
+export interface LeaseRequest {
   readonly key: string;
   readonly owner: string;
   /** The lease duration, in ms. */
   readonly ttl: number;
 }
 
-export function leasesOf(requests: readonly RenewRequest[]): Lease[] {
+export function leasesOf(requests: readonly RenewRequest[]): LeaseRequest[] {
   return requests.map(({ hold: { key, owner }, ttl }) => ({ key, owner, ttl }));
 }
 
@@ -50,7 +50,7 @@ export function leasesOf(requests: readonly RenewRequest[]): Lease[] {
 export function renewLeases(
   requests: readonly RenewRequest[],
   size: number,
-  send: (leases: readonly Lease[]) => Promise<{ readonly start: number; readonly reply: readonly boolean[] }>,
+  send: (leases: readonly LeaseRequest[]) => Promise<{ readonly start: number; readonly reply: readonly boolean[] }>,
 ): Promise<RenewOutcome[]> {
   return inChunks(requests, size, async (chunk): Promise<RenewOutcome[]> => {
     try {

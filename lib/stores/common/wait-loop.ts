@@ -3,13 +3,13 @@ import { jitter } from '../../utils/backoff.js';
 import { WakeSignal } from '../../utils/wake-signal.js';
 
 /** The key is held. The waiter retries when it is notified, or after `retryIn` ms at the latest. */
-export interface Refusal {
+export interface Contention {
   readonly holder: HolderInfo | undefined;
   readonly retryIn: number;
 }
 
 /** One attempt to acquire the key. A rejection ends the loop. */
-export type Attempt = () => Promise<StoreHold | Refusal>;
+export type Attempt = () => Promise<StoreHold | Contention>;
 
 /** The waiters of one process, registered so that the store can wake them. A polling store never does. */
 export interface Waiters {
@@ -27,7 +27,7 @@ export async function waitLoop(
   request: AcquireRequest,
   waiters: Waiters,
   attempt: Attempt,
-  refused?: Refusal,
+  refused?: Contention,
   wakeSignal = new WakeSignal(),
 ): Promise<AcquireResult> {
   waiters.add(request, wakeSignal);
@@ -48,7 +48,7 @@ export async function waitLoop(
 }
 
 /** Converts the outcome of a single attempt to the store's result. */
-export function toAcquireResult(outcome: StoreHold | Refusal): AcquireResult {
+export function toAcquireResult(outcome: StoreHold | Contention): AcquireResult {
   return 'release' in outcome ? { acquired: true, hold: outcome } : { acquired: false, holder: outcome.holder };
 }
 

@@ -1,7 +1,7 @@
 import { onAbort } from '../../utils/cancellation.js';
 import { Backlog, type Queued } from '../../utils/fifo.js';
 
-interface Turn extends Queued<Turn> {
+interface QueuedRequest extends Queued<QueuedRequest> {
   readonly resolve: () => void;
   readonly reject: (error: unknown) => void;
 }
@@ -11,7 +11,7 @@ interface Turn extends Queued<Turn> {
  * delays keep-alives and later calls, and needs a clean-up. One that is queued here is dropped when its caller leaves.
  */
 export class EntryThrottle {
-  readonly #queue = new Backlog<Turn>();
+  readonly #queue = new Backlog<QueuedRequest>();
   #inFlight = 0;
 
   constructor(private readonly limit: number) {}
@@ -39,13 +39,13 @@ export class EntryThrottle {
     signal.throwIfAborted();
     let stopListening: () => void;
     return new Promise<void>((resolve, reject) => {
-      const turn: Turn = { resolve, reject };
+      const turn: QueuedRequest = { resolve, reject };
       this.#queue.push(turn);
       stopListening = onAbort(signal, () => this.#queue.remove(turn) && reject(signal.reason as Error));
     }).finally(() => stopListening());
   }
 
-  #next(): Turn | undefined {
+  #next(): QueuedRequest | undefined {
     const next = this.#queue.next();
     if (next) this.#queue.remove(next);
     return next;

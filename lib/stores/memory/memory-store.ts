@@ -54,7 +54,7 @@ interface Holder {
   expiresAt: number;
 }
 
-interface Waiter {
+interface QueuedOwner {
   readonly owner: string;
   readonly limit: number;
   grant(): void;
@@ -214,7 +214,7 @@ export class MemoryStore implements LockStore {
 /** The state of one key: its holders and its queue of waiters. */
 class MemoryKey {
   #holders: Holder[] = [];
-  #queue: Waiter[] = [];
+  #queue: QueuedOwner[] = [];
   #expiry: Timer | undefined;
 
   constructor(

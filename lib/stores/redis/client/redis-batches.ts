@@ -59,7 +59,7 @@ end`,
   return { ...batch, members };
 }
 
-interface Call {
+interface BatchedCall {
   readonly resolve: (reply: unknown) => void;
   readonly reject: (error: unknown) => void;
 }
@@ -69,7 +69,7 @@ interface Call {
  * most of the CPU cost of a lock.
  */
 export class ScriptBatches {
-  #calls: Call[] = [];
+  #calls: BatchedCall[] = [];
   #keys: string[] = [];
   #args: string[] = [];
   #isCollecting = false;
@@ -111,7 +111,7 @@ export class ScriptBatches {
   }
 }
 
-function settle(calls: readonly Call[], replies: unknown): void {
+function settle(calls: readonly BatchedCall[], replies: unknown): void {
   const each = Array.isArray(replies) && replies.length === calls.length ? (replies as readonly unknown[]) : undefined;
   calls.forEach(({ resolve, reject }, index) => {
     // A malformed reply is passed to every caller, whose parser reports it.

@@ -11,7 +11,7 @@ const SILENCE_REPORT_DELAY_MS = 250;
 /** The pause before a silent node is probed again, after the client has given up on the previous PING. */
 const PROBE_DELAY_MS = 100;
 
-interface Waiter extends Pick<ReadinessWait, 'key' | 'onRetry'> {
+interface PendingWait extends Pick<ReadinessWait, 'key' | 'onRetry'> {
   resolve(): void;
   reject(error: unknown): void;
 }
@@ -31,7 +31,7 @@ interface ReadinessWait {
  * requires a connection, and a node that is not silent. A node is silent from a timeout until it replies again.
  */
 export class Readiness {
-  readonly #waiters = new Set<Waiter>();
+  readonly #waiters = new Set<PendingWait>();
   /** By silent node, the PING whose reply is awaited. */
   readonly #silent = new Map<string, Promise<unknown>>();
   readonly #unlisten: () => void;
@@ -93,7 +93,7 @@ export class Readiness {
     if (this.isReady(key)) return;
     this.driver.start();
 
-    let waiter: Waiter | undefined;
+    let waiter: PendingWait | undefined;
     const ready = new Promise<void>((resolve, reject) => {
       waiter = { key, resolve, reject, onRetry };
       this.#waiters.add(waiter);
@@ -155,7 +155,7 @@ export class Readiness {
     for (const waiter of this.#waiters) if (this.isReady(waiter.key)) waiter.resolve();
   }
 
-  #each(settle: (waiter: Waiter) => void): void {
+  #each(settle: (waiter: PendingWait) => void): void {
     for (const waiter of [...this.#waiters]) settle(waiter);
   }
 

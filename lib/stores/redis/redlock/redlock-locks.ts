@@ -35,7 +35,7 @@ export interface QuorumGrant {
 export type Outcome = QuorumGrant | { readonly won: false; readonly holder: HolderInfo; readonly split: boolean };
 
 /** A lease that is being renewed. */
-export interface Renewal extends VoteCall {
+export interface VoteRenewal extends VoteCall {
   /** The round of its votes. */
   readonly round: number;
 }
@@ -155,7 +155,7 @@ export class RedlockLocks {
    * @returns their outcomes in order, the reason for those that are unknown, and the start time of the request, from
    *   which the new leases count
    */
-  async renew(calls: readonly Renewal[]): Promise<{ start: number; outcomes: RenewOutcome[]; error: unknown }> {
+  async renew(calls: readonly VoteRenewal[]): Promise<{ start: number; outcomes: RenewOutcome[]; error: unknown }> {
     const start = systemClock.now();
     const outcomes = (quorum: QuorumCall<boolean[]>): RenewOutcome[] =>
       calls.map((_, index) => {
@@ -274,7 +274,7 @@ class Retakes {
    *
    * @param missing resolves to the nodes that lack the vote, or to none unless a majority has renewed it
    */
-  async after(renewal: Renewal, missing: Promise<readonly RedlockNode[]>): Promise<void> {
+  async after(renewal: VoteRenewal, missing: Promise<readonly RedlockNode[]>): Promise<void> {
     const { owner } = renewal;
     const holder = this.#holders.get(owner) ?? { unconfirmed: new Set(), isRetaking: false };
     if (holder.isRetaking) return;
@@ -293,7 +293,7 @@ class Retakes {
   }
 
   /** After a refusal or a failure, the vote remains unconfirmed, and the next renewal tries again. */
-  async #retake(renewal: Renewal, holder: Holder, node: RedlockNode): Promise<void> {
+  async #retake(renewal: VoteRenewal, holder: Holder, node: RedlockNode): Promise<void> {
     const { key, owner, round } = renewal;
     const { unconfirmed } = holder;
     const isHeld = (): boolean => this.#holders.get(owner) === holder;

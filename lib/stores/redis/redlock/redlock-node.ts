@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { systemClock, type Timer, type TransferRequest } from '../../../core/contract/index.js';
 import { LockOptionsError, LockStoreError } from '../../../core/errors/index.js';
 import { inChunks } from '../../../utils/in-chunks.js';
-import type { Lease } from '../../common/lease-hold.js';
+import type { LeaseRequest } from '../../common/lease-hold.js';
 import { closeDriver, type ClientSource } from '../client/driver-factory.js';
 import type { RedisClient } from '../client/redis-client.js';
 import { RedisConnection, type CallOptions } from '../client/redis-connection.js';
@@ -40,7 +40,7 @@ const MAX_PENDING_WITHDRAWALS = 10_000;
 const WITHDRAWAL_BATCH_SIZE = 100;
 const WITHDRAWAL_RETRY_DELAY_MS = 250;
 
-export interface VoteCall extends Lease {
+export interface VoteCall extends LeaseRequest {
   readonly label: string;
 }
 
@@ -157,7 +157,7 @@ export class RedlockNode {
   }
 
   /** Renews the votes of several leases, and returns for each whether it was renewed. */
-  renew(leases: readonly Lease[]): Promise<boolean[]> {
+  renew(leases: readonly LeaseRequest[]): Promise<boolean[]> {
     // The keys share no hash tag, so a server that enforces hash slots needs one script call for each.
     if (this.driver.clustered && leases.length > 1) return inChunks(leases, 1, (lease) => this.renew(lease));
     const keys = leases.map(({ key }) => key);

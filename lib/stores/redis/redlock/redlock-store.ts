@@ -18,7 +18,7 @@ import { inChunks } from '../../../utils/in-chunks.js';
 import { within } from '../../common/deadline.js';
 import { LeaseHold, type Releaser } from '../../common/lease-hold.js';
 import type { Opening } from '../../common/lifecycle.js';
-import { toAcquireResult, untilNextPoll, waitLoop, type Refusal } from '../../common/wait-loop.js';
+import { toAcquireResult, untilNextPoll, waitLoop, type Contention } from '../../common/wait-loop.js';
 import { ClientStore, type ClientResources } from '../client/client-store.js';
 import { driverFor } from '../client/driver-factory.js';
 import { RENEWALS_PER_SCRIPT } from '../client/redis-script.js';
@@ -87,7 +87,7 @@ export class RedlockStore extends ClientStore<RedlockResources> implements LockS
     let attempts = 0;
     let splits = 0;
     let firstRefusedAt: number | undefined;
-    const attempt = async (): Promise<StoreHold | Refusal> => {
+    const attempt = async (): Promise<StoreHold | Contention> => {
       const delay = NEW_WAITER_DELAY_MS + 1 - attempts;
       if (attempts > 0 && delay > 0) await sleep(systemClock, delay, { keepAlive: false });
       attempts += 1;

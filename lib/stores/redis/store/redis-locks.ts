@@ -6,7 +6,7 @@ import {
   type StoreInspection,
   type TransferRequest,
 } from '../../../core/contract/index.js';
-import type { Lease, Releaser } from '../../common/lease-hold.js';
+import type { LeaseRequest, Releaser } from '../../common/lease-hold.js';
 import type { CallOptions, RedisConnection, TimedReply } from '../client/redis-connection.js';
 import { isWrongType } from '../client/redis-errors.js';
 import { renewScript, wholeMs, type RedisScript } from '../client/redis-script.js';
@@ -27,7 +27,7 @@ import {
 
 const NOBODY = '0'.repeat(32);
 
-interface AcquireCall extends Lease {
+interface AcquireCall extends LeaseRequest {
   readonly label: string;
   /** Whether to queue when somebody else holds the key. */
   readonly wait: boolean;
@@ -110,7 +110,7 @@ export class RedisLocks implements Releaser {
   }
 
   /** Renews leases of one group. The reply says for each whether it was extended. */
-  renew(calls: readonly Lease[]): Promise<TimedReply<boolean[]>> {
+  renew(calls: readonly LeaseRequest[]): Promise<TimedReply<boolean[]>> {
     return this.#write(
       renewScript,
       calls.map(({ key }) => this.keys.lock(key)),
@@ -120,7 +120,7 @@ export class RedisLocks implements Releaser {
   }
 
   /** Like {@link renew}, for shared locks and permits. */
-  renewShared(calls: readonly Lease[]): Promise<TimedReply<boolean[]>> {
+  renewShared(calls: readonly LeaseRequest[]): Promise<TimedReply<boolean[]>> {
     return this.#write(
       renewSharedScript,
       calls.flatMap(({ key }) => [this.keys.lock(key), this.keys.holders(key)]),

@@ -17,7 +17,7 @@ import { inGroups } from '../../../utils/in-chunks.js';
 import { isShared, LeaseHold, renewLeases, SharedHold } from '../../common/lease-hold.js';
 import type { Opening } from '../../common/lifecycle.js';
 import { trackingUnsent } from '../../common/store-errors.js';
-import { toAcquireResult, untilNextPoll, waitLoop, type Refusal } from '../../common/wait-loop.js';
+import { toAcquireResult, untilNextPoll, waitLoop, type Contention } from '../../common/wait-loop.js';
 import { ClientStore, type ClientResources } from '../client/client-store.js';
 import { isIoredisCluster, isNodeRedisCluster } from '../client/redis-client.js';
 import { RENEWALS_PER_SCRIPT } from '../client/redis-script.js';
@@ -74,7 +74,7 @@ export class RedisStore extends ClientStore<RedisResources> implements LockStore
     const { locks, wakeUps, subscriptions } = this.lifecycle.get();
     const { key, owner, ttl, mode, wait } = request;
     let position: { readonly ahead: number; readonly since: number } | undefined;
-    const attempt = async (onSend: () => void): Promise<StoreHold | Refusal> => {
+    const attempt = async (onSend: () => void): Promise<StoreHold | Contention> => {
       // Read now, because it decides whether the queue entry names a channel.
       const { isLive } = subscriptions;
       const { reply, start } = await locks.acquire(request, { caller: request, onSend });

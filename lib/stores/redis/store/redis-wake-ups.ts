@@ -9,11 +9,11 @@ import type { Subscriptions } from '../client/redis-subscriptions.js';
 const OWNER_LENGTH = 32;
 
 /** The part of a waiting request that wake-ups use. */
-type Waiter = Pick<AcquireRequest, 'owner' | 'onStatus'>;
+type WaitingRequest = Pick<AcquireRequest, 'owner' | 'onStatus'>;
 
 interface Wait {
   readonly wakeSignal: WakeSignal;
-  readonly waiter: Waiter;
+  readonly waiter: WaitingRequest;
 }
 
 /** Dispatches this process's wake-up messages. Each names an owner, and the Redis key that has been reserved for it. */
@@ -55,7 +55,7 @@ export class RedisWakeUps implements Waiters {
     });
   }
 
-  add(waiter: Waiter, wakeSignal: WakeSignal): void {
+  add(waiter: WaitingRequest, wakeSignal: WakeSignal): void {
     this.#waits.set(waiter.owner, { wakeSignal, waiter });
   }
 

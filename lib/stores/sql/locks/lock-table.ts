@@ -1,9 +1,9 @@
 import type { HolderInfo, ListedKey, ListRequest, LockStore } from '../../../core/contract/index.js';
-import type { Lease } from '../../common/lease-hold.js';
+import type { LeaseRequest } from '../../common/lease-hold.js';
 import type { Caller, Priority } from '../pool/connection-slots.js';
 
 /** The values that an acquisition writes. It is not sent once its signal has aborted. */
-export interface Acquisition extends Lease, Caller {
+export interface Acquisition extends LeaseRequest, Caller {
   readonly label: string;
 }
 
@@ -104,7 +104,7 @@ export interface LockTable extends Pick<
    */
   replace(swap: Swap, priority: Priority): Promise<bigint | undefined>;
   /** Extends the leases that are still live. */
-  renew(leases: readonly Lease[]): Promise<Renewals>;
+  renew(leases: readonly LeaseRequest[]): Promise<Renewals>;
   list(request: ListRequest): Promise<ListedKey[]>;
   /** Deletes expired rows and tickets, and returns whether more may remain. */
   sweep(): Promise<boolean>;

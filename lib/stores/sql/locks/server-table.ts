@@ -3,7 +3,7 @@ import { keyHash, readableKey } from '../../../sql/key-hash.js';
 import { notUnderstood, readBigint, readNumber, readText, unlessNull } from '../../../sql/results.js';
 import type { LockTables } from '../../../sql/table-names.js';
 import { unlessAborted } from '../../../utils/cancellation.js';
-import type { Lease } from '../../common/lease-hold.js';
+import type { LeaseRequest } from '../../common/lease-hold.js';
 import { Lifecycle } from '../../common/lifecycle.js';
 import { trackingUnsent } from '../../common/store-errors.js';
 import { droppedError, type Caller, type Priority, type Turn } from '../pool/connection-slots.js';
@@ -32,7 +32,7 @@ import { SqlStore } from './sql-store.js';
 import { ServerWaiters, type ServerPace } from './sql-waiters.js';
 
 type Values = Readonly<Record<string, unknown>>;
-type Release = Pick<Lease, 'key' | 'owner'>;
+type Release = Pick<LeaseRequest, 'key' | 'owner'>;
 
 /** The first attempt of an acquisition. */
 interface FirstAttempt {
@@ -196,7 +196,7 @@ export class ServerTable implements LockTable {
     );
   }
 
-  async renew(leases: readonly Lease[]): Promise<Renewals> {
+  async renew(leases: readonly LeaseRequest[]): Promise<Renewals> {
     const hashed = leases.map(({ key, owner, ttl }) => ({ key, id: keyHash(key), owner, ttl }));
     const send: RunSql = (text, params) => this.#runner.use({ priority: 'renewal' }, (run) => run(text, params));
     const renewals = new Map(await this.#dialect.renew(send, hashed));

@@ -3,7 +3,7 @@ import type { AcquireRequest, HolderInfo, StoreHolder, StoreInspection } from '.
 import { LockStoreError } from '../../../core/errors/index.js';
 import type { WakeSignal } from '../../../utils/wake-signal.js';
 import { hasRoom, holdersIn } from '../../common/holder-limit.js';
-import type { Lease } from '../../common/lease-hold.js';
+import type { LeaseRequest } from '../../common/lease-hold.js';
 import { asUnsent } from '../../common/store-errors.js';
 import { droppedError, type Priority } from '../pool/connection-slots.js';
 import type { AttemptResult, KeyRow, KeySnapshot, LockTable, Renewals, Ticket } from './lock-table.js';
@@ -123,7 +123,7 @@ export class SharedLocks {
   }
 
   /** Extends the leases that are still live. Rejects only if that fails for all of them. */
-  async renew(leases: readonly Lease[]): Promise<Renewals> {
+  async renew(leases: readonly LeaseRequest[]): Promise<Renewals> {
     const renewals = new Map<string, 'renewed' | 'unknown'>();
     const errors: unknown[] = [];
     await Promise.all(

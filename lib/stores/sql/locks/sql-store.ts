@@ -16,7 +16,7 @@ import { inChunks, inGroups } from '../../../utils/in-chunks.js';
 import { WakeSignal } from '../../../utils/wake-signal.js';
 import { extend, isShared, LeaseHold, leasesOf, SharedHold, type Releaser } from '../../common/lease-hold.js';
 import { closedError } from '../../common/store-errors.js';
-import { waitLoop, type Attempt, type Refusal } from '../../common/wait-loop.js';
+import { waitLoop, type Attempt, type Contention } from '../../common/wait-loop.js';
 import { Sweeper } from '../sweeper.js';
 import type { AttemptResult, LockTable, Refused } from './lock-table.js';
 import { SharedLocks } from './shared-locks.js';
@@ -162,9 +162,9 @@ export class SqlStore implements LockStore {
       if (polled instanceof LeaseHold) return polled;
       const hasChanged = polled.ahead !== last?.ahead || polled.holder?.label !== last.holder?.label;
       last = polled;
-      if (!hasChanged) return this.#refusal(polled, slowdown, ticketLife);
+      if (!hasChanged) return this.#contention(polled, slowdown, ticketLife);
       changedAt = performance.now();
-      return this.#refusal(polled);
+      return this.#contention(polled);
     };
   }
 
@@ -175,13 +175,13 @@ export class SqlStore implements LockStore {
     const wakeSignal = new WakeSignal();
     const stopWaiting = this.#shared.addWaiter(request.owner, wakeSignal);
     try {
-      return await waitLoop(request, this.waiters, this.#poller(request), this.#refusal(refused), wakeSignal);
+      return await waitLoop(request, this.waiters, this.#poller(request), this.#contention(refused), wakeSignal);
     } finally {
       stopWaiting();
     }
   }
 
-  #refusal(polled: Refused, slowdown = 0, ticketLife = this.ticketLife): Refusal {
+  #contention(polled: Refused, slowdown = 0, ticketLife = this.ticketLife): Contention {
     const { pace } = this.waiters;
     const minInterval = Math.max(pace.minInterval ?? 0, slowdown);
     const retryIn = polled.newTicket ? NEW_TICKET_POLL_MS : pollDelay(polled, { ...pace, minInterval, ticketLife });

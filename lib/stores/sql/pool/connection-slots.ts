@@ -30,7 +30,7 @@ export function droppedError(): LockStoreError {
 /** Calls are served in the order of arrival until one has waited this long. */
 const OVERLOAD_MS = 100;
 
-interface Waiter extends Queued<Waiter>, Expirable {
+interface SlotRequest extends Queued<SlotRequest>, Expirable {
   readonly since: number;
   stopListening?: (() => void) | undefined;
   readonly resolve: () => void;
@@ -43,7 +43,7 @@ interface Waiter extends Queued<Waiter>, Expirable {
  */
 export class ConnectionSlots {
   /** In the order of priority. */
-  readonly #queues: Readonly<Record<Priority, Backlog<Waiter>>> = {
+  readonly #queues: Readonly<Record<Priority, Backlog<SlotRequest>>> = {
     renewal: new Backlog(),
     release: new Backlog(),
     blocked: new Backlog(),
@@ -93,7 +93,7 @@ export class ConnectionSlots {
         if (left > 0) setDeadline(waiter, left);
         else leave(queue, waiter).reject(this.timeoutError(timeout));
       };
-      const waiter: Waiter = { dueAt: Infinity, slot: 0, since: performance.now(), onLate, resolve, reject };
+      const waiter: SlotRequest = { dueAt: Infinity, slot: 0, since: performance.now(), onLate, resolve, reject };
       queue.push(waiter);
       setDeadline(waiter, timeout);
       waiter.stopListening = signal && onAbort(signal, () => leave(queue, waiter).reject(droppedError()));
@@ -113,7 +113,7 @@ export class ConnectionSlots {
       while (queue.head !== undefined && this.tryTake(next as Priority)) {
         // A batch whose callers have gone frees its slot without a reply, so the oldest are discarded in one go.
         const isOverloaded = next === 'call' && hasReplied && this.#lastReplyAt - queue.head.since > OVERLOAD_MS;
-        leave(queue, isOverloaded ? (queue.next() as Waiter) : queue.head).resolve();
+        leave(queue, isOverloaded ? (queue.next() as SlotRequest) : queue.head).resolve();
       }
     }
   }
@@ -126,7 +126,7 @@ export class ConnectionSlots {
   }
 }
 
-function leave(queue: Backlog<Waiter>, waiter: Waiter): Waiter {
+function leave(queue: Backlog<SlotRequest>, waiter: SlotRequest): SlotRequest {
   queue.remove(waiter);
   clearDeadline(waiter);
   waiter.stopListening?.();

@@ -1,6 +1,6 @@
 import type { ListedKey, ListRequest, StoreInspection } from '../../../core/contract/index.js';
 import type { LockTables } from '../../../sql/table-names.js';
-import type { Lease } from '../../common/lease-hold.js';
+import type { LeaseRequest } from '../../common/lease-hold.js';
 import type { Acquisition, AttemptResult, KeyRow, KeySnapshot, Renewals, Swap, Ticket } from '../locks/lock-table.js';
 import { holderOf, inspectShared } from '../locks/shared-locks.js';
 import { hasLockBacklog, SWEEP_LIMIT } from '../sweeper.js';
@@ -134,9 +134,9 @@ export class SqliteTable {
     });
   }
 
-  renew(leases: readonly Lease[]): Renewals {
+  renew(leases: readonly LeaseRequest[]): Renewals {
     const { renew } = this.#statements;
-    const isLive = (lease: Lease): boolean => renew.run({ ...lease, now: this.#now() }).changes > 0;
+    const isLive = (lease: LeaseRequest): boolean => renew.run({ ...lease, now: this.#now() }).changes > 0;
     return this.transaction(() => new Map(leases.filter(isLive).map(({ owner }) => [owner, 'renewed'])));
   }
 
