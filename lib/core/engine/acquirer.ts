@@ -189,15 +189,16 @@ export class Acquirer {
 
   async #attempt(owner: Owner, { mode = EXCLUSIVE, wait }: LockRequest): Promise<AcquireResult> {
     const { store } = this.backend;
-    const request = withLazySignal(this.#controller, {
+    const request: AcquireRequest = {
       key: this.key,
       owner: owner.token,
       label: this.context.label,
       mode,
       ttl: owner.ttl,
       wait: wait > 0,
-      onStatus: (status: QueueStatus) => this.#report(status),
-    });
+      signal: this.#controller.signal,
+      onStatus: (status) => this.#report(status),
+    };
     const wasKnown = owner.needsCleanup;
     owner.needsCleanup = true;
     try {
@@ -255,24 +256,6 @@ export class Acquirer {
     this.#statusAt = this.context.clock.now();
     this.#refreshingSince = undefined;
   }
-}
-
-const CONTROLLER = Symbol('controller');
-const LAZY_SIGNAL: PropertyDescriptor = {
-  enumerable: true,
-  get(this: { [CONTROLLER]: AbortController }) {
-    return this[CONTROLLER].signal;
-  },
-};
-
-/**
- * Adds `signal` as an own property, which survives `{ ...request }`. It is a getter because Node creates a signal on
- * first use, which is slow, and a free key needs none. All requests share that getter: V8 would keep one per request
- * until a major garbage collection.
- */
-function withLazySignal(controller: AbortController, request: Omit<AcquireRequest, 'signal'>): AcquireRequest {
-  Object.assign(request, { [CONTROLLER]: controller });
-  return Object.defineProperty(request, 'signal', LAZY_SIGNAL) as AcquireRequest;
 }
 
 function newOwner(ttl: number): Owner {

@@ -36,7 +36,6 @@ export async function waitLoop(
     let outcome = refused ?? (await attempt());
     while (!('release' in outcome)) {
       request.onStatus({ kind: 'contended', holder: outcome.holder });
-      // `request.signal` is created lazily and read only here, because it costs about as much as a local acquisition.
       await wakeSignal.sleep(outcome.retryIn, request.signal);
       outcome = await attempt();
     }

@@ -80,7 +80,7 @@ export class SqlRecords implements RecordStore {
     const values = { id: keyHash(key), key: readableKey(key), owner, fingerprint, ttl };
     return trackingUnsent((onSend) => {
       const statements = this.#lifecycle.get();
-      return this.#runner.use({ priority: 'call', caller: { signal } }, (run) => {
+      return this.#runner.use({ priority: 'call', signal }, (run) => {
         onSend();
         return this.#acquire(statements, (statement) => run(statement.text, parameters(statement, values)), owner);
       });

@@ -76,7 +76,7 @@ export class SqlRunner {
         this.closed.throwIfAborted();
         const connection = await pool.connect(connectTimeout, turn);
         try {
-          if (turn.caller?.signal?.aborted) throw droppedError();
+          if (turn.signal?.aborted) throw droppedError();
           return await work((text, params) => connection.query(text, params, commandTimeout));
         } finally {
           connection.release();

@@ -57,7 +57,9 @@ it('serves the newest calls under overload, and starves none', async () => {
 it('ends the wait of a caller that has gone', async () => {
   const slots = newSlots(1);
   const caller = new AbortController();
-  const [, gone, next] = [{}, caller, {}].map((each) => take(slots, { priority: 'call', caller: each }));
+  const [, gone, next] = [undefined, caller.signal, undefined].map((signal) =>
+    take(slots, { priority: 'call', signal }),
+  );
 
   caller.abort();
   await elapse(1);

@@ -181,7 +181,7 @@ describe('a silent node', () => {
     const { connection, reply, scripts } = await setUp();
     await expect(connection.run(echoScript, ['a'], [])).rejects.toThrow(/has not replied since a request timed out/);
     const caller = new AbortController();
-    const aborted = connection.run(echoScript, ['a'], [], { caller });
+    const aborted = connection.run(echoScript, ['a'], [], { signal: caller.signal });
     const waiting = connection.run(echoScript, ['a'], []);
     caller.abort();
     await expect(aborted).rejects.toBeDefined();

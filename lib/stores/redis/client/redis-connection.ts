@@ -14,8 +14,8 @@ export interface TimedReply<T = unknown> {
 }
 
 export interface CallOptions {
-  /** The caller. Its signal is read only if the call has to wait, because creating a signal is expensive. */
-  readonly caller?: { readonly signal?: AbortSignal | undefined } | undefined;
+  /** Drops the request while it waits for the connection, or to be sent again. */
+  readonly signal?: AbortSignal | undefined;
   /** Called when the request has stopped waiting for the connection, and may reach the server. */
   readonly onSend?: (() => void) | undefined;
   /** Returns whether a request that the server has not executed should be sent again. Default: always. */
@@ -100,9 +100,9 @@ export class RedisConnection {
   }
 
   /** Waits until a request for `key` can be sent. */
-  async ready(key: string | undefined, { caller, timeout = this.timeout }: CallOptions = {}): Promise<void> {
+  async ready(key: string | undefined, { signal, timeout = this.timeout }: CallOptions = {}): Promise<void> {
     if (this.#closed) throw this.#closed;
-    await this.readiness.wait({ key, timeout, signal: caller?.signal });
+    await this.readiness.wait({ key, timeout, signal });
   }
 
   /** Runs commands other than scripts on the node that serves `key`. */
@@ -222,9 +222,9 @@ export class RedisConnection {
     args: readonly string[],
     options: CallOptions,
   ): Promise<unknown> {
-    const { caller, wanted, node, timeout = this.timeout } = options;
+    const { signal, wanted, node, timeout = this.timeout } = options;
     const repeat = async (cause: unknown): Promise<unknown> => {
-      if (caller?.signal?.aborted || wanted?.() === false || !this.readiness.isReady(keys[0])) throw cause;
+      if (signal?.aborted || wanted?.() === false || !this.readiness.isReady(keys[0])) throw cause;
       this.#uncached.add(script);
       return this.#sendAlone(script, keys, args, options);
     };

@@ -157,7 +157,7 @@ class RedisRecords implements RecordStore {
     signal?: AbortSignal,
   ): Promise<RecordState> {
     const args = [owner, fingerprint, wholeMs(lockTtl)];
-    return trackingUnsent((onSend) => this.#run(acquireScript, key, args, { caller: { signal }, onSend }));
+    return trackingUnsent((onSend) => this.#run(acquireScript, key, args, { signal, onSend }));
   }
 
   async complete(key: string, owner: string, response: unknown, ttl: number): Promise<boolean> {

@@ -77,7 +77,7 @@ export class RedisStore extends ClientStore<RedisResources> implements LockStore
     const attempt = async (onSend: () => void): Promise<StoreHold | Contention> => {
       // Read now, because it decides whether the queue entry names a channel.
       const { isLive } = subscriptions;
-      const { reply, start } = await locks.acquire(request, { caller: request, onSend });
+      const { reply, start } = await locks.acquire(request, { signal: request.signal, onSend });
       if (isGranted(reply)) {
         const validUntil = leaseDeadline(start, ttl);
         if (mode.limit > 1) return new SharedHold(key, owner, reply, validUntil, locks.shared);

@@ -1,4 +1,4 @@
-import { droppedError, type Caller } from '../pool/connection-slots.js';
+import { droppedError } from '../pool/connection-slots.js';
 import type { RunSql } from '../pool/pooled-connection.js';
 
 const MAX_BATCH_SIZE = 128;
@@ -18,8 +18,8 @@ const atEndOfTurn = setImmediate;
 interface BatchOperation<Call, Result> {
   /** Calls `work` when a connection is free. @param alone the call, if the statement is for only one */
   use<T>(work: (run: RunSql) => Promise<T>, alone: Call | undefined): Promise<T>;
-  /** Returns the caller of a call. The call is dropped once that caller's signal has aborted. */
-  callerOf?(call: Call): Caller;
+  /** Returns the signal that drops a call before it is sent. */
+  signalOf?(call: Call): AbortSignal | undefined;
   /** Sends a single call. It may wait for its row. */
   one(run: RunSql, call: Call): Promise<Result>;
   readonly many?:
@@ -110,7 +110,7 @@ export class Batcher<Call extends { readonly key: string }, Result> {
     if (this.#open === batch) this.#open = undefined;
     const calls: Call[] = [];
     for (const [key, { call, reject }] of batch) {
-      if (operation.callerOf?.(call).signal?.aborted) {
+      if (operation.signalOf?.(call)?.aborted) {
         batch.delete(key);
         reject(droppedError());
       } else {

@@ -1,10 +1,11 @@
 import type { HolderInfo, ListedKey, ListRequest, LockStore } from '../../../core/contract/index.js';
 import type { LeaseRequest } from '../../common/lease-hold.js';
-import type { Caller, Priority } from '../pool/connection-slots.js';
+import type { Priority } from '../pool/connection-slots.js';
 
 /** The values that an acquisition writes. It is not sent once its signal has aborted. */
-export interface Acquisition extends LeaseRequest, Caller {
+export interface Acquisition extends LeaseRequest {
   readonly label: string;
+  readonly signal?: AbortSignal | undefined;
 }
 
 export interface Grant {

@@ -6,7 +6,7 @@ import { unlessAborted } from '../../../utils/cancellation.js';
 import type { LeaseRequest } from '../../common/lease-hold.js';
 import { Lifecycle } from '../../common/lifecycle.js';
 import { trackingUnsent } from '../../common/store-errors.js';
-import { droppedError, type Caller, type Priority, type Turn } from '../pool/connection-slots.js';
+import { droppedError, type Priority, type Turn } from '../pool/connection-slots.js';
 import type { RunSql } from '../pool/pooled-connection.js';
 import { SqlRunner } from '../sql-runner.js';
 import type { SqlServer } from '../sql-server.js';
@@ -118,7 +118,7 @@ export class ServerTable implements LockTable {
     let seen = await this.#readState(acquisition);
     const newTicket = seen.ticket === undefined;
     if (seen.ticket === undefined || seen.ticket < ticketLife / 2) {
-      await this.enqueue(key, [{ owner, limit: 1 }], ticketLife, 'call', acquisition);
+      await this.enqueue(key, [{ owner, limit: 1 }], ticketLife, 'call', acquisition.signal);
       // A release that found no live ticket has notified nobody.
       if ((seen.ticket ?? 0) <= 0) seen = await this.#readState(acquisition);
     }
@@ -130,7 +130,7 @@ export class ServerTable implements LockTable {
       key,
       'call',
       (run) => this.#acquire(run, acquireInTurn, acquisition),
-      acquisition,
+      acquisition.signal,
     );
     if (!grant) return refusal;
     // The lease is running, so this must not wait behind a backlog.
@@ -143,10 +143,10 @@ export class ServerTable implements LockTable {
     tickets: readonly Ticket[],
     life: number,
     priority: Priority,
-    caller?: Caller,
+    signal?: AbortSignal,
   ): Promise<void> {
     const stored = tickets.map(({ owner, limit }) => ({ owner, limit: limit === Infinity ? 0 : limit }));
-    await this.#runner.use({ priority, caller }, async (run) => {
+    await this.#runner.use({ priority, signal }, async (run) => {
       for (const { text, params } of this.#dialect.statements.enqueue(keyHash(key), stored, life))
         await run(text, params);
     });
@@ -262,17 +262,17 @@ export class ServerTable implements LockTable {
   }
 
   /** Runs a statement that may wait for the row of a key. */
-  #writeRow<T>(key: string, priority: Priority, write: (run: RunSql) => Promise<T>, caller?: Caller): Promise<T> {
-    return this.#runner.use(this.#turnFor(key, priority, caller), (run) => this.#blocked.track(key, write(run)));
+  #writeRow<T>(key: string, priority: Priority, write: (run: RunSql) => Promise<T>, signal?: AbortSignal): Promise<T> {
+    return this.#runner.use(this.#turnFor(key, priority, signal), (run) => this.#blocked.track(key, write(run)));
   }
 
-  #turnFor(key: string, priority: Priority, caller?: Caller): Turn {
-    return { priority: this.#blocked.has(key) ? 'blocked' : priority, caller };
+  #turnFor(key: string, priority: Priority, signal?: AbortSignal): Turn {
+    return { priority: this.#blocked.has(key) ? 'blocked' : priority, signal };
   }
 
   async #readState(acquisition: Acquisition): Promise<KeyState> {
     const { rows } = await this.#runner.run(
-      { priority: 'call', caller: acquisition },
+      { priority: 'call', signal: acquisition.signal },
       this.#dialect.statements.readState,
       hashedOwner(acquisition),
     );
@@ -310,8 +310,11 @@ export class ServerTable implements LockTable {
     };
     return new Batcher(this.#blocked, {
       use: (work, alone) =>
-        this.#runner.use(alone ? this.#turnFor(alone.key, 'call', alone.acquisition) : { priority: 'call' }, work),
-      callerOf: ({ acquisition }) => acquisition,
+        this.#runner.use(
+          alone ? this.#turnFor(alone.key, 'call', alone.acquisition.signal) : { priority: 'call' },
+          work,
+        ),
+      signalOf: ({ acquisition }) => acquisition.signal,
       one: (run, first) => this.#acquireAsNewcomer(run, send(first)),
       many: batches && {
         send: async (run, firsts) => {

@@ -13,12 +13,7 @@ export type Priority = 'renewal' | 'release' | 'blocked' | 'call' | 'cleanup';
 /** How a caller waits for a connection. */
 export interface Turn {
   readonly priority: Priority;
-  /** The wait ends when this caller has gone. */
-  readonly caller?: Caller | undefined;
-}
-
-/** The caller of a statement. Its signal is read as late as possible, because the engine creates it on first use. */
-export interface Caller {
+  /** Aborts when the caller has gone, which ends the wait. */
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -83,9 +78,8 @@ export class ConnectionSlots {
    * Waits for a slot, after {@link tryTake} has failed. Rejects when the server has replied to nobody for `timeout` ms:
    * a burst is no outage, and each call is limited by its own `wait`.
    */
-  wait({ priority, caller }: Turn, timeout: number): Promise<void> {
+  wait({ priority, signal }: Turn, timeout: number): Promise<void> {
     const queue = this.#queues[priority];
-    const signal = caller?.signal;
     if (signal?.aborted) return Promise.reject(droppedError());
     return new Promise((resolve, reject) => {
       const onLate = (): void => {
