@@ -2,7 +2,7 @@ import { Socket } from 'node:net';
 import { isPromise } from 'node:util/types';
 import { LockStoreError } from '../../../core/errors/index.js';
 import { WaitGroup } from '../../../utils/wait-group.js';
-import { clearDeadline, setDeadline, within, type Expirable } from '../../common/deadline.js';
+import { Deadline, within } from '../../common/deadline.js';
 import { ConnectionSlots, type Priority, type Turn } from './connection-slots.js';
 import { connectListeners, type ConnectHooks } from './pool-template.js';
 import {
@@ -33,7 +33,8 @@ export interface PoolSettings {
 }
 
 /** A caller that waits for the driver's pool. */
-interface Checkout extends Expirable {
+interface Checkout {
+  readonly deadline: Deadline;
   readonly reject: (error: unknown) => void;
 }
 
@@ -218,15 +219,14 @@ export abstract class ClientPool<
   #checkOut(pool: Pool, lender: Lender, timeout: number, left = timeout): Promise<Connection> {
     return new Promise((resolve, reject) => {
       const onLate = (): void => this.#giveUp(checkout, this.#timeoutError(timeout));
-      const checkout: Checkout = { dueAt: Infinity, slot: 0, onLate, reject };
+      const checkout: Checkout = { deadline: new Deadline(left, onLate), reject };
       let isCalled = false;
       this.#checkouts.add(checkout);
-      setDeadline(checkout, left);
       const done = (error: unknown, client?: Client): void => {
         // A wrapper may both call back and return a promise.
         if (isCalled) return;
         isCalled = true;
-        clearDeadline(checkout);
+        checkout.deadline.cancel();
         if (this.#checkouts.delete(checkout) && client !== undefined) {
           const connection = this.open(client, this.#counted(lender));
           connection.session = this.#sessions.get(client);
@@ -260,7 +260,7 @@ export abstract class ClientPool<
 
   #giveUp(checkout: Checkout, error: LockStoreError): void {
     this.#checkouts.delete(checkout);
-    clearDeadline(checkout);
+    checkout.deadline.cancel();
     checkout.reject(error);
   }
 

@@ -1,7 +1,7 @@
 import { LockStoreError } from '../../../core/errors/index.js';
 import { onAbort } from '../../../utils/cancellation.js';
 import { Backlog, type Queued } from '../../../utils/fifo.js';
-import { clearDeadline, setDeadline, type Expirable } from '../../common/deadline.js';
+import { Deadline } from '../../common/deadline.js';
 
 /**
  * The order in which callers get a connection: renewals, whose leases would expire; releases, which free a key;
@@ -25,8 +25,9 @@ export function droppedError(): LockStoreError {
 /** Calls are served in the order of arrival until one has waited this long. */
 const OVERLOAD_MS = 100;
 
-interface SlotRequest extends Queued<SlotRequest>, Expirable {
+interface SlotRequest extends Queued<SlotRequest> {
   readonly since: number;
+  deadline: Deadline;
   stopListening?: (() => void) | undefined;
   readonly resolve: () => void;
   readonly reject: (error: unknown) => void;
@@ -84,12 +85,16 @@ export class ConnectionSlots {
     return new Promise((resolve, reject) => {
       const onLate = (): void => {
         const left = this.#lastReplyAt + timeout - performance.now();
-        if (left > 0) setDeadline(waiter, left);
+        if (left > 0) waiter.deadline = new Deadline(left, onLate);
         else leave(queue, waiter).reject(this.timeoutError(timeout));
       };
-      const waiter: SlotRequest = { dueAt: Infinity, slot: 0, since: performance.now(), onLate, resolve, reject };
+      const waiter: SlotRequest = {
+        since: performance.now(),
+        deadline: new Deadline(timeout, onLate),
+        resolve,
+        reject,
+      };
       queue.push(waiter);
-      setDeadline(waiter, timeout);
       waiter.stopListening = signal && onAbort(signal, () => leave(queue, waiter).reject(droppedError()));
     });
   }
@@ -122,7 +127,7 @@ export class ConnectionSlots {
 
 function leave(queue: Backlog<SlotRequest>, waiter: SlotRequest): SlotRequest {
   queue.remove(waiter);
-  clearDeadline(waiter);
+  waiter.deadline.cancel();
   waiter.stopListening?.();
   return waiter;
 }

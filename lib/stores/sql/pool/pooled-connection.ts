@@ -1,6 +1,6 @@
 import { LockStoreError } from '../../../core/errors/index.js';
 import { readBoolean } from '../../../sql/results.js';
-import { clearDeadline, setDeadline, type Expirable } from '../../common/deadline.js';
+import { Deadline } from '../../common/deadline.js';
 
 /** The result of a statement. */
 export interface SqlResult {
@@ -52,7 +52,8 @@ export interface Lender {
   onDiscarded(closed: Promise<void>, session: SessionId | undefined): Promise<void>;
 }
 
-interface PendingStatement extends Expirable {
+interface PendingStatement {
+  readonly deadline: Deadline;
   readonly resolve: (result: SqlResult) => void;
   readonly reject: (error: unknown) => void;
 }
@@ -132,8 +133,7 @@ export abstract class PooledConnection<Client extends PooledClient, Reply = unkn
       if (this.#endReason !== undefined) throw this.#endReason;
       const onLate = (): void =>
         this.#fail(new LockStoreError(`${this.server} did not reply within ${Math.round(timeout)} ms`));
-      const statement = (this.#statement = { dueAt: Infinity, slot: 0, onLate, resolve, reject });
-      setDeadline(statement, timeout);
+      const statement = (this.#statement = { deadline: new Deadline(timeout, onLate), resolve, reject });
       try {
         this.send(text, params, (error, reply) => this.#onReply(statement, text, error, reply));
       } catch (error) {
@@ -195,7 +195,7 @@ export abstract class PooledConnection<Client extends PooledClient, Reply = unkn
   #takeStatement(): PendingStatement | undefined {
     const statement = this.#statement;
     this.#statement = undefined;
-    if (statement !== undefined) clearDeadline(statement);
+    statement?.deadline.cancel();
     return statement;
   }
 
