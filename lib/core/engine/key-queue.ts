@@ -105,15 +105,15 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
     if (this.#exclusiveLease === undefined && acquirer?.isContended) acquirer.refreshStatus();
   }
 
-  refuse(waiter: Waiter, refusal = this.#diagnose(waiter)): void {
-    if (this.#remove(waiter)) waiter.reject(refusal);
+  refuse(waiter: Waiter, refusal = this.#obstacle(waiter) ?? this.#refusalWithoutReply(waiter)): void {
+    this.#reject(waiter, refusal);
     this.#advance();
   }
 
   /** Refuses all waiters with `LockShutdownError`. */
   shutDown(): void {
     for (const waiter of this.allWaiters) {
-      if (this.#remove(waiter)) waiter.reject({ kind: 'cancelled', reason: new LockShutdownError(this.key) });
+      this.#reject(waiter, { kind: 'cancelled', reason: new LockShutdownError(this.key) });
     }
     this.#advance();
   }
@@ -309,9 +309,13 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
     this.#acquirer?.pollNow();
   }
 
+  #reject(waiter: Waiter, refusal: Refusal): void {
+    if (this.#remove(waiter)) waiter.reject(refusal);
+  }
+
   /** Returns `false` if the wait had already ended. */
   #remove(waiter: Waiter): boolean {
-    if (waiter === this.#queue.head && this.#waitsForPermit && this.#isTaken(waiter)) {
+    if (waiter === this.#queue.head && this.#waitsForPermit && this.#obstacle(waiter)?.kind === 'contended') {
       this.#takenUntil = this.context.clock.now();
     }
     if (this.#queue.remove(waiter)) {
@@ -349,31 +353,73 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
     return [...this.#dispatches].find(({ acquirer }) => acquirer.status !== undefined)?.acquirer;
   }
 
-  /** Refuses the queued single attempts, or all queued waiters, when the head cannot get the key now. */
-  #refuseQueued(all = false): void {
-    if (!all && this.#singleAttempts === 0) return;
-    for (const waiter of [...this.#queue]) {
-      const status = this.#acquirerOf(waiter)?.status;
-      if (!this.#isBlocked(waiter) || !(all || waiter.isSingleAttempt)) continue;
-      const refusal = this.#diagnose(waiter);
-      if (this.#remove(waiter)) waiter.reject(refusal);
-      // Shared waiters that reach the head may be compatible with the current holder, so they get their own attempt.
-      if (status?.kind === 'contended') this.#advance();
+  /**
+   * Decides what keeps a waiter from the key: a holder in this process, a holder elsewhere, or an outage.
+   *
+   * @returns the refusal that the waiter would get now, or `undefined` until the store has replied
+   */
+  #obstacle(waiter: Waiter): Refusal | undefined {
+    const now = this.context.clock.now();
+    if (this.#isTakenLocally(waiter)) {
+      const freeAt = Math.min(...this.leases.map(({ minHoldEnd }) => minHoldEnd));
+      return { kind: 'contended', holder: this.context.label, retryIn: freeAt - now };
     }
-    this.#advance();
+    const acquirer = this.#acquirerOf(waiter);
+    if (acquirer?.status === undefined) return undefined;
+    if (acquirer.isContended) {
+      // The store does not know a holder's `minHold`, so the waiter's own stands in for it. The lease alone would be
+      // misleading: most locks are released long before it expires.
+      const retryIn = Math.min(waiter.request.minHold, acquirer.holderExpiresAt - now);
+      return { kind: 'contended', holder: acquirer.holder?.label, retryIn };
+    }
+    const { status, silentFor } = acquirer;
+    return { kind: 'unavailable', cause: status.kind === 'unreachable' ? status.cause : undefined, silentFor };
   }
 
-  /** Whether the key is known to be taken, or the store to be unreachable. */
-  #isBlocked(waiter: Waiter): boolean {
-    return this.#isTakenLocally(waiter) || this.#acquirerOf(waiter)?.status !== undefined;
+  #isTakenLocally(waiter: Waiter): boolean {
+    if (this.#exclusiveLease !== undefined) return true;
+    if (!this.#waitsForPermit || this.#dispatched.has(waiter)) return false;
+    if (this.#dispatches.size === 0) return true;
+    // The requests in flight are for earlier callers, so a single attempt need not wait for their replies.
+    return waiter.isSingleAttempt && this.#leases.size > 0 && this.#acquirerOf(waiter) === undefined;
+  }
+
+  /**
+   * Explains a wait that ends while its first request is in flight. If that request is recent, the store has not
+   * failed, so the cause that consumed most of the wait is reported.
+   */
+  #refusalWithoutReply({ caller, enqueuedAt }: Waiter): Refusal {
+    const contendedHere = Math.max(0, this.#takenUntil - enqueuedAt);
+    const silentFor = this.context.clock.now() - enqueuedAt - contendedHere;
+    if (silentFor < MAX_SILENCE_MS && caller.contendedFor + contendedHere >= caller.waited / 2) {
+      return { kind: 'contended', key: contendedHere > 0 ? this.key : caller.contendedKey, holder: undefined };
+    }
+    return { kind: 'unavailable', cause: this.#failure, silentFor };
   }
 
   #refusalOnArrival(waiter: Waiter): Refusal | undefined {
     const { request } = waiter;
     if (request.signal?.aborted) return { kind: 'cancelled', reason: request.signal.reason };
     if (this.waiters - this.#freePermits(waiter) >= request.maxWaiters) return this.#queueFull(waiter);
-    if (waiter.isOverdue || (waiter.isSingleAttempt && this.#isTaken(waiter))) return this.#diagnose(waiter);
-    return undefined;
+    if (waiter.isOverdue) return this.#obstacle(waiter) ?? this.#refusalWithoutReply(waiter);
+    if (!waiter.isSingleAttempt) return undefined;
+    // An outage may be over, so it does not refuse a single attempt before the store has been tried again.
+    const obstacle = this.#obstacle(waiter);
+    return obstacle?.kind === 'contended' ? obstacle : undefined;
+  }
+
+  /** Refuses the queued single attempts, or all queued waiters, when the head cannot get the key now. */
+  #refuseQueued(all = false): void {
+    if (!all && this.#singleAttempts === 0) return;
+    for (const waiter of [...this.#queue]) {
+      const obstacle = all || waiter.isSingleAttempt ? this.#obstacle(waiter) : undefined;
+      if (obstacle === undefined) continue;
+      const status = this.#acquirerOf(waiter)?.status;
+      this.#reject(waiter, obstacle);
+      // Shared waiters that reach the head may be compatible with the current holder, so they get their own attempt.
+      if (status?.kind === 'contended') this.#advance();
+    }
+    this.#advance();
   }
 
   /** The number of waiters that `maxWaiters` does not count, because they may be about to become holders. */
@@ -397,61 +443,16 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
       if (ahead < waiter.request.maxWaiters) {
         ahead += 1;
       } else {
-        const refusal = this.#queueFull(waiter);
-        if (this.#remove(waiter)) waiter.reject(refusal);
+        this.#reject(waiter, this.#queueFull(waiter));
       }
     }
   }
 
+  /** A queue that an outage has filled is reported as that outage. */
   #queueFull(waiter: Waiter): Refusal {
-    const status = this.#acquirerOf(waiter)?.status;
-    if (status?.kind === 'unreachable') return { kind: 'unavailable', cause: status.cause, silentFor: 0 };
-    return { ...this.#contended(waiter), maxWaiters: waiter.request.maxWaiters };
-  }
-
-  #isTaken(waiter: Waiter): boolean {
-    return this.#isTakenLocally(waiter) || this.#acquirerOf(waiter)?.isContended === true;
-  }
-
-  #isTakenLocally(waiter: Waiter): boolean {
-    if (this.#exclusiveLease !== undefined) return true;
-    if (!this.#waitsForPermit || this.#dispatched.has(waiter)) return false;
-    if (this.#dispatches.size === 0) return true;
-    // The requests in flight are for earlier callers, so a single attempt need not wait for their replies.
-    return waiter.isSingleAttempt && this.#leases.size > 0 && this.#acquirerOf(waiter) === undefined;
-  }
-
-  /** Describes who holds the key, and for how long `minHold` is expected to keep it taken. */
-  #contended(waiter: Waiter): Extract<Refusal, { kind: 'contended' }> {
-    const now = this.context.clock.now();
-    if (this.#isTakenLocally(waiter)) {
-      const freeAt = Math.min(...this.leases.map(({ minHoldEnd }) => minHoldEnd));
-      return { kind: 'contended', holder: this.context.label, retryIn: freeAt - now };
-    }
-    // The store does not know a holder's `minHold`, so the waiter's own stands in for it. The lease alone would be
-    // misleading: most locks are released long before it expires.
-    const acquirer = this.#acquirerOf(waiter);
-    const retryIn = Math.min(waiter.request.minHold, (acquirer?.holderExpiresAt ?? Infinity) - now);
-    return { kind: 'contended', holder: acquirer?.holder?.label, retryIn };
-  }
-
-  /** Decides whether a wait ends because of contention or because of an outage. */
-  #diagnose(waiter: Waiter): Refusal {
-    if (this.#isTaken(waiter)) return this.#contended(waiter);
-    const acquirer = this.#acquirerOf(waiter);
-    if (acquirer?.status !== undefined) {
-      const { status, silentFor } = acquirer;
-      return { kind: 'unavailable', cause: status.kind === 'unreachable' ? status.cause : undefined, silentFor };
-    }
-    // The first request is still in flight. If it is recent, the store has not failed, so the cause that consumed most
-    // of the wait is reported.
-    const { caller, enqueuedAt } = waiter;
-    const contendedHere = Math.max(0, this.#takenUntil - enqueuedAt);
-    const silentFor = this.context.clock.now() - enqueuedAt - contendedHere;
-    if (silentFor < MAX_SILENCE_MS && caller.contendedFor + contendedHere >= caller.waited / 2) {
-      return { kind: 'contended', key: contendedHere > 0 ? this.key : caller.contendedKey, holder: undefined };
-    }
-    return { kind: 'unavailable', cause: this.#failure, silentFor };
+    const { minHold, maxWaiters } = waiter.request;
+    const obstacle = this.#obstacle(waiter) ?? { kind: 'contended', holder: undefined, retryIn: minHold };
+    return obstacle.kind === 'contended' ? { ...obstacle, maxWaiters } : obstacle;
   }
 }
 
