@@ -46,11 +46,6 @@ export async function waitLoop(
   }
 }
 
-/** Converts the outcome of a single attempt to the store's result. */
-export function toAcquireResult(outcome: StoreHold | Contention): AcquireResult {
-  return 'release' in outcome ? { acquired: true, hold: outcome } : { acquired: false, holder: outcome.holder };
-}
-
 /**
  * Returns the delay in ms until the next poll: just after the holder's lease expires, or after `pollInterval` in case a
  * wake-up is lost.

@@ -1,7 +1,8 @@
-import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
+import { afterAll, afterEach, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import { Redis } from 'ioredis';
 import type { LockStore, StoreHold } from '../../../lib/core/contract/index.js';
 import { redisStore, type RedisStoreOptions } from '../../../lib/stores/redis/store/index.js';
+import { RedisLocks } from '../../../lib/stores/redis/store/redis-locks.js';
 import { NEVER, newOwner, request, take } from '../../support/servers/redis/redis-requests.js';
 import { sharedRedis } from '../../support/servers/redis/redis-server.js';
 import { until } from '../../support/time.js';
@@ -21,6 +22,7 @@ afterAll(async () => {
   await server.stop();
 });
 afterEach(async () => {
+  jest.restoreAllMocks();
   await Promise.all(stores.splice(0).map((store) => store.close()));
 });
 
@@ -300,6 +302,23 @@ describe('the hand-off', () => {
     expect(waiter.settled.hold).toBeDefined();
     expect(await hold.release()).toBe(false);
     expect(await redis.pttl(`{${prefix}::${key}}`)).toBeGreaterThan(5_000);
+  });
+
+  it('is woken by a message that overtakes its first refusal', async () => {
+    fresh();
+    const [a, b] = await Promise.all([open(), open()]);
+    const [hold, other] = [await take(a, key, { ttl: NEVER }), await take(a, 'other', { ttl: NEVER })];
+    const otherWait = b.acquire(request('other', { wait: true }));
+    await until(async () => (await a.inspect('other'))?.waiters === 1);
+    jest.spyOn(RedisLocks.prototype, 'acquire').mockImplementationOnce(async function (this: RedisLocks, ...args) {
+      const refusal = await this.acquire(...args);
+      await hold.release();
+      // Messages arrive in order, so the first has been read when the second has taken effect.
+      await other.release();
+      await otherWait;
+      return refusal;
+    });
+    expect(await b.acquire(request(key, { wait: true }))).toMatchObject({ acquired: true });
   });
 
   it('takes over from a crashed holder once its lease has expired', async () => {

@@ -1,17 +1,13 @@
 import { describe, expect, it } from '@jest/globals';
 import { getEventListeners } from 'node:events';
-import type { StoreHold } from '../../../lib/core/contract/index.js';
-import { waitLoop } from '../../../lib/stores/common/wait-loop.js';
 import { RedisConnection } from '../../../lib/stores/redis/client/redis-connection.js';
 import type { ConnectionListener, RedisDriver, RedisNode } from '../../../lib/stores/redis/client/redis-driver.js';
 import { script } from '../../../lib/stores/redis/client/redis-script.js';
-import type { ChannelListener, Subscriptions } from '../../../lib/stores/redis/client/redis-subscriptions.js';
 import { RedisKeys } from '../../../lib/stores/redis/store/redis-keys.js';
 import { RedisLocks } from '../../../lib/stores/redis/store/redis-locks.js';
 import { ReplicaConfirmations } from '../../../lib/stores/redis/store/redis-replicas.js';
 import { lockBatch } from '../../../lib/stores/redis/store/redis-scripts.js';
-import { RedisWakeUps } from '../../../lib/stores/redis/store/redis-wake-ups.js';
-import { newOwner, request } from '../../support/servers/redis/redis-requests.js';
+import { newOwner } from '../../support/servers/redis/redis-requests.js';
 import { elapse, until } from '../../support/time.js';
 import { inRealTime, useVirtualTime } from '../../support/virtual-time.js';
 
@@ -347,29 +343,6 @@ it.each<[string, FakeDriver['respond']]>([
   const released = Promise.allSettled([locks.release('b', newOwner()), locks.release('c', newOwner())]);
   expect(driver.sent).toEqual(['evalsha']);
   await released;
-});
-
-it('a wake-up that is read before the first refusal is not lost', async () => {
-  let receive!: (message: string) => void;
-  const subscriber = {
-    open: (_: string, { onMessage }: ChannelListener) => (receive = onMessage),
-  } as unknown as Subscriptions;
-  const wakeUps = new RedisWakeUps(
-    subscriber,
-    () => undefined,
-    () => undefined,
-  );
-  await wakeUps.subscribe('lock:wake:');
-  const hold = { release: async () => true } as StoreHold;
-  const outcomes = [{ holder: undefined, retryIn: 3_600_000 }, hold];
-  const waiting = request('k', { wait: true });
-  const result = waitLoop(waiting, wakeUps, async () => {
-    if (outcomes.length === 2) receive(`${waiting.owner}:{lock::k}`);
-    return outcomes.shift()!;
-  });
-  const start = performance.now();
-  expect(await result).toMatchObject({ acquired: true });
-  expect(performance.now() - start).toBeLessThan(10);
 });
 
 it(

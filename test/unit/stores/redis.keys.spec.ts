@@ -10,7 +10,7 @@ describe('in a cluster', () => {
   it.each(KEYS)('puts the Redis keys of %j in one slot', (key) => {
     const slots = [keys.lock(key), keys.queue(key), keys.fence(key)].map(slotOf);
     expect(new Set(slots).size).toBe(1);
-    expect(keys.group(key)).toBe(slots[0]);
+    expect(keys.slot(key)).toBe(slots[0]);
   });
 
   it('uses at most one counter per slot, with the same name in every process', () => {
@@ -28,5 +28,5 @@ describe('in a cluster', () => {
 it('uses one counter and one renewal group if clustering is off', () => {
   const keys = new RedisKeys('lock', { clustered: false });
   expect(new Set(KEYS.map((key) => keys.fence(key)))).toEqual(new Set(['{lock}::fence']));
-  expect(new Set(KEYS.map((key) => keys.group(key)))).toEqual(new Set([0]));
+  expect(new Set(KEYS.map((key) => keys.slot(key)))).toEqual(new Set([0]));
 });

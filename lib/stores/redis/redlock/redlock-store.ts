@@ -18,7 +18,7 @@ import { inChunks } from '../../../utils/in-chunks.js';
 import { within } from '../../common/deadline.js';
 import { LeaseHold, type Releaser } from '../../common/lease-hold.js';
 import type { Opening } from '../../common/lifecycle.js';
-import { toAcquireResult, untilNextPoll, waitLoop, type Contention } from '../../common/wait-loop.js';
+import { untilNextPoll, waitLoop, type Contention } from '../../common/wait-loop.js';
 import { ClientStore, type ClientResources } from '../client/client-store.js';
 import { driverFor } from '../client/driver-factory.js';
 import { RENEWALS_PER_SCRIPT } from '../client/redis-script.js';
@@ -105,9 +105,10 @@ export class RedlockStore extends ClientStore<RedlockResources> implements LockS
       return { holder, retryIn: Math.min(nextPoll, nextVote) };
     };
     const first = await attempt();
-    return request.wait && 'retryIn' in first
+    if ('release' in first) return { acquired: true, hold: first };
+    return request.wait
       ? waitLoop(request, resources.wakeUps, attempt, first)
-      : toAcquireResult(first);
+      : { acquired: false, holder: first.holder };
   }
 
   abandon(key: string, owner: string): Promise<void> {

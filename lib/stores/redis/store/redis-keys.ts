@@ -58,8 +58,8 @@ export class RedisKeys {
     return this.#counters?.forSlot(slotOf(this.lock(key))) ?? this.#counter;
   }
 
-  /** Returns the key's group. Keys of the same group may be passed to one script. */
-  group(key: string): number {
+  /** Returns the key's hash slot, or 0 outside a cluster. Keys in the same slot may be passed to one script. */
+  slot(key: string): number {
     return this.#counters ? slotOf(this.lock(key)) : 0;
   }
 }

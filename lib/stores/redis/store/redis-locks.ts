@@ -104,9 +104,9 @@ export class RedisLocks implements Releaser {
     if (this.#shares) await this.leave(key, owner, true);
   }
 
-  /** Returns the key's group. Leases of the same group can be renewed in one call. */
-  groupOf(key: string): number {
-    return this.keys.group(key);
+  /** Returns the key's hash slot. Leases in the same slot can be renewed in one call. */
+  slotOf(key: string): number {
+    return this.keys.slot(key);
   }
 
   /** Renews leases of one group. The reply says for each whether it was extended. */

@@ -14,10 +14,10 @@ import {
   type TransferRequest,
 } from '../../../core/contract/index.js';
 import { inGroups } from '../../../utils/in-chunks.js';
-import { isShared, LeaseHold, renewLeases, SharedHold } from '../../common/lease-hold.js';
+import { isShared, LeaseHold, renewLeases, SharedHold, type LeaseRequest } from '../../common/lease-hold.js';
 import type { Opening } from '../../common/lifecycle.js';
-import { trackingUnsent } from '../../common/store-errors.js';
-import { toAcquireResult, untilNextPoll, waitLoop, type Contention } from '../../common/wait-loop.js';
+import { asUnsent } from '../../common/store-errors.js';
+import { untilNextPoll } from '../../common/wait-loop.js';
 import { ClientStore, type ClientResources } from '../client/client-store.js';
 import { isIoredisCluster, isNodeRedisCluster } from '../client/redis-client.js';
 import { RENEWALS_PER_SCRIPT } from '../client/redis-script.js';
@@ -72,29 +72,39 @@ export class RedisStore extends ClientStore<RedisResources> implements LockStore
 
   async acquire(request: AcquireRequest): Promise<AcquireResult> {
     const { locks, wakeUps, subscriptions } = this.lifecycle.get();
-    const { key, owner, ttl, mode, wait } = request;
+    const { key, owner, ttl, mode, wait, signal } = request;
+    // Before the first attempt, because a wake-up arrives on another connection and may overtake the refusal.
+    const wakeSignal = wait ? wakeUps.add(request) : undefined;
+    const progress = { isSent: false };
+    const onSend = () => (progress.isSent = true);
     let position: { readonly ahead: number; readonly since: number } | undefined;
-    const attempt = async (onSend: () => void): Promise<StoreHold | Contention> => {
-      // Read now, because it decides whether the queue entry names a channel.
-      const { isLive } = subscriptions;
-      const { reply, start } = await locks.acquire(request, { signal: request.signal, onSend });
-      if (isGranted(reply)) {
-        const validUntil = leaseDeadline(start, ttl);
-        if (mode.limit > 1) return new SharedHold(key, owner, reply, validUntil, locks.shared);
-        return new LeaseHold(key, owner, reply, validUntil, locks);
+    try {
+      for (;;) {
+        // Read now, because it decides whether the queue entry names a channel.
+        const { isLive } = subscriptions;
+        const { reply, start } = await locks.acquire(request, { signal, onSend });
+        if (isGranted(reply)) {
+          wakeUps.forget(owner);
+          const validUntil = leaseDeadline(start, ttl);
+          const hold =
+            mode.limit > 1
+              ? new SharedHold(key, owner, reply, validUntil, locks.shared)
+              : new LeaseHold(key, owner, reply, validUntil, locks);
+          return { acquired: true, hold };
+        }
+        const { holder, ahead } = reply;
+        if (wakeSignal === undefined) return { acquired: false, holder };
+
+        subscriptions.verify();
+        request.onStatus({ kind: 'contended', holder });
+        if (position?.ahead !== ahead) position = { ahead, since: start };
+        const interval = this.#pollInterval(isLive, Math.max(start - position.since, ahead * EXPECTED_TURN_MS));
+        await wakeSignal.sleep(untilNextPoll(interval, holder.remaining), signal);
       }
-      if (wait) subscriptions.verify();
-      const { holder, ahead } = reply;
-      if (position?.ahead !== ahead) position = { ahead, since: start };
-      let interval = pollIntervalOf(this.settings, isLive, Math.max(start - position.since, ahead * EXPECTED_TURN_MS));
-      if (!isLive) interval = Math.min(interval, this.settings.reservationTtl / POLLS_PER_RESERVATION);
-      return { holder, retryIn: untilNextPoll(interval, holder.remaining) };
-    };
-    // The waiter is registered before its first attempt, because a wake-up arrives on another connection and may
-    // overtake the refusal.
-    return trackingUnsent((onSend) =>
-      wait ? waitLoop(request, wakeUps, () => attempt(onSend)) : attempt(onSend).then(toAcquireResult),
-    );
+    } catch (error) {
+      if (wait) wakeUps.forgetOnAbort(request);
+      throw progress.isSent ? error : asUnsent(error);
+    }
   }
 
   abandon(key: string, owner: string): Promise<void> {
@@ -106,14 +116,12 @@ export class RedisStore extends ClientStore<RedisResources> implements LockStore
 
   renew(requests: readonly RenewRequest[]): Promise<RenewOutcome[]> {
     return this.lifecycle.use(({ locks }) =>
-      inGroups(
-        requests,
-        (request) => (isShared(request) ? -1 : 1) * (1 + locks.groupOf(request.hold.key)),
-        (group) =>
-          renewLeases(group, RENEWALS_PER_SCRIPT, (leases) =>
-            group.some(isShared) ? locks.renewShared(leases) : locks.renew(leases),
-          ),
-      ),
+      inGroups(requests, isShared, (ofMode) => {
+        const send = (leases: readonly LeaseRequest[]) =>
+          ofMode.some(isShared) ? locks.renewShared(leases) : locks.renew(leases);
+        const slotOf = ({ hold }: RenewRequest) => locks.slotOf(hold.key);
+        return inGroups(ofMode, slotOf, (ofSlot) => renewLeases(ofSlot, RENEWALS_PER_SCRIPT, send));
+      }),
     );
   }
 
@@ -126,6 +134,11 @@ export class RedisStore extends ClientStore<RedisResources> implements LockStore
 
   list(request: ListRequest): Promise<ListedKey[]> {
     return this.lifecycle.use(({ locks }) => locks.list(request));
+  }
+
+  #pollInterval(isNotified: boolean, expectedWait: number): number {
+    const interval = pollIntervalOf(this.settings, isNotified, expectedWait);
+    return isNotified ? interval : Math.min(interval, this.settings.reservationTtl / POLLS_PER_RESERVATION);
   }
 }
 

@@ -1,30 +1,22 @@
 import { randomBytes } from 'node:crypto';
 import type { AcquireRequest } from '../../../core/contract/index.js';
 import { onAbort } from '../../../utils/cancellation.js';
-import { KeyMap } from '../../../utils/key-map.js';
-import type { WakeSignal } from '../../../utils/wake-signal.js';
-import type { Waiters } from '../../common/wait-loop.js';
+import { WakeSignal } from '../../../utils/wake-signal.js';
 import type { Subscriptions } from '../client/redis-subscriptions.js';
 
 const OWNER_LENGTH = 32;
 
-/** The part of a waiting request that wake-ups use. */
-type WaitingRequest = Pick<AcquireRequest, 'owner' | 'onStatus'>;
-
 interface Wait {
   readonly wakeSignal: WakeSignal;
-  readonly waiter: WaitingRequest;
+  readonly request: AcquireRequest;
 }
 
 /** Dispatches this process's wake-up messages. Each names an owner, and the Redis key that has been reserved for it. */
-export class RedisWakeUps implements Waiters {
+export class RedisWakeUps {
   /** The ID of this process's channel. Its queue entries contain it. */
   readonly channelId = randomBytes(16).toString('hex');
-  /**
-   * The waits by owner. After a failed attempt, an owner stays here until it retries or gives up, so that its
-   * reservation is not declined in the meantime.
-   */
-  readonly #waits = new KeyMap<Wait>();
+  /** The waits by owner. */
+  readonly #waits = new Map<string, Wait>();
 
   constructor(
     private readonly subscriptions: Subscriptions,
@@ -36,8 +28,8 @@ export class RedisWakeUps implements Waiters {
     // Make all waiters retry immediately, so that an outage is not mistaken for contention.
     subscriptions.onFailure = (problem) => {
       const cause = onFailure(problem);
-      for (const { wakeSignal, waiter } of this.#waits.values()) {
-        if (cause !== undefined) waiter.onStatus({ kind: 'unreachable', cause });
+      for (const { wakeSignal, request } of this.#waits.values()) {
+        if (cause !== undefined) request.onStatus({ kind: 'unreachable', cause });
         wakeSignal.notify();
       }
     };
@@ -55,14 +47,17 @@ export class RedisWakeUps implements Waiters {
     });
   }
 
-  add(waiter: WaitingRequest, wakeSignal: WakeSignal): void {
-    this.#waits.set(waiter.owner, { wakeSignal, waiter });
+  /** Tracks a waiting request, and returns the signal that wakes it. */
+  add(request: AcquireRequest): WakeSignal {
+    const wakeSignal = new WakeSignal();
+    this.#waits.set(request.owner, { wakeSignal, request });
+    return wakeSignal;
   }
 
-  delete(request: AcquireRequest, _: WakeSignal, failed: boolean): void {
-    const { owner } = request;
-    if (failed && !request.signal.aborted) onAbort(request.signal, () => this.forget(owner));
-    else this.forget(owner);
+  /** Keeps the owner of a failed request until it gives up, so that its reservation is not declined before a retry. */
+  forgetOnAbort({ owner, signal }: AcquireRequest): void {
+    if (signal.aborted) this.forget(owner);
+    else onAbort(signal, () => this.forget(owner));
   }
 
   /** Stops tracking an owner that will make no further attempts. */
