@@ -62,20 +62,11 @@ export class RedisLocks implements Releaser {
     const limit = mode?.limit ?? 1;
     const { keys } = this;
     const names = [keys.lock(key), keys.queue(key), keys.fence(key)];
-    if (limit > 1) {
-      this.#shares = true;
-      const args = [
-        owner,
-        wholeMs(ttl),
-        label,
-        this.queue(),
-        wait ? '1' : '',
-        limit === Infinity ? '0' : String(limit),
-      ];
-      return this.#write(joinScript, [...names, keys.holders(key)], args, isGranted, options);
-    }
-    const args = [this.#caller(owner), wholeMs(ttl), label];
-    return this.#write(acquireScript, names, wait ? args : [...args, 'once'], isGranted, options);
+    const args = [owner, wholeMs(ttl), label, this.queue()];
+    if (limit === 1) return this.#write(acquireScript, names, wait ? args : [...args, 'once'], isGranted, options);
+    this.#shares = true;
+    args.push(wait ? '1' : '', limit === Infinity ? '0' : String(limit));
+    return this.#write(joinScript, [...names, keys.holders(key)], args, isGranted, options);
   }
 
   /** Leaves the queue, and releases the key if the owner holds it. */
@@ -163,7 +154,7 @@ export class RedisLocks implements Releaser {
   }
 
   async forceRelease(key: string): Promise<boolean> {
-    const { reply } = await this.connection.run(releaseScript, this.#lockAndQueue(key), [this.#caller(NOBODY), '']);
+    const { reply } = await this.connection.run(releaseScript, this.#lockAndQueue(key), [NOBODY, this.queue(), '']);
     return reply === 'shared' ? this.leave(key, '') : reply;
   }
 
@@ -176,10 +167,9 @@ export class RedisLocks implements Releaser {
     this.connection.afterLateCalls(this.keys.lock(key), () => void release().catch(() => undefined));
   }
 
-  /** @param expected the required prefix of the lock's value. Default: `owner:` */
+  /** @param expected the required prefix of the lock's value. Default: the owner */
   async #release(key: string, owner: string, expected?: string): Promise<boolean> {
-    const caller = this.#caller(owner);
-    const args = expected === undefined ? [caller] : [caller, expected];
+    const args = expected === undefined ? [owner, this.queue()] : [owner, this.queue(), expected];
     // An exclusive owner does not hold a key that is shared.
     return (await this.connection.run(releaseScript, this.#lockAndQueue(key), args)).reply === true;
   }
@@ -195,13 +185,6 @@ export class RedisLocks implements Releaser {
     return (
       this.replicas?.run(script, keys, args, hasWritten, options) ?? this.connection.run(script, keys, args, options)
     );
-  }
-
-  /**
-   * Packs the owner and the queue settings into one argument, because each argument costs the client time and memory.
-   */
-  #caller(owner: string): string {
-    return `${owner}:${this.queue()}`;
   }
 
   #lockAndQueue(key: string): string[] {

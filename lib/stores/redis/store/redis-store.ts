@@ -27,9 +27,10 @@ import { RedisKeys } from './redis-keys.js';
 import { RedisLocks } from './redis-locks.js';
 import type { RedisSettings } from './redis-options.js';
 import { ReplicaConfirmations } from './redis-replicas.js';
-import { isGranted, lockBatch, NO_CHANNEL, queueArgument } from './redis-scripts.js';
+import { isGranted, lockBatch } from './redis-scripts.js';
 import { RedisServer } from './redis-server.js';
 import { RedisWakeUps } from './redis-wake-ups.js';
+import { NO_CHANNEL, queueArgument } from './script-includes.js';
 
 const GUARANTEES: StoreGuarantees = Object.freeze({
   ownership: true,
