@@ -3,10 +3,6 @@ export const REDIS_LOCKS = [
   'ours (redis)',
   'redis-semaphore',
   'redlock 4',
-  'redlock 5 beta',
-  '@sesamecare-oss/redlock',
-  'redlock-universal',
-  '@redis-kit/lock',
   'murlock',
   '@verrou/core',
 ];

@@ -8,11 +8,8 @@ export const SUITES = {
   stores: { servers: [...WITH_PERMITS, 'redlock'] },
   redis: { servers: ['redis'] },
   'in-flight': { servers: ['redis', 'postgres', 'mysql'], roundTrips: true },
-  'several-keys': { servers: WITH_PERMITS, roundTrips: true },
   'hot-key': { servers: ['redis'], roundTrips: true },
   permits: { servers: WITH_PERMITS, roundTrips: true },
-  readers: { servers: WITH_PERMITS, roundTrips: true },
-  overload: { servers: ['redis', 'postgres'], roundTrips: true },
   http: { servers: ['redis', 'postgres'] },
   // The source of the table in docs/stores/redis-topologies.md.
   'redis-failover': { servers: ['redis'], onRequest: true },

@@ -1,8 +1,3 @@
-/**
- * All of them poll: every 10 ms here, as redis-semaphore does by itself, instead of the 100 to 250 ms that others begin
- * with.
- */
+/** The polling interval of every peer, in ms. It is the default of redis-semaphore; the others poll less often. */
 export const POLL = 10;
 export const TTL = 30_000;
-/** For those that count their attempts instead of waiting for ever. */
-export const ATTEMPTS = 1_000_000;
